@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { drop } from '../net/drop.ts'
+import { drop, isTls } from '../net/drop.ts'
 import { AnswerParser, type AnswerHead, type Received } from './answer-parser.ts'
 import type { Connect } from './connect.ts'
 import { asError, type ForwardSettings } from './exchange.ts'
@@ -161,6 +161,14 @@ export class Connection {
   /** Whether another exchange may begin here. */
   isUsable(now: number): boolean {
     return now < this.#usableUntil && !this.#socket.destroyed
+  }
+
+  /**
+   * Whether written bytes still wait for room in the kernel. A TLS socket cannot tell: it confirms even
+   * a completed write a turn later, and the response can come first.
+   */
+  get hasQueued(): boolean {
+    return this.#socket.writableLength > 0 && !isTls(this.#socket)
   }
 
   /** Begins an exchange. Answers are for `taker` from now on. */

@@ -37,14 +37,23 @@ export interface Outgoing {
    * the scope over unnoticed: for reads, and if no other proxy shares the store.
    */
   readonly mayGoOn: (() => boolean) | undefined
+  /**
+   * What a takeover does to an upload that has begun. `abort`, the default, ends it at once. With
+   * `finish`, the upload and its response have `responseTimeout` from then on. Tunnels always abort.
+   */
+  readonly onTakeover?: 'abort' | 'finish' | undefined
 }
 
 /**
  * How an exchange ended. `answered`: a whole response came. `unsent`: nothing was sent. `unknown`:
  * the request was sent at least in part, and no whole response came.
+ *
+ * `early`: the response was complete while part of the request had not left this process. The upstream
+ * may go on applying what it has. A response that begins during the upload and ends after it is not
+ * early. Bytes in the kernel's buffers count as sent, because nothing shows whether they were read.
  */
 export type Ending =
-  | { readonly kind: 'answered'; readonly status: number }
+  | { readonly kind: 'answered'; readonly status: number; readonly early?: true }
   | { readonly kind: 'unsent'; readonly why: UnsentReason; readonly cause?: Error }
   | { readonly kind: 'unknown'; readonly why: UnknownReason; readonly cause?: Error }
 
@@ -91,8 +100,9 @@ export interface Exchange {
    */
   readonly ended: Promise<Ending>
   /**
-   * Makes room for a newer owner that waits. A request that is not sent whole is cut off at once.
-   * Otherwise the response is read as fast as the backend sends it, for `responseTimeout` at most.
+   * Makes room for a newer owner that waits. A request that is not sent whole is cut off at once,
+   * unless `onTakeover` lets it finish. Otherwise the response is read as fast as the upstream sends
+   * it, for `responseTimeout` at most.
    */
   overtake(): void
   /**
@@ -102,6 +112,11 @@ export interface Exchange {
   cut(): void
   /** When it gives up, by `performance.now()`, if the backend stays silent. Undefined if nothing limits it. */
   readonly endsBy?: number | undefined
+  /**
+   * When bytes from the client were last handed to the upstream connection, by `performance.now()`.
+   * Undefined if none were. It keeps its value after the exchange has ended.
+   */
+  readonly lastSentAt?: number | undefined
 }
 
 /** Carries exchanges. The tests replace it with one that is known to be wrong. */

@@ -71,6 +71,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   readonly #settings: ForwardSettings
   readonly #watch: Watch<HttpExchange>
   place = 0
+  lastSentAt: number | undefined
   #resolve: (ending: Ending) => void = () => undefined
 
   /** `sending`: part of the request may have reached the backend. `sent`: all of it was sent. */
@@ -123,7 +124,8 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
 
   overtake(): void {
     if (this.#stage === 'over') return
-    if (this.#stage !== 'sent') {
+    const mayFinish = this.#stage === 'sending' && this.#outgoing.onTakeover === 'finish'
+    if (this.#stage !== 'sent' && !mayFinish) {
       this.#breakOff(this.#cutShort('overtaken'))
       return
     }
@@ -180,8 +182,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     connection.begin(this)
     const { upload } = this.#outgoing
     if (upload === undefined) {
-      this.#stage = 'sent'
-      this.#await('backend')
+      this.#advance('sent')
       connection.write(this.#head() + (this.#body?.toString('latin1') ?? ''))
     } else {
       upload.waits = false
@@ -196,7 +197,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   }
 
   get isSent(): boolean {
-    return this.#stage === 'sent'
+    return this.#stage === 'sent' && this.#connection?.hasQueued === false
   }
 
   receive({ heads, body, isWhole }: Received): void {
@@ -214,7 +215,9 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
       if (text === undefined) this.#passParts(body, isWhole)
       else endWith(res, text)
     }
-    if (isWhole) this.#finish({ kind: 'answered', status: this.#status })
+    if (!isWhole) return
+    const ending = { kind: 'answered', status: this.#status } as const
+    this.#finish(this.isSent ? ending : { ...ending, early: true })
   }
 
   fail(cause: Error): void {
@@ -228,6 +231,13 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   #goesOn(): boolean {
     if (this.#outgoing.mayGoOn?.() === false) this.cut()
     return this.#stage !== 'over'
+  }
+
+  /** Notes that bytes are about to be handed to the connection. */
+  #advance(stage: 'sending' | 'sent'): void {
+    this.#stage = stage
+    this.#await('backend')
+    this.lastSentAt = this.#lastSign
   }
 
   #head(): string {
@@ -262,23 +272,22 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     let isQueued = false
     const finish = () => {
       if (!this.#goesOn()) return
-      this.#stage = 'sent'
-      this.#await('backend')
+      this.#advance('sent')
       connection.write(text + end)
     }
     upload.on('data', (part: Buffer) => {
       if (!this.#goesOn()) return
-      this.#stage = 'sending'
+      this.#advance('sending')
       left -= part.length
       if (left === 0) end = part.toString('latin1', part.length - 1)
       if (isChunked) text += `${part.length.toString(16)}\r\n`
       upload.pause()
       isQueued = true
-      this.#await('backend')
       connection.writePart(text, left === 0 ? part.subarray(0, -1) : part, () => {
         free(part)
         isQueued = false
         if (this.#stage === 'over') return
+        this.lastSentAt = performance.now()
         if (upload.readableEnded) finish()
         else {
           this.#await('client-body')
@@ -372,8 +381,11 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
       return this.#waitsUntil
     }
     this.#expired = false
-    if (this.#deadline <= now) this.#breakOff({ kind: 'unknown', why: 'timeout' })
-    else this.#onSilence()
+    if (this.#deadline > now) this.#onSilence()
+    else {
+      const isOvertakenUpload = this.#stage === 'sending' && !this.#discarding
+      this.#breakOff({ kind: 'unknown', why: isOvertakenUpload ? 'overtaken' : 'timeout' })
+    }
     return this.#stage === 'over' ? Infinity : this.#waitsUntil
   }
 

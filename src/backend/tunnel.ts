@@ -74,6 +74,7 @@ type Upgrade = NonNullable<Outgoing['upgrade']>
 class Tunnel implements Exchange {
   readonly ended: Promise<Ending>
   isOver = false
+  lastSentAt: number | undefined
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
   #resolve: (ending: Ending) => void = () => undefined
@@ -122,7 +123,7 @@ class Tunnel implements Exchange {
       if (req.socket.readableEnded) this.#endSoon()
       else req.socket.once('end', this.#endSoon)
       // Comes before http-proxy's own listener, which passes the bytes on.
-      if (this.#outgoing.mayGoOn !== undefined) req.socket.prependListener('data', this.#goOn)
+      req.socket.prependListener('data', this.#goOn)
       this.#addOurFields(proxyRes)
       res.detachSocket(req.socket)
       // While the client does not read, http-proxy does not read from the backend either, and would miss
@@ -166,8 +167,10 @@ class Tunnel implements Exchange {
     this.cutOff('unavailable')
   }
 
+  /** Called before bytes from the client are sent. */
   readonly #goOn = (): void => {
     if (this.#outgoing.mayGoOn?.() === false) this.cut()
+    else this.lastSentAt = performance.now()
   }
 
   /** Closes both ends at once. How much the backend has read then remains unknown. */
