@@ -8,6 +8,7 @@ import {
 import { within, type Clock } from './clock.ts'
 import { StoreError, type Engine } from './store/store.ts'
 import { formatToken, parseToken, type Token } from './token.ts'
+import { UnsealedLeases } from './unsealed.ts'
 
 /**
  * Sealed tokens. The lease service issues tokens such as `43~mB0x…`: the number, `~`, and a seal that
@@ -57,9 +58,6 @@ const FOREIGN: Flaw = {
 
 const UNAVAILABLE: Flaw = { verdict: 'unavailable' }
 
-/** How many bare numbers the store is asked about at a time. Clients may send any number of them. */
-const ASKED_AT_ONCE = 32
-
 /** How many scopes have their seal in memory. */
 const REMEMBERED = 50_000
 
@@ -77,15 +75,25 @@ export class Seals {
   /** A `KeyObject` shows nothing of the key when it is printed. */
   #key: KeyObject | undefined
   #fetching: Promise<KeyObject> | undefined
-  /** How many bare numbers the store is being asked about. */
-  #asked = 0
-  readonly #recent = new RecentSeals(REMEMBERED)
+  readonly #unsealed: UnsealedLeases
+  #recent = new RecentSeals(REMEMBERED)
 
   /** A write waits for the store for `answerWithinMs`. */
   constructor(engine: Engine, clock: Clock, answerWithinMs: number) {
     this.#engine = engine
     this.#clock = clock
     this.#answerWithinMs = answerWithinMs
+    this.#unsealed = new UnsealedLeases(engine, clock, answerWithinMs)
+  }
+
+  /**
+   * Reads the key again when it is next needed. Call it whenever a session opens: the store may have been
+   * emptied or restored since the last one, and then it has another key, or none.
+   */
+  forgetKey(): void {
+    this.#key = undefined
+    this.#fetching = undefined
+    this.#recent = new RecentSeals(REMEMBERED)
   }
 
   /** Resolves to a function that writes a token with its seal. Rejects with a `StoreError`. */
@@ -129,28 +137,22 @@ export class Seals {
     return undefined
   }
 
-  /**
-   * A lease from before there were seals goes on until it ends, and its holder knows only the number. The
-   * store is asked each time, because such a lease may end at any moment, at any replica.
-   */
+  /** A lease from before there were seals goes on until it ends, and its holder knows only the number. */
   async #flawOfBare(scope: string, token: Token): Promise<Flaw | undefined> {
-    if (this.#asked >= ASKED_AT_ONCE) return UNAVAILABLE
-    this.#asked++
-    try {
-      const lease = await this.#engine.lease(scope)
-      return lease?.sealed === false && lease.token === token ? undefined : BARE
-    } finally {
-      this.#asked--
-    }
+    return (await this.#unsealed.tokenOf(scope)) === token ? undefined : BARE
   }
 
   /** The key, from the store if it is not known yet. */
   #fetchKey(): Promise<KeyObject> {
     if (this.#fetching !== undefined) return this.#fetching
-    const fetching = this.#engine.sealingKey(randomBytes(32)).then((bytes) => {
+    const fetching: Promise<KeyObject> = this.#engine.sealingKey(randomBytes(32)).then((bytes) => {
+      // The key was forgotten meanwhile, so this may be the old one.
+      if (this.#fetching !== fetching) return this.#fetchKey()
       return (this.#key = createSecretKey(bytes))
     })
-    fetching.catch(() => (this.#fetching = undefined))
+    fetching.catch(() => {
+      if (this.#fetching === fetching) this.#fetching = undefined
+    })
     return (this.#fetching = fetching)
   }
 

@@ -8,6 +8,7 @@ import { MemoryEngine } from '../src/store/memory-engine.ts'
 import { StoreError, type Engine } from '../src/store/store.ts'
 import { formatToken, joinToken, MAX_PART } from '../src/token.ts'
 import { withCalls } from './engine.ts'
+import { gate, until } from './harness.ts'
 import { Replica, terms, token } from './store/session.ts'
 import { ManualClock } from './world.ts'
 
@@ -194,28 +195,75 @@ describe('a bare number', () => {
     assert.equal(await flawOf(seals, '/a', '2'), 'unissued')
   })
 
-  test('is asked about for a few writes at a time only, and the rest may try again', async () => {
-    const { engine } = await withOldLease()
-    let under = 0
-    let most = 0
-    const answers: (() => void)[] = []
+  for (const scopes of [1, 3, 1_000]) {
+    test(`is refused 1,000 times at once in ${scopes} scopes with few reads, while an old lease passes`, async (t) => {
+      const { engine, replica, seals } = await withOldLease()
+      // The old lease is on the second page.
+      for (let i = 0; i < 1_000; i++) await replica.raise(`/${i}`, terms(`${i}`))
+      const reads = [t.mock.method(engine, 'lease'), t.mock.method(engine, 'leases')]
+      const flood = Array.from({ length: 1_000 }, (_, i) => flawOf(seals, `/${i % scopes}`, '1'))
+      const old = [flawOf(seals, '/a', '1'), flawOf(seals, '/a', '2')]
+      assert.deepEqual(await Promise.all(old), ['none', 'unissued'])
+      assert.deepEqual(new Set(await Promise.all(flood)), new Set(['unissued']))
+      assert.ok(reads.every(({ mock }) => mock.callCount() <= 4))
+    })
+  }
+
+  test('is not judged by a read that began before it arrived', async () => {
+    const { engine, replica } = await withOldLease()
+    const [read, delivered] = [gate(), gate()]
     const slow = withCalls(engine, {
       async lease(scope) {
-        most = Math.max(most, ++under)
-        await new Promise<void>((resolve) => answers.push(resolve))
-        under--
-        return engine.lease(scope)
+        const lease = await engine.lease(scope)
+        read.open()
+        await delivered.promise
+        return lease
       },
     })
     const seals = sealsOver(slow)
-    const flood = Array.from({ length: 1_000 }, () => flawOf(seals, '/a', '9'))
-    assert.equal(await flawOf(seals, '/a', '1'), 'unavailable')
-    for (const answer of answers) answer()
-    const refused = (await Promise.all(flood)).filter((verdict) => verdict === 'unissued')
-    assert.equal(refused.length, most)
-    assert.ok(most >= 12 && most <= 100, `${most} at a time`)
-    const next = flawOf(seals, '/a', '1')
-    answers.at(-1)?.()
-    assert.equal(await next, 'none')
+    const early = flawOf(seals, '/a', '1')
+    await read.promise
+    await replica.commit({ forgets: [{ scope: '/a', token: token('1') }] })
+    const late = flawOf(seals, '/a', '1')
+    delivered.open()
+    assert.deepEqual(await Promise.all([early, late]), ['none', 'unissued'])
   })
+
+  test('does not queue behind a read that hangs, and passes again after that has failed', async (t) => {
+    const { engine } = await withOldLease()
+    const [read, failed] = [gate(), gate()]
+    const hang = async () => {
+      read.open()
+      await failed.promise
+      throw new StoreError('no')
+    }
+    t.mock.method(engine, 'lease', hang, { times: 1 })
+    const clock = new ManualClock()
+    const seals = sealsOver(engine, clock)
+    const first = flawOf(seals, '/a', '1')
+    await read.promise
+    clock.advance(WITHIN_MS)
+    assert.equal(await first, 'unavailable')
+    assert.equal(await flawOf(seals, '/a', '1'), 'unavailable')
+    failed.open()
+    await until(async () => (await flawOf(seals, '/a', '1')) === 'none')
+  })
+})
+
+test('a key that was forgotten seals nothing more, even if it was remembered or on its way', async () => {
+  let store = new MemoryEngine()
+  const changing = withCalls(store, { sealingKey: (fresh) => store.sealingKey(fresh) })
+  const [knowing, fetching] = [sealsOver(changing), sealsOver(changing)]
+  const old = (await knowing.sealer())('/a', token('43'))
+  assert.equal(await flawOf(knowing, '/a', old), 'none')
+  const sealer = fetching.sealer()
+
+  store = new MemoryEngine()
+  knowing.forgetKey()
+  fetching.forgetKey()
+  const current = (await sealer)('/a', token('43'))
+  for (const seals of [knowing, fetching, sealsOver(store)]) {
+    assert.equal(await flawOf(seals, '/a', old), 'unissued')
+    assert.equal(await flawOf(seals, '/a', current), 'none')
+  }
 })
