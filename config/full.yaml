@@ -87,15 +87,19 @@ history:
   maxSize: 64MB
 
 fence:
-  # How long a newer owner waits for an older write to end. Then it gets a 503 and may try again. If
-  # replicas share the store, the default is longer where 30s would not outlast the death of a replica:
-  # store.sessionTtl + fence.settle + 5s.
-  takeoverTimeout: 30s
+  # How long a newer owner waits for an older write to end. Then it gets a 503 and may try again. The
+  # default outlasts the longest wait: upstream.responseTimeout (twice with onTakeover: finish) + the
+  # longest settle + store.sessionTtl + 5s, and at least 30s.
+  takeoverTimeout: 70s
 
-  # How long a write with an unknown outcome may still take effect in the backend. Newer owners wait
-  # this long. Choose more than the longest time that the backend needs for a request. There is no
-  # default if replicas share the store.
-  settle: 5s
+  # How long newer owners wait after a write that the API may still be working on. Choose more than the
+  # longest time that the API needs for a write, including the time in its queue. Required if replicas
+  # share the store. If it is not set, they wait 5s, and after an unknown outcome, a 502, a 504 or a crash
+  # also until upstream.responseTimeout has passed since the request was sent.
+  # settle: 30s
+
+  # After a response with one of these statuses, the API may still be working. [] for none.
+  settleAfter: [202, 502, 504]
 
   # How many writes of one scope may wait at the same time. The next one gets a 503.
   maxWaiting: 1024
@@ -140,6 +144,14 @@ routes:
     # observe: forward every write at once, but still compare, record, log and count its token.
     # pass: forward everything unfenced. For example, for a POST that only reads.
     mode: enforce
+
+    # Override fence.settle and fence.settleAfter. After a crash, the longest settle of any route counts.
+    # settle: 30s
+    # settleAfter: [200, 202]
+
+    # What a takeover does to an older upload. abort ends it at once. finish gives it
+    # upstream.responseTimeout to complete, while the new owner waits. WebSockets are always closed.
+    # onTakeover: abort
 
     # true for backends that treat /Jobs/17 and /jobs/17 as the same path.
     caseInsensitive: false

@@ -53,7 +53,6 @@ export type Decision =
 export interface FenceSettings {
   /** How long a write waits for its mark to reach the disk. */
   readonly commitTimeoutMs: number
-  readonly settleMs: number
   readonly maxWaiting: number
   /** Whether only `grant` issues tokens. */
   readonly leases: boolean
@@ -123,6 +122,8 @@ export class Fence implements Neighbour {
   readonly #heldUp = new Set<string>()
   /** Scopes in which another replica waits for older writes of this one. */
   readonly #yielding = new Set<string>()
+  /** Scopes whose presence in the store names an older token than the mark. */
+  readonly #overlapped = new Set<string>()
   #cancelRotation: (() => void) | undefined
 
   constructor(
@@ -205,6 +206,7 @@ export class Fence implements Neighbour {
     // Stays defined, so that there is no later rotation.
     this.#cancelRotation = () => undefined
     for (const [scope, mark] of this.#marks.entries()) this.#isUsed(scope, mark)
+    this.#refreshPresences()
   }
 
   // What other replicas want.
@@ -232,6 +234,7 @@ export class Fence implements Neighbour {
   }
 
   buried(): void {
+    this.#overlapped.clear()
     for (const [, mark] of this.#marks.entries()) {
       mark.present = false
       mark.isClear = false
@@ -251,7 +254,17 @@ export class Fence implements Neighbour {
   #leave(scope: string, mark: KnownMark): void {
     mark.present = false
     mark.isClear = false
+    this.#overlapped.delete(scope)
     this.#replica.leave(scope)
+  }
+
+  /** Records where the older writes have ended. Otherwise the owner would wait for them after a restart. */
+  #refreshPresences(): void {
+    // The owner's writes would wait for a store that does not respond.
+    if (this.#replica.failure !== undefined) return
+    for (const scope of this.#overlapped) {
+      if (!this.#inflight.hasOlder(scope)) this.#askAgain(scope)
+    }
   }
 
   /** Whether something is under way in the scope. If not, leaves it. */
@@ -267,6 +280,7 @@ export class Fence implements Neighbour {
       this.#cancelRotation = undefined
       this.#marks.rotate()
       if (!this.#marks.isEmpty) this.#rotateLater()
+      this.#refreshPresences()
     })
   }
 
@@ -431,7 +445,10 @@ export class Fence implements Neighbour {
    */
   async #raise(raise: Raise): Promise<Raised> {
     try {
-      return await this.#replica.raise(raise)
+      const raised = await this.#replica.raise(raise)
+      if (raise.oldest === undefined) this.#overlapped.delete(raise.scope)
+      else this.#overlapped.add(raise.scope)
+      return raised
     } catch (error) {
       const mark = this.#marks.get(raise.scope)
       if (mark !== undefined && raise.rises && raise.to !== mark.token) mark.isClear = false
@@ -547,6 +564,8 @@ class MarkCache {
   #young = new Map<string, KnownMark>()
   #old = new Map<string, KnownMark>()
   readonly #half: number
+  /** How many marks the last rotation had to keep. They do not count, or every new mark would rotate. */
+  #kept = 0
   readonly #isUsed: (scope: string, mark: KnownMark) => boolean
 
   constructor(limit: number, isUsed: (scope: string, mark: KnownMark) => boolean) {
@@ -566,7 +585,7 @@ class MarkCache {
   }
 
   set(scope: string, mark: KnownMark): KnownMark {
-    if (this.#young.size >= this.#half && !this.#young.has(scope)) this.rotate()
+    if (this.#young.size >= this.#half + this.#kept && !this.#young.has(scope)) this.rotate()
     this.#young.set(scope, mark)
     return mark
   }
@@ -579,6 +598,7 @@ class MarkCache {
     for (const [scope, mark] of dropped) {
       if (!young.has(scope) && this.#isUsed(scope, mark)) this.#young.set(scope, mark)
     }
+    this.#kept = this.#young.size
   }
 
   *entries(): Iterable<[string, KnownMark]> {

@@ -40,7 +40,9 @@ export class Write {
   overtakenBy: Token | undefined
   /** What carries the write to the backend, while it is being sent. */
   exchange: Carrier | undefined
-  /** When that began. */
+  /** Newer owners wait this long if the exchange times out. For people to read. */
+  settleMs: number | undefined
+  /** When the exchange began. */
   sentAt = Infinity
   /** On a route that takes each token once: who has spent the token, if it was this write. */
   spentBy: string | undefined
@@ -93,9 +95,6 @@ const SENDING: Place = { at: 'sending' }
  */
 export type Turn = 'go' | 'stale' | 'busy' | 'left' | 'unavailable'
 
-/** `known`: the write was answered whole, or never sent. `unknown`: it may still be applied. */
-export type Outcome = 'known' | 'unknown'
-
 /** Until the clock reads `until`, writes of `token` may still be applied, and newer ones wait. */
 export interface Settling {
   readonly token: Token
@@ -128,7 +127,6 @@ class Scope {
 
 export interface BarrierSettings {
   readonly takeoverTimeoutMs: number
-  readonly settleMs: number
   readonly maxWaiting: number
 }
 
@@ -146,6 +144,9 @@ export class InFlight {
   readonly #settings: BarrierSettings
   readonly #clock: Clock
   #settlingScopes = 0
+  #settlesBegun = 0
+  #settledAt = -Infinity
+  #refusesLongWaits = false
   #halted = false
   #onIdle: (() => void)[] = []
 
@@ -244,6 +245,7 @@ export class InFlight {
       case 'waiting': {
         const scope = this.#scopeOf(write)
         if (write.left) return this.#refuse(write, 'left')
+        if (this.#waitsTooLong(scope)) return this.#refuse(write, 'unavailable')
         return new Promise<Turn>((resolve) => {
           place.resolve = resolve
           place.cancel = this.#clock.after(this.#settings.takeoverTimeoutMs, () => {
@@ -266,19 +268,31 @@ export class InFlight {
   }
 
   /**
-   * The write was sent, and its exchange with the backend is over. After an unknown outcome, newer
-   * tokens wait until `settle` has passed.
+   * The write was sent, and its exchange with the backend is over. Newer tokens wait for another
+   * `settleMs`, which is 0 unless the upstream may still be working.
    */
-  end(write: Write, outcome: Outcome): void {
+  end(write: Write, settleMs: number): void {
     if (write.place.at !== 'sending') throw new Error('a write ends once, after its turn')
     const scope = this.#scopeOf(write)
     write.place = OUTSIDE
     remove(scope.sending, write)
     remove(scope.older, write)
-    if (outcome === 'unknown') {
-      this.#settle(scope, write.token, this.#clock.now() + this.#settings.settleMs)
-    }
+    if (settleMs > 0) this.#settle(scope, write.token, this.#clock.now() + settleMs)
     this.#advance(write.scope, scope)
+  }
+
+  /**
+   * The proxy is stopping. From now on, writes that wait for a settle time or for other replicas are
+   * refused, so that their clients try again elsewhere or after the restart.
+   */
+  refuseLongWaits(): void {
+    this.#refusesLongWaits = true
+    for (const [name, scope] of this.#scopes) this.#advance(name, scope)
+  }
+
+  /** Cancels the timers of scopes that still settle. No write may enter after that. */
+  close(): void {
+    for (const [, { cancelWake }] of this.#scopes) cancelWake?.()
   }
 
   /** The process is about to end. From now on every write that enters waits, for ever. */
@@ -289,6 +303,12 @@ export class InFlight {
   /** Whether a write of the scope is in flight, waits or settles. */
   has(name: string): boolean {
     return this.#scopes.has(name)
+  }
+
+  /** Whether writes of an older token than the newest are in flight or settle here. */
+  hasOlder(name: string): boolean {
+    const scope = this.#scopes.get(name)
+    return scope !== undefined && this.#hasOlder(scope)
   }
 
   /** Whether a write of the scope waits for older ones at other replicas. */
@@ -340,6 +360,16 @@ export class InFlight {
     return this.#settlingScopes
   }
 
+  /** How many writes have begun to settle since the start. */
+  get settlesBegun(): number {
+    return this.#settlesBegun
+  }
+
+  /** The time until no scope settles any more. */
+  get settlingMs(): number {
+    return Math.max(0, this.#settledAt - this.#clock.now())
+  }
+
   /** Whether nothing is in flight, waits or settles. */
   get idle(): boolean {
     return this.#scopes.size === 0
@@ -367,6 +397,10 @@ export class InFlight {
     return this.#halted || scope.elsewhere || this.#hasOlder(scope)
   }
 
+  #waitsTooLong({ elsewhere, settling, newest }: Scope): boolean {
+    return this.#refusesLongWaits && (elsewhere || settling.some(({ token }) => token < newest))
+  }
+
   /** Whether older writes are in flight or settle here. */
   #hasOlder({ older, settling, newest }: Scope): boolean {
     return older.length > 0 || settling.some(({ token }) => token < newest)
@@ -374,6 +408,9 @@ export class InFlight {
 
   #settle(scope: Scope, token: Token, until: number): void {
     if (scope.settling.length === 0) this.#settlingScopes++
+    this.#settlesBegun++
+    this.#settledAt = Math.max(this.#settledAt, until)
+    if (scope.settling.some((old) => old.token === token && old.until >= until)) return
     // Drop entries that the new one makes superfluous.
     scope.settling = scope.settling.filter((old) => old.token < token || old.until > until)
     scope.settling.push({ token, until })
@@ -388,6 +425,8 @@ export class InFlight {
     }
     if (!this.#mustWait(scope)) {
       for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'go')
+    } else if (this.#waitsTooLong(scope)) {
+      for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
     }
     if (scope.onYielded.length > 0 && !this.#hasOlder(scope)) {
       for (const resolve of scope.onYielded.splice(0)) resolve()

@@ -94,7 +94,7 @@ export function createMetrics(gauges: Gauges) {
       },
     })
   gauge('fencing_ready', '1 if the store has answered since the start, otherwise 0.', () => Number(gauges.ready())) // prettier-ignore
-  gauge('fencing_settling_scopes', 'Scopes that newer owners have to wait for because the outcome of a write is unknown.', gauges.settlingScopes) // prettier-ignore
+  gauge('fencing_settling_scopes', 'Scopes that newer owners have to wait for because the upstream may still be working on a write.', gauges.settlingScopes) // prettier-ignore
   gauge('fencing_scopes', 'Scopes with a recorded mark.', gauges.scopes)
 
   const meters = new Map<string, RouteMeter>()
@@ -187,6 +187,12 @@ export function createMetrics(gauges: Gauges) {
     labelNames: ['route', 'reason'],
     registers,
   })
+  const settleExceeded = new Counter({
+    name: 'fencing_settle_exceeded_total',
+    help: 'Writes for which the upstream needed longer than the configured settle.',
+    labelNames: ['route'],
+    registers,
+  })
 
   return {
     registry,
@@ -200,12 +206,14 @@ export function createMetrics(gauges: Gauges) {
       of(route)
       staleWrites.inc({ route, mode }, 0)
       takeovers.inc({ route }, 0)
+      settleExceeded.inc({ route }, 0)
       for (const reason of UNKNOWN) unknownOutcomes.inc({ route, reason }, 0)
     },
     certificateExpires,
     staleWrites,
     takeovers,
     unknownOutcomes,
+    settleExceeded,
     barrierWait: new Histogram({
       name: 'fencing_barrier_wait_seconds',
       help: 'How long writes and leases waited for older writes to end. Those that did not have to wait are left out.',

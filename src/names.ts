@@ -43,22 +43,19 @@ export class Names {
   /** Counts a write, from before it is decided until `end`. Its route must not be held. */
   begin(route: string): void {
     const writes = this.#writes.get(route)
-    if (writes === undefined) this.#writes.set(route, { underWay: 1, onNone: [] })
+    if (writes === undefined)
+      this.#writes.set(route, { underWay: 1, settledAt: -Infinity, onNone: [] })
     else writes.underWay++
   }
 
-  end(route: string): void {
+  /** The write may still take effect for `settleMs`. */
+  end(route: string, settleMs = 0): void {
     const writes = this.#writes.get(route)
     if (writes === undefined || writes.underWay === 0) throw new Error('a write ends once')
+    if (settleMs > 0) writes.settledAt = Math.max(writes.settledAt, this.#clock.now() + settleMs)
     writes.underWay--
     if (writes.underWay > 0) return
     for (const resolve of writes.onNone.splice(0)) resolve()
-  }
-
-  /** The outcome of a write is unknown. It counts as under way until it has settled. */
-  settle(route: string): void {
-    this.begin(route)
-    this.#clock.after(this.#settings.settleMs, () => this.end(route))
   }
 
   /** Whether writes of the route have to wait for `released`. */
@@ -113,7 +110,7 @@ export class Names {
   }
 
   /**
-   * Resolves when no write of `routes` is under way. They have `takeoverTimeout` for that. Then they are
+   * Resolves when no write of `routes` is under way or settles. They have `takeoverTimeout` to end. Then they are
    * broken off, or a connection that stays open could hold the others up for ever.
    */
   async #endOf(routes: readonly string[], digests: Digests): Promise<void> {
@@ -133,6 +130,9 @@ export class Names {
       await new Promise<void>((resolve) => writes.onNone.push(resolve))
     }
     cancel()
+    const ends = routes.map((route) => this.#writes.get(route)?.settledAt ?? -Infinity)
+    const settlingMs = Math.max(...ends) - this.#clock.now()
+    if (settlingMs > 0) await new Promise<void>((resolve) => this.#clock.after(settlingMs, resolve))
   }
 }
 
@@ -140,6 +140,8 @@ const CUT_AGAIN_MS = 1_000
 
 interface Writes {
   underWay: number
+  /** Until then, writes that have ended may still take effect. */
+  settledAt: number
   /** Called when the last one has ended. */
   readonly onNone: (() => void)[]
 }

@@ -10,6 +10,8 @@ export interface About {
   readonly address?: string | undefined
   /** How each route names its scopes: a digest by the label of the route. */
   readonly names: Readonly<Record<string, string>>
+  /** It has stopped cleanly while writes were settling. `silenceMs` is the time that they had left. */
+  readonly stopped?: true
 }
 
 export interface Peer {
@@ -102,7 +104,16 @@ export class Peers {
 
   /** Where the others are reached. Undefined for those that do not say it. */
   get addresses(): readonly (string | undefined)[] {
-    return [...this.#all.values()].map(({ about }) => about.address)
+    return this.#notStopped.map(({ about }) => about.address)
+  }
+
+  /** Whether every other session has stopped cleanly. */
+  get haveAllStopped(): boolean {
+    return this.#notStopped.length === 0
+  }
+
+  get #notStopped(): readonly Peer[] {
+    return [...this.#all.values()].filter(({ about }) => about.stopped !== true)
   }
 
   find(session: string | undefined): Peer | undefined {
@@ -151,7 +162,7 @@ export class Peers {
     try {
       const about = { ...unknown, ...(JSON.parse(text) as Partial<About>) }
       // An earlier run over the same file. If its settings were replaced by longer times, these count.
-      const isReplaced = this.#me.sessionTtlMs === 0
+      const isReplaced = this.#me.sessionTtlMs === 0 && about.stopped !== true
       return isReplaced && about.silenceMs < this.#me.silenceMs
         ? { ...about, silenceMs: this.#me.silenceMs }
         : about

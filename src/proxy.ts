@@ -6,6 +6,7 @@ import type { Ending, Exchange, Forwarder, Outgoing } from './backend/exchange.t
 import { backendFields } from './backend/fields.ts'
 import { ReadAhead, uploadOf } from './backend/upload.ts'
 import { QUESTION_FIELD, type ReplicaDoor } from './admin/replica-door.ts'
+import { settleRuleOf, type SettleRule, type WaitSettings } from './config/settle.ts'
 import { logFailure } from './failure.ts'
 import type { Decision, Fence } from './fence.ts'
 import { Write, type InFlight, type Known } from './inflight.ts'
@@ -23,6 +24,7 @@ import { checkHead, type Framing } from './request/framing.ts'
 import type { Covered, Resolution, Routes } from './request/route.ts'
 import type { CompiledRoute } from './request/scope.ts'
 import { parsePresented, type Flaw, type Presented, type Seals } from './seal.ts'
+import { settleMsAfter } from './settle.ts'
 import { parseToken, type Token } from './token.ts'
 import type { Tracing } from './tracing.ts'
 
@@ -37,6 +39,7 @@ export interface ProxyParts {
   readonly unmatchedWrites: 'reject' | 'pass'
   /** The name of the field that carries the token, as configured. */
   readonly tokenHeader: string
+  readonly waits: WaitSettings
   readonly fence: Fence
   readonly inflight: InFlight
   /** Whether admitted writes may still be sent. Undefined if nobody shares the store. */
@@ -94,11 +97,10 @@ export class Proxy {
     for (const { label, config } of parts.routes.all) parts.metrics.expect(label, config.mode)
   }
 
-  /** Refuses every new request. Resolves when those under way have ended and no scope settles. */
+  /** Refuses every new request. Resolves when those under way have ended. */
   async stop(): Promise<void> {
     this.#stopping = true
     await this.whenQuiet()
-    await this.#parts.inflight.whenIdle()
     this.#parts.refusals.flush()
   }
 
@@ -112,11 +114,13 @@ export class Proxy {
   }
 
   /**
-   * Breaks off the writes that began here unfenced, but that `successor` would fence. Otherwise the WebSocket
-   * of a stale owner could go on for ever.
+   * Aborts the writes that began here unfenced, but that each of `successors` would fence. Otherwise the
+   * WebSocket of a stale owner could go on for ever.
    */
-  cutUnfenced(successor: Proxy): void {
-    for (const [exchange, request] of this.#unfenced) if (successor.#fences(request)) exchange.cut()
+  cutUnfenced(successors: readonly Proxy[]): void {
+    for (const [exchange, request] of this.#unfenced) {
+      if (successors.every((successor) => successor.#fences(request))) exchange.cut()
+    }
   }
 
   /** Resolves when no request is under way. */
@@ -347,21 +351,23 @@ export class Proxy {
       return
     }
     names.begin(label)
+    let settleMs = 0
     try {
-      await this.#admit(request, path, route, write, presented)
+      settleMs = await this.#admit(request, path, route, write, presented)
     } finally {
-      names.end(label)
+      names.end(label, settleMs)
     }
   }
 
+  /** Returns how long the write may still take effect. */
   async #admit(
     request: Request,
     path: string,
     route: CompiledRoute,
     write: Write,
     presented: Presented,
-  ): Promise<void> {
-    const { fence, inflight, names } = this.#parts
+  ): Promise<number> {
+    const { fence, inflight, waits, mayGoOn } = this.#parts
     const { label } = route
 
     // 3. Decide and record. A newer token is admitted only when its mark is on disk.
@@ -372,7 +378,7 @@ export class Proxy {
       deciding instanceof Promise ? await this.#wait(request, write, deciding, 'commit') : deciding
     if (decision.verdict !== 'admitted') {
       this.#report.notAdmitted(request, write, decision)
-      return
+      return 0
     }
 
     // 4. Wait at the barrier until older writes have ended.
@@ -382,31 +388,57 @@ export class Proxy {
     if (turn !== 'go') {
       await fence.giveBack(write)
       this.#report.notLetThrough(request, write, turn)
-      return
+      return 0
     }
 
     // 5. Forward, once. 6. Leave the barrier when the exchange with the backend is over.
     const meter = this.#parts.metrics.of(label)
     meter.inFlight++
     let ending: Ending = { kind: 'unknown', why: 'reset' }
+    let lastSentAt: number | undefined
+    let settleMs: number
     try {
       // The mark may have risen since the barrier opened.
       if (write.overtakenBy === undefined) {
         const began = performance.now()
-        const exchange = this.#send(request, path, write, 'accepted', this.#parts.mayGoOn)
+        const exchange = this.#send(
+          request,
+          path,
+          write,
+          'accepted',
+          mayGoOn,
+          route.config.onTakeover,
+        )
         write.exchange = exchange
         write.sentAt = began
+        write.settleMs = route.config.settle ?? waits.fence.settleMs
         ending = await exchange.ended
+        lastSentAt = exchange.lastSentAt
         this.#report.exchanged(request, label, began, ending)
       } else ending = { kind: 'unsent', why: 'overtaken' }
     } finally {
       write.exchange = undefined
       meter.inFlight--
-      inflight.end(write, ending.kind === 'unknown' ? 'unknown' : 'known')
-      if (ending.kind === 'unknown') names.settle(label)
+      const rule = this.#settleRule(request, route)
+      const sinceSentMs = lastSentAt === undefined ? 0 : performance.now() - lastSentAt
+      settleMs = settleMsAfter(ending, rule, sinceSentMs)
+      inflight.end(write, settleMs)
+      if (request.upgrade === undefined)
+        this.#report.settle.observe(label, rule, ending, sinceSentMs)
       if (ending.kind === 'unsent') await fence.giveBack(write)
     }
     this.#report.writeEnded(request, write, ending)
+    return settleMs
+  }
+
+  /** The rule in effect now. A reload may have changed it while the write was under way. */
+  #settleRule(request: Request, route: CompiledRoute): SettleRule {
+    const current = this.#successor?.()
+    if (current !== undefined) {
+      const named = current.#resolve(request, request.req.url ?? '')
+      if (named.kind === 'write') return current.#settleRule(request, named.route)
+    }
+    return settleRuleOf(this.#parts.waits, route.config)
   }
 
   /** The one token of the request, or why there is none. */
@@ -536,6 +568,7 @@ export class Proxy {
     write?: Known,
     result?: Result,
     mayGoOn?: () => boolean,
+    onTakeover?: Outgoing['onTakeover'],
   ): Exchange {
     const { forwarder, tunnel, tokenHeader } = this.#parts
     const { req, res, id, framing, upload, upgrade, fields } = request
@@ -560,6 +593,7 @@ export class Proxy {
       isWrite: write !== undefined,
       upgrade,
       mayGoOn,
+      onTakeover,
     })
   }
 

@@ -126,6 +126,7 @@ export class Replica {
   #known: About | undefined
   /** Wait until the engine has all of it. */
   readonly #onTold: (() => void)[] = []
+  readonly #onOpened: (() => void)[] = []
   #neighbour: Neighbour | undefined
   #leader: Leader | undefined
 
@@ -223,6 +224,11 @@ export class Replica {
     })
   }
 
+  /** Calls `listener` whenever a session opens. The store may have been replaced since the last one. */
+  onSessionOpened(listener: () => void): void {
+    this.#onOpened.push(listener)
+  }
+
   /** Whether this replica may act. Ask before a write is admitted, and before each piece of it is sent. */
   get isValid(): boolean {
     return this.#validUntil === Infinity || this.#now() < this.#validUntil
@@ -292,6 +298,11 @@ export class Replica {
     return this.#peers.settlingMs(this.#isShared ? 2 * this.#renewalMs : 0)
   }
 
+  /** Whether every other session in the store has stopped cleanly. */
+  get haveOthersStopped(): boolean {
+    return this.#peers.haveAllStopped
+  }
+
   /**
    * Raises a mark, or joins it. A scope can have one raise under way at a time. Rejects with a
    * `StoreError` if the engine cannot answer. The mark may have risen all the same.
@@ -359,10 +370,11 @@ export class Replica {
   }
 
   /**
-   * Commits what is left, ends the session and closes the engine. `clean`: nothing is in flight or
-   * settles, so nobody has to wait. Rejects with a `StoreError` if that could not be recorded.
+   * Commits what is left, ends the session and closes the engine. `clean`: nothing is in flight.
+   * If writes still settle for `settlingMs`, the session stays in the store with their presences, and the
+   * others evict it after that time. Rejects with a `StoreError` if the stop could not be recorded.
    */
-  async stop(clean: boolean): Promise<void> {
+  async stop(clean: boolean, settlingMs = 0): Promise<void> {
     this.#isStopping = true
     // The start has failed before this session began, so there is none to end.
     if (this.#neighbour === undefined) return this.#engine.close()
@@ -373,8 +385,19 @@ export class Replica {
     try {
       if (!clean || !this.#isOpen) return
       const commit = this.#draft(NO_CHANGES, [])
-      const buries = [{ session: this.#session, number: commit.number }]
-      await this.#engine.commit({ ...commit, buries })
+      if (settlingMs > 0) {
+        const silenceMs = Math.ceil(settlingMs / (this.#isShared ? 1 - CLOCK_ERROR : 1))
+        const about: About = {
+          ...(this.#known ?? this.#about),
+          sessionTtlMs: 0,
+          silenceMs,
+          stopped: true,
+        }
+        await this.#engine.commit({ ...commit, tells: JSON.stringify(about) })
+      } else {
+        const buries = [{ session: this.#session, number: commit.number }]
+        await this.#engine.commit({ ...commit, buries })
+      }
     } finally {
       await this.#engine.close()
     }
@@ -493,9 +516,8 @@ export class Replica {
       return
     }
     for (const peer of silent) {
-      if (peer !== undefined && this.#peers.find(peer.session) === undefined) {
-        this.#events.buried(peer.about.address)
-      }
+      if (peer === undefined || peer.about.stopped === true) continue
+      if (this.#peers.find(peer.session) === undefined) this.#events.buried(peer.about.address)
     }
     this.#follow(master)
     this.#answered = number
@@ -562,6 +584,7 @@ export class Replica {
 
   /** The session is valid: for the first time, still, or again. */
   #begin(): void {
+    if (!this.#isOpen) for (const listener of this.#onOpened) listener()
     this.#isOpen = true
     if (!this.#hasBegun) {
       this.#hasBegun = true

@@ -20,6 +20,7 @@ import type { RefusalLog } from './refusal-log.ts'
 import type { Clients } from './request/client.ts'
 import { readablePath } from './request/target.ts'
 import type { Flaw } from './seal.ts'
+import { SettleWarnings } from './settle-warnings.ts'
 import { formatToken, type Token } from './token.ts'
 import type { Tracing } from './tracing.ts'
 
@@ -60,6 +61,7 @@ export interface ReportParts {
  * in `proxy.ts`.
  */
 export class Report {
+  readonly settle: SettleWarnings
   readonly #metrics: Metrics
   readonly #log: Log
   readonly #refusals: RefusalLog
@@ -68,6 +70,7 @@ export class Report {
   readonly #tracing: Tracing | undefined
 
   constructor({ metrics, log, refusals, history, clients, tracing }: ReportParts) {
+    this.settle = new SettleWarnings({ metrics, log, history })
     this.#metrics = metrics
     this.#log = log
     this.#refusals = refusals

@@ -9,7 +9,7 @@ export interface Lasting extends Omit<ProxyParts, Changing> {
   createForwarder(settings: ForwardSettings): Forwarder
 }
 
-type Changing = 'routes' | 'unmatchedWrites' | 'tokenHeader' | 'forwarder' | 'tunnel'
+type Changing = 'routes' | 'unmatchedWrites' | 'tokenHeader' | 'forwarder' | 'tunnel' | 'waits'
 
 /**
  * What a request meets that depends on the configuration. When this is read again, a new revision takes
@@ -28,7 +28,7 @@ class Revision {
     this.tunnel = createTunnel(forwarding)
     const { forwarder, tunnel } = this
     const parts = { routes, unmatchedWrites, tokenHeader: token.header, forwarder, tunnel }
-    this.proxy = new Proxy({ ...lasting, ...parts })
+    this.proxy = new Proxy({ ...lasting, ...parts, waits: config })
   }
 
   async close(): Promise<void> {
@@ -43,6 +43,8 @@ export class Revisions {
   readonly #lasting: Lasting
   #current: Revision
   readonly #earlier = new Set<Revision>()
+  /** For each reload whose timer still runs: its proxy and all later ones. */
+  readonly #sinceReloads = new Set<Proxy[]>()
 
   constructor(lasting: Lasting, ...config: FromConfig) {
     this.#lasting = lasting
@@ -58,14 +60,25 @@ export class Revisions {
     this.#current = new Revision(this.#lasting, ...config)
     this.#earlier.add(before)
     void this.#retire(before)
-    // What goes on unfenced has as long to end as a newer owner would wait for it.
-    const cut = () => {
-      for (const { proxy } of this.#earlier) proxy.cutUnfenced(this.#current.proxy)
-    }
-    setTimeout(cut, config[0].fence.takeoverTimeoutMs).unref()
+    this.#cutUnfencedAfter(config[0].fence.takeoverTimeoutMs)
   }
 
-  /** Refuses every new request. Resolves when those under way have ended and no scope settles. */
+  /**
+   * An unfenced write has as long to end as a newer owner would wait for it, counted from the reload
+   * since which it would be fenced. So this timer leaves alone what only a later reload fences.
+   */
+  #cutUnfencedAfter(ms: number): void {
+    const since: Proxy[] = []
+    this.#sinceReloads.add(since)
+    for (const proxies of this.#sinceReloads) proxies.push(this.#current.proxy)
+    const cut = () => {
+      this.#sinceReloads.delete(since)
+      for (const { proxy } of this.#earlier) proxy.cutUnfenced(since)
+    }
+    setTimeout(cut, ms).unref()
+  }
+
+  /** Refuses every new request. Resolves when those under way have ended. */
   async stop(): Promise<void> {
     // Upgraded connections would not end by themselves.
     for (const { tunnel } of this.#all) void tunnel.close()

@@ -14,6 +14,7 @@ import {
 import { monotonicClock, within, type Clock } from './clock.ts'
 import type { Config } from './config/config.ts'
 import { formatPlace } from './config/kinds.ts'
+import { configWarnings } from './config/warnings.ts'
 import { reportReplica } from './fence-report.ts'
 import { openHistory } from './history/open.ts'
 import { InFlight } from './inflight.ts'
@@ -43,8 +44,8 @@ export interface Running {
   /** Resolves if the process cannot go on. */
   readonly died: Promise<Error>
   /**
-   * Refuses new requests, and waits until those under way have ended and nothing settles, for
-   * `shutdownTimeout` at the most. Then records in the store whether all had ended, and closes.
+   * Refuses new requests, and waits until those under way have ended, for `shutdownTimeout` at the
+   * most. Then records in the store whether all had ended and what still settles, and closes.
    * Calling it again returns the same promise.
    */
   close(): Promise<Stopped>
@@ -92,6 +93,9 @@ const BUILDERS: Builders = {
 
 /** So long a stop waits for the collector of spans. */
 const LAST_SPANS_MS = 1_000
+
+/** A stop waits for a settle time up to this long. A longer one is recorded in the store. */
+const SHORT_SETTLE_MS = 2_000
 
 /** So long the metrics wait for the store. */
 const COUNT_WITHIN_MS = 200
@@ -275,6 +279,7 @@ export async function serve(
     void replica.start(fence, leader, advertised(config, addresses.data))
   }
   logStart(log, config, addresses)
+  logWarnings(log, config)
   history.note({ event: 'started' })
 
   let reloaded: Promise<unknown> = Promise.resolve()
@@ -289,6 +294,7 @@ export async function serve(
     current = next
     const needRestart = needingRestart(wanted, config)
     logReload(log, renamed, needRestart)
+    logWarnings(log, next)
     history.note({ event: 'reloaded' })
     return { needRestart, renamed }
   }
@@ -305,13 +311,22 @@ export async function serve(
     const drained = Promise.all(listeners.map((listener) => listener.drain())).then(() => undefined)
     await within(build.clock, current.shutdownTimeoutMs, drained)
     leaseDoor?.stop()
-    const inTime = await within(build.clock, until - build.clock.now(), revisions.stop())
+    const cancel = build.clock.after(SHORT_SETTLE_MS, () => inflight.refuseLongWaits())
+    await within(build.clock, until - build.clock.now(), revisions.stop())
+    cancel()
+    inflight.refuseLongWaits()
+    if (inflight.settlingMs <= SHORT_SETTLE_MS) {
+      await within(build.clock, until - build.clock.now(), inflight.whenIdle())
+    }
+    const { settlesBegun } = inflight
     await stopParts()
     // Writes that were cut off before they were sent give their tokens back, as long as the store is open.
-    await within(build.clock, LEAST_COMMIT_MS, revisions.whenQuiet())
+    const isQuiet = await within(build.clock, LEAST_COMMIT_MS, revisions.whenQuiet())
     // If only reads were cut off, or writes of which nothing was sent, the stop is still clean.
-    const allEnded = !halted && (inTime || inflight.idle)
-    const stopped = await endSession(replica, allEnded, log)
+    const allEnded =
+      !halted && (inflight.idle || (isQuiet && inflight.settlesBegun === settlesBegun))
+    inflight.close()
+    const stopped = await endSession(replica, allEnded, inflight.settlingMs, log)
     history.note({ event: 'stopped', result: stopped.clean ? 'clean' : 'unclean' })
     await history.close()
     return stopped
@@ -409,8 +424,19 @@ function countScopes(engine: () => Engine, clock: Clock): () => Promise<number> 
   }
 }
 
-function warnOfSettling({ settlingMs }: Replica, log: Log): void {
+function logWarnings(log: Log, config: Config): void {
+  for (const warning of configWarnings(config)) log.warn({ event: 'config_warning' }, warning)
+}
+
+function warnOfSettling({ settlingMs, haveOthersStopped }: Replica, log: Log): void {
   if (settlingMs === 0) return
+  if (haveOthersStopped) {
+    log.info(
+      { event: 'settle_resumed', settleMs: Math.ceil(settlingMs) },
+      'writes were settling when the previous run stopped: takeovers of their scopes wait for the remaining time',
+    )
+    return
+  }
   log.warn(
     { event: 'unclean_start', settleMs: Math.ceil(settlingMs) },
     'the previous run did not stop cleanly: takeovers of the scopes that it used wait until what it left in flight has settled',
@@ -432,16 +458,24 @@ function logStart(log: Log, config: Config, addresses: Running['addresses']): vo
 }
 
 /** Closes the store, and records in it whether every write had ended. */
-async function endSession(replica: Replica, allEnded: boolean, log: Log): Promise<Stopped> {
+async function endSession(
+  replica: Replica,
+  allEnded: boolean,
+  settlingMs: number,
+  log: Log,
+): Promise<Stopped> {
   try {
-    await replica.stop(allEnded)
+    await replica.stop(allEnded, settlingMs)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
     log.info({ event: 'stopped', clean: false, err: error }, STOPPED_UNCLEANLY)
     return { clean: false, why: `the stop could not be recorded: ${error.message}` }
   }
   if (allEnded) {
-    log.info({ event: 'stopped', clean: true }, 'stopped; nothing is in flight')
+    log.info(
+      { event: 'stopped', clean: true, settleMs: Math.ceil(settlingMs) },
+      'stopped; nothing is in flight',
+    )
     return { clean: true }
   }
   log.info({ event: 'stopped', clean: false }, STOPPED_UNCLEANLY)

@@ -6,6 +6,7 @@ import { ReplicaDoor } from './admin/replica-door.ts'
 import type { BackendTls, Forwarder, ForwardSettings } from './backend/exchange.ts'
 import type { Clock } from './clock.ts'
 import type { Config } from './config/config.ts'
+import { crashSettleMs } from './config/settle.ts'
 import { Fence } from './fence.ts'
 import { reportTakeovers } from './fence-report.ts'
 import type { History } from './history/history.ts'
@@ -86,6 +87,7 @@ export function createTraffic(
   const isShared = config.store.type !== 'sqlite'
   // Replicas also use the key to know each other.
   const seals = new Seals(engine, clock, settings.fence.commitTimeoutMs)
+  replica.onSessionOpened(() => seals.forgetKey())
   if (settings.leaseDoor !== undefined) {
     const events = reportLeases(metrics, log, history)
     leases = new Leases(fence, inflight, replica, settings.leases, clock, events)
@@ -185,6 +187,7 @@ function routesOf({ routes, token }: Config, log: Log): Routes {
 }
 
 /** What the other replicas, and the next run, have to know. */
-export function aboutOf({ fence, routes, leases }: Config) {
-  return { settleMs: fence.settleMs, names: namingOf(routes, leases !== undefined) }
+export function aboutOf(config: Config) {
+  const { routes, leases } = config
+  return { settleMs: crashSettleMs(config), names: namingOf(routes, leases !== undefined) }
 }

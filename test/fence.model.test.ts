@@ -105,7 +105,7 @@ const BROKEN: Record<string, Broken> = {
   'overlapping takeovers forgotten by a crash': { seed: 17, engine: forgettingOlder },
   'the place given up when the client leaves': {
     seed: 1,
-    onLeave: (inflight, write) => inflight.end(write, 'known'),
+    onLeave: (inflight, write) => inflight.end(write, 0),
   },
 }
 

@@ -5,7 +5,7 @@ import { InFlight, Write } from '../src/inflight.ts'
 import { joinToken } from '../src/token.ts'
 
 test('a scope is forgotten when a newer owner overtakes writes that waited for other replicas alone', async () => {
-  const settings = { takeoverTimeoutMs: 60_000, settleMs: 0, maxWaiting: 10 }
+  const settings = { takeoverTimeoutMs: 60_000, maxWaiting: 10 }
   const inflight = new InFlight(settings, monotonicClock)
   const write = new Write('/jobs/17', joinToken(0n, 41n), 'jobs', false)
   assert.ok(inflight.enter(write, true))

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { Clock } from '../src/clock.ts'
 import { Fence, type Decision } from '../src/fence.ts'
-import { InFlight, Write, type BarrierSettings, type Outcome } from '../src/inflight.ts'
+import { InFlight, Write, type BarrierSettings } from '../src/inflight.ts'
 import { Replica } from '../src/replica.ts'
 import {
   StoreError,
@@ -212,7 +212,10 @@ export function linkTo(engine: MemoryEngine): Link {
 
 const NO = new StoreError('the engine said no')
 
-export const SETTINGS: BarrierSettings = { takeoverTimeoutMs: 100, settleMs: 50, maxWaiting: 100 }
+/** After an unknown outcome, the write may still be applied. */
+type Outcome = 'known' | 'unknown'
+
+export const SETTINGS = { takeoverTimeoutMs: 100, settleMs: 50, maxWaiting: 100 }
 
 /** Of a session, if several replicas share the engine. */
 const SESSION_TTL_MS = 100
@@ -404,7 +407,7 @@ export class World {
       this.#begin(write, node)
       return
     }
-    if (turn === 'go') inflight.end(write, 'known')
+    if (turn === 'go') inflight.end(write, 0)
     const { failures } = link
     const { isValid } = replica
     const late = this.clock.now() + SETTINGS.takeoverTimeoutMs
@@ -487,9 +490,10 @@ export class World {
     const index = sending.indexOf(write)
     if (index === -1) return
     sending.splice(index, 1)
-    this.#landsUntil(write, this.clock.now() + (outcome === 'known' ? 0 : SETTINGS.settleMs))
+    const settleMs = outcome === 'known' ? 0 : SETTINGS.settleMs
+    this.#landsUntil(write, this.clock.now() + settleMs)
     write.exchange = undefined
-    inflight.end(write, outcome)
+    inflight.end(write, settleMs)
   }
 
   /** What was sent may take effect until then, unless more of it is sent. */
@@ -538,12 +542,13 @@ export class World {
     this.#nodes[at % this.#nodes.length] = this.#boot()
   }
 
-  /** A stop with nothing in flight and nothing settling, and a new start. */
+  /** A stop with nothing in flight, and a new start. Writes may still settle. */
   async restartCleanly(at = 0): Promise<void> {
-    const { process, inflight, replica, fence, link } = this.node(at)
-    if (process.state !== 'running' || !inflight.idle || link.pending > 0) return
+    const { process, inflight, replica, fence, link, sending, waiting } = this.node(at)
+    if (process.state !== 'running' || sending.length + waiting.length > 0 || link.pending > 0)
+      return
     fence.close()
-    const stopped = replica.stop(true).catch(() => undefined)
+    const stopped = replica.stop(true, inflight.settlingMs).catch(() => undefined)
     await this.#smoothly(() => stopped)
     process.state = 'dead'
     this.#nodes[at % this.#nodes.length] = this.#boot()

@@ -2,6 +2,9 @@
 # The name of a repository may have several segments.
 upstream:
   url: http://127.0.0.1:5000
+fence:
+  # A registry responds 202 when the work is done, so that status is not listed.
+  settleAfter: [502, 504]
 routes:
   - path: /v2/{repository**}/blobs/uploads/**
     scope: /v2/{repository}

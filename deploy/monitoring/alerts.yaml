@@ -79,6 +79,19 @@ groups:
             "fencing-proxy history --event outcome_unknown" names them. With the reason "reset", the API closed the
             connection: look for crashes and restarts. With "timeout", it took longer than upstream.responseTimeout.
 
+      # One such write is enough: it shows that the guarantee would not survive a crash.
+      - alert: FencingProxySettleTooShort
+        expr: sum by (namespace, job, route) (increase(fencing_settle_exceeded_total[1h])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: deploy/RUNBOOK.md#fencingproxysettletooshort
+          summary: Writes to {{ $labels.route }} take longer than settle
+          description: >-
+            After a crash or a store outage, such a write can land after a newer owner's. The log lines
+            settle_too_short have the durations. Set settle above the longest write, including its time in the
+            API's queue, and reload.
+
       # Replicas are added up, because the old owner and the new one may use different ones.
       - alert: FencingProxyStaleWrites
         expr: >-

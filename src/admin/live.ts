@@ -120,7 +120,7 @@ export class LiveScopes {
   }
 
   /** Nothing for a lease that waits at the barrier. Who asks for it is in `asking`. */
-  #describe({ token, sender, exchange }: Write, since: number): WriteView[] {
+  #describe({ token, sender, exchange, settleMs }: Write, since: number): WriteView[] {
     if (sender === undefined) return []
     const { requestId, method, path, remote, client, traceId } = sender()
     const endsBy = exchange?.endsBy
@@ -132,6 +132,7 @@ export class LiveScopes {
         ...(traceId !== undefined && { traceId }),
         since: this.#timeOf(Math.min(since, this.#clock.now())),
         ...(endsBy !== undefined && { endsBy: this.#timeOf(endsBy) }),
+        ...(settleMs !== undefined && { settleMs }),
       },
     ]
   }

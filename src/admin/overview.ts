@@ -44,12 +44,13 @@ export async function overviewOf(parts: OverviewParts): Promise<Overview> {
       if (!(error instanceof HistoryError)) throw error
       return []
     })
-  const [total, busy, told, refusals, takeovers] = await Promise.all([
+  const [total, busy, told, refusals, takeovers, slow] = await Promise.all([
     marks.count(),
     askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
     find({ events: TOLD_TO_WAIT, since: now - LATELY_MS, limit: MOST_BUSY }),
     find({ events: REFUSALS, since: now - RECENT_MS, limit: 10 * MOST }),
     find({ events: [...TAKEOVERS, ...LEASE_ENDS], since: now - RECENT_MS, limit: 10 * MOST }),
+    find({ events: ['settle_too_short'], since: now - RECENT_MS, limit: MOST }),
   ])
   const names = new Set(busy.replies.flatMap(({ answer }) => answer))
   const live = await askAll(local, others, 'read', [...names])
@@ -94,6 +95,7 @@ export async function overviewOf(parts: OverviewParts): Promise<Overview> {
       ...recent.filter((entry) => !isTakeover(entry)).slice(0, MOST),
       ...recent.filter(isTakeover).slice(0, MOST),
     ],
+    settleTooShort: [...new Map(slow.toReversed().map((entry) => [entry.route, entry])).values()],
     replicas: busy.others,
   }
 }

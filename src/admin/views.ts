@@ -11,7 +11,7 @@ export interface ScopeList {
   readonly next: string | null
   /** How many scopes have a mark. */
   readonly total: number
-  /** How long every takeover still has to wait because the last stop was not clean. */
+  /** How long takeovers may still have to wait for writes of an earlier run or a dead replica. */
   readonly settlingMs: number
   /** Why scopes are missing: the store does not answer, and these are only those in memory. */
   readonly trouble?: string
@@ -87,6 +87,8 @@ export interface WriteView extends Raiser {
   readonly since: string
   /** When the proxy gives up on it, if the backend stays silent until then. */
   readonly endsBy?: string
+  /** How long newer owners wait after that. */
+  readonly settleMs?: number
   /** The replica that it is at, if that is another one than the one that answers. */
   readonly replica?: string
 }
@@ -111,6 +113,8 @@ export interface Overview {
   readonly busy: readonly ScopeView[]
   /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result. */
   readonly recent: readonly HistoryEntry[]
+  /** For each route, the last write within an hour that took longer than its `settle`. */
+  readonly settleTooShort?: readonly HistoryEntry[]
   /** The other replicas that were asked. */
   readonly replicas: readonly ReplicaView[]
 }

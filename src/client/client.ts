@@ -28,7 +28,7 @@ export interface ClientOptions {
   readonly tokenHeader?: string | undefined
   /**
    * `fence.takeoverTimeout` of the sidecar. So long a lease may wait for older writes to end, also
-   * without a `wait`, before the service answers. Default: `30s`.
+   * without a `wait`, before the service answers. Default: `70s`.
    */
   readonly takeoverTimeout?: string | undefined
   /** Sends all requests. Default: the global `fetch`. */
@@ -96,7 +96,7 @@ export class FencingClient {
    */
   constructor(baseUrl: string | URL, options: ClientOptions = {}) {
     const { prefix = '/_fencing', tokenHeader = 'Fencing-Token', fetch } = options
-    const { takeoverTimeout = '30s' } = options
+    const { takeoverTimeout = '70s' } = options
     const base = new URL(baseUrl)
     if (base.href !== `${base.origin}/`) {
       throw new TypeError(

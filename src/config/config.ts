@@ -30,6 +30,7 @@ import {
 import { describeFound, formatPath, nearest, type Mistake } from './mistake.ts'
 import { FIELD_NAME, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
+import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
 import { gather, type Given, type Key, type Sources } from './sources.ts'
 import { store, STORE_TYPES, STORES } from './store.ts'
 import { clientTls, serverTls } from './tls.ts'
@@ -136,6 +137,11 @@ const expression = z.string({ error: EXPRESSION }).superRefine((text, context) =
   if ('mistake' in values) context.addIssue(values.mistake)
 })
 
+const STATUS = 'must be a status from 200 to 599'
+const statuses = z.array(z.int({ error: STATUS }).min(200, STATUS).max(599, STATUS), {
+  error: 'must be a list of statuses, such as [202, 502, 504], or [] for none',
+})
+
 const route = mapping({
   path: pathPattern,
   segments: z
@@ -149,6 +155,9 @@ const route = mapping({
   missingToken: choice('reject', 'pass').default('reject'),
   repeat: choice('many', 'once').default('many'),
   mode: choice('enforce', 'observe', 'pass').default('enforce'),
+  settle: duration(0).optional(),
+  settleAfter: statuses.optional(),
+  onTakeover: choice('abort', 'finish').optional(),
   caseInsensitive: yesOrNo().default(false),
   allow: z
     .array(z.enum(ALLOWABLE, { error: `must be one of ${ALLOWABLE.join(' ')}` }), {
@@ -173,6 +182,7 @@ const checkedRoute = route.superRefine(
     for (const segment of pattern.segments)
       if (segment.kind === 'name') names.set(segment.name, segment)
     checkCharacters(settings, context)
+    checkUnfenced(settings, context)
     checkSegments(settings, names, context)
     if (settings.scope !== undefined) checkScope(settings.scope, names, context)
     else if (settings.mode !== 'pass' && pattern.segments.some(({ kind }) => kind === 'any')) {
@@ -191,6 +201,14 @@ function checkCharacters({ path, allow }: RouteSettings, context: z.RefinementCt
     if (!path.includes(character) || allow.includes(character)) continue
     const message = `never matches: a target with ${character} is refused, unless allow lists it`
     report(context, ['path'], message)
+  }
+}
+
+function checkUnfenced(settings: RouteSettings, context: z.RefinementCtx): void {
+  if (settings.mode !== 'pass') return
+  for (const key of ['settle', 'settleAfter', 'onTakeover'] as const) {
+    if (settings[key] === undefined) continue
+    report(context, [key], 'has no effect with mode: pass, which fences nothing; remove it')
   }
 }
 
@@ -324,7 +342,7 @@ const ADVERTISED =
 /** Hosts that stand for every address of the machine: 0.0.0.0, :: and its longer forms. */
 const EVERY_ADDRESS = /^[0.:]+$/
 
-const SETTLE = 'must be given if replicas share the store: choose more than the longest time that the API works on one request' // prettier-ignore
+const SETTLE = 'must be given if replicas share the store: choose more than the longest time that the API works on one request, including the time in its queue' // prettier-ignore
 
 /** What a shared store needs. These also match if other settings are invalid. */
 const SharedStore = z.object({ type: z.enum(['postgres', 'etcd']) })
@@ -375,6 +393,7 @@ const Settings = mapping({
   fence: mapping({
     takeoverTimeout: duration(0).optional(),
     settle: duration(0).optional(),
+    settleAfter: statuses.default([202, 502, 504]),
     maxWaiting: count(0).default(1024),
   }).prefault({}),
   leases: leases.optional(),
@@ -412,23 +431,18 @@ const Settings = mapping({
 
 /** Fills in the defaults that depend on other settings. */
 function fillIn(settings: z.output<typeof Settings>) {
-  const { listen, fence } = settings
+  const { listen } = settings
   const routes = settings.routes.map((route) =>
     route.mode === 'pass' ? route : { ...route, scope: scopeOf(route) },
   )
-  const settle = fence.settle ?? 5_000
-  const others = { ...settings, routes }
+  const takeoverTimeout = settings.fence.takeoverTimeout ?? defaultTakeoverTimeoutMs(settings)
+  const others = { ...settings, routes, fence: { ...settings.fence, takeoverTimeout } }
   if (settings.store.type === 'postgres' || settings.store.type === 'etcd') {
-    // The writes of a replica that died end only then.
-    const burial = settings.store.sessionTtl + settle + 5_000
-    const takeoverTimeout =
-      fence.takeoverTimeout ?? Math.min(Math.max(30_000, burial), MAX_DURATION_MS)
     return {
       ...others,
       store: settings.store,
       data: settings.data ?? DATA,
       advertise: settings.advertise ?? ('path' in listen || EVERY_ADDRESS.test(listen.host) ? undefined : listen), // prettier-ignore
-      fence: { ...fence, settle, takeoverTimeout },
     }
   }
   const path = settings.store.path ?? join(settings.data ?? DATA, 'fence.db')
@@ -436,7 +450,27 @@ function fillIn(settings: z.output<typeof Settings>) {
     ...others,
     store: { ...settings.store, type: 'sqlite' as const, path },
     data: settings.data ?? dirname(path),
-    fence: { ...fence, settle, takeoverTimeout: fence.takeoverTimeout ?? 30_000 },
+  }
+}
+
+/** Outlasts the longest wait for older writes, with time to spare for the commits. */
+function defaultTakeoverTimeoutMs(settings: z.output<typeof Settings>): number {
+  const { upstream, store, fence, routes } = settings
+  const waitMs = longestWaitMs({
+    upstream: { responseTimeoutMs: upstream.responseTimeout },
+    store: 'sessionTtl' in store ? completeStore(store) : { type: 'sqlite' },
+    fence: settleOf(fence),
+    routes,
+  })
+  return Math.min(Math.max(30_000, waitMs + 5_000), MAX_DURATION_MS)
+}
+
+/** `fillIn` leaves `settle` out: no configured value means the same as its default. */
+function settleOf({ settle, settleAfter }: z.output<typeof Settings>['fence']) {
+  return {
+    settleMs: settle ?? DEFAULT_SETTLE_MS,
+    isSettleConfigured: settle !== undefined,
+    settleAfter,
   }
 }
 
@@ -490,7 +524,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
     },
     fence: {
       takeoverTimeoutMs: fence.takeoverTimeout,
-      settleMs: fence.settle,
+      ...settleOf(fence),
       /** Per scope. */
       maxWaiting: fence.maxWaiting,
     },
@@ -548,16 +582,19 @@ function keysOf(schema: z.core.$ZodType, path: readonly string[] = []): Key[] {
   if (shape !== undefined) {
     return Object.entries(shape).flatMap(([key, value]) => keysOf(value, [...path, key]))
   }
-  if (inner instanceof z.ZodArray) {
-    if (shapeOf(inner._zod.def.element) !== undefined) return []
-    return [{ path, fromText: (text) => text.split(',').map((item) => item.trim()) }]
+  if (inner instanceof z.ZodArray && shapeOf(inner.element) !== undefined) return []
+  return [{ path, fromText: (text) => fromText(inner, text) }]
+}
+
+/** The value that the text of a variable stands for. */
+function fromText(schema: z.core.$ZodType, text: string): unknown {
+  if (schema instanceof z.ZodArray) {
+    if (text === '[]') return []
+    return text.split(',').map((item) => fromText(schema.element, item.trim()))
   }
-  const fromText = (text: string) => {
-    if (inner instanceof z.ZodNumber && /^[0-9]+$/.test(text)) return Number(text)
-    if (inner instanceof z.ZodBoolean && /^(true|false)$/.test(text)) return text === 'true'
-    return text
-  }
-  return [{ path, fromText }]
+  if (schema instanceof z.ZodNumber && /^[0-9]+$/.test(text)) return Number(text)
+  if (schema instanceof z.ZodBoolean && /^(true|false)$/.test(text)) return text === 'true'
+  return text
 }
 
 const KEYS = keysOf(Settings)

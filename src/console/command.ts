@@ -166,7 +166,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
   if (json) return host.print('\n]}\n')
   if (list.trouble !== undefined) host.note(plain(list.trouble))
   if (list.settlingMs > 0) {
-    host.note(`The last stop was not clean, so newer owners still wait for ${duration(list.settlingMs)}.`) // prettier-ignore
+    host.note(`Writes of an earlier run may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`) // prettier-ignore
   }
   if (listed > 0) suggest(it, 'To see who waits, and for what', 'fencing-proxy scopes --waiting')
   else if (list.total === 0) {

@@ -21,6 +21,7 @@ const TONES: Readonly<Record<HistoryEvent, Tone | undefined>> = {
   barrier_timeout: 'wait',
   superseded: undefined,
   outcome_unknown: 'wait',
+  settle_too_short: 'wait',
   released_by_hand: 'strong',
   raised_by_hand: 'strong',
   left_out: undefined,

@@ -5,6 +5,7 @@ import type { Command } from 'commander'
 import type { Config } from '../config/config.ts'
 import { MAX_PART } from '../token.ts'
 import { formatDuration } from '../config/duration.ts'
+import { crashSettleMs } from '../config/settle.ts'
 import { StoreError, type StoreEvents } from './store.ts'
 import { migrate, type Migrated } from './migrate.ts'
 import { openShared, openStore, type SharedStore } from './open.ts'
@@ -90,7 +91,7 @@ async function runRestore(
 ) {
   const config = host.load(configFile, data)
   if (config === undefined) return
-  const { store, fence } = config
+  const { store } = config
   if (store.type !== 'sqlite') {
     host.fail('usage', restoreOf(store))
     return
@@ -98,7 +99,7 @@ async function runRestore(
   const isElsewhere = store.path === join('data', 'fence.db') && !existsSync('data') && existsSync(INSTALLED) // prettier-ignore
   const path = isElsewhere ? join(INSTALLED, 'fence.db') : store.path
   try {
-    const restored = await restore(file, path, fence.settleMs, (words) => host.say(words))
+    const restored = await restore(file, path, crashSettleMs(config), (words) => host.say(words))
     for (const words of tellRestored(restored, file, path)) host.say(words)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
@@ -159,7 +160,7 @@ async function runMigrate(host: Host, file: string | undefined, path: string) {
     }
     const { engine: from } = await openStore({ type: 'sqlite', path, create: false }, events)
     try {
-      const migrated = await migrate(from, to, config.fence.settleMs, (words) => host.say(words))
+      const migrated = await migrate(from, to, crashSettleMs(config), (words) => host.say(words))
       for (const words of resultOf(migrated, store)) host.say(words)
     } finally {
       await from.close()
@@ -204,7 +205,7 @@ async function runResume(host: Host, file: string | undefined, text: string) {
   await withShared(host, config, async (engine, store) => {
     // The replicas have stopped, but what they had sent may still be applied, and the store may have
     // forgotten it.
-    const waitMs = store.sessionTtlMs + config.fence.settleMs
+    const waitMs = store.sessionTtlMs + crashSettleMs(config)
     host.say(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
     await new Promise((resolve) => setTimeout(resolve, waitMs))
     await engine.resume(generation)

@@ -1,5 +1,4 @@
-import type { Settings } from '../admin/views.ts'
-import { called, isNobodys, mistakesIn, urgencyOf, type Hindrance, type Late, type Mistake, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import { called, isNobodys, mistakesIn, settleMsOf, urgencyOf, type Hindrance, type Late, type Mistake, type Situation, type Waiting } from './situation.ts' // prettier-ignore
 import { MINUTE, clockTime, command, duration, readable } from './words.ts'
 
 export interface Advice {
@@ -49,12 +48,12 @@ function onWaiting(situation: Situation, first: Waiting, hindrance: Hindrance): 
   const { goesOnBy } = hindrance
   switch (hindrance.is) {
     case 'writes':
-      return onOpenWrites(situation, first, goesOnBy, settings)
+      return onOpenWrites(situation, first, goesOnBy, settleMsOf(hindrance.writes, settings))
     case 'settling':
       return [
         {
           what: 'Nothing.',
-          why: `The API gets ${duration(settings.settleMs)} to finish what it may have received. Then ${first.who} writes.`,
+          why: `The API gets another ${duration(hindrance.goesOnBy - now)} to finish what it may have received. Then ${first.who} writes.`,
         },
       ]
     case 'unseen':
@@ -102,9 +101,8 @@ function onOpenWrites(
   { now }: Situation,
   { who }: Waiting,
   goesOnBy: number | undefined,
-  { settleMs }: Settings,
+  settleMs: number,
 ): Advice[] {
-  const settled = `${who} writes ${duration(settleMs)} later`
   const givesUpAt = goesOnBy === undefined ? undefined : goesOnBy - settleMs
   const wait =
     givesUpAt === undefined
@@ -117,7 +115,7 @@ function onOpenWrites(
     wait,
     {
       what: 'Or restart the API, if it hangs.',
-      why: `That ends the old write, and ${settled}.`,
+      why: `That ends the old write, and ${who} writes once it has settled.`,
     },
     {
       what: 'Do not restart this proxy.',

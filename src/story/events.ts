@@ -180,6 +180,7 @@ function tell(situation: Situation, entry: HistoryEntry): StoryEvent | undefined
     case 'started':
     case 'stopped':
     case 'reloaded':
+    case 'settle_too_short':
       // They are of no scope.
       return undefined
     default:

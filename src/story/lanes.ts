@@ -141,7 +141,8 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const openFor = now - Math.min(...view.writes.filter(({ token }) => token === owner.token).map(({ since }) => Date.parse(since))) // prettier-ignore
   if (openFor > LONG) return { text: `no answer for ${duration(openFor)}`, tone: 'wait' }
   if (hindrance?.is === 'settling' && hindrance.token === owner.token) {
-    return { text: 'write broke off', tone: 'wait' }
+    const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
+    return { text: isUnknown ? 'write broke off' : 'write settles', tone: 'wait' }
   }
   const tooLate = late.findLast((each) => each.owner === owner)
   if (tooLate !== undefined) {

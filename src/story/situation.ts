@@ -191,9 +191,14 @@ function refusedAsks(history: readonly HistoryEntry[]) {
   return asks
 }
 
+/** How long newer owners wait after these writes have timed out. Older replicas do not report it. */
+export function settleMsOf(writes: readonly WriteView[], settings: Settings): number {
+  return Math.max(...writes.map(({ settleMs }) => settleMs ?? settings.settleMs))
+}
+
 function hindranceOf(
   view: ScopeView,
-  { settleMs }: Settings,
+  settings: Settings,
   owner: Owner,
   isHeldUp: boolean,
   now: number,
@@ -203,6 +208,7 @@ function hindranceOf(
   if (oldest !== undefined) {
     const ends = older.map(({ endsBy }) => (endsBy === undefined ? NaN : Date.parse(endsBy)))
     const last = Math.max(...ends)
+    const settleMs = settleMsOf(older, settings)
     const goesOnBy = Number.isNaN(last) ? undefined : Math.max(now, last) + settleMs
     return { is: 'writes', writes: [oldest, ...others], since: Date.parse(oldest.since), goesOnBy }
   }

@@ -63,12 +63,11 @@ export function summaryOf(overview: Overview): Summary {
     { title: 'New owners', scopes: stuck.length > 0 ? [] : newOwners(recent, now) },
   ] as const
   const seen = new Set<string>()
+  const slow = those('slow').map(({ situation }) => situation)
   return {
-    ...headline(
+    ...withSettleWarning(
+      headline(overview, stuck.length, those('shut out').length, slow),
       overview,
-      stuck.length,
-      those('shut out').length,
-      those('slow').map(({ situation }) => situation),
     ),
     groups: groups
       .map((group) => ({
@@ -83,12 +82,29 @@ function line(scope: string, text: string): Line {
   return { scope, name: readable(scope), text }
 }
 
+type Headline = Pick<Summary, 'title' | 'text'>
+
+const ALL_IS_WELL = 'All is well.'
+
+function withSettleWarning({ title, text }: Headline, overview: Overview): Headline {
+  const { settleTooShort = [], now } = overview
+  if (settleTooShort.length === 0) return { title, text }
+  const writes = settleTooShort.slice(0, MOST).map(({ route = '', result = '', until }) => {
+    const time = clockTime(Date.parse(until), Date.parse(now))
+    return `At ${time}, a write to ${readable(route)} ${readable(result)}.`
+  })
+  const warning = `${writes.join(' ')} After a crash or a store outage, such a write can land after a newer owner's. Set settle above the longest write, including its time in the API's queue.`
+  return title === ALL_IS_WELL
+    ? { title: 'The settle time is too short.', text: warning }
+    : { title, text: `${text} ${warning}` }
+}
+
 function headline(
   { trouble, replicas, total, busy, recent, now }: Overview,
   stuck: number,
   shutOut: number,
   slow: readonly Situation[],
-): { title: string; text: string } {
+): Headline {
   const isCut = busy.length >= MOST_BUSY
   const areStuck = isCut ? `${stuck} or more scopes are stuck.` : `${capitalized(counted(stuck, 'scope'))} ${stuck === 1 ? 'is' : 'are'} stuck.` // prettier-ignore
   const silent = replicas.flatMap(({ address, trouble }) =>
@@ -137,7 +153,7 @@ function headline(
     }
   }
   const scopes = total === 0 ? 'No scope has had an owner yet.' : total === 1 ? 'One scope, and it is not stuck.' : `${thousands(total)} scopes, none is stuck.` // prettier-ignore
-  return { title: 'All is well.', text: `The fence holds. ${scopes}` }
+  return { title: ALL_IS_WELL, text: `The fence holds. ${scopes}` }
 }
 
 function sentence(text: string): string {

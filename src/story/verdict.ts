@@ -28,10 +28,12 @@ function heldUp(situation: Situation, first: Waiting, hindrance: Hindrance): Wor
       const { token, goesOnBy } = hindrance
       const entries = owners.find((each) => each.token === token)?.entries ?? []
       const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
+      const who = strong(called(situation, token))
       const goesOn = { text: `goes on in ${duration(goesOnBy - now)}`, is: 'wait' } as const
       return [
-        ...whatBroke(strong(called(situation, token)), unknown),
-        ', so nobody knows whether it took effect. ',
+        ...(unknown === undefined
+          ? ['The API may still be working on a write of ', who, '. ']
+          : [...whatBroke(who, unknown), ', so nobody knows whether it took effect. ']),
         ...[name, ' owns the scope now and ', goesOn, '.'],
       ]
     }
@@ -56,9 +58,9 @@ function until(at: number, now: number): string {
   return at - now < MINUTE ? `for another ${duration(at - now)}` : `until ${clockTime(at, now)}`
 }
 
-function whatBroke(who: Words[number], unknown: HistoryEntry | undefined): Words {
-  if (unknown?.result === 'reset') return ['The API broke off a write of ', who]
-  if (unknown?.result === 'timeout') return ['The API did not answer a write of ', who]
+function whatBroke(who: Words[number], unknown: HistoryEntry): Words {
+  if (unknown.result === 'reset') return ['The API broke off a write of ', who]
+  if (unknown.result === 'timeout') return ['The API did not answer a write of ', who]
   return ['A write of ', who, ' was broken off']
 }
 

@@ -1,0 +1,67 @@
+/** How long newer owners wait for older writes, derived from the settings. Pure. */
+
+/** Where `settle` is not configured, newer owners wait at least this long after a write's end. */
+export const DEFAULT_SETTLE_MS = 5_000
+
+/** The settings that decide the waits. A `Config` has all of them. */
+export interface WaitSettings {
+  readonly upstream: { readonly responseTimeoutMs: number }
+  readonly store: { readonly type: string; readonly sessionTtlMs?: number }
+  readonly fence: {
+    readonly settleMs: number
+    readonly isSettleConfigured: boolean
+    readonly settleAfter: readonly number[]
+  }
+  readonly routes: readonly RouteWaits[]
+}
+
+interface RouteWaits {
+  readonly mode: string
+  /** In ms. */
+  readonly settle?: number | undefined
+  readonly settleAfter?: readonly number[] | undefined
+  readonly onTakeover?: 'abort' | 'finish' | undefined
+}
+
+/** When a write of one route has ended, if the upstream may still be working on it. */
+export interface SettleRule {
+  readonly isConfigured: boolean
+  /** The upstream may still be working after a response with one of these statuses. */
+  readonly statuses: readonly number[]
+  /** Newer owners wait this long after the exchange has ended. */
+  readonly afterEndMs: number
+  /** If the outcome is unknown, they also wait until this long after the request was sent. */
+  readonly afterSendMs: number
+}
+
+export function settleRuleOf({ fence, upstream }: WaitSettings, route?: RouteWaits): SettleRule {
+  const isConfigured = route?.settle !== undefined || fence.isSettleConfigured
+  return {
+    isConfigured,
+    statuses: route?.settleAfter ?? fence.settleAfter,
+    afterEndMs: route?.settle ?? fence.settleMs,
+    afterSendMs: isConfigured ? 0 : upstream.responseTimeoutMs,
+  }
+}
+
+/** How long any write may still take effect after a crash. The store does not know its route. */
+export function crashSettleMs(settings: WaitSettings): number {
+  return longest(settings, (rule) => Math.max(rule.afterEndMs, rule.afterSendMs))
+}
+
+/**
+ * The longest time from a takeover until every older write has ended: the rest of an upload, the
+ * response, the session of a replica that dies at the last moment, and the settle time.
+ */
+export function longestWaitMs(settings: WaitSettings): number {
+  const { upstream, store, routes } = settings
+  const finishes = routes.some(({ onTakeover }) => onTakeover === 'finish')
+  const exchangeMs = (finishes ? 2 : 1) * upstream.responseTimeoutMs
+  return exchangeMs + (store.sessionTtlMs ?? 0) + longest(settings, (rule) => rule.afterEndMs)
+}
+
+function longest(settings: WaitSettings, msOf: (rule: SettleRule) => number): number {
+  const fenced = settings.routes.filter(({ mode }) => mode !== 'pass')
+  if (fenced.length === 0) return msOf(settleRuleOf(settings))
+  return fenced.reduce((ms, route) => Math.max(ms, msOf(settleRuleOf(settings, route))), 0)
+}
