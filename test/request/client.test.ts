@@ -325,8 +325,7 @@ describe('the identity of a client', () => {
   }
 
   const SPIFFE = 'URI:spiffe://cluster.local/ns/jobs/sa/worker'
-  /** As openssl takes it: a reference to a section. */
-  const WITH_COMMAS = `@names\n[names]\nDNS.1=x, ${SPIFFE}, y`
+  const WITH_COMMAS = `DNS:x, ${SPIFFE}, y`
   const COMMAS_SHOWN = `"x\\u002c ${SPIFFE}\\u002c y"`
 
   for (const [what, subject, names, identity] of [
