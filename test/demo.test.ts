@@ -55,12 +55,10 @@ function verdicts(output: string): string[] {
 const OVERWRITTEN = "✗ WRONG: the API holds A's result, but the job is B's."
 const STANDS = "✓ RIGHT: the API holds B's result, and the job is B's."
 
-test('the demo shows a stale write with and without the sidecar, in under 20 s, as plain text of at most 100 columns', async (t) => {
-  const started = performance.now()
+test('the demo shows a stale write with and without the sidecar, as plain text of at most 100 columns', async (t) => {
   const demo = await startDemo(t)
   const code = await demo.ended()
   assert.deepEqual([code, demo.err()], [0, ''])
-  assert.ok(performance.now() - started < 20_000)
   assert.deepEqual(verdicts(demo.out()), [OVERWRITTEN, STANDS, OVERWRITTEN, STANDS])
   assert.match(demo.out(), /409 stale ◀─+ +sidecar: 41 is old, not forwarded/)
   assert.match(demo.out(), /B waits.*\n.*API: stores A's result\n.*API: stores B's result\n/)

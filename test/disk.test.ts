@@ -236,11 +236,11 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
     const { forwarded, start } = await open(t, { fence: { takeoverTimeout: '300ms' } })
     const program = await start()
     await write(program.port, 41)
-    disk.fail({ slowFsyncMs: 2_500 })
+    disk.fail('hang')
     const since = performance.now()
     assertUnavailable(await write(program.port, 42))
     const waited = performance.now() - since
-    assert.ok(waited >= 295 && waited < 2_500, `${waited} ms`)
+    assert.ok(waited >= 295, `${waited} ms`)
     disk.heal()
     const mark = async () => {
       const { body } = await request(program.adminPort, { path: '/scopes/jobs/17' })

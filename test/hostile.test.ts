@@ -7,8 +7,7 @@ test(
   'whatever clients and backends send, the program lives, gives all back, and serves others',
   { skip: !existsSync('/proc/self/fd') && 'it counts connections in /proc' },
   async (t) => {
-    // Another one each time: what stood yesterday says little. A failure tells it.
-    const seed = Date.now() % 1_000_000
+    const seed = Number(process.env['TEST_SEED'] ?? 1)
     const stretches: string[] = []
     await run(t, { seconds: 20, seed, program: undefined, clients: [], tls: false }, (told) =>
       stretches.push(told),

@@ -9,8 +9,16 @@ import { accessSync, constants } from 'node:fs'
 export function lacking(files: readonly string[], packages: string): string | false {
   const missing = files.filter((file) => !isReadable(file))
   if (missing.length === 0) return false
-  const reason = `${missing.join(' and ')} not found: apt-get install ${packages}`
-  if (process.env['CI'] === 'true') throw new Error(reason)
+  return skipReason(`${missing.join(' and ')} not found: apt-get install ${packages}`)
+}
+
+/**
+ * Returns the reason to skip a test that this machine cannot run.
+ *
+ * @throws under CI=true, unless `reason` is false.
+ */
+export function skipReason(reason: string | false): string | false {
+  if (reason !== false && process.env['CI'] === 'true') throw new Error(reason)
   return reason
 }
 

@@ -12,6 +12,8 @@ import { CLI } from './built.ts'
 /** The real program as a process of its own, which can be told to stop, killed, paused and starved. */
 export interface Program {
   readonly child: ChildProcessByStdio<null, Readable, Readable>
+  /** `performance.now()` just before it was spawned. */
+  readonly spawnedAt: number
   /** Everything it wrote to stdout so far, line by line. */
   readonly lines: string[]
   stderr: string
@@ -74,6 +76,7 @@ export async function runProgram(
   }
   await writeFile(file, JSON.stringify(complete))
   const [executable = '', ...args] = command ?? [process.execPath, cli]
+  const spawnedAt = performance.now()
   const child = spawn(executable, [...args, 'serve', '--config', file], {
     env: { PATH: process.env['PATH'], ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -81,6 +84,7 @@ export async function runProgram(
   const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
   const program: Program = {
     child,
+    spawnedAt,
     lines: [],
     stderr: '',
     ended: closed.then(([code, signal]) => ({ code, signal })),

@@ -236,11 +236,11 @@ describe('stop', { concurrency: 2 }, () => {
     const backend = await startBackend(t, ({ req }) => req.socket.resetAndDestroy())
     const settings = { fence: { settle: '700ms' } }
     const program = await startProgram(t, backend.url, { settings })
+    const sentAt = performance.now()
     assert.equal((await write(program.port, 41)).headers['fencing-result'], 'unknown')
-    const endedAt = performance.now()
     program.child.kill('SIGTERM')
     assert.deepEqual(await program.ended, { code: 0, signal: null })
-    assert.ok(performance.now() - endedAt >= 650)
+    assert.ok(performance.now() - sentAt >= 700)
     assert.equal(program.events('stopped')[0]?.['clean'], true)
   })
 
@@ -259,12 +259,16 @@ describe('stop', { concurrency: 2 }, () => {
 
   test('a signal that comes twice at once, as Ctrl-C does under npm, is one: writes still end', async (t) => {
     const backend = await holdingBackend(t)
-    const program = await startProgram(t, backend.url)
+    // The program repeats the signal itself: this process might not be scheduled in time.
+    const code = encodeURIComponent(
+      `process.once('SIGINT', () => process.kill(process.pid, 'SIGINT'))`,
+    )
+    const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
+    const program = await startProgram(t, backend.url, { env })
     const writing = write(program.port, 41, HELD)
     await until(() => backend.held.length === 1)
     program.child.kill('SIGINT')
     await until(() => program.events('stopping').length === 1)
-    program.child.kill('SIGINT')
     backend.held[0]?.end()
     assert.equal((await writing).status, 200)
     assert.deepEqual(await program.ended, { code: 0, signal: null })
@@ -391,11 +395,21 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
 
   test('after an unexpected error nothing more is admitted or forwarded while the rest of the log is written', async (t) => {
     const backend = await holdingBackend(t)
-    const code = encodeURIComponent(`process.on('SIGUSR2', () => { throw new Error('boom') })`)
+    // Long timers no longer fire after the error, so the program waits for its log until the test reads it.
+    const code = encodeURIComponent(`process.on('SIGUSR2', () => {
+      const original = setTimeout
+      globalThis.setTimeout = (call, ms, ...args) => original(call, ms < 1000 ? ms : 3600000, ...args)
+      throw new Error('boom')
+    })`)
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
     // What is cut off holds nobody back: only that it has halted does.
     const settings = { fence: { settle: '0s' } }
     const program = await startProgram(t, backend.url, { env, settings })
+    // Nobody reads the log, and a line for each takeover makes it longer than a pipe holds.
+    program.child.stdout.pause()
+    for (let token = 1; token <= 1000; token++) {
+      assert.equal((await write(program.port, token, { path: '/jobs/18/x' })).status, 200)
+    }
     const broken = [assert.rejects(write(program.port, 41, HELD))]
     await until(() => backend.held.length === 1)
     broken.push(assert.rejects(write(program.port, 42, { path: '/jobs/17/behind' })))
@@ -403,29 +417,17 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     const socket = { method: 'GET', path: '/jobs/17/socket', headers: upgrade, body: '' }
     broken.push(assert.rejects(write(program.port, 42, socket)))
     await until(async () => (await readMetric(program.adminPort, 'fencing_waiting')) === 2)
-    // Nobody reads the log, and a line for each takeover makes it longer than a pipe holds. So writing
-    // the rest takes as long as it may.
-    program.child.stdout.pause()
-    for (let token = 1; token <= 1000; token++) {
-      assert.equal((await write(program.port, token, { path: '/jobs/18/x' })).status, 200)
-    }
     const forwarded = backend.seen.length
 
-    const exited = once(program.child, 'exit')
     program.child.kill('SIGUSR2')
     await until(() => program.stderr.includes('boom'))
-    const since = performance.now()
     backend.held[0]?.end('its end would let the next one through')
-    let attempts = 0
-    while (program.child.exitCode === null) {
-      write(program.port, 1, { path: `/jobs/late-${attempts++}/x` }).catch(() => undefined)
-      await new Promise((resolve) => setTimeout(resolve, 5))
-    }
-    assert.deepEqual(await exited, [1, null])
-    program.child.stdout.resume()
-    assert.ok(performance.now() - since > 500, 'there was time to admit more')
-    assert.equal(backend.seen.length, forwarded)
+    await assert.rejects(write(program.port, 1, { path: '/jobs/late/x' }))
     await Promise.all(broken)
+    assert.equal(program.child.exitCode, null, 'it still waits for its log')
+    program.child.stdout.resume()
+    assert.deepEqual(await program.ended, { code: 1, signal: null })
+    assert.equal(backend.seen.length, forwarded)
   })
 
   test('the thread of the store dies: exit code 1 in words, and what was logged last is on stdout', async (t) => {

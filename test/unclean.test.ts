@@ -18,14 +18,15 @@ import { startProgram, type Started } from './program.ts'
  * when the next process sends what, at a backend that outlives both.
  */
 
-/** Long enough for a busy machine to act before it has passed. */
+/** Does not pass during a test. */
+const HOUR_MS = 3_600_000
 const LONG_MS = 4_000
 const SHORT_MS = 1_000
 
 interface Begun {
   readonly token: string
   readonly path: string
-  /** In ms of the wall clock, like the times in the log. */
+  /** As `performance.now()` counts. */
   readonly at: number
 }
 
@@ -34,7 +35,7 @@ async function outlivingBackend(t: TestContext) {
   const held: ServerResponse[] = []
   const begun: Begun[] = []
   const onHead = ({ headers, url }: Seen) =>
-    begun.push({ token: String(headers['fencing-token']), path: url, at: Date.now() })
+    begun.push({ token: String(headers['fencing-token']), path: url, at: performance.now() })
   const answer = ({ url, res }: Seen) => {
     if (url.endsWith('/held')) held.push(res)
     else res.end('done')
@@ -50,13 +51,6 @@ async function outlivingBackend(t: TestContext) {
 
 const held = (job: number) => ({ path: `/jobs/${job}/held` })
 const at = (job: number) => ({ path: `/jobs/${job}/state` })
-
-/** When the program logged that the previous run did not stop cleanly. */
-function uncleanSince(program: Started): number {
-  const [unclean] = program.events('unclean_start')
-  assert.ok(unclean !== undefined, 'it knows that the last run did not stop cleanly')
-  return Date.parse(String(unclean['time']))
-}
 
 const isSettling = async (program: Started) => (await program.scopes()).settlingMs > 0
 
@@ -80,12 +74,14 @@ async function passesSettled(
   assert.equal(answer.headers['fencing-result'], 'accepted')
   const mine = begun.slice(before).find(({ path }) => path === at(job).path)
   assert.ok(mine !== undefined)
-  const waited = mine.at - uncleanSince(program)
-  assert.ok(waited >= settleMs - 1, `it began after ${waited} ms`)
+  assert.equal(program.events('unclean_start').length, 1)
+  // Not from the time of that line: the program may log it long after the settling began.
+  const waited = mine.at - program.spawnedAt
+  assert.ok(waited >= settleMs, `it began after ${waited} ms`)
 }
 
 describe('after kill -9', { concurrency: 2 }, () => {
-  test('a takeover of a scope that was in use waits until all has settled; the same token, and any of another scope, pass at once', async (t) => {
+  test('the same token, and any token of a scope that was not in use, pass at once', async (t) => {
     const { begun, start } = await outlivingBackend(t)
     const before = await start()
     await write(before.port, 41, at(21))
@@ -96,20 +92,31 @@ describe('after kill -9', { concurrency: 2 }, () => {
     const first = await start()
     const lost = assert.rejects(write(first.port, 41, held(17)))
     await write(first.port, 41, at(18))
-    await write(first.port, 41, at(19))
-    await until(() => begun.length === 3)
+    await until(() => begun.length === 2)
     await first.kill()
     await lost
 
-    const second = await start(LONG_MS)
+    const second = await start(HOUR_MS)
     await Promise.all([
       passesAtOnce(second, 17, 41),
       passesAtOnce(second, 18, 41),
       passesAtOnce(second, 20, 1),
       passesAtOnce(second, 21, 42),
-      // This scope had nothing in flight, but it was in use shortly before the crash.
-      passesSettled(second, begun, 19, 42, LONG_MS),
     ])
+  })
+
+  test('a takeover of a scope that was in use waits until all has settled', async (t) => {
+    const { begun, start } = await outlivingBackend(t)
+    const first = await start()
+    const lost = assert.rejects(write(first.port, 41, held(17)))
+    await until(() => begun.length === 1)
+    // This scope has nothing in flight, but it is in use shortly before the crash.
+    await write(first.port, 41, at(19))
+    await first.kill()
+    await lost
+
+    const second = await start(LONG_MS)
+    await passesSettled(second, begun, 19, 42, LONG_MS)
     assert.equal((await write(second.port, 42, at(17))).status, 200, 'later ones need not wait')
     assert.equal((await write(second.port, 41, at(17))).status, 409)
   })
@@ -127,7 +134,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
 
     // 41 may still be applied until it has settled. A crash meanwhile starts that time anew, and a
     // shorter one in the next configuration does not count.
-    const second = await start(3 * LONG_MS)
+    const second = await start(HOUR_MS)
     const waiting = assert.rejects(write(second.port, 42, at(17)))
     await until(async () => (await readMetric(second.adminPort, 'fencing_waiting')) === 1)
     const stale = await write(second.port, 41, at(17))
@@ -136,10 +143,15 @@ describe('after kill -9', { concurrency: 2 }, () => {
     await waiting
 
     const third = await start(SHORT_MS)
-    await passesSettled(third, begun, 17, 42, 3 * LONG_MS)
+    const stillWaiting = assert.rejects(write(third.port, 42, at(17)))
+    await until(async () => (await readMetric(third.adminPort, 'fencing_waiting')) === 1)
+    const { settlingMs } = await third.scopes()
+    assert.ok(settlingMs >= HOUR_MS - (performance.now() - third.spawnedAt), `${settlingMs} ms`)
+    await third.kill()
+    await stillWaiting
     assert.deepEqual(
       begun.map(({ token }) => token),
-      ['41', '42'],
+      ['41'],
     )
   })
 
@@ -151,7 +163,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
     await first.kill()
     await lost
 
-    const second = await start(3_600_000)
+    const second = await start(HOUR_MS)
     assert.ok(await isSettling(second))
     second.child.kill('SIGTERM')
     assert.deepEqual(await second.ended, { code: 0, signal: null })
@@ -201,11 +213,10 @@ test('every mark that an answer named is there after kill -9 in the middle of ta
       }
     }
     const hammers = Array.from({ length: 2 * SCOPES }, (_, i) => hammer(i % SCOPES))
-    await until(() => answers > 150 + 37 * round)
+    await until(() => answers > 150 + 37 * round && acknowledged.size === SCOPES)
     await program.kill()
     alive = false
     await Promise.all(hammers)
-    assert.equal(acknowledged.size, SCOPES)
   }
 })
 

@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { skipReason } from '../needs.ts'
 
 /** What can be wrong with a disk; see disk.c. */
 export type DiskFault =
@@ -23,7 +24,7 @@ export interface FaultyDisk {
 }
 
 /** Why faults cannot be injected here; false where they can. For the `skip` of a test. */
-export const noFaultyDisk: string | false = whyNot()
+export const noFaultyDisk: string | false = skipReason(whyNot())
 
 /** Compiles disk.c (from the project's root, where tests run) and starts without a fault. */
 export function createFaultyDisk(word: string): FaultyDisk {

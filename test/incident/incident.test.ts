@@ -77,6 +77,8 @@ describe('in an incident', () => {
         ...QUIET.map((scope) => [scope, 'worker-1']),
       ].sort(),
     )
+    // The log arrives later than the responses.
+    await until(() => incident.proxy.events('stale_write').length >= 5)
     const late = incident.proxy.events('stale_write').map(({ scope }) => scope)
     assert.deepEqual(late.sort(), ['/jobs/17', ...Array<string>(4).fill('/jobs/88')])
   })

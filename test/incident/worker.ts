@@ -5,6 +5,8 @@
  * It sends its writes by itself, with the token of its lease, as workers in other languages do. The
  * client's own `lease.fetch` would notice after a pause that the lease is lost, and send nothing.
  */
+import { request, type IncomingMessage } from 'node:http'
+import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { FencingClient, LeaseError, type Lease, type LeaseTerms } from '../../src/client/client.ts'
 
@@ -52,14 +54,19 @@ async function acquire(terms: LeaseTerms): Promise<Lease> {
   }
 }
 
+/**
+ * Sends headers and body in one system call, which `fetch` does not. A pause between the two would leave half an
+ * upload, and the scope would have to settle.
+ */
 async function write(scope: string, token: string): Promise<string> {
-  const answer = await fetch(`${url}${scope}/result`, {
-    method: 'PUT',
-    headers: { 'Fencing-Token': token },
-    body: `the result of ${holder}`,
+  const options = { method: 'PUT', headers: { 'Fencing-Token': token }, agent: false }
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    request(`${url}${scope}/result`, options, resolve)
+      .on('error', reject)
+      .end(`the result of ${holder}`)
   })
-  await answer.text()
-  return answer.headers.get('fencing-result') ?? String(answer.status)
+  await text(response)
+  return String(response.headers['fencing-result'] ?? response.statusCode)
 }
 
 process.on('message', (job: Job) => void work(job))

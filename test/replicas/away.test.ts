@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { problem, request, until, write } from '../harness.ts'
 import type { Started } from '../program.ts'
 import { isReady, overEach, startFleet, TTL_MS } from './fleet.ts'
@@ -44,7 +45,8 @@ overEach(1, (server) => {
     assert.match(String(problem(answer)['detail']), /Nothing was forwarded/)
     assert.equal((await takeover).status, 503)
 
-    await until(() => performance.now() - since > 3 * TTL_MS)
+    // Readiness must not time out, however long the session has been over.
+    await delay(2 * TTL_MS)
     assert.ok(await isReady(replica))
     assert.ok(await readPasses(replica))
     assert.equal((await write(replica.port, 41)).status, 503)
@@ -75,8 +77,9 @@ overEach(1, (server) => {
     assert.ok(await readPasses(replica))
     assert.equal((await write(replica.port, 41)).status, 503)
     assert.equal(await isReady(replica), false)
-    const since = performance.now()
-    await until(() => performance.now() - since > TTL_MS)
+    await until(() => replica.events('store_error').length > 0)
+    // It tries many times meanwhile, and must not log each failure.
+    await delay(TTL_MS)
     const { body } = await request(replica.adminPort, { path: '/readyz' })
     t.diagnostic(body)
     assert.match(body, /ECONNREFUSED/)

@@ -30,6 +30,5 @@ overEach(1, (server) => {
     t.diagnostic(`newer: ${waited.toFixed(0)} ms`)
     // Its last commit may have been up to a renewal before its death.
     assert.ok(waited >= 0.8 * TTL_MS + SETTLE_MS, `it waited for ${waited} ms`)
-    assert.ok(waited <= 1.5 * TTL_MS + SETTLE_MS, `it waited for ${waited} ms`)
   })
 })

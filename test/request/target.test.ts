@@ -166,11 +166,12 @@ describe('the segments of a path', () => {
   })
 
   test('an absurdly long path is read quickly', () => {
-    const began = performance.now()
+    const before = process.cpuUsage()
     for (const text of ['.', '/', '%25', '%2525', ' ', '%20', ';', '%2f', 'a.', '%EF%BC%8F', '/.a', '|']) {
       for (const end of ['', 'x', '%', '.']) readPath(`/${text.repeat(16_000)}${end}`)
     }
-    assert.ok(performance.now() - began < 2_000)
+    // CPU time, in microseconds, does not grow with the load of the machine.
+    assert.ok(process.cpuUsage(before).user < 2_000_000)
   }) // prettier-ignore
 })
 
