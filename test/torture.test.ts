@@ -4,41 +4,29 @@ import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { chmod, readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'
-import { describe, test } from 'node:test'
+import { after, describe, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { noFaultyDisk } from './faults/disk.ts'
 import { temporaryFolder, until } from './harness.ts'
 import { NO_ETCD } from './store/etcd-server.ts'
 import { WITHOUT_POSTGRES } from './store/postgres-server.ts'
-import { BROKEN, type BrokenName } from './torture/broken/variants.ts'
-import type { Rule } from './torture/checker.ts'
-import { report } from './torture/report.ts'
+import { BROKEN } from './torture/broken/variants.ts'
+import { runSchedule } from './torture/controls/run.ts'
+import { SCHEDULES } from './torture/controls/schedules.ts'
+import { SharedStores } from './torture/controls/stores.ts'
+import type { Happening } from './torture/history.ts'
+import { report, tally } from './torture/report.ts'
 import { run, type Options } from './torture/run.ts'
 import {
   FAULTS,
   fits,
-  GRANTORS,
   STORES,
   type FaultName,
   type Grantor,
   type StoreName,
 } from './torture/settings.ts'
 
-/** A short torture run, and the controls: sidecars with one mistake each, which must be found. */
-
-interface Control {
-  /** The faults that bring the mistake out. */
-  readonly faults: readonly FaultName[]
-  /** The rules that it may break. */
-  readonly rules: readonly Rule[]
-  /** Undefined: outside. */
-  readonly leases?: Grantor
-  /** Two sidecars share it. Undefined: there is one sidecar. */
-  readonly store?: SharedStore
-  readonly seconds?: number
-}
-
-type SharedStore = Exclude<StoreName, 'sqlite'>
+/** The controls, in which the checker must catch a broken proxy, and short torture runs. */
 
 /** Why there is no such store here, or false. */
 const WITHOUT: Record<StoreName, string | false> = {
@@ -47,75 +35,55 @@ const WITHOUT: Record<StoreName, string | false> = {
   etcd: NO_ETCD,
 }
 
-// prettier-ignore
-const CONTROLS: Record<BrokenName, Control> = {
-  'barrier off': { faults: [], rules: [1, 2] },
-  'commit after the forward': { faults: ['kill-sidecar', 'stall-network'], rules: [1, 2, 5] },
-  'settling off': { faults: ['leave', 'reset-backend'], rules: [1, 2] },
-  'slot released when the client leaves': { faults: ['leave'], rules: [1, 2] },
-  'float tokens': { faults: ['kill-sidecar'], rules: [1, 2, 5] },
-  'grant before the commit': { faults: ['kill-sidecar'], rules: [5, 7], leases: 'sidecar' },
-  'leases forgotten at a restart': { faults: ['kill-sidecar'], rules: [7], leases: 'sidecar' },
-  'leases answered early': { faults: [], rules: [8], leases: 'sidecar' },
-  'seals off': { faults: ['stolen-token'], rules: [9], leases: 'sidecar' },
-  'http-proxy as forwarder': { faults: ['leave', 'reset-backend'], rules: [1, 2, 3, 6] },
-  'presence with the newest token': { faults: [], rules: [1, 2, 5], store: 'postgres' },
-  'late commits that count': { faults: [], rules: [1, 2, 5], store: 'etcd' },
-  'no cut at the end of a session': { faults: ['cut-link', 'stall-link'], rules: [1, 2, 5], store: 'postgres' },
-  'buried before it has settled': { faults: ['cut-link', 'stall-link'], rules: [1, 2], store: 'etcd' },
-  // Nothing is wrong but that newer owners wait, until somebody has waited for too long.
-  'own drain untold': { faults: [], rules: [6], store: 'postgres', seconds: 8 },
-}
+describe('the controls', { concurrency: 4 }, () => {
+  const stores = new SharedStores()
+  after(() => stores.stop())
 
-/** A run ends at its first violation, usually within seconds. A busy machine needs longer. */
-const LOAD = {
-  workers: 4,
-  scopes: 3,
-  seconds: 120,
-  checkEverySeconds: 0.5,
-  store: 'sqlite',
-  replicas: 1,
-} as const
+  test('every broken variant has a schedule', () => {
+    const caught = SCHEDULES.flatMap(({ catches }) => Object.keys(catches))
+    assert.deepEqual(new Set(caught), new Set(Object.keys(BROKEN)))
+  })
+
+  for (const schedule of SCHEDULES) {
+    const skip = WITHOUT[schedule.store ?? 'sqlite']
+    for (const [broken, rule] of Object.entries(schedule.catches)) {
+      test(`${schedule.name}: "${broken}" breaks rule ${rule}`, { skip }, async (t) => {
+        const found = await runSchedule(t, schedule, stores, broken as keyof typeof BROKEN)
+        assert.equal(found.rule, rule, found.details)
+      })
+    }
+    test(`${schedule.name}: the real proxy breaks no rule`, { skip }, async (t) => {
+      const found = await runSchedule(t, schedule, stores)
+      assert.equal(found.rule, undefined, found.details)
+    })
+  }
+})
+
+const RUNS = [
+  { store: 'postgres', replicas: 3, leases: 'outside' },
+  { store: 'etcd', replicas: 3, leases: 'outside' },
+  { store: 'sqlite', replicas: 1, leases: 'outside' },
+  { store: 'sqlite', replicas: 1, leases: 'sidecar' },
+] as const
+
+/** A run ends once it has seen every fault and enough takeovers. `seconds` is only its limit. */
+const LOAD = { seed: 7, workers: 4, scopes: 3, seconds: 180, checkEverySeconds: 1 }
+const ENOUGH_TAKEOVERS = 20
 
 describe('a short torture', { concurrency: 2 }, () => {
-  for (const leases of GRANTORS) {
-    test(`the sidecar keeps its promise under every fault, with leases from ${leases}`, async () => {
-      const faults = faultsOver('sqlite', leases)
-      const options: Options = { ...LOAD, seconds: 15, seed: 7, faults, leases, checkEverySeconds: 5 } // prettier-ignore
+  for (const setup of RUNS) {
+    const { store, replicas, leases } = setup
+    const name = `${replicas} × proxy over ${store}, leases from ${leases}: no fault breaks a rule`
+    test(name, { skip: WITHOUT[store] }, async () => {
+      const faults = faultsOver(store, leases)
+      const isEnough = (happenings: readonly Happening[]) => {
+        const seen = tally(happenings)
+        return seen.takeovers >= ENOUGH_TAKEOVERS && faults.every((it) => seen.faults.has(it))
+      }
+      const options: Options = { ...LOAD, ...setup, faults, isEnough }
       const outcome = await run(options)
       assert.equal(outcome.violation, undefined, report(options, outcome))
-    })
-  }
-
-  for (const store of ['postgres', 'etcd'] as const) {
-    test(`three sidecars over ${store} keep their promise`, { skip: WITHOUT[store] }, async () => {
-      const shared = {
-        store,
-        replicas: 3,
-        leases: 'outside',
-        faults: faultsOver(store, 'outside'),
-      } as const
-      const options: Options = { ...LOAD, ...shared, seconds: 12, seed: 7, checkEverySeconds: 5 }
-      const outcome = await run(options)
-      assert.equal(outcome.violation, undefined, report(options, outcome))
-    })
-  }
-
-  for (const name of Object.keys(BROKEN) as BrokenName[]) {
-    const { faults, rules, leases = 'outside', store = 'sqlite', seconds = 120 } = CONTROLS[name]
-    test(`the checker finds the violation with ${name}`, { skip: WITHOUT[store] }, async () => {
-      const replicas = store === 'sqlite' ? 1 : 2
-      const of = { faults, leases, store, replicas, broken: name, seconds } as const
-      const options: Options = { ...LOAD, ...of, seed: 1 }
-      const outcome = await run(options)
-      const { violation } = outcome
-      const told = report(options, outcome)
-      assert.ok(violation !== undefined, `not found:\n${told}`)
-      assert.ok(rules.includes(violation.rule), told)
-      assert.match(
-        told,
-        /VIOLATION of rule [^]*What led to it[^]*Again: npm run torture -- .*--seed 1 /,
-      )
+      assert.ok(isEnough(outcome.happenings), `too little happened:\n${report(options, outcome)}`)
     })
   }
 })
@@ -137,7 +105,8 @@ for (const store of STORES) {
       const temporary = await temporaryFolder(t)
       // PostgreSQL runs as a user of its own.
       await chmod(temporary, 0o755)
-      const child = spawn(process.execPath, [TORTURE, '--workers', '2', '--store', store], {
+      const args = ['--seed', '1', '--workers', '1', '--replicas', '1', '--store', store]
+      const child = spawn(process.execPath, [TORTURE, ...args], {
         detached: true,
         stdio: 'ignore',
         env: { PATH: process.env['PATH'], TMPDIR: temporary },

@@ -50,6 +50,9 @@ async function apply(
 ): Promise<void> {
   const whole = now()
   if (conduct.answer === 'reset') setTimeout(() => res.socket?.resetAndDestroy(), conduct.answerMs)
+  if (typeof conduct.answer === 'number') {
+    setTimeout(respondAndWorkOn, conduct.answerMs, res, write, conduct.answer)
+  }
   await delay(conduct.applyMs)
   // On a busy machine the delay may take longer. Then it is too late to apply the write.
   const isLate = now() - whole > 2 * APPLIED_WITHIN_MS
@@ -86,6 +89,9 @@ async function answer(
       respond(res, write, status, Buffer.alloc(conduct.answerBytes, 'a'))
       return
     case 'early':
+    case 202:
+    case 502:
+    case 504:
       return
     default:
       conduct.answer satisfies never
@@ -96,6 +102,11 @@ function respond(res: ServerResponse, write: string, status: number, body?: Buff
   append({ kind: 'responded', write })
   if (!res.headersSent) res.statusCode = status
   res.end(body)
+}
+
+function respondAndWorkOn(res: ServerResponse, write: string, status: number): void {
+  append({ kind: 'responded', write, worksOn: true })
+  res.writeHead(status).end()
 }
 
 const server = createServer((req, res) => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { check, countBeyondSettle, stretch } from './checker.ts'
 import type { Happened, Happening } from './history.ts'
+import { report } from './report.ts'
 
 /** Histories made by hand. Each has one thing that the checker must find, or must accept. */
 
@@ -24,12 +25,13 @@ interface Moments {
   readonly broken?: number
   readonly status?: number
   readonly result?: string
+  readonly worksOn?: boolean
   readonly port?: number
   readonly appliedBytes?: number
 }
 
 function write(id: string, token: number, moments: Moments): Happening[] {
-  const { sent, begun, applied, responded, answered, left, broken } = moments
+  const { sent, begun, applied, responded, answered, left, broken, worksOn = false } = moments
   const { status = 200, result = 'accepted', port = token, appliedBytes = 10 } = moments
   const scope = SCOPE
   const happenings: (Happening | undefined)[] = [
@@ -40,7 +42,7 @@ function write(id: string, token: number, moments: Moments): Happening[] {
     applied === undefined
       ? undefined
       : at(applied)({ kind: 'applied', write: id, bytes: appliedBytes }),
-    responded === undefined ? undefined : at(responded)({ kind: 'responded', write: id }),
+    responded === undefined ? undefined : at(responded)({ kind: 'responded', write: id, worksOn }),
     answered === undefined
       ? undefined
       : at(answered)({ kind: 'answered', write: id, status, result }),
@@ -81,6 +83,42 @@ test('writes in order, with a stale one among them, violate nothing', () => {
 test('writes of one token may overlap, in any order', () => {
   assert.equal(verdict(ordinary('a', 1, 0), ordinary('b', 1, 5), ordinary('c', 1, 12)), undefined)
 })
+
+test('the report of a violation shows what led to it, and how to repeat the run', () => {
+  const happenings = [...ordinary('b', 2, 0), ...ordinary('a', 1, 100)]
+  const load = { seconds: 5, seed: 9, workers: 2, scopes: 1, replicas: 1, checkEverySeconds: 1 }
+  const text = report(
+    { ...load, faults: [], leases: 'outside', store: 'sqlite' },
+    { happenings, violation: verdict(happenings), beyondSettle: 0, folder: undefined },
+  )
+  assert.match(text, /VIOLATION of rule [^]*begun +write a[^]*Again: npm run torture .*--seed 9 /)
+})
+
+for (const status of [202, 502, 504]) {
+  describe(`the API works on after a ${status}`, () => {
+    const open = { sent: 0, begun: 10, responded: 100, status, worksOn: true }
+    const older = write('a', 1, { ...open, answered: 110, applied: 300 })
+
+    test('a newer write must wait until settle has passed since the response', () => {
+      assert.equal(ruleOf(older, ordinary('b', 2, 150)), 1)
+      assert.equal(ruleOf(older, ordinary('b', 2, 680)), 2)
+      assert.equal(ruleOf(older, ordinary('b', 2, 690)), undefined)
+    })
+
+    test('it must also wait if the client has left', () => {
+      assert.equal(ruleOf(write('a', 1, { ...open, left: 50 }), ordinary('b', 2, 150)), 2)
+    })
+
+    test('the same token may go on writing', () => {
+      assert.equal(ruleOf(older, ordinary('b', 1, 150)), undefined)
+    })
+
+    test('a write that lands after settle is not held against the proxy', () => {
+      const late = write('a', 1, { ...open, answered: 110, applied: 900 })
+      assert.equal(ruleOf(late, ordinary('b', 2, 720)), undefined)
+    })
+  })
+}
 
 describe('rules 1 and 2', () => {
   test('an older write that is applied after a newer one breaks rule 1', () => {

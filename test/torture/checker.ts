@@ -9,7 +9,8 @@ import { HELD_WITHIN_MS } from './settings.ts'
  * Nobody outside can see when an outcome becomes unknown to the sidecar. So the checker uses the
  * moments that are certain. A newer write began too early if it began before the earliest moment at
  * which the older one can have ended. An older write that was applied too late is the sidecar's fault,
- * unless `settle` had passed since the outcome was certainly unknown.
+ * unless `settle` had passed since the outcome was certainly unknown. A response after which the API works on
+ * (a 202, or a gateway's 502 or 504) leaves the outcome unknown, too.
  *
  * Several sidecars promise the same, with three differences:
  * - A sidecar that loses the store, is paused or dies is given up by the others. What it had in flight has an
@@ -25,7 +26,7 @@ import { HELD_WITHIN_MS } from './settings.ts'
 export const RULES = {
   1: 'tokens that are applied never go backwards',
   2: 'a newer write begins only when every older one has ended, settling included',
-  3: 'what is answered is true: 2xx was applied exactly once, a refusal was never forwarded',
+  3: 'what is answered is true: a final 2xx was applied exactly once, a refusal was never forwarded',
   4: 'a 409 comes only where a write or a lease had raised a higher token before',
   5: 'a mark never falls below one acknowledged before, and no lease gets a token that is not above it',
   6: 'every write gets an end, and every scope goes on once the faults are over',
@@ -93,6 +94,8 @@ interface WriteStory {
   port: number | undefined
   applied: { readonly at: number; readonly bytes: number }[]
   responded: number | undefined
+  /** Whether the response left the outcome open. */
+  worksOn: boolean
   answer: Answer | undefined
   left: number | undefined
   broken: number | undefined
@@ -184,6 +187,7 @@ function collect(happenings: readonly Happening[]): Account {
           port: undefined,
           applied: [],
           responded: undefined,
+          worksOn: false,
           answer: undefined,
           left: undefined,
           broken: undefined,
@@ -273,7 +277,13 @@ function collect(happenings: readonly Happening[]): Account {
         if (story !== undefined) story.answer = it
         break
       }
-      case 'responded':
+      case 'responded': {
+        const story = writes.get(it.write)
+        if (story === undefined) break
+        story.responded = it.at
+        story.worksOn = it.worksOn ?? false
+        break
+      }
       case 'left':
       case 'broken': {
         const story = writes.get(it.write)
@@ -411,19 +421,21 @@ function earliestEnd(
   newerSent: number,
   { settleMs, responseTimeoutMs, isShared = false }: Promised,
 ): number {
-  const { answer, sent, responded = Infinity } = write
+  const { answer, sent, worksOn, responded = Infinity } = write
+  const byResponse = worksOn ? responded + settleMs : responded
   const cut = firstAfter(cuts, write) ?? Infinity
   // No answer for so long, or no body.
   const timeout = sent + responseTimeoutMs
   const settled = (...unknownFrom: number[]) => Math.max(sent, Math.min(...unknownFrom)) + settleMs
-  if (answer?.result === 'accepted') return responded
+  if (isFinal(write)) return responded
   if (isShared) {
     // Whatever its reason is, a sidecar that gives a write up closes the connection. If it is paused, others
     // give it up.
     const closed = (firstAfter(closes, write) ?? Infinity) - SEEN_WITHIN_MS
     const paused = pauses.find((at) => at >= sent) ?? Infinity
-    return Math.min(responded, settled(closed, paused, cut))
+    return Math.min(byResponse, settled(closed, paused, cut))
   }
+  if (answer?.result === 'accepted') return byResponse
   if (answer?.result === 'superseded') return settled(newerSent)
   // Without a cut it was an idle connection that had ended before, as the sidecar came to know later.
   if (answer?.status === 502) return settled(cut === Infinity ? sent : cut)
@@ -433,13 +445,18 @@ function earliestEnd(
     .filter(({ from, to }) => to > sent && from < (write.broken ?? Infinity))
     .map(({ nextStarts }) => nextStarts)
   const left = write.left ?? Infinity
-  return Math.min(responded, settled(cut, timeout, newerSent, left, ...crashes))
+  return Math.min(byResponse, settled(cut, timeout, newerSent, left, ...crashes))
+}
+
+/** Whether the client got a response of the upstream after which nothing more is applied. */
+function isFinal({ answer, worksOn }: WriteStory): boolean {
+  return answer?.result === 'accepted' && !worksOn
 }
 
 /** When a write was applied; but no later than the promise is good for. */
 function landsBy(account: Account, write: WriteStory, { settleMs }: Promised): number {
   const applied = Math.max(...write.applied.map(({ at }) => at))
-  if (write.answer?.result === 'accepted') return applied
+  if (isFinal(write)) return applied
   return Math.min(applied, certainlyUnknownAt(account, write) + settleMs)
 }
 
@@ -539,7 +556,7 @@ function findUntruth(write: WriteStory): Violation[] {
   }
   if (answer.result !== 'accepted') return []
   if (responded === undefined) return violation(`${said}, but not by the backend`, answer.at)
-  if (answer.status >= 300) return []
+  if (answer.status >= 300 || write.worksOn) return []
   if (first === undefined) return violation(`${said}, but was not applied`, answer.at)
   if (first.bytes !== write.bytes) {
     return violation(

@@ -33,6 +33,30 @@ export interface Told {
   readonly refusal: string | undefined
 }
 
+export interface StartedWrite {
+  /** From this call on, a long silence is a violation. Resolves with undefined if no response came. */
+  response(): Promise<Told | undefined>
+  hasEnded(): boolean
+  leave(): void
+}
+
+/** A small write without faults. */
+export function plainWrite(port: number, id: string, scope: string, token: string): Plan {
+  return {
+    port,
+    id,
+    scope,
+    token,
+    method: 'PUT',
+    chunked: false,
+    parts: [10],
+    pauseMs: 0,
+    leaves: undefined,
+    conduct: { applyMs: 0, answerMs: 0, answer: 'whole', answerBytes: 10 },
+    faults: [],
+  }
+}
+
 /** Writes to the sidecars and notes what comes of it. */
 export class Client {
   readonly #append: (happened: Happened) => void
@@ -44,6 +68,31 @@ export class Client {
 
   /** Resolves with the answer, or with undefined where none came or nobody waited for it. */
   async write(plan: Plan): Promise<Told | undefined> {
+    const { req, answer } = this.#open(plan)
+    answer.expect()
+    void this.#send(req, plan, answer)
+    return answer.told
+  }
+
+  /** Sends the first `parts` of a write at once. The caller decides whether and when the client leaves. */
+  start(plan: Plan, parts = plan.parts.length): StartedWrite {
+    const { req, answer } = this.#open(plan)
+    for (const bytes of plan.parts.slice(0, parts)) req.write(Buffer.alloc(bytes, 'w'))
+    if (parts === plan.parts.length) req.end()
+    return {
+      response() {
+        answer.expect()
+        return answer.told
+      },
+      hasEnded: () => answer.isOver,
+      leave() {
+        answer.end({ kind: 'left', write: plan.id })
+        req.socket?.resetAndDestroy()
+      },
+    }
+  }
+
+  #open(plan: Plan): { req: ClientRequest; answer: AnswerToCome } {
     const { id, scope, token, method, parts, chunked } = plan
     const bytes = parts.reduce((sum, part) => sum + part, 0)
     const framing = chunked ? { 'Transfer-Encoding': 'chunked' } : { 'Content-Length': bytes }
@@ -70,9 +119,7 @@ export class Client {
         ...framing,
       },
     })
-    const answer = this.#answerOf(req, id)
-    void this.#send(req, plan, answer)
-    return answer.told
+    return { req, answer: this.#answerOf(req, id) }
   }
 
   close(): void {
@@ -107,18 +154,22 @@ export class Client {
   #answerOf(req: ClientRequest, id: string): AnswerToCome {
     let resolve: (told: Told | undefined) => void = () => undefined
     const told = new Promise<Told | undefined>((settle) => (resolve = settle))
-    const silence = afterSeconds(SILENCE_SECONDS, () => {
-      end({ kind: 'silent', write: id })
-      req.destroy()
-    })
+    let silence: { cancel(): void } | undefined
+    const expect = () => {
+      if (answer.isOver) return
+      silence ??= afterSeconds(SILENCE_SECONDS, () => {
+        end({ kind: 'silent', write: id })
+        req.destroy()
+      })
+    }
     const end = (happened: Happened, told?: Told) => {
       if (answer.isOver) return
       answer.isOver = true
-      silence.cancel()
+      silence?.cancel()
       this.#append(happened)
       resolve(told)
     }
-    const answer: AnswerToCome = { told, isOver: false, end }
+    const answer: AnswerToCome = { told, isOver: false, expect, end }
     req.on('error', (error) => end({ kind: 'broken', write: id, why: error.message }))
     req.on('close', () => end({ kind: 'broken', write: id, why: 'closed' }))
     req.on('response', (res) => {
@@ -143,6 +194,8 @@ export class Client {
 interface AnswerToCome {
   readonly told: Promise<Told | undefined>
   isOver: boolean
+  /** Starts the time within which the write must end. */
+  expect(): void
   /** Notes the end, if it is the first. */
   end(happened: Happened, told?: Told): void
 }

@@ -5,7 +5,7 @@ import { APPLIED_WITHIN_MS, RESPONSE_TIMEOUT_MS, type FaultName } from './settin
 export interface Conduct {
   /** From the end of the body until the write is applied, whatever became of its connection. */
   readonly applyMs: number
-  /** From the end of the body until the answer, which is not given before the write is applied. */
+  /** From the end of the body until the answer, which waits for the write unless the API works on. */
   readonly answerMs: number
   readonly answer:
     | 'whole'
@@ -19,6 +19,10 @@ export interface Conduct {
     | 'reset'
     /** The connection is closed in the middle of the answer. */
     | 'truncated'
+    /** This status comes at `answerMs`, and the API works on: it has queued the write, or its gateway gave up. */
+    | 202
+    | 502
+    | 504
   readonly answerBytes: number
 }
 
@@ -43,6 +47,10 @@ export function chooseConduct(
   faults: ReadonlySet<FaultName>,
   leaves: boolean,
 ): Conduct {
+  if (faults.has('gateway-timeout') && random.chance(0.04)) {
+    return workingOn(random, random.pick<502 | 504>([502, 504]))
+  }
+  if (faults.has('work-after-202') && random.chance(0.04)) return workingOn(random, 202)
   const resets = faults.has('reset-backend') && random.chance(0.06)
   const stalls = faults.has('stall-backend') && random.chance(0.03)
   const answer: Conduct['answer'] = resets
@@ -64,8 +72,18 @@ export function chooseConduct(
   }
 }
 
+function workingOn(random: Random, status: 202 | 502 | 504): Conduct {
+  return {
+    applyMs: random.between(APPLIED_WITHIN_MS / 2, APPLIED_WITHIN_MS),
+    answerMs: random.between(0, APPLIED_WITHIN_MS / 3),
+    answer: status,
+    answerBytes: 0,
+  }
+}
+
 /** The faults that a write is made with, for the report. */
 export function faultsOf({ answer }: Conduct): FaultName[] {
+  if (typeof answer === 'number') return [answer === 202 ? 'work-after-202' : 'gateway-timeout']
   if (answer === 'reset' || answer === 'truncated') return ['reset-backend']
   return answer === 'none' ? ['stall-backend'] : []
 }

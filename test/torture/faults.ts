@@ -185,15 +185,20 @@ export async function inflictFaults(
     return fault === undefined ? [] : [{ name, ...fault }]
   })
   const underway = new Map<Fault['place'], Promise<void>>()
+  const untried = new Set(chosen.map(({ name }) => name))
   let failed: (error: unknown) => void = () => undefined
   const failure = new Promise<never>((_, reject) => (failed = reject))
   const rest = (ms: number) => delay(ms, undefined, { signal }).catch(() => undefined)
   const inflictAll = async () => {
     while (!signal.aborted) {
       await rest(random.between(50, 500))
-      const [first, ...more] = chosen.filter(({ place }) => !underway.has(place))
+      const possible = chosen.filter(({ place }) => !underway.has(place))
+      // Faults that have not happened yet come first, so that a short run has them all.
+      const fresh = possible.filter(({ name }) => untried.has(name))
+      const [first, ...more] = fresh.length > 0 ? fresh : possible
       if (first === undefined || signal.aborted) continue
       const { name, place, inflict } = random.pick([first, ...more])
+      untried.delete(name)
       append({ kind: 'fault', fault: name, does: 'begins' })
       const began = now()
       const over = inflict(targets, random)

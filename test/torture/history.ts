@@ -80,7 +80,12 @@ export type Happened =
     }
   | { readonly kind: 'applied'; readonly write: string; readonly bytes: number }
   /** About to write the whole answer to the connection. */
-  | { readonly kind: 'responded'; readonly write: string }
+  | {
+      readonly kind: 'responded'
+      readonly write: string
+      /** The response shows that the write may still be applied, as a 202, 502 or 504 does. */
+      readonly worksOn?: boolean
+    }
   // The network between sidecar and backend. A connection is identified by its port at the backend.
   /** The sidecar's connection is broken or ended, by the network or because the backend did so. */
   | { readonly kind: 'cut'; readonly port: number }

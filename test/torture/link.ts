@@ -1,4 +1,4 @@
-import { connect, createServer, type Socket } from 'node:net'
+import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { listenOn } from '../harness.ts'
 import type { Random } from './random.ts'
@@ -15,6 +15,7 @@ export type LinkWeather = 'fair' | 'slow' | 'still' | 'cut' | 'late'
 /** What one sidecar reaches the store by. When the weather gets better, all that was sent arrives after all. */
 export class Link {
   readonly #random: Random
+  readonly #servers: Server[] = []
   #weather: LinkWeather = 'fair'
   #lines = new Set<{ readonly client: Socket; isHeld: boolean }>()
 
@@ -29,7 +30,13 @@ export class Link {
       else
         this.#carry(client, connect({ port: serverPort, host: '127.0.0.1', allowHalfOpen: true }))
     })
+    this.#servers.push(server)
     return listenOn(server)
+  }
+
+  close(): void {
+    for (const server of this.#servers) server.close()
+    for (const { client } of this.#lines) client.destroy()
   }
 
   become(weather: LinkWeather): void {

@@ -4,9 +4,8 @@ import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createFaultyDisk, noFaultyDisk, type DiskFault, type FaultyDisk } from '../faults/disk.ts'
 import type { FromBackend } from './backend.ts'
-import type { BrokenName } from './broken/variants.ts'
 import { check, countBeyondSettle, type Promised, type Violation } from './checker.ts'
-import { Client } from './client.ts'
+import { Client, plainWrite } from './client.ts'
 import { inflictFaults } from './faults.ts'
 import { appendTo, HistoryReader, now, type Happened, type Happening } from './history.ts'
 import { LeaseSource } from './leases.ts'
@@ -27,7 +26,9 @@ import {
   LEASE_MS,
   RESPONSE_TIMEOUT_MS,
   SETTLE_MS,
+  SHARED_TIMEOUTS,
   SILENCE_SECONDS,
+  TIMEOUTS,
   type FaultName,
   type Grantor,
   type StoreName,
@@ -48,8 +49,8 @@ export interface Options {
   readonly store: StoreName
   /** How many sidecars. More than one need a store that they can share. */
   readonly replicas: number
-  /** Which broken part the sidecar has, if any. */
-  readonly broken?: BrokenName
+  /** Ends the run before `seconds` have passed. */
+  readonly isEnough?: (happenings: readonly Happening[]) => boolean
   /** How often the history is checked while the run goes on. */
   readonly checkEverySeconds: number
 }
@@ -90,7 +91,7 @@ export async function run(
   }
   const happenings = reader.happenings()
   violation ??= check(happenings, promised)
-  const isKept = violation !== undefined && options.broken === undefined
+  const isKept = violation !== undefined
   if (isKept) folder.keep()
   else folder.remove()
   return {
@@ -103,7 +104,7 @@ export async function run(
 
 /** Checks the history while the faults and the workers go on. */
 async function watched(
-  { seconds, checkEverySeconds }: Options,
+  { seconds, checkEverySeconds, isEnough }: Options,
   promised: Promised,
   reader: HistoryReader,
   world: World,
@@ -119,6 +120,7 @@ async function watched(
       const happenings = reader.happenings()
       watch(happenings)
       violation = check(happenings, promised)
+      if (isEnough?.(happenings) === true) break
     }
   } finally {
     over.abort()
@@ -210,12 +212,13 @@ async function createWorld(
   const env = { PATH, LD_PRELOAD, DISK_FAULT_CONTROL, DISK_FAULT_WORD }
   const diskFailedSince = (at: number) => disk?.failedSince(at) ?? false
   const grantor = options.leases
-  const common = { folder, diskWord: DISK_WORD, env, backendPort, grantor, diskFailedSince }
+  const timeouts = store === undefined ? TIMEOUTS : SHARED_TIMEOUTS
+  const common = { folder, timeouts, diskWord: DISK_WORD, env, backendPort, grantor, diskFailedSince }
   const build = async (i: number) => {
     const which = options.replicas > 1 ? i + 1 : undefined
     const ports = { port: await reservePort(), adminPort: await reservePort() }
     const place = { ...common, ...ports, which, store: store?.settings[i] }
-    return { ...ports, sidecar: new Sidecar(place, append, options.broken) }
+    return { ...ports, sidecar: new Sidecar(place, append) }
   }
   const built = nonEmpty(await Promise.all(Array.from({ length: options.replicas }, (_, i) => build(i)))) // prettier-ignore
   const sidecars = nonEmpty(built.map(({ sidecar }) => sidecar))
@@ -372,22 +375,6 @@ const LONG_UPLOAD = {
   pauseMs: 100,
   chunked: true,
   faults: ['long upload'],
-}
-
-function plainWrite(port: number, id: string, scope: string, token: string) {
-  return {
-    port,
-    id,
-    scope,
-    token,
-    method: 'PUT',
-    chunked: false,
-    parts: [10],
-    pauseMs: 0,
-    leaves: undefined,
-    conduct: { applyMs: 0, answerMs: 0, answer: 'whole', answerBytes: 10 },
-    faults: [],
-  } as const
 }
 
 function nonEmpty<T>(list: readonly T[]): readonly [T, ...T[]] {

@@ -1,9 +1,6 @@
 /** The sidecar's times in a run. Short, so that there are many takeovers; long enough for a busy machine. */
 export const SETTLE_MS = 600
 export const RESPONSE_TIMEOUT_MS = 800
-export const TAKEOVER_TIMEOUT_MS = 2_000
-/** Must not be shorter than the response timeout. The checker relies on that. */
-export const CLIENT_TIMEOUT_MS = 2_000
 export const SHUTDOWN_TIMEOUT_MS = 4_000
 
 /**
@@ -23,8 +20,24 @@ export type Grantor = (typeof GRANTORS)[number]
 
 /** Where several sidecars share a store. The shortest that it may be. */
 export const SESSION_TTL_MS = 2_000
-/** Then a newer owner waits until a sidecar that died is buried. */
-export const BURIAL_TIMEOUT_MS = 4_000
+
+export interface Timeouts {
+  readonly settleMs: number
+  readonly responseTimeoutMs: number
+  readonly takeoverTimeoutMs: number
+  /** Must not be shorter than the response timeout. The checker relies on that. */
+  readonly clientTimeoutMs: number
+}
+
+export const TIMEOUTS: Timeouts = {
+  settleMs: SETTLE_MS,
+  responseTimeoutMs: RESPONSE_TIMEOUT_MS,
+  takeoverTimeoutMs: 2_000,
+  clientTimeoutMs: 2_000,
+}
+
+/** Over a shared store, a newer owner also waits until a dead sidecar is evicted. */
+export const SHARED_TIMEOUTS: Timeouts = { ...TIMEOUTS, takeoverTimeoutMs: 4_000 }
 
 /** Longer than all of the above together. A request without an answer for so long was forgotten. */
 export const SILENCE_SECONDS = 12
@@ -52,6 +65,8 @@ export const FAULTS = [
   'reset-backend',
   'stall-backend',
   'kill-backend',
+  'gateway-timeout',
+  'work-after-202',
   'slow-link',
   'stall-link',
   'cut-link',

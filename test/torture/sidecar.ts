@@ -8,15 +8,7 @@ import { readMetric, request } from '../harness.ts'
 import type { BrokenName } from './broken/variants.ts'
 import { now, type Happened } from './history.ts'
 import { endedWithin, isRunning, kill, startProgram, within } from './processes.ts'
-import {
-  BURIAL_TIMEOUT_MS,
-  CLIENT_TIMEOUT_MS,
-  RESPONSE_TIMEOUT_MS,
-  SETTLE_MS,
-  SHUTDOWN_TIMEOUT_MS,
-  TAKEOVER_TIMEOUT_MS,
-  type Grantor,
-} from './settings.ts'
+import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
 import type { StoreSettings } from './store.ts'
 
 /** The run cannot go on, because the sidecar or a part of the test does not work. */
@@ -37,6 +29,7 @@ export interface Place {
   readonly adminPort: number
   readonly backendPort: number
   readonly grantor: Grantor
+  readonly timeouts: Timeouts
   /** Whether the disk failed at any time from `at` on. */
   diskFailedSince(at: number): boolean
 }
@@ -52,7 +45,7 @@ export class Sidecar {
   #isToEnd = true
 
   /** `broken` names the part to replace by a broken one. */
-  constructor(place: Place, append: (happened: Happened) => void, broken: BrokenName | undefined) {
+  constructor(place: Place, append: (happened: Happened) => void, broken?: BrokenName) {
     this.#place = place
     this.#append = append
     this.#name = place.which === undefined ? 'sidecar' : `sidecar-${place.which}`
@@ -178,21 +171,21 @@ function writeConfig(place: Place, name: string): string {
   const { folder, diskWord, port, adminPort, backendPort, grantor, store } = place
   const data = path.join(folder, diskWord, name)
   mkdirSync(data, { recursive: true })
-  const takeoverTimeout = store === undefined ? TAKEOVER_TIMEOUT_MS : BURIAL_TIMEOUT_MS
+  const { settleMs, responseTimeoutMs, takeoverTimeoutMs, clientTimeoutMs } = place.timeouts
   const settings: FileSettings = {
     listen: `127.0.0.1:${port}`,
     admin: `127.0.0.1:${adminPort}`,
-    clientTimeout: `${CLIENT_TIMEOUT_MS}ms`,
+    clientTimeout: `${clientTimeoutMs}ms`,
     shutdownTimeout: `${SHUTDOWN_TIMEOUT_MS}ms`,
     upstream: {
       url: `http://127.0.0.1:${backendPort}`,
-      responseTimeout: `${RESPONSE_TIMEOUT_MS}ms`,
+      responseTimeout: `${responseTimeoutMs}ms`,
       // So few that writes also wait for a connection.
       maxConnections: 6,
     },
     store: store ?? { path: path.join(data, 'fence.db') },
     data,
-    fence: { takeoverTimeout: `${takeoverTimeout}ms`, settle: `${SETTLE_MS}ms` },
+    fence: { takeoverTimeout: `${takeoverTimeoutMs}ms`, settle: `${settleMs}ms` },
     routes: [{ path: '/jobs/{job}/**' }],
     ...(grantor === 'sidecar' && { leases: {} }),
   }

@@ -1,3 +1,4 @@
+import type { About } from '../../../src/peers.ts'
 import {
   StoreError,
   type Commit,
@@ -98,6 +99,13 @@ export function landingLate(engine: Engine): Engine {
     },
   })
 }
+
+/** Ends its session at a clean stop, even if writes still settle. */
+export const forgettingSettleAtStop = withCommits((commit) => {
+  const { session, number, tells } = commit
+  const isStop = tells !== undefined && (JSON.parse(tells) as About).stopped === true
+  return isStop ? { ...commit, tells: undefined, buries: [{ session, number }] } : commit
+})
 
 /** Tells others that they may bury this session before its last writes have settled. */
 export const buriedUnsettled = withCommits((commit) =>

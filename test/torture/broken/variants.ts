@@ -1,13 +1,13 @@
 import type { Clock } from '../../../src/clock.ts'
 import type { Ending, Exchange, Forwarder, Outgoing } from '../../../src/backend/exchange.ts'
 import { createForwarder } from '../../../src/backend/forward.ts'
-import { InFlight, type BarrierSettings, type Outcome, type Write } from '../../../src/inflight.ts'
+import { InFlight, type BarrierSettings, type Write } from '../../../src/inflight.ts'
 import type { Builders } from '../../../src/serve.ts'
 import type { Engine, Raise, Raised } from '../../../src/store/store.ts'
 import type { Token } from '../../../src/token.ts'
 import { withCalls, withEngine } from '../../engine.ts'
 import { createKnownBad } from '../../known-bad.ts'
-import { buriedUnsettled, forgettingOlder, keepingFloats, landingLate } from './engines.ts'
+import { buriedUnsettled, forgettingOlder, forgettingSettleAtStop, keepingFloats, landingLate } from './engines.ts'
 
 /**
  * Sidecars with one mistake each, such as careful people have made. The checker and the models must
@@ -31,7 +31,7 @@ export class WithoutBarrier extends InFlight {
 /** Treats an unknown outcome as a known one. */
 export class WithoutSettling extends InFlight {
   override end(write: Write): void {
-    super.end(write, 'known')
+    super.end(write, 0)
   }
 }
 
@@ -47,6 +47,9 @@ export class WithoutYielding extends InFlight {
   override whenYielded(): Promise<void> {
     return new Promise(() => undefined)
   }
+  override hasOlder(): boolean {
+    return true
+  }
 }
 
 /** Lets a lease be answered at once. Writes still wait for older ones. */
@@ -59,8 +62,8 @@ class WithoutClearing extends InFlight {
   override turn(write: Write): ReturnType<InFlight['turn']> {
     return write.route === 'lease' ? 'go' : super.turn(write)
   }
-  override end(write: Write, outcome: Outcome): void {
-    if (write.route !== 'lease') super.end(write, outcome)
+  override end(write: Write, settleMs: number): void {
+    if (write.route !== 'lease') super.end(write, settleMs)
   }
 }
 
@@ -126,7 +129,7 @@ function grantingBeforeCommit(engine: Engine): Engine {
   })
 }
 
-const BEHIND_MS = 100
+const BEHIND_MS = 60_000
 
 /** Takes every lease for one from before there were seals, so that its number alone opens the scope. */
 function withoutSeals(engine: Engine): Engine {
@@ -142,11 +145,23 @@ function withoutSeals(engine: Engine): Engine {
 const endingWithClient = withSend((forwarder, outgoing) => {
   const exchange = forwarder.send(outgoing)
   const gone = new Promise<Ending>((resolve) =>
-    outgoing.res.once('close', () => resolve({ kind: 'answered', status: 0 })),
+    outgoing.res.once('close', () => resolve(FINAL)),
   )
   const ended = Promise.race([exchange.ended, gone])
   return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
 })
+
+/** Treats a response with this status as the end of the write. */
+const endingWithStatus = (status: number) =>
+  withSend((forwarder, outgoing) => {
+    const exchange = forwarder.send(outgoing)
+    const ended = exchange.ended.then((ending) =>
+      ending.kind === 'answered' && ending.status === status ? FINAL : ending,
+    )
+    return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
+  })
+
+const FINAL: Ending = { kind: 'answered', status: 200 }
 
 function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Partial<Builders> {
   return {
@@ -172,6 +187,11 @@ export const BROKEN = {
   'commit after the forward': committingAfterForward(),
   'settling off': withInFlight((settings, clock) => new WithoutSettling(settings, clock)),
   'slot released when the client leaves': endingWithClient,
+  'no settling after a 202': endingWithStatus(202),
+  'no settling after a 502': endingWithStatus(502),
+  'no settling after a 504': endingWithStatus(504),
+  'no settling after an early response': endingWithStatus(413),
+  'settling forgotten at a clean stop': withEngine(forgettingSettleAtStop),
   'float tokens': withEngine(keepingFloats),
   'grant before the commit': withEngine(grantingBeforeCommit),
   'leases forgotten at a restart': withEngine((engine) =>
