@@ -1,0 +1,75 @@
+/** `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration on request. */
+import type { Reloaded } from '../../admin/views.ts'
+import { asError } from '../../backend/exchange.ts'
+import { formatMistake } from '../../config/mistake.ts'
+import { fileOf } from '../../config/sources.ts'
+import { readOrdinary } from '../../net/ordinary-file.ts'
+import { ListenError, takeHandedOver } from '../../net/sockets.ts'
+import { serve, StartError, type Running } from '../../serve.ts'
+import type { Host } from '../host.ts'
+import { openLog } from '../log.ts'
+import { loadSettings, reportConfigErrors, type SettingFlags } from '../settings.ts'
+
+export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
+  const { hooks, exit } = host
+  let isReloadDue = false as boolean
+  hooks.reload = () => (isReloadDue = true)
+  const loaded = loadSettings(flags)
+  if (!loaded.ok) {
+    reportConfigErrors(host, loaded.mistakes)
+    return
+  }
+
+  const reload = createReloader(flags)
+  let proxy: Running
+  try {
+    const starting: Promise<Running> = serve(
+      loaded.config,
+      { log: (level) => openLog(host, level) },
+      takeHandedOver(process.env, process.pid),
+      async () => reload(await starting),
+    )
+    proxy = await starting
+  } catch (error) {
+    if (!(error instanceof StartError || error instanceof ListenError)) throw error
+    return exit('failed', error.message)
+  }
+  hooks.halt = () => proxy.halt()
+  hooks.reload = () => void reload(proxy)
+  if (isReloadDue) hooks.reload()
+
+  const failure = await Promise.race([host.stopSignal, proxy.died])
+  if (failure instanceof Error) return exit('failed', failure.message)
+  const end = await Promise.race([proxy.close(), proxy.died])
+  if (end instanceof Error) return exit('failed', end.message)
+  return end.clean ? exit('clean') : exit('failed', end.why)
+}
+
+/** Reloads run one at a time, so that the newest file wins. */
+function createReloader(flags: SettingFlags): (proxy: Running) => Promise<Reloaded> {
+  let previous: Promise<unknown> = Promise.resolve()
+  return (proxy) => {
+    const reloading = previous.then(() => reloadNow(flags, proxy))
+    previous = reloading.catch(() => undefined)
+    return reloading
+  }
+}
+
+/** An invalid configuration changes nothing. */
+async function reloadNow(flags: SettingFlags, proxy: Running): Promise<Reloaded> {
+  const name = fileOf({ file: flags.config, env: process.env })
+  const text = name === undefined ? undefined : await readOrdinary(name).catch(asError)
+  const loaded = loadSettings(flags, text)
+  const mistakes = loaded.ok ? [] : loaded.mistakes.map(formatMistake)
+  try {
+    if (loaded.ok) return { mistakes, ...(await proxy.reload(loaded.config)) }
+  } catch (error) {
+    if (!(error instanceof StartError)) throw error
+    mistakes.push(error.message)
+  }
+  proxy.log.error(
+    { event: 'reload_failed', mistakes },
+    'the configuration could not be read again; everything stays as it was',
+  )
+  return { mistakes, needRestart: [], renamed: [] }
+}

@@ -1,0 +1,24 @@
+/** What commands need from the process. `cli.ts` implements it, and owns the signals and exit codes. */
+export interface Host {
+  /** Resolves with the first signal that asks for a stop. */
+  readonly stopSignal: Promise<NodeJS.Signals>
+  /** Makes that signal end the process at once. For commands that have nothing to drain. */
+  readonly exitOnSignal: () => void
+  /** Callbacks that a long-running command sets. */
+  readonly hooks: Hooks
+  /** Prints a message to standard error, after the program's name. */
+  readonly say: (message: string) => void
+  /** Prints `message`, and sets the exit code. */
+  readonly fail: (status: 'usage' | 'failed', message: string) => void
+  /** Prints `message`, flushes the log, and ends the process. */
+  readonly exit: (status: 'clean' | 'failed', message?: string) => Promise<void>
+}
+
+export interface Hooks {
+  /** Called on SIGHUP. Without this hook, SIGHUP asks for a stop. */
+  reload?: () => void
+  /** Called first when the process exits with an error. Nothing may be admitted afterwards. */
+  halt?: () => void
+  /** Called last when the process exits. */
+  flushLog?: () => Promise<void>
+}

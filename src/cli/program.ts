@@ -1,0 +1,61 @@
+/** Defines the command line. A command loads its code when it starts, so that it does not pay for the others. */
+import { Command, CommanderError } from 'commander'
+import { version } from '../version.ts'
+import type { Host } from './host.ts'
+import { withSettings, type SettingFlags } from './settings.ts'
+
+const AFTER_HELP = `
+Example: in front of an HTTP API on port 9000, where each job is a scope:
+  fencing-proxy serve --upstream http://127.0.0.1:9000 \\
+    --scope '/jobs/{job:int}/**'
+  curl -X PUT -H 'Fencing-Token: 42' http://127.0.0.1:8080/jobs/17 -d done
+
+A setting is taken from its flag, else from its environment variable (for
+fence.settle: FENCING_PROXY_FENCE_SETTLE), else from the file, else the default.
+Exit codes: 0 clean stop, 1 failure while starting or running, 2 usage or
+configuration.`
+
+/** Runs the command that `args` name. Resolves to false if the arguments are invalid. */
+export async function runProgram(host: Host, args: readonly string[]): Promise<boolean> {
+  const program = createProgram(host)
+  if (args[0] !== 'serve') {
+    const { addToolCommands } = await import('./tools.ts')
+    addToolCommands(program, host)
+  }
+  try {
+    await program.parseAsync(args, { from: 'user' })
+    return true
+  } catch (error) {
+    if (!(error instanceof CommanderError)) throw error
+    return error.exitCode === 0
+  }
+}
+
+function createProgram(host: Host): Command {
+  const program = new Command('fencing-proxy')
+    .description(
+      'Stands in front of an HTTP API and forwards a write only while its fencing token is the newest of its scope, so that a worker that has lost its lease can no longer write.', // prettier-ignore
+    )
+    .version(version())
+    .addHelpText('after', AFTER_HELP)
+    // Otherwise commander exits with 1 for a wrong flag.
+    .exitOverride()
+  withSettings(program.command('serve').description('run the proxy')).action(
+    async (flags: SettingFlags) => {
+      const { runServe } = await import('./commands/serve.ts')
+      await runServe(host, flags)
+    },
+  )
+  withSettings(
+    program
+      .command('check')
+      .description(
+        'print the complete effective configuration, or what is wrong with it; with paths, print the scope of a write to each of them',
+      )
+      .argument('[path...]', "such as /jobs/17, or with its method: 'PUT /jobs/17'"),
+  ).action(async (paths: string[], flags: SettingFlags) => {
+    const { runCheck } = await import('./commands/check.ts')
+    await runCheck(host, paths, flags)
+  })
+  return program
+}

@@ -1,0 +1,70 @@
+/** The configuration flags that `serve` and `check` share, and how commands report configuration errors. */
+import type { Command } from 'commander'
+import { loadConfig, type Config, type Loaded } from '../config/config.ts'
+import { formatMistake, MISSING, type Mistake } from '../config/mistake.ts'
+import type { Flags } from '../config/sources.ts'
+import type { Host } from './host.ts'
+
+// In a checkout, people type `npm start`.
+const SERVE =
+  process.env['npm_lifecycle_event'] === 'start' ? 'npm start --' : 'fencing-proxy serve'
+const START = `${SERVE} --upstream http://127.0.0.1:9000 --scope '/jobs/{job:int}/**'`
+
+export interface SettingFlags extends Flags {
+  readonly config?: string | undefined
+}
+
+export function withSettings(command: Command): Command {
+  return command
+    .option('--config <file>', 'YAML or JSON file (see config/full.yaml)')
+    .option('--upstream <url>', 'the backend, such as http://127.0.0.1:9000')
+    .option(
+      '--scope <pattern>',
+      "paths to fence, such as '/jobs/{job:int}/**'; may be repeated; replaces all routes of the file",
+      (pattern: string, earlier: string[] | undefined) => [...(earlier ?? []), pattern],
+    )
+    .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
+    .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')
+    .option('--data <directory>', 'where the store is kept (default: data)')
+    .option('--leases', 'hand out leases with tokens, under /_fencing')
+}
+
+/** `text` is the content of the file, or the error from reading it, if the caller has read it already. */
+export function loadSettings({ config, ...flags }: SettingFlags, text?: string | Error): Loaded {
+  return loadConfig({ file: config, text, env: process.env, flags })
+}
+
+/** Loads the configuration for a command that only opens the store. Reports errors, and then returns undefined. */
+export function loadStoreSettings(
+  host: Host,
+  config: string | undefined,
+  data: string | undefined,
+): Config | undefined {
+  // These commands do not listen, so whoever runs them has no address to name.
+  const env = { FENCING_PROXY_ADVERTISE: '127.0.0.1:8080', ...process.env }
+  const flags = { data }
+  let loaded = loadConfig({ file: config, env, flags })
+  if (!loaded.ok && loaded.mistakes.every(isNeeded)) {
+    // Nor do they forward anything.
+    const any = { upstream: 'http://127.0.0.1', scope: ['/**'] }
+    loaded = loadConfig({ file: config, env, flags: { ...any, ...flags } })
+  }
+  if (loaded.ok) return loaded.config
+  reportConfigErrors(host, loaded.mistakes)
+  return undefined
+}
+
+export function reportConfigErrors(host: Host, mistakes: readonly Mistake[]): void {
+  const number = mistakes.length === 1 ? 'a mistake' : `${mistakes.length} mistakes`
+  host.fail('usage', `${number} in the configuration; nothing was started`)
+  for (const mistake of mistakes) process.stderr.write(`  ${formatMistake(mistake)}\n`)
+  if (!mistakes.some(isNeeded)) return
+  process.stderr.write(
+    `Needed are the URL of the backend and the paths to fence. For example:\n  ${START}\n`,
+  )
+}
+
+/** Whether the backend or the routes are missing, without which nothing can be fenced. */
+function isNeeded({ path, found }: Mistake): boolean {
+  return found === MISSING && (path === 'upstream.url' || path === 'routes')
+}

@@ -1,0 +1,80 @@
+/** Adds the injector, store and admin commands, and connects them to the standard streams. */
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { text } from 'node:stream/consumers'
+import type { Command } from 'commander'
+import { addConsoleCommands } from '../console/command.ts'
+import { addInjectCommand } from '../inject/command.ts'
+import type { RunningWebhook } from '../inject/webhook.ts'
+import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from '../store/command.ts'
+import { version } from '../version.ts'
+import type { Host } from './host.ts'
+import { openLog } from './log.ts'
+import { loadStoreSettings } from './settings.ts'
+
+export function addToolCommands(program: Command, host: Host): void {
+  const { exitOnSignal, fail, say } = host
+  addInjectCommand(program, {
+    version: version(),
+    read(file) {
+      exitOnSignal()
+      return file === '-' ? text(process.stdin) : readFile(file, 'utf8')
+    },
+    finish({ code, output, messages }) {
+      process.stdout.write(output)
+      for (const message of messages) say(message)
+      process.exitCode = code
+    },
+    log: (level) => openLog(host, level),
+    serve: (start) => serveInjector(host, start),
+  })
+  const storeHost: StoreHost = {
+    load(config, data) {
+      exitOnSignal()
+      return loadStoreSettings(host, config, data)
+    },
+    print: (text) => void process.stdout.write(text),
+    say,
+    fail,
+  }
+  addStoreCommand(program, storeHost)
+  addRestoreCommand(program, storeHost)
+  addConsoleCommands(program, {
+    env: process.env,
+    screen: {
+      columns: terminalWidth(),
+      colours: process.stdout.isTTY && process.stdout.hasColors(),
+    },
+    output: process.stdout,
+    begin: exitOnSignal,
+    onExit: (clean) => void process.once('exit', clean),
+    async print(text) {
+      if (!process.stdout.write(text)) await once(process.stdout, 'drain')
+    },
+    note: (text) => void process.stderr.write(`${text}\n`),
+    fail,
+  })
+}
+
+/** Undefined if nobody reads the output in a terminal. watch(1) passes the width on. */
+function terminalWidth(): number | undefined {
+  const { columns } = process.stdout.isTTY ? process.stdout : { columns: Number(process.env['COLUMNS']) } // prettier-ignore
+  return columns > 0 ? columns : undefined
+}
+
+async function serveInjector(
+  { exit, stopSignal }: Host,
+  start: Promise<RunningWebhook>,
+): Promise<void> {
+  let webhook: RunningWebhook
+  try {
+    webhook = await start
+  } catch (error) {
+    const { WebhookStartError } = await import('../inject/webhook.ts')
+    if (!(error instanceof WebhookStartError)) throw error
+    return exit('failed', error.message)
+  }
+  await stopSignal
+  await webhook.close()
+  return exit('clean')
+}
