@@ -56,7 +56,6 @@ export class Others {
   constructor(replica: Replica, seals: Seals) {
     this.#replica = replica
     this.#seals = seals
-    this.#agent.prepare()
   }
 
   /** Uses the certificate of the data port for connections to replicas that take TLS. */

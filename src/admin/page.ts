@@ -1,5 +1,5 @@
-import { readFile, readdir } from 'node:fs/promises'
-import { extname, join, relative } from 'node:path'
+import { existsSync, readFileSync, readdirSync } from 'node:fs'
+import { extname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 export interface PageFile {
@@ -27,20 +27,14 @@ const TYPES: Readonly<Record<string, string>> = {
   '.txt': 'text/plain; charset=utf-8',
 }
 
-/** The files of the page by the path of their URL, read once. `/` is `index.html`. Empty if it was not built. */
-export async function readPage(folder: URL): Promise<ReadonlyMap<string, PageFile>> {
-  const entries = await readdir(fileURLToPath(folder), {
-    recursive: true,
-    withFileTypes: true,
-  }).catch(() => [])
+/** The files of the page by the path of their URL. `/` is `index.html`. Empty if it was not built. */
+export function readPage(folder: URL): ReadonlyMap<string, PageFile> {
   const files = new Map<string, PageFile>()
-  const root = fileURLToPath(folder)
-  for (const entry of entries) {
-    const type = TYPES[extname(entry.name)]
-    if (!entry.isFile() || type === undefined) continue
-    const file = join(entry.parentPath, entry.name)
-    const path = `/${relative(root, file)}`
-    files.set(path === '/index.html' ? '/' : path, { type, content: await readFile(file) })
+  for (const name of existsSync(folder) ? readdirSync(folder) : []) {
+    const type = TYPES[extname(name)]
+    if (type === undefined) continue
+    const content = readFileSync(join(fileURLToPath(folder), name))
+    files.set(name === 'index.html' ? '/' : `/${name}`, { type, content })
   }
   return files
 }

@@ -1,7 +1,4 @@
-/**
- * The routes of the admin port and the admin socket, without the probes (see `probes.ts`). Loaded when somebody first
- * asks for one of them, because most proxies are only probed, and fastify takes a quarter of the memory.
- */
+/** The routes of the admin port and the admin socket, without the probes (see `probes.ts`). */
 import { createServer, type RequestListener } from 'node:http'
 import fastify, {
   type FastifyInstance,
@@ -11,7 +8,6 @@ import fastify, {
 } from 'fastify'
 import { HistoryError, type HistoryEvent } from '../history/history.ts'
 import type { Log } from '../log.ts'
-import { PAGE } from '../places.ts'
 import { StoreError } from '../store/store.ts'
 import { capitalized } from '../story/words.ts'
 import { copyOf } from './backup.ts'
@@ -20,7 +16,7 @@ import type { Doors } from './doors.ts'
 import { isFromHere } from './loopback.ts'
 import type { Marks } from './marks.ts'
 import { overviewOf } from './overview.ts'
-import { PAGE_FIELDS, readPage } from './page.ts'
+import { PAGE_FIELDS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
 import { Scopes, type ListQuery } from './scopes.ts'
 import type { AdminParts } from './server.ts'
@@ -34,6 +30,7 @@ export async function createRoutes(
   parts: AdminParts,
   marks: Marks,
   doors: Pick<Doors, 'isFromSocket'>,
+  page: ReadonlyMap<string, PageFile>,
 ): Promise<RequestListener> {
   const { engine, replica, local, others, leasable, log } = parts
   let take: RequestListener = () => undefined
@@ -153,12 +150,10 @@ export async function createRoutes(
     return reply.type('application/vnd.sqlite3').header('Content-Length', size).send(content)
   })
 
-  // The page. Its files are read once somebody wants them.
+  // The page.
 
-  let reading: ReturnType<typeof readPage> | undefined
   app.setNotFoundHandler(async ({ method, url, raw }, reply) => {
-    reading ??= readPage(PAGE)
-    const file = (await reading).get(url.replace(/\?.*/, ''))
+    const file = page.get(url.replace(/\?.*/, ''))
     if (file === undefined || (method !== 'GET' && method !== 'HEAD')) return refuse(reply, NO_PATH)
     if (!doors.isFromSocket(raw) && !isFromHere(raw)) return refuse(reply, ONLY_HERE)
     return reply.headers(PAGE_FIELDS).type(file.type).send(file.content)

@@ -1,8 +1,8 @@
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import type { Clock } from '../clock.ts'
-import { later } from '../later.ts'
 import type { Log } from '../log.ts'
 import type { Metrics } from '../metrics.ts'
+import { PAGE } from '../places.ts'
 import type { Replica } from '../replica.ts'
 import type { LeasableScopes } from '../request/leasable.ts'
 import { withoutOrigin } from '../request/target.ts'
@@ -13,8 +13,9 @@ import type { Replies } from './local.ts'
 import { Marks } from './marks.ts'
 import type { Others } from './others.ts'
 import type { OverviewParts } from './overview.ts'
-import { PAGE_FIELDS } from './page.ts'
+import { PAGE_FIELDS, readPage } from './page.ts'
 import { createProbes, reportFailure, type ProbeAnswer } from './probes.ts'
+import { createRoutes } from './routes.ts'
 import type { Reloaded } from './views.ts'
 
 export interface AdminParts extends Pick<OverviewParts, 'config' | 'stopping'> {
@@ -41,7 +42,7 @@ export interface Admin {
   close(): Promise<void>
 }
 
-/** The admin port and the admin socket. Probes are answered at once. For the rest, the routes are loaded first. */
+/** The admin port and the admin socket. */
 export function createAdmin(parts: AdminParts): Admin {
   const { engine, log, clock } = parts
   const marks = new Marks(engine, clock)
@@ -53,17 +54,17 @@ export function createAdmin(parts: AdminParts): Admin {
     })
   })
 
-  const routes = later(async () => {
-    const { createRoutes } = await import('./routes.ts')
-    return createRoutes(parts, marks, doors)
-  })
+  // Read now, because an upgrade may replace the files.
+  const page = readPage(PAGE)
+  // Built on first use: compiling the schemas is slow, and most proxies only get probes.
+  let routes: Promise<RequestListener> | undefined
 
   const answer = async (req: IncomingMessage, res: ServerResponse) => {
     const isRead = req.method === 'GET' || req.method === 'HEAD'
     const path = withoutOrigin(req.url ?? '').replace(/\?.*/s, '')
     const probe = isRead ? probes.get(path) : undefined
     if (probe !== undefined) send(res, await probe())
-    else (await routes())(req, res)
+    else (await (routes ??= createRoutes(parts, marks, doors, page)))(req, res)
   }
 
   return {

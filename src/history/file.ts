@@ -64,11 +64,6 @@ export class HistoryFile {
     this.#warned = warned
   }
 
-  /** The folder takes no file, so the history ends with this object. */
-  get isInMemory(): boolean {
-    return this.#isInMemory
-  }
-
   /** Returns the ids of the new entries. */
   write(fresh: readonly Fresh[], changed: readonly Changed[]): number[] {
     if (this.#isShort) throw new HistoryError(ALMOST_FULL)

@@ -58,6 +58,8 @@ export type HistoryEvent =
    * says how much has happened, and `result` what, unless it was several things.
    */
   | 'left_out'
+  /** A write took longer than its route's `settle`. */
+  | 'settle_too_short'
 
 export interface Happened {
   readonly event: HistoryEvent

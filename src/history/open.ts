@@ -19,8 +19,6 @@ export interface HistorySettings extends Limits {
   readonly warned: (message: string) => void
   /** The time in ms since 1970. */
   readonly now?: () => number
-  /** How long the thread waits for more to do before it ends. */
-  readonly idleMs?: number
 }
 
 /**
@@ -40,12 +38,6 @@ const RETRY_AFTER_MS = 1_000
 const FIND_WITHIN_MS = 2_000
 const CLOSE_WITHIN_MS = 1_000
 
-/** The thread takes 8 MB. Where nothing happens, that is a tenth of the proxy. */
-const IDLE_MS = 10_000
-
-/** So often it comes back, to delete what is too old, and to give room back if the disk is almost full. */
-const TIDY_EVERY_MS = 300_000
-
 /** How many may search at a time. While the disk hangs, more would only pile up. */
 const MAX_SEARCHES = 32
 
@@ -58,11 +50,9 @@ interface Waiting {
 class SqliteHistory implements History {
   readonly #tally = new Tally()
   readonly #now: () => number
-  readonly #start: () => Worker
-  readonly #idleMs: number
-  /** There while it has something to do, and a while longer. */
+  readonly #settings: HistorySettings
+  /** Runs until the history closes: after an upgrade its code could not be loaded again. */
   #thread: Worker | undefined
-  #idle: NodeJS.Timeout | undefined
   /** In the order in which the thread answers. */
   readonly #waiting: Waiting[] = []
   /** Set while something waits to be written, or is being written. */
@@ -80,29 +70,34 @@ class SqliteHistory implements History {
   #closing: Promise<void> | undefined
 
   constructor(settings: HistorySettings) {
-    const { warned, now = Date.now, idleMs = IDLE_MS, folder, keepMs, maxBytes } = settings
-    this.#now = now
-    this.#idleMs = idleMs
-    this.#start = () => {
-      const thread = new Worker(HISTORY_WORKER, {
-        workerData: { folder, keepMs, maxBytes } satisfies Limits,
-        resourceLimits: RESOURCE_LIMITS,
-      })
-      let cause: unknown
-      thread.on('message', (message: FromThread) => {
-        if (message.say === 'warned') warned(message.message)
-        else this.#hear(message)
-      })
-      thread.on('error', (error) => (cause = error))
-      thread.on('exit', (code) => {
-        if (this.#thread !== thread) return
-        const why = cause instanceof Error ? cause.message : `exit code ${code}`
-        const death = `there is no history until the next start, because its thread died (${why})`
-        if (this.#closing === undefined) warned(death)
-        this.#end(death)
-      })
-      return thread
+    this.#settings = settings
+    this.#now = settings.now ?? Date.now
+    try {
+      this.#thread = this.#start()
+    } catch {
+      // The system has no thread to spare. Each request tries again, and reports the error.
     }
+  }
+
+  #start(): Worker {
+    const { warned, folder, keepMs, maxBytes } = this.#settings
+    const thread = new Worker(HISTORY_WORKER, {
+      workerData: { folder, keepMs, maxBytes } satisfies Limits,
+      resourceLimits: RESOURCE_LIMITS,
+    })
+    let cause: unknown
+    thread.on('message', (message: FromThread) => {
+      if (message.say === 'warned') warned(message.message)
+      else this.#hear(message)
+    })
+    thread.on('error', (error) => (cause = error))
+    thread.on('exit', (code) => {
+      const why = cause instanceof Error ? cause.message : `exit code ${code}`
+      const death = `there is no history until the next start, because its thread died (${why})`
+      if (this.#closing === undefined) warned(death)
+      this.#end(death)
+    })
+    return thread
   }
 
   note(happened: Happened, sender?: () => Sender): void {
@@ -197,30 +192,6 @@ class SqliteHistory implements History {
       }
       this.#waiting.push({ resolve, reject })
       this.#thread.postMessage({ ask, about })
-      this.#restIn(this.#idleMs)
-    })
-  }
-
-  #restIn(ms: number): void {
-    clearTimeout(this.#idle)
-    this.#idle = setTimeout(() => this.#rest(), ms).unref()
-  }
-
-  /** Ends the thread until it is needed again. */
-  #rest(): void {
-    this.#saved = this.#saved.then(async () => {
-      if (this.#closing !== undefined) return
-      // Searches wait for this before they ask. Those that have asked already go first.
-      if (this.#waiting.length > 0) {
-        this.#restIn(this.#idleMs)
-        return
-      }
-      const mayEnd = await this.#ask('mayEnd', undefined).catch(() => false)
-      const thread = this.#thread
-      if (!mayEnd || thread === undefined || this.#ended !== undefined) return
-      this.#thread = undefined
-      this.#restIn(TIDY_EVERY_MS)
-      await endOf(thread)
     })
   }
 
@@ -233,7 +204,6 @@ class SqliteHistory implements History {
   #end(why: string): void {
     this.#ended ??= new HistoryError(why)
     clearTimeout(this.#timer)
-    clearTimeout(this.#idle)
     for (const { reject } of this.#waiting.splice(0)) reject(this.#ended)
   }
 }

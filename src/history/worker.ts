@@ -1,4 +1,5 @@
 import { parentPort, workerData, type MessagePort } from 'node:worker_threads'
+import { preloadSqliteDriver } from '../base/sqlite-driver.ts'
 import { HistoryFile, findAmong, type Limits } from './file.ts'
 import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts'
 import type { Changed, Fresh } from './table.ts'
@@ -10,15 +11,12 @@ export interface Asks {
   readonly write: { readonly fresh: readonly Fresh[]; readonly changed: readonly Changed[] }
   /** `unwritten` are new entries that the disk has not taken. */
   readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly Fresh[] }
-  /** Whether the thread can end without a loss. */
-  readonly mayEnd: undefined
 }
 
 export interface Answers {
   /** The ids of the new entries. */
   readonly write: number[]
   readonly find: HistoryEntry[]
-  readonly mayEnd: boolean
 }
 
 export type ToThread =
@@ -39,9 +37,8 @@ function run(port: MessagePort, limits: Limits): void {
   const tell = (message: FromThread) => port.postMessage(message)
   const file = new HistoryFile(limits, (message) => tell({ say: 'warned', message }))
   let timer: NodeJS.Timeout
-  let isMore = false
   const tidy = () => {
-    isMore = false
+    let isMore = false
     try {
       isMore = file.tidy()
     } catch (error) {
@@ -68,10 +65,6 @@ function run(port: MessagePort, limits: Limits): void {
       file.close()
       return
     }
-    if (ask === 'mayEnd') {
-      tell({ say: 'answered', answer: !file.isInMemory && !isMore })
-      return
-    }
     try {
       const answer = ask === 'find' ? find(about) : file.write(about.fresh, about.changed)
       tell({ say: 'answered', answer })
@@ -81,4 +74,5 @@ function run(port: MessagePort, limits: Limits): void {
   })
 }
 
+await preloadSqliteDriver()
 if (parentPort !== null) run(parentPort, workerData as Limits)

@@ -1,29 +1,18 @@
 import type { Agent, Dispatcher, buildConnector } from 'undici'
-import { later } from '../later.ts'
 import type { ServerTls } from './certificate.ts'
 import { toReplica } from './replica-tls.ts'
 
 /** No replica has more to say. Something else may listen at its address by now. */
 const MAX_ANSWER = 64 * 1024 * 1024
 
-/** It takes some MB of memory, and most proxies have no replicas. */
-const undici = later(() => import('undici'))
-
 /** Sends requests to the data ports of other replicas. */
 export class ReplicaAgent {
+  /** Loaded at startup, and only by proxies that have replicas. */
+  readonly #undici = import('undici')
   #tls: buildConnector.BuildOptions = {}
   /** Opens connections. Those that are open stay so when the certificate changes. */
   #connect: buildConnector.connector | undefined
   #agent: Agent | undefined
-
-  /**
-   * Loads now what requests need. Where there are replicas, they must also work after the program was
-   * upgraded and its files are gone.
-   */
-  prepare(): void {
-    // If that fails, the first request says so.
-    undici().catch(() => undefined)
-  }
 
   /** Uses the certificate of the data port for connections to replicas that take TLS. */
   useTls(tls: ServerTls): void {
@@ -37,7 +26,7 @@ export class ReplicaAgent {
     address: string,
     options: Omit<Dispatcher.RequestOptions, 'origin'>,
   ): Promise<Dispatcher.ResponseData> {
-    const { Agent, buildConnector } = await undici()
+    const { Agent, buildConnector } = await this.#undici
     this.#agent ??= new Agent({
       connect: (...to) => (this.#connect ??= buildConnector(this.#tls))(...to),
       maxResponseSize: MAX_ANSWER,

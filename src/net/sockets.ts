@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { chmodSync, lstatSync, unlinkSync, writeFileSync } from 'node:fs'
 import { connect, type ListenOptions, type Server } from 'node:net'
 import { dirname } from 'node:path'
+import { sqliteDriver } from '../base/sqlite-driver.ts'
 import { formatPlace, type Address, type SocketPath } from '../config/kinds.ts'
 
 /** The server cannot listen there. `message` tells an operator why, and what to do. */
@@ -119,7 +120,7 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
   } catch {
     // A dead one may be in the way. Whatever else it is, the next attempt tells.
   }
-  const { default: Database } = await import('better-sqlite3')
+  const Database = await sqliteDriver()
   const lock = `${path}.lock`
   // Whoever could read the file could lock it.
   writeFileSync(lock, '', { flag: 'a', mode: 0o600 })

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import Database from 'better-sqlite3'
 import type { Happened, History, HistoryQuery } from '../../src/history/history.ts'
 import type { Sender } from '../../src/inflight.ts'
@@ -261,31 +259,6 @@ test('if somebody removes the file, a new one is begun', async (t) => {
   await until(() => existsSync(path.join(folder, 'history.db')))
   history.note(write('/jobs/18'))
   assert.deepEqual(await scopesOf(history), ['/jobs/18'])
-})
-
-test('its thread ends while nothing happens, and loses nothing', async (t) => {
-  const threads = () =>
-    process.getActiveResourcesInfo().filter((name) => name === 'MessagePort').length
-  const before = threads()
-  const { history, warnings } = open(t, await temporaryFolder(t), { idleMs: 50 })
-  for (let count = 1; count <= 3; count++) {
-    history.note(write('/jobs/17'))
-    await until(() => threads() > before, 'the thread starts')
-    await until(() => threads() === before, 'the thread ends')
-    const [entry] = await find(history)
-    assert.equal(entry?.count, count)
-  }
-  assert.deepEqual(warnings, [])
-})
-
-test('its thread stays if the history is only in memory', async (t) => {
-  const folder = await temporaryFolder(t)
-  await mkdir(path.join(folder, 'history.db'))
-  const { history } = open(t, folder, { idleMs: 10 })
-  history.note(write('/jobs/17'))
-  await find(history)
-  await sleep(200)
-  assert.deepEqual(await scopesOf(history), ['/jobs/17'])
 })
 
 test('an unforeseen error in its thread costs the history, and nothing else', async (t) => {
