@@ -1,101 +1,16 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
-import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs'
-import path from 'node:path'
 import { test, type TestContext } from 'node:test'
-import { REFUSALS } from '../src/answer.ts'
-import { createMetrics } from '../src/metrics.ts'
+import { captures, read } from './docs/pages.ts'
 import { freePort } from './free-port.ts'
 import { portOf, temporaryFolder, until } from './harness.ts'
 
-/** What the pages say is true: their links lead somewhere, their commands run, their tables are complete. */
+/** Runs the commands with which a new user starts. */
 
-const FOLDERS = ['.github', 'config', 'deploy', 'src', 'test']
-const PAGES = [
-  ...['README.md', 'CHANGELOG.md'],
-  ...FOLDERS.flatMap((folder) =>
-    readdirSync(folder, { encoding: 'utf8', recursive: true }).map((name) => `${folder}/${name}`),
-  ).filter((name) => name.endsWith('.md')),
-]
+const shellBlocks = (page: string) => captures(read(page), /^```sh\n(.*?)\n```$/gms)
 
-const read = (page: string) => readFileSync(page, 'utf8')
-
-/** A page without its code, where `#` and `[` mean something else. */
-const prose = (page: string) => read(page).replace(/^```.*?^```$/gms, '')
-
-/** The anchors that GitHub gives to the headings of a page. */
-function anchorsOf(page: string): string[] {
-  return [...prose(page).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
-    heading.toLowerCase().replace(/[^\p{L}\p{N}\s_-]/gu, '').replaceAll(' ', '-'),
-  )
-} // prettier-ignore
-
-/** The files and anchors of this project that a page links to. */
-function linksOf(page: string): { file: string; anchor: string | undefined }[] {
-  return [...prose(page).matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)/g)].map(
-    ([, target = '', anchor]) => {
-      const file = target === '' ? page : path.join(path.dirname(page), target)
-      return { file, anchor }
-    },
-  )
-}
-
-test('every link of every page leads to a file, and to a heading in it', () => {
-  for (const page of PAGES) {
-    for (const { file, anchor } of linksOf(page)) {
-      assert.ok(existsSync(file), `${page} links to ${file}`)
-      if (anchor === undefined) continue
-      assert.ok(anchorsOf(file).includes(anchor), `${page} links to ${file}#${anchor}`)
-    }
-  }
-})
-
-test('the README leads to every page', () => {
-  const found = new Set(['README.md'])
-  for (const page of found) {
-    for (const { file } of linksOf(page)) {
-      if (statSync(file).isFile() && file.endsWith('.md')) found.add(file)
-    }
-  }
-  assert.deepEqual([...found].sort(), PAGES.sort())
-})
-
-test('the pages name every answer with its status, and every metric', async () => {
-  const rows = [...read('config/README.md').matchAll(/^\| [^|]+ \| ([^|]+) \| `([a-z]+)` \|/gm)]
-  for (const [result, { status }] of Object.entries(REFUSALS)) {
-    assert.ok(
-      rows.some((row) => row[2] === result && row[1] === String(status)),
-      `${result} ${status}`,
-    )
-  }
-  const metrics = createMetrics({
-    ready: () => true,
-    scopes: () => Promise.resolve(0),
-    settlingScopes: () => 0,
-    leases: { active: () => 0, oldestMs: () => 0 },
-  })
-  const operation = read('deploy/README.md')
-  for (const { name } of await metrics.registry.getMetricsAsJSON()) {
-    if (name.startsWith('fencing_')) assert.ok(operation.includes(`\`${name}`), name)
-  }
-})
-
-test('the page on operation names every event of the log', () => {
-  const operation = read('deploy/README.md')
-  for (const file of readdirSync('src', { recursive: true, encoding: 'utf8' })) {
-    // The injector has a log of its own, and entries of the history are none.
-    if (!/^(?!inject|history).*\.ts$/.test(file)) continue
-    const logging = read(`src/${file}`).replace(/history\.note\(\s*\{[^}]*\}/g, '')
-    for (const [, event = ''] of logging.matchAll(/event: '([a-z_]+)'/g)) {
-      assert.ok(operation.includes(`\`${event}\``), `${event}, in ${file}`)
-    }
-  }
-})
-
-/** The README's commands for a shell, in order. */
-const [, START = '', WRITES = '', , LEASE = ''] = [
-  ...read('README.md').matchAll(/^```sh\n(.*?)^```$/gms),
-].map(([, block = '']) => block.trim())
+const [, START = '', WRITES = ''] = shellBlocks('README.md')
+const [LEASE = ''] = shellBlocks('docs/leases.md')
 
 /** The API for those who have none at hand. */
 const API = /`(node -e '[^`]*')`/.exec(read('README.md'))?.[1] ?? ''
@@ -154,7 +69,7 @@ test('the first commands work: npm start in front of an API, and the two writes'
   assert.match(await ask(late, port), /^HTTP\/1\.1 409 [^]*Fencing-Result: stale[^]*a newer owner/i)
 })
 
-test('with --leases the proxy grants the lease that the README asks for', async (t) => {
+test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
   const port = await start(t, `${START} --leases`)
   const answer = await ask(LEASE, port)
   assert.match(

@@ -84,17 +84,19 @@ async function startTap(t: TestContext, port: number, change = (text: string) =>
 const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   // What is trusted
 
-  async 'A backend that has answered a write is believed to be done with it.'(t) {
+  async 'An upstream is trusted to have finished a write when it responds with a status outside `settleAfter`.'(
+    t,
+  ) {
     const { promise: works, open } = gate()
     let isWorking = false
     const backend = await startBackend(t, ({ res }) => {
-      res.writeHead(202).end()
+      res.writeHead(200).end()
       isWorking = true
       void works.then(() => (isWorking = false))
     })
     const { port } = await startProxy(t, backend.url)
     await write(port, 41)
-    assert.deepEqual(resultOf(await write(port, 42)), [202, 'accepted'])
+    assert.deepEqual(resultOf(await write(port, 42)), [200, 'accepted'])
     assert.ok(isWorking)
     open()
   },
@@ -134,7 +136,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.deepEqual(resultOf(await write(again.port, seal('/jobs/17', 1n as Token))), PASSED)
   },
 
-  async 'The proxies in `trustedProxies` are believed about the addresses of their clients, and about nothing else.'(
+  async 'The proxies in `trustedProxies` are trusted about the addresses of their clients, and about nothing else.'(
     t,
   ) {
     const backend = await startBackend(t)
@@ -147,7 +149,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.equal(scopes.status, 403)
   },
 
-  async 'The authority in `tls.clientCa` is believed about who a client is.'(t) {
+  async 'The authority in `tls.clientCa` is trusted about who a client is.'(t) {
     const { proxy, a } = await startWithCertificates(t)
     await write(proxy.port, 99, { tls: a })
     assert.equal(proxy.events('unissued_write')[0]?.['client'], 'worker-a')
@@ -352,7 +354,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
 
   // A backend
 
-  async 'It cannot end the proxy with a malformed answer, or have a write sent twice.'(t) {
+  async 'It cannot end the proxy with a malformed response, or have a write sent twice.'(t) {
     const answers = [
       ...['', 'x', 'HTTP/1.1 200\r\n\r\n', 'HTTP/1.1 999 \r\n\r\n', 'HTTP/9.9 200 OK\r\n\r\n'],
       ...['HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n', 'HTTP/1.1 101 Switching\r\n\r\n'],

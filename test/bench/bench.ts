@@ -15,7 +15,7 @@ import { lackingPrograms, startBackend } from './servers.ts'
 
 const USAGE = `npm run bench -- [--quick] [--save]
   --quick  a first look in two minutes, only on the Node.js of this machine; otherwise it takes twenty
-  --save   also write the report and its chart to test/bench/results
+  --save   also write the report and its chart to docs/
 `
 
 const FULL: Effort = { rounds: 5, seconds: 2, warmUpSeconds: 6 }
@@ -55,8 +55,8 @@ async function bench(isQuick: boolean, isSaved: boolean): Promise<void> {
   const report = markdown({ date, machine, others: othersSince(), effort, results })
   process.stdout.write(report)
   if (!isSaved) return
-  writeFileSync('test/bench/results/results.md', report)
-  writeFileSync('test/bench/results/results.svg', chart(results, `${date}. ${machine}`))
+  writeFileSync('docs/benchmarks.md', report)
+  writeFileSync('docs/images/benchmark.svg', chart(results, `${date}. ${machine}`))
 }
 
 // Exit through process.exit, so that the programs end, too.

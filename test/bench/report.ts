@@ -32,14 +32,14 @@ const TABLES: readonly Table[] = [
     digits: 2,
     rows: [
       ['the owner writes: median', 'p50Ms', 'pacedOwner'],
-      ['the owner writes: 99 % are faster than', 'p99Ms', 'pacedOwner'],
+      ['the owner writes: 99th percentile', 'p99Ms', 'pacedOwner'],
       ['a takeover: median', 'p50Ms', 'pacedTakeovers'],
-      ['a takeover: 99 % are faster than', 'p99Ms', 'pacedTakeovers'],
+      ['a takeover: 99th percentile', 'p99Ms', 'pacedTakeovers'],
     ],
   },
   {
     title: 'Memory in MiB, and start in ms',
-    about: 'Resident memory. The start lasts until the first write is answered.',
+    about: 'Resident memory. The start lasts until the first write gets its response.',
     servers: [HTTP_PROXY, NGINX, SIDECAR],
     digits: 0,
     rows: [
@@ -76,7 +76,7 @@ export function markdown({ date, machine, others, effort, results }: Run): strin
       return others.map(([answer, count]) => `${result.server}, ${result.situation}: ${count} × ${answer}`) // prettier-ignore
     }),
   ]
-  return `# Benchmark
+  return `# Benchmarks
 
 Made by \`npm run bench\` on ${date}. ${machine}.
 
@@ -84,12 +84,12 @@ ${warnings.map((warning) => `**⚠ ${warning}**\n\n`).join('')}${TABLES.map((tab
 ## How this is measured
 
 - \`${HTTP_PROXY}\` is version 1.18.1 with an agent that keeps connections. It fences nothing.
-- \`${NGINX}\` compares tokens in a Redis that has each newer one on disk before it answers. A newer owner does not wait for older writes in flight.
-- What is measured has a core for itself. The load and the backend share another.
-- The sidecar runs with the options of its image. Node.js has the heap that it takes in a container with 512 MB, which is the injector's limit. What is idle has been so for 20 s.
+- \`${NGINX}\` compares tokens in a Redis that stores each newer one on disk before it responds. A newer owner does not wait for older writes in flight.
+- The server under test has its own core. The load generator and the upstream share another.
+- The sidecar runs with the options of its image. Node.js has the heap that it takes in a container with 512 MB, which is the injector's limit. Idle memory is measured after 20 s.
 - CPU time is user and system time of all processes and threads, with the store.
 - Each server first works for ${effort.warmUpSeconds} s. Then the servers take turns, ${effort.rounds} times for ${effort.seconds} s each, and twice as long at a steady pace. Figures are medians. Comparisons are made within a round, with the lowest and the highest in brackets.
-- All answers are counted by status. If one is not what the row is about, this page begins with a warning.
+- All responses are counted by status. If any status is unexpected, this page begins with a warning.
 `
 }
 

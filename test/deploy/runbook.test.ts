@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { parse } from 'yaml'
 
-const page = readFileSync('deploy/RUNBOOK.md', 'utf8')
+const page = readFileSync('docs/runbook.md', 'utf8')
 const { groups } = parse(readFileSync('deploy/monitoring/alerts.yaml', 'utf8')) as {
   groups: { rules: { alert: string; annotations: { runbook_url: string } }[] }[]
 }
@@ -16,6 +16,24 @@ test('each alert has a heading in the runbook, and a link to it', () => {
     alerts.map(({ alert }) => alert),
   )
   for (const { alert, annotations } of alerts) {
-    assert.equal(annotations.runbook_url, `deploy/RUNBOOK.md#${alert.toLowerCase()}`)
+    assert.equal(annotations.runbook_url, `docs/runbook.md#${alert.toLowerCase()}`)
+  }
+})
+
+test('the links in released alerts still lead to their sections of the runbook', () => {
+  const released = [
+    'Down',
+    'StoreFailing',
+    'BackendUnreachable',
+    'TakeoversBlocked',
+    'OutcomesUnknown',
+    'StaleWrites',
+    'CertificateExpiring',
+  ].map((name) => `FencingProxy${name}`)
+  const sections = readFileSync('deploy/RUNBOOK.md', 'utf8').split(/^## /m)
+  for (const alert of released) {
+    const section = sections.find((text) => text.startsWith(`${alert}\n`))
+    assert.ok(section?.includes(`](../docs/runbook.md#${alert.toLowerCase()})`), alert)
+    assert.ok(page.includes(`## ${alert}\n`), alert)
   }
 })

@@ -66,8 +66,8 @@ for (const [name, requests] of Object.entries(RECIPES)) {
 }
 
 test('each is listed on their page', () => {
-  const page = readFileSync('config/frameworks/README.md', 'utf8')
+  const page = readFileSync('docs/routes.md', 'utf8')
   const files = readdirSync('config/frameworks').filter((name) => name.endsWith('.yaml'))
   assert.deepEqual(files.sort(), Object.keys(RECIPES).map((name) => `${name}.yaml`).sort())
-  for (const name of files) assert.ok(page.includes(`](${name})`), name)
+  for (const name of files) assert.ok(page.includes(`](../config/frameworks/${name})`), name)
 }) // prettier-ignore

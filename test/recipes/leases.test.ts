@@ -195,7 +195,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       if (isMissing(t, language)) return
       const nowhere = await start(t, language, await freePort(), language.wait)
       assert.deepEqual(await nowhere.ended, [1, null])
-      assert.match(nowhere.said, /^[^\n]*(failed|answer)[^\n]*\n$/)
+      assert.match(nowhere.said, /^[^\n]*(failed|answer|respon)[^\n]*\n$/)
 
       const backend = await startBackend(t)
       const { port } = await startProxy(t, backend.url, { leases: {} })

@@ -9,7 +9,7 @@ import type { TestContext } from 'node:test'
 import { pause } from '../pause.ts'
 
 /** The pages that readers copy from: what runs here is their text. */
-const PAGES = ['config/README.md', 'src/client/README.md', 'src/lease/README.md']
+const PAGES = ['docs/token-sources.md', 'src/client/README.md', 'docs/leases.md']
 
 /** The code block whose first line ends in `recipe=NAME`. */
 export function readRecipe(name: string): string {

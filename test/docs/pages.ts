@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict'
+import { readFileSync, readdirSync } from 'node:fs'
+
+export const read = (file: string) => readFileSync(file, 'utf8')
+
+export function filesIn(folder: string, extension: string): string[] {
+  return readdirSync(folder, { encoding: 'utf8', recursive: true })
+    .filter((name) => name.endsWith(extension))
+    .map((name) => `${folder}/${name}`)
+}
+
+/** Every Markdown file of the project. */
+export const PAGES = [
+  'README.md',
+  'CHANGELOG.md',
+  ...['.github', 'config', 'deploy', 'docs', 'src', 'test'].flatMap((name) => filesIn(name, '.md')),
+]
+
+/** The first group of every match. */
+export function captures(text: string, pattern: RegExp): string[] {
+  return [...text.matchAll(pattern)].map(([, group = '']) => group)
+}
+
+/** The text under a second-level heading. */
+export function section(page: string, heading: string): string {
+  const sections = read(page).split(/^## /m)
+  return (
+    sections.find((text) => text.startsWith(`${heading}\n`)) ??
+    assert.fail(`${page} lacks ${heading}`)
+  )
+}
+
+/** Each code span in the first column of the tables, with the second column of its row. */
+export function tableEntries(text: string): [name: string, value: string][] {
+  return [...text.matchAll(/^\| (`[^|]+) \|([^|]+)\|/gm)].flatMap(([, names = '', value = '']) =>
+    captures(names, /`([^`]+)`/g).map((name): [string, string] => [name, value.trim()]),
+  )
+}
