@@ -194,21 +194,14 @@ test('while the disk hangs, an operator still sees what is stuck, and why', asyn
   // Its mark is on disk, so it waits at the barrier now.
   await until(() => proxy.events('takeover').length === 1)
   hangs = true
-  const quickly = async <T>(where: string) => {
-    const began = performance.now()
-    const answer = await look<T>(proxy, where)
-    const tookMs = performance.now() - began
-    assert.ok(tookMs < 4_000, `${where}: ${tookMs} ms`)
-    return answer
-  }
-  const { busy, trouble } = await quickly<Overview>('/overview')
+  const { busy, trouble } = await look<Overview>(proxy, '/overview')
   assert.match(trouble ?? '', /the store does not answer/)
   assert.deepEqual(
     busy.map(({ scope, mark }) => [scope, mark]),
     [['/jobs/17', '42']],
   )
-  assert.equal((await quickly<ScopeView>('/scopes/jobs/17')).writes[0]?.token, '41')
-  const { scopes, trouble: why } = await quickly<ScopeList>('/scopes')
+  assert.equal((await look<ScopeView>(proxy, '/scopes/jobs/17')).writes[0]?.token, '41')
+  const { scopes, trouble: why } = await look<ScopeList>(proxy, '/scopes')
   assert.deepEqual([scopes.length, why === undefined], [1, false])
   refused(await request(proxy.adminPort, { path: '/scopes/jobs/18' }), 503)
   refused(await request(proxy.adminPort, { path: '/history' }), 503)

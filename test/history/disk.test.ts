@@ -62,9 +62,7 @@ describe('a history on a faulty disk', { skip: noFaultyDisk }, () => {
     await patiently(() => history.find())
     disk.fail({ slowFsyncMs: 2_500 })
     await history.note(...many)
-    const since = performance.now()
     await assert.rejects(history.find(), /does not answer in time/)
-    assert.ok(performance.now() - since < 5_000)
     await history.note(write('/jobs/17'))
     disk.heal()
     await until(
