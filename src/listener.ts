@@ -124,6 +124,7 @@ export function createListener(
       handshakes.delete(endsOf(socket))
     }
     connections.set(socket, new Connection(socket))
+    stopParsingAtUpgrades(socket)
     // Node calls this after the last answer, and would close the connection at once.
     socket.destroySoon = () => socket.end()
   })
@@ -158,17 +159,19 @@ export function createListener(
   const takeSocket = async (req: IncomingMessage, head: Buffer) => {
     const { socket } = req
     const connection = connections.get(socket)
-    socket.on('error', () => socket.destroy())
-    const res = new ServerResponse(req)
-    res.assignSocket(socket)
-    res.shouldKeepAlive = false
+    const destroy = () => socket.destroy()
+    socket.on('error', destroy)
+    const res = closingResponse(req)
     // A tunnel may be silent for as long as its ends like.
     connections.delete(socket)
     await proxy.handle(req, res, head)
     if (connection === undefined || socket.destroyed) return
     connections.set(socket, connection)
-    socket.end()
-    socket.resume()
+    if (res.shouldKeepAlive && server.listening && !socket.readableEnded) {
+      // The upstream has challenged the client, whose next request continues the authentication.
+      res.detachSocket(socket)
+      server.emit(opened, socket.off('error', destroy))
+    } else socket.end().resume()
   }
   server.on('upgrade', (req, _socket, head) => {
     if (req instanceof UpgradableRequest && !req.asksForConnection)
@@ -270,6 +273,37 @@ function readAgain(req: IncomingMessage, head: Buffer, open: () => void): void {
   }
   socket.unshift(Buffer.concat([Buffer.from(`${text}\r\n`, 'latin1'), head]))
   open()
+}
+
+/** A response on a connection that Node has given up. By default it is the last one there. */
+function closingResponse(req: IncomingMessage): ServerResponse {
+  const res = new ServerResponse(req)
+  res.assignSocket(req.socket)
+  res.shouldKeepAlive = false
+  return res
+}
+
+/** The parser that Node attaches to a socket. Node's types lack it. */
+interface RequestParser {
+  onIncoming: (req: UpgradableRequest, keepAlive: boolean) => number
+}
+
+/** Tells llhttp to parse nothing behind the head. */
+const STOP_AFTER_HEAD = 2
+
+/**
+ * Makes every Node give up the connection right behind the head of an upgrade. Node 26 would consume the
+ * body first, and `readAgain` needs its raw bytes. Declining the upgrade is no alternative: Node then drops
+ * what it has read behind the request, so the connection could not be kept.
+ */
+function stopParsingAtUpgrades(socket: Socket): void {
+  const parser = Reflect.get(socket, 'parser') as RequestParser
+  const { onIncoming } = parser
+  parser.onIncoming = (req, keepAlive) => {
+    const isUpgrade = req.upgrade
+    const next = onIncoming(req, keepAlive)
+    return isUpgrade ? STOP_AFTER_HEAD : next
+  }
 }
 
 /** How many requests may wait on one connection for earlier answers. */

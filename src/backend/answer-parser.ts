@@ -37,6 +37,8 @@ const MAX_HEAD_BYTES = 128 * 1024
 export class AnswerParser {
   /** Whether the next answer is to a HEAD request, and so has no body. */
   isForHead = false
+  /** Whether to keep the connection after a response that announces a body but must not have one. */
+  trustsBodiless = false
   readonly #address = llhttp.llhttp_alloc(RESPONSE)
   #input: Buffer = NOTHING
   /** The input as text. Decoding it once is cheaper than decoding each field. */
@@ -142,6 +144,8 @@ export class AnswerParser {
   onEnd(): number {
     if (!this.#isInBody) return OK
     this.#isInBody = false
+    // Only now does llhttp know that a response to a HEAD does not end with its connection.
+    if (this.trustsBodiless) this.#keepsAlive = llhttp.llhttp_should_keep_alive(this.#address) === 1
     this.#received.isWhole = true
     return PAUSED
   }
@@ -198,6 +202,7 @@ interface Llhttp {
   llhttp_free(parser: number): void
   llhttp_execute(parser: number, input: number, length: number): number
   llhttp_finish(parser: number): number
+  llhttp_should_keep_alive(parser: number): number
   llhttp_resume(parser: number): void
   llhttp_get_error_pos(parser: number): number
   llhttp_get_error_reason(parser: number): number

@@ -51,10 +51,13 @@ export interface Outgoing {
  * `early`: the response was complete while part of the request had not left this process. The upstream
  * may go on applying what it has. A response that begins during the upload and ends after it is not
  * early. Bytes in the kernel's buffers count as sent, because nothing shows whether they were read.
+ * Nor is a 401 early if the rest of the upload was sent after it, to keep a pinned connection.
  */
 export type Ending =
   | { readonly kind: 'answered'; readonly status: number; readonly early?: true }
-  | { readonly kind: 'unsent'; readonly why: UnsentReason; readonly cause?: Error }
+  | { readonly kind: 'unsent'; readonly why: UnsentReason; readonly cause?: Error
+      /** For the client, if the reason alone would not name the cause. */
+      readonly detail?: string }
   | { readonly kind: 'unknown'; readonly why: UnknownReason; readonly cause?: Error }
 
 /** Whatever was thrown, as the cause of an ending. */
@@ -65,7 +68,7 @@ export function asError(thrown: unknown): Error {
 export type UnsentReason =
   /** No connection could be made. */
   | 'unreachable'
-  /** Every connection was in use for `responseTimeout`. */
+  /** Every connection was in use for `responseTimeout`, or too many are pinned. */
   | 'busy'
   | 'overtaken'
   | 'left'
@@ -139,6 +142,8 @@ export interface ForwardSettings {
   readonly maxConnections: number
   /** Connections for reads. */
   readonly maxReads: number
+  /** Connections that belong to one client connection each. Undefined for the default. */
+  readonly maxPinnedConnections?: number | undefined
   /** A connection that was idle for longer than this is not used again. */
   readonly keepAliveMs: number
 }

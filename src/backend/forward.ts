@@ -3,7 +3,8 @@ import { dismissBody } from '../request/body.ts'
 import { onDeparture } from '../request/departure.ts'
 import type { AnswerHead, Received } from './answer-parser.ts'
 import { connectorTo } from './connect.ts'
-import { Connections, type Connection, type Taker } from './connections.ts'
+import type { Connection, Pool, Taker } from './connection.ts'
+import { Connections } from './connections.ts'
 import { drop } from '../net/drop.ts'
 import {
   type Ending,
@@ -15,7 +16,9 @@ import {
   type UnsentReason,
 } from './exchange.ts'
 import { free } from './free.ts'
+import { Pins, TOO_MANY_PINS, type PinningSettings } from './pins.ts'
 import { isCoded, passedOn, passInterim, plainPhrase } from './response.ts'
+import { isShareable } from './reuse.ts'
 import { turnedAway } from './unreachable.ts'
 import { Collection, type CollectionEvents, type Upload } from './upload.ts'
 import { Watch, type Waiting } from './watch.ts'
@@ -37,17 +40,18 @@ import { Watch, type Waiting } from './watch.ts'
  * @throws TypeError if `url` is not a valid URL. The configuration has checked that.
  */
 export function createForwarder(
-  settings: ForwardSettings,
+  settings: PinningSettings,
   connect = connectorTo(settings, true),
 ): Forwarder {
   // Separate, so that reads that never end (event streams) cannot take connections from writes.
   const writes = new Connections(settings, connect, settings.maxConnections)
   const reads = new Connections(settings, connect, settings.maxReads)
+  const { pins = new Pins() } = settings
   const watch = new Watch<HttpExchange>()
   return {
     send(outgoing) {
       const exchange = new HttpExchange(outgoing, settings, watch)
-      exchange.begin(outgoing.isWrite ? writes : reads)
+      exchange.begin(outgoing.isWrite ? writes : reads, pins)
       return exchange
     },
     close() {
@@ -78,15 +82,22 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   #stage: 'unsent' | 'sending' | 'sent' | 'over' = 'unsent'
   #body: Buffer | undefined
   #collection: Collection | undefined
-  #connections: Connections | undefined
+  #pool: Pool | undefined
   #connection: Connection | undefined
-  /** Defined while the exchange waits for a connection and watches whether the client leaves. */
+  /** Stops watching whether the client leaves. */
   #stopWatching: (() => void) | undefined
 
   /** The status of the response; 0 until its head has arrived. */
   #status = 0
   /** The rest of the response is read and dropped. */
   #discarding = false
+  /** Whether the response allows another exchange on the connection. */
+  #isReusable = false
+  /**
+   * A 401 that arrives during an upload on a pinned connection. The handshake needs both connections, so
+   * the upload goes on, even after the client has the whole response.
+   */
+  #earlyChallenge: 'begun' | 'passed' | undefined
 
   // A sign of life only notes the time. The watch compares it later.
   #awaited: Awaited = 'client-body'
@@ -104,14 +115,19 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     watch.add(this)
   }
 
-  /** Sends the request over one of `connections`, after collecting a short body. */
-  begin(connections: Connections): void {
-    this.#connections = connections
+  /** Sends the request over a pinned or a shared connection, after collecting a short body. */
+  begin(shared: Pool, pins: Pins): void {
     const { req, res, framing, upload } = this.#outgoing
     if (req.socket.destroyed) {
       this.#finish({ kind: 'unsent', why: 'left' })
       return
     }
+    const pin = pins.of(this.#outgoing, this.#settings)
+    if (pin === 'full') {
+      this.#finish(TOO_MANY_PINS)
+      return
+    }
+    this.#pool = pin ?? shared
     res.on('close', this.#onClientClose)
     const length = framing.kind === 'length' ? framing.bytes : 0
     if (length > 0 && upload === undefined) {
@@ -160,7 +176,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
 
   #request(): void {
     this.#await('connection')
-    this.#connections?.request(this)
+    this.#pool?.request(this)
   }
 
   // Called by the connections, in this order.
@@ -196,18 +212,26 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     return this.#outgoing.req.method === 'HEAD'
   }
 
-  get isSent(): boolean {
+  get #isPinned(): boolean {
+    return this.#pool?.isPinned === true
+  }
+
+  get #isSent(): boolean {
     return this.#stage === 'sent' && this.#connection?.hasQueued === false
   }
 
-  receive({ heads, body, isWhole }: Received): void {
+  receive({ heads, body, isWhole, keepsAlive }: Received): void {
+    if (this.#earlyChallenge === 'passed') throw new Error('the upstream did not read the request')
     this.#lastSign = performance.now()
     // Most answers come in one piece, and go on so.
     const isAtOnce = isWhole && heads.length > 0
     const text = isAtOnce ? body.map((part) => part.toString('latin1')).join('') : undefined
     for (const head of heads) {
       if (head.status < 200) this.#passInterim(head)
-      else this.#passHead(head, text)
+      else {
+        if (keepsAlive || !isWhole) this.#planReuse(head)
+        this.#passHead(head, text)
+      }
     }
     if (this.#status === 0) return
     const { res } = this.#outgoing
@@ -216,15 +240,47 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
       else endWith(res, text)
     }
     if (!isWhole) return
-    const ending = { kind: 'answered', status: this.#status } as const
-    this.#finish(this.isSent ? ending : { ...ending, early: true })
+    this.#isReusable &&= keepsAlive
+    if (this.#earlyChallenge === 'begun' && keepsAlive && this.#stage === 'sending') this.#sendRest()
+    else this.#complete(this.#isSent)
   }
 
   fail(cause: Error): void {
     const refusal = this.#status === 0 ? turnedAway(cause, this.#settings) : undefined
-    if (this.#stage === 'unsent' || refusal !== undefined) {
+    if (this.#earlyChallenge === 'passed') this.#complete(false)
+    else if (this.#stage === 'unsent' || refusal !== undefined) {
       this.#finish({ kind: 'unsent', why: 'unreachable', cause: refusal ?? cause })
     } else this.#finish({ kind: 'unknown', why: 'reset', cause })
+  }
+
+  #planReuse(head: AnswerHead): void {
+    this.#isReusable = this.#isPinned || (this.#isSent && isShareable(this.#outgoing, head))
+    const isChallenge = this.#isPinned && head.status === 401 && this.#outgoing.res.shouldKeepAlive
+    if (isChallenge && this.#stage === 'sending') this.#earlyChallenge = 'begun'
+  }
+
+  /** Lets the upload outlast its response. From now on, only the socket shows that the client leaves. */
+  #sendRest(): void {
+    this.#earlyChallenge = 'passed'
+    const { req, res } = this.#outgoing
+    res.off('close', this.#onClientClose)
+    req.socket.once('close', this.#onClientClose)
+    this.#stopWatching = () => void req.socket.off('close', this.#onClientClose)
+  }
+
+  /** Ends the exchange after a whole response. */
+  #complete(isSent: boolean): void {
+    if (this.#stage === 'over') return
+    const status = this.#status
+    this.#finish(isSent ? { kind: 'answered', status } : { kind: 'answered', status, early: true })
+    // The exchange is over, so the upstream must not get more of this request.
+    if (!isSent) this.#connection?.drop()
+    else if (this.#isReusable) this.#connection?.release()
+    else this.#connection?.close()
+    if (!isSent && this.#earlyChallenge !== undefined) {
+      // The handshake is lost, and nobody needs the rest of the body.
+      this.#outgoing.req.resume().socket.end()
+    }
   }
 
   /** Asks whether the request may still be sent. If not, it ends here. */
@@ -242,8 +298,9 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
 
   #head(): string {
     const { req, path, fields, framing } = this.#outgoing
-    // Some servers send a body after a HEAD, so the connection closes.
-    let head = `${req.method} ${path} HTTP/1.1\r\nConnection: ${this.isForHead ? 'close' : 'keep-alive'}\r\n`
+    // Some servers send a body after a HEAD, so a shared connection closes.
+    const closes = this.isForHead && !this.#isPinned
+    let head = `${req.method} ${path} HTTP/1.1\r\nConnection: ${closes ? 'close' : 'keep-alive'}\r\n`
     let hasHost = false
     for (let i = 0; i + 1 < fields.length; i += 2) {
       hasHost ||= fields[i] === 'Host'
@@ -274,6 +331,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
       if (!this.#goesOn()) return
       this.#advance('sent')
       connection.write(text + end)
+      if (this.#earlyChallenge === 'passed') this.#complete(true)
     }
     upload.on('data', (part: Buffer) => {
       if (!this.#goesOn()) return
@@ -314,7 +372,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     this.#status = status
     const { req, res, answerFields } = this.#outgoing
     if (this.#discarding || res.destroyed) return
-    if (this.#stage !== 'sent') dismissBody(req, res)
+    if (this.#stage !== 'sent' && this.#earlyChallenge === undefined) dismissBody(req, res)
     const passed = answerFields.concat(passedOn(res, status, fields, names))
     // Otherwise Node would send it in chunks.
     if (text !== '' && !names.includes('content-length')) {
@@ -396,7 +454,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   #onSilence(): void {
     switch (this.#awaited) {
       case 'connection': {
-        const why = this.#connections?.isOpening === true ? 'unreachable' : 'busy'
+        const why = this.#pool?.isOpening === true ? 'unreachable' : 'busy'
         this.#breakOff({ kind: 'unsent', why, cause: new Error('no connection in time') })
         return
       }
@@ -453,8 +511,12 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
 
   #breakOff(ending: Ending): void {
     if (this.#stage === 'over') return
+    if (this.#earlyChallenge === 'passed') {
+      this.#complete(false)
+      return
+    }
     this.#finish(ending)
-    if (this.#connection === undefined) this.#connections?.cancel(this)
+    if (this.#connection === undefined) this.#pool?.cancel(this)
     else if (this.#outgoing.isWrite) this.#connection.drop()
     else this.#connection.close()
   }

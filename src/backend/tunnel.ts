@@ -17,6 +17,7 @@ import {
   type ForwardSettings,
   type Outgoing,
 } from './exchange.ts'
+import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
 import { isOurs } from './response.ts'
 import { turnedAway } from './unreachable.ts'
 
@@ -24,7 +25,8 @@ import { turnedAway } from './unreachable.ts'
  * Carries upgraded connections (WebSocket), by means of http-proxy. A whole tunnel is one exchange.
  * It is a write until the backend's side of the connection is closed.
  */
-export function createTunnel(settings: ForwardSettings): Forwarder {
+export function createTunnel(settings: PinningSettings): Forwarder {
+  const { pins = new Pins() } = settings
   const connect = connectorTo(settings)
   const open = new Map<IncomingMessage, Tunnel>()
   let closed = false
@@ -52,6 +54,7 @@ export function createTunnel(settings: ForwardSettings): Forwarder {
         tunnel.leave()
         return tunnel
       }
+      if (!tunnel.usePin(pins)) return tunnel
       open.set(req, tunnel)
       void tunnel.ended.then(() => open.delete(req))
       req.url = outgoing.path
@@ -71,6 +74,12 @@ export function createTunnel(settings: ForwardSettings): Forwarder {
 
 type Upgrade = NonNullable<Outgoing['upgrade']>
 
+/**
+ * How many 401s to a handshake a pinned client connection survives. Negotiate needs two. There is a limit
+ * because http-proxy leaves two listeners on the socket each time.
+ */
+const MAX_CHALLENGES = 4
+
 class Tunnel implements Exchange {
   readonly ended: Promise<Ending>
   isOver = false
@@ -80,6 +89,7 @@ class Tunnel implements Exchange {
   #resolve: (ending: Ending) => void = () => undefined
   #proxyReq: ClientRequest | undefined
   #backend: Socket | undefined
+  #pin: Pin | undefined
   #stopConnecting: (() => void) | undefined
   /** The connection is open. The handshake of the WebSocket may have been sent. */
   #connected = false
@@ -93,18 +103,38 @@ class Tunnel implements Exchange {
     outgoing.req.socket.once('close', this.leave)
   }
 
-  /** Opens the connection for the request of http-proxy. */
+  /** Finds the client's pin, if it needs one. Ends the exchange and returns false if none is left. */
+  usePin(pins: Pins): boolean {
+    const pin = pins.of(this.#outgoing, this.#settings)
+    if (pin === 'full') this.#finish(TOO_MANY_PINS)
+    else this.#pin = pin
+    return !this.isOver
+  }
+
+  /** Provides the connection for the request of http-proxy: the pinned one, or a new one. */
   agent(connect: Connect): Agent {
-    const agent = new Agent()
+    const pin = this.#pin
+    const agent = new Agent({ keepAlive: pin !== undefined })
+    if (pin !== undefined) {
+      // After a response other than 101, the socket goes back to the pin instead of the agent's pool.
+      agent.removeAllListeners('free').once('free', (socket: Socket) => {
+        socket.emit('agentRemove')
+        pin.attach(socket)
+      })
+    }
     agent.createConnection = (_options, done) => {
-      this.#stopConnecting = connect((error, socket) => {
+      const opened = (error: Error | null, socket: Socket | null) => {
         if (error === null) {
           this.#goOn()
           this.#connected = true
         }
         // If the connection failed, there is no socket. Node's types lack that.
         done?.(error, socket as Socket)
-      })
+      }
+      const pinned = pin?.detach()
+      if (pinned === undefined) this.#stopConnecting = connect(opened)
+      // Not before `watch` has the request, so that it can still be aborted.
+      else process.nextTick(opened, null, pinned)
       return undefined
     }
     return agent
@@ -179,10 +209,15 @@ class Tunnel implements Exchange {
   }
 
   readonly #passOn = (proxyRes: IncomingMessage): void => {
-    const { res, answerFields } = this.#outgoing
+    const { req, res, answerFields } = this.#outgoing
     const status = proxyRes.statusCode ?? 0
     const fields = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isOurs)
     proxyRes.on('error', () => undefined)
+    if (status === 401 && this.#pin !== undefined && this.#pin.challengedUpgrades++ < MAX_CHALLENGES) {
+      // The client has to send its next credentials on the same connection.
+      res.shouldKeepAlive = true
+      req.socket.setMaxListeners(req.socket.getMaxListeners() + 2)
+    }
     res.sendDate = false
     try {
       res.writeHead(status, proxyRes.statusMessage, [...answerFields, ...fields])

@@ -151,7 +151,8 @@ export class Collection {
     if (this.#over) return
     if (this.#req.readableLength === this.#bytes) {
       this.#over = true
-      this.#events.collected(this.#req.read() as Buffer)
+      // Without a size, Node 26 returns only the first buffered chunk.
+      this.#events.collected(this.#req.read(this.#bytes) as Buffer)
       return
     }
     this.#events.collecting()
