@@ -1,0 +1,62 @@
+/** What is explored: the protocol under each kind of fault, and each defect under the fewest that show it. */
+import { explore, type Result } from './explore.ts'
+import { leaderModel, type LeaderDefect } from './leader.ts'
+import { protocolModel } from './protocol.ts'
+import type { Defect, Faults, Options } from './state.ts'
+
+export interface Case {
+  readonly name: string
+  readonly expected: Result['verdict']
+  run(): Result
+}
+
+type Bounds = Partial<Omit<Options, 'faults'> & Faults>
+
+function protocol(name: string, bounds: Bounds, expected: Case['expected'] = 'holds'): Case {
+  const { crashes = 0, stops = 0, pauses = 0, timeouts = 0, ...others } = bounds
+  const faults = { crashes, stops, pauses, timeouts }
+  const options: Options = { tokens: 2, sessions: 2, ttls: [1, 1], faults, ...others }
+  return { name, expected, run: () => explore(protocolModel(options)) }
+}
+
+function broken(defect: Defect, bounds: Bounds = {}, expected: Case['expected'] = 'unsafe'): Case {
+  return protocol(defect, { ...bounds, defect }, expected)
+}
+
+function leader(defect?: LeaderDefect): Case {
+  const expected = defect === undefined ? 'holds' : 'unsafe'
+  return { name: defect ?? 'leader', expected, run: () => explore(leaderModel(defect)) }
+}
+
+export const CASES: readonly Case[] = [
+  protocol('crash-and-stop', { crashes: 1, stops: 1 }),
+  protocol('pause', { pauses: 1 }),
+  protocol('timeout', { timeouts: 1 }),
+  broken('presence-in-second-commit'),
+  broken('presence-has-newest-token'),
+  broken('join-ignores-presences'),
+  broken('leave-before-writes-end'),
+  broken('admit-during-raise'),
+  broken('ttl-from-response'),
+  broken('no-abort-at-expiry'),
+  broken('session-checked-once', { pauses: 1 }),
+  broken('late-commits-apply', { timeouts: 1 }),
+  broken('evicted-commits-apply'),
+  broken('evict-without-settle', { crashes: 1 }),
+  broken('evict-without-compare'),
+  broken('evict-by-own-ttl', { ttls: [2, 1] }),
+  broken('stop-without-settle', { stops: 1 }),
+  broken('renewal-omits-mark', {}, 'stuck'),
+  broken('presence-never-updated', {}, 'stuck'),
+  leader(),
+  leader('any-session-issues'),
+  leader('late-issues-apply'),
+  leader('read-before-election'),
+]
+
+/** These run only when they are named. */
+export const LARGER_CASES: readonly Case[] = [
+  protocol('three-tokens', { tokens: 3 }),
+  protocol('longer-ttl', { ttls: [2, 2], crashes: 1 }),
+  protocol('crash-and-timeout', { crashes: 1, timeouts: 1 }),
+]
