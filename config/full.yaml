@@ -14,8 +14,8 @@ listen: 0.0.0.0:8080
 #   key: /run/secrets/tls.key
 #   clientCa: /run/secrets/ca.crt
 
-# Where other replicas reach this data port. They need it only for leases. The default is `listen`, if that
-# names one address. Without a port, such as fd00::7, it is the port of `listen`.
+# Where other replicas reach this data port. They use it for leases and admin queries. The default is
+# `listen`, if that names one address. Without a port, such as fd00::7, it is the port of `listen`.
 # advertise: 10.0.0.7:8080
 
 # Health, readiness and metrics, for anyone who can reach it. Only this machine can see scopes.

@@ -545,8 +545,7 @@ export class World {
   /** A stop with nothing in flight, and a new start. Writes may still settle. */
   async restartCleanly(at = 0): Promise<void> {
     const { process, inflight, replica, fence, link, sending, waiting } = this.node(at)
-    if (process.state !== 'running' || sending.length + waiting.length > 0 || link.pending > 0)
-      return
+    if (process.state !== 'running' || sending.length + waiting.size > 0 || link.pending > 0) return
     fence.close()
     const stopped = replica.stop(true, inflight.settlingMs).catch(() => undefined)
     await this.#smoothly(() => stopped)

@@ -5,7 +5,7 @@
 #
 # FencingProxyDown finds the proxies by the name of their scrape job. It must be "fencing-proxy".
 #
-# Each runbook_url is a place in this repository. The page on operation, deploy/README.md, says how to make it a link.
+# Each runbook_url is a place in this repository. docs/monitoring.md says how to make it a link.
 groups:
   - name: fencing-proxy
     rules:
@@ -15,7 +15,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxydown
+          runbook_url: docs/runbook.md#fencingproxydown
           summary: The fencing proxy {{ $labels.instance }} is down
           description: >-
             Its admin port has not answered for two minutes. While the proxy is down, no request reaches the API
@@ -30,7 +30,7 @@ groups:
         for: 8m
         labels: { severity: critical }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxystorefailing
+          runbook_url: docs/runbook.md#fencingproxystorefailing
           summary: The fencing proxy {{ $labels.instance }} cannot record tokens
           description: >-
             New owners get a 503 instead of their scope, and others may, too. Reads pass. Ask /readyz on the admin
@@ -43,7 +43,7 @@ groups:
         for: 8m
         labels: { severity: critical }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxybackendunreachable
+          runbook_url: docs/runbook.md#fencingproxybackendunreachable
           summary: The fencing proxy {{ $labels.instance }} cannot connect to the API
           description: >-
             Requests get a 502, and nothing of them is sent. Look at whether the API runs. If it does, the lines
@@ -57,7 +57,7 @@ groups:
         for: 8m
         labels: { severity: critical }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxytakeoversblocked
+          runbook_url: docs/runbook.md#fencingproxytakeoversblocked
           summary: New owners cannot start at the fencing proxy {{ $labels.instance }}
           description: >-
             They wait for an older write of their scope that does not end, and give up with a 503. The API probably
@@ -72,7 +72,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxyoutcomesunknown
+          runbook_url: docs/runbook.md#fencingproxyoutcomesunknown
           summary: The API keeps leaving writes of {{ $labels.instance }} without an answer
           description: >-
             Nobody knows whether the API applied these writes, and new owners of their scopes have to wait.
@@ -85,7 +85,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxysettletooshort
+          runbook_url: docs/runbook.md#fencingproxysettletooshort
           summary: Writes to {{ $labels.route }} take longer than settle
           description: >-
             After a crash or a store outage, such a write can land after a newer owner's. The log lines
@@ -100,7 +100,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxystalewrites
+          runbook_url: docs/runbook.md#fencingproxystalewrites
           summary: Workers keep writing to {{ $labels.route }} after they have lost their scope
           description: >-
             More than one write in a hundred comes from an old owner. The fence refuses these writes, unless the
@@ -114,7 +114,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          runbook_url: deploy/RUNBOOK.md#fencingproxycertificateexpiring
+          runbook_url: docs/runbook.md#fencingproxycertificateexpiring
           summary: A certificate of the fencing proxy {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: >-
             It is the one in the setting {{ $labels.setting }}. Then clients or the API refuse connections. Replace

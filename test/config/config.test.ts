@@ -11,6 +11,8 @@ import { formatMistake, type Mistake } from '../../src/config/mistake.ts'
 import { parsePath, parseScope } from '../../src/config/pattern.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { STORES } from '../../src/config/store.ts'
+import { crashSettleMs } from '../../src/config/settle.ts'
+import { configWarnings } from '../../src/config/warnings.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'fencing-config-'))
 after(() => rmSync(directory, { recursive: true }))
@@ -49,6 +51,42 @@ function mistakeOf(loaded: Loaded): Mistake {
   return mistake
 }
 
+describe('settle', () => {
+  const withRoutes = (...routes: object[]) =>
+    load({ ...NEEDED, routes: routes.map((route, i) => ({ path: `/${i}/{id}`, ...route })) })
+
+  test('after a crash, the longest of any fenced route counts', () => {
+    const afterCrash = (...routes: object[]) => crashSettleMs(configOf(withRoutes(...routes)))
+    assert.equal(afterCrash({}), 60_000)
+    assert.equal(afterCrash({}, { settle: '2s' }), 60_000)
+    assert.equal(afterCrash({}, { settle: '2m' }), 120_000)
+    assert.equal(afterCrash({ mode: 'pass' }, { settle: '2s' }), 2_000)
+  })
+
+  test('the default takeoverTimeout outlasts every wait, and a shorter one gets a warning', () => {
+    const config = configOf(withRoutes({ settle: '10m', onTakeover: 'finish' }))
+    assert.equal(config.fence.takeoverTimeoutMs, 725_000)
+    assert.deepEqual(configWarnings(config), [])
+    const short = configOf(load({ ...NEEDED, fence: { takeoverTimeout: '30s' } }))
+    assert.match(configWarnings(short).join(), /takeoverTimeout is 30s, but .* wait 65s/)
+  })
+
+  test('wrong statuses, and keys that a route would ignore, are refused', () => {
+    for (const status of [99, 101, 600, 202.5, '5xx']) {
+      assert.equal(
+        mistakeOf(withRoutes({ settleAfter: [status] })).path,
+        'routes[0].settleAfter[0]',
+      )
+    }
+    assert.equal(mistakeOf(withRoutes({ mode: 'pass', settle: '1s' })).path, 'routes[0].settle')
+  })
+
+  test('a variable can list no status', () => {
+    const env = { FENCING_PROXY_FENCE_SETTLE_AFTER: '[]' }
+    assert.deepEqual(configOf(load(NEEDED, { env })).fence.settleAfter, [])
+  })
+})
+
 describe('defaults', () => {
   test('a backend and a path are enough, and everything else has the documented default', () => {
     assert.deepEqual(configOf(loadConfig({ env: {}, flags: FLAGS })), {
@@ -72,7 +110,13 @@ describe('defaults', () => {
       store: { type: 'sqlite', path: 'data/fence.db', create: true },
       data: 'data',
       history: { keepMs: 30 * 86_400_000, maxBytes: 64_000_000 },
-      fence: { takeoverTimeoutMs: 30_000, settleMs: 5_000, maxWaiting: 1024 },
+      fence: {
+        takeoverTimeoutMs: 70_000,
+        settleMs: 5_000,
+        isSettleConfigured: false,
+        settleAfter: [202, 502, 504],
+        maxWaiting: 1024,
+      },
       leases: undefined,
       routes: [
         {
@@ -117,7 +161,13 @@ describe('precedence', () => {
     const config = configOf(load(content, { env }))
     assert.equal(config.upstream.url, 'http://env:2')
     assert.equal(config.upstream.maxConnections, 7)
-    assert.deepEqual(config.fence, { takeoverTimeoutMs: 30_000, settleMs: 2_000, maxWaiting: 5 })
+    assert.deepEqual(config.fence, {
+      takeoverTimeoutMs: 67_000,
+      settleMs: 2_000,
+      isSettleConfigured: true,
+      settleAfter: [202, 502, 504],
+      maxWaiting: 5,
+    })
   })
 
   test('a flag overrides the environment', () => {
@@ -185,6 +235,7 @@ describe('environment variables', () => {
           FENCING_PROXY_HISTORY_MAX_SIZE: '1MB',
           FENCING_PROXY_FENCE_TAKEOVER_TIMEOUT: '10h',
           FENCING_PROXY_FENCE_SETTLE: '11ms',
+          FENCING_PROXY_FENCE_SETTLE_AFTER: '200, 504',
           FENCING_PROXY_FENCE_MAX_WAITING: '12',
           FENCING_PROXY_LEASES_PREFIX: '/13',
           FENCING_PROXY_LEASES_MIN_TTL: '14ms',
@@ -224,7 +275,13 @@ describe('environment variables', () => {
       store: { type: 'sqlite', path: '9', create: false },
       data: '10',
       history: { keepMs: 9_999 * 86_400_000, maxBytes: 1_000_000 },
-      fence: { takeoverTimeoutMs: 36_000_000, settleMs: 11, maxWaiting: 12 },
+      fence: {
+        takeoverTimeoutMs: 36_000_000,
+        settleMs: 11,
+        isSettleConfigured: true,
+        settleAfter: [200, 504],
+        maxWaiting: 12,
+      },
       leases: {
         prefix: '/13',
         minTtlMs: 14,
@@ -539,7 +596,7 @@ describe('a store that replicas share', () => {
     const paths = mistakesOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(({ path }) => path) // prettier-ignore
     assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'fence.settle', 'listen', 'store.schema'])
     const mistake = mistakeOf(load({ ...NEEDED, store: { type: 'postgres' } }))
-    assert.match(formatMistake(mistake), /^fence\.settle: .*longest time that the API works on one request \(missing\)$/) // prettier-ignore
+    assert.match(formatMistake(mistake), /^fence\.settle: .*longest time that the API works on one request.* \(missing\)$/) // prettier-ignore
     mistakeOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: 'soon' } }))
     configOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: '0s' } }))
   })
@@ -547,8 +604,8 @@ describe('a store that replicas share', () => {
   test('a newer owner waits by default until a replica that died is given up', () => {
     const timeout = (settle: string, others = {}) =>
       configOf(load({ ...ETCD, fence: { settle, ...others } })).fence.takeoverTimeoutMs
-    assert.equal(timeout('5s'), 30_000)
-    assert.equal(timeout('40s'), 50_000)
+    assert.equal(timeout('5s'), 75_000)
+    assert.equal(timeout('40s'), 110_000)
     assert.equal(timeout('40s', { takeoverTimeout: '1s' }), 1_000)
     assert.equal(timeout('596h'), MAX_DURATION_MS)
   })

@@ -48,6 +48,10 @@ interface Recording {
   readonly after: Scrape
 }
 
+/** On a busy machine, any write can take longer than a short `settle`, which raises an alert. */
+const start: typeof startProxy = (t, url, overrides, builders) =>
+  startProxy(t, url, { ...overrides, fence: { settleMs: 60_000, ...overrides?.fence } }, builders)
+
 async function scrape(adminPort: number): Promise<Scrape> {
   const { body } = await request(adminPort, { path: '/metrics' })
   const lines = body.split('\n').filter((line) => line.startsWith('fencing_'))
@@ -77,7 +81,7 @@ const FAULTS: Readonly<
       const store = beforeCommits(() => {
         if (isFull) throw new StoreError('the disk is full')
       })
-      const { port, adminPort } = await startProxy(t, backend.url, {}, store)
+      const { port, adminPort } = await start(t, backend.url, {}, store)
       await write(port, 1)
       isFull = true
       const recording = await record(adminPort, async () => {
@@ -90,7 +94,7 @@ const FAULTS: Readonly<
   'api-down': {
     alert: 'FencingProxyBackendUnreachable',
     async minute(t) {
-      const { port, adminPort } = await startProxy(t, 'http://127.0.0.1:1')
+      const { port, adminPort } = await start(t, 'http://127.0.0.1:1')
       return record(adminPort, () => write(port, 1))
     },
   },
@@ -99,7 +103,7 @@ const FAULTS: Readonly<
     async minute(t) {
       const backend = await startBackend(t, () => undefined)
       const fence = { takeoverTimeoutMs: 50 }
-      const { port, adminPort } = await startProxy(t, backend.url, { fence })
+      const { port, adminPort } = await start(t, backend.url, { fence })
       const old = write(port, 1)
       await until(() => backend.seen.length === 1)
       const recording = await record(adminPort, async () => {
@@ -115,7 +119,7 @@ const FAULTS: Readonly<
     async minute(t) {
       const backend = await startBackend(t, () => undefined)
       const settings = { leases: {}, fence: { takeoverTimeoutMs: 50 } }
-      const { port, adminPort } = await startProxy(t, backend.url, settings)
+      const { port, adminPort } = await start(t, backend.url, settings)
       const { lease, token } = await leased(port, { scope: '/jobs/17' })
       const old = write(port, token)
       await until(() => backend.seen.length === 1)
@@ -132,7 +136,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyOutcomesUnknown',
     async minute(t) {
       const backend = await startBackend(t, ({ req }) => req.socket.destroy())
-      const { port, adminPort } = await startProxy(t, backend.url)
+      const { port, adminPort } = await start(t, backend.url)
       return record(adminPort, () => write(port, 1))
     },
   },
@@ -140,7 +144,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyStaleWrites',
     async minute(t) {
       const backend = await startBackend(t)
-      const { port, adminPort } = await startProxy(t, backend.url)
+      const { port, adminPort } = await start(t, backend.url)
       await write(port, 2)
       return record(adminPort, () => Promise.all([write(port, 1), write(port, 2)]))
     },
@@ -150,7 +154,7 @@ const FAULTS: Readonly<
 /** Ten scopes change hands while their old owners still write. One of these comes too late. */
 async function busyMinute(t: TestContext): Promise<Recording> {
   const backend = await startBackend(t, ({ res }) => void setTimeout(() => res.end(), 2))
-  const { port, adminPort } = await startProxy(t, backend.url, { leases: {} })
+  const { port, adminPort } = await start(t, backend.url, { leases: {} })
   return record(adminPort, async () => {
     const workOn = async (scope: string) => {
       const ask = { path: `${scope}/state` }
@@ -170,13 +174,19 @@ async function busyMinute(t: TestContext): Promise<Recording> {
   })
 }
 
+async function slowWrite(t: TestContext): Promise<Recording> {
+  const backend = await startBackend(t)
+  const { port, adminPort } = await start(t, backend.url, { fence: { settleMs: 0 } })
+  return record(adminPort, () => write(port, 1))
+}
+
 /** What a proxy with a certificate tells at rest. */
 async function scrapeAtRest(t: TestContext): Promise<Scrape> {
   const backend = await startBackend(t)
   const folder = await temporaryFolder(t)
   const { file } = await selfSigned(folder, 'IP:127.0.0.1')
   const tls = { cert: file, key: path.join(folder, 'tls.key') }
-  const { adminPort } = await startProxy(t, backend.url, { tls })
+  const { adminPort } = await start(t, backend.url, { tls })
   return scrape(adminPort)
 }
 
@@ -262,6 +272,7 @@ test('alerts and dashboard', async (t) => {
       ...hourOf(namespace, recorded, HOUR),
       ...hourOf(`short-${namespace}`, recorded, 2),
     ]),
+    ...hourOf('one-slow-write', await slowWrite(t), 1),
     ...hourOf('down', up, HOUR),
     ...hourOf('restart', up, 1),
     ...hourOf('busy', busy, HOUR),
@@ -271,6 +282,7 @@ test('alerts and dashboard', async (t) => {
   ]
   const expected = [
     ...faults,
+    { alert: 'FencingProxySettleTooShort', namespace: 'one-slow-write' },
     { alert: 'FencingProxyDown', namespace: 'down' },
     { alert: 'FencingProxyStoreFailing', namespace: 'not-ready' },
     { alert: 'FencingProxyCertificateExpiring', namespace: 'old-certificate' },
@@ -330,7 +342,7 @@ test('Prometheus can read every query of the dashboard', { skip: SKIP }, async (
   await run(PROMTOOL, ['check', 'rules', file])
 })
 
-const manual = readFileSync('deploy/README.md', 'utf8')
+const manual = readFileSync('docs/monitoring.md', 'utf8')
 
 test("the manual's configuration loads the alerts", { skip: SKIP }, async (t) => {
   const folder = await temporaryFolder(t)

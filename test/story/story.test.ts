@@ -38,7 +38,7 @@ describe('a write that the API does not answer', () => {
   it('ends by itself, or with the API, but not with the proxy', () => {
     assert.deepEqual(advice(BLOCKED), [
       'Wait until 03:16. The proxy then gives up on the old write, and lets worker-c write 5 s later.',
-      'Or restart the API, if it hangs. That ends the old write, and worker-c writes 5 s later.',
+      'Or restart the API, if it hangs. That ends the old write, and worker-c writes once it has settled.',
       'Do not restart this proxy. That stops the writes of all others, too, and the API could still be working on the old one.',
     ])
   })
@@ -129,7 +129,7 @@ describe('an unknown outcome', () => {
       'The API broke off a write of worker-p, so nobody knows whether it took effect. worker-q owns the scope now and goes on in 2 s.',
     )
     assert.deepEqual(advice(SETTLING), [
-      'Nothing. The API gets 5 s to finish what it may have received. Then worker-q writes.',
+      'Nothing. The API gets another 2 s to finish what it may have received. Then worker-q writes.',
     ])
   })
 })
