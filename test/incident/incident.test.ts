@@ -12,9 +12,9 @@ import { barriers, crowded, PHONE, startBrowser, visit, withoutBrowser } from '.
 import { QUIET, startIncident, type Incident } from './incident.ts'
 import { CLI } from '../built.ts'
 
-/** What an operator does in an incident of real workers: looks at the page, and follows deploy/RUNBOOK.md. */
+/** What an operator does in an incident of real workers: looks at the page, and follows docs/runbook.md. */
 
-const runbook = readFileSync('deploy/RUNBOOK.md', 'utf8')
+const runbook = readFileSync('docs/runbook.md', 'utf8')
 
 /** What the page says of each scope that is in trouble, or was. */
 const STORIES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [

@@ -16,7 +16,7 @@ try {
   await page.getByText('has had no answer for 14 s').waitFor({ timeout: 60_000 })
   for (const colorScheme of ['light', 'dark'] as const) {
     await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' })
-    await page.screenshot({ path: `deploy/page-${colorScheme}.png` })
+    await page.screenshot({ path: `docs/images/page-${colorScheme}.png` })
   }
 } finally {
   for (const end of ends.reverse()) await end()
