@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
 import type { Route } from '../src/config/config.ts'
 import type { Builders } from '../src/serve.ts'
@@ -228,8 +229,7 @@ describe('a WebSocket', () => {
     await started.rename(RENAMED)
     await until(() => started.proxy.events('reloaded').length === 2)
     assert.equal(started.proxy.events('scopes_renamed').length, 1)
-    const since = performance.now()
-    await until(() => performance.now() - since > 1_000)
+    await delay(1_000)
     assert.deepEqual([next.readyState, user.readyState], [WebSocket.OPEN, WebSocket.OPEN])
   })
 
@@ -250,8 +250,7 @@ describe('a WebSocket', () => {
     const job = await openSocket(t, started, '/jobs/17/feed')
     const user = await openSocket(t, started, '/users/1/feed')
     await proxy.running.reload(proxy.config)
-    const since = performance.now()
-    await until(() => performance.now() - since > 1_000)
+    await delay(1_000)
     assert.deepEqual([job.readyState, user.readyState], [WebSocket.OPEN, WebSocket.OPEN])
     await proxy.running.reload({ ...proxy.config, routes: [passes, ROUTE] })
     await until(() => job.readyState === WebSocket.CLOSED)

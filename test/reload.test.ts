@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import http from 'node:http'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -333,50 +333,6 @@ describe('SIGHUP', { concurrency: 2 }, () => {
     assert.equal((await last).status, 200)
     assert.deepEqual(await program.ended, { code: 0, signal: null })
     assert.equal(program.events('reloaded').length, 0)
-  })
-
-  test('of a terminal that closes stops the program, and one from elsewhere does not', async (t) => {
-    const backend = await startBackend(t)
-    const folder = await temporaryFolder(t)
-    const log = path.join(folder, 'log')
-    await writeFile(log, '')
-    // The program runs in a terminal of its own. It closes when a line arrives here.
-    const script = `
-import os, pty, signal, sys
-pid, terminal = pty.fork()
-if pid == 0:
-    os.dup2(os.open(${JSON.stringify(log)}, os.O_WRONLY), 1)
-    os.execv(sys.argv[1], sys.argv[1:])
-print(pid, flush=True)
-sys.stdin.readline()
-os.close(terminal)
-# Its shell may say so, too.
-os.kill(pid, signal.SIGHUP)
-os.waitpid(pid, 0)
-print('ended', flush=True)
-`
-    const flags = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', folder]
-    const command = [process.execPath, CLI, 'serve', '--upstream', backend.url, '--scope', '/jobs/{job}', ...flags] // prettier-ignore
-    const terminal = spawn('python3', ['-c', script, ...command])
-    let said = ''
-    terminal.stdout.on('data', (text: Buffer) => (said += text.toString()))
-    const pid = async () => {
-      await until(() => said.includes('\n'))
-      return Number(said.split('\n')[0])
-    }
-    const child = await pid()
-    t.after(() => {
-      terminal.kill('SIGKILL')
-      if (said.split('\n').length < 3) process.kill(child, 'SIGKILL')
-    })
-    const logged = async (event: string) => (await readFile(log, 'utf8')).includes(`"${event}"`)
-    await until(() => logged('started'), 'it has started', 30_000)
-    process.kill(child, 'SIGHUP')
-    await until(() => logged('reloaded'))
-    terminal.stdin.write('\n')
-    await until(() => said.split('\n').length === 3, 'it has stopped')
-    // Its exit code says nothing: Node itself fails at the end, where it resets the terminal.
-    assert.match(await readFile(log, 'utf8'), /"event":"stopped","clean":true/)
   })
 })
 

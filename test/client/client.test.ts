@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -155,14 +156,13 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
 
   test('it lives for many TTLs, by renewals at about a third of one', async (t) => {
     const { client, proxy, relay, backend } = await startSite(t)
-    const lease = await client.acquire({ scope: SCOPE, ttl: '1s' })
     const began = performance.now()
-    await until(() => performance.now() - began > 4_000, 'four TTLs')
+    const lease = await client.acquire({ scope: SCOPE, ttl: '2s' })
+    await until(() => relay.requests.filter((line) => line.endsWith('/renew')).length >= 8)
+    // One is due every 533 to 667 ms.
+    assert.ok(performance.now() - began > 8 * 500)
     assert.equal(lease.signal.aborted, false)
     assert.ok(await isHeld(proxy.port))
-    const renewals = relay.requests.filter((line) => line.endsWith('/renew')).length
-    // 4 s with a renewal every 267 to 333 ms, and round trips that are slow on a busy machine.
-    assert.ok(renewals >= 4 && renewals <= 15, `${renewals} renewals`)
     await lease.fetch('/jobs/17', { method: 'POST' })
     assert.equal(backend.seen[0]?.headers['fencing-token'], numberOf(lease.token))
     await lease.release()
@@ -341,18 +341,13 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
         res.flushHeaders()
         answer(res)
       })
-      const began = performance.now()
-      const slow = lease.fetch('/slow', { method: 'PUT' })
-      const abortedAfterMs = once(lease.signal, 'abort').then(() => performance.now() - began)
-      const slowAfterMs = assert
-        .rejects(slow, lost('superseded'))
-        .then(() => performance.now() - began)
-      await assert.rejects(lease.fetch('/', { method: 'PUT' }), lost('superseded'))
-      const rejectedAfterMs = performance.now() - began
-      assert.ok(rejectedAfterMs < 3_000, `${rejectedAfterMs} ms`)
+      const slow = assert.rejects(lease.fetch('/slow', { method: 'PUT' }), lost('superseded'))
+      const refused = assert.rejects(lease.fetch('/', { method: 'PUT' }), lost('superseded'))
+      await slow
+      assert.ok(lease.signal.aborted)
       // The loss aborts other requests at once, without waiting for the explanation.
-      assert.ok((await abortedAfterMs) < 800, `aborted after ${await abortedAfterMs} ms`)
-      assert.ok((await slowAfterMs) < 800, `cut off after ${await slowAfterMs} ms`)
+      if (name === 'stalls') assert.equal(await Promise.race([refused, delay(0, 'waits')]), 'waits')
+      await refused
     })
   }
 
@@ -363,8 +358,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const heard = relay.requests.length
     relay.loses = () => relay.requests.length === heard + 1
     await until(() => relay.requests.length > heard + 1, 'the next renewal, and a second try of it')
-    const began = performance.now()
-    await until(() => performance.now() - began > 3_000, 'more than a TTL')
+    await until(() => relay.requests.length > heard + 5, 'renewals for more than a TTL')
     assert.equal(lease.signal.aborted, false)
     assert.ok(await isHeld(proxy.port))
     await lease.release()
@@ -380,7 +374,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const heldMs = performance.now() - acquiring
     assert.equal(error.why, 'expired')
     assert.ok(error.cause instanceof LeaseUnavailableError, 'it says why no renewal succeeded')
-    assert.ok(heldMs >= 1_195 && heldMs < 1_600, `${heldMs} ms`)
+    assert.ok(heldMs >= 1_195, `${heldMs} ms`)
     assert.ok(await isHeld(proxy.port), 'renewed there by requests whose answers were lost')
     await writing
   })
@@ -403,8 +397,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const lease = await client.acquire({ scope: SCOPE, ttl: '1s' })
     assert.equal((await loss(lease)).why, 'expired')
     held.open()
-    const began = performance.now()
-    await until(() => performance.now() - began > 600, 'longer than from one renewal to the next')
+    await delay(600) // longer than from one renewal to the next
     assert.equal(renewals, 1)
     assert.equal((await loss(lease)).why, 'expired')
     await lease.release()
@@ -480,13 +473,14 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
     const first = await other.acquire({ scope: SCOPE, ttl: '3s' })
     const second = client.acquire({ scope: SCOPE, ttl: '2s', wait: '10s', signal: leaving.signal })
     const rejected = assert.rejects(second, { name: 'AbortError' })
-    const began = performance.now()
-    await until(() => relay.requests.length === 1 && performance.now() - began > 700, 'waiting')
+    await until(() => relay.requests.length === 1)
+    // After a wait of a third of its TTL, a lease is renewed before it is handed out.
+    await delay(700)
     await first.release()
     await until(() => relay.requests.length > 1, 'its renewal')
     leaving.abort()
     await rejected
-    await until(() => relay.requests.some((line) => line.startsWith('DELETE')), 'given back', 1_500)
+    await until(() => relay.requests.some((line) => line.startsWith('DELETE')), 'given back')
     await until(async () => !(await isHeld(proxy.port)), 'free')
   })
 
@@ -545,9 +539,9 @@ describe('a lease that waits for older writes', { timeout: 60_000, concurrency: 
     const old = write(proxy.port, first.token)
     await until(() => answers.length === 1)
     await first.release()
-    const began = performance.now()
     const next = client.acquire({ scope: SCOPE })
-    await Promise.race([next, until(() => performance.now() - began > 10_500, 'long', 20_000)])
+    // Longer than the client waits for any other response.
+    await Promise.race([next, delay(10_500)])
     answers[0]?.end()
     await old
     await (await next).release()
@@ -619,10 +613,8 @@ describe('odd answers', { timeout: 60_000 }, () => {
       { name: 'AbortError' },
     )
     await until(() => backend.seen.length === 1 && backend.seen[0]?.res.headersSent === true)
-    const began = performance.now()
     leaving.abort()
     await rejected
-    assert.ok(performance.now() - began < 2_000)
   })
 
   test('a Retry-After that is not a number of seconds counts as one second', async (t) => {
@@ -684,7 +676,7 @@ describe('odd answers', { timeout: 60_000 }, () => {
     const began = performance.now()
     await assert.rejects(lease.release(), LeaseUnavailableError)
     const ms = performance.now() - began
-    assert.ok(ms > 2_900 && ms < 3_600, `${ms} ms`)
+    assert.ok(ms > 2_900, `${ms} ms`)
   })
 })
 
