@@ -55,6 +55,10 @@ upstream:
   # Connections for reads. An event stream holds one for as long as it lasts.
   maxReads: 1024
 
+  # A client connection that uses NTLM or Negotiate gets an upstream connection of its own. These do
+  # not count against the two limits above. Beyond this number, such a client gets 503 at once.
+  maxPinnedConnections: 1024
+
   # A connection that was idle for longer is not used again. Choose less than the time after which the
   # backend closes idle connections (gunicorn: 2s). Otherwise a write may be sent just as the backend
   # closes, and end as 502 with an unknown outcome.

@@ -33,5 +33,5 @@ store:
   sessionTtl: 5s
 
 fence:
-  # Choose more than the longest time that the API works on one request.
+  # Choose more than the longest time that the API needs for a write, including the time in its queue.
   settle: 30s

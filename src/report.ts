@@ -255,7 +255,9 @@ export class Report {
     this.count(req, { route }, 'read')
     if (ending.kind === 'answered') return
     if (ending.why === 'left') req.socket.destroy()
-    else fail(req, res, READ_PROBLEMS[ending.why], { requestId: id })
+    else if (ending.why === 'busy' && ending.detail !== undefined) {
+      fail(req, res, 'read-busy', { requestId: id, detail: ending.detail })
+    } else fail(req, res, READ_PROBLEMS[ending.why], { requestId: id })
   }
 
   /** Reports a write of the owner that the backend has answered. */
@@ -324,7 +326,7 @@ export class Report {
         this.refuse(request, 'unreachable', known)
         return
       case 'busy':
-        this.refuse(request, 'busy', known, { detail: NO_CONNECTION })
+        this.refuse(request, 'busy', known, { detail: ending.detail ?? NO_CONNECTION })
         return
       case 'stopping':
       case 'unavailable':

@@ -1,4 +1,5 @@
 import type { BackendTls, Forwarder, ForwardSettings } from './backend/exchange.ts'
+import type { Pins } from './backend/pins.ts'
 import { createTunnel } from './backend/tunnel.ts'
 import type { Config } from './config/config.ts'
 import { Proxy, type ProxyParts } from './proxy.ts'
@@ -6,6 +7,7 @@ import type { Routes } from './request/route.ts'
 
 /** What every revision shares, because it lives as long as the process. */
 export interface Lasting extends Omit<ProxyParts, Changing> {
+  readonly pins: Pins
   createForwarder(settings: ForwardSettings): Forwarder
 }
 
@@ -23,7 +25,7 @@ class Revision {
 
   constructor(lasting: Lasting, config: Config, routes: Routes, tls: BackendTls | undefined) {
     const { upstream, clientTimeoutMs, unmatchedWrites, token } = config
-    const forwarding = { ...upstream, tls, clientTimeoutMs }
+    const forwarding = { ...upstream, tls, clientTimeoutMs, pins: lasting.pins }
     this.forwarder = lasting.createForwarder(forwarding)
     this.tunnel = createTunnel(forwarding)
     const { forwarder, tunnel } = this

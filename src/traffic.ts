@@ -4,6 +4,7 @@ import { Local } from './admin/local.ts'
 import { Others } from './admin/others.ts'
 import { ReplicaDoor } from './admin/replica-door.ts'
 import type { BackendTls, Forwarder, ForwardSettings } from './backend/exchange.ts'
+import { Pins } from './backend/pins.ts'
 import type { Clock } from './clock.ts'
 import type { Config } from './config/config.ts'
 import { crashSettleMs } from './config/settle.ts'
@@ -114,6 +115,7 @@ export function createTraffic(
       ...{ fence, inflight, names, isDisputed, leaseDoor, replicaDoor, clients },
       seals: leases && seals,
       ...{ metrics, log, refusals, history, tracing },
+      pins: new Pins(),
       createForwarder: (forwarding) => build.forwarder(forwarding),
       mayGoOn: isShared ? () => replica.isValid : undefined,
     },

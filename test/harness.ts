@@ -95,6 +95,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
       responseTimeoutMs: 5_000,
       maxConnections: 64,
       maxReads: 64,
+      maxPinnedConnections: 64,
       keepAliveMs: 1_000,
       ...overrides.upstream,
     },

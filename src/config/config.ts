@@ -376,6 +376,7 @@ const Settings = mapping({
     responseTimeout: duration(1).prefault('60s'),
     maxConnections: count(1).default(256),
     maxReads: count(1).default(1024),
+    maxPinnedConnections: count(1).default(1024),
     keepAlive: duration(1).prefault('1s'),
   }).prefault({} as { url: string }),
   token: mapping({
@@ -512,6 +513,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
       maxConnections: upstream.maxConnections,
       /** Connections for reads. */
       maxReads: upstream.maxReads,
+      maxPinnedConnections: upstream.maxPinnedConnections,
       keepAliveMs: upstream.keepAlive,
     },
     token,
