@@ -51,6 +51,8 @@ spec:
             - --listen=[::]:8080
             - --admin=[::]:9901
             - --data=/var/lib/fencing-proxy
+          env:
+            - { name: FENCING_VOLUME_ROOT, value: /mnt/fence-volume }
           ports:
             - { name: fence-http, containerPort: 8080 }
             - { name: fence-admin, containerPort: 9901 }
@@ -75,6 +77,8 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           volumeMounts:
             - { name: marks, mountPath: /var/lib/fencing-proxy, subPath: fencing-proxy }
+            # An earlier sidecar may have left its store in the root of the claim. The proxy merges it.
+            - { name: marks, mountPath: /mnt/fence-volume }
       volumes:
         - name: marks
           persistentVolumeClaim: { claimName: jobs-api-marks }

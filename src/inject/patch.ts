@@ -16,7 +16,7 @@ import type { Move } from './move.ts'
 import { planFence, type Plan } from './plan.ts'
 import { findContainer, type Container, type ContainerList, type Placed, type Pod } from './pod.ts'
 import { readAnnotations, type Injector } from './settings.ts'
-import { REDIRECT, rewrite } from './sidecar.ts'
+import { findLegacySidecar, REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
 
 export type Decision =
   /** The Pod asks for no fence; or, with a warning, it is of a kind that cannot have one. */
@@ -57,10 +57,16 @@ export function decide(
   if (asked.kind === 'no') return checkLabel(pod, injector.prefix)
   if (MIRROR in annotations) return { kind: 'ignored', warning: STATIC_POD }
   if (asked.kind === 'mistaken') return { kind: 'denied', reason: asked.mistakes.join('; ') }
-  const plan = planFence(pod, asked.wanted, injector, claimTemplates)
+  const draft = new Draft(pod)
+  const legacy = findLegacySidecar(pod)
+  if (legacy !== undefined) {
+    draft.swap(['spec', legacy.list, legacy.index, 'name'], legacy.container.name, SIDECAR)
+  }
+  // The plan refers to its Pod, which must not change with the draft.
+  const planned = legacy === undefined ? pod : structuredClone(draft.pod)
+  const plan = planFence(planned, asked.wanted, injector, claimTemplates)
   if (isDenied(plan)) return plan
 
-  const draft = new Draft(pod)
   renameAppPort(draft, plan.app)
   moveApp(draft, plan)
   updateActions(draft, plan)

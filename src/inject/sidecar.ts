@@ -1,4 +1,5 @@
 /** The containers that are added to a Pod: the sidecar, and the one that redirects. Pure. */
+import { INSTALLED_DATA, VOLUME_ROOT_VARIABLE } from '../config/volume.ts'
 import { parseQuantity } from './quantity.ts'
 import { redirectRules } from './redirect.ts'
 import {
@@ -7,6 +8,7 @@ import {
   liesIn,
   type Container,
   type Mount,
+  type Placed,
   type Pod,
   type Volume,
 } from './pod.ts'
@@ -23,7 +25,9 @@ export const SECRET_VOLUME = 'fence-store-secret'
 export const CONFIG_VOLUME = 'fence-config'
 export const SOCKET_VOLUME = 'fence-socket'
 
-export const DATA = '/var/lib/fencing-proxy'
+export const DATA = INSTALLED_DATA
+/** Where the sidecar has the whole store volume, in whose root an earlier sidecar may have left its store. */
+export const VOLUME_ROOT = '/mnt/fence-volume'
 const CONFIG = '/etc/fencing-proxy'
 /** Where the sidecar has the folder of the app's socket. */
 export const APP_FOLDER = '/run/app'
@@ -43,7 +47,7 @@ export interface SidecarPlan {
   readonly upstream: string
   /** The folder of the app's socket, if it listens on one. */
   readonly socketMount: Mount | undefined
-  /** The data folder, and the Secret of a shared store. */
+  /** The data folder, and the root of its volume or the Secret of a shared store. */
   readonly storeMounts: readonly Mount[]
   readonly shutdownSeconds: number
   /** Whether the cluster gives the container its user. */
@@ -115,6 +119,7 @@ function settingsOf(wanted: Wanted) {
     [STORE.schema]: store === 'postgres' ? name.replaceAll('-', '_') : undefined,
     [STORE.prefix]: store === 'etcd' ? `/fencing/${name}/` : undefined,
     [STORE.secret]: store === 'sqlite' ? undefined : SECRET_FOLDER,
+    [VOLUME_ROOT_VARIABLE]: store === 'sqlite' ? VOLUME_ROOT : undefined,
     // The data folder has a limit then, and the history has to fit.
     FENCING_PROXY_HISTORY_MAX_SIZE: store === 'sqlite' ? undefined : '64MB',
     FENCING_PROXY_FENCE_SETTLE: settle,
@@ -174,6 +179,13 @@ export function redirectContainer(image: string, appPort: number, proxyPort: num
   }
 }
 
+/** The sidecar that the first release injected, under another name. Its manifests may be injected again. */
+export function findLegacySidecar(pod: Pod): Placed | undefined {
+  const placed = findContainer(pod, 'fence-proxy')
+  const isOurs = placed?.container.ports?.some(({ name }) => name === ADMIN_PORT_NAME) === true
+  return isOurs && findContainer(pod, SIDECAR) === undefined ? placed : undefined
+}
+
 /** Fields that the API server and other webhooks may set. They do not matter to the fence. */
 const NOT_OURS = [
   'imagePullPolicy',
@@ -190,11 +202,14 @@ const NOT_OURS = [
 export function rewrite(present: Container, ours: Container): Container {
   const kept = Object.entries(present).filter(([key]) => NOT_OURS.includes(key))
   const env = (present.env ?? []).filter(
-    ({ name }) => !name.startsWith('FENCING_PROXY_') && !named(ours.env, name),
+    ({ name }) =>
+      !name.startsWith('FENCING_PROXY_') && name !== VOLUME_ROOT_VARIABLE && !named(ours.env, name),
   )
   const mounts = (present.volumeMounts ?? []).filter(
     ({ mountPath }) =>
-      ![DATA, CONFIG, APP_FOLDER, SECRET_FOLDER].some((folder) => liesIn(mountPath, folder)),
+      ![DATA, VOLUME_ROOT, CONFIG, APP_FOLDER, SECRET_FOLDER].some((folder) =>
+        liesIn(mountPath, folder),
+      ),
   )
   const whole: Container = { ...ours, ...Object.fromEntries(kept) }
   if (env.length > 0) whole.env = [...(ours.env ?? []), ...env]

@@ -2,6 +2,7 @@
 import { deny, isDenied, type Denied } from './denial.ts'
 import { normalize } from 'node:path/posix'
 import { isDeepStrictEqual } from 'node:util'
+import { SUB_PATH } from '../config/volume.ts'
 import { containersOf, liesIn, type Mount, type Pod, type Volume } from './pod.ts'
 import type { Wanted } from './settings.ts'
 import {
@@ -12,6 +13,7 @@ import {
   SECRET_VOLUME,
   SIDECAR,
   STORE_VOLUME,
+  VOLUME_ROOT,
 } from './sidecar.ts'
 
 export interface ChosenVolume {
@@ -44,9 +46,6 @@ export interface Storage {
   readonly warning: string
 }
 
-/** The sidecar's own folder on a volume. The kubelet makes it, with the rights of the volume's root folder. */
-const SUB_PATH = 'fencing-proxy'
-
 /** `claimTemplates` are the volumes that the Pod's StatefulSet is going to add. */
 export function chooseStore(
   pod: Pod,
@@ -67,10 +66,14 @@ export function chooseStore(
   if (seeing !== undefined) {
     return deny(
       `container ${seeing.container.name} mounts the whole volume ${name}, and the marks would lie among its files`,
-      'give the marks a claim of their own, with store-claim or another claim template; or let that container mount a subPath of the volume',
+      'give the marks a claim of their own, with store-claim or another claim template; or let that container mount a subPath of the volume. If an earlier sidecar has used this volume, a new claim needs its fence.db and fence.db-wal: copy both while the Pod is stopped',
     )
   }
-  return { mounts: [{ name, mountPath: DATA, subPath: SUB_PATH }], added, warning }
+  const mounts = [
+    { name, mountPath: DATA, subPath: SUB_PATH },
+    { name, mountPath: VOLUME_ROOT },
+  ]
+  return { mounts, added, warning }
 }
 
 /** The volume itself, and others of the Pod that are the same claim. */

@@ -10,7 +10,6 @@
  */
 import {
   accessSync,
-  chownSync,
   closeSync,
   constants,
   copyFileSync,
@@ -35,6 +34,7 @@ import {
   explain,
   FlawError,
   fsyncPath,
+  giveTo,
   makeFolder,
   MODE,
   nameDraft,
@@ -42,6 +42,7 @@ import {
   removeDraft,
   type Flaw,
 } from './sqlite-file.ts'
+import { locateStore, openLocated, type StoreLocation } from './sqlite-location.ts'
 import { StoreError } from './store.ts'
 
 export interface Restored {
@@ -71,20 +72,21 @@ export async function restore(
   settleMs: number,
   tell: (words: string) => void,
 ): Promise<Restored> {
-  const store = existsSync(path) ? realpathSync(path) : resolve(path)
+  const location = locateStore(path)
+  const store = existsSync(location.path) ? realpathSync(location.path) : resolve(location.path)
   const draft = draftOf(store)
   const aside = `${store}.before-restore-${new Date().toISOString().replace(/\W/g, '')}`
   try {
     checkReadable(file)
     makeFolder(dirname(store))
     const backup = copyMarks(file, draft)
-    let there = openThere(store)
+    let there = openThere(location, tell)
     if (typeof there === 'string') {
       // Nobody knows what its last run has left behind. So that settles now, and not after the next start.
       const waitMs = Math.max(settleMs, backup.silenceMs)
       tell(`the store ${path} is ${there}; waits ${formatDuration(waitMs)}, until its last writes have settled`) // prettier-ignore
       await sleep(waitMs)
-      there = openThere(store)
+      there = openThere(location, tell)
     }
     if (typeof there !== 'string') {
       try {
@@ -97,6 +99,7 @@ export async function restore(
     }
     const kept = there === 'incomplete' ? salvage(store, draft) : 0
     const isMoved = replace(store, draft, aside)
+    if (location.root !== undefined) mergeWithoutLeases(location)
     return { ...backup, flaw: there, kept, isLossy: true, aside: isMoved ? aside : undefined }
   } catch (error) {
     throw error instanceof StoreError ? error : new StoreError(explain(error, store))
@@ -117,14 +120,26 @@ function checkReadable(file: string): void {
 }
 
 /** Opens the store that is to be restored, or says why its marks cannot be read. */
-function openThere(store: string): Database | Flaw {
+function openThere(location: StoreLocation, tell: (words: string) => void): Database | Flaw {
   try {
-    return openFile(store, false).db
+    const { db, warning } = openLocated(location, false)
+    if (warning !== undefined) tell(warning)
+    return db
   } catch (error) {
     const isLost =
       error instanceof FlawError && error.flaw !== 'foreign' && error.flaw !== 'unknown'
     if (isLost) return error.flaw
     throw error
+  }
+}
+
+/** Merges the store in the root of the volume now. The next start would bring its leases back. */
+function mergeWithoutLeases(location: StoreLocation): void {
+  const { db } = openLocated(location, false)
+  try {
+    db.exec(END_LEASES)
+  } finally {
+    closeStore(db)
   }
 }
 
@@ -185,13 +200,15 @@ function takeMarks(db: Database, from: string): { taken: number; kept: number } 
     return db.transaction(() => {
       const { changes: taken } = db.prepare(TAKE).run()
       const kept = db.prepare<[], number>(COUNT_KEPT).pluck().get() ?? 0
-      db.exec('DELETE FROM main.leases; DELETE FROM main.sealing_key')
+      db.exec(END_LEASES)
       return { taken, kept }
     })()
   } finally {
     db.exec('DETACH other')
   }
 }
+
+const END_LEASES = 'DELETE FROM main.leases; DELETE FROM main.sealing_key'
 
 const TAKE = `
   INSERT INTO main.marks (scope, generation, number, raised_at, presence, spent_by, raised_by)
@@ -254,11 +271,4 @@ function keep(path: string, name: string): void {
     if (!['EPERM', 'ENOTSUP', 'ENOSYS'].includes(codeOf(error) ?? '')) throw error
     copyFileSync(path, name) // The file system has no hard links.
   }
-}
-
-/** An administrator may restore the store of another user, who has to be able to open it. */
-function giveTo(owned: string, draft: string): void {
-  if (process.getuid?.() !== 0) return
-  const { uid, gid } = statSync(owned)
-  chownSync(draft, uid, gid)
 }

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import {
   accessSync,
   chmodSync,
+  chownSync,
   closeSync,
   constants,
   existsSync,
@@ -198,13 +199,19 @@ export function openFile(path: string, create: boolean): OpenedFile {
     created = createIfMissing(resolve(path), create)
     return { created, ...openExisting(realpathSync(path)) }
   } catch (error) {
-    if (error instanceof StoreError) throw error
-    const code = codeOf(error) ?? ''
-    const why = explain(error, path)
-    if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) throw new FlawError('damaged', why)
+    const cause = openErrorOf(error, path)
     // A disk that cannot take a new store has probably never been the right one.
-    throw !created && OF_THE_DISK.test(code) ? new DiskError(why) : new StoreError(why)
+    throw created && cause instanceof DiskError ? new StoreError(cause.message) : cause
   }
+}
+
+/** Classifies an error that occurred while the store at `path` was opened. */
+export function openErrorOf(error: unknown, path: string): StoreError {
+  if (error instanceof StoreError) return error
+  const code = codeOf(error) ?? ''
+  const why = explain(error, path)
+  if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) return new FlawError('damaged', why)
+  return OF_THE_DISK.test(code) ? new DiskError(why) : new StoreError(why)
 }
 
 /** The disk is full, fails, or has become read-only. */
@@ -317,6 +324,13 @@ export function nameDraft(draft: string, path: string): boolean {
   return true
 }
 
+/** Gives `path` the owner of `owned`. Root may create a store for another user, who has to be able to open it. */
+export function giveTo(owned: string, path: string): void {
+  if (process.getuid?.() !== 0) return
+  const { uid, gid } = statSync(owned)
+  chownSync(path, uid, gid)
+}
+
 export function fsyncPath(path: string): void {
   const fd = openSync(path, 'r')
   try {
@@ -355,12 +369,15 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
       db.prepare('UPDATE run SET clean = 0').run()
     })()
     checkpoint(db)
-    const earlier = db.prepare<[], EarlierRuns>('SELECT id, about FROM earlier_runs').all()
-    return { db, path, earlier, warning }
+    return { db, path, earlier: readEarlierRuns(db), warning }
   } catch (error) {
     db.close()
     throw error
   }
+}
+
+export function readEarlierRuns(db: Database.Database): EarlierRuns[] {
+  return db.prepare<[], EarlierRuns>('SELECT id, about FROM earlier_runs').all()
 }
 
 function checkOwner(db: Database.Database, path: string): void {

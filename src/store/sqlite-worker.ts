@@ -10,7 +10,8 @@ import {
   type MarkRow,
 } from './store.ts'
 import { backUp } from './sqlite-backup.ts'
-import { checkpoint, explain, openFile, reserveWal, type OpenedFile } from './sqlite-file.ts'
+import { checkpoint, explain, reserveWal, type OpenedFile } from './sqlite-file.ts'
+import { locateStore, openLocated } from './sqlite-location.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
 
@@ -402,7 +403,7 @@ function run(port: MessagePort, { path, create }: StoreFile): void {
   const tell = (message: FromThread) => port.postMessage(message)
   let opened: OpenedFile
   try {
-    opened = openFile(path, create)
+    opened = openLocated(locateStore(path), create)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
     tell({ say: 'refused', why: error.message, mayPass: error instanceof DiskError })

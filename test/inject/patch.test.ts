@@ -233,6 +233,7 @@ describe('the store of sqlite', () => {
     const { volumeMounts } = containerOf(injected.pod, 'fencing-proxy')
     assert.deepEqual(volumeMounts, [
       { name: 'data', mountPath: '/var/lib/fencing-proxy', subPath: 'fencing-proxy' },
+      { name: 'data', mountPath: '/mnt/fence-volume' },
     ])
   })
 
