@@ -4,6 +4,7 @@ import { REFUSALS } from './answer.ts'
 import { CertificateError, readPem } from './net/certificate.ts'
 import { coversMethods, type Config } from './config/config.ts'
 import { withoutPassword } from './config/postgres-url.ts'
+import { configWarnings } from './config/warnings.ts'
 import { Fields } from './request/fields.ts'
 import { Routes, type Resolution } from './request/route.ts'
 import { hides } from './request/shape.ts'
@@ -12,6 +13,11 @@ export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 
 
 const routesOf = ({ routes, token }: Config) =>
   new Routes({ routes, tokenHeader: token.header.toLowerCase() })
+
+/** Everything that is suspicious in a valid configuration. */
+export async function checkWarnings(config: Config): Promise<string[]> {
+  return [...configWarnings(config), ...hiddenRoutes(config), ...(await unusableFiles(config))]
+}
 
 /** A warning for each route that never matches, because an earlier one takes everything that it could. */
 export function hiddenRoutes(config: Config): string[] {

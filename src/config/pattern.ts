@@ -7,6 +7,7 @@
  * segments.
  */
 import { RE2JS } from 're2js'
+import { findPlaceholder } from './placeholders.ts'
 
 export interface PathPattern {
   readonly segments: readonly Segment[]
@@ -57,7 +58,7 @@ export function parsePath(pattern: string): PathPattern | PatternMistake {
   let long: NamedSegment | undefined
   for (const text of texts) {
     const segment = parseSegment(text)
-    if ('mistake' in segment) return segment
+    if ('mistake' in segment) return withHint(segment, `/${text}`, 'inPath')
     if (segment.kind === 'name') {
       const { name } = segment
       if (names.has(name))
@@ -81,6 +82,15 @@ export function parsePath(pattern: string): PathPattern | PatternMistake {
     }
   }
   return { segments, rest }
+}
+
+/** Names our placeholder, if the invalid `text` has that of another framework. */
+function withHint(error: PatternMistake, text: string, form: 'inPath' | 'inScope'): PatternMistake {
+  const placeholder = findPlaceholder(text)
+  if (placeholder === undefined) return error
+  return {
+    mistake: `${error.mistake}; instead of ${placeholder.found}, write ${placeholder[form]}`,
+  }
 }
 
 const NAME = /^[A-Za-z_][A-Za-z0-9_-]*$/
@@ -160,10 +170,11 @@ export function parseScope(template: string): Part[] | PatternMistake {
   for (const [i, text] of template.split(/\{([^{}]*)\}/).entries()) {
     if (i % 2 === 1) {
       const value = parseValue(text)
-      if ('mistake' in value) return value
+      if ('mistake' in value) return withHint(value, template, 'inScope')
       parts.push(value)
     } else if (/[{}]/.test(text)) {
-      return { mistake: 'a { has no matching }, or a } has no matching {' }
+      const error = { mistake: 'a { has no matching }, or a } has no matching {' }
+      return withHint(error, template, 'inScope')
     } else if (text.includes('*')) {
       return {
         mistake: 'a scope cannot use *; give the segment a {name} in the path, and use that',

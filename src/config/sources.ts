@@ -1,12 +1,14 @@
 /**
- * Collects settings from a file, the environment and flags; each overrides the one before. The values
- * are not checked here. The result remembers where each of them was given.
+ * Collects settings from a file, the environment and flags; each overrides the one before. Only paths with
+ * unexpanded syntax are refused here; the schema checks the rest. The result remembers
+ * where each of them was given.
  */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { LineCounter, isNode, parseDocument, type Document } from 'yaml'
 import { describeFound, formatPath, nearest, type Mistake } from './mistake.ts'
 import { slipOf, tellable } from './slip.ts'
+import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 
 export interface Sources {
   /** A YAML or JSON file. The default is the file that FENCING_PROXY_CONFIG names, or none. */
@@ -76,7 +78,21 @@ export function gather(
     }
     return file.from(path)
   }
-  return { given: { settings, from }, mistakes: environment.mistakes }
+  const given = { settings, from }
+  return { given, mistakes: [...environment.mistakes, ...unexpandedErrors(given)] }
+}
+
+function unexpandedErrors(given: Given): Mistake[] {
+  if (!isMapping(given.settings)) return []
+  const { data, store } = given.settings
+  return unexpandedPaths({ data, store: isMapping(store) ? store : {} })
+    .filter(({ isInUse }) => !isInUse)
+    .map(({ setting, value, syntax }) => ({
+      path: formatPath(setting),
+      from: given.from(setting),
+      found: describeFound(value),
+      allowed: refusalOf(syntax),
+    }))
 }
 
 /** The file that the settings come from, if there is one. */

@@ -1,11 +1,52 @@
 /** Settings that are valid, but probably not what the user meant. */
+import { dirname, resolve } from 'node:path'
 import type { Config } from './config.ts'
 import { formatDuration } from './duration.ts'
+import { findPlaceholder, pathWarning, scopeWarning } from './placeholders.ts'
 import { longestWaitMs } from './settle.ts'
+import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'
 
 /** Printed by `check`, and logged at each start and reload. */
 export function configWarnings(config: Config): string[] {
-  return [...shortTakeoverTimeout(config)]
+  return [
+    ...literalPaths(config),
+    ...literalPrefix(config),
+    ...foreignPlaceholders(config),
+    ...shortTakeoverTimeout(config),
+  ]
+}
+
+/** Such a path is only valid if it is in use already. */
+function literalPaths(config: Config): string[] {
+  const { store, data } = config
+  const isStoreInData = store.type === 'sqlite' && resolve(dirname(store.path)) === resolve(data)
+  return unexpandedPaths(isStoreInData ? { store } : config).map(
+    ({ setting, value, syntax }) =>
+      `${setting.join('.')} has ${syntax}. It is taken literally, because ${resolve(value)} exists. Stop the proxy, move the files (with any -wal) to the intended place, and configure its full path.`,
+  )
+}
+
+/** Unlike a path, a prefix names the same store on every machine. So it is not refused. */
+function literalPrefix({ store }: Config): string[] {
+  const syntax = store.type === 'etcd' ? findUnexpanded(store.prefix) : undefined
+  if (syntax === undefined) return []
+  return [
+    `store.prefix has ${syntax}, and is taken literally. A replica for which it is expanded does not see these marks. If you change the prefix, copy its keys first.`,
+  ]
+}
+
+function foreignPlaceholders({ routes, unmatchedWrites }: Config): string[] {
+  return routes.flatMap(({ path, scope = '', mode }, i) => {
+    const warnings: string[] = []
+    const [inPath, inScope] = [pathWarning(path), scopeWarning(scope)]
+    const passes = unmatchedWrites === 'pass' && mode !== 'pass'
+    const effect = passes ? ' Writes that match no route pass unfenced.' : ''
+    if (inPath !== undefined) warnings.push(`routes[${i}].path ${inPath}.${effect}`)
+    // The default scope repeats the path.
+    const isRepeated = findPlaceholder(scope)?.found === findPlaceholder(path)?.found
+    if (inScope !== undefined && !isRepeated) warnings.push(`routes[${i}].scope ${inScope}.`)
+    return warnings
+  })
 }
 
 function shortTakeoverTimeout(config: Config): string[] {

@@ -2,8 +2,9 @@
 import { rmSync } from 'node:fs'
 import { link, lstat, open, rename, rm, type FileHandle } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
-import { dirname, resolve } from 'node:path'
+import { basename, dirname, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { findUnexpanded, refusalOf } from '../config/unexpanded.ts'
 import { CommandError, reasonOf } from './proxy.ts'
 
 export interface BackupHost {
@@ -21,7 +22,11 @@ export async function saveBackup(
   force: boolean,
   host: BackupHost,
 ): Promise<number> {
-  if (!force && (await lstat(file).catch(() => undefined)) !== undefined) throw new CommandError(exists(file)) // prettier-ignore
+  if (!force && (await isPresent(file))) throw new CommandError(exists(file))
+  const syntax = findUnexpanded((await isPresent(dirname(file))) ? basename(file) : file)
+  if (syntax !== undefined && !(await isPresent(file))) {
+    throw new CommandError(`${file} ${refusalOf(syntax)}`, true)
+  }
   const partial = `${file}.${process.pid}.partial`
   let handle: FileHandle | undefined
   try {
@@ -42,6 +47,10 @@ export async function saveBackup(
     await handle?.close()
     await rm(partial, { force: true })
   }
+}
+
+async function isPresent(path: string): Promise<boolean> {
+  return (await lstat(path).catch(() => undefined)) !== undefined
 }
 
 const exists = (file: string) =>

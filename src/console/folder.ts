@@ -1,10 +1,10 @@
 /** Finds the folder of a proxy that was started elsewhere, by somebody else. */
+import { existsSync } from 'node:fs'
 import { DATA, dataFolderOf, type DataFolder } from '../config/config.ts'
 import { formatMistake } from '../config/mistake.ts'
+import { findUnexpanded, refusalOf } from '../config/unexpanded.ts'
+import { INSTALLED_DATA } from '../config/volume.ts'
 import { CommandError } from './proxy.ts'
-
-/** The image, the injector and the systemd unit have it there. */
-const INSTALLED = '/var/lib/fencing-proxy'
 
 export interface Place {
   readonly config?: string | undefined
@@ -17,11 +17,15 @@ export function foldersOf({ config, data }: Place, env: NodeJS.ProcessEnv): Data
   if (folder === undefined) {
     return [
       { path: DATA, from: 'the default' },
-      { path: INSTALLED, from: 'where the image and the systemd unit have it' },
+      { path: INSTALLED_DATA, from: 'where the image and the systemd unit have it' },
     ]
   }
   if ('allowed' in folder) {
     throw new CommandError(`${formatMistake(folder)}. Name the folder of the proxy with --data DIR`, true) // prettier-ignore
+  }
+  const syntax = findUnexpanded(folder.path)
+  if (syntax !== undefined && !existsSync(folder.path)) {
+    throw new CommandError(`the folder ${folder.path} (${folder.from}) ${refusalOf(syntax)}`, true)
   }
   return [folder]
 }

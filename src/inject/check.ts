@@ -31,6 +31,7 @@ import {
 } from './mend.ts'
 import { parseObjects } from './objects.ts'
 import { containersOf, findContainer, isTcp, type Container, type Pod } from './pod.ts'
+import { patternWarnings } from './patterns.ts'
 import type { Injector } from './settings.ts'
 import { SIDECAR } from './sidecar.ts'
 import { SHARED, type Warning } from './workload.ts'
@@ -70,6 +71,8 @@ export type Checked =
       /** How many have none yet, and get one where the injector is installed. */
       readonly asking: number
       readonly findings: readonly Finding[]
+      /** What is probably wrong, but may be intended. */
+      readonly warnings: readonly string[]
     }
   | { readonly kind: 'unreadable'; readonly mistakes: readonly string[] }
 
@@ -95,7 +98,10 @@ export function checkManifests(text: string, injector: Injector): Checked {
   const fenced = cluster.subjects.filter(isFenced)
   findings.push(...checkWays(cluster, fenced))
   const asking = fenced.filter(({ foreseen }) => foreseen).length
-  return { kind: 'checked', fenced: fenced.length - asking, asking, findings }
+  const warnings = fenced.flatMap(({ label, pod }) =>
+    patternWarnings(pod).map((warning) => `${label}: ${warning}`),
+  )
+  return { kind: 'checked', fenced: fenced.length - asking, asking, findings, warnings }
 }
 
 function checkWays(cluster: Cluster, fenced: readonly Fenced[]): Finding[] {

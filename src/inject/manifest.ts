@@ -6,6 +6,7 @@ import { mendEgress, mendPolicy, mendService } from './mend.ts'
 import { parseDocuments, printObject } from './objects.ts'
 import { decide } from './patch.ts'
 import { isTcp, type Pod } from './pod.ts'
+import { patternWarnings } from './patterns.ts'
 import type { Injector } from './settings.ts'
 import { takesOverName } from './sidecar.ts'
 import { isMapping, itemsOf, nameOf, readManifest, readTemplate, warningsOf } from './workload.ts'
@@ -118,6 +119,8 @@ function injectObject(value: unknown, injector: Injector, report: Report): unkno
     return value
   }
   if (decision.warning !== undefined) report.warnings.push(`${name}: ${decision.warning}`)
+  const pod = decision.kind === 'injected' ? decision.pod : template.pod
+  report.warnings.push(...patternWarnings(pod).map((warning) => `${name}: ${warning}`))
   for (const { about, message } of warningsOf(object, template.pod, decision, injector)) {
     // Both are about the webhook, which has nothing to do for a Pod that is fenced here.
     if (about !== 'missing-label' && about !== 'refused')

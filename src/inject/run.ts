@@ -75,11 +75,11 @@ export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): 
   if ('mistakes' in injector) return { code: 2, output: '', messages: injector.mistakes }
   const checked = checkManifests(text, injector)
   if (checked.kind === 'unreadable') return unreadable(file, checked.mistakes)
-  const { findings, fenced, asking } = checked
+  const { findings, fenced, asking, warnings } = checked
   const output = findings
     .map(({ way, object, message }) => `${way}: ${object}: ${message}\n`)
     .join('')
-  if (findings.length > 0) return { code: 1, output, messages: [] }
+  if (findings.length > 0) return { code: 1, output, messages: warnings }
   // Say how much was checked: silence would look like safety even if nothing was.
   const messages: string[] = []
   const none = 'no way around the fence was found'
@@ -89,7 +89,7 @@ export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): 
   if (asking === 1) messages.push(`1 Pod or template asks for a fence: it gets ${later}`)
   if (asking > 1) messages.push(`${asking} Pods and templates ask for a fence: they get ${later}`)
   if (messages.length === 0) messages.push(nothingAsks(injector))
-  return { code: 0, output: '', messages }
+  return { code: 0, output: '', messages: [...warnings, ...messages] }
 }
 
 const nothingAsks = ({ prefix }: Injector) =>

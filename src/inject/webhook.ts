@@ -11,6 +11,7 @@ import type { Log } from '../log.ts'
 import { addressOf, bindable } from '../net/sockets.ts'
 import { decide, refusalOf } from './patch.ts'
 import { fits, mistakeIn, readPod } from './pod.ts'
+import { patternWarnings } from './patterns.ts'
 import type { Injector } from './settings.ts'
 import { findWarnings, readManifest } from './workload.ts'
 
@@ -203,9 +204,10 @@ function mutate(request: AdmissionRequest, injector: Injector): Answer {
     case 'injected': {
       const refusal = refusalOf(decision)
       if (refusal !== undefined) return refused(403, refusal.reason)
+      const warnings = patternWarnings(decision.pod)
       return decision.patch.length === 0
-        ? { result: 'unchanged' }
-        : { result: 'injected', patch: decision.patch, warnings: [decision.warning] }
+        ? { result: 'unchanged', warnings }
+        : { result: 'injected', patch: decision.patch, warnings: [decision.warning, ...warnings] }
     }
   }
 }

@@ -2,6 +2,7 @@
 import * as z from 'zod'
 import { decide, refusalOf, type Decision } from './patch.ts'
 import { Metadata, fits, mistakeIn, readPod, text, type Pod } from './pod.ts'
+import { patternWarnings } from './patterns.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
 import { readFence, takesOverName } from './sidecar.ts'
 
@@ -107,7 +108,10 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
   if (template.kind !== 'template' || object.kind === 'Pod') return []
   const decision = decide(template.pod, injector, template.claimTemplates)
   const warnings = warningsOf(object, template.pod, decision, injector)
-  const messages = warnings.map(({ message }) => message)
+  const messages = [
+    ...warnings.map(({ message }) => message),
+    ...patternWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
+  ]
   if (decision.kind !== 'injected' || decision.unsteered !== undefined) return messages
   const fence = readFence(decision.pod)
   if (fence === undefined || !takesOverName(fence)) return messages

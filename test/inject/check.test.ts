@@ -62,7 +62,7 @@ function ways(...objects: unknown[]): Finding['way'][] {
 
 describe('no way around is found', () => {
   test('for a fenced Pod behind a named port and a NetworkPolicy, live or as a manifest', () => {
-    const none = { kind: 'checked', findings: [] }
+    const none = { kind: 'checked', warnings: [], findings: [] }
     assert.deepEqual(check(live(), GOOD_SERVICE, POLICY), { ...none, fenced: 1, asking: 0 })
     assert.deepEqual(check(manifestOf(), GOOD_SERVICE, POLICY), { ...none, fenced: 0, asking: 1 })
   })
@@ -92,6 +92,7 @@ describe('no way around is found', () => {
     const pod = bypassed('plain', {})
     assert.deepEqual(check(pod, service({ port: 80, targetPort: 8080 })), {
       kind: 'checked',
+      warnings: [],
       fenced: 0,
       asking: 0,
       findings: [],
@@ -290,7 +291,7 @@ describe('a sidecar that was written by hand is a fence', () => {
       const checked = checkManifests(text, INJECTOR)
       assert.ok(checked.kind === 'checked')
       const found = checked.findings.map(({ way }) => way)
-      assert.deepEqual({ ...checked, findings: found }, { kind: 'checked', fenced: 1, asking: 0, findings: [] }) // prettier-ignore
+      assert.deepEqual({ ...checked, findings: found }, { kind: 'checked', warnings: [], fenced: 1, asking: 0, findings: [] }) // prettier-ignore
     }
   })
 

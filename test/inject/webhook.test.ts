@@ -146,6 +146,17 @@ function reviewOf(object: unknown, more: Record<string, unknown> = {}) {
   return { apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview', request }
 }
 
+test("both webhooks warn about another framework's placeholder, and admit the object", async (t) => {
+  const webhook = await startOne(t)
+  const pod = podOf({ annotations: { steering: 'named-port', scope: '/jobs/:id/**' } })
+  const workload = { apiVersion: 'apps/v1', kind: 'StatefulSet', spec: { template: pod } }
+  for (const [target, object] of Object.entries({ '/mutate': pod, '/validate': workload })) {
+    const { allowed, warnings = [] } = responseOf(await webhook.ask(target, reviewOf(object)))
+    assert.equal(allowed, true)
+    assert.match(warnings.join('\n'), /:id is not a placeholder here.*write \{id\}/)
+  }
+})
+
 describe('/mutate', () => {
   test('answers every real request, first, reinvoked and dry run', async (t) => {
     const webhook = await startOne(t)
