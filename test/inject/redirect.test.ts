@@ -5,6 +5,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { redirectRules } from '../../src/inject/redirect.ts'
 import { until } from '../harness.ts'
+import { skipReason } from '../needs.ts'
 
 const run = promisify(execFile)
 
@@ -20,7 +21,7 @@ function missing(): string | false {
   return false
 }
 
-const skip = missing()
+const skip = skipReason(missing())
 if (skip !== false)
   process.stderr.write(`NOT TESTED: redirection in a network namespace: ${skip}\n`)
 

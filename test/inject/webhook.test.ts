@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict'
-import { execFile, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { copyFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { copyFile, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import https from 'node:https'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import tls from 'node:tls'
-import { promisify } from 'node:util'
 import { parse } from 'yaml'
 import { injectManifests } from '../../src/inject/manifest.ts'
 import type { Pod } from '../../src/inject/pod.ts'
 import { startWebhook, WebhookStartError, type WebhookSettings } from '../../src/inject/webhook.ts'
 import { createLog } from '../../src/log.ts'
+import { selfSignedBy } from '../certificate.ts'
 import { temporaryFolder, until } from '../harness.ts'
 import { applyPatch } from './rfc6902.ts'
 import {
@@ -29,8 +29,6 @@ import {
 } from './samples.ts'
 import { CLI } from '../built.ts'
 
-const run = promisify(execFile)
-
 interface CertificateFiles {
   readonly cert: string
   readonly key: string
@@ -39,11 +37,13 @@ interface CertificateFiles {
 /** A self-signed certificate for 127.0.0.1. */
 async function makeCertificate(folder: string, name: string): Promise<CertificateFiles> {
   const files = { cert: path.join(folder, `${name}.crt`), key: path.join(folder, `${name}.key`) }
-  await run('openssl', [
-    ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'],
-    ...['-subj', `/CN=${name}`, '-addext', 'subjectAltName=IP:127.0.0.1', '-days', '2'],
-    ...['-keyout', files.key, '-out', files.cert],
-  ])
+  const { cert, key } = await selfSignedBy(
+    `/CN=${name}`,
+    await mkdtemp(path.join(folder, 'issued-')),
+    'IP:127.0.0.1',
+  )
+  await writeFile(files.cert, cert)
+  await writeFile(files.key, key)
   return files
 }
 
@@ -499,7 +499,7 @@ describe('TLS', () => {
     const folder = await temporaryFolder(t)
     const [first, second] = [path.join(folder, '1'), path.join(folder, '2')]
     for (const [link, name] of [[first, 'first'], [second, 'second']] as const) {
-      await run('mkdir', [link])
+      await mkdir(link)
       const files = await makeCertificate(folder, name)
       await rename(files.cert, path.join(link, 'tls.crt'))
       await rename(files.key, path.join(link, 'tls.key'))

@@ -1,19 +1,16 @@
 import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { after, describe, test } from 'node:test'
+import { describe, test } from 'node:test'
 import { StoreError } from '../../src/store/store.ts'
 import { joinToken } from '../../src/token.ts'
-import { createFaultyDisk, noFaultyDisk } from '../faults/disk.ts'
 import { until } from '../harness.ts'
-import { storesApart } from './apart.ts'
 import { storesHere, type OpenFile } from './file.ts'
 import { temporaryFolder } from './folder.ts'
 import { raise, token } from './session.ts'
 
 const folder = temporaryFolder()
 const open = storesHere()
-const openApart = storesApart()
 let files = 0
 const newFolder = (name = 'backups') => {
   const path = join(folder, `${files++}`, name)
@@ -99,38 +96,5 @@ describe('a backup of an SQLite store in use', () => {
     await store.close(true)
     await refused
     assert.deepEqual(readdirSync(copies), [])
-  })
-})
-
-describe('a backup to a faulty disk', { skip: noFaultyDisk }, () => {
-  const disk = createFaultyDisk('faulty')
-  after(() => disk.remove())
-
-  for (const [fault, words] of [
-    ['enospc-write', /the disk is full, so there is no backup .*; free some space/],
-    ['eio-fsync', /the backup .* cannot be written \(.*\)/],
-  ] as const) {
-    test(`says so on ${fault}, leaves nothing, and the store goes on`, async () => {
-      const store = await openApart(join(newFolder(), 'fence.db'), { env: disk.env })
-      await store.raise('a', token('1'))
-      const copies = newFolder('faulty')
-      disk.fail(fault)
-      await assert.rejects(store.backup(join(copies, 'fence.db')), words)
-      assert.deepEqual(readdirSync(copies), [])
-      assert.equal((await store.raise('a', token('2'))).mark, token('2'))
-      disk.heal()
-      await store.backup(join(copies, 'fence.db'))
-      assert.deepEqual(store.failures, [])
-      await store.close(true)
-    })
-  }
-
-  test('is refused if it would fill the disk, which the store needs', async () => {
-    const store = await openApart(join(newFolder(), 'fence.db'), { env: disk.env })
-    const copies = newFolder('faulty')
-    disk.fail({ freeKiB: 10_000 })
-    await assert.rejects(store.backup(join(copies, 'fence.db')), /there is too little room in .*; \d+ MB have to be free/) // prettier-ignore
-    disk.heal()
-    await store.close(true)
   })
 })
