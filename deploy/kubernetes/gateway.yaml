@@ -1,6 +1,6 @@
 # One fence in front of an API with many replicas, for those who want no PostgreSQL or etcd. The chart
 # deploy/helm/fencing-proxy makes the same. For an API that is in use already, the order matters:
-# deploy/README.md, "A gateway".
+# docs/gateway.md.
 apiVersion: v1
 kind: Service
 metadata:

@@ -119,9 +119,8 @@ describe('a wrong value is refused, and the message names the key, the value and
     assert.match(reason, /store-volumes: unknown key \(did you mean store-volume\?\); valid: inject, app-port/) // prettier-ignore
   })
 
-  test('the page on operation lists every key, and no others', () => {
-    const [, section = ''] = readFileSync('deploy/README.md', 'utf8').split('### Annotations\n')
-    const [table = ''] = section.split('\n### ')
+  test('the reference lists every key, and no others', () => {
+    const table = readFileSync('docs/reference/annotations.md', 'utf8')
     const named = [...table.matchAll(/^\| (`[^|]+`) \|/gm)].flatMap(([, keys = '']) =>
       [...keys.matchAll(/`([a-z-]+)`/g)].map(([, key]) => key),
     )
