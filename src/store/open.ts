@@ -1,3 +1,4 @@
+import { preloadSqliteDriver } from '../base/sqlite-driver.ts'
 import type { Config } from '../config/config.ts'
 import { LateEngine, openOrWait } from './late.ts'
 import type { Engine, SharedEngine, StoreEvents } from './store.ts'
@@ -24,7 +25,11 @@ export async function openStore(
     return { engine: await openShared(config, events), created: false }
   }
   const engine = await openOrWait(() => SqliteEngine.open(config, events), events)
-  if (engine instanceof LateEngine) return { engine, created: false, isLate: true }
+  if (engine instanceof LateEngine) {
+    // The admin socket opens after the store, and needs the driver to replace a stale socket file.
+    await preloadSqliteDriver()
+    return { engine, created: false, isLate: true }
+  }
   return { engine, created: engine.created }
 }
 

@@ -1,5 +1,6 @@
 import { parentPort, type MessagePort } from 'node:worker_threads'
 import type { Database } from 'better-sqlite3'
+import { preloadSqliteDriver } from '../base/sqlite-driver.ts'
 import { FIRST_ISSUED, joinToken, nextToken, splitToken, type Token } from '../token.ts'
 import {
   DiskError,
@@ -399,14 +400,17 @@ function whyOf(error: unknown): string {
  */
 const SPARE_BYTES = 64 * 1024 * 1024
 
-function run(port: MessagePort, { path, create }: StoreFile): void {
+async function run(port: MessagePort, { path, create }: StoreFile): Promise<void> {
   const tell = (message: FromThread) => port.postMessage(message)
+  await preloadSqliteDriver()
   let opened: OpenedFile
   try {
     opened = openLocated(locateStore(path), create)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
-    tell({ say: 'refused', why: error.message, mayPass: error instanceof DiskError })
+    const mayPass = error instanceof DiskError
+    if (mayPass) waitForFile(port)
+    tell({ say: 'refused', why: error.message, mayPass })
     return
   }
   const marks = new Marks(opened)
@@ -446,5 +450,11 @@ function run(port: MessagePort, { path, create }: StoreFile): void {
   reserveWal(opened.path)
 }
 
-const port = parentPort
-port?.once('message', (which: StoreFile) => run(port, which))
+/** The next message names the file to open. `undefined` ends the thread. */
+function waitForFile(port: MessagePort): void {
+  port.once('message', (file: StoreFile | undefined) => {
+    if (file !== undefined) void run(port, file)
+  })
+}
+
+if (parentPort !== null) waitForFile(parentPort)

@@ -10,7 +10,7 @@ import {
   type Raise,
   type StoreEvents,
 } from './store.ts'
-import { takeStoreThread } from './sqlite-thread.ts'
+import { keepStoreThread, takeStoreThread } from './sqlite-thread.ts'
 import type { EarlierRuns } from './sqlite-file.ts'
 import type {
   Answers,
@@ -72,7 +72,11 @@ export class SqliteEngine implements EmbeddedEngine {
         thread.off('error', fail).off('exit', fail)
         if (first.say === 'opened') resolve(new SqliteEngine(thread, first, events))
         else if (first.say !== 'refused') reject(deathOf(first.say))
-        else reject(first.mayPass ? new DiskError(first.why) : new StoreError(first.why))
+        else if (!first.mayPass) reject(new StoreError(first.why))
+        else {
+          keepStoreThread(thread)
+          reject(new DiskError(first.why))
+        }
       })
     })
   }
