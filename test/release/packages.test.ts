@@ -53,7 +53,7 @@ function provideSqlite(folder: string): void {
 function assertLinksLead(folder: string): void {
   const names = readdirSync(folder, { encoding: 'utf8', recursive: true })
   const pages = names.filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
-  assert.ok(pages.includes('deploy/RUNBOOK.md'))
+  assert.ok(pages.includes('docs/runbook.md') && pages.includes('deploy/RUNBOOK.md'))
   for (const page of pages) {
     const text = readFileSync(path.join(folder, page), 'utf8')
     for (const [, target = ''] of text.matchAll(/\]\((?!https?:)([^)#\s]+)/g))
@@ -113,9 +113,9 @@ describe('the packages', { timeout: 300_000 }, () => {
   })
 
   const skip = lacking([DEBHELPER], 'debhelper')
-  test('the README names the files that it installs', { skip }, () => {
-    const readme = readFileSync('README.md', 'utf8')
-    const names = [...readme.matchAll(/install .*\.\/(\S+)`/g)].map(([, name = '']) => name)
+  test('the manual names the files that it installs', { skip }, () => {
+    const page = readFileSync('docs/install.md', 'utf8')
+    const names = [...page.matchAll(/install .*\.\/(\S+)`/g)].map(([, name = '']) => name)
     const files = readdirSync(packages).map((name) => name.replace('_arm64.deb', '_amd64.deb'))
     assert.equal(names.length, 3)
     for (const name of names) assert.ok(files.includes(name), name)

@@ -54,8 +54,8 @@ export function makePackages(out: string): void {
 
 /** The pages, and what they link to. Who is called at night may have nothing but the machine with the proxy. */
 const DOCUMENTS = [
-  ...['README.md', 'CHANGELOG.md', 'LICENSE', 'config', 'deploy'],
-  ...['src/client/README.md', 'src/lease/README.md', 'test/README.md', 'test/bench/results'],
+  ...['README.md', 'CHANGELOG.md', 'LICENSE', 'config', 'deploy', 'docs'],
+  'src/client/README.md',
   ...['.github/CONTRIBUTING.md', '.github/SECURITY.md'],
 ]
 
