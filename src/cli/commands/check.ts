@@ -1,5 +1,5 @@
 /** `fencing-proxy check`: prints the effective configuration, or the scope of each path. */
-import { explainPaths, hasPassword, hiddenRoutes, unusableFiles, yamlOf } from '../../check.ts'
+import { checkWarnings, explainPaths, hasPassword, yamlOf } from '../../check.ts'
 import type { Host } from '../host.ts'
 import { loadSettings, reportConfigErrors, type SettingFlags } from '../settings.ts'
 
@@ -14,8 +14,7 @@ export async function runCheck(
     reportConfigErrors(host, loaded.mistakes)
     return
   }
-  for (const warning of hiddenRoutes(loaded.config)) host.say(warning)
-  for (const warning of await unusableFiles(loaded.config)) host.say(warning)
+  for (const warning of await checkWarnings(loaded.config)) host.say(warning)
   if (paths.length === 0) {
     process.stdout.write(yamlOf(loaded.settings))
     if (hasPassword(loaded.config)) host.say(PASSWORD_HIDDEN)
