@@ -1,5 +1,6 @@
+import * as z from 'zod'
 import type { Token } from '../token.ts'
-import type { LeaseRow, MarkRow } from './store.ts'
+import { StoreError, type LeaseRow, type MarkRow } from './store.ts'
 
 /**
  * Keys and values in etcd. Numbers and tokens are written with 32 hex digits, so that the order of
@@ -78,6 +79,7 @@ export function splitMeasured(text: string): { name: string; rest: string } {
 }
 
 const DIGITS = 32
+const NUMBER = /^[0-9a-f]{32}/
 
 export function digits(value: bigint): string {
   return value.toString(16).padStart(DIGITS, '0')
@@ -89,6 +91,7 @@ export function beyond(value: bigint): string {
 }
 
 export function numberIn(value: string): bigint {
+  if (!NUMBER.test(value)) throw damaged('token or session number')
   return BigInt(`0x${value.slice(0, DIGITS)}`)
 }
 
@@ -113,6 +116,7 @@ export function readMark(
 ): MarkRow {
   const mark = atLeast(tokenIn(value), floor)
   const raisedAt = Number(value.slice(DIGITS + 1))
+  if (Number.isNaN(raisedAt)) throw damaged(`mark for ${scope}`)
   const isRaiser = raiser !== undefined && tokenIn(raiser) === mark
   return { scope, mark, raisedAt, raisedBy: isRaiser ? raiser.slice(DIGITS + 1) : undefined }
 }
@@ -127,10 +131,19 @@ export function writeLease(lease: LeaseRow): string {
   return `${digits(token)} ${JSON.stringify({ id, holder, ttlMs, grantedAt, renewedAt, sealed })}`
 }
 
-export function readLease(scope: string, value: string): LeaseRow {
-  const rest = JSON.parse(value.slice(DIGITS + 1)) as Omit<LeaseRow, 'scope' | 'token' | 'sealed'>
+const StoredLease = z.object({
+  id: z.string(),
+  holder: z.string(),
+  ttlMs: z.number(),
+  grantedAt: z.number(),
+  renewedAt: z.number(),
   // Leases of earlier versions do not say it, and their tokens have no seal.
-  return { scope, token: tokenIn(value), sealed: false, ...rest }
+  sealed: z.boolean().default(false),
+})
+
+export function readLease(scope: string, value: string): LeaseRow {
+  const rest = parse(StoredLease, value.slice(DIGITS + 1), `lease for ${scope}`)
+  return { scope, token: tokenIn(value), ...rest }
 }
 
 /** Whether commits are refused, and from where on tokens count. */
@@ -144,10 +157,27 @@ export function writeState({ halted, floor }: State): string {
   return JSON.stringify({ halted, floor: floor === undefined ? undefined : digits(floor) })
 }
 
+const StoredState = z.object({ halted: z.string().optional(), floor: z.string().optional() })
+
 export function readState(value: string): State {
-  const { halted, floor } = JSON.parse(value) as { halted?: string; floor?: string }
+  const { halted, floor } = parse(StoredState, value, 'state')
   return {
     ...(halted !== undefined && { halted }),
     ...(floor !== undefined && { floor: tokenIn(floor) }),
   }
+}
+
+function parse<T>(schema: z.ZodType<T>, json: string, what: string): T {
+  try {
+    return schema.parse(JSON.parse(json))
+  } catch {
+    // The parser's error may quote the value, and a lease's id is a secret.
+    throw damaged(what)
+  }
+}
+
+function damaged(what: string): StoreError {
+  return new StoreError(
+    `etcd holds a damaged ${what}. Check that nothing else writes below store.prefix`,
+  )
 }

@@ -8,6 +8,7 @@ import {
   type ResponseOp,
   type TxnResponse,
 } from './etcd_pb.ts'
+import { StoreError } from './store.ts'
 
 /**
  * The parts of etcd's transactions. All comparisons are made before anything is done, those of
@@ -99,21 +100,23 @@ function compareValue(key: Text, result: Is, value: Text): Comparison {
   return { key: bytes(key), target: Of.VALUE, result, targetUnion }
 }
 
+export const MISMATCH = 'etcd sent a response that does not match the request'
+
 /** What a get or a getAll has found. */
 export function found(answer: ResponseOp | undefined): readonly KeyValue[] {
-  if (answer?.response.case !== 'responseRange') throw new Error('etcd answered something else')
+  if (answer?.response.case !== 'responseRange') throw new StoreError(MISMATCH)
   return answer.response.value.kvs
 }
 
 /** What a transaction within a transaction has answered. */
 export function inner(answer: ResponseOp | undefined): TxnResponse {
-  if (answer?.response.case !== 'responseTxn') throw new Error('etcd answered something else')
+  if (answer?.response.case !== 'responseTxn') throw new StoreError(MISMATCH)
   return answer.response.value
 }
 
 /** The value that a put has replaced. */
 export function replaced(answer: ResponseOp | undefined): string | undefined {
-  if (answer?.response.case !== 'responsePut') throw new Error('etcd answered something else')
+  if (answer?.response.case !== 'responsePut') throw new StoreError(MISMATCH)
   return answer.response.value.prevKv && text(answer.response.value.prevKv.value)
 }
 

@@ -1,4 +1,4 @@
-import type { Txn } from './etcd-connection.ts'
+import type { Txn } from './etcd-link.ts'
 import type { TxnResponse } from './etcd_pb.ts'
 import { splitMeasured, type Keys } from './etcd-records.ts'
 import {

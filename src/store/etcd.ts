@@ -12,7 +12,10 @@ import {
   type SharedEngine,
   type StoreEvents,
 } from './store.ts'
-import { EtcdConnection, LoggedOutError, type EtcdSettings, type Txn } from './etcd-connection.ts'
+import type { EtcdSettings } from './etcd-access.ts'
+import { EtcdConnection } from './etcd-connection.ts'
+import { LoggedOutError } from './etcd-errors.ts'
+import type { Txn } from './etcd-link.ts'
 import {
   Event_EventType,
   type Event,
@@ -101,7 +104,7 @@ export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedEng
   return new EtcdEngine(settings, events)
 }
 
-/** How long a commit may take that is no larger than `maxRaises`. */
+/** How long etcd may take for each request of a commit. */
 const COMMIT_MS = 1_000
 /** How long one try of anything else may take. */
 const READ_MS = 2_000
@@ -167,10 +170,7 @@ class EtcdEngine implements SharedEngine {
 
   async commit(commit: Commit): Promise<Committed | Refused> {
     const { session, number, answered, opens, tells, raises } = commit
-    const begun = performance.now()
     const steps = stepsOf(commit)
-    const changes = steps.length
-    const until = begun + COMMIT_MS * Math.max(1, changes / MAX_STEPS)
     const raised = new Map<Raise, Raised>()
     let moved = 0
     for (let index = 0; ; index++) {
@@ -182,7 +182,7 @@ class EtcdEngine implements SharedEngine {
         about: opens ?? tells,
         steps: takePart(steps),
       }
-      const done = await this.#do(part, until)
+      const done = await this.#do(part)
       if (done.refused !== undefined) {
         if (index === 0) return done
         throw new StoreError(`a part of the commit was refused: ${done.refused}`)
@@ -279,12 +279,12 @@ class EtcdEngine implements SharedEngine {
   }
 
   /** Does one part. Tries again only if it is certain that nothing was done. */
-  async #do(part: Part, until: number): Promise<Done | Refused> {
+  async #do(part: Part): Promise<Done | Refused> {
     for (let tries = 1; ; tries++) {
       try {
-        const raises = await this.#compose(part, until)
+        const raises = await this.#compose(part)
         const request = this.#transaction(part, [...raises.values()])
-        const answer = await this.#commits.txn(request, until - performance.now())
+        const answer = await this.#commits.txn(request, COMMIT_MS)
         if (answer.succeeded) return await this.#finish(part, raises, answer)
         const refused = this.#learn(part, answer)
         if (refused !== undefined) return { refused }
@@ -296,7 +296,7 @@ class EtcdEngine implements SharedEngine {
   }
 
   /** The raises of a part as operations. Where a lease is to be issued, the mark is read first. */
-  async #compose({ session, steps }: Part, until: number): Promise<Map<RaiseStep, AskedRaise>> {
+  async #compose({ session, steps }: Part): Promise<Map<RaiseStep, AskedRaise>> {
     const { state, master } = this.#view
     const buried = new Set(steps.map((step) => (step.kind === 'bury' ? step.session : undefined)))
     const others = this.#living.filter((other) => other !== session && !buried.has(other))
@@ -308,7 +308,7 @@ class EtcdEngine implements SharedEngine {
     }
     const raises = steps.filter((step) => step.kind === 'raise')
     const issues = master === session ? raises.filter(needsMaster) : []
-    const seen = await this.#see(issues, until)
+    const seen = await this.#see(issues)
     return new Map(
       raises.map((step) => {
         const { raise } = step
@@ -322,12 +322,12 @@ class EtcdEngine implements SharedEngine {
     )
   }
 
-  async #see(issues: readonly RaiseStep[], until: number): Promise<Map<RaiseStep, Seen>> {
+  async #see(issues: readonly RaiseStep[]): Promise<Map<RaiseStep, Seen>> {
     if (issues.length === 0) return new Map()
     const { marks, leases } = this.#keys
     const gets = issues.flatMap(({ scope }) => [get(marks + scope), get(leases + scope)])
     const request = { success: inGroups(gets) }
-    const answer = await this.#commits.txn(request, until - performance.now())
+    const answer = await this.#commits.txn(request, COMMIT_MS)
     const responses = ungrouped(answer.responses)
     return new Map(
       issues.map((step, i) => {

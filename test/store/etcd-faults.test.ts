@@ -14,7 +14,14 @@ import { joinToken } from '../../src/token.ts'
 import { selfSigned } from '../certificate.ts'
 import { listenOn, temporaryFolder, until } from '../harness.ts'
 import { raise, Replica, terms, token } from './engine-contract.ts'
-import { NO_ETCD, startEtcd, type EtcdCluster } from './etcd-server.ts'
+import { withLatency } from './etcd-latency.ts'
+import {
+  createEtcdTls,
+  NO_ETCD,
+  startEtcd,
+  type EtcdCluster,
+  type EtcdOptions,
+} from './etcd-server.ts'
 
 /** A replica over etcd, with what its engine has told. */
 class EtcdReplica extends Replica {
@@ -63,10 +70,10 @@ function connect(t: TestContext, settings: Omit<EtcdSettings, 'prefix'> & { pref
 
 async function join(
   t: TestContext,
-  { endpoints }: Pick<EtcdCluster, 'endpoints'>,
+  { endpoints, tls }: EtcdCluster,
   settings: Partial<EtcdSettings> = {},
 ) {
-  const replica = connect(t, { endpoints, ...settings })
+  const replica = connect(t, { endpoints, ...(tls && { tls }), ...settings })
   await replica.commit({ opens: 'about' })
   return replica
 }
@@ -106,8 +113,22 @@ async function startRelay(t: TestContext, endpoint: string) {
     upstream.on('close', () => client.destroy())
   })
   t.after(() => server.close())
-  relay.url = `http://127.0.0.1:${await listenOn(server)}`
+  relay.url = `${new URL(endpoint).protocol}//127.0.0.1:${await listenOn(server)}`
   return relay
+}
+
+/** Runs a test with and without TLS. Both run at once, because they mostly wait. */
+function testFault(
+  name: string,
+  run: (t: TestContext, start: (options?: EtcdOptions) => Promise<EtcdCluster>) => Promise<void>,
+): void {
+  describe(name, { concurrency: true }, () => {
+    test('without TLS', (t) => run(t, (options) => startEtcd(t, options)))
+    test('over TLS', async (t) => {
+      const tls = await createEtcdTls(t)
+      await run(t, (options) => startEtcd(t, { ...options, tls }))
+    })
+  })
 }
 
 describe('etcd, one member', { skip: NO_ETCD }, () => {
@@ -221,32 +242,38 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     assert.deepEqual(await b.ask({}), { refused: 'buried' })
   })
 
-  test('a commit that was given up lands until a later one has, and then never', async (t) => {
-    const etcd = await startEtcd(t)
-    const relay = await startRelay(t, etcd.endpoints[0] ?? '')
-    const watcher = await join(t, etcd)
-    const markOf = async (scope: string) => (await watcher.engine.read(scope))?.mark
+  testFault(
+    'a commit that was given up lands until a later one has, and then never',
+    async (t, start) => {
+      const etcd = await start()
+      const relay = await startRelay(t, etcd.endpoints[0] ?? '')
+      const watcher = await join(t, etcd)
+      const markOf = async (scope: string) => (await watcher.engine.read(scope))?.mark
 
-    const slow = await join(t, { endpoints: [relay.url] })
-    relay.holds = 'requests'
-    await assert.rejects(slow.raise('/jobs/1', token('1')), StoreError)
-    assert.ok(relay.held > 0)
-    relay.release()
-    await until(async () => (await markOf('/jobs/1')) === token('1'), 'nothing forbids it to land')
+      const slow = await join(t, etcd, { endpoints: [relay.url] })
+      relay.holds = 'requests'
+      await assert.rejects(slow.raise('/jobs/1', token('1')), StoreError)
+      assert.ok(relay.held > 0)
+      relay.release()
+      await until(
+        async () => (await markOf('/jobs/1')) === token('1'),
+        'nothing forbids it to land',
+      )
 
-    const quick = await join(t, { endpoints: [relay.url, ...etcd.endpoints] })
-    relay.holds = 'requests'
-    await assert.rejects(quick.raise('/jobs/2', token('1')), StoreError)
-    await quick.commit({})
-    relay.release()
-    // What comes after it on the same way has arrived, so it has, too.
-    const behind = await join(t, { endpoints: [relay.url] })
-    await behind.raise('/jobs/3', token('1'))
-    assert.equal(await markOf('/jobs/2'), undefined)
-  })
+      const quick = await join(t, etcd, { endpoints: [relay.url, ...etcd.endpoints] })
+      relay.holds = 'requests'
+      await assert.rejects(quick.raise('/jobs/2', token('1')), StoreError)
+      await quick.commit({})
+      relay.release()
+      // What comes after it on the same way has arrived, so it has, too.
+      const behind = await join(t, etcd, { endpoints: [relay.url] })
+      await behind.raise('/jobs/3', token('1'))
+      assert.equal(await markOf('/jobs/2'), undefined)
+    },
+  )
 
-  test('bells ring again after etcd was away, and after a compaction', async (t) => {
-    const etcd = await startEtcd(t)
+  testFault('bells ring again after etcd was away, and after a compaction', async (t, start) => {
+    const etcd = await start()
     const [a, b] = [await join(t, etcd), await join(t, etcd)]
     let bells = 0
     a.engine.listen(() => bells++)
@@ -269,44 +296,50 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     }
   })
 
-  test('a watch that has died without a word is replaced; one that only hears nothing is not', async (t) => {
-    const etcd = await startEtcd(t)
-    const relay = await startRelay(t, etcd.endpoints[0] ?? '')
-    const [quiet, cut] = [await join(t, etcd), await join(t, { endpoints: [relay.url, ...etcd.endpoints] })] // prettier-ignore
-    const bells = { quiet: 0, cut: 0 }
-    quiet.engine.listen(() => bells.quiet++)
-    cut.engine.listen(() => bells.cut++)
-    await until(() => bells.quiet > 0 && bells.cut > 0)
-    const before = { ...bells }
-    const since = performance.now()
-    await until(() => performance.now() - since > 6_000)
-    assert.deepEqual(bells, before)
-    relay.holds = 'answers'
-    await until(() => bells.cut > before.cut, 'a new watch', 15_000)
-  })
+  testFault(
+    'a watch that has died without a word is replaced; one that only hears nothing is not',
+    async (t, start) => {
+      const etcd = await start()
+      const relay = await startRelay(t, etcd.endpoints[0] ?? '')
+      const [quiet, cut] = [await join(t, etcd), await join(t, etcd, { endpoints: [relay.url, ...etcd.endpoints] })] // prettier-ignore
+      const bells = { quiet: 0, cut: 0 }
+      quiet.engine.listen(() => bells.quiet++)
+      cut.engine.listen(() => bells.cut++)
+      await until(() => bells.quiet > 0 && bells.cut > 0)
+      const before = { ...bells }
+      const since = performance.now()
+      await until(() => performance.now() - since > 6_000)
+      assert.deepEqual(bells, before)
+      relay.holds = 'answers'
+      await until(() => bells.cut > before.cut, 'a new watch', 15_000)
+    },
+  )
 
-  test('when its space is used up, etcd says so in words; it goes on once there is space again', async (t) => {
-    const etcd = await startEtcd(t, { args: ['--quota-backend-bytes', '1000000'] })
-    const a = await join(t, etcd)
-    const filled = async () => {
-      for (let i = 0; i < 50; i++) {
-        const text = 'x'.repeat(100_000)
-        await a.commit({ raises: [raise('/jobs/1', token('1'), { spentBy: text })], returns: [{ scope: '/jobs/1', by: text }] }) // prettier-ignore
+  testFault(
+    'when its space is used up, etcd says so in words; it goes on once there is space again',
+    async (t, start) => {
+      const etcd = await start({ args: ['--quota-backend-bytes', '1000000'] })
+      const a = await join(t, etcd)
+      const filled = async () => {
+        for (let i = 0; i < 50; i++) {
+          const text = 'x'.repeat(100_000)
+          await a.commit({ raises: [raise('/jobs/1', token('1'), { spentBy: text })], returns: [{ scope: '/jobs/1', by: text }] }) // prettier-ignore
+        }
       }
-    }
-    await assert.rejects(filled, (error) => {
-      assert.ok(error instanceof StoreError)
-      return /used up its space quota/.test(error.message)
-    })
-    assert.equal((await a.engine.read('/jobs/1'))?.mark, token('1'), 'it can still be read')
-    await assert.rejects(a.commit({}), /used up its space quota/)
+      await assert.rejects(filled, (error) => {
+        assert.ok(error instanceof StoreError)
+        return /used up its space quota/.test(error.message)
+      })
+      assert.equal((await a.engine.read('/jobs/1'))?.mark, token('1'), 'it can still be read')
+      await assert.rejects(a.commit({}), /used up its space quota/)
 
-    const revision = await etcd.revision()
-    await etcd.ctl('compact', '--physical', String(revision))
-    await etcd.ctl('defrag')
-    await etcd.ctl('alarm', 'disarm')
-    await a.insist({ raises: [raise('/jobs/1', token('2'))] })
-  })
+      const revision = await etcd.revision()
+      await etcd.ctl('compact', '--physical', String(revision))
+      await etcd.ctl('defrag')
+      await etcd.ctl('alarm', 'disarm')
+      await a.insist({ raises: [raise('/jobs/1', token('2'))] })
+    },
+  )
 
   test('it warns at the start if etcd keeps its history for more than a day', async (t) => {
     const etcd = await startEtcd(t)
@@ -333,35 +366,38 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     assert.deepEqual(fourth.warnings, [])
   })
 
-  test('after a snapshot was restored in place, sessions are refused as lost', async (t) => {
-    const etcd = await startEtcd(t)
-    const [member] = etcd.members
-    assert.ok(member !== undefined)
-    const [early, late] = [await join(t, etcd), connect(t, { endpoints: etcd.endpoints })]
-    await early.raise('/jobs/1', token('1'))
-    const folder = await temporaryFolder(t)
-    const snapshot = path.join(folder, 'snapshot.db')
-    await etcd.ctl('snapshot', 'save', snapshot)
-    await early.raise('/jobs/1', token('2'))
-    await late.commit({ opens: '' })
-    const revision = await etcd.revision()
+  testFault(
+    'after a snapshot was restored in place, sessions are refused as lost',
+    async (t, start) => {
+      const etcd = await start()
+      const [member] = etcd.members
+      assert.ok(member !== undefined)
+      const early = await join(t, etcd)
+      await early.raise('/jobs/1', token('1'))
+      const folder = await temporaryFolder(t)
+      const snapshot = path.join(folder, 'snapshot.db')
+      await etcd.ctl('snapshot', 'save', snapshot)
+      await early.raise('/jobs/1', token('2'))
+      const late = await join(t, etcd)
+      const revision = await etcd.revision()
 
-    await member.stop('SIGTERM')
-    await etcd.restore(member, snapshot)
-    member.start()
-    await etcd.ready()
-    // As with --bump-revision: the revision does not tell it.
-    while ((await etcd.revision()) <= revision) await etcd.ctl('put', '/other', '')
-    for (const replica of [early, late]) {
-      let answer
-      await until(async () => {
-        answer = await replica.ask({}).catch(() => undefined)
-        return answer !== undefined
-      })
-      assert.deepEqual(answer, { refused: 'lost' })
-    }
-    assert.equal((await early.engine.read('/jobs/1'))?.mark, token('1'))
-  })
+      await member.stop('SIGTERM')
+      await etcd.restore(member, snapshot)
+      member.start()
+      await etcd.ready()
+      // As with --bump-revision: the revision does not tell it.
+      while ((await etcd.revision()) <= revision) await etcd.ctl('put', '/other', '')
+      for (const replica of [early, late]) {
+        let answer
+        await until(async () => {
+          answer = await replica.ask({}).catch(() => undefined)
+          return answer !== undefined
+        })
+        assert.deepEqual(answer, { refused: 'lost' })
+      }
+      assert.equal((await early.engine.read('/jobs/1'))?.mark, token('1'))
+    },
+  )
 
   test('a lease that an earlier version has recorded has no seal', async (t) => {
     const etcd = await startEtcd(t)
@@ -373,6 +409,33 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const row = { ...lease, scope: '/jobs/1', token: token('10'), sealed: false }
     assert.deepEqual(await a.engine.lease('/jobs/1'), row)
     assert.deepEqual(await a.engine.leases(undefined, 9), [row])
+  })
+
+  test('a damaged record is a store error that does not quote it', async (t) => {
+    const etcd = await startEtcd(t)
+    const a = await join(t, etcd)
+    await a.raise('/jobs/1', token('1'))
+    const one = '1'.padStart(32, '0')
+    const records: [key: string, value: string, use: () => Promise<unknown>][] = [
+      ['marks//jobs/2', 'secret', () => a.raise('/jobs/2', token('1'))],
+      ['marks//jobs/2', `${one} secret`, () => a.engine.list('', undefined, 9)],
+      ['leases//jobs/1', `${one} secret`, () => a.engine.lease('/jobs/1')],
+      ['leases//jobs/1', `${one} {"id":"secret"}`, () => a.engine.leases(undefined, 9)],
+      ['presences/7//jobs/1/other', '', () => a.raise('/jobs/1', token('2'))],
+      ['sessions/other', 'secret', () => a.commit({})],
+      ['state', 'null', () => a.commit({})],
+    ]
+    await until(async () => (await etcd.ctl('get', '/fences/jobs/dated')) !== '', 'it has swept')
+    for (const [key, value, use] of records) {
+      await etcd.ctl('put', `/fences/jobs/${key}`, value)
+      await assert.rejects(
+        use,
+        { name: 'StoreError', message: /^etcd holds a damaged (?!.*secret)/ },
+        key,
+      )
+      await etcd.ctl('del', `/fences/jobs/${key}`)
+    }
+    await a.commit({})
   })
 
   test('several fences share one etcd', async (t) => {
@@ -398,18 +461,24 @@ describe('etcd behind a login', { skip: NO_ETCD }, () => {
     const etcd = await startEtcd(t, { tls: files })
     const a = await join(t, etcd, { tls: { ...files, serverName: 'etcd' } })
     await a.raise('/jobs/1', token('1'))
-    const refused = async (tls: EtcdSettings['tls']) =>
-      assert.rejects(join(t, etcd, tls === undefined ? {} : { tls }), StoreError)
-    await refused(undefined)
+    const refused = async (tls: NonNullable<EtcdSettings['tls']>) =>
+      assert.rejects(join(t, etcd, { tls }), {
+        name: 'StoreError',
+        message: /certificate|EPIPE|ECONNRESET|closed/,
+      })
+    await refused({})
     await refused({ ca: cert })
     await refused({ ...files, serverName: 'elsewhere' })
 
     // The folder is now what Kubernetes makes of a Secret with the files for TLS.
     await copyFile(cert, path.join(folder, 'ca.crt'))
     await writeFile(path.join(folder, 'endpoints'), `https://127.0.0.1:1, ${etcd.endpoints[0]}\n`)
-    await (await join(t, etcd, { secret: folder })).raise('/jobs/1', token('2'))
+    await (await join(t, etcd, { secret: folder, tls: {} })).raise('/jobs/1', token('2'))
     await writeFile(path.join(folder, 'endpoints'), 'http://127.0.0.1:2379')
-    await assert.rejects(join(t, etcd, { secret: folder }), /must have URLs such as https:/)
+    await assert.rejects(
+      join(t, etcd, { secret: folder, tls: {} }),
+      /must have URLs such as https:/,
+    )
   })
 
   test('logins that run out and passwords that change cost no commit', async (t) => {
@@ -465,61 +534,79 @@ describe('etcd behind a login', { skip: NO_ETCD }, () => {
 })
 
 describe('etcd, three members', { skip: NO_ETCD }, () => {
-  test('a member that hangs costs one commit, and the next goes elsewhere', async (t) => {
-    const etcd = await startEtcd(t, { members: 3 })
-    const leader = await etcd.leader()
-    const followers = etcd.members.filter((member) => member !== leader)
-    const [first] = followers
-    const endpoints = [...followers, leader].map(({ endpoint }) => endpoint)
-    const a = connect(t, { endpoints })
-    await a.commit({ opens: '' })
-    first?.pause()
-    const since = performance.now()
-    await assert.rejects(a.raise('/jobs/1', token('1')), /did not answer in time/)
-    assert.ok(performance.now() - since < 3_000)
-    await a.raise('/jobs/1', token('1'))
-    first?.resume()
-  })
+  testFault(
+    'a member that hangs costs one commit, and the next goes elsewhere',
+    async (t, start) => {
+      const etcd = await start({ members: 3 })
+      const leader = await etcd.leader()
+      const followers = etcd.members.filter((member) => member !== leader)
+      const [first] = followers
+      const endpoints = [...followers, leader].map(({ endpoint }) => endpoint)
+      const a = await join(t, etcd, { endpoints })
+      first?.pause()
+      await assert.rejects(a.raise('/jobs/1', token('1')), /did not answer in time/)
+      await a.raise('/jobs/1', token('1'))
+      first?.resume()
+    },
+  )
 
-  test('when the leader dies, commits are answered again after the election', async (t) => {
-    const etcd = await startEtcd(t, { members: 3 })
-    const a = await join(t, etcd)
-    const leader = await etcd.leader()
-    await leader.stop('SIGKILL')
-    const since = performance.now()
-    await a.insist({ raises: [raise('/jobs/1', token('1'))] })
-    t.diagnostic(`answered ${Math.round(performance.now() - since)} ms after the death`)
-    const hung = await etcd.leader()
-    hung.pause()
-    leader.start()
-    await a.insist({ raises: [raise('/jobs/1', token('2'))] })
-    hung.resume()
-  })
+  testFault(
+    'when the leader dies, commits are answered again after the election',
+    async (t, start) => {
+      const etcd = await start({ members: 3 })
+      const a = await join(t, etcd)
+      const leader = await etcd.leader()
+      await leader.stop('SIGKILL')
+      const since = performance.now()
+      await a.insist({ raises: [raise('/jobs/1', token('1'))] })
+      t.diagnostic(`answered ${Math.round(performance.now() - since)} ms after the death`)
+      const hung = await etcd.leader()
+      hung.pause()
+      leader.start()
+      await a.insist({ raises: [raise('/jobs/1', token('2'))] })
+      hung.resume()
+    },
+  )
 
-  test('no commit is lost or done twice while each member is restarted in turn', async (t) => {
-    const etcd = await startEtcd(t, { members: 3 })
-    const a = await join(t, etcd)
-    let isOver = false
-    let next = 0n
-    let longest = 0
-    const load = (async () => {
-      while (!isOver) {
-        const since = performance.now()
-        const { raised } = await a.insist({ raises: [raise('/jobs/1', joinToken(0n, ++next))] })
-        assert.equal(raised[0]?.mark, next)
-        longest = Math.max(longest, performance.now() - since)
+  testFault(
+    'no commit is lost or done twice while each member is restarted in turn',
+    async (t, start) => {
+      const etcd = await start({ members: 3 })
+      const a = await join(t, etcd)
+      let isOver = false
+      let next = 0n
+      let longest = 0
+      const load = (async () => {
+        while (!isOver) {
+          const since = performance.now()
+          const { raised } = await a.insist({ raises: [raise('/jobs/1', joinToken(0n, ++next))] })
+          assert.equal(raised[0]?.mark, next)
+          longest = Math.max(longest, performance.now() - since)
+        }
+      })()
+      for (const member of etcd.members) {
+        await member.stop('SIGTERM')
+        const before = next
+        await until(() => next > before + 5n, 'commits go on with two members', 30_000)
+        member.start()
+        await etcd.ready()
       }
-    })()
-    for (const member of etcd.members) {
-      await member.stop('SIGTERM')
-      const before = next
-      await until(() => next > before + 5n, 'commits go on with two members', 30_000)
-      member.start()
-      await etcd.ready()
-    }
-    isOver = true
-    await load
-    t.diagnostic(`${next} takeovers, the longest took ${Math.round(longest)} ms`)
-    assert.equal((await a.engine.read('/jobs/1'))?.mark, next)
-  })
+      isOver = true
+      await load
+      t.diagnostic(`${next} takeovers, the longest took ${Math.round(longest)} ms`)
+      assert.equal((await a.engine.read('/jobs/1'))?.mark, next)
+    },
+  )
+
+  testFault(
+    'members that hang or have no quorum are passed over for one that is far away',
+    async (t, start) => {
+      const etcd = await start({ members: 3 })
+      const working = await startEtcd(t, { tls: etcd.tls })
+      for (const member of etcd.members.slice(1)) member.pause()
+      const far = await withLatency(t, working.endpoints[0] ?? '', 200)
+      const a = await join(t, etcd, { endpoints: [...etcd.endpoints.slice(0, 2), far] })
+      assert.equal((await a.raise('/jobs/1', token('1'))).mark, token('1'))
+    },
+  )
 })

@@ -1,8 +1,9 @@
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { rm } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { promisify } from 'node:util'
+import { selfSigned } from '../certificate.ts'
 import { freePort } from '../free-port.ts'
 import { temporaryFolder, until, type Lifetime } from '../harness.ts'
 import { lacking } from '../needs.ts'
@@ -58,23 +59,41 @@ export class EtcdMember {
   }
 }
 
+/** Paths of PEM files. */
+export interface EtcdTls {
+  readonly ca: string
+  readonly cert: string
+  readonly key: string
+}
+
+/** One certificate for the authority, the servers and the clients. */
+export async function createEtcdTls(t: Lifetime): Promise<EtcdTls> {
+  const folder = await temporaryFolder(t)
+  const { file } = await selfSigned(folder, 'IP:127.0.0.1')
+  return { ca: file, cert: file, key: path.join(folder, 'tls.key') }
+}
+
 export interface EtcdOptions {
   /** How many, 1 by default. */
   readonly members?: number
   /** Further arguments of each member. */
   readonly args?: readonly string[]
-  /** Clients have to show a certificate of this authority. All are paths. */
-  readonly tls?: { readonly ca: string; readonly cert: string; readonly key: string }
+  /** Clients have to show a certificate of this authority. */
+  readonly tls?: EtcdTls | undefined
 }
 
 /** A cluster on free ports of this machine. */
 export class EtcdCluster {
   readonly members: readonly EtcdMember[]
+  /** What a client needs, if the cluster uses TLS. */
+  readonly tls: EtcdTls | undefined
   readonly #flags: readonly string[]
 
-  constructor(members: readonly EtcdMember[], flags: readonly string[]) {
+  constructor(members: readonly EtcdMember[], tls: EtcdTls | undefined) {
     this.members = members
-    this.#flags = flags
+    this.tls = tls
+    this.#flags =
+      tls === undefined ? [] : ['--cacert', tls.ca, '--cert', tls.cert, '--key', tls.key]
   }
 
   get endpoints(): string[] {
@@ -93,6 +112,15 @@ export class EtcdCluster {
       { env, maxBuffer: 64 * 1024 * 1024 },
     )
     return stdout
+  }
+
+  /** Turns authentication on. Returns the settings with which a client logs in. */
+  async requireLogin(t: Lifetime): Promise<{ username: string; passwordFile: string }> {
+    const passwordFile = path.join(await temporaryFolder(t), 'password')
+    await writeFile(passwordFile, 'secret')
+    await this.ctl('user', 'add', 'root:secret')
+    await this.ctl('auth', 'enable')
+    return { username: 'root', passwordFile }
   }
 
   /** The revision that etcd is at. */
@@ -172,6 +200,8 @@ export async function startEtcd(
       ...(tls === undefined
         ? []
         : ['--cert-file', tls.cert, '--key-file', tls.key, '--trusted-ca-file', tls.ca, '--client-cert-auth']), // prettier-ignore
+      // A single member need not wait long before it elects itself.
+      ...(count === 1 ? ['--heartbeat-interval', '20', '--election-timeout', '100'] : []),
       ...args,
     ])
   })
@@ -179,8 +209,7 @@ export async function startEtcd(
     member.start()
     t.after(() => member.stop())
   }
-  const flags = tls === undefined ? [] : ['--cacert', tls.ca, '--cert', tls.cert, '--key', tls.key]
-  const etcd = new EtcdCluster(members, flags)
+  const etcd = new EtcdCluster(members, tls)
   await etcd.ready()
   return etcd
 }
