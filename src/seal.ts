@@ -110,7 +110,9 @@ export class Seals {
   flawOf(scope: string, { token, seal }: Presented): Flaw | undefined | Promise<Flaw | undefined> {
     if (seal === undefined) return this.#inTime(this.#flawOfBare(scope, token))
     const recent = this.#recent.get(scope)
-    if (recent?.token === token) return isSame(seal, recent.seal) ? undefined : FOREIGN
+    if (recent?.token === token) {
+      return isSame(seal, recent.seal) ? undefined : this.#compareImported(scope, token, seal)
+    }
     if (this.#key !== undefined) return this.#compare(this.#key, scope, token, seal)
     return this.#inTime(this.#fetchKey().then((key) => this.#compare(key, scope, token, seal)))
   }
@@ -131,10 +133,16 @@ export class Seals {
 
   #compare(key: KeyObject, scope: string, token: Token, given: string): Flaw | undefined {
     const seal = sealOf(key, scope, token)
-    if (!isSame(given, seal)) return FOREIGN
+    if (!isSame(given, seal)) return this.#compareImported(scope, token, given)
     // Only what was issued is remembered. So invented tokens, however many, push no owner out.
     this.#recent.add(scope, { token, seal })
     return undefined
+  }
+
+  #compareImported(scope: string, token: Token, given: string): Flaw | undefined {
+    const key = this.#engine.importedKey?.(scope, token)
+    if (key === undefined) return FOREIGN
+    return isSame(given, sealOf(createSecretKey(key), scope, token)) ? undefined : FOREIGN
   }
 
   /** A lease from before there were seals goes on until it ends, and its holder knows only the number. */

@@ -64,6 +64,12 @@ export interface Engine {
    */
   sealingKey(fresh: Buffer): Promise<Buffer>
 
+  /**
+   * If the lease of `token` was carried over from a store with another sealing key: that key. It counts
+   * for this token only, beside the store's own. Available once `sealingKey` has resolved.
+   */
+  importedKey?(scope: string, token: Token): Buffer | undefined
+
   /** How many scopes have a mark. May be an estimate. Rejects with a `StoreError`. */
   count(): Promise<number>
 
