@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import type { ServerResponse } from 'node:http'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { openStore } from '../../src/store/open.ts'
 import type { LeaseRow } from '../../src/store/store.ts'
 import { beforeCommits, isGrant } from '../engine.ts'
@@ -166,8 +167,7 @@ describe('sharper than a mark that rises with writes', () => {
   test('a lease waits for longer than takeoverTimeout if its client does', async (t) => {
     const fence = { takeoverTimeoutMs: 100 }
     const { held, old, client } = await contested(t, { fence }, { wait: '1m' })
-    const since = performance.now()
-    await until(() => performance.now() - since > 1_300)
+    await delay(1_300)
     assert.equal(client.received, '')
     held[0]?.end('old')
     await old

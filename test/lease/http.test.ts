@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { createServer } from 'node:http'
 import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { monotonicClock } from '../../src/clock.ts'
 import type { Config } from '../../src/config/config.ts'
 import { Fence } from '../../src/fence.ts'
@@ -20,6 +21,7 @@ import { Seals } from '../../src/seal.ts'
 import { StoreError } from '../../src/store/store.ts'
 import { beforeCommits, embeddedMemory, isGrant } from '../engine.ts'
 import {
+  afterHalfClose,
   connect,
   gate,
   listenOn,
@@ -477,9 +479,7 @@ describe('the queue', () => {
     const client = await connect(t, port)
     client.send(acquireBytes({ scope: SCOPE, holder: 'gone' }))
     await until(() => grants === 1)
-    // An end that comes within 2 ms would be that of a client that half-closes and waits.
-    const since = performance.now()
-    await until(() => performance.now() - since > 20)
+    await afterHalfClose()
     client.socket.destroy()
     const next = acquire(port, { scope: SCOPE, wait: '1m', holder: 'next' })
     await asked(proxy, 2)
@@ -624,8 +624,7 @@ describe('a disk that is slow or fails', () => {
     const { lease } = await leased(port, { scope: SCOPE })
     const answer = release(port, lease)
     await forgetting.promise
-    const since = performance.now()
-    await until(() => performance.now() - since > 150)
+    await delay(150)
     assert.equal((await lookUp(port, SCOPE)).status, 200, 'held until its end is on disk')
     open()
     assert.equal((await answer).status, 204)

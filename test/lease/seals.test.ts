@@ -3,6 +3,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { openStore } from '../../src/store/open.ts'
 import { withCalls, withEngine } from '../engine.ts'
 import {
+  afterHalfClose,
   connect,
   gate,
   request,
@@ -196,9 +197,7 @@ describe('a lease from before there were seals', () => {
     const client = await connect(t, proxy.port)
     client.send('PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: 0\r\n\r\n') // prettier-ignore
     await asked.promise
-    // An end that comes within 2 ms would be that of a client that half-closes and waits.
-    const since = performance.now()
-    await until(() => performance.now() - since > 20)
+    await afterHalfClose()
     client.socket.destroy()
     const left = async () =>
       (await proxy.metric('fencing_requests_total', { result: 'left' })) === 1
