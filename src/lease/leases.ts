@@ -410,7 +410,7 @@ export class Leases implements Leader {
       // The barrier lets nobody wait for longer than `takeoverTimeout`. The client may want to.
       if (turn === 'busy') await this.#pause(ASK_AGAIN_MS)
     } while (turn === 'busy' && !write.left)
-    if (turn === 'go') this.#inflight.end(write, 'known')
+    if (turn === 'go') this.#inflight.end(write, 0)
     this.#clearing.delete(id)
     // The process may have been paused, and then another replica decides.
     const isCleared = turn === 'go' && this.#replica.isLeading

@@ -398,7 +398,7 @@ describe('leases while older writes are under way', () => {
 
   test('after an unknown outcome a lease waits until that has settled', async () => {
     const { service, old, answer } = await contested(FENCE, 0)
-    service.inflight.end(old, 'unknown')
+    service.inflight.end(old, FENCE.settleMs)
     service.clock.advance(49)
     assert.equal(await soon(answer), undefined)
     service.clock.advance(1)
@@ -419,7 +419,7 @@ describe('leases while older writes are under way', () => {
         service.clock.advance(100)
         assert.equal(await soon(answer), undefined)
       }
-      service.inflight.end(old, 'known')
+      service.inflight.end(old, 0)
       // It may wait at the barrier, or for its next try.
       for (let i = 0; i < 2; i++) {
         service.clock.advance(100)
@@ -435,7 +435,7 @@ describe('leases while older writes are under way', () => {
     service.clock.advance(60_000)
     assert.deepEqual(await answer, { is: 'busy' })
     assert.equal(service.inflight.state('/a').waits.length, 0)
-    service.inflight.end(old, 'known')
+    service.inflight.end(old, 0)
     assert.ok(service.inflight.idle)
     assert.equal(formatToken((await service.acquire('/a')).token), '3')
   })

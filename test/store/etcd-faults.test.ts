@@ -3,6 +3,7 @@ import { copyFile, writeFile } from 'node:fs/promises'
 import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import {
   StoreError,
   type Commit,
@@ -511,11 +512,8 @@ describe('etcd behind a login', { skip: NO_ETCD }, () => {
     let bells = 0
     a.engine.listen(() => bells++)
     await until(() => bells > 0)
-    const pause = async () => {
-      const since = performance.now()
-      await until(() => performance.now() - since > 2_500)
-    }
-    await pause()
+    // The login expires only while it is not used.
+    await delay(2_500)
     await a.raise('/jobs/1', token('3'))
     assert.equal((await a.engine.read('/jobs/1'))?.mark, token('3'))
 
