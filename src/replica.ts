@@ -435,8 +435,6 @@ export class Replica {
     for (;;) {
       if (this.#hasResigned && this.#master === this.#session) await this.#handOver()
       const sentAt = this.#clock.now()
-      // From here on, because the machine may sleep before the answer is read.
-      const validUntil = this.#now() + this.#settings.sessionTtlMs * (1 - CLOCK_ERROR)
       // The timer for this stands still while the machine sleeps.
       if (this.#isOpen && !this.isValid) this.#lapse()
       const mustRenew = this.#mustRenew
@@ -452,6 +450,10 @@ export class Replica {
       this.#sentAt = sentAt
       try {
         await this.#warnOthers()
+        // A login at a distant store takes seconds, which must not count against a new session.
+        if (!this.#isOpen && this.#engine.connect) await this.#engine.connect()
+        // From here on, because the machine may sleep before the answer is read.
+        const validUntil = this.#now() + this.#settings.sessionTtlMs * (1 - CLOCK_ERROR)
         const answer = await this.#engine.commit(commit)
         if (answer.refused !== undefined) this.#refused(answer.refused, batch)
         else {

@@ -24,6 +24,9 @@ export interface Engine {
   /** How many changes one commit may have: raises and all others, except burials, together. */
   readonly maxRaises: number
 
+  /** Connects ahead of a commit, which would otherwise do that itself. Rejects with a `StoreError`. */
+  connect?(): Promise<void>
+
   /**
    * Does everything in `commit`, or nothing. A session may have one commit under way at a time. An
    * engine that others share has a time limit of its own for it, of about a second.
