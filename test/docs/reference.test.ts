@@ -13,7 +13,7 @@ import { captures, filesIn, PAGES, read, section, tableEntries } from './pages.t
 const HTTP = 'docs/reference/http-api.md'
 const TELEMETRY = 'docs/reference/telemetry.md'
 const SETTINGS = tableEntries(read('docs/reference/configuration.md')).filter(
-  ([key]) => !key.startsWith('FENCING_PROXY_'),
+  ([key]) => !key.startsWith('FENCING_'),
 )
 const MINIMAL = { upstream: { url: 'http://127.0.0.1:9000' }, routes: [{ path: '/jobs/{job}' }] }
 

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { FencingClient } from '../../src/client/client.ts'
 import { freePort } from '../free-port.ts'
 import { gate, request, startBackend, startProxy, temporaryFolder, until } from '../harness.ts'
@@ -86,7 +87,8 @@ async function start(
   const [command = '', ...args] = run(program, file)
   const child = spawn(command, args, {
     cwd: folder,
-    env: { PATH, HOME: folder },
+    // Without a shared cache, Go compiles its standard library for every test.
+    env: { PATH, HOME: folder, GOCACHE: path.resolve('build/go-cache') },
     stdio: ['ignore', 'pipe', 'pipe'],
     // Its own process group, so that the whole worker can be paused.
     detached: true,
@@ -138,8 +140,8 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       const token = String(backend.seen[0]?.headers['fencing-token'])
       assert.ok(BigInt(token) > BigInt(numberOf(first.token)))
 
-      const began = performance.now()
-      await until(() => performance.now() - began > TTL_MS * 1.5, 'longer than the TTL')
+      // Only renewals let the lease outlive its TTL.
+      await delay(TTL_MS * 1.5)
       assert.equal(await holderToken(proxy.port), token, 'renewed')
       slow.open()
       assert.deepEqual(await worker.ended, [0, null], worker.said)
