@@ -2,15 +2,18 @@
  * The URL of a PostgreSQL database, as PostgreSQL's own clients take it. Unlike other URLs, it may have
  * several hosts: `postgres://fence@db1:5432,db2:5433/fence`. Pure.
  */
+import { unescape } from 'node:querystring'
+import type { ConnectionParameters } from './postgres-parameters.ts'
 
 /** Scheme, user, password, hosts, database, parameters. */
 const PARTS = /^(postgres(?:ql)?:\/\/)(?:([^:@/?#\s]*)(:[^@/?#\s]*)?@)?([^@/?#\s]*)(\/[^@/?#\s]*)?(\?[^#\s]*)?$/ // prettier-ignore
 
 /** A name, an IP address or the encoded folder of a socket. Without any, it is this machine. */
-const HOST = /^(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._%-]*)(?::([0-9]{1,5}))?$/
+const HOST = /^(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._%-]*)(?::([0-9]{0,5}))?$/
 
 /** The parameters that are secret (`sslpassword` is that of a key). */
-const SECRET_PARAMETERS = /([?&](?:ssl)?password=)[^&]*/gi
+const SECRET_PARAMETERS =
+  /([?&](?:(?:ssl)?password|oauth_client_secret|scram_(?:client|server)_key)=)[^&]*/gi
 
 export function isPostgresUrl(text: string): boolean {
   const parts = PARTS.exec(text)
@@ -20,8 +23,43 @@ export function isPostgresUrl(text: string): boolean {
   return hosts.every((host) => host !== null && isPort(host[1])) && ports.every(isPort)
 }
 
-function isPort(digits: string | undefined): boolean {
-  return digits === undefined || (Number(digits) >= 1 && Number(digits) <= 65535)
+/** A missing or empty port selects the default. */
+export function isPort(digits: string | undefined): boolean {
+  return !digits || (Number(digits) >= 1 && Number(digits) <= 65535)
+}
+
+/** Credentials, hosts, database, query. More lenient than `PARTS`: a Secret may leave its password unencoded. */
+const SECTIONS = /^postgres(?:ql)?:\/\/(?:([^/?]*|[^/?:@[]*:(?![0-9]+[?,])[^/@]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/is // prettier-ignore
+
+/** The parameters that a URL sets. As in libpq, the query overrides the rest, and the last value counts. */
+export function parsePostgresUrl(url: string): ConnectionParameters | undefined {
+  const sections = SECTIONS.exec(url)
+  if (sections === null) return undefined
+  const [, credentials = '', hosts = '', dbname = '', query = ''] = sections
+  const [user, password] = splitAt(':', credentials)
+  const servers = hosts.split(',').map((each) => /^(\[.*\]|[^:]*):?(.*)$/s.exec(each) ?? [])
+  const host = servers.map(([, name]) => name).join()
+  const port = servers.some(([, , digits]) => digits) ? servers.map(([, , digits]) => digits).join() : '' // prettier-ignore
+  const parameters = new Map<string, string>()
+  for (const [name, value] of Object.entries({ user, password, host, port, dbname })) {
+    if (value !== '') parameters.set(name, unescape(value))
+  }
+  for (const pair of query.split('&').filter((each) => each !== '')) {
+    const [key, encoded] = splitAt('=', pair)
+    const name = unescape(key)
+    // A plus sign is literal, except where form encoders put it between options.
+    const value = unescape(name === 'options' ? encoded.replaceAll('+', ' ') : encoded)
+    if (/^(ssl=(true|1)|requiressl=1)$/.test(`${name}=${value}`)) {
+      // Unlike in libpq, this never weakens sslmode.
+      if (!parameters.get('sslmode')?.startsWith('verify-')) parameters.set('sslmode', 'require')
+    } else parameters.set(name === 'database' ? 'dbname' : name, value)
+  }
+  return Object.fromEntries(parameters)
+}
+
+function splitAt(separator: string, text: string): [string, string] {
+  const at = text.indexOf(separator)
+  return at === -1 ? [text, ''] : [text.slice(0, at), text.slice(at + 1)]
 }
 
 /** The same URL with `***` for each password. */

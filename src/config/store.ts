@@ -1,7 +1,8 @@
 /** The section `store` of the configuration: which store keeps the marks, and how to reach it. */
 import * as z from 'zod'
 import { duration, file, list, mapping, origin, report, yesOrNo } from './kinds.ts'
-import { isPostgresUrl, withoutPassword } from './postgres-url.ts'
+import { parameterErrors } from './postgres-parameters.ts'
+import { isPostgresUrl, parsePostgresUrl, withoutPassword } from './postgres-url.ts'
 import { clientTls } from './tls.ts'
 
 /** What all stores have that replicas share. A session needs time for a commit that fails and one that succeeds. */
@@ -46,10 +47,16 @@ const postgres = mapping({
     .string({ error: SCHEMA })
     .regex(/^(?!pg_)[a-z_][a-z0-9_]{0,62}$/, { error: SCHEMA })
     .default('fencing'),
+  assumeDurable: yesOrNo().exactOptional(),
   ...shared,
 }).superRefine((settings, context) => {
   const { url, passwordFile } = settings
   checkSecret(settings, ['url', 'passwordFile'], context)
+  const parameters = (url !== undefined && isPostgresUrl(url) && parsePostgresUrl(url)) || {}
+  for (const error of parameterErrors(parameters)) report(context, ['url'], error)
+  if (settings.tls !== undefined && parameters.sslmode === 'disable') {
+    report(context, ['tls'], 'must not be given if url has sslmode=disable; keep one of them')
+  }
   if (passwordFile === undefined || url === undefined || url === withoutPassword(url)) return
   report(context, ['passwordFile'], 'must not be given if url has a password; keep one of them')
 })

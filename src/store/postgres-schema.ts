@@ -4,13 +4,19 @@ import { FIRST_ISSUED, joinToken, MAX_PART } from '../token.ts'
 const LAST_TOKEN = joinToken(MAX_PART, MAX_PART)
 
 /**
- * What `postgresSchema` makes. Raise it with every change to that text. A store with a lower version is
+ * What `postgresSchema` makes. Raise it with every change that all proxies need. A store with a lower version is
  * then brought to this one at the next start, and older proxies refuse to connect to it.
  *
  * During a rolling update, older proxies go on over the connections that they have. So the functions
  * must still take what these send.
+ *
+ * Two parts of version 3 are optional: the table `imported_seals`, and `assumeDurable` in a commit. A
+ * store that lacks them gets them when they are needed. Older proxies work with and without them.
  */
 export const SCHEMA_VERSION = 3
+
+/** The version of a schema whose marks have moved to another database. No proxy connects to it. */
+export const RETIRED_VERSION = 1_000_000
 
 /**
  * The SQL that makes the tables and the function of one fence, or brings them to this version. It may
@@ -107,6 +113,17 @@ DROP POLICY IF EXISTS may_raise ON ${s}.sealing;
 CREATE POLICY may_raise ON ${s}.sealing
   USING (has_table_privilege(${pg.escapeLiteral(`${s}.marks`)}, 'UPDATE'));
 
+-- Leases that came from another database, with the key that sealed their tokens there.
+CREATE TABLE IF NOT EXISTS ${s}.imported_seals (
+  scope text COLLATE "C" PRIMARY KEY,
+  token numeric(38) NOT NULL,
+  key bytea NOT NULL
+);
+ALTER TABLE ${s}.imported_seals ENABLE ROW LEVEL SECURITY;
+DROP POLICY IF EXISTS may_raise ON ${s}.imported_seals;
+CREATE POLICY may_raise ON ${s}.imported_seals
+  USING (has_table_privilege(${pg.escapeLiteral(`${s}.marks`)}, 'UPDATE'));
+
 CREATE OR REPLACE FUNCTION ${s}.commit(c jsonb) RETURNS json LANGUAGE plpgsql
 -- Otherwise tries pile up behind a commit that waits for an absent standby and holds its locks.
 SET lock_timeout = '800ms'
@@ -131,7 +148,7 @@ BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     RAISE EXCEPTION 'the isolation level is not READ COMMITTED' USING ERRCODE = 'FP001';
   END IF;
-  IF current_setting('fsync') = 'off' THEN
+  IF current_setting('fsync') = 'off' AND NOT c ? 'assumeDurable' THEN
     RAISE EXCEPTION 'the server runs with fsync = off' USING ERRCODE = 'FP002';
   END IF;
   -- Both last until the transaction has ended. The second one lets a warning through: that the wait for

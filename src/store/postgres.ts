@@ -12,7 +12,11 @@ import {
   type SharedEngine,
   type StoreEvents,
 } from './store.ts'
-import { Connection, type PostgresSettings } from './postgres-connection.ts'
+import { Connection } from './postgres-connection.ts'
+import { MERGED } from './postgres-merge.ts'
+import { ImportedSeals } from './postgres-seals.ts'
+import type { PostgresSettings } from './postgres-settings.ts'
+import { UpgradeGate } from './postgres-upgrade.ts'
 
 /** Well below the time for which a session is valid. */
 const COMMIT_MS = 1_000
@@ -37,9 +41,12 @@ class PostgresEngine implements SharedEngine {
   /** The schema, which is also the name of the channel on which bells ring. */
   readonly #schema: string
   readonly #name: string
+  readonly #assumeDurable: boolean
+  readonly #gate: UpgradeGate
   readonly #commits: Connection
   /** Hears the bells, and reads. */
   readonly #ears: Connection
+  readonly #imported: ImportedSeals
   readonly #bells: (() => void)[] = []
   readonly #warned = new Set<string>()
   #heartbeat: NodeJS.Timeout | undefined
@@ -54,14 +61,25 @@ class PostgresEngine implements SharedEngine {
     this.#events = events
     this.#schema = pg.escapeIdentifier(settings.schema)
     this.#name = settings.schema
-    this.#commits = new Connection(settings, (client) => this.#lookAtStandbys(client))
-    this.#ears = new Connection(settings, (client) => this.#hear(client))
+    this.#assumeDurable = settings.assumeDurable ?? false
+    this.#gate = new UpgradeGate(settings, (message) => this.#warn(message))
+    this.#commits = new Connection(settings, this.#gate, (client) => this.#lookAtStandbys(client))
+    this.#ears = new Connection(settings, this.#gate, (client) => this.#hear(client))
+    this.#imported = new ImportedSeals(this.#ears, settings.schema)
+  }
+
+  connect(): Promise<void> {
+    return this.#commits.open()
   }
 
   async commit(commit: Commit): Promise<Committed | Refused> {
     this.#session = encode(commit.session)
     const call = `SELECT ${this.#schema}.commit($1) AS answer`
-    const [row] = await this.#commits.ask<{ answer: Answer }>(call, [write(commit)], COMMIT_MS)
+    const [row] = await this.#commits.ask<{ answer: Answer }>(
+      call,
+      [write(commit, this.#assumeDurable)],
+      COMMIT_MS,
+    )
     if (row === undefined) throw new StoreError('PostgreSQL: the commit has no answer')
     const { answer } = row
     if (answer.refused !== undefined) return { refused: answer.refused }
@@ -72,7 +90,11 @@ class PostgresEngine implements SharedEngine {
     this.#bells.push(ring)
     if (this.#heartbeat !== undefined) return
     // A fault shows in the commits. The next beat connects again.
-    const beat = () => void this.#tryBells().catch(() => undefined)
+    let pending: Promise<unknown> | undefined
+    const beat = () => {
+      const done = () => (pending = undefined)
+      pending ??= this.#tryBells().then(done, done)
+    }
     this.#heartbeat = setInterval(beat, HEARTBEAT_MS).unref()
     beat()
   }
@@ -102,7 +124,12 @@ class PostgresEngine implements SharedEngine {
     const call = `SELECT ${this.#schema}.sealing_key($1) AS key`
     const [row] = await this.#ears.ask<{ key: Buffer }>(call, [fresh], COMMIT_MS)
     if (row === undefined) throw new StoreError('PostgreSQL: there is no sealing key')
+    await this.#imported.refresh(COMMIT_MS)
     return row.key
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    return this.#imported.keyOf(encode(scope), token)
   }
 
   async count(): Promise<number> {
@@ -127,6 +154,7 @@ class PostgresEngine implements SharedEngine {
 
   close(): Promise<void> {
     clearInterval(this.#heartbeat)
+    this.#gate.stop()
     this.#commits.close()
     this.#ears.close()
     return Promise.resolve()
@@ -188,6 +216,8 @@ class PostgresEngine implements SharedEngine {
 
   async #hear(client: pg.Client): Promise<void> {
     client.on('notification', ({ payload }) => {
+      // If this fails, the heartbeat repeats it.
+      if (payload === MERGED) this.#imported.refresh(COMMIT_MS).catch(() => undefined)
       if (payload === this.#test) this.#hears = true
       else if (payload !== this.#session) this.#ring()
     })
@@ -198,7 +228,8 @@ class PostgresEngine implements SharedEngine {
 
   /** A pooler in transaction mode takes LISTEN without an error, and then nothing is heard. */
   async #tryBells(): Promise<void> {
-    await this.#ears.ask('SELECT 1', [], COMMIT_MS)
+    // Also proves that the connection is alive.
+    await this.#imported.refresh(COMMIT_MS)
     if (this.#hears || this.#tries > BELL_TRIES) return
     if (this.#tries++ === BELL_TRIES) {
       this.#warn('PostgreSQL takes LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode') // prettier-ignore
@@ -249,7 +280,7 @@ function readToken(text: string | null): Token | undefined {
 }
 
 /** The argument of the function `commit`. What is empty is left out. */
-function write(commit: Commit): string {
+function write(commit: Commit, assumeDurable: boolean): string {
   const { session, number, answered, opens, tells, buries, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
   const steps = [
     ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
@@ -260,6 +291,7 @@ function write(commit: Commit): string {
     session: encode(session),
     number: String(number),
     answered: String(answered),
+    assumeDurable: assumeDurable || undefined,
     opens: opens === undefined ? undefined : encode(opens),
     tells: tells === undefined ? undefined : encode(tells),
     buries: filled(buries.map(writeSession)),

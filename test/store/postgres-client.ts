@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { StoreError, type StoreEvents } from '../../src/store/store.ts'
 import { openPostgres } from '../../src/store/postgres.ts'
-import type { PostgresSettings } from '../../src/store/postgres-connection.ts'
+import type { PostgresSettings } from '../../src/store/postgres-settings.ts'
 import { Replica } from './session.ts'
 
 let names = 0

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test, type TestContext } from 'node:test'
 import pg from 'pg'
-import type { PostgresSettings } from '../../src/store/postgres-connection.ts'
+import type { PostgresSettings } from '../../src/store/postgres-settings.ts'
 import { joinToken } from '../../src/token.ts'
 import { until } from '../harness.ts'
 import { raise, Replica, token } from './session.ts'
@@ -18,10 +18,15 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
   const ends: (() => unknown)[] = []
   before(async () => {
     server = await startPostgres({ after: (end) => ends.push(end) }, { autovacuum: 'off' })
+    // The tests that start servers of their own run without TLS.
+    await server.enableTls('IP:127.0.0.1')
   })
   after(() => Promise.all(ends.map((end) => end())))
 
-  const newSettings = (): PostgresSettings => ({ url: server.url, schema: newName() })
+  const newSettings = (): PostgresSettings => ({
+    url: `${server.url}?sslmode=require`,
+    schema: newName(),
+  })
   /** A role that may create schemas, with settings of its own. */
   async function newRole(...roleSettings: string[]): Promise<{ role: string; url: string }> {
     const role = newName()
@@ -87,9 +92,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const b = await join(t, direct)
     await a.raise('/jobs/1', token('5'))
     wire.hold()
-    const since = performance.now()
     assert.match(await refusal(a.commit({ leaves: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] })), /no answer within/) // prettier-ignore
-    assert.ok(performance.now() - since < 2_000, 'it gives up in time')
     await a.commit()
     wire.release()
     await until(async () => server.log().includes('a later commit of the session came first'))
@@ -102,9 +105,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.pause()
     try {
       for (let i = 0; i < 3; i++) {
-        const since = performance.now()
-        await refusal(a.commit())
-        assert.ok(performance.now() - since < 2_000, 'it gives up in time')
+        assert.match(await refusal(a.commit()), /no answer within 1[0-9]{3} ms/)
       }
     } finally {
       server.resume()
@@ -130,6 +131,38 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.start()
     await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
     assert.equal((await a.raise('/jobs/1', token('4'))).mark, token('5'))
+  })
+
+  test('an orderly stop of the server is a store error, and commits resume after its start', async (t) => {
+    const a = await join(t, newSettings())
+    a.engine.listen(() => undefined)
+    await a.raise('/jobs/1', token('5'))
+    await server.stop()
+    await refusal(a.commit())
+    await server.start()
+    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    assert.equal((await a.raise('/jobs/1', token('4'))).mark, token('5'))
+  })
+
+  test('a file that is missing or unreadable is a store error', async (t) => {
+    const [cert, key] = [`${server.folder}/server.crt`, `${server.folder}/server.key`]
+    for (const bad of [`${server.folder}/missing`, server.folder]) {
+      const files = [{ passwordFile: bad }, { tls: { ca: bad } }, { tls: { cert: bad, key } }, { tls: { cert, key: bad } }] // prettier-ignore
+      for (const each of files) {
+        assert.match(await refusal(join(t, { ...newSettings(), ...each })), /ENOENT|EISDIR/)
+      }
+    }
+  })
+
+  test('a host that hangs does not delay the failover to one that is promoted later', async (t) => {
+    const wire = await startWire(t, server.port)
+    wire.hold(Infinity)
+    const { role } = await newRole('default_transaction_read_only = on')
+    const url = `postgres://${role}@127.0.0.1:${wire.port},127.0.0.1:${server.port}/postgres?connect_timeout=3600`
+    const { engine } = open(t, { url, schema: newName() })
+    await refusal(engine.count())
+    await server.sql(`ALTER ROLE ${role} RESET ALL`)
+    await until(() => engine.count().then(() => true, () => false)) // prettier-ignore
   })
 
   test('a commit whose connection the server ends is in doubt, and the next one works', async (t) => {

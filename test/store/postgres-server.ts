@@ -6,12 +6,14 @@ import { appendFile, chmod, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import pg from 'pg'
+import { selfSigned, type Certificate } from '../certificate.ts'
 import { freePort } from '../free-port.ts'
 import { until, type Lifetime } from '../harness.ts'
 import { lacking } from '../needs.ts'
 import { isStopped } from '../stopped.ts'
 
 const PROGRAMS = postgresqlFolder()
+export const PSQL = path.join(PROGRAMS, 'psql')
 const PGBOUNCER = '/usr/sbin/pgbouncer'
 
 /** Why tests over PostgreSQL cannot run here, or false. */
@@ -34,7 +36,11 @@ export interface PostgresServer {
   resume(): void
   /** Dies at once, as with the power of its machine. */
   kill(): Promise<void>
+  /** Shuts down in order. */
+  stop(): Promise<void>
   start(): Promise<void>
+  /** Turns TLS on, with a self-signed certificate for `names` that clients may present, too. */
+  enableTls(...names: string[]): Promise<Certificate>
   /** Starts a server that follows this one. With `synchronous`, commits wait for it from now on. */
   addStandby(synchronous: boolean): Promise<PostgresServer>
   /** Makes a standby a server of its own. */
@@ -119,6 +125,24 @@ async function startIn(
         'its processes are gone',
       )
       await rm(path.join(folder, 'postmaster.pid'), { force: true })
+    },
+    async stop() {
+      assert.ok(child !== undefined)
+      const exit = once(child, 'exit')
+      child.kill('SIGINT')
+      await exit
+    },
+    async enableTls(...names) {
+      const certificate = await selfSigned(path.dirname(folder), ...names)
+      await server.write('server.crt', certificate.cert)
+      await server.write('server.key', certificate.key)
+      await appendFile(
+        path.join(folder, 'postgresql.conf'),
+        "ssl = on\nssl_ca_file = 'server.crt'\n",
+      )
+      await server.sql('SELECT pg_reload_conf()')
+      await until(async () => (await server.sql('SHOW ssl'))[0]?.['ssl'] === 'on', 'TLS is on')
+      return certificate
     },
     async start() {
       const started = spawn(path.join(PROGRAMS, 'postgres'), ['-D', folder], {
