@@ -1,69 +1,16 @@
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { writeFileSync } from 'node:fs'
-import path from 'node:path'
-import { describe, test, type TestContext } from 'node:test'
+import { describe, test } from 'node:test'
 import {
   StoreError,
   type Commit,
   type Committed,
   type Engine,
-  type LeaseRow,
   type Refused,
 } from '../../src/store/store.ts'
 import { MemoryEngine } from '../../src/store/memory-engine.ts'
 import { migrate } from '../../src/store/migrate.ts'
-import { openShared, type SharedStore } from '../../src/store/open.ts'
-import { SqliteEngine } from '../../src/store/sqlite.ts'
-import { formatToken, parseToken, type Token } from '../../src/token.ts'
-import { temporaryFolder } from '../harness.ts'
-import { NO_ETCD, startEtcd } from './etcd-server.ts'
-import { startPostgres, WITHOUT_POSTGRES } from './postgres-server.ts'
-import { QUIET } from './session.ts'
-import { CLI } from '../built.ts'
-
-const EMPTY = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
-
-const token = (text: string) => parseToken(text) as Token
-
-/** A session that numbers its commits. */
-async function join(engine: Engine, session: string, opens = 'a test') {
-  let number = 0n
-  const commit = async (changes: Partial<Commit>) => {
-    const answer = await engine.commit({ ...EMPTY, ...changes, session, number: ++number, answered: number - 1n }) // prettier-ignore
-    assert.equal(answer.refused, undefined)
-    return answer
-  }
-  await commit({ opens })
-  return {
-    commit,
-    raise: (scope: string, to: Token) =>
-      commit({ raises: [{ scope, to, oldest: undefined, rises: true, spentBy: undefined, by: 'somebody' }] }), // prettier-ignore
-    end: () => commit({ buries: [{ session, number: number + 1n }] }),
-  }
-}
-
-/** Fills a store with marks, and with a lease of /leased. Nobody uses it any more. */
-async function fill(engine: Engine, marks: Record<string, string>): Promise<void> {
-  const session = await join(engine, 'old')
-  for (const [scope, mark] of Object.entries(marks)) await session.raise(scope, token(mark))
-  await session.commit({ leads: { over: undefined } })
-  const lease = { id: 'secret', holder: 'worker-1', ttlMs: 60_000 }
-  await session.commit({
-    raises: [{ scope: '/leased', to: lease, oldest: undefined, rises: true, spentBy: undefined }],
-  })
-  await session.end()
-}
-
-async function marksIn(engine: Engine): Promise<Record<string, string>> {
-  const rows = await engine.list('', undefined, 10_000)
-  return Object.fromEntries(rows.map(({ scope, mark }) => [scope, formatToken(mark)]))
-}
-
-const leasesIn = (engine: Engine): Promise<LeaseRow[]> => engine.leases(undefined, 10_000)
-
-const ignore = () => undefined
+import { token, join, fill, marksIn, leasesIn, ignore, run } from './migration.ts'
 
 describe('a migration between stores', () => {
   test('copies marks and leases, and changes nothing when it is repeated', async () => {
@@ -210,88 +157,7 @@ function withCommit(
   }
 }
 
-interface Outcome {
-  readonly status: number
-  readonly stdout: string
-  readonly stderr: string
-}
-
-/** Runs `fencing-proxy store …` with a configuration that has this store. */
-async function run(t: TestContext, store: object, ...args: string[]): Promise<Outcome> {
-  const config = path.join(await temporaryFolder(t), 'new.json')
-  const settings = { upstream: { url: 'http://h' }, routes: [{ path: '/a' }], fence: { settle: '1s' } } // prettier-ignore
-  writeFileSync(config, JSON.stringify({ ...settings, store }))
-  return new Promise((resolve) => {
-    const command = [CLI, 'store', ...args, '--config', config]
-    execFile(process.execPath, command, { timeout: 60_000 }, (error, stdout, stderr) => {
-      resolve({ status: error === null ? 0 : Number(error.code), stdout, stderr })
-    })
-  })
-}
-
-/** The way from one proxy to several replicas, by the commands that an operator gives. */
-async function move(t: TestContext, store: object, opened: SharedStore): Promise<void> {
-  const file = path.join(await temporaryFolder(t), 'fence.db')
-  const old = await SqliteEngine.open({ path: file, create: true }, QUIET)
-  await fill(old, { '/a': '5', '/b': '2.1' })
-  const [marks, leases] = [await marksIn(old), await leasesIn(old)]
-  const key = await old.sealingKey(randomBytes(32))
-  await old.close()
-
-  for (const result of [/^fencing-proxy: copied 3 marks to .*\n.*copied 1 lease\n/, /3 marks/]) {
-    const { status, stderr } = await run(t, store, 'migrate', '--from', file)
-    assert.equal(status, 0, stderr)
-    assert.match(stderr, result)
-  }
-  const engine = await openShared(opened, QUIET)
-  t.after(() => engine.close())
-  assert.deepEqual(await marksIn(engine), marks)
-  assert.deepEqual(await leasesIn(engine), leases)
-  assert.deepEqual(await engine.sealingKey(randomBytes(32)), key)
-
-  const other = path.join(await temporaryFolder(t), 'other.db')
-  const another = await SqliteEngine.open({ path: other, create: true }, QUIET)
-  await fill(another, {})
-  await another.sealingKey(randomBytes(32))
-  await another.close()
-  const { stderr } = await run(t, store, 'migrate', '--from', other)
-  assert.match(stderr, /the tokens of 1 lease no longer pass, .* a key of its own; the holders have to acquire/) // prettier-ignore
-
-  await engine.halt('a test')
-  const halted = await run(t, store, 'migrate', '--from', file)
-  assert.equal(halted.status, 1)
-  assert.match(halted.stderr, /store resume/)
-  const resumed = await run(t, store, 'resume', '--generation', '4')
-  assert.equal(resumed.status, 0, resumed.stderr)
-  const { raised } = await (await join(engine, 'replica')).raise('/a', token('3.9'))
-  assert.equal(formatToken(raised[0]?.mark ?? token('0')), '4.0')
-}
-
 describe('the command store', () => {
-  test(
-    'moves a fence to PostgreSQL, with a role that may not make tables',
-    { skip: WITHOUT_POSTGRES },
-    async (t) => {
-      const server = await startPostgres(t)
-      await server.sql('CREATE ROLE fence LOGIN')
-      const url = server.url.replace('postgres@', 'fence@')
-      const store = { type: 'postgres', url, schema: 'jobs_api' }
-      const { status, stdout } = await run(t, store, 'schema', '--role', 'fence')
-      assert.equal(status, 0)
-      await server.sql(stdout)
-      await move(t, store, { type: 'postgres', url, schema: 'jobs_api', sessionTtlMs: 5_000 })
-    },
-  )
-
-  test('moves a fence to etcd', { skip: NO_ETCD }, async (t) => {
-    const { endpoints } = await startEtcd(t)
-    const store = { type: 'etcd', endpoints }
-    await move(t, store, { type: 'etcd', endpoints, prefix: '/fencing/', sessionTtlMs: 5_000 })
-    const { status, stderr } = await run(t, store, 'schema')
-    assert.equal(status, 2)
-    assert.match(stderr, /etcdctl role grant-permission ROLE --prefix=true readwrite \/fencing\//)
-  })
-
   test('says in words what is wrong with its arguments, and that the store is away', async (t) => {
     const away = { type: 'etcd', endpoints: ['http://127.0.0.1:1'] }
     const wrong: [object, string[], number, RegExp][] = [

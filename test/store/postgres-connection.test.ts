@@ -9,6 +9,7 @@ import { postgresSchema, SCHEMA_VERSION } from '../../src/store/postgres-schema.
 import { joinToken } from '../../src/token.ts'
 import { selfSigned } from '../certificate.ts'
 import { temporaryFolder, until } from '../harness.ts'
+import { Random } from '../torture/random.ts'
 import { raise, Replica, terms, token } from './session.ts'
 import { join, newName, open, refusal } from './postgres-client.ts'
 import { startPgbouncer, startPostgres, WITHOUT_POSTGRES, type PostgresServer } from './postgres-server.ts' // prettier-ignore
@@ -432,7 +433,8 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
 
   test('a scope that is too long for the database is refused in words', async (t) => {
     const a = await join(t, newSettings())
-    const random = Array.from({ length: 4_000 }, () => Math.floor(Math.random() * 36).toString(36)).join('') // prettier-ignore
+    const digits = new Random(1)
+    const random = Array.from({ length: 4_000 }, () => digits.between(0, 35).toString(36)).join('') // prettier-ignore
     assert.match(await refusal(a.raise(random, token('5'))), /A scope must be shorter/)
     await a.commit({ leads: { over: undefined }, raises: [raise('/jobs/1', terms('one'))] })
   })

@@ -4,6 +4,7 @@ import pg from 'pg'
 import type { PostgresSettings } from '../../src/store/postgres-settings.ts'
 import { joinToken } from '../../src/token.ts'
 import { until } from '../harness.ts'
+import { Random } from '../torture/random.ts'
 import { raise, Replica, token } from './session.ts'
 import { join, newName, open, refusal } from './postgres-client.ts'
 import { startPostgres, WITHOUT_POSTGRES, type PostgresServer } from './postgres-server.ts'
@@ -50,7 +51,8 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const settings = newSettings()
     const replicas = await Promise.all(Array.from({ length: 4 }, () => join(t, settings)))
     const scopes = Array.from({ length: 60 }, (_, i) => `/jobs/${i}`)
-    const some = () => scopes.toSorted(() => Math.random() - 0.5).slice(0, 40)
+    const random = new Random(1)
+    const some = () => scopes.toSorted(() => random.fraction() - 0.5).slice(0, 40)
     let next = 0n
     await Promise.all(
       replicas.map(async (replica) => {

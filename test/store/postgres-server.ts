@@ -6,7 +6,7 @@ import { appendFile, chmod, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import pg from 'pg'
-import { selfSigned, type Certificate } from '../certificate.ts'
+import { selfSigned, signedBy, type Certificate } from '../certificate.ts'
 import { freePort } from '../free-port.ts'
 import { until, type Lifetime } from '../harness.ts'
 import { lacking } from '../needs.ts'
@@ -39,7 +39,7 @@ export interface PostgresServer {
   /** Shuts down in order. */
   stop(): Promise<void>
   start(): Promise<void>
-  /** Turns TLS on, with a self-signed certificate for `names` that clients may present, too. */
+  /** Turns TLS on, with a certificate for `names`. Returns its CA, which also signs for clients. */
   enableTls(...names: string[]): Promise<Certificate>
   /** Starts a server that follows this one. With `synchronous`, commits wait for it from now on. */
   addStandby(synchronous: boolean): Promise<PostgresServer>
@@ -133,16 +133,15 @@ async function startIn(
       await exit
     },
     async enableTls(...names) {
-      const certificate = await selfSigned(path.dirname(folder), ...names)
+      const authority = await selfSigned(path.dirname(folder))
+      const certificate = await signedBy(authority, folder, names)
+      await server.write('ca.crt', authority.cert)
       await server.write('server.crt', certificate.cert)
       await server.write('server.key', certificate.key)
-      await appendFile(
-        path.join(folder, 'postgresql.conf'),
-        "ssl = on\nssl_ca_file = 'server.crt'\n",
-      )
+      await appendFile(path.join(folder, 'postgresql.conf'), "ssl = on\nssl_ca_file = 'ca.crt'\n")
       await server.sql('SELECT pg_reload_conf()')
       await until(async () => (await server.sql('SHOW ssl'))[0]?.['ssl'] === 'on', 'TLS is on')
-      return certificate
+      return authority
     },
     async start() {
       const started = spawn(path.join(PROGRAMS, 'postgres'), ['-D', folder], {

@@ -75,7 +75,11 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
     index: '',
   })
   await mkdir(path.join(home, 'crls'))
-  for (const args of ['-gencrl -out empty.crl', `-revoke ${ca}`, '-gencrl -out crls/all.crl']) {
+  for (const args of [
+    '-gencrl -out empty.crl',
+    `-revoke ${server.folder}/server.crt`,
+    '-gencrl -out crls/all.crl',
+  ]) {
     await run('openssl', ['ca', '-config', 'ca.conf', ...args.split(' ')], { cwd: home })
   }
   await run('openssl', ['rehash', 'crls'], { cwd: home })

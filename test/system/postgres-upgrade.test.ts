@@ -193,6 +193,8 @@ describe(
         `postgres://fence@127.0.0.1:${await freePort()}/jobs?port=${server.port}`,
         `${base}/jobs?host=${server.folder}`,
         `${pooler}?port=${server.port}`,
+        `${pooler}_absent?dbname=jobs`,
+        // After one failed login, PgBouncer lets the next client wait.
         `${pooler}_absent?dbname=jobs&connect_timeout=3`,
       ]) {
         const settings = { url, schema: newName() }
