@@ -1,0 +1,117 @@
+import assert from 'node:assert/strict'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync, statSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import type { Socket } from 'node:net'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { promisify } from 'node:util'
+import { parse } from 'yaml'
+import type { FileSettings } from '../../src/config/config.ts'
+import { connect, head, request, startBackend, startProxy, temporaryFolder, until, write } from '../harness.ts'
+import { lacking } from '../needs.ts'
+import { startProgram } from '../program.ts'
+
+/** Uploads and connection reuse, with servers and clients that others have written. */
+
+const needs = (program: string) => ({ skip: lacking([`/usr/bin/${program}`], program) })
+
+/** Runs a server, and returns the URL that it prints to stderr. */
+async function startServer(t: TestContext, program: string, ...args: string[]): Promise<string> {
+  const env = { HOME: await temporaryFolder(t) }
+  const child = spawn(`/usr/bin/${program}`, args, { env, stdio: ['ignore', 'ignore', 'pipe'] })
+  const closed = once(child, 'close')
+  t.after(async () => {
+    child.kill('SIGKILL')
+    await closed
+  })
+  let output = ''
+  child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()))
+  const url = () => /http:\/\/127\.0\.0\.1:\d+(?=\/)/.exec(output)?.[0] ?? ''
+  await until(() => url() !== '', `${program} listens`, 30_000)
+  return url()
+}
+
+async function curl(port: number, ...args: string[]): Promise<string> {
+  const put = ['-sS', '-X', 'PUT', '-H', 'Fencing-Token: 41', `http://127.0.0.1:${port}/jobs/17`]
+  return (await promisify(execFile)('/usr/bin/curl', [...put, ...args], { env: {} })).stdout
+}
+
+const NEVER_READS_BODIES = `
+import sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+class Api(BaseHTTPRequestHandler):
+    protocol_version = 'HTTP/1.1'
+    def do_PUT(self):
+        self.send_response(int(self.path.split('/')[-1]))
+        self.send_header('Content-Length', '0')
+        self.end_headers()
+    do_GET = do_DELETE = do_PUT
+
+server = ThreadingHTTPServer(('127.0.0.1', 0), Api)
+print(f'http://127.0.0.1:{server.server_port}/', file=sys.stderr, flush=True)
+server.serve_forever()
+`
+
+test('a body that http.server leaves unread does not reach the next client', needs('python3'), async (t) => {
+  const { port } = await startProxy(t, await startServer(t, 'python3', '-c', NEVER_READS_BODIES))
+  const secret = { token: 41, body: 'secret', headers: { 'Content-Length': 6 } }
+  for (const [method, status] of [['PUT', 404], ['PUT', 307], ['GET', 200], ['DELETE', 200]] as const) {
+    assert.equal((await request(port, { method, path: `/jobs/${status}`, ...secret })).status, status)
+    const next = await request(port, { method, path: '/jobs/200', token: 41 })
+    assert.deepEqual([next.status, next.body], [200, ''])
+  }
+})
+
+test('with the WebDAV sample, a takeover leaves no fragment in rclone', needs('rclone'), async (t) => {
+  const root = await temporaryFolder(t)
+  await mkdir(path.join(root, 'files/a'), { recursive: true })
+  const url = await startServer(t, 'rclone', 'serve', 'webdav', root, '--addr', '127.0.0.1:0')
+  const sample = parse(readFileSync('config/frameworks/webdav.yaml', 'utf8')) as FileSettings
+  const proxy = await startProgram(t, url, { settings: { ...sample, upstream: { url } } })
+  const target = '/files/a/data'
+  const file = path.join(root, target)
+  assert.equal((await write(proxy.port, 41, { path: target })).status, 201)
+
+  const content = Buffer.alloc(20_000_000, 'content')
+  const older = await connect(t, proxy.port)
+  older.send(head(41, `Content-Length: ${content.length}`).replace('/jobs/17/state', target))
+  older.send(content.subarray(0, 5_000_000))
+  await until(() => statSync(file).size > 1_000_000)
+  const headers = { Destination: `${target}.copy` }
+  const copy = request(proxy.port, { method: 'COPY', path: target, token: 42, headers })
+  await until(() => proxy.events('takeover').some(({ to }) => to === '42'))
+  older.send(content.subarray(5_000_000))
+  await until(() => older.received !== '')
+  assert.match(older.received, /^HTTP\/1.1 201/)
+  assert.equal((await copy).status, 201)
+  assert.ok(readFileSync(`${file}.copy`).equals(content))
+})
+
+test('curl --http2 sends its body', needs('curl'), async (t) => {
+  const api = await startBackend(t, ({ res, body }) => void res.end(body))
+  const { port } = await startProxy(t, api.url)
+  assert.equal(await curl(port, '--http2', '-d', 'hello'), 'hello')
+})
+
+test('curl --ntlm logs in, and the next client stays anonymous', needs('curl'), async (t) => {
+  // The shortest message of type 2. Byte 8 of each message is its type.
+  const challenge = Buffer.alloc(32)
+  challenge.write('NTLMSSP\0\x02')
+  const states = new WeakMap<Socket, 'challenged' | 'authenticated'>()
+  const api = await startBackend(t, ({ req: { socket }, res, headers, body }) => {
+    const type = Buffer.from(headers.authorization?.slice(5) ?? '', 'base64')[8]
+    if (type === 1) states.set(socket, 'challenged')
+    else if (type === 3 && states.has(socket)) states.set(socket, 'authenticated')
+    const offer = type === 1 ? `NTLM ${challenge.toString('base64')}` : 'NTLM'
+    if (states.get(socket) === 'authenticated') res.end(body)
+    else res.writeHead(401, { 'WWW-Authenticate': offer }).end()
+  })
+  const { port } = await startProxy(t, api.url)
+  for (const mode of [['--ntlm'], ['--anyauth'], ['--ntlm', '--http2']]) {
+    assert.equal(await curl(port, ...mode, '-u', 'user:password', '-d', 'hello'), 'hello')
+    assert.equal((await write(port, 41)).status, 401)
+  }
+})
