@@ -1,4 +1,3 @@
-import { setFlagsFromString } from 'node:v8'
 import code from 'undici/lib/llhttp/llhttp-wasm.js'
 import { namesOf } from '../request/fields.ts'
 
@@ -235,19 +234,6 @@ declare const WebAssembly: {
   ) => { readonly exports: Llhttp }
 }
 
-/**
- * Compiles the parser once, at the start. Otherwise V8 would compile it again when it is busy, which takes 36 MB for a
- * moment, and ten to twenty for good. That would save less than a microsecond for each answer.
- */
-function compiled(code: Uint8Array): object {
-  const flags = ['wasm-lazy-compilation', 'wasm-tier-up', 'wasm-dynamic-tiering']
-  for (const flag of flags) setFlagsFromString(`--no-${flag}`)
-  const module = new WebAssembly.Module(code)
-  // With other flags than its own, V8 would not trust the compiled code that Node brings along.
-  for (const flag of flags) setFlagsFromString(`--${flag}`)
-  return module
-}
-
 /** The parsers by their addresses, which is how llhttp names them. */
 const parsers = new Map<number, AnswerParser>()
 
@@ -257,7 +243,7 @@ function parserAt(address: number): AnswerParser {
   return parser
 }
 
-const { exports: llhttp } = new WebAssembly.Instance(compiled(code), {
+const { exports: llhttp } = new WebAssembly.Instance(new WebAssembly.Module(code), {
   env: {
     wasm_on_message_begin: () => OK,
     wasm_on_url: () => OK,

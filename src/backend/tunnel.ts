@@ -5,7 +5,6 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http'
 import type { Socket } from 'node:net'
-import { later } from '../later.ts'
 import { endToEnd, namesOf } from '../request/fields.ts'
 import { connectorTo, type Connect } from './connect.ts'
 import { drop } from '../net/drop.ts'
@@ -20,6 +19,7 @@ import {
 import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
 import { isOurs } from './response.ts'
 import { turnedAway } from './unreachable.ts'
+import { createUpgrader } from './upgrade.ts'
 
 /**
  * Carries upgraded connections (WebSocket), by means of http-proxy. A whole tunnel is one exchange.
@@ -30,17 +30,7 @@ export function createTunnel(settings: PinningSettings): Forwarder {
   const connect = connectorTo(settings)
   const open = new Map<IncomingMessage, Tunnel>()
   let closed = false
-  const upgrader = later(async () => {
-    const { createUpgrader } = await import('./upgrade.ts')
-    return createUpgrader((proxyReq, req) => open.get(req)?.watch(proxyReq))
-  })
-  const begin = async (tunnel: Tunnel, req: IncomingMessage, { socket, head }: Upgrade) => {
-    const proxy = await upgrader()
-    // The client may have left meanwhile, or a newer owner may have come.
-    if (tunnel.isOver) return
-    proxy.ws(req, socket, head, { agent: tunnel.agent(connect) }, (error) => tunnel.fail(error))
-    tunnel.begin()
-  }
+  const proxy = createUpgrader((proxyReq, req) => open.get(req)?.watch(proxyReq))
   return {
     send(outgoing) {
       const tunnel = new Tunnel(outgoing, settings)
@@ -61,7 +51,13 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       req.headers = toObject([...outgoing.fields, 'Connection', 'Upgrade', 'Upgrade', 'websocket'])
       // On an error, http-proxy would otherwise close the client's connection before the answer.
       upgrade.socket.destroySoon = () => undefined
-      begin(tunnel, req, upgrade).catch((error: unknown) => tunnel.fail(asError(error)))
+      try {
+        const options = { agent: tunnel.agent(connect) }
+        proxy.ws(req, upgrade.socket, upgrade.head, options, (error) => tunnel.fail(error))
+        tunnel.begin()
+      } catch (error) {
+        tunnel.fail(asError(error))
+      }
       return tunnel
     },
     close() {
@@ -72,8 +68,6 @@ export function createTunnel(settings: PinningSettings): Forwarder {
   }
 }
 
-type Upgrade = NonNullable<Outgoing['upgrade']>
-
 /**
  * How many 401s to a handshake a pinned client connection survives. Negotiate needs two. There is a limit
  * because http-proxy leaves two listeners on the socket each time.
@@ -82,7 +76,6 @@ const MAX_CHALLENGES = 4
 
 class Tunnel implements Exchange {
   readonly ended: Promise<Ending>
-  isOver = false
   lastSentAt: number | undefined
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
@@ -108,7 +101,7 @@ class Tunnel implements Exchange {
     const pin = pins.of(this.#outgoing, this.#settings)
     if (pin === 'full') this.#finish(TOO_MANY_PINS)
     else this.#pin = pin
-    return !this.isOver
+    return pin !== 'full'
   }
 
   /** Provides the connection for the request of http-proxy: the pinned one, or a new one. */
@@ -213,7 +206,11 @@ class Tunnel implements Exchange {
     const status = proxyRes.statusCode ?? 0
     const fields = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isOurs)
     proxyRes.on('error', () => undefined)
-    if (status === 401 && this.#pin !== undefined && this.#pin.challengedUpgrades++ < MAX_CHALLENGES) {
+    if (
+      status === 401 &&
+      this.#pin !== undefined &&
+      this.#pin.challengedUpgrades++ < MAX_CHALLENGES
+    ) {
       // The client has to send its next credentials on the same connection.
       res.shouldKeepAlive = true
       req.socket.setMaxListeners(req.socket.getMaxListeners() + 2)
@@ -280,7 +277,6 @@ class Tunnel implements Exchange {
   }
 
   #finish(ending: Ending): void {
-    this.isOver = true
     clearTimeout(this.#deadline)
     this.#outgoing.req.socket
       .off('close', this.leave)

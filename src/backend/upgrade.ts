@@ -1,4 +1,3 @@
-/** This file is loaded for the first upgraded connection, because most APIs have none. */
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import httpProxy from 'http-proxy'
 
