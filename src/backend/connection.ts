@@ -113,7 +113,10 @@ export class Connection {
   detach(): Socket {
     this.#parser.free()
     this.#pool.lose(this)
-    return this.#socket.off('data', this.#onData).off('end', this.#onEnd).off('close', this.#onClose)
+    return this.#socket
+      .off('data', this.#onData)
+      .off('end', this.#onEnd)
+      .off('close', this.#onClose)
   }
 
   /** Closes the connection. Its exchange learns no more. */

@@ -55,9 +55,13 @@ export interface Outgoing {
  */
 export type Ending =
   | { readonly kind: 'answered'; readonly status: number; readonly early?: true }
-  | { readonly kind: 'unsent'; readonly why: UnsentReason; readonly cause?: Error
+  | {
+      readonly kind: 'unsent'
+      readonly why: UnsentReason
+      readonly cause?: Error
       /** For the client, if the reason alone would not name the cause. */
-      readonly detail?: string }
+      readonly detail?: string
+    }
   | { readonly kind: 'unknown'; readonly why: UnknownReason; readonly cause?: Error }
 
 /** Whatever was thrown, as the cause of an ending. */
@@ -142,8 +146,8 @@ export interface ForwardSettings {
   readonly maxConnections: number
   /** Connections for reads. */
   readonly maxReads: number
-  /** Connections that belong to one client connection each. Undefined for the default. */
-  readonly maxPinnedConnections?: number | undefined
+  /** Connections that belong to one client connection each. */
+  readonly maxPinnedConnections: number
   /** A connection that was idle for longer than this is not used again. */
   readonly keepAliveMs: number
 }

@@ -241,7 +241,8 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     }
     if (!isWhole) return
     this.#isReusable &&= keepsAlive
-    if (this.#earlyChallenge === 'begun' && keepsAlive && this.#stage === 'sending') this.#sendRest()
+    if (this.#earlyChallenge === 'begun' && keepsAlive && this.#stage === 'sending')
+      this.#sendRest()
     else this.#complete(this.#isSent)
   }
 

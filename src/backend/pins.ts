@@ -10,8 +10,6 @@ import type { Ending, ForwardSettings, Outgoing } from './exchange.ts'
  * one carries its reads, writes and upgrades, and never those of another client.
  */
 
-const DEFAULT_MAX_PINNED = 1024
-
 /** A pin lasts as long as its client likes, so a request does not wait for one. */
 export const TOO_MANY_PINS: Ending = {
   kind: 'unsent',
@@ -42,7 +40,7 @@ export class Pins {
       return known
     }
     if (!hasConnectionCredentials(fields)) return undefined
-    if (this.#pins.size >= (settings.maxPinnedConnections ?? DEFAULT_MAX_PINNED)) return 'full'
+    if (this.#pins.size >= settings.maxPinnedConnections) return 'full'
     const pin = new Pin(socket, this.#upstreamOf(settings), () => this.#pins.delete(socket))
     this.#pins.set(socket, pin)
     return pin

@@ -6,6 +6,7 @@ import http, { ServerResponse, type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { connectorTo } from '../../src/backend/connect.ts'
 import type { Exchange } from '../../src/backend/exchange.ts'
@@ -296,11 +297,11 @@ describe('a proxy that was paused for too long', () => {
       const failed = once(child, 'exit').then(() => assert.fail('the upload did not get stuck'))
       const [validMs] = (await Promise.race([once(child, 'message'), failed])) as [number]
       await pause(child)
-      const pausedAt = performance.now()
       const upload = uploads.at(-1)
       assert.ok(upload !== undefined)
       upload.resume()
-      await until(() => performance.now() > pausedAt + validMs)
+      // A timer may fire up to a millisecond early.
+      await sleep(validMs + 1)
       assert.equal(upload.complete, false)
       child.kill('SIGCONT')
       await until(() => upload.closed)
@@ -351,6 +352,16 @@ describe('an upgraded connection', () => {
     await until(() => state.exchange !== undefined)
     return { backend, client, state, ended: state.exchange?.ended }
   }
+
+  test('reports when the last bytes of its client were sent', async (t) => {
+    const { backend, client, state } = await setUp(t)
+    await until(() => client.received.includes('101'))
+    const openedAt = performance.now()
+    assert.ok(Number(state.exchange?.lastSentAt) < openedAt)
+    client.send('one')
+    await until(() => backend.heard === 'one')
+    assert.ok(Number(state.exchange?.lastSentAt) > openedAt)
+  })
 
   test('that is cut off is closed at both ends', async (t) => {
     const { backend, client, state, ended } = await setUp(t)

@@ -73,9 +73,11 @@ export async function settlesBefore42(
   backendSeen: () => Seen[],
 ) {
   const before = backendSeen().length
+  const waits = () => proxy.metric('fencing_barrier_wait_seconds_count')
+  const waitsBefore = await waits()
   const same = await write(proxy.port, 41, { path: '/jobs/17/same' })
   assert.equal(same.headers['fencing-result'], 'accepted', 'the same token passes at once')
-  assert.ok(performance.now() - endedAt < SETTLE_MS, 'the same token does not wait')
+  assert.equal(await waits(), waitsBefore, 'the same token does not wait')
   const newer = await write(proxy.port, 42)
   assert.equal(newer.status, 200)
   assert.ok(performance.now() - endedAt >= SETTLE_MS, 'the newer token waited until it had settled')

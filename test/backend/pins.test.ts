@@ -2,7 +2,19 @@ import assert from 'node:assert/strict'
 import http, { type IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { test, type TestContext } from 'node:test'
-import { connect, head, problem, request, startBackend, startProxy, until, write, type Ask, type RawClient } from '../harness.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import {
+  connect,
+  head,
+  problem,
+  request,
+  startBackend,
+  startProxy,
+  until,
+  write,
+  type Ask,
+  type RawClient,
+} from '../harness.ts'
 import { through } from './doors.ts'
 import { inFlight } from './exchange-cases.ts'
 
@@ -16,31 +28,40 @@ async function startApi(t: TestContext) {
   const userOf = ({ socket, headers }: IncomingMessage) => {
     const word = headers.authorization?.split(' ')[1]
     if (word === 'hello') challenged.add(socket)
-    else if (word === 'ticket' || (word !== undefined && challenged.has(socket))) users.set(socket, word)
+    else if (word === 'ticket' || (word !== undefined && challenged.has(socket)))
+      users.set(socket, word)
     return users.get(socket)
   }
-  const api = await startBackend(t, ({ res, headers }) => {
-    if (!res.writableEnded && headers['x-hold'] === undefined) res.end()
-  }, {
-    onHead({ req, res, headers }) {
-      const user = userOf(req)
-      if (user === undefined) {
-        res.writeHead(401, { 'WWW-Authenticate': 'NTLM', 'Content-Length': 0 }).end()
-        return
-      }
-      res.setHeader('X-User', user).statusCode = Number(headers['x-status'] ?? 200)
-      if (headers['x-length'] !== undefined) res.setHeader('Content-Length', headers['x-length'])
+  const api = await startBackend(
+    t,
+    ({ res, headers }) => {
+      if (!res.writableEnded && headers['x-hold'] === undefined) res.end()
     },
-  })
+    {
+      onHead({ req, res, headers }) {
+        const user = userOf(req)
+        if (user === undefined) {
+          res.writeHead(401, { 'WWW-Authenticate': 'NTLM', 'Content-Length': 0 }).end()
+          return
+        }
+        res.setHeader('X-User', user).statusCode = Number(headers['x-status'] ?? 200)
+        if (headers['x-length'] !== undefined) res.setHeader('Content-Length', headers['x-length'])
+      },
+    },
+  )
   api.server.keepAliveTimeout = 0
   api.server.on('upgrade', (req: IncomingMessage, socket: Socket) => {
     const user = userOf(req)
     if (user === undefined) {
-      socket.write('HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: NTLM\r\nContent-Length: 0\r\n\r\n')
+      socket.write(
+        'HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: NTLM\r\nContent-Length: 0\r\n\r\n',
+      )
       api.server.emit('connection', socket)
       return
     }
-    socket.write(`HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-User: ${user}\r\n\r\n`)
+    socket.write(
+      `HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-User: ${user}\r\n\r\n`,
+    )
     socket.on('error', () => undefined).pipe(socket)
   })
   return api
@@ -82,7 +103,10 @@ test('credentials of every connection scheme pin reads and writes to their clien
   for (const scheme of ['NTLM', 'ntlm', 'Negotiate', 'NEGOTIATE', 'Kerberos', 'CredSSP']) {
     for (const first of [{}, PUT]) {
       const { user } = clientOf(t, port)
-      assert.equal(await user({ ...first, headers: { AUTHORIZATION: `${scheme} ticket` } }), 'ticket')
+      assert.equal(
+        await user({ ...first, headers: { AUTHORIZATION: `${scheme} ticket` } }),
+        'ticket',
+      )
       assert.deepEqual([await anonymous.user(), await anonymous.user(PUT)], [401, 401], scheme)
       assert.deepEqual([await user(), await user(PUT)], ['ticket', 'ticket'], scheme)
     }
@@ -113,7 +137,8 @@ for (const [transport, start] of Object.entries({ TCP: startProxy, TLS: through(
     assert.match(await roundTrip(second, head(41, 'Authorization: NTLM b')), /X-User: b/)
     assert.match(await roundTrip(await connect(t, port), upgrade()), /^HTTP\/1.1 401/)
     assert.match(await roundTrip(second, upgrade()), /101[^]*x-user: b/)
-    for (const client of [first, second]) assert.equal(await roundTrip(client, 'echo\r\n\r\n'), 'echo\r\n\r\n')
+    for (const client of [first, second])
+      assert.equal(await roundTrip(client, 'echo\r\n\r\n'), 'echo\r\n\r\n')
   })
 }
 
@@ -134,8 +159,7 @@ test('a login survives HEAD, errors, a stale token, the idle limit and a reload'
   assert.equal(await user({ headers: { 'X-Status': 304, 'X-Length': 5 } }), 'a')
   assert.equal(await user({ ...PUT, headers: { 'X-Status': 404 } }), 'a')
   assert.equal(await user({ ...PUT, token: 40 }), 409)
-  const idleSince = performance.now()
-  await until(() => performance.now() - idleSince > 100)
+  await sleep(5 * proxy.config.upstream.keepAliveMs)
   await proxy.running.reload(proxy.config)
   assert.deepEqual([await user(), await user(PUT), api.connections], ['a', 'a', 1])
 })

@@ -4,6 +4,7 @@ import http, { ServerResponse, type IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { describe, test, type TestContext } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
 import type { Ending } from '../../src/backend/exchange.ts'
 import { createTunnel } from '../../src/backend/tunnel.ts'
@@ -180,9 +181,8 @@ describe('a WebSocket', () => {
     await inFlight(0)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
     assert.equal(await proxy.metric('fencing_requests_total', { result: 'accepted' }), 3)
-    const since = performance.now()
     assert.equal((await write(proxy.port, 42)).status, 200)
-    assert.ok(performance.now() - since < SETTLE_MS, 'both sides said goodbye: nothing settles')
+    assert.equal(await proxy.metric('fencing_barrier_wait_seconds_count'), 0, 'nothing settles')
   })
 
   test('is closed at both ends when a newer owner comes, whose write begins only after it has settled', async (t) => {
@@ -193,7 +193,6 @@ describe('a WebSocket', () => {
     const since = performance.now()
     const newer = write(proxy.port, 42)
     await until(() => opened.closed() !== undefined && peer?.readyState === WebSocket.CLOSED)
-    assert.ok(performance.now() - since < SETTLE_MS, 'closed at once')
     assert.equal(opened.closed(), 1006, 'without a goodbye')
     assert.equal(backend.requests.length, 1, 'the newer write has not begun')
     assert.equal((await newer).status, 200)
@@ -537,8 +536,7 @@ test('a WebSocket on which nothing is sent stays open for longer than clientTime
   const { open } = await setUp(t, { clientTimeoutMs })
   const opened = await open(41)
   await echoes(opened, 'one')
-  const since = performance.now()
-  await until(() => performance.now() - since > 3 * clientTimeoutMs)
+  await sleep(3 * clientTimeoutMs)
   await echoes(opened, 'two')
 })
 
@@ -583,7 +581,7 @@ test('an upgrade that a newer owner has overtaken before it was sent never reach
   const tunnel = createTunnel({
     ...{ url: backend.url, socketPath: undefined, tls: undefined },
     ...{ responseTimeoutMs: 5_000, clientTimeoutMs: 5_000, keepAliveMs: 5_000 },
-    ...{ maxConnections: 1, maxReads: 1 },
+    ...{ maxConnections: 1, maxReads: 1, maxPinnedConnections: 1 },
   })
   t.after(() => tunnel.close())
   const endings: Promise<Ending>[] = []

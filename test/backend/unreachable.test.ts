@@ -40,8 +40,8 @@ const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = 
   'a socket on which nothing listens': async (t) => {
     const socketPath = path.join(await temporaryFolder(t), 'api.sock')
     // A killed process leaves its socket behind.
-    const bind = `import socket; socket.socket(socket.AF_UNIX).bind('${socketPath}')`
-    await promisify(execFile)('python3', ['-c', bind])
+    const bind = 'net.createServer().listen(process.argv[1], () => process.exit())'
+    await promisify(execFile)(process.execPath, ['-e', bind, socketPath])
     return [{ url: 'http://localhost', socketPath }, /nothing listens on \S+api.sock: start/]
   },
   'a port on which nothing listens': async () => {

@@ -2,7 +2,17 @@ import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import type { Exchange, ForwardSettings, Outgoing } from '../../src/backend/exchange.ts'
 import { createForwarder } from '../../src/backend/forward.ts'
-import { ROUTE, connect, head, startBackend, startProxy, until, write, type Overrides, type TestProxy } from '../harness.ts'
+import {
+  ROUTE,
+  connect,
+  head,
+  startBackend,
+  startProxy,
+  until,
+  write,
+  type Overrides,
+  type TestProxy,
+} from '../harness.ts'
 
 /** Request bodies that meet an early response, a takeover, or a wait. */
 
@@ -47,7 +57,9 @@ test('a response that ends during the upload reaches the client, and the write s
 })
 
 test('a full-duplex response does not settle, but its connection is not used again', async (t) => {
-  const { api, proxy, client, seen, exchange } = await beginUpload(t, { fence: { settleMs: 60_000 } })
+  const { api, proxy, client, seen, exchange } = await beginUpload(t, {
+    fence: { settleMs: 60_000 },
+  })
   seen.res.write('begun')
   await until(() => client.received.includes('begun'))
   const resumedAt = performance.now()
@@ -67,12 +79,18 @@ test('onTakeover: finish lets an upload end before the newer write begins', asyn
   assert.equal(api.seen.length, 1)
   client.send(REST)
   assert.equal((await newer).status, 200)
-  assert.deepEqual(api.seen.map(({ body }) => body), ['ab', 'by 42'])
+  assert.deepEqual(
+    api.seen.map(({ body }) => body),
+    ['ab', 'by 42'],
+  )
   await until(() => client.received.startsWith('HTTP/1.1 200'))
 })
 
 test('onTakeover: finish aborts an endless upload responseTimeout after the takeover', async (t) => {
-  const { proxy, client, exchange } = await beginUpload(t, { ...FINISH, upstream: { responseTimeoutMs: 1_000 } })
+  const { proxy, client, exchange } = await beginUpload(t, {
+    ...FINISH,
+    upstream: { responseTimeoutMs: 1_000 },
+  })
   const drip = setInterval(() => client.send('1\r\nx\r\n'), 20)
   t.after(() => clearInterval(drip))
   const takenAt = performance.now()

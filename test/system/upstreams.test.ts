@@ -9,7 +9,16 @@ import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { parse } from 'yaml'
 import type { FileSettings } from '../../src/config/config.ts'
-import { connect, head, request, startBackend, startProxy, temporaryFolder, until, write } from '../harness.ts'
+import {
+  connect,
+  head,
+  request,
+  startBackend,
+  startProxy,
+  temporaryFolder,
+  until,
+  write,
+} from '../harness.ts'
 import { lacking } from '../needs.ts'
 import { startProgram } from '../program.ts'
 
@@ -55,40 +64,56 @@ print(f'http://127.0.0.1:{server.server_port}/', file=sys.stderr, flush=True)
 server.serve_forever()
 `
 
-test('a body that http.server leaves unread does not reach the next client', needs('python3'), async (t) => {
-  const { port } = await startProxy(t, await startServer(t, 'python3', '-c', NEVER_READS_BODIES))
-  const secret = { token: 41, body: 'secret', headers: { 'Content-Length': 6 } }
-  for (const [method, status] of [['PUT', 404], ['PUT', 307], ['GET', 200], ['DELETE', 200]] as const) {
-    assert.equal((await request(port, { method, path: `/jobs/${status}`, ...secret })).status, status)
-    const next = await request(port, { method, path: '/jobs/200', token: 41 })
-    assert.deepEqual([next.status, next.body], [200, ''])
-  }
-})
+test(
+  'a body that http.server leaves unread does not reach the next client',
+  needs('python3'),
+  async (t) => {
+    const { port } = await startProxy(t, await startServer(t, 'python3', '-c', NEVER_READS_BODIES))
+    const secret = { token: 41, body: 'secret', headers: { 'Content-Length': 6 } }
+    for (const [method, status] of [
+      ['PUT', 404],
+      ['PUT', 307],
+      ['GET', 200],
+      ['DELETE', 200],
+    ] as const) {
+      assert.equal(
+        (await request(port, { method, path: `/jobs/${status}`, ...secret })).status,
+        status,
+      )
+      const next = await request(port, { method, path: '/jobs/200', token: 41 })
+      assert.deepEqual([next.status, next.body], [200, ''])
+    }
+  },
+)
 
-test('with the WebDAV sample, a takeover leaves no fragment in rclone', needs('rclone'), async (t) => {
-  const root = await temporaryFolder(t)
-  await mkdir(path.join(root, 'files/a'), { recursive: true })
-  const url = await startServer(t, 'rclone', 'serve', 'webdav', root, '--addr', '127.0.0.1:0')
-  const sample = parse(readFileSync('config/frameworks/webdav.yaml', 'utf8')) as FileSettings
-  const proxy = await startProgram(t, url, { settings: { ...sample, upstream: { url } } })
-  const target = '/files/a/data'
-  const file = path.join(root, target)
-  assert.equal((await write(proxy.port, 41, { path: target })).status, 201)
+test(
+  'with the WebDAV sample, a takeover leaves no fragment in rclone',
+  needs('rclone'),
+  async (t) => {
+    const root = await temporaryFolder(t)
+    await mkdir(path.join(root, 'files/a'), { recursive: true })
+    const url = await startServer(t, 'rclone', 'serve', 'webdav', root, '--addr', '127.0.0.1:0')
+    const sample = parse(readFileSync('config/frameworks/webdav.yaml', 'utf8')) as FileSettings
+    const proxy = await startProgram(t, url, { settings: { ...sample, upstream: { url } } })
+    const target = '/files/a/data'
+    const file = path.join(root, target)
+    assert.equal((await write(proxy.port, 41, { path: target })).status, 201)
 
-  const content = Buffer.alloc(20_000_000, 'content')
-  const older = await connect(t, proxy.port)
-  older.send(head(41, `Content-Length: ${content.length}`).replace('/jobs/17/state', target))
-  older.send(content.subarray(0, 5_000_000))
-  await until(() => statSync(file).size > 1_000_000)
-  const headers = { Destination: `${target}.copy` }
-  const copy = request(proxy.port, { method: 'COPY', path: target, token: 42, headers })
-  await until(() => proxy.events('takeover').some(({ to }) => to === '42'))
-  older.send(content.subarray(5_000_000))
-  await until(() => older.received !== '')
-  assert.match(older.received, /^HTTP\/1.1 201/)
-  assert.equal((await copy).status, 201)
-  assert.ok(readFileSync(`${file}.copy`).equals(content))
-})
+    const content = Buffer.alloc(20_000_000, 'content')
+    const older = await connect(t, proxy.port)
+    older.send(head(41, `Content-Length: ${content.length}`).replace('/jobs/17/state', target))
+    older.send(content.subarray(0, 5_000_000))
+    await until(() => statSync(file).size > 1_000_000)
+    const headers = { Destination: `${target}.copy` }
+    const copy = request(proxy.port, { method: 'COPY', path: target, token: 42, headers })
+    await until(() => proxy.events('takeover').some(({ to }) => to === '42'))
+    older.send(content.subarray(5_000_000))
+    await until(() => older.received !== '')
+    assert.match(older.received, /^HTTP\/1.1 201/)
+    assert.equal((await copy).status, 201)
+    assert.ok(readFileSync(`${file}.copy`).equals(content))
+  },
+)
 
 test('curl --http2 sends its body', needs('curl'), async (t) => {
   const api = await startBackend(t, ({ res, body }) => void res.end(body))
