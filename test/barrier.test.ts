@@ -285,7 +285,7 @@ for (const [name, framing, wrap] of [
 }
 
 test('bodies that were read ahead for clients that left are forgotten: later departures are noticed, too', async (t) => {
-  const { proxy, begun, release } = await holding(t)
+  const { proxy, begun, release } = await holding(t, { upstream: { responseTimeoutMs: 120_000 } })
   const old = write(proxy.port, 41)
   await until(() => begun.length === 1)
   // Together more than the proxy reads ahead.

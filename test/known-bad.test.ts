@@ -43,7 +43,7 @@ const CAUGHT: Record<string, RegExp> = {
   'a backend that answers with a 101 that nobody asked for: one well-formed 502': /not within/,
 
   // For http-proxy the answer ends the exchange, although the body still flows to the backend.
-  'an answer before the body was read is delivered, both connections close, the outcome is known':
+  'an answer before the body was read is delivered, both connections close, the write settles':
     /Connection: close/,
 }
 

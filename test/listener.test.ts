@@ -209,9 +209,13 @@ describe('a connection is closed in time, whatever its client does:', () => {
     )
     const program = await startProgram(t, url, { settings: { clientTimeout } })
     const client = await connect(t, program.port)
+    const began = performance.now()
     client.socket.on('data', () => {
+      // Reads 6 MB a second. It catches up after a late timer, which must not look like a stall.
+      const aheadMs = client.received.length / 6_000 - (performance.now() - began)
+      if (aheadMs <= 0) return
       client.socket.pause()
-      setTimeout(() => client.socket.resume(), 10)
+      setTimeout(() => client.socket.resume(), aheadMs)
     })
     client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n')
     await until(() => client.ended || client.closed, 'its end', 60_000)

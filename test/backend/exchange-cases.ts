@@ -165,7 +165,7 @@ export const endings: Record<string, ExchangeCase> = {
     )
   },
 
-  'an answer before the body was read is delivered, both connections close, the outcome is known':
+  'an answer before the body was read is delivered, both connections close, the write settles':
     async (t, start) => {
       const { url, sockets } = await startRawBackend(t, (socket) =>
         socket.once('data', () =>
@@ -174,6 +174,7 @@ export const endings: Record<string, ExchangeCase> = {
       )
       const proxy = await start(t, url)
       const client = await connect(t, proxy.port)
+      const sentAt = performance.now()
       client.send(head(41, 'Content-Length: 1000000') + 'x'.repeat(1000))
       await until(() => client.received.includes('too much'))
       assert.match(client.received, /^HTTP\/1\.1 413 /)
@@ -185,7 +186,8 @@ export const endings: Record<string, ExchangeCase> = {
       client.send('x'.repeat(1000))
       await until(inFlight(proxy, 0))
       assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
-      assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
+      assert.equal((await write(proxy.port, 42)).status, 413)
+      assert.ok(performance.now() - sentAt >= proxy.config.fence.settleMs, 'the newer token waited')
     },
 
   'a client that stops sending in mid-body: 408 unknown after clientTimeout, settles': async (
