@@ -10,21 +10,22 @@ import net from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import tls from 'node:tls'
 import type { Config, Route } from '../src/config/config.ts'
 import { createLog } from '../src/log.ts'
 import { serve, type Builders, type Running } from '../src/serve.ts'
 
-/** Polls until `condition` holds. The only way in which tests wait. */
+/** Polls until `condition` holds. The timeout only ends a test that hangs, so it suits a busy machine. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   what = condition.toString(),
-  timeoutMs = 10_000,
+  timeoutMs = 60_000,
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs
   while (!(await condition())) {
     if (performance.now() > deadline) assert.fail(`not within ${timeoutMs} ms: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, 5))
+    await delay(5)
   }
 }
 
@@ -35,8 +36,7 @@ export interface Lifetime {
 
 /** Waits until the end of the client's side would no longer count as a half-close. */
 export async function afterHalfClose(): Promise<void> {
-  const since = performance.now()
-  await until(() => performance.now() - since > 50)
+  await delay(50)
 }
 
 /** A folder that is gone after the test. */

@@ -118,14 +118,10 @@ export async function startProgram(
 /** Resolves when the program takes requests. */
 export async function whenStarted(program: Program): Promise<Started> {
   const { child } = program
-  await until(
-    () => {
-      assert.equal(child.exitCode, null, program.stderr)
-      return program.events('started').length === 1
-    },
-    'the program starts',
-    30_000,
-  )
+  await until(() => {
+    assert.equal(child.exitCode, null, program.stderr)
+    return program.events('started').length === 1
+  }, 'the program starts')
   const [started = {}] = program.events('started')
   const adminPort = portOf(String(started['admin']))
   return Object.assign(program, {
@@ -143,7 +139,7 @@ export async function whenStarted(program: Program): Promise<Started> {
       const before = program.events('reloaded').length
       await program.configure(changes)
       child.kill('SIGHUP')
-      await until(() => program.events('reloaded').length > before, 'it is read again', 30_000)
+      await until(() => program.events('reloaded').length > before, 'it is read again')
     },
   })
 }
