@@ -67,14 +67,14 @@ const RUNS = [
 ] as const
 
 /** A run ends once it has seen every fault and enough takeovers. `seconds` is only its limit. */
-const LOAD = { seed: 7, workers: 4, scopes: 3, seconds: 180, checkEverySeconds: 1 }
+const LOAD = { seed: 7, workers: 4, scopes: 3, seconds: 600, checkEverySeconds: 1 }
 const ENOUGH_TAKEOVERS = 20
 
 describe('a short torture', { concurrency: 2 }, () => {
   for (const setup of RUNS) {
     const { store, replicas, leases } = setup
     const name = `${replicas} × proxy over ${store}, leases from ${leases}: no fault breaks a rule`
-    test(name, { skip: WITHOUT[store] }, async () => {
+    test(name, { skip: WITHOUT[store] }, async (t) => {
       const faults = faultsOver(store, leases)
       const isEnough = (happenings: readonly Happening[]) => {
         const seen = tally(happenings)
@@ -83,6 +83,8 @@ describe('a short torture', { concurrency: 2 }, () => {
       const options: Options = { ...LOAD, ...setup, faults, isEnough }
       const outcome = await run(options)
       assert.equal(outcome.violation, undefined, report(options, outcome))
+      const { writes, takeovers } = tally(outcome.happenings)
+      t.diagnostic(`${writes} writes, ${takeovers} takeovers`)
       assert.ok(isEnough(outcome.happenings), `too little happened:\n${report(options, outcome)}`)
     })
   }

@@ -213,7 +213,15 @@ async function createWorld(
   const diskFailedSince = (at: number) => disk?.failedSince(at) ?? false
   const grantor = options.leases
   const timeouts = store === undefined ? TIMEOUTS : SHARED_TIMEOUTS
-  const common = { folder, timeouts, diskWord: DISK_WORD, env, backendPort, grantor, diskFailedSince }
+  const common = {
+    folder,
+    timeouts,
+    diskWord: DISK_WORD,
+    env,
+    backendPort,
+    grantor,
+    diskFailedSince,
+  }
   const build = async (i: number) => {
     const which = options.replicas > 1 ? i + 1 : undefined
     const ports = { port: await reservePort(), adminPort: await reservePort() }

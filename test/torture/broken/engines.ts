@@ -88,7 +88,14 @@ export function landingLate(engine: Engine): Engine {
         late = commit
         throw new StoreError('no answer')
       }
-      const next = (each: Commit) => engine.commit({ ...each, number: ++last, answered: 0n })
+      const next = (each: Commit) => {
+        const number = ++last
+        // A session that stops names the number of its last commit.
+        const buries = each.buries.map((it) =>
+          it.session === each.session ? { ...it, number } : it,
+        )
+        return engine.commit({ ...each, number, buries, answered: 0n })
+      }
       const answer = await next(commit)
       const given = late
       if (given !== undefined && commit.raises.some(({ scope }) => given.leaves.includes(scope))) {

@@ -7,7 +7,13 @@ import type { Engine, Raise, Raised } from '../../../src/store/store.ts'
 import type { Token } from '../../../src/token.ts'
 import { withCalls, withEngine } from '../../engine.ts'
 import { createKnownBad } from '../../known-bad.ts'
-import { buriedUnsettled, forgettingOlder, forgettingSettleAtStop, keepingFloats, landingLate } from './engines.ts'
+import {
+  buriedUnsettled,
+  forgettingOlder,
+  forgettingSettleAtStop,
+  keepingFloats,
+  landingLate,
+} from './engines.ts'
 
 /**
  * Sidecars with one mistake each, such as careful people have made. The checker and the models must
@@ -144,9 +150,7 @@ function withoutSeals(engine: Engine): Engine {
 /** Treats a write as ended when its client has left. */
 const endingWithClient = withSend((forwarder, outgoing) => {
   const exchange = forwarder.send(outgoing)
-  const gone = new Promise<Ending>((resolve) =>
-    outgoing.res.once('close', () => resolve(FINAL)),
-  )
+  const gone = new Promise<Ending>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
   const ended = Promise.race([exchange.ended, gone])
   return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
 })

@@ -39,9 +39,10 @@ export class HeldWrite {
     this.#append({ kind: 'applied', write: this.id, bytes: this.#bytes })
   }
 
-  /** Applies the write and responds with 200. */
+  /** Applies the write, and responds with 200 if the connection is still open. */
   complete(): void {
     this.apply()
+    if (!this.#req.socket.writable) return
     this.#append({ kind: 'responded', write: this.id })
     this.#res.end()
   }
