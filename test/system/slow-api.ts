@@ -1,0 +1,73 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { freePort } from '../free-port.ts'
+import { request, temporaryFolder, until, type Lifetime } from '../harness.ts'
+import { lacking } from '../needs.ts'
+
+const NGINX = '/usr/sbin/nginx'
+const GUNICORN = '/usr/bin/gunicorn'
+
+export const WITHOUT_SLOW_API = lacking([NGINX, GUNICORN], 'nginx gunicorn')
+
+export interface SlowApi {
+  readonly url: string
+  /** What the API has done so far, in order: `41 began`, `41 landed`. */
+  events(): string[]
+}
+
+/**
+ * Runs slow_api.py in gunicorn, behind nginx. Requests beyond `threads` wait in gunicorn's queue. For paths that
+ * end in `/impatient`, nginx responds with 504 after a second.
+ */
+export async function startSlowApi(t: Lifetime, threads: number): Promise<SlowApi> {
+  const stops: (() => Promise<unknown>)[] = []
+  // Comes before the folder's removal, because gunicorn fails to stop if its socket is gone.
+  t.after(() => Promise.all(stops.map((stop) => stop())))
+  const folder = await temporaryFolder(t)
+  const socket = `unix:${folder}/api.sock`
+  const events = path.join(folder, 'events')
+  await writeFile(events, '')
+  const port = await freePort()
+  const config = path.join(folder, 'nginx.conf')
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+  await writeFile(
+    config,
+    `
+    daemon off;
+    master_process off;
+    pid ${folder}/nginx.pid;
+    error_log stderr emerg;
+    events {}
+    http {
+      access_log off;
+      ${temporary.map((name) => `${name}_temp_path ${folder}/${name};`).join('\n')}
+      upstream api { server ${socket}; }
+      server {
+        listen 127.0.0.1:${port};
+        location / { proxy_pass http://api; }
+        location ~ /impatient$ { proxy_pass http://api; proxy_read_timeout 1s; }
+      }
+    }`,
+  )
+  const start = (program: string, args: readonly string[]) => {
+    const env = { EVENTS: events, PYTHONPATH: 'test/system', PYTHONDONTWRITEBYTECODE: '1' }
+    const child = spawn(program, args, { env, stdio: ['ignore', 'ignore', 'inherit'] })
+    const exited = once(child, 'exit')
+    stops.push(() => {
+      // SIGKILL would leave gunicorn's worker behind.
+      child.kill('SIGTERM')
+      return exited
+    })
+  }
+  start(NGINX, ['-c', config, '-p', folder, '-e', 'stderr'])
+  start(GUNICORN, [`--bind=${socket}`, `--threads=${threads}`, '--log-level=error', 'slow_api:app'])
+  const responds = async () => (await request(port, {}).catch(() => undefined))?.status === 200
+  await until(responds, 'gunicorn responds through nginx', 60_000)
+  return {
+    url: `http://127.0.0.1:${port}`,
+    events: () => readFileSync(events, 'utf8').split('\n').slice(0, -1),
+  }
+}
