@@ -161,6 +161,7 @@ export class Peers {
     const unknown = { ...this.#me, address: undefined, names: {} }
     try {
       const about = { ...unknown, ...(JSON.parse(text) as Partial<About>) }
+      if (!isWellFormed(about)) return unknown
       // An earlier run over the same file. If its settings were replaced by longer times, these count.
       const isReplaced = this.#me.sessionTtlMs === 0 && about.stopped !== true
       return isReplaced && about.silenceMs < this.#me.silenceMs
@@ -170,6 +171,12 @@ export class Peers {
       return unknown
     }
   }
+}
+
+function isWellFormed(about: Partial<Record<keyof About, unknown>>): boolean {
+  const { sessionTtlMs, silenceMs, address = '', names } = about
+  const hasTimes = typeof sessionTtlMs === 'number' && typeof silenceMs === 'number'
+  return hasTimes && typeof address === 'string' && names instanceof Object
 }
 
 function burialOf({ since, about }: Peer): number {

@@ -220,3 +220,17 @@ test('whenever replicas rename a route, two never both go on with it under diffe
     { numRuns: 3_000 },
   )
 })
+
+test('a session whose description is damaged counts as one that tells nothing', () => {
+  for (const about of [
+    '{',
+    '{"names":null}',
+    '{"silenceMs":null}',
+    '{"sessionTtlMs":"x"}',
+    '{"address":1}',
+  ]) {
+    const peers = new Peers(NEW, new ManualClock())
+    peers.meet([{ session: 'other', number: 1n, about }])
+    assert.deepEqual(peers.find('other')?.about, { ...NEW, address: undefined, names: {} }, about)
+  }
+})
