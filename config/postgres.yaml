@@ -32,6 +32,9 @@ store:
   # A replica that cannot reach the store for this long refuses writes until it can.
   sessionTtl: 5s
 
+  # Accepts a server that reports fsync = off. Only for services that are durable by other means.
+  assumeDurable: false
+
 fence:
   # Choose more than the longest time that the API needs for a write, including the time in its queue.
   settle: 30s
