@@ -26,7 +26,8 @@ export class ReplicaAgent {
     address: string,
     options: Omit<Dispatcher.RequestOptions, 'origin'>,
   ): Promise<Dispatcher.ResponseData> {
-    const { Agent, buildConnector } = await this.#undici
+    // In the bundle, a CommonJS package has only its default export.
+    const { Agent, buildConnector } = (await this.#undici).default
     this.#agent ??= new Agent({
       connect: (...to) => (this.#connect ??= buildConnector(this.#tls))(...to),
       maxResponseSize: MAX_ANSWER,
