@@ -20,6 +20,7 @@ export interface Asked<T> {
   readonly others: readonly ReplicaView[]
 }
 
+type Addresses = Pick<Replica, 'otherAddresses' | 'leaderAddress'>
 type About<Q extends keyof Replies> = Parameters<Replies[Q]>[0]
 type Answer<Q extends keyof Replies> = Awaited<ReturnType<Replies[Q]>>
 
@@ -47,13 +48,13 @@ export async function askAll<Q extends keyof Replies>(
 
 /** Asks the other replicas that share the fence. */
 export class Others {
-  readonly #replica: Replica
+  readonly #replica: Addresses
   readonly #seals: Seals
   readonly #agent = new ReplicaAgent()
   /** By address: when it may be asked again. */
   readonly #silent = new Map<string, number>()
 
-  constructor(replica: Replica, seals: Seals) {
+  constructor(replica: Addresses, seals: Seals) {
     this.#replica = replica
     this.#seals = seals
   }
@@ -103,15 +104,16 @@ export class Others {
     about: unknown,
     withinMs: number,
   ): Promise<{ answer?: unknown; trouble?: string }> {
-    const ending = new AbortController()
-    const { signal } = ending
+    // The request outlives the wait. Aborting it would close the connection, and a distant replica
+    // responds in time only on one that is open already.
+    const signal = AbortSignal.timeout(DONE_WITHIN_MS)
+    let timer: NodeJS.Timeout | undefined
     const silence = new Promise<{ trouble: string }>((resolve) => {
-      signal.addEventListener('abort', () => {
+      timer = setTimeout(() => {
         this.#silent.set(address, performance.now() + LEFT_ALONE_MS)
         resolve({ trouble: SILENT })
-      })
+      }, withinMs)
     })
-    const timer = setTimeout(() => ending.abort(), withinMs)
     try {
       // Before it can ask, it may have to wait for the store, which has the key.
       return await Promise.race([silence, this.#exchange(address, question, about, signal)])
