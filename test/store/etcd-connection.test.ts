@@ -7,7 +7,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { openEtcd, type EtcdSettings } from '../../src/store/etcd.ts'
 import { StoreError } from '../../src/store/store.ts'
 import { listenOn, temporaryFolder, until } from '../harness.ts'
-import { createEtcdTls } from './etcd-server.ts'
+import { createEtcdTls } from './etcd-tls.ts'
 import { QUIET, Replica } from './session.ts'
 
 /** What a broken etcd, or a load balancer in front of it, may do. An uncaught error fails these tests. */

@@ -16,13 +16,8 @@ import { selfSigned } from '../certificate.ts'
 import { listenOn, temporaryFolder, until } from '../harness.ts'
 import { raise, Replica, terms, token } from './engine-contract.ts'
 import { withLatency } from './etcd-latency.ts'
-import {
-  createEtcdTls,
-  NO_ETCD,
-  startEtcd,
-  type EtcdCluster,
-  type EtcdOptions,
-} from './etcd-server.ts'
+import { NO_ETCD, startEtcd, type EtcdCluster, type EtcdOptions } from './etcd-server.ts'
+import { createEtcdTls } from './etcd-tls.ts'
 
 /** A replica over etcd, with what its engine has told. */
 class EtcdReplica extends Replica {
@@ -308,8 +303,8 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       cut.engine.listen(() => bells.cut++)
       await until(() => bells.quiet > 0 && bells.cut > 0)
       const before = { ...bells }
-      const since = performance.now()
-      await until(() => performance.now() - since > 6_000)
+      // Longer than a watch may be silent.
+      await delay(6_000)
       assert.deepEqual(bells, before)
       relay.holds = 'answers'
       await until(() => bells.cut > before.cut, 'a new watch', 15_000)

@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { selfSigned } from '../certificate.ts'
 import { freePort } from '../free-port.ts'
 import { temporaryFolder, until, type Lifetime } from '../harness.ts'
 import { lacking } from '../needs.ts'
+import type { EtcdTls } from './etcd-tls.ts'
 
 /** The reason to skip tests over etcd, or false. */
 export const NO_ETCD = lacking(['/usr/bin/etcd', '/usr/bin/etcdctl'], 'etcd-server etcd-client')
@@ -57,20 +57,6 @@ export class EtcdMember {
     child.kill(signal)
     await gone
   }
-}
-
-/** Paths of PEM files. */
-export interface EtcdTls {
-  readonly ca: string
-  readonly cert: string
-  readonly key: string
-}
-
-/** One certificate for the authority, the servers and the clients. */
-export async function createEtcdTls(t: Lifetime): Promise<EtcdTls> {
-  const folder = await temporaryFolder(t)
-  const { file } = await selfSigned(folder, 'IP:127.0.0.1')
-  return { ca: file, cert: file, key: path.join(folder, 'tls.key') }
 }
 
 export interface EtcdOptions {

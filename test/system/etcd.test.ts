@@ -7,7 +7,8 @@ import { acquire, leased, release, renew } from '../lease/asks.ts'
 import { startProgram, type Started } from '../program.ts'
 import { isReady } from '../replicas/fleet.ts'
 import { withLatency } from '../store/etcd-latency.ts'
-import { createEtcdTls, NO_ETCD, startEtcd } from '../store/etcd-server.ts'
+import { NO_ETCD, startEtcd } from '../store/etcd-server.ts'
+import { createEtcdTls } from '../store/etcd-tls.ts'
 
 async function startStore(t: TestContext) {
   const tls = await createEtcdTls(t)
