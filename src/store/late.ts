@@ -1,4 +1,5 @@
 import { monotonicClock, within } from '../clock.ts'
+import type { Token } from '../token.ts'
 import {
   DiskError,
   StoreError,
@@ -124,6 +125,10 @@ export class LateEngine implements EmbeddedEngine {
 
   sealingKey(fresh: Buffer): Promise<Buffer> {
     return this.#ask((engine) => engine.sealingKey(fresh))
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    return this.#engine?.importedKey?.(scope, token)
   }
 
   count(): Promise<number> {

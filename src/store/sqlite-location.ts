@@ -31,7 +31,7 @@ import {
   readEarlierRuns,
   type OpenedFile,
 } from './sqlite-file.ts'
-import { mergeStores, type Merged } from './sqlite-merge.ts'
+import { mergeStores } from './sqlite-merge.ts'
 import { DiskError, StoreError } from './store.ts'
 
 export interface StoreLocation {
@@ -89,14 +89,15 @@ export function openLocated(location: StoreLocation, create: boolean): OpenedFil
   try {
     opened = openFile(path, true)
     if (opened.created) giveTo(former.path, opened.path)
-    const merged = mergeStores(opened.db, former.db)
+    const marks = mergeStores(opened.db, former.db)
     checkpoint(opened.db)
     if (location.movesHistory === true) moveHistory(root)
     // This removes the `-wal`, and keeps the lock.
     former.db.pragma('journal_mode = DELETE')
     replaceWithLink(join(root, STORE_FILE))
+    const warning = `merged the earlier store ${former.path} into ${path} (marks added or raised: ${marks})`
     const earlier = readEarlierRuns(opened.db)
-    return withWarning({ ...opened, created: false, earlier }, describe(merged, former.path, path))
+    return withWarning({ ...opened, created: false, earlier }, warning)
   } catch (error) {
     opened?.db.close()
     throw openErrorOf(error, path)
@@ -145,12 +146,6 @@ function replaceWithLink(former: string): void {
     rmSync(former, { force: true }) // The file system has no symbolic links.
   }
   fsyncPath(dirname(former))
-}
-
-function describe({ marks, invalidSeals }: Merged, former: string, path: string): string {
-  const merged = `merged the earlier store ${former} into ${path} (marks added or raised: ${marks})`
-  if (invalidSeals === 0) return merged
-  return `${merged}; the two had different sealing keys, so the holders of ${invalidSeals} of its leases need the token from their next renewal`
 }
 
 function withWarning(opened: OpenedFile, warning: string | undefined): OpenedFile {

@@ -1,12 +1,6 @@
 /** Merges two SQLite stores that have fenced the same API. */
 import type { Database } from 'better-sqlite3'
-
-export interface Merged {
-  /** Marks that were higher in the source, or missing in the target. */
-  readonly marks: number
-  /** Copied leases whose seals no longer verify, because the target needs its own key. */
-  readonly invalidSeals: number
-}
+import { joinToken, type Token } from '../token.ts'
 
 /**
  * Adds `source` to `target` in one transaction. Repeating it changes nothing. Both come from `openFile`, so they
@@ -14,8 +8,10 @@ export interface Merged {
  *
  * The higher mark wins, with its lease. Equal marks keep the target's lease, or none: both stores may have issued
  * that token, and only one holder may use it. Such a token is spent if either store says so.
+ *
+ * @returns how many marks were added or raised
  */
-export function mergeStores(target: Database, source: Database): Merged {
+export function mergeStores(target: Database, source: Database): number {
   /** Runs `change` on the target for each row that `query` finds in the source. Returns the changed rows. */
   const copy = (query: string, change: string) => {
     const statement = target.prepare(change)
@@ -27,26 +23,43 @@ export function mergeStores(target: Database, source: Database): Merged {
   }
 
   return target.transaction(() => {
+    copy('SELECT key FROM sealing_key', COPY_KEY)
     // These compare with the target's marks before they rise.
-    const ties = copy('SELECT scope, generation, number, spent_by FROM marks', SPEND_EQUAL_MARK)
-    const sealed = copy(`SELECT leases.* FROM ${LIVE_LEASES} WHERE sealed`, COPY_LEASE)
-    copy(`SELECT leases.* FROM ${LIVE_LEASES} WHERE NOT sealed`, COPY_LEASE)
-
-    const marks = copy('SELECT * FROM marks', RAISE_MARK)
+    copy('SELECT scope, generation, number, spent_by FROM marks', SPEND_EQUAL_MARK)
+    copy(`SELECT leases.* FROM ${LIVE_LEASES}`, COPY_LEASE)
+    if (keyOf(source) !== undefined && keyOf(source) !== keyOf(target)) {
+      target.exec(CREATE_IMPORTED_KEYS)
+      copy(`SELECT leases.*, key FROM ${LIVE_LEASES}, sealing_key WHERE sealed`, IMPORT_KEY)
+    }
     copy('SELECT * FROM left_behind', KEEP_OLDEST_WRITE)
     copy('SELECT about FROM earlier_runs', COPY_RUN)
-
-    // A store has one key. The target's stays if a lease needs it, or if it tells two holders of a token apart.
-    const allSealed = valueOf(target, `SELECT count(*) FROM ${LIVE_LEASES} WHERE sealed`)
-    if (sealed > 0 && sealed === allSealed && ties === 0) target.exec('DELETE FROM sealing_key')
-    copy('SELECT key FROM sealing_key', COPY_KEY)
-    const isSameKey = valueOf(target, READ_KEY) === valueOf(source, READ_KEY)
-    return { marks, invalidSeals: isSameKey ? 0 : sealed }
+    return copy('SELECT * FROM marks', RAISE_MARK)
   })()
 }
 
-function valueOf(db: Database, query: string): unknown {
-  return db.prepare(query).pluck().get()
+/** By scope: the token of a merged lease, and the key of the store that sealed it. */
+export type ImportedKeys = ReadonlyMap<string, { readonly token: Token; readonly key: Uint8Array }>
+
+/** Leaves out the leases that have ended, as all have after a restore. */
+export function readImportedKeys(db: Database): ImportedKeys {
+  const table = db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'imported_keys'").get()
+  if (table === undefined) return new Map()
+  const rows = db
+    .prepare<[], { scope: string; generation: bigint; number: bigint; key: Uint8Array }>(
+      'SELECT scope, generation, number, key FROM imported_keys JOIN leases USING (scope, id)',
+    )
+    .safeIntegers()
+    .all()
+  return new Map(
+    rows.map(({ scope, generation, number, key }) => [
+      scope,
+      { token: joinToken(generation, number), key },
+    ]),
+  )
+}
+
+function keyOf(db: Database): unknown {
+  return db.prepare('SELECT hex(key) FROM sealing_key').pluck().get()
 }
 
 const LIVE_LEASES = 'leases JOIN marks USING (scope, generation, number)'
@@ -79,4 +92,15 @@ const COPY_RUN = `
   SELECT $about WHERE NOT EXISTS (SELECT 1 FROM earlier_runs WHERE about IS $about)`
 
 const COPY_KEY = 'INSERT INTO sealing_key SELECT $key WHERE NOT EXISTS (SELECT 1 FROM sealing_key)'
-const READ_KEY = 'SELECT hex(key) FROM sealing_key'
+
+/** Only a merge of two keys creates this table. Earlier releases ignore it, so the schema version stays. */
+const CREATE_IMPORTED_KEYS = `
+  CREATE TABLE IF NOT EXISTS imported_keys (
+    scope TEXT NOT NULL PRIMARY KEY,
+    id TEXT NOT NULL,
+    key BLOB NOT NULL
+  ) STRICT, WITHOUT ROWID`
+
+const IMPORT_KEY = `
+  INSERT OR REPLACE INTO imported_keys (scope, id, key)
+  SELECT scope, id, $key FROM leases WHERE scope = $scope AND id = $id`

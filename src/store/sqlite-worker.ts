@@ -13,6 +13,7 @@ import {
 import { backUp } from './sqlite-backup.ts'
 import { checkpoint, explain, reserveWal, type OpenedFile } from './sqlite-file.ts'
 import { locateStore, openLocated } from './sqlite-location.ts'
+import { readImportedKeys, type ImportedKeys } from './sqlite-merge.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
 
@@ -74,7 +75,10 @@ export type ToThread =
   | { readonly ask: 'close'; readonly about: undefined }
 
 export type FromThread =
-  | ({ readonly say: 'opened' } & Pick<OpenedFile, 'created' | 'earlier' | 'warning'>)
+  | ({ readonly say: 'opened'; readonly importedKeys: ImportedKeys } & Pick<
+      OpenedFile,
+      'created' | 'earlier' | 'warning'
+    >)
   /** `mayPass`: only the disk is at fault. */
   | { readonly say: 'refused'; readonly why: string; readonly mayPass: boolean }
   | { readonly say: 'answered'; readonly answer: Answers[keyof Answers] }
@@ -445,7 +449,7 @@ async function run(port: MessagePort, { path, create }: StoreFile): Promise<void
     }
   })
   const { created, earlier, warning } = opened
-  tell({ say: 'opened', created, earlier, warning })
+  tell({ say: 'opened', created, earlier, warning, importedKeys: readImportedKeys(opened.db) })
   // The process goes on with its start meanwhile.
   reserveWal(opened.path)
 }

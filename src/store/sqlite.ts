@@ -1,4 +1,5 @@
 import type { Worker } from 'node:worker_threads'
+import type { Token } from '../token.ts'
 import {
   DiskError,
   StoreError,
@@ -42,6 +43,7 @@ export class SqliteEngine implements EmbeddedEngine {
   readonly maxRaises = 1000
   /** The store is new and has no marks. */
   readonly created: boolean
+  readonly #importedKeys: Opened['importedKeys']
   readonly #thread: Worker
   readonly #events: StoreEvents
   readonly #waiting: Waiting[] = []
@@ -84,6 +86,7 @@ export class SqliteEngine implements EmbeddedEngine {
   private constructor(thread: Worker, opened: Opened, events: StoreEvents) {
     this.created = opened.created
     this.#earlier = opened.earlier
+    this.#importedKeys = opened.importedKeys
     this.#thread = thread
     this.#events = events
     if (opened.warning !== undefined) events.warned(opened.warning)
@@ -155,6 +158,11 @@ export class SqliteEngine implements EmbeddedEngine {
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
     return Buffer.from(await this.#ask('sealingKey', fresh))
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    const imported = this.#importedKeys.get(scope)
+    return imported?.token === token ? Buffer.from(imported.key) : undefined
   }
 
   count(): Promise<number> {

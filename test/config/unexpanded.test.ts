@@ -103,6 +103,7 @@ test('a store under such a name is used with a warning, but an empty folder is n
   const messages = proxy.events('config_warning').map(({ msg }) => String(msg))
   assert.match(messages.join(), /\$\{STATE\}\. It is taken literally/)
   for (const source of sourcesOf(folder)) assert.deepEqual(load(source), { ok: true, messages })
+  assert.equal(run(root, 'check', `--data=${folder}`).stderr, `fencing-proxy: ${messages.join()}\n`)
   assert.equal(run(root, 'backup', 'a.db', '--data=${STATE}').status, 0)
   assert.match(run(root, 'backup', '$(date).db', '--data=${STATE}').stderr, /unexpanded command/)
 })

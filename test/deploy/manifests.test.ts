@@ -71,7 +71,10 @@ for (const file of [
 test('the manual shows the annotations of the Deployment with three replicas', () => {
   const ours = (text: string) =>
     text.match(/^ *fencing-proxy\.io\/.*$/gm)?.map((line) => line.trim())
-  assert.deepEqual(ours(readFileSync('docs/kubernetes.md', 'utf8')), ours(read('annotated-deployment.yaml')))
+  assert.deepEqual(
+    ours(readFileSync('docs/kubernetes.md', 'utf8')),
+    ours(read('annotated-deployment.yaml')),
+  )
 })
 
 test('the commands of the documents name the container that the StatefulSet has', () => {

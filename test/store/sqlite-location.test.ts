@@ -40,7 +40,8 @@ async function volume(inRoot?: Fill, inFolder?: Fill, { clean = true, name = 'vo
 const marks =
   (all: Record<string, bigint>, spentBy?: string): Fill =>
   async (store) => {
-    for (const [scope, mark] of Object.entries(all)) await store.raise(scope, mark as Token, { spentBy })
+    for (const [scope, mark] of Object.entries(all))
+      await store.raise(scope, mark as Token, { spentBy })
   }
 
 const keyOf = (name: string) => Buffer.alloc(32, name)
@@ -102,14 +103,12 @@ test('a lease follows its mark, and a token that both have issued keeps one hold
     ['root1', 'folder2', 'folder3'],
   )
   assert.deepEqual(await store.engine.sealingKey(keyOf('new')), keyOf('folder'))
-  assert.match(warning, /different sealing keys, so the holders of 1 /)
-})
+  assert.match(warning, /merged the earlier store/)
+  await store.close(true)
 
-test('the sealing key of the root stays if nothing needs the other', async () => {
-  for (const inFolder of [undefined, leases('folder'), leases('folder', 'a')]) {
-    const { path } = await volume(leases('root', 'a', 'a'), inFolder)
-    assert.deepEqual(await (await open(path)).engine.sealingKey(keyOf('new')), keyOf('root'))
-  }
+  const { engine } = await open(path)
+  assert.deepEqual(engine.importedKey?.('a', token('2')), keyOf('root'))
+  for (const scope of 'abc') assert.equal(engine.importedKey?.(scope, token('1')), undefined)
 })
 
 test('the writes that either store left in flight still settle', async () => {

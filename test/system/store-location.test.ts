@@ -131,7 +131,7 @@ for (const [kind, cli] of Object.entries({ unsealed: FIRST, sealed: SECOND })) {
     const inFolder = await leaseFrom(await start(SECOND, secondPod), '/jobs/2')
     const current = await start(CLI, currentPod)
     assert.equal(await put(current, 2, inFolder.token), 200)
-    assert.equal(await put(current, 1, inRoot.token), kind === 'sealed' ? 403 : 200)
+    assert.equal(await put(current, 1, inRoot.token), 200)
     assert.equal((await acquire(current.port, { scope: '/jobs/1', holder: 'b' })).status, 409)
     const renewed = JSON.parse((await renew(current.port, inRoot.lease)).body) as Leased
     assert.equal(await put(current, 1, renewed.token), 200)
