@@ -71,10 +71,8 @@ for (const file of [
 test('the manual shows the annotations of the Deployment with three replicas', () => {
   const ours = (text: string) =>
     text.match(/^ *fencing-proxy\.io\/.*$/gm)?.map((line) => line.trim())
-  assert.deepEqual(
-    ours(readFileSync('docs/kubernetes.md', 'utf8')),
-    ours(read('annotated-deployment.yaml')),
-  )
+  const blocks = readFileSync('docs/kubernetes.md', 'utf8').split('```')
+  assert.deepEqual(blocks.map(ours).find(Boolean), ours(read('annotated-deployment.yaml')))
 })
 
 test('the commands of the documents name the container that the StatefulSet has', () => {
