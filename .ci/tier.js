@@ -9,7 +9,8 @@ const ALSO_ON_NEWEST = /^test\/(backend|proxy|http)\b|\/barrier\.test/
 /** In this file, the test runner of Node 20 sometimes uses memory that it has freed (AsyncWrap::WeakCallback). */
 const ONLY_ON_NEWEST = /\/store\/(etcd\/)?etcd\.test/
 /** These start first, and the others by size, so that no long file runs alone at the end. */
-const SLOW = /torture|model|hostile|known-bad|bench|demo|recipes|packages|etcd|postgres|doors|unix/
+const SLOW =
+  /torture|model|hostile|known-bad|bench|demo|recipes|packages|etcd|postgres|client\/|unclean/
 
 const CHECKS = [
   { name: 'lint', command: ['npx', 'eslint', '.'] },
@@ -21,6 +22,7 @@ const isSystem = (file) => file.startsWith('test/system/')
 
 const [tier, ...filters] = process.argv.slice(2)
 if (!/^\d+$/.test(process.env.TEST_SEED ?? '1')) refuse('TEST_SEED must be a whole number.')
+process.env.TEST_TIER = tier
 
 const totals = { tests: 0, pass: 0, fail: 0, cancelled: 0, skipped: 0 }
 const failed = []

@@ -8,16 +8,20 @@ import { accessSync, constants } from 'node:fs'
  */
 export function lacking(files: readonly string[], packages: string): string | false {
   const missing = files.filter((file) => !isReadable(file))
-  if (missing.length === 0) return false
-  return skipReason(`${missing.join(' and ')} not found: apt-get install ${packages}`)
+  return skipReason(
+    missing.length > 0 && `${missing.join(' and ')} not found: apt-get install ${packages}`,
+  )
 }
 
 /**
  * Returns the reason to skip a test that this machine cannot run.
  *
- * @throws under CI=true, unless `reason` is false.
+ * @throws under CI=true, unless `reason` is false. Always under `npm test`, so that a test in the wrong tier also
+ * fails on a machine that has everything.
  */
 export function skipReason(reason: string | false): string | false {
+  if (process.env['TEST_TIER'] === 'node')
+    throw new Error('A test that needs more than Node belongs in test/system/.')
   if (reason !== false && process.env['CI'] === 'true') throw new Error(reason)
   return reason
 }
