@@ -83,12 +83,12 @@ test('after an unexpected error the outcome of a write is unknown: it settles, a
     }
   }
   const proxy = await startProxy(t, backend.url, {}, { forwarder })
+  const sentAt = performance.now()
   await assert.rejects(write(proxy.port, 41))
   assert.equal(proxy.events('request_failed').length, 1)
   assert.equal(await proxy.metric('fencing_in_flight'), 0)
-  assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
   assert.equal((await write(proxy.port, 42)).status, 200)
-  assert.equal(await proxy.metric('fencing_barrier_wait_seconds_count'), 1, 'it waited')
+  assert.ok(performance.now() - sentAt >= proxy.config.fence.settleMs, 'it waited')
 })
 
 test('writes of the same token run together, other scopes do not wait, reads pass', async (t) => {

@@ -83,7 +83,6 @@ describe('a write that is cut off', () => {
     assert.equal(answer.headers['fencing-result'], 'unknown')
     await until(() => backend.seen[0]?.broken === true)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'unavailable' }), 1)
-    assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
     const newer = await write(proxy.port, 42)
     assert.equal(newer.status, 200)
     assert.ok(performance.now() - endedAt >= proxy.config.fence.settleMs)

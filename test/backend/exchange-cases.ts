@@ -306,7 +306,7 @@ function cutShort(bytes: string, version: string): ExchangeCase {
     const { url } = await startRawBackend(t, (socket) =>
       socket.once('data', () => socket.end(bytes)),
     )
-    const proxy = await start(t, url)
+    const proxy = await start(t, url, { fence: { settleMs: 60_000 } })
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0').replace('HTTP/1.1', `HTTP/${version}`))
     await until(() => client.closed)

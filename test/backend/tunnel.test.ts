@@ -230,7 +230,7 @@ describe('a WebSocket', () => {
         ),
       ),
     )
-    const proxy = await startProxy(t, url)
+    const proxy = await startProxy(t, url, { fence: { settleMs: 60_000 } })
     const client = await connect(t, proxy.port)
     client.send(handshake(41))
     await answered(client)
@@ -293,7 +293,7 @@ describe('an upgrade that fails', () => {
     const { url, sockets } = await startRawBackend(t, (socket) =>
       socket.once('data', () => socket.resetAndDestroy()),
     )
-    const proxy = await startProxy(t, url)
+    const proxy = await startProxy(t, url, { fence: { settleMs: 60_000 } })
     const answer = await open(t, proxy.port, 41)
     assert.deepEqual([answer.status, answer.headers['fencing-result']], [502, 'unknown'])
     assert.equal(sockets.length, 1)
