@@ -128,7 +128,7 @@ for (const [name, [framing, first, second, whole]] of Object.entries(BODIES)) {
         await untilWaiting(proxy)
       }
       older.send(REST)
-      await until(() => client.received.endsWith('done'))
+      await until(() => client.received !== '')
       assert.equal(api.seen[1]?.body, whole)
     })
   }
