@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import { test } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { createForwarder } from '../src/backend/forward.ts'
 import type { Builders } from '../src/serve.ts'
 import {
@@ -159,16 +160,16 @@ test('a newer owner overtakes a write whose small body is not whole: 409 superse
 
 test('a client that stops sending before its small body is whole: 408 after clientTimeout, nothing settles', async (t) => {
   const backend = await startBackend(t)
-  const overrides = { clientTimeoutMs: 300, fence: { settleMs: 60_000 } }
+  const overrides = { clientTimeoutMs: 2_000, fence: { settleMs: 60_000 } }
   const proxy = await startProxy(t, backend.url, overrides)
   const client = await connect(t, proxy.port)
   const started = performance.now()
   client.send(head(41, SMALL) + 'only')
-  await until(() => performance.now() - started > 200)
+  await delay(250)
   // clientTimeout applies between two reads, not to the whole body.
   client.send(' this')
   await until(() => client.received.includes('\r\n\r\n'))
-  assert.ok(performance.now() - started >= 500)
+  assert.ok(performance.now() - started >= 2_200)
   assert.match(
     client.received,
     /^HTTP\/1\.1 408 [^]*Fencing-Result: incomplete\r[^]*Nothing was forwarded/,
@@ -456,8 +457,7 @@ for (const [name, length] of Object.entries({ small: SMALL, large: LARGE })) {
     const client = await connect(t, proxy.port)
     client.send(head(41, length))
     await until(inFlight(proxy, 1))
-    const since = performance.now()
-    await until(() => performance.now() - since > 2 * responseTimeoutMs)
+    await delay(2 * responseTimeoutMs)
     assert.equal(client.received, '', 'the client has clientTimeout')
     client.send('x'.repeat(Number(/\d+/.exec(length))))
     await until(() => client.received.includes('\r\n\r\n'))

@@ -12,8 +12,21 @@ import { createKnownBad } from './known-bad.ts'
  * to fail here. That proves that the hazards are real, and that the tests would notice them.
  */
 
-const knownBad: Start = (t, url, overrides) =>
-  startProxy(t, url, { ...overrides, shutdownTimeoutMs: 100 }, { forwarder: createKnownBad })
+const starts: Promise<unknown>[] = []
+
+/** Waits for the proxies of the other cases too: their starts would use up the timeouts of this one. */
+const knownBad: Start = async (t, url, overrides) => {
+  const start = startProxy(
+    t,
+    url,
+    { ...overrides, shutdownTimeoutMs: 100 },
+    { forwarder: createKnownBad },
+  )
+  starts.push(start)
+  const proxy = await start
+  await Promise.allSettled(starts)
+  return proxy
+}
 
 /** The barrier never opens, so a newer owner waits until it times out. */
 const KEPT_OUT = /503 !== 200/
