@@ -27,6 +27,7 @@ RUN npm ci --ignore-scripts --no-audit --no-fund \
     && npm_config_nodedir=/usr/local npm run build-release
 COPY tsconfig.json LICENSE ./
 COPY src ./src
+COPY deploy/release/bundle.js ./deploy/release/
 RUN npm run build
 # Gather what runs. The program is a few files. Only SQLite stays a package, because it is compiled. The
 # image has no `env`, which would look for Node.js.

@@ -1,9 +1,9 @@
 import tseslint from 'typescript-eslint'
 
 export default tseslint.config(
-  { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd_pb.ts'] },
+  { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd/etcd_pb.ts'] },
   {
-    files: ['src/**/*.{ts,tsx}', 'test/**/*.ts'],
+    files: ['src/**/*.{ts,tsx}', 'test/**/*.ts', 'deploy/**/*.ts'],
     extends: [tseslint.configs.strictTypeChecked],
     languageOptions: { parserOptions: { project: './test/tsconfig.json' } },
     rules: {
@@ -18,8 +18,8 @@ export default tseslint.config(
   },
   {
     // The page runs in browsers.
-    files: ['src/page/**/*.{ts,tsx}'],
-    languageOptions: { parserOptions: { project: './src/page/tsconfig.json' } },
+    files: ['src/admin/ui/**/*.{ts,tsx}'],
+    languageOptions: { parserOptions: { project: './src/admin/ui/tsconfig.json' } },
   },
   {
     // node:test's describe/test return promises that the runner itself awaits.

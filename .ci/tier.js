@@ -5,7 +5,7 @@ import { stripVTControlCharacters } from 'node:util'
 import { runJobs } from './jobs.js'
 
 /** These depend on details of Node's HTTP and sockets, so the system tier repeats them on the newest Node. */
-const ALSO_ON_NEWEST = /^test\/(backend|proxy|http)\b|\/barrier\.test/
+const ALSO_ON_NEWEST = /^test\/(proxy|http)\//
 /** In this file, the test runner of Node 20 sometimes uses memory that it has freed (AsyncWrap::WeakCallback). */
 const ONLY_ON_NEWEST = /\/store\/(etcd\/)?etcd\.test/
 /** These start first, and the others by size, so that no long file runs alone at the end. */

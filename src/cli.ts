@@ -1,10 +1,10 @@
 #!/usr/bin/env node
-/** The entry point. Handles signals and exit codes; `cli/program.ts` defines the commands. */
+/** The entry point. Handles signals and exit codes; `src/cli/program.ts` defines the commands. */
 import { constants } from 'node:os'
 import { isatty } from 'node:tty'
 import type { Hooks, Host } from './cli/host.ts'
-import { originOf } from './failure.ts'
-import { startStoreThread } from './store/sqlite-thread.ts'
+import { originOf } from './telemetry/failure.ts'
+import { startStoreThread } from './store/sqlite/thread.ts'
 
 const EXIT_CODES = {
   clean: 0,

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { isIPv4 } from 'node:net'
-import { Fields } from '../request/fields.ts'
-import { authorityOf } from '../request/target.ts'
+import { Fields } from '../http/headers.ts'
+import { authorityOf } from '../http/target.ts'
 
 /**
  * Whether a request comes from this machine itself (or from the Pod, or through a forwarded port).

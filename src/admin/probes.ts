@@ -1,9 +1,9 @@
-import { logFailure } from '../failure.ts'
-import type { Log } from '../log.ts'
-import type { Metrics } from '../metrics.ts'
-import type { Replica } from '../replica.ts'
+import { logFailure } from '../telemetry/failure.ts'
+import type { Log } from '../base/log.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+import type { Replica } from '../fence/replica/replica.ts'
 import type { EmbeddedEngine, Engine } from '../store/store.ts'
-import type { Marks } from './marks.ts'
+import type { Marks } from './queries/marks.ts'
 import type { Problem } from './views.ts'
 
 export interface ProbeParts {

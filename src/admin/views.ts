@@ -2,7 +2,7 @@
  * What the admin port and the admin socket answer, as JSON. The commands and the page read it. All times are
  * in ISO 8601, by the clock of the machine that answers.
  */
-import type { HistoryEntry } from '../history/history.ts'
+import type { HistoryEntry } from '../telemetry/history/history.ts'
 
 /** `GET /scopes`: a page of all scopes that have a mark, in the order of their names. */
 export interface ScopeList {

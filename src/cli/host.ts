@@ -1,4 +1,4 @@
-/** What commands need from the process. `cli.ts` implements it, and owns the signals and exit codes. */
+/** What commands need from the process. `src/cli.ts` implements it, and owns the signals and exit codes. */
 export interface Host {
   /** Resolves with the first signal that asks for a stop. */
   readonly stopSignal: Promise<NodeJS.Signals>

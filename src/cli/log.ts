@@ -1,4 +1,4 @@
-import { stdoutLog, type Log } from '../log.ts'
+import { stdoutLog, type Log } from '../base/log.ts'
 import type { Host } from './host.ts'
 
 /** Opens the log on standard output. It is flushed when the process exits. */

@@ -1,6 +1,6 @@
 /** Defines the command line. A command loads its code when it starts, so that it does not pay for the others. */
 import { Command, CommanderError } from 'commander'
-import { version } from '../version.ts'
+import { version } from '../base/version.ts'
 import type { Host } from './host.ts'
 import { withSettings, type SettingFlags } from './settings.ts'
 

@@ -1,7 +1,7 @@
 /** The configuration flags that `serve` and `check` share, and how commands report configuration errors. */
 import type { Command } from 'commander'
 import { loadConfig, type Config, type Loaded } from '../config/config.ts'
-import { formatMistake, MISSING, type Mistake } from '../config/mistake.ts'
+import { formatMistake, MISSING, type Mistake } from '../config/errors.ts'
 import type { Flags } from '../config/sources.ts'
 import type { Host } from './host.ts'
 

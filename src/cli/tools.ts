@@ -3,11 +3,11 @@ import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import type { Command } from 'commander'
-import { addConsoleCommands } from '../console/command.ts'
-import { addInjectCommand } from '../inject/command.ts'
-import type { RunningWebhook } from '../inject/webhook.ts'
-import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from '../store/command.ts'
-import { version } from '../version.ts'
+import { addConsoleCommands } from './commands/admin.ts'
+import { addInjectCommand } from './commands/inject.ts'
+import type { RunningWebhook } from '../kubernetes/webhook.ts'
+import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from './commands/store.ts'
+import { version } from '../base/version.ts'
 import type { Host } from './host.ts'
 import { openLog } from './log.ts'
 import { loadStoreSettings } from './settings.ts'
@@ -70,7 +70,7 @@ async function serveInjector(
   try {
     webhook = await start
   } catch (error) {
-    const { WebhookStartError } = await import('../inject/webhook.ts')
+    const { WebhookStartError } = await import('../kubernetes/webhook.ts')
     if (!(error instanceof WebhookStartError)) throw error
     return exit('failed', error.message)
   }

@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { $ZodArray, $ZodDiscriminatedUnion, $ZodObject } from 'zod/v4/core'
-import { formatDuration, MAX_DURATION_MS } from './duration.ts'
+import { formatDuration, MAX_DURATION_MS } from '../base/duration.ts'
 import {
   address,
   addressOrIp,
@@ -26,8 +26,8 @@ import {
   report,
   socketPathIn,
   yesOrNo,
-} from './kinds.ts'
-import { describeFound, formatPath, nearest, type Mistake } from './mistake.ts'
+} from './values.ts'
+import { describeFound, formatPath, nearest, type Mistake } from './errors.ts'
 import { FIELD_NAME, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'

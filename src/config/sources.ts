@@ -6,8 +6,8 @@
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { LineCounter, isNode, parseDocument, type Document } from 'yaml'
-import { describeFound, formatPath, nearest, type Mistake } from './mistake.ts'
-import { slipOf, tellable } from './slip.ts'
+import { describeFound, formatPath, nearest, type Mistake } from './errors.ts'
+import { slipOf, tellable } from './yaml-errors.ts'
 import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 
 export interface Sources {

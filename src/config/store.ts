@@ -1,6 +1,6 @@
 /** The section `store` of the configuration: which store keeps the marks, and how to reach it. */
 import * as z from 'zod'
-import { duration, file, list, mapping, origin, report, yesOrNo } from './kinds.ts'
+import { duration, file, list, mapping, origin, report, yesOrNo } from './values.ts'
 import { parameterErrors } from './postgres-parameters.ts'
 import { isPostgresUrl, parsePostgresUrl, withoutPassword } from './postgres-url.ts'
 import { clientTls } from './tls.ts'

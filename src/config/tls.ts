@@ -1,6 +1,6 @@
 /** Certificates and keys, by the paths of their files (PEM). */
 import * as z from 'zod'
-import { file, mapping, report } from './kinds.ts'
+import { file, mapping, report } from './values.ts'
 
 const SERVER_NAME = "must be the name in the server's certificate"
 

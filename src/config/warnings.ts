@@ -1,7 +1,7 @@
 /** Settings that are valid, but probably not what the user meant. */
 import { dirname, resolve } from 'node:path'
 import type { Config } from './config.ts'
-import { formatDuration } from './duration.ts'
+import { formatDuration } from '../base/duration.ts'
 import { findPlaceholder, pathWarning, scopeWarning } from './placeholders.ts'
 import { longestWaitMs } from './settle.ts'
 import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'

@@ -1,5 +1,5 @@
 import type { LeaseRow } from '../store/store.ts'
-import type { Token } from '../token.ts'
+import type { Token } from '../base/token.ts'
 
 /**
  * The rules of leases: who holds a scope, who waits for it, and when that changes. They are pure

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
-import type { Clock } from '../clock.ts'
-import type { Fence, Granted } from '../fence.ts'
-import { Write, type InFlight, type Turn } from '../inflight.ts'
-import type { Leader, Replica } from '../replica.ts'
+import type { Clock } from '../base/clock.ts'
+import type { Fence, Granted } from '../fence/fence.ts'
+import { Write, type InFlight, type Turn } from '../fence/barrier.ts'
+import type { Leader, Replica } from '../fence/replica/replica.ts'
 import { StoreError, type LeaseRow } from '../store/store.ts'
-import { nextToken, type Token } from '../token.ts'
+import { nextToken, type Token } from '../base/token.ts'
 import {
   NOBODY,
   SHORT_MS,

@@ -1,9 +1,9 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { ServerTls } from '../net/certificate.ts'
-import { ReplicaAgent } from '../net/replica-agent.ts'
-import type { RefusalLog } from '../refusal-log.ts'
-import type { Replica } from '../replica.ts'
-import type { Seals } from '../seal.ts'
+import type { ServerTls } from '../http/net/certificate.ts'
+import { ReplicaAgent } from '../http/net/replica-agent.ts'
+import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { Replica } from '../fence/replica/replica.ts'
+import type { Seals } from '../fence/seal.ts'
 
 /**
  * Says that a replica has passed the request on. It is then answered or refused, and never passed on

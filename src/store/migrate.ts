@@ -1,6 +1,6 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { formatDuration } from '../config/duration.ts'
+import { formatDuration } from '../base/duration.ts'
 import {
   StoreError,
   type Commit,

@@ -1,9 +1,9 @@
 import { preloadSqliteDriver } from '../base/sqlite-driver.ts'
 import type { Config } from '../config/config.ts'
-import { LateEngine, openOrWait } from './late.ts'
+import { LateEngine, openOrWait } from './sqlite/deferred.ts'
 import type { Engine, SharedEngine, StoreEvents } from './store.ts'
-import { SqliteEngine } from './sqlite.ts'
-import { dismissStoreThread } from './sqlite-thread.ts'
+import { SqliteEngine } from './sqlite/sqlite.ts'
+import { dismissStoreThread } from './sqlite/thread.ts'
 
 export type SharedStore = Exclude<Config['store'], { type: 'sqlite' }>
 
@@ -36,9 +36,9 @@ export async function openStore(
 /** Opens a store that replicas share. It connects when it is needed. Its client is loaded only here. */
 export async function openShared(config: SharedStore, events: StoreEvents): Promise<SharedEngine> {
   if (config.type === 'postgres') {
-    const { openPostgres } = await import('./postgres.ts')
+    const { openPostgres } = await import('./postgres/postgres.ts')
     return openPostgres(config, events)
   }
-  const { openEtcd } = await import('./etcd.ts')
+  const { openEtcd } = await import('./etcd/etcd.ts')
   return openEtcd(config, events)
 }

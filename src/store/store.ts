@@ -1,7 +1,7 @@
-import type { Token } from '../token.ts'
+import type { Token } from '../base/token.ts'
 
 /**
- * What replicas share: a durable record with one transaction, `commit`, and a bell. `replica.ts` is
+ * What replicas share: a durable record with one transaction, `commit`, and a bell. `src/fence/replica/replica.ts` is
  * its only user, and holds the protocol that stands over it.
  *
  * Words: a session is one run of one replica. It numbers its commits. A presence says which writes of

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import http from 'node:http'
 import path from 'node:path'
 import type { Problem } from '../../src/admin/views.ts'
-import { request, type Answer, type TestProxy } from '../harness.ts'
+import { request, type Answer, type TestProxy } from '../support/harness.ts'
 
 /** Requests as an operator's tools send them. */
 

@@ -7,13 +7,13 @@ import {
   digestOf,
   newId,
   questionWords,
-} from '../../src/admin/replica-door.ts'
+} from '../../src/admin/peers/endpoint.ts'
 import type { Overview, Raised, ScopeList, ScopeView } from '../../src/admin/views.ts'
-import { monotonicClock } from '../../src/clock.ts'
-import { Seals } from '../../src/seal.ts'
-import { MemoryEngine } from '../../src/store/memory-engine.ts'
-import { withCalls } from '../engine.ts'
-import { listenOn, request, startBackend, startProxy, until, write, type Overrides } from '../harness.ts' // prettier-ignore
+import { monotonicClock } from '../../src/base/clock.ts'
+import { Seals } from '../../src/fence/seal.ts'
+import { MemoryEngine } from '../../src/store/memory.ts'
+import { withCalls } from '../support/store.ts'
+import { listenOn, request, startBackend, startProxy, until, write, type Overrides } from '../support/harness.ts' // prettier-ignore
 import { leased, lookUp } from '../lease/asks.ts'
 import { knock, look, refused, told } from './ask.ts'
 

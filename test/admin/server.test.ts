@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { get } from 'node:http'
 import { networkInterfaces } from 'node:os'
 import { describe, test, type TestContext } from 'node:test'
-import { REFUSALS } from '../../src/answer.ts'
+import { REFUSALS } from '../../src/http/problems.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import {
   connect,
@@ -13,7 +13,7 @@ import {
   until,
   write,
   type Answer,
-} from '../harness.ts'
+} from '../support/harness.ts'
 
 /** The admin port, as an operator and a scraper see it. */
 

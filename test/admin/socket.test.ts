@@ -4,7 +4,7 @@ import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import type { Raised, Reloaded, ScopeView } from '../../src/admin/views.ts'
-import { withEngine } from '../engine.ts'
+import { withEngine } from '../support/store.ts'
 import {
   connect,
   request,
@@ -14,9 +14,9 @@ import {
   until,
   write,
   type Overrides,
-} from '../harness.ts'
+} from '../support/harness.ts'
 import { acquire, leased } from '../lease/asks.ts'
-import { startProgram } from '../program.ts'
+import { startProgram } from '../support/program.ts'
 import { knock, look, refused, told } from './ask.ts'
 
 /** The admin socket, and what only it can do. */

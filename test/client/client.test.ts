@@ -16,7 +16,7 @@ import {
   type Lease,
   type LossReason,
 } from '../../src/client/client.ts'
-import { freePort } from '../free-port.ts'
+import { freePort } from '../support/free-port.ts'
 import {
   gate,
   request,
@@ -27,7 +27,7 @@ import {
   type Backend,
   type Seen,
   type TestProxy,
-} from '../harness.ts'
+} from '../support/harness.ts'
 import { numberOf } from '../lease/asks.ts'
 import { startRelay, type Relay } from './relay.ts'
 

@@ -4,8 +4,8 @@ import { mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from
 import { createRequire } from 'node:module'
 import path from 'node:path'
 import { describe, test } from 'node:test'
-import { temporaryFolder } from '../harness.ts'
-import { layOutClient } from '../release/packages.ts'
+import { temporaryFolder } from '../support/harness.ts'
+import { layOutClient } from '../../deploy/release/packages.ts'
 
 /** The library as users get it: `fencing-proxy-client`, with its types, for Node and browsers. */
 

@@ -8,11 +8,11 @@ import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { FencingClient, LeaseLostError, LeaseUnavailableError } from '../../src/client/client.ts'
-import { freePort } from '../free-port.ts'
-import { startBackend, startProxy, temporaryFolder, until } from '../harness.ts'
+import { freePort } from '../support/free-port.ts'
+import { startBackend, startProxy, temporaryFolder, until } from '../support/harness.ts'
 import { numberOf } from '../lease/asks.ts'
-import { pause } from '../pause.ts'
-import { startProgram } from '../program.ts'
+import { pause } from '../support/pause.ts'
+import { startProgram } from '../support/program.ts'
 
 /** Processes that are paused and killed. */
 

@@ -1,6 +1,6 @@
 import net from 'node:net'
 import type { TestContext } from 'node:test'
-import { listenOn } from '../harness.ts'
+import { listenOn } from '../support/harness.ts'
 
 /** The network between a client and its sidecar, which can lose answers. */
 export interface Relay {

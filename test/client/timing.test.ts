@@ -9,7 +9,7 @@ import {
   retryAfterMs,
   waitsOf,
 } from '../../src/client/timing.ts'
-import { MAX_DURATION_MS, formatDuration } from '../../src/config/duration.ts'
+import { MAX_DURATION_MS, formatDuration } from '../../src/base/duration.ts'
 
 const ttl = fc.integer({ min: 1, max: MAX_DURATION_MS })
 const random = fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true })

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { checkWarnings } from '../../src/check.ts'
+import { checkWarnings } from '../../src/cli/output/check.ts'
 import { loadConfig } from '../../src/config/config.ts'
-import { formatMistake } from '../../src/config/mistake.ts'
+import { formatMistake } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
-import { runInject, runInjectCheck } from '../../src/inject/run.ts'
-import { startBackend } from '../harness.ts'
-import { INJECTOR, podOf } from '../inject/samples.ts'
-import { startProgram } from '../program.ts'
+import { runInject, runInjectCheck } from '../../src/cli/commands/inject-run.ts'
+import { startBackend } from '../support/harness.ts'
+import { INJECTOR, podOf } from '../kubernetes/inject/samples.ts'
+import { startProgram } from '../support/program.ts'
 
 /** The warnings about a configuration, or its errors. */
 async function messagesOf({ env, flags = {}, ...file }: Partial<Sources>): Promise<string[]> {

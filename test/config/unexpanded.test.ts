@@ -4,12 +4,12 @@ import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { test } from 'node:test'
 import { loadConfig } from '../../src/config/config.ts'
-import { formatMistake } from '../../src/config/mistake.ts'
+import { formatMistake } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { configWarnings } from '../../src/config/warnings.ts'
-import { CLI } from '../built.ts'
-import { startBackend, temporaryFolder, until, write } from '../harness.ts'
-import { startProgram } from '../program.ts'
+import { CLI } from '../support/built.ts'
+import { startBackend, temporaryFolder, until, write } from '../support/harness.ts'
+import { startProgram } from '../support/program.ts'
 
 const ENV = { FENCING_PROXY_UPSTREAM_URL: 'http://127.0.0.1:9', FENCING_PROXY_SCOPE: '/{job}' }
 

@@ -1,5 +1,5 @@
-import type { Pod } from '../../src/inject/pod.ts'
-import { KEYS, WRITTEN } from '../../src/inject/settings.ts'
+import type { Pod } from '../../src/kubernetes/model/pod.ts'
+import { KEYS, WRITTEN } from '../../src/kubernetes/inject/settings.ts'
 
 export const podWith = (
   annotations?: Record<string, string>,

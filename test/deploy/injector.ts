@@ -6,9 +6,9 @@ import https from 'node:https'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import type { TestContext } from 'node:test'
-import { portOf, until } from '../harness.ts'
+import { portOf, until } from '../support/harness.ts'
 import { at, ofKind, type KubernetesObject } from './objects.ts'
-import { CLI } from '../built.ts'
+import { CLI } from '../support/built.ts'
 
 /** The injector, as a process on this machine. */
 export interface Injector {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import { test } from 'node:test'
-import { runInject, runInjectCheck } from '../../src/inject/run.ts'
+import { runInject, runInjectCheck } from '../../src/cli/commands/inject-run.ts'
 import { at, ofKind, readObjects } from './objects.ts'
 import { assertValid } from './schema.ts'
 
-/** Tests the manifests in deploy/kubernetes. deploy.test.ts tests the arguments in them. */
+/** Tests the manifests in deploy/kubernetes. examples.test.ts tests the arguments in them. */
 
 const FOLDER = 'deploy/kubernetes'
 const read = (file: string) => readFileSync(`${FOLDER}/${file}`, 'utf8')
@@ -78,7 +78,7 @@ test('the manual shows the annotations of the Deployment with three replicas', (
 test('the commands of the documents name the container that the StatefulSet has', () => {
   const pod = at(ofKind(readObjects(read('statefulset.yaml')), 'StatefulSet'), 'spec.template.spec')
   const { initContainers } = pod as { initContainers: readonly { name: string }[] }
-  const texts = ['docs/operations.md', 'src/console/command.ts'].map((file) => readFileSync(file, 'utf8')) // prettier-ignore
+  const texts = ['docs/operations.md', 'src/cli/commands/admin.ts'].map((file) => readFileSync(file, 'utf8')) // prettier-ignore
   const named = [...texts.join('\n').matchAll(/kubectl exec jobs-api-0 (\S+ \S+)/g)].map(([, flag]) => flag) // prettier-ignore
   assert.ok(named.length >= 3)
   assert.deepEqual(

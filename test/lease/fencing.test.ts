@@ -5,7 +5,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { openStore } from '../../src/store/open.ts'
 import type { LeaseRow } from '../../src/store/store.ts'
-import { beforeCommits, isGrant } from '../engine.ts'
+import { beforeCommits, isGrant } from '../support/store.ts'
 import {
   connect,
   gate,
@@ -20,8 +20,8 @@ import {
   write,
   type Overrides,
   type Seen,
-} from '../harness.ts'
-import { startProgram, type Started } from '../program.ts'
+} from '../support/harness.ts'
+import { startProgram, type Started } from '../support/program.ts'
 import { QUIET } from '../store/session.ts'
 import {
   acquire,

@@ -9,7 +9,7 @@ import {
   until,
   type Answer,
   type TestProxy,
-} from '../harness.ts'
+} from '../support/harness.ts'
 import { acquire, acquireBytes, isProblem, leased, lookUp, release, renew } from './asks.ts'
 
 /** Anything may be sent to the lease service. It refuses what it does not understand, and then changes nothing. */

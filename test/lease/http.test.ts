@@ -3,23 +3,23 @@ import { createServer } from 'node:http'
 import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
-import { monotonicClock } from '../../src/clock.ts'
+import { monotonicClock } from '../../src/base/clock.ts'
 import type { Config } from '../../src/config/config.ts'
-import { Fence } from '../../src/fence.ts'
-import { InFlight } from '../../src/inflight.ts'
+import { Fence } from '../../src/fence/fence.ts'
+import { InFlight } from '../../src/fence/barrier.ts'
 import type { End } from '../../src/lease/lease.ts'
 import { Leases, type LeaseEvents } from '../../src/lease/leases.ts'
-import { createLeaseDoor } from '../../src/lease/door.ts'
-import { LeasableScopes } from '../../src/request/leasable.ts'
-import { Routes } from '../../src/request/route.ts'
-import { createLog } from '../../src/log.ts'
-import { createMetrics } from '../../src/metrics.ts'
-import { RefusalLog } from '../../src/refusal-log.ts'
-import { Clients } from '../../src/request/client.ts'
-import { Replica } from '../../src/replica.ts'
-import { Seals } from '../../src/seal.ts'
+import { createLeaseDoor } from '../../src/lease/endpoint.ts'
+import { LeasableScopes } from '../../src/routing/leasable.ts'
+import { Routes } from '../../src/routing/route.ts'
+import { createLog } from '../../src/base/log.ts'
+import { createMetrics } from '../../src/telemetry/metrics.ts'
+import { RefusalLog } from '../../src/telemetry/throttled-log.ts'
+import { Clients } from '../../src/http/client.ts'
+import { Replica } from '../../src/fence/replica/replica.ts'
+import { Seals } from '../../src/fence/seal.ts'
 import { StoreError } from '../../src/store/store.ts'
-import { beforeCommits, embeddedMemory, isGrant } from '../engine.ts'
+import { beforeCommits, embeddedMemory, isGrant } from '../support/store.ts'
 import {
   afterHalfClose,
   connect,
@@ -35,7 +35,7 @@ import {
   type Overrides,
   type RawClient,
   type TestProxy,
-} from '../harness.ts'
+} from '../support/harness.ts'
 import {
   acquire,
   acquireBytes,
@@ -46,7 +46,7 @@ import {
   renew,
   type Leased,
 } from './asks.ts'
-import { SILENT } from '../world.ts'
+import { SILENT } from '../simulation/world.ts'
 
 /** A proxy with leases, in front of a backend that answers at once. */
 async function start(t: TestContext, overrides: Overrides = {}, folder?: string) {

@@ -13,7 +13,7 @@ import {
   type Lease,
   type LeaseState,
 } from '../../src/lease/lease.ts'
-import type { Token } from '../../src/token.ts'
+import type { Token } from '../../src/base/token.ts'
 
 const LIMITS = { maxWaiting: 3, takeoverTimeoutMs: 40, commitTimeoutMs: 20 }
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 
 import { test, type TestContext } from 'node:test'
-import { MemoryEngine } from '../../src/store/memory-engine.ts'
-import { selfSigned, selfSignedBy, signedBy, type Certificate } from '../certificate.ts'
-import { withCalls } from '../engine.ts'
-import { startBackend, startProxy, temporaryFolder, until, type TestProxy } from '../harness.ts'
+import { MemoryEngine } from '../../src/store/memory.ts'
+import { selfSigned, selfSignedBy, signedBy, type Certificate } from '../support/certificate.ts'
+import { withCalls } from '../support/store.ts'
+import { startBackend, startProxy, temporaryFolder, until, type TestProxy } from '../support/harness.ts'
 import { acquire, isProblem, release } from './asks.ts'
 
 /** Replicas that pass requests for leases on to each other over TLS, by an IP that no certificate names. */

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { Agent, createServer, type ServerResponse } from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
-import { monotonicClock } from '../../src/clock.ts'
-import { parseDuration } from '../../src/config/duration.ts'
-import { Replica } from '../../src/replica.ts'
-import { namingOf } from '../../src/request/naming.ts'
-import type { Builders } from '../../src/serve.ts'
-import { Seals } from '../../src/seal.ts'
+import { monotonicClock } from '../../src/base/clock.ts'
+import { parseDuration } from '../../src/base/duration.ts'
+import { Replica } from '../../src/fence/replica/replica.ts'
+import { namingOf } from '../../src/routing/naming.ts'
+import type { Builders } from '../../src/server/serve.ts'
+import { Seals } from '../../src/fence/seal.ts'
 import { StoreError, type Engine } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory-engine.ts'
+import { MemoryEngine } from '../../src/store/memory.ts'
 import {
   ROUTE,
   connect,
@@ -21,9 +21,9 @@ import {
   write,
   type Backend,
   type TestProxy,
-} from '../harness.ts'
-import { withCalls } from '../engine.ts'
-import { ManualClock, SILENT } from '../world.ts'
+} from '../support/harness.ts'
+import { withCalls } from '../support/store.ts'
+import { ManualClock, SILENT } from '../simulation/world.ts'
 import {
   acquire,
   acquireBytes,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { openStore } from '../../src/store/open.ts'
-import { withCalls, withEngine } from '../engine.ts'
+import { withCalls, withEngine } from '../support/store.ts'
 import {
   afterHalfClose,
   connect,
@@ -16,7 +16,7 @@ import {
   type Ask,
   type Overrides,
   type TestProxy,
-} from '../harness.ts'
+} from '../support/harness.ts'
 import { QUIET, Replica, terms } from '../store/session.ts'
 import { acquire, leased, lookUp, release, renew, type Leased } from './asks.ts'
 

@@ -1,8 +1,8 @@
-import { monotonicClock } from '../../src/clock.ts'
-import { Replica } from '../../src/replica.ts'
+import { monotonicClock } from '../../src/base/clock.ts'
+import { Replica } from '../../src/fence/replica/replica.ts'
 import type { Raise } from '../../src/store/store.ts'
-import { SqliteEngine } from '../../src/store/sqlite.ts'
-import type { Token } from '../../src/token.ts'
+import { SqliteEngine } from '../../src/store/sqlite/sqlite.ts'
+import type { Token } from '../../src/base/token.ts'
 import { raise } from './session.ts'
 
 /**

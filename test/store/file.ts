@@ -1,5 +1,5 @@
 import { afterEach } from 'node:test'
-import { SqliteEngine } from '../../src/store/sqlite.ts'
+import { SqliteEngine } from '../../src/store/sqlite/sqlite.ts'
 import { QUIET, Replica } from './session.ts'
 
 /** An SQLite store that this process has opened, with its session. */

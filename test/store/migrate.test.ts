@@ -8,7 +8,7 @@ import {
   type Engine,
   type Refused,
 } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory-engine.ts'
+import { MemoryEngine } from '../../src/store/memory.ts'
 import { migrate } from '../../src/store/migrate.ts'
 import { token, join, fill, marksIn, leasesIn, ignore, run } from './migration.ts'
 

@@ -5,9 +5,9 @@ import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
 import type { Commit, Engine, LeaseRow } from '../../src/store/store.ts'
-import { formatToken, parseToken, type Token } from '../../src/token.ts'
-import { temporaryFolder } from '../harness.ts'
-import { CLI } from '../built.ts'
+import { formatToken, parseToken, type Token } from '../../src/base/token.ts'
+import { temporaryFolder } from '../support/harness.ts'
+import { CLI } from '../support/built.ts'
 
 const EMPTY = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
 

@@ -11,7 +11,7 @@ import type {
   Refused,
   StoreEvents,
 } from '../../src/store/store.ts'
-import { parseToken, type Token } from '../../src/token.ts'
+import { parseToken, type Token } from '../../src/base/token.ts'
 
 /** A replica as its engine sees it: one session. */
 export class Replica {

@@ -1,5 +1,5 @@
 import net from 'node:net'
-import { listenOn, type Lifetime } from '../harness.ts'
+import { listenOn, type Lifetime } from '../support/harness.ts'
 
 /** A network between a client and a server, which can hold back what is sent. */
 export interface Wire {

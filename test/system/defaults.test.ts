@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { CLI } from '../built.ts'
-import { readMetric, temporaryFolder, until, write, type Lifetime } from '../harness.ts'
-import { startProgram, type Started } from '../program.ts'
-import { releasedCli } from '../releases.ts'
+import { CLI } from '../support/built.ts'
+import { readMetric, temporaryFolder, until, write, type Lifetime } from '../support/harness.ts'
+import { startProgram, type Started } from '../support/program.ts'
+import { releasedCli } from '../support/releases.ts'
 import { startSlowApi, WITHOUT_SLOW_API } from './slow-api.ts'
 
 /**

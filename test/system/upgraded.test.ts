@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import path from 'node:path'
 import { test } from 'node:test'
-import { createFaultyDisk, noFaultyDisk } from '../faults/disk.ts'
-import { startBackend, temporaryFolder, until, write } from '../harness.ts'
-import { startAndUninstall } from '../installation.ts'
-import { startProgram } from '../program.ts'
+import { createFaultyDisk, noFaultyDisk } from '../support/faults/disk.ts'
+import { startBackend, temporaryFolder, until, write } from '../support/harness.ts'
+import { startAndUninstall } from '../support/installation.ts'
+import { startProgram } from '../support/program.ts'
 
 const skip = noFaultyDisk
 

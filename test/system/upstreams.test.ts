@@ -18,9 +18,9 @@ import {
   temporaryFolder,
   until,
   write,
-} from '../harness.ts'
-import { lacking } from '../needs.ts'
-import { startProgram } from '../program.ts'
+} from '../support/harness.ts'
+import { lacking } from '../support/needs.ts'
+import { startProgram } from '../support/program.ts'
 
 /** Uploads and connection reuse, with servers and clients that others have written. */
 

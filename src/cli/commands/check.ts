@@ -1,5 +1,5 @@
 /** `fencing-proxy check`: prints the effective configuration, or the scope of each path. */
-import { checkWarnings, explainPaths, hasPassword, yamlOf } from '../../check.ts'
+import { checkWarnings, explainPaths, hasPassword, yamlOf } from '../output/check.ts'
 import type { Host } from '../host.ts'
 import { loadSettings, reportConfigErrors, type SettingFlags } from '../settings.ts'
 

@@ -1,0 +1,144 @@
+/**
+ * Bundles the program into `dist/`, and the web UI into `dist/page/`. A few files load faster than thousands. Only
+ * the SQLite driver stays a package, because it is a native addon.
+ *
+ * Each `import()` becomes a separate file. An upgrade replaces those files under a running proxy, so the program may
+ * call `import()` only while it starts.
+ */
+import { execFileSync } from 'node:child_process'
+import { chmod, copyFile, readFile, readdir, rm, writeFile } from 'node:fs/promises'
+import { fileURLToPath } from 'node:url'
+import { build } from 'esbuild'
+
+const root = new URL('../../', import.meta.url)
+const dist = new URL('dist/', root)
+
+/** CommonJS packages call `require`, which ES modules lack. */
+const REQUIRE = `import { createRequire as requireFrom } from 'node:module'
+const require = requireFrom(import.meta.url)`
+
+/**
+ * Embeds undici's build of llhttp as a binary asset. Its module exports a Buffer, and esbuild's CommonJS interop
+ * would define one getter for each byte, which costs 20 MB.
+ */
+const wasmAsset = {
+  name: 'wasm-asset',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^undici\/.*-wasm\.js$/ }, ({ path }) => ({ path, namespace: 'wasm' }))
+    onLoad({ filter: /./, namespace: 'wasm' }, async ({ path }) => ({
+      contents: (await import(path)).default,
+      loader: 'binary',
+    }))
+  },
+}
+
+/**
+ * Loads two of Node's modules with `require`. An `import` evaluates their lazy exports: the root certificates and,
+ * from Node 22 on, all of `fetch` and WebSocket. That would slow down every start.
+ */
+const requireBuiltins = {
+  name: 'require-builtins',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^node:(http|tls)$/ }, ({ path, kind }) =>
+      kind === 'import-statement' ? { path, namespace: 'builtin' } : undefined,
+    )
+    onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => ({
+      contents: `module.exports = require('${path}')`,
+    }))
+  },
+}
+
+/** The compiler writes the client there, and its notes for the next time. */
+const isKept = (name) => name === 'client' || name.endsWith('.tsbuildinfo')
+for (const name of await readdir(dist)) {
+  if (!isKept(name)) await rm(new URL(name, dist), { recursive: true })
+}
+
+const common = {
+  absWorkingDir: fileURLToPath(root),
+  bundle: true,
+  format: 'esm',
+  metafile: true,
+  logLevel: 'warning',
+}
+const program = await build({
+  ...common,
+  outdir: 'dist',
+  platform: 'node',
+  target: 'node20.19',
+  // Errors name the lines of the sources if Node runs with --enable-source-maps.
+  sourcemap: 'linked',
+  sourcesContent: false,
+  // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
+  minifyWhitespace: true,
+  lineLimit: 200,
+  // Each thread has a file of its own.
+  entryPoints: ['src/cli.ts', 'src/store/sqlite/worker.ts', 'src/telemetry/history/worker.ts'],
+  outbase: 'src',
+  splitting: true,
+  // One level below `dist`, as `src/base/paths.ts` expects.
+  chunkNames: 'chunks/[name]-[hash]',
+  external: ['better-sqlite3', 'pg-native'],
+  plugins: [wasmAsset, requireBuiltins],
+  banner: { js: REQUIRE },
+})
+const page = await build({
+  ...common,
+  entryPoints: ['src/admin/ui/page.tsx', 'src/admin/ui/page.css'],
+  outdir: 'dist/page',
+  tsconfig: 'src/admin/ui/tsconfig.json',
+  minify: true,
+  target: ['chrome120', 'firefox125', 'safari17.4'],
+  loader: { '.woff2': 'file' },
+  assetNames: '[name]',
+})
+for (const file of ['index.html', 'icon.svg']) {
+  await copyFile(new URL(`src/admin/ui/${file}`, root), new URL(`page/${file}`, dist))
+}
+await writeFile(new URL('licenses.txt', dist), await licencesOf(program))
+await writeFile(new URL('page/licenses.txt', dist), await licencesOf(page))
+await listPackages()
+await chmod(new URL('cli.js', dist), 0o755)
+
+/** Scanners for vulnerabilities find no packages in a bundle. So this names them, in a format that they read. */
+async function listPackages() {
+  const beside = ['better-sqlite3', 'bindings', 'file-uri-to-path'].map((name) => [
+    `node_modules/${name}/package.json`,
+    { bytesInOutput: 1 },
+  ])
+  const all = [program, page].map(({ metafile }) => metafile)
+  const inputs = Object.assign({}, ...all.map(({ inputs }) => inputs))
+  const outputs = Object.assign({}, ...all.map(({ outputs }) => outputs))
+  outputs.node_modules = { imports: [], inputs: Object.fromEntries(beside) }
+  for (const { inputs } of Object.values(outputs)) {
+    // Modules from the plugins above have no path that the tool could resolve.
+    for (const file in inputs) if (/^[a-z-]+:/.test(file)) delete inputs[file]
+  }
+  const metafile = new URL('.metafile.json', dist)
+  await writeFile(metafile, JSON.stringify({ inputs, outputs }))
+  const tool = 'node_modules/@cyclonedx/cyclonedx-esbuild/bin/cyclonedx-esbuild-cli.js'
+  const to = ['--validate', '--output-reproducible', '--output-file', 'dist/sbom.cdx.json']
+  execFileSync(process.execPath, [tool, ...to, fileURLToPath(metafile)], {
+    cwd: fileURLToPath(root),
+    stdio: 'pipe',
+  })
+  await rm(metafile)
+}
+
+/** The licences of the packages that went into a build, with their notices. */
+async function licencesOf({ metafile }) {
+  const inputs = Object.keys(metafile.inputs)
+  const folders = new Set(
+    inputs.flatMap((file) => /^(.*node_modules\/(?:@[^/]+\/)?[^/]+)\//.exec(file)?.[1] ?? []),
+  )
+  const texts = [...folders].sort().map(async (folder) => {
+    const names = await readdir(new URL(folder, root))
+    const files = names.filter((name) => /^(licen[cs]e|notice|copying)/i.test(name))
+    const { name, version, license } = JSON.parse(
+      await readFile(new URL(`${folder}/package.json`, root), 'utf8'),
+    )
+    const contents = files.map((file) => readFile(new URL(`${folder}/${file}`, root), 'utf8'))
+    return [`${name} ${version} (${license})`, ...(await Promise.all(contents))].join('\n\n')
+  })
+  return (await Promise.all(texts)).join('\n\n\n')
+}

@@ -1,0 +1,174 @@
+import { execFileSync } from 'node:child_process'
+import { cpSync, existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs' // prettier-ignore
+import path from 'node:path'
+
+/**
+ * Makes the packages that people install from what `npm run build` has built. Each is laid out in a folder
+ * first, with a manifest of its own: the one of the repository names what the build needs.
+ */
+
+interface Manifest {
+  readonly name: string
+  readonly version: string
+  readonly dependencies: Record<string, string>
+}
+
+const CLI = path.resolve('dist/cli.js')
+const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8')) as Manifest
+export const VERSION = MANIFEST.version
+
+/** Makes the Debian package. Without it, there is none. */
+export const DEBHELPER = '/usr/bin/dh'
+
+/** Of the packages that a bundle cannot hold, the files that run. */
+const SQLITE = [
+  'better-sqlite3/package.json',
+  'better-sqlite3/LICENSE',
+  'better-sqlite3/lib',
+  'better-sqlite3/build/Release/better_sqlite3.node',
+  'bindings/package.json',
+  'bindings/LICENSE.md',
+  'bindings/bindings.js',
+  'file-uri-to-path/package.json',
+  'file-uri-to-path/LICENSE',
+  'file-uri-to-path/index.js',
+]
+
+/** Makes all of them in `out`. */
+export function makePackages(out: string): void {
+  const work = path.join(out, 'work')
+  rmSync(work, { recursive: true, force: true })
+  const program = path.join(work, 'program')
+  layOutProgram(program)
+  pack(program, out)
+  const client = path.join(work, 'client')
+  layOutClient(client)
+  pack(client, out)
+  if (existsSync(DEBHELPER)) makeDebianPackage(program, out)
+  renameSync(
+    path.join(program, 'dist/sbom.cdx.json'),
+    path.join(out, `fencing-proxy-${VERSION}.cdx.json`),
+  )
+  rmSync(work, { recursive: true })
+}
+
+/** The pages, and what they link to. Who is called at night may have nothing but the machine with the proxy. */
+const DOCUMENTS = [
+  ...['README.md', 'CHANGELOG.md', 'LICENSE', 'config', 'deploy', 'docs'],
+  'src/client/README.md',
+  ...['.github/CONTRIBUTING.md', '.github/SECURITY.md'],
+]
+
+function layOutProgram(folder: string): void {
+  const isInstalled = (file: string) => !/^(dist\/(\.|client\b)|deploy\/(debian|release)\b)/.test(file)
+  for (const name of ['dist', ...DOCUMENTS]) {
+    cpSync(name, path.join(folder, name), { recursive: true, filter: isInstalled })
+  }
+  const write = (file: string, ...command: string[]) => {
+    mkdirSync(path.dirname(path.join(folder, file)), { recursive: true })
+    writeFileSync(path.join(folder, file), execFileSync(process.execPath, [CLI, ...command]))
+  }
+  write('completions/fencing-proxy.bash', 'completion', 'bash')
+  write('completions/fencing-proxy.fish', 'completion', 'fish')
+  write('completions/_fencing-proxy', 'completion', 'zsh')
+  write('man/fencing-proxy.1', 'manual')
+  writeManifest(folder, {
+    ...pick('name', 'version', 'description', 'license', 'type', 'engines', 'bin'),
+    man: ['man/fencing-proxy.1'],
+    dependencies: { 'better-sqlite3': MANIFEST.dependencies['better-sqlite3'] },
+  })
+}
+
+/** The JavaScript client as it is installed: a package of its own, which depends on nothing. */
+export function layOutClient(folder: string): void {
+  cpSync('dist/client', folder, { recursive: true })
+  cpSync('src/client/README.md', path.join(folder, 'README.md'))
+  cpSync('LICENSE', path.join(folder, 'LICENSE'))
+  writeManifest(folder, {
+    name: 'fencing-proxy-client',
+    ...pick('version', 'license', 'type'),
+    description: 'Takes leases from fencing-proxy, renews them, and adds their tokens to writes.',
+    exports: { types: './client.d.ts', default: './client.js' },
+    sideEffects: false,
+  })
+}
+
+function pick(...names: string[]): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(MANIFEST).filter(([name]) => names.includes(name)))
+}
+
+function writeManifest(folder: string, manifest: Record<string, unknown>): void {
+  writeFileSync(path.join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
+}
+
+function pack(folder: string, out: string): void {
+  execFileSync('npm', ['pack', '--silent', '--pack-destination', out, folder])
+}
+
+/**
+ * Each release of Debian and Ubuntu has another Node.js, often one that is too old, and SQLite is compiled for
+ * one version. So the package contains the Node.js that runs this, and needs no other.
+ */
+function makeDebianPackage(program: string, out: string): void {
+  for (const name of SQLITE) {
+    const to = path.join(program, 'node_modules', name)
+    cpSync(path.join('node_modules', name), to, { recursive: true })
+  }
+  cpSync(process.execPath, path.join(program, 'node'))
+  listNode(path.join(program, 'dist/sbom.cdx.json'))
+
+  const debian = path.join(program, 'debian')
+  cpSync('deploy/debian', debian, { recursive: true })
+  cpSync('deploy/systemd', debian, { recursive: true })
+  writeFileSync(path.join(debian, 'changelog'), debianChangelog())
+  writeFileSync(path.join(debian, 'copyright'), copyright())
+  execFileSync('debian/rules', ['binary'], {
+    cwd: program,
+    env: { ...process.env, DEB_RULES_REQUIRES_ROOT: 'no' },
+    stdio: 'pipe',
+  })
+  const [file = ''] = readdirSync(path.dirname(program)).filter((name) => name.endsWith('.deb'))
+  renameSync(path.join(program, '..', file), path.join(out, file))
+}
+
+function listNode(file: string): void {
+  const list = JSON.parse(readFileSync(file, 'utf8')) as { readonly components: unknown[] }
+  const { node: version } = process.versions
+  list.components.push({
+    type: 'application',
+    name: 'node',
+    version,
+    cpe: `cpe:2.3:a:nodejs:node.js:${version}:*:*:*:*:*:*:*`,
+    purl: `pkg:generic/node@${version}`,
+  })
+  writeFileSync(file, JSON.stringify(list, null, 2))
+}
+
+/** Debian takes the version from here. */
+function debianChangelog(): string {
+  const control = readFileSync('deploy/debian/control', 'utf8')
+  const maintainer = /^Maintainer: (.*)$/m.exec(control)?.[1] ?? ''
+  const date = new Date().toUTCString().replace('GMT', '+0000')
+  return `fencing-proxy (${VERSION.replace('-', '~')}) stable; urgency=medium
+
+  * See CHANGELOG.md.
+
+ -- ${maintainer}  ${date}
+`
+}
+
+function copyright(): string {
+  const prefix = path.resolve(process.execPath, '../..')
+  // As in the archives of nodejs.org, and in Debian packages.
+  const places = ['LICENSE', 'share/doc/nodejs/LICENSE'].map((name) => path.join(prefix, name))
+  const file = places.find((place) => existsSync(place))
+  if (file === undefined) throw new Error(`the licence of Node.js is missing: ${places.join(', ')}`)
+  return `fencing-proxy is under the Apache License 2.0: /usr/share/common-licenses/Apache-2.0
+
+Packages that it contains, with their licences: /usr/lib/fencing-proxy/dist/licenses.txt,
+/usr/lib/fencing-proxy/dist/page/licenses.txt, /usr/lib/fencing-proxy/node_modules/*/LICENSE*
+
+Node.js, /usr/lib/fencing-proxy/node:
+
+${readFileSync(file, 'utf8')}`
+}

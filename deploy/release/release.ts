@@ -1,0 +1,116 @@
+/** `npm run release`: makes everything that people install, tries it, and publishes it. */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
+import path from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+import { helm, lackingTools } from '../../test/deploy/tools.ts'
+import { DEBHELPER, VERSION, makePackages } from './packages.ts'
+
+const USAGE = `npm run release -- --dry-run
+npm run release -- --registry HOST/PATH
+
+Makes the packages, the charts and the image of version ${VERSION}, and tries them. The files are in build/release.
+  --dry-run             publishes nothing, and says what a release would do
+  --registry HOST/PATH  publishes the image and the charts there, and the npm packages in npm's registry.
+                        Log in with buildah, helm and npm before.
+`
+
+const OUT = path.resolve('build/release')
+const CHARTS = ['fencing-proxy', 'fencing-proxy-injector']
+
+const say = (text: string) => void process.stderr.write(`${text}\n`)
+
+function run([command = '', ...args]: readonly string[], env: NodeJS.ProcessEnv = {}): void {
+  say(`\n$ ${[command, ...args].join(' ')}`)
+  const { status } = spawnSync(command, args, { stdio: 'inherit', env: { ...process.env, ...env } })
+  if (status !== 0) throw new Error(`${command} failed`)
+}
+
+const isInstalled = (program: string) => spawnSync('which', [program]).status === 0
+
+/** What has to be done before a release. */
+function obstacles(): string[] {
+  const found: string[] = []
+  const { status, stdout } = spawnSync('git', ['status', '--short'], { encoding: 'utf8' })
+  if (status !== 0 || stdout !== '') found.push(`commit all changes\n${stdout}`.trimEnd())
+  const titles = readFileSync('CHANGELOG.md', 'utf8').match(/^## .*$/gm) ?? []
+  if (!titles.some((title) => title.startsWith(`## ${VERSION} `) && /\d{4}-\d\d-\d\d$/.test(title)))
+    found.push(`give version ${VERSION} an entry with a date in CHANGELOG.md`)
+  const node = /^ARG NODE_VERSION=(.*)$/m.exec(readFileSync('Dockerfile', 'utf8'))?.[1]
+  if (node !== process.versions.node)
+    found.push(`use Node.js ${node}, as the image does: the Debian package contains the one that runs this`) // prettier-ignore
+  if (!existsSync(DEBHELPER)) found.push('install debhelper')
+  for (const program of ['buildah', 'helm']) {
+    if (!isInstalled(program)) found.push(`install ${program}`)
+  }
+  return found
+}
+
+async function make(): Promise<void> {
+  rmSync(OUT, { recursive: true, force: true })
+  mkdirSync(OUT, { recursive: true })
+  say('Making the packages …')
+  makePackages(OUT)
+  if (!existsSync(DEBHELPER)) say('There is no Debian package, because debhelper is not installed.')
+  const lacking = lackingTools()
+  if (lacking !== false) say(`There are no charts: ${lacking}`)
+  for (const chart of lacking === false ? CHARTS : []) {
+    const versions = ['--version', VERSION, '--app-version', VERSION]
+    // In a folder of their own, since an npm package has the same name.
+    await helm('package', `deploy/helm/${chart}`, ...versions, '--destination', `${OUT}/charts`)
+  }
+  execFileSync('sh', ['-c', 'files=$(find * -type f); sha256sum $files >SHA256SUMS'], { cwd: OUT })
+}
+
+function tryAll(): void {
+  say(`The packages are in ${OUT}. Now they are tried, which takes several minutes …`)
+  const test = fileURLToPath(new URL('packages.test.js', import.meta.url))
+  run([process.execPath, '--test', '--test-reporter=spec', test], { PACKAGES: OUT })
+  if (process.getuid?.() === 0) run(['npm', 'run', 'test:image'])
+  else say('The image was not tried. That needs root.')
+}
+
+/** npm comes last, since it takes each version only once. So a release that failed can be run again. */
+function publication(registry: string): string[][] {
+  const image = `${registry}/fencing-proxy:${VERSION}`
+  const tag = VERSION.includes('-') ? 'next' : 'latest'
+  return [
+    // The other format has no health checks.
+    ['buildah', 'build', '--format', 'docker', '--tag', image, '.'],
+    ['buildah', 'push', image],
+    ...CHARTS.map((name) => ['helm', 'push', `${OUT}/charts/${name}-${VERSION}.tgz`, `oci://${registry}/charts`]), // prettier-ignore
+    ['npm', 'publish', '--tag', tag, `${OUT}/fencing-proxy-client-${VERSION}.tgz`],
+    ['npm', 'publish', '--tag', tag, `${OUT}/fencing-proxy-${VERSION}.tgz`],
+  ]
+}
+
+async function release(registry: string | undefined): Promise<void> {
+  const before = obstacles()
+  if (registry !== undefined && before.length > 0)
+    throw new Error(`first, ${before.join('\nand ')}`)
+  await make()
+  tryAll()
+  if (registry !== undefined) {
+    for (const command of publication(registry)) run(command)
+    say(`\nPublished. Now attach the files in ${OUT} to the tag v${VERSION}.`)
+    return
+  }
+  say(
+    `\nAll is well, and nothing is published. The files are in ${OUT}. A release would go on with`,
+  )
+  for (const command of publication('HOST/PATH')) say(`  ${command.join(' ')}`)
+  for (const what of before) say(`Before a release, ${what}`)
+}
+
+try {
+  const { values } = parseArgs({
+    options: { registry: { type: 'string' }, 'dry-run': { type: 'boolean', default: false } },
+  })
+  if (values['dry-run'] === (values.registry !== undefined)) throw new TypeError('say either --dry-run or --registry') // prettier-ignore
+  await release(values.registry)
+} catch (error) {
+  const isMistake = error instanceof TypeError
+  say(`${error instanceof Error ? error.message : String(error)}${isMistake ? `\n\n${USAGE}` : ''}`)
+  process.exitCode = isMistake ? 2 : 1
+}

@@ -1,0 +1,241 @@
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
+import { LONG, OBSERVED, called, isNobodys, mistakeOf, type Situation } from './situation.ts'
+import { HOUR, MINUTE, clockTime, duration, readable, strong, thousands, type Tone, type Words } from './words.ts' // prettier-ignore
+
+export interface StoryEvent {
+  readonly at: number
+  readonly tone?: Tone | undefined
+  readonly words: Words
+  /** Method, path, client, request. */
+  readonly detail?: string | undefined
+}
+
+/** How many events are told. */
+const MOST = 100
+
+/** What happened in a scope, the newest first. */
+export function eventsOf(situation: Situation): StoryEvent[] {
+  const { view, now } = situation
+  const history = gathered(view.history)
+  return [
+    ...waits(situation),
+    ...openWrites(situation),
+    ...takeovers(situation),
+    ...history.flatMap((entry) => tell(situation, entry) ?? []),
+  ]
+    .map((event) => ({ ...event, at: Math.min(now, event.at) }))
+    .toSorted((a, b) => b.at - a.at)
+    .slice(0, MOST)
+}
+
+/** What happens again within this time is told once. */
+const AGAIN = 10 * MINUTE
+
+/** Entries of one kind and client become one, if each follows soon on the one before. The newest come first. */
+function gathered(history: readonly HistoryEntry[]): HistoryEntry[] {
+  const all: HistoryEntry[] = []
+  const places = new Map<string, number>()
+  for (const entry of history) {
+    const { event, token, holder, result, client, remote } = entry
+    const key = JSON.stringify([event, token, holder, result, client, remote])
+    const place = places.get(key) ?? -1
+    const later = all[place]
+    if (later === undefined || Date.parse(later.at) - Date.parse(entry.until) > AGAIN) {
+      places.set(key, all.length)
+      all.push(entry)
+    } else all[place] = { ...later, at: entry.at, count: later.count + entry.count }
+  }
+  return all
+}
+
+/** Who has waited for more than some seconds, and still does. */
+function waits(situation: Situation): StoryEvent[] {
+  const { view, waiting, hindrance, owner } = situation
+  const refused = view.history.filter(({ event }) => event === 'lease_refused')
+  const wereRefused = new Set(refused.map(({ holder = '' }) => readable(holder, 40)))
+  return waiting.slice(0, 3).flatMap(({ who, since, owns, queues }): StoryEvent[] => {
+    const name = strong(who)
+    if (!owns) {
+      // `tell` has those who were refused before.
+      return queues && !wereRefused.has(who)
+        ? [{ at: since, tone: 'wait', words: [name, ' asks for the lease'] }]
+        : []
+    }
+    if (hindrance?.is === 'settling') return []
+    const [oldest] = hindrance?.is === 'writes' ? hindrance.writes : []
+    const before = oldest && called(situation, oldest.token)
+    const what = before === undefined ? 'older writes' : `the write of ${before}`
+    const told = owner.entries.filter(({ event }) => event === 'barrier_timeout')
+    const tries = told.reduce((sum, { count }) => sum + count, view.waits.length)
+    const detail = detailOf(view.waits[0] ?? told.at(-1), tries)
+    const at = Math.max(since, owner.tookOver ?? since)
+    return [{ at, tone: 'wait', words: [name, ` waits for ${what} to end`], detail }]
+  })
+}
+
+function openWrites(situation: Situation): StoryEvent[] {
+  return situation.view.writes
+    .map((write) => ({ write, at: Date.parse(write.since) }))
+    .filter(({ at }) => situation.now - at > LONG)
+    .map(({ write, at }) => ({
+      at,
+      tone: 'wait',
+      words: [nameOf(situation, write.token), ' writes, and the API does not answer'],
+      detail: detailOf(write),
+    }))
+}
+
+/** Each owner's beginning. */
+function takeovers(situation: Situation): StoryEvent[] {
+  const { owners, owner, view, waiting, hindrance } = situation
+  const known = owners.filter(({ token }) => !isNobodys(situation, token)).filter(hasOwned)
+  return known.flatMap((each, i): StoryEvent[] => {
+    const { token, tookOver, entries } = each
+    if (tookOver === undefined) return []
+    const before = known[i - 1]
+    const first = entries.find(({ event }) => event === 'takeover' || event === 'lease_granted')
+    const isFirst = before === undefined && first !== undefined && first.mark === undefined
+    const ttlMs = view.lease?.token === token ? view.lease.ttlMs : 0
+    const isSettling = each === owner && waiting[0]?.owns === true && hindrance?.is === 'settling'
+    const words = [
+      nameOf(situation, token),
+      ` ${isFirst ? 'is the first owner,' : 'takes over'} with ${readable(token)}`,
+      ttlMs >= HOUR ? `, for ${duration(ttlMs)}` : '',
+      isSettling ? ', and waits' : '',
+      before?.ended === undefined
+        ? ''
+        : HAD_ENDED[before.ended.how](called(situation, before.token)),
+    ]
+    // An operator may want to find the program that has the scope now.
+    const detail = each === owner ? detailOf({ ...view.raisedBy, ...first }) : undefined
+    return [{ at: tookOver, words, detail }]
+  })
+}
+
+function hasOwned({ tookOver, entries }: Owner): boolean {
+  return tookOver !== undefined || entries.some(({ event }) => event !== 'stale_write')
+}
+
+const HAD_ENDED: Readonly<Record<LeaseEnd, (name: string) => string>> = {
+  expired: (name) => `; the lease of ${name} had run out`,
+  released: (name) => `; ${name} had given it up`,
+  abandoned: () => '',
+  'by hand': (name) => `; the lease of ${name} had been ended by hand`,
+}
+
+/** An entry in words. Undefined if others tell it, or if nobody has to know. */
+function tell(situation: Situation, entry: HistoryEntry): StoryEvent | undefined {
+  const { event, token, count, result = '' } = entry
+  const who = token === undefined ? strong(senderOf(entry)) : nameOf(situation, token)
+  const holder = readable(entry.holder ?? 'somebody', 40)
+  const by = strong(readable(entry.by ?? 'somebody', 40))
+  const at = Date.parse(entry.at)
+  const last = { at: Date.parse(entry.until), detail: detailOf(entry) }
+  const tried = { at, detail: detailOf(entry, count) }
+  const times =
+    count === 1 ? '' : `, ${thousands(count)} times since ${clockTime(at, situation.now)}`
+  switch (event) {
+    case 'write':
+      return isLastSign(situation, entry) ? { ...last, words: [who, ' writes, and is not heard from again'] } : undefined // prettier-ignore
+    case 'stale_write': {
+      const what = result === OBSERVED ? 'passes, because the route only observes' : 'is refused'
+      return { ...last, tone: 'refused', words: [who, ` writes late and ${what}${times}`, since(situation, entry.mark)] } // prettier-ignore
+    }
+    case 'unissued_write':
+    case 'write_refused': {
+      const { who, how, end } = mistakeOf(entry) ?? { who: '', how: '', end: '' }
+      return { ...last, tone: 'refused', words: [strong(who), ` writes ${how}, and ${end}${times}`] } // prettier-ignore
+    }
+    case 'outcome_unknown':
+      return {
+        ...last,
+        tone: 'wait',
+        words: [who, BROKEN_OFF.get(result) ?? ' writes, and is cut off'],
+      }
+    case 'superseded':
+      return { ...last, words: [who, OVERTAKEN] }
+    case 'barrier_timeout':
+      // `waits` tells it of the newest owner.
+      if (token === situation.view.mark) return undefined
+      return { ...tried, tone: 'wait', words: [who, ' waits for older writes to end'] }
+    case 'lease_refused':
+      return { ...tried, tone: 'wait', words: [strong(holder), ' asks for the lease'] }
+    case 'lease_abandoned':
+      return { ...tried, words: [strong(holder), ' asks for the lease, and waits in vain'] }
+    case 'lease_expired':
+      return isSoonFollowed(situation, entry) ? undefined : { at, words: ['The lease of ', who, ' runs out'] } // prettier-ignore
+    case 'lease_released':
+      return isSoonFollowed(situation, entry) ? undefined : { at, words: [who, ' gives it up'] }
+    case 'released_by_hand':
+      return { at, words: [by, ' ends the lease of ', strong(holder)] }
+    case 'raised_by_hand':
+      return { at, words: [by, ` raises the mark to ${readable(token ?? '')}`] }
+    case 'takeover':
+    case 'lease_granted':
+      // `takeovers` tells them.
+      return undefined
+    case 'left_out':
+      return { at, words: ['Some entries are missing, because there were too many at a time'] }
+    case 'started':
+    case 'stopped':
+    case 'reloaded':
+    case 'settle_too_short':
+      // They are of no scope.
+      return undefined
+    default:
+      return event satisfies never
+  }
+}
+
+const OVERTAKEN = ' is cut off in the middle of a write, because there is a newer owner'
+
+const BROKEN_OFF: ReadonlyMap<string, string> = new Map([
+  ['reset', ' writes; the API closes the connection without an answer'],
+  ['timeout', ' writes; the API does not answer, and the proxy gives up'],
+  ['left', ' leaves in the middle of a write'],
+  ['client-timeout', ' stops in the middle of a write'],
+  ['overtaken', OVERTAKEN],
+])
+
+/** Whether a silent holder was never heard from after these writes. */
+function isLastSign({ hindrance }: Situation, { token, until }: HistoryEntry): boolean {
+  if (hindrance?.is !== 'lease' || !hindrance.isSilent) return false
+  return token === hindrance.lease.token && Date.parse(until) === hindrance.heardAt
+}
+
+/** Since when a write was late. */
+function since(situation: Situation, mark: string | undefined): string {
+  const { owners, now } = situation
+  if (mark === undefined) return ''
+  if (isNobodys(situation, mark)) return `; the mark had been raised to ${readable(mark)}`
+  const at = owners.find(({ token }) => token === mark)?.tookOver
+  return `; ${readable(mark)} had taken over${at === undefined ? '' : ` at ${clockTime(at, now)}`}`
+}
+
+/** Whether the takeover that comes next tells how the lease ended. */
+function isSoonFollowed({ owners }: Situation, { token, at }: HistoryEntry): boolean {
+  const index = owners.findIndex((owner) => owner.token === token)
+  const next = owners[index + 1]?.tookOver
+  return owners[index]?.ended?.how === 'by hand' || (next !== undefined && next - Date.parse(at) < MINUTE) // prettier-ignore
+}
+
+function nameOf(situation: Situation, token: string): Words[number] {
+  return strong(called(situation, token))
+}
+
+type Asked = Partial<Pick<HistoryEntry, 'method' | 'path' | 'remote' | 'requestId' | 'replica'>>
+
+/** `PUT /jobs/17/result, from 10.1.4.28, request 7f3a90c2` */
+function detailOf(asked: Asked | undefined, tries = 1): string | undefined {
+  const { method, path, remote, requestId, replica } = asked ?? {}
+  const parts = [
+    method && path && `${readable(method, 20)} ${readable(path, 100)}`,
+    remote && `from ${readable(remote, 40)}`,
+    tries > 1
+      ? `tried ${thousands(tries)} times`
+      : requestId && `request ${readable(requestId, 40)}`,
+    replica && `at ${readable(replica, 40)}`,
+  ].filter((part) => part !== undefined && part !== '')
+  return parts.length === 0 ? undefined : parts.join(', ')
+}

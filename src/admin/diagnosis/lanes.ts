@@ -1,0 +1,187 @@
+import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
+import type { Owner } from './owners.ts'
+import { LONG, OBSERVED, isNobodys, urgencyOf, type Situation } from './situation.ts'
+import { MINUTE, clockTime, duration, readable, thousands, type Tone } from './words.ts'
+
+export interface Lane {
+  readonly name: string
+  /** Those who only ask for a lease have none. */
+  readonly token?: string
+  /** What it comes to, in two or three words. */
+  readonly note?: { readonly text: string; readonly tone?: Tone } | undefined
+  /** When it took the scope over. */
+  readonly tookOver?: number | undefined
+  /** In their order, without overlaps, and not in the future. */
+  readonly spans: readonly Span[]
+  readonly marks: readonly Mark[]
+  /** When it goes on, at the latest. */
+  readonly goesOnBy?: number | undefined
+}
+
+/**
+ * `owns`: it was heard from. `quiet`: it owned the scope and was not heard from. `over`: others own the
+ * scope. `open`: a write of it was sent, and has no answer. `waits`: for others.
+ */
+export interface Span {
+  readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'waits'
+  readonly from: number
+  readonly to: number
+}
+
+export interface Mark {
+  readonly is: 'write' | 'refused' | 'unknown'
+  readonly at: number
+  readonly count: number
+}
+
+/** How many owners have a lane, and how many who ask. A timeline may have room for fewer. */
+const MOST = 50
+
+/** Shorter silences are nothing to see. */
+const SILENCE = MINUTE
+
+/** As are shorter waits, and shorter writes. */
+const BRIEF = 1_000
+
+/** One for each owner, and then one for each who wants to be. The oldest comes first. */
+export function lanesOf(situation: Situation): Lane[] {
+  const owners = situation.owners.filter(({ token }) => !isNobodys(situation, token))
+  const shown = owners.filter((owner, i) => i >= owners.length - MOST || isInTheWay(situation, owner)) // prettier-ignore
+  return [...shown.map((owner) => laneOf(situation, owner)), ...askers(situation).slice(0, MOST)]
+}
+
+function isInTheWay({ hindrance }: Situation, { token }: Owner): boolean {
+  if (hindrance?.is === 'writes') return hindrance.writes.some((write) => write.token === token)
+  return hindrance?.is === 'settling' && hindrance.token === token
+}
+
+function laneOf(situation: Situation, owner: Owner): Lane {
+  const { now, hindrance } = situation
+  return {
+    name: owner.name ?? 'unknown',
+    token: readable(owner.token),
+    note: noteOn(situation, owner),
+    tookOver: owner.tookOver,
+    spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
+    marks: owner.entries.flatMap(marksOf).filter(({ at }) => at <= now),
+    goesOnBy: waitsSince(situation, owner) === undefined ? undefined : hindrance?.goesOnBy,
+  }
+}
+
+/** Since when an owner waits for older writes to end. */
+function waitsSince({ waiting, owner }: Situation, { token }: Owner): number | undefined {
+  return token === owner.token ? waiting.find(({ owns }) => owns)?.since : undefined
+}
+
+function spansOf(situation: Situation, owner: Owner): Span[] {
+  const { now, view, owners, hindrance } = situation
+  const sentAt = view.writes
+    .filter(({ token }) => token === owner.token)
+    .map(({ since }) => Date.parse(since))
+  const signs = owner.entries.filter(({ event }) => !NO_SIGNS.has(event))
+  const start = owner.tookOver ?? Math.min(...signs.map(({ at }) => Date.parse(at)), ...sentAt)
+  const newer = owners.slice(owners.indexOf(owner) + 1)
+  const next = Math.min(now, ...newer.map(({ tookOver = now }) => tookOver))
+  // All that is known is that it came too late.
+  if (start === Infinity) return [{ is: 'over', from: next, to: now }]
+
+  const end = Math.max(start, next)
+  // Nobody has the scope between the end of a lease and the next owner.
+  const ended = Math.max(start, owner.ended?.at ?? end)
+  const held = end - ended > SILENCE ? ended : end
+  const heard = [...signs.map(({ until }) => Date.parse(until)), ...sentAt]
+  if (owner === situation.owner && hindrance?.is === 'lease') {
+    heard.push(hindrance.isSilent ? hindrance.heardAt : now)
+  }
+  const last = Math.max(start, ...heard.filter((at) => at <= held))
+  const quiet = held - last > SILENCE ? last : held
+  const past: Span[] = [
+    { is: 'owns', from: start, to: quiet },
+    { is: 'quiet', from: quiet, to: held },
+    { is: 'over', from: end, to: now },
+  ]
+
+  const open = Math.min(...sentAt)
+  const waits = waitsSince(situation, owner) ?? Infinity
+  const since = Math.max(start, Math.min(open, waits))
+  if (since > now - BRIEF) return past
+  return [
+    ...past.map((span) => ({ ...span, to: Math.min(span.to, since) })),
+    { is: open <= waits ? 'open' : 'waits', from: since, to: now },
+  ]
+}
+
+/** They do not come from the owner, or come too late. */
+const NO_SIGNS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
+  'stale_write',
+  'lease_expired',
+  'released_by_hand',
+])
+
+function marksOf({ event, at, until, count, result }: HistoryEntry): Mark[] {
+  const is = MARKS[event]
+  if (is === undefined) return []
+  const last = { is: result === OBSERVED ? 'write' : is, at: Date.parse(until) }
+  if (count === 1 || at === until) return [{ ...last, count }]
+  // All that is known of the others is that they came in between.
+  return [
+    { ...last, at: Date.parse(at), count: count - 1 },
+    { ...last, count: 1 },
+  ]
+}
+
+const MARKS: Partial<Record<HistoryEvent, Mark['is']>> = {
+  write: 'write',
+  stale_write: 'refused',
+  outcome_unknown: 'unknown',
+}
+
+function noteOn(situation: Situation, owner: Owner): Lane['note'] {
+  const { now, view, waiting, hindrance, late } = situation
+  const openFor = now - Math.min(...view.writes.filter(({ token }) => token === owner.token).map(({ since }) => Date.parse(since))) // prettier-ignore
+  if (openFor > LONG) return { text: `no answer for ${duration(openFor)}`, tone: 'wait' }
+  if (hindrance?.is === 'settling' && hindrance.token === owner.token) {
+    const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
+    return { text: isUnknown ? 'write broke off' : 'write settles', tone: 'wait' }
+  }
+  const tooLate = late.findLast((each) => each.owner === owner)
+  if (tooLate !== undefined) {
+    const { count, passed } = tooLate
+    const writes = count === 1 ? 'late write' : `${thousands(count)} late writes`
+    return { text: `${writes} ${passed ? 'passed' : 'refused'}`, tone: 'refused' }
+  }
+  if (owner !== situation.owner) return pastNote(situation, owner)
+  const own = waiting.find(({ owns }) => owns)
+  if (own !== undefined && hindrance !== undefined) {
+    return hindrance.is === 'settling'
+      ? { text: `owner, goes on in ${duration(hindrance.goesOnBy - now)}` }
+      : { text: `owner, has waited for ${duration(now - own.since)}` }
+  }
+  if (hindrance?.is === 'lease' && hindrance.isSilent) {
+    return { text: `silent for ${duration(now - hindrance.heardAt)}`, tone: 'wait' }
+  }
+  if (view.lease === undefined && owner.ended !== undefined) {
+    return { text: `owner until ${clockTime(owner.ended.at, now)}` }
+  }
+  return owner.tookOver === undefined ? undefined : { text: `owner since ${clockTime(owner.tookOver, now)}` } // prettier-ignore
+}
+
+function pastNote({ now, owners }: Situation, owner: Owner): Lane['note'] {
+  const next = owners[owners.indexOf(owner) + 1]?.tookOver
+  return owner.tookOver === undefined || next === undefined ? undefined : { text: `owner until ${clockTime(next, now)}` } // prettier-ignore
+}
+
+/** Those who ask for the lease. */
+function askers(situation: Situation): Lane[] {
+  const { now, waiting, hindrance } = situation
+  const isSoon = urgencyOf(situation) === 'soon'
+  return waiting
+    .filter(({ owns }) => !owns)
+    .map(({ who, since }) => ({
+      name: who,
+      note: { text: `asking for the lease since ${clockTime(since, now)}` },
+      spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
+      marks: [],
+      goesOnBy: isSoon ? hindrance?.goesOnBy : undefined,
+    }))
+}

@@ -1,0 +1,231 @@
+import { MOST_BUSY, type Overview, type ScopeView } from '../views.ts'
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { senderOf } from './owners.ts'
+import {
+  OBSERVED,
+  SOON,
+  called,
+  mistakeOf,
+  situationOf,
+  urgencyOf,
+  type Situation,
+  type Urgency,
+} from './situation.ts'
+import { capitalized, clockTime, counted, duration, readable, thousands, type Tone } from './words.ts' // prettier-ignore
+
+/** The first thing to read: is all well, and if not, where to look. */
+export interface Summary {
+  /** Such as "Two scopes are stuck." */
+  readonly title: string
+  readonly text: string
+  /** Only groups that have scopes. What is stuck comes first. A scope is in one group only. */
+  readonly groups: readonly {
+    readonly title: string
+    readonly tone?: Tone
+    readonly scopes: readonly Line[]
+  }[]
+}
+
+export interface Line {
+  /** As the admin port takes it. */
+  readonly scope: string
+  /** The scope as people can read it. */
+  readonly name: string
+  readonly text: string
+}
+
+/** How many scopes a group of past events has. */
+const MOST = 10
+
+export function summaryOf(overview: Overview): Summary {
+  const { busy, recent, settings } = overview
+  const now = Date.parse(overview.now)
+  const scopes = busy.map((view) => {
+    const situation = situationOf(view, settings, now)
+    return { view, situation, urgency: urgencyOf(situation) }
+  })
+  const those = (urgency: Urgency) => scopes.filter((each) => each.urgency === urgency)
+  // An API that does not answer is more pressing than a lease that is kept.
+  const stuck = those('stuck').toSorted((a, b) => rank(a.situation) - rank(b.situation))
+  const lines = (scopes: readonly { view: ScopeView; situation: Situation }[]) =>
+    scopes.map(({ view, situation }) => line(view.scope, stateOf(situation)))
+
+  const groups = [
+    { title: 'Stuck', tone: 'wait', scopes: lines(stuck) },
+    { title: 'Shut out by hand', tone: 'refused', scopes: lines(those('shut out')) },
+    { title: 'Goes on by itself', tone: 'wait', scopes: lines(those('soon')) },
+    { title: 'No answer yet', tone: 'wait', scopes: lines(those('slow')) },
+    { title: 'In line for a lease', scopes: lines(those('in line')) },
+    { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
+    { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) }, // prettier-ignore
+    { title: 'Other writes refused', tone: 'refused', scopes: mistakes(recent) },
+    // Whoever looks for a fault has no use for these.
+    { title: 'New owners', scopes: stuck.length > 0 ? [] : newOwners(recent, now) },
+  ] as const
+  const seen = new Set<string>()
+  const slow = those('slow').map(({ situation }) => situation)
+  return {
+    ...withSettleWarning(
+      headline(overview, stuck.length, those('shut out').length, slow),
+      overview,
+    ),
+    groups: groups
+      .map((group) => ({
+        ...group,
+        scopes: group.scopes.filter(({ scope }) => !seen.has(scope) && seen.add(scope)),
+      })) // prettier-ignore
+      .filter(({ scopes }) => scopes.length > 0),
+  }
+}
+
+function line(scope: string, text: string): Line {
+  return { scope, name: readable(scope), text }
+}
+
+type Headline = Pick<Summary, 'title' | 'text'>
+
+const ALL_IS_WELL = 'All is well.'
+
+function withSettleWarning({ title, text }: Headline, overview: Overview): Headline {
+  const { settleTooShort = [], now } = overview
+  if (settleTooShort.length === 0) return { title, text }
+  const writes = settleTooShort.slice(0, MOST).map(({ route = '', result = '', until }) => {
+    const time = clockTime(Date.parse(until), Date.parse(now))
+    return `At ${time}, a write to ${readable(route)} ${readable(result)}.`
+  })
+  const warning = `${writes.join(' ')} After a crash or a store outage, such a write can land after a newer owner's. Set settle above the longest write, including its time in the API's queue.`
+  return title === ALL_IS_WELL
+    ? { title: 'The settle time is too short.', text: warning }
+    : { title, text: `${text} ${warning}` }
+}
+
+function headline(
+  { trouble, replicas, total, busy, recent, now }: Overview,
+  stuck: number,
+  shutOut: number,
+  slow: readonly Situation[],
+): Headline {
+  const isCut = busy.length >= MOST_BUSY
+  const areStuck = isCut ? `${stuck} or more scopes are stuck.` : `${capitalized(counted(stuck, 'scope'))} ${stuck === 1 ? 'is' : 'are'} stuck.` // prettier-ignore
+  const silent = replicas.flatMap(({ address, trouble }) =>
+    trouble === undefined ? [] : [sentence(`${readable(address)}: ${readable(trouble, 200)}`)],
+  )
+  if (trouble !== undefined) {
+    const texts = [sentence(readable(trouble, 400)), ...silent, ...(stuck === 0 ? [] : [areStuck])]
+    return { title: 'Something is wrong with the fence.', text: texts.join(' ') }
+  }
+  const unreached = recent.find(({ result }) => result === 'unreachable')
+  const unreachedFor = Date.parse(now) - Date.parse(unreached?.until ?? '')
+  if (unreachedFor < SOON) {
+    const text = `A write was refused for that ${duration(unreachedFor)} ago. If the API is down, start it. Then clients can try again.`
+    return {
+      title: 'The API could not be reached.',
+      text: stuck > 0 ? `${text} ${areStuck}` : text,
+    }
+  }
+  if (stuck > 0) {
+    const rest = isCut ? 0 : total - stuck
+    const others = rest === 1 ? ['The other scope is not stuck.'] : [`The other ${thousands(rest)} scopes are not stuck.`] // prettier-ignore
+    return { title: areStuck, text: ['The fence holds.', ...(rest > 0 ? others : []), ...silent].join(' ') } // prettier-ignore
+  }
+  if (silent.length > 0) {
+    const title = `${capitalized(counted(silent.length, 'replica'))} ${silent.length === 1 ? 'does' : 'do'} not answer.`
+    return { title, text: [...silent, 'What is under way there is not shown here.'].join(' ') }
+  }
+  const [longest] = slow
+  if (longest !== undefined) {
+    const writes = slow.length === 1 ? 'One write has' : `Writes in ${counted(slow.length, 'scope')} have` // prettier-ignore
+    return {
+      title: `${writes} no answer yet.`,
+      text: `The API has worked on ${slow.length === 1 ? 'it' : 'the oldest'} for ${duration(Math.max(...slow.map(openFor)))}. Nobody has to wait for that.`,
+    }
+  }
+  if (shutOut > 0) {
+    return {
+      title: `Nobody can write to ${counted(shutOut, 'scope')}.`,
+      text: 'An operator has shut out the last owner, who goes on with its old token. Nobody else has come.',
+    }
+  }
+  if (recent.some(isLetThrough)) {
+    return {
+      title: 'Late writes are let through.',
+      text: 'Their route only observes, so old owners can overwrite what newer ones have written.',
+    }
+  }
+  const scopes = total === 0 ? 'No scope has had an owner yet.' : total === 1 ? 'One scope, and it is not stuck.' : `${thousands(total)} scopes, none is stuck.` // prettier-ignore
+  return { title: ALL_IS_WELL, text: `The fence holds. ${scopes}` }
+}
+
+function sentence(text: string): string {
+  return capitalized(/[.!?…]$/.test(text) ? text : `${text}.`)
+}
+
+function openFor({ view, now }: Situation): number {
+  return now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
+}
+
+function rank({ hindrance }: Situation): number {
+  return hindrance?.is === 'lease' ? 1 : 0
+}
+
+/** What a busy scope comes to, in a few words. */
+function stateOf(situation: Situation): string {
+  const { now, waiting, hindrance, owner, late } = situation
+  const [first] = waiting
+  if (urgencyOf(situation) === 'shut out') {
+    return `${called(situation, late.at(-1)?.owner.token ?? '')} goes on with an old token`
+  }
+  if (first === undefined || hindrance === undefined) {
+    return `${called(situation, owner.token)}, for ${duration(openFor(situation))}`
+  }
+  if (hindrance.is === 'lease') {
+    const holder = readable(hindrance.lease.holder, 40)
+    return hindrance.isSilent
+      ? `${holder} has been silent for ${duration(now - hindrance.heardAt)}`
+      : `${first.who}, when ${holder} is done`
+  }
+  const { goesOnBy } = hindrance
+  if (goesOnBy !== undefined && goesOnBy - now <= SOON) {
+    return `${first.who}, in ${duration(goesOnBy - now)}`
+  }
+  return `${first.who} has waited for ${duration(now - first.since)}`
+}
+
+function late(recent: readonly HistoryEntry[], passed: boolean, now: number): Line[] {
+  return recent
+    .filter((entry) => entry.event === 'stale_write' && isLetThrough(entry) === passed)
+    .slice(0, MOST)
+    .map((entry) => {
+      const { scope = '', count, at } = entry
+      const time = clockTime(Date.parse(at), now)
+      const times = count === 1 ? `at ${time}` : `${thousands(count)} times since ${time}`
+      return line(scope, `${senderOf(entry)}, ${times}`)
+    })
+}
+
+/** Whether these were late writes on a route that only observes. */
+function isLetThrough({ event, result }: HistoryEntry): boolean {
+  return event === 'stale_write' && result === OBSERVED
+}
+
+/** What clients did wrong, other than to come too late. */
+function mistakes(recent: readonly HistoryEntry[]): Line[] {
+  return recent
+    .flatMap((entry) => {
+      const mistake = mistakeOf(entry)
+      const { scope } = entry
+      return mistake && scope !== undefined ? [line(scope, `${mistake.who}, ${mistake.how}`)] : []
+    })
+    .slice(0, MOST)
+}
+
+function newOwners(recent: readonly HistoryEntry[], now: number): Line[] {
+  return recent
+    .filter(({ event }) => event === 'takeover' || event === 'lease_granted')
+    .slice(0, MOST)
+    .map((entry) => {
+      // There may have been several, and this is the newest.
+      const { scope = '', until } = entry
+      return line(scope, `${senderOf(entry)}, since ${clockTime(Date.parse(until), now)}`)
+    })
+}

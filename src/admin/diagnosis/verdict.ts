@@ -1,0 +1,125 @@
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import type { LeaseEnd } from './owners.ts'
+import { LONG, called, isNobodys, mistakesIn, type Hindrance, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import { MINUTE, clockTime, counted, duration, readable, strong, type Words } from './words.ts'
+
+/** Who owns a scope, and whether that works, in one or two sentences. */
+export function verdictOf(situation: Situation): Words {
+  const { waiting, hindrance } = situation
+  const [first] = waiting
+  if (first !== undefined && hindrance !== undefined) return heldUp(situation, first, hindrance)
+  return [...ownership(situation), ...aside(situation)]
+}
+
+function heldUp(situation: Situation, first: Waiting, hindrance: Hindrance): Words {
+  const { now, owner, owners, waiting } = situation
+  const name = strong(called(situation, owner.token))
+  switch (hindrance.is) {
+    case 'writes': {
+      const [oldest, ...others] = hindrance.writes
+      const before = strong(called(situation, oldest.token))
+      const time = duration(now - hindrance.since)
+      const waits = first.owns ? [name, ' owns it, but has to wait: '] : [strong(first.who), ' has to wait: '] // prettier-ignore
+      return others.length === 0
+        ? [...waits, 'a write of ', before, ', the owner before, went to the API and ', { text: `has had no answer for ${time}`, is: 'wait' }, '.'] // prettier-ignore
+        : [...waits, `${counted(others.length + 1, 'older write')}, the first of `, before, ', went to the API and ', { text: `have had no answer for up to ${time}`, is: 'wait' }, '.'] // prettier-ignore
+    }
+    case 'settling': {
+      const { token, goesOnBy } = hindrance
+      const entries = owners.find((each) => each.token === token)?.entries ?? []
+      const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
+      const who = strong(called(situation, token))
+      const goesOn = { text: `goes on in ${duration(goesOnBy - now)}`, is: 'wait' } as const
+      return [
+        ...(unknown === undefined
+          ? ['The API may still be working on a write of ', who, '. ']
+          : [...whatBroke(who, unknown), ', so nobody knows whether it took effect. ']),
+        ...[name, ' owns the scope now and ', goesOn, '.'],
+      ]
+    }
+    case 'unseen': {
+      const time = duration(now - first.since)
+      return [name, ' owns it, but ', { text: `has waited ${time}`, is: 'wait' }, ' for older writes to end.'] // prettier-ignore
+    }
+    case 'lease': {
+      const asks = [strong(first.who), waiting.length === 1 ? ' asks for it.' : ` and ${counted(waiting.length - 1, 'other')} ask for it.`] // prettier-ignore
+      const holder = strong(readable(hindrance.lease.holder, 40))
+      const silentFor = duration(now - hindrance.heardAt)
+      if (!hindrance.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks] // prettier-ignore
+      const silence = { text: `has not been heard from for ${silentFor}`, is: 'wait' } as const
+      return [holder, ` holds it ${until(hindrance.goesOnBy, now)}, but `, silence, '. ', ...asks]
+    }
+    default:
+      return hindrance satisfies never
+  }
+}
+
+function until(at: number, now: number): string {
+  return at - now < MINUTE ? `for another ${duration(at - now)}` : `until ${clockTime(at, now)}`
+}
+
+function whatBroke(who: Words[number], unknown: HistoryEntry): Words {
+  if (unknown.result === 'reset') return ['The API broke off a write of ', who]
+  if (unknown.result === 'timeout') return ['The API did not answer a write of ', who]
+  return ['A write of ', who, ' was broken off']
+}
+
+/** Who owns a scope in which nobody has to wait. */
+function ownership(situation: Situation): Words {
+  const { view, now, owner, hindrance, waiting } = situation
+  const name = strong(called(situation, owner.token))
+  const [asking] = waiting
+  if (asking !== undefined) return ['Nobody holds it, and ', strong(asking.who), ' asks for it.']
+  if (isNobodys(situation, owner.token)) return raisedByHand(situation)
+  if (view.lease === undefined && owner.ended !== undefined) {
+    const ended = `${ENDED[owner.ended.how]} ${clockTime(owner.ended.at, now)}`
+    return ['Nobody holds it. The last owner was ', name, `; ${ended}.`]
+  }
+  if (hindrance?.is === 'lease' && hindrance.isSilent) {
+    const silence = duration(now - hindrance.heardAt)
+    return [name, ` holds it ${until(hindrance.goesOnBy, now)}, but has not been heard from for ${silence}. Nobody else asks for it.`] // prettier-ignore
+  }
+  const writes = owner.entries.filter(({ event }) => event === 'write')
+  const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
+  if (view.writes.length > 0 || now - wroteAt < 5 * MINUTE) return [name, ' owns it and writes.']
+  if (writes.length === 0) return [name, ' owns it.']
+  return [name, ` owns it, and wrote last at ${clockTime(wroteAt, now)}.`]
+}
+
+const ENDED: Readonly<Record<LeaseEnd, string>> = {
+  expired: 'its lease ran out at',
+  released: 'it gave up its lease at',
+  abandoned: 'it waited for its lease in vain until',
+  'by hand': 'its lease was ended by hand at',
+}
+
+function raisedByHand({ view, now }: Situation): Words {
+  const { by = '' } = view.raisedBy ?? {}
+  const at = clockTime(Date.parse(view.raisedAt), now)
+  const lately = view.history.find(({ event }) => event === 'released_by_hand' || event === 'raised_by_hand') // prettier-ignore
+  const did =
+    lately?.event === 'released_by_hand' && lately.holder !== undefined
+      ? ` ended the lease of ${readable(lately.holder, 40)}`
+      : ` raised its mark to ${readable(view.mark)}`
+  return [strong(readable(by, 40)), `${did} at ${at}. Nobody has taken the scope over since.`]
+}
+
+/** What else is worth a word: an API that is slow, or what went wrong in the last hour. */
+function aside(situation: Situation): Words {
+  const { view, now } = situation
+  const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
+  if (openFor > LONG) {
+    const noAnswer = { text: `has had no answer for ${duration(openFor)}`, is: 'wait' } as const
+    return [' One write ', noAnswer, ', but nobody has to wait for that.']
+  }
+  const late = situation.late.at(-1)
+  if (late !== undefined) return tooLate(situation, late)
+  const [mistake] = mistakesIn(situation)
+  return mistake === undefined ? [] : [' ', strong(mistake.who), ` writes ${mistake.how}, and ${mistake.end}.`] // prettier-ignore
+}
+
+function tooLate(situation: Situation, { owner, count, passed }: Late): Words {
+  const writes = count === 1 ? 'its late write was' : `its ${counted(count, 'late write')} were`
+  const what = passed ? 'let through, because the route only observes' : 'refused'
+  return [' ', strong(called(situation, owner.token)), ` did not notice that it had lost the scope; ${writes} ${what}.`] // prettier-ignore
+}

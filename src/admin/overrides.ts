@@ -1,0 +1,136 @@
+import { within, type Clock } from '../base/clock.ts'
+import type { Fence } from '../fence/fence.ts'
+import type { History } from '../telemetry/history/history.ts'
+import type { Leases, Overridden } from '../lease/leases.ts'
+import type { Log } from '../base/log.ts'
+import type { LeasableScopes } from '../routing/leasable.ts'
+import { StoreError } from '../store/store.ts'
+import { capitalized } from './diagnosis/words.ts'
+import { formatToken, nextToken, parseToken } from '../base/token.ts'
+import type { Problem, Raised } from './views.ts'
+
+/** What an operator wants done. */
+export interface Order {
+  readonly scope: string
+  /** The mark is to be at least this. Without it, the lease of the scope ends. */
+  readonly token?: string | undefined
+  /** The token of the lease that is to end. A later one stays, which the operator may not know of. */
+  readonly lease?: string | undefined
+  /** The user of the system who wants it. */
+  readonly by: string
+}
+
+export interface ByHandParts {
+  readonly fence: Fence
+  /** The lease service, if it is on. */
+  readonly leases: Leases | undefined
+  readonly scopes: LeasableScopes
+  readonly history: History
+  readonly log: Log
+  readonly clock: Clock
+}
+
+/** So long an operator waits for the store. */
+const RECORDED_WITHIN_MS = 5_000
+
+/** Changes marks and ends leases by hand, at the replica that decides them. */
+export class ByHand {
+  readonly #parts: ByHandParts
+
+  constructor(parts: ByHandParts) {
+    this.#parts = parts
+  }
+
+  async override(order: Order): Promise<Raised | Problem> {
+    let done: Raised | Problem = SILENT
+    const doing = this.#override(order)
+      .then((result) => void (done = result))
+      .catch((error: unknown) => {
+        if (!(error instanceof StoreError)) throw error
+        done = { ...SILENT, detail: `${capitalized(error.message)}. ${MAYBE}` }
+      })
+    await within(this.#parts.clock, RECORDED_WITHIN_MS, doing)
+    return done
+  }
+
+  async #override({ scope: named, token, lease: meant, by }: Order): Promise<Raised | Problem> {
+    const { fence, leases, scopes } = this.#parts
+    const scope = scopes.find(named)
+    if (scope === undefined) {
+      return { title: 'There is no such scope', status: 400, detail: scopes.explain(named) }
+    }
+    const to = token === undefined ? undefined : parseToken(token)
+    if (token !== undefined && (to === undefined || nextToken(to) === undefined)) return NO_TOKEN
+    if (leases !== undefined && !(await leases.decides())) return ELSEWHERE
+    const current = leases?.find(scope)?.token
+    if (meant !== undefined && current !== undefined && current !== parseToken(meant)) {
+      const detail = `The lease of ${scope} has the token ${formatToken(current)}. Nothing was changed.`
+      return { title: 'That is not the present lease', status: 409, detail }
+    }
+    const raiser = JSON.stringify({ by })
+    let done: Overridden | undefined
+    if (leases !== undefined) done = await leases.override(scope, to, raiser)
+    else if (to !== undefined)
+      done = { granted: await fence.raise(scope, to, raiser), lease: undefined }
+    if (done === undefined) return noLease(scope, leases !== undefined)
+    const { granted, lease } = done
+    if (to !== undefined && granted.token > to) {
+      const detail = `The mark of ${scope} is ${formatToken(granted.token)}, and a mark is never lowered. Tokens below it are refused already.`
+      return { title: 'The mark is higher already', status: 409, detail }
+    }
+    const asking = leases?.asking(scope).length ?? 0
+    const raised: Raised = {
+      scope,
+      mark: formatToken(granted.token),
+      from: granted.from === undefined ? null : formatToken(granted.from),
+      ...(lease !== undefined && { holder: lease.holder }),
+      asking,
+    }
+    // Whoever repeats a command changes nothing.
+    if (raised.mark === raised.from && lease === undefined) return raised
+    this.#report(raised, done, to === undefined ? 'released_by_hand' : 'raised_by_hand', by)
+    return raised
+  }
+
+  #report(
+    { scope, mark, from, holder }: Raised,
+    { granted }: Overridden,
+    event: 'released_by_hand' | 'raised_by_hand',
+    by: string,
+  ): void {
+    const { history, log } = this.#parts
+    history.note({ event, scope, token: granted.token, mark: granted.from, holder, by })
+    const line = { event, scope, from: from ?? undefined, to: mark, holder, by }
+    log.warn(line, 'an operator has raised the mark of a scope; lower tokens are stale from now on')
+  }
+}
+
+const MAYBE = 'The mark may have risen all the same: look at the scope, and try again.'
+
+const SILENT: Problem = {
+  title: 'The store cannot record it now',
+  status: 503,
+  detail: `The store has not answered in time. ${MAYBE}`,
+}
+
+const ELSEWHERE: Problem = {
+  title: 'Nobody decides the leases now',
+  status: 503,
+  detail: 'Another replica is about to take that over. Nothing was changed. Try again in a moment.',
+}
+
+const NO_TOKEN: Problem = {
+  title: 'This is not a token',
+  status: 400,
+  detail:
+    'A token is N or G.N, with decimal numbers from 0 to 9223372036854775807. The very last one cannot be a mark, because no owner could come after it.',
+}
+
+function noLease(scope: string, areOn: boolean): Problem {
+  const why = areOn ? `Nobody has a lease on ${scope}.` : 'The lease service is off.'
+  return {
+    title: 'There is no lease to end',
+    status: 409,
+    detail: `${why} If an owner has to be shut out all the same, raise the mark above its token: fencing-proxy raise SCOPE TOKEN.`,
+  }
+}

@@ -1,0 +1,163 @@
+import type { Clock } from '../../base/clock.ts'
+import type { InFlight, Write } from '../../fence/barrier.ts'
+import type { Leases } from '../../lease/leases.ts'
+import { formatToken, type Token } from '../../base/token.ts'
+import type { LeaseView, ScopeView, WriteView } from '../views.ts'
+
+/** What one replica has in memory about a scope in which something is under way, or that is leased. */
+export interface Live extends Pick<
+  ScopeView,
+  'scope' | 'asking' | 'writes' | 'waits' | 'settling'
+> {
+  /** The highest token among them. The mark may be higher. */
+  readonly newest: string | undefined
+  readonly lease?: LeaseView
+}
+
+/** Which scopes are looked for in memory. */
+export interface Search {
+  /**
+   * `busy`: somebody waits there, or something settles, or a write has been on its way for long. `waiting`:
+   * somebody waits there. `held`: somebody has leased it.
+   */
+  readonly which: 'busy' | 'waiting' | 'held'
+  readonly prefix: string
+  /** Only scopes that come after this one. */
+  readonly after?: string | undefined
+  /** Part of the name of the scope or of its holder, in lower case. Only for `held`. */
+  readonly text?: string | undefined
+  readonly limit: number
+}
+
+/** A write that takes longer is shown to people who ask whether all is well. */
+const LONG_MS = 5_000
+
+/** As in the history. Thousands of clients may wait, each with a path of 16 KiB, and people look every second. */
+const MAX_PATH = 300
+
+/** Reads what is under way out of the barrier and the leases. It changes nothing. */
+export class LiveScopes {
+  readonly #inflight: InFlight
+  readonly #leases: Leases | undefined
+  readonly #clock: Clock
+
+  constructor(inflight: InFlight, leases: Leases | undefined, clock: Clock) {
+    this.#inflight = inflight
+    this.#leases = leases
+    this.#clock = clock
+  }
+
+  /** The first `limit` scopes in their order. */
+  find({ which, prefix, after, text, limit }: Search): string[] {
+    const found = new Set<string>()
+    const first = () => [...found].sort(compareScopes).slice(0, limit)
+    let last: string | undefined
+    for (const scope of this.#all(which)) {
+      if (!scope.startsWith(prefix)) continue
+      if (after !== undefined && compareScopes(scope, after) <= 0) continue
+      if (last !== undefined && compareScopes(scope, last) > 0) continue
+      if (text !== undefined && !this.#isNamed(scope, text)) continue
+      found.add(scope)
+      if (found.size < 2 * limit) continue
+      // There may be a hundred thousand leases, and sorting them all would take long.
+      const kept = first()
+      last = kept.at(-1)
+      found.clear()
+      for (const one of kept) found.add(one)
+    }
+    return first()
+  }
+
+  *#all(which: Search['which']): Iterable<string> {
+    if (which === 'held') yield* this.#leases?.heldScopes() ?? []
+    else {
+      yield* this.#leases?.wantedScopes() ?? []
+      const sentBefore = which === 'busy' ? this.#clock.now() - LONG_MS : -Infinity
+      for (const scope of this.#inflight.busyScopes(sentBefore)) {
+        if (which === 'busy' || this.#inflight.state(scope).waits.length > 0) yield scope
+      }
+    }
+  }
+
+  #isNamed(scope: string, text: string): boolean {
+    const holder = this.#leases?.find(scope)?.holder ?? ''
+    return [scope, holder].some((name) => name.toLowerCase().includes(text))
+  }
+
+  /** What is under way in these scopes. Leaves out those in which nothing is. */
+  read(scopes: readonly string[]): Live[] {
+    return scopes.flatMap((scope) => this.#read(scope) ?? [])
+  }
+
+  #read(scope: string): Live | undefined {
+    const { writes, waits, settling } = this.#inflight.state(scope)
+    const lease = this.#leases?.find(scope)
+    const asking = this.#leases?.asking(scope) ?? []
+    const all = [...writes, ...waits.map(({ write }) => write), ...settling]
+    if (all.length === 0 && lease === undefined && asking.length === 0) return undefined
+    const tokens = [...all, ...(lease === undefined ? [] : [lease])].map(({ token }) => token)
+    return {
+      scope,
+      newest: tokens.length === 0 ? undefined : formatToken(highest(tokens)),
+      ...(lease !== undefined && {
+        lease: {
+          holder: lease.holder,
+          token: formatToken(lease.token),
+          ttlMs: lease.ttlMs,
+          since: this.#timeOf(lease.grantedAt),
+          heardAt: this.#timeOf(Math.max(lease.grantedAt, lease.until - lease.ttlMs)),
+          until: this.#timeOf(lease.until),
+        },
+      }),
+      asking: asking.map(({ holder, askedAt }) => ({ holder, since: this.#timeOf(askedAt) })),
+      writes: writes.flatMap((write) => this.#describe(write, write.sentAt)),
+      waits: waits.flatMap(({ write, since }) => this.#describe(write, since)),
+      settling: settling.map(({ token, until }) => ({
+        token: formatToken(token),
+        until: this.#timeOf(until),
+      })),
+    }
+  }
+
+  /** Nothing for a lease that waits at the barrier. Who asks for it is in `asking`. */
+  #describe({ token, sender, exchange, settleMs }: Write, since: number): WriteView[] {
+    if (sender === undefined) return []
+    const { requestId, method, path, remote, client, traceId } = sender()
+    const endsBy = exchange?.endsBy
+    return [
+      {
+        token: formatToken(token),
+        ...{ method, path: path.slice(0, MAX_PATH), requestId, remote },
+        ...(client !== undefined && { client }),
+        ...(traceId !== undefined && { traceId }),
+        since: this.#timeOf(Math.min(since, this.#clock.now())),
+        ...(endsBy !== undefined && { endsBy: this.#timeOf(endsBy) }),
+        ...(settleMs !== undefined && { settleMs }),
+      },
+    ]
+  }
+
+  /** The wall-clock time at which the monotonic clock reads `at`. */
+  #timeOf(at: number): string {
+    return new Date(Date.now() + at - this.#clock.now()).toISOString()
+  }
+}
+
+function highest(tokens: readonly Token[]): Token {
+  return tokens.reduce((a, b) => (a > b ? a : b))
+}
+
+/** The order in which engines list scopes: that of their bytes in UTF-8, which is that of code points. */
+export function compareScopes(a: string, b: string): number {
+  const length = Math.min(a.length, b.length)
+  for (let i = 0; i < length; i++) {
+    const [x, y] = [a.charCodeAt(i), b.charCodeAt(i)]
+    if (x !== y) return rank(x) - rank(y)
+  }
+  return a.length - b.length
+}
+
+/** In UTF-16, surrogates stand for the highest code points, but lie below some others. */
+function rank(unit: number): number {
+  return unit >= 0xd800 && unit < 0xe000 ? unit + 0x10000 : unit
+}

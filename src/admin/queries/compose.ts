@@ -1,0 +1,139 @@
+/** Puts views together from what the store and all replicas say. Pure. */
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import type { MarkRow } from '../../store/store.ts'
+import { formatToken, parseToken } from '../../base/token.ts'
+import type { Live } from '../peers/live.ts'
+import type { Reply } from '../peers/client.ts'
+import type { Raiser, ScopeRow, ScopeView, WriteView } from '../views.ts'
+
+/**
+ * One view for each scope of which anything is known. `rows` is undefined if the store does not answer. Then the
+ * marks are the highest tokens that replicas have in memory.
+ */
+export function viewsOf(
+  scopes: readonly string[],
+  rows: ReadonlyMap<string, MarkRow> | undefined,
+  replies: readonly Reply<readonly Live[]>[],
+  history: readonly HistoryEntry[],
+): ScopeView[] {
+  const live = new Map<string, Live[]>()
+  for (const { replica, answer } of replies) {
+    for (const one of answer) add(live, one.scope, replica === undefined ? one : at(replica, one))
+  }
+  const entries = new Map<string, HistoryEntry[]>()
+  for (const entry of history) if (entry.scope !== undefined) add(entries, entry.scope, entry)
+  return scopes.flatMap((scope) => {
+    const view = viewOf(scope, rows?.get(scope), live.get(scope) ?? [])
+    return view === undefined ? [] : [{ ...view, history: entries.get(scope) ?? [] }]
+  })
+}
+
+function add<T>(lists: Map<string, T[]>, key: string, one: T): void {
+  const list = lists.get(key)
+  if (list === undefined) lists.set(key, [one])
+  else list.push(one)
+}
+
+/** Says of each write where it is. */
+function at(replica: string, live: Live): Live {
+  const there = (write: WriteView) => ({ ...write, replica })
+  return { ...live, writes: live.writes.map(there), waits: live.waits.map(there) }
+}
+
+function viewOf(
+  scope: string,
+  row: MarkRow | undefined,
+  live: readonly Live[],
+): Omit<ScopeView, 'history'> | undefined {
+  const mark = row === undefined ? highest(live.map(({ newest }) => newest)) : formatToken(row.mark)
+  if (mark === undefined) return undefined
+  const lease = live.find((one) => one.lease !== undefined)?.lease
+  const named = (write: WriteView) =>
+    lease?.token === write.token ? { ...write, holder: lease.holder } : write
+  const writes = inOrder(live.flatMap((one) => one.writes)).map(named)
+  const waits = inOrder(live.flatMap((one) => one.waits)).map(named)
+  const asking = inOrder(live.flatMap((one) => one.asking))
+  const settling = live.flatMap((one) => one.settling)
+  // Without the store, it is known only that the mark was there by then.
+  const seenAt = [...writes, ...waits, ...asking, ...(lease === undefined ? [] : [lease])]
+  const raisedAt = row?.raisedAt ?? Math.min(Date.now(), ...seenAt.map(({ since }) => Date.parse(since))) // prettier-ignore
+  const raisedBy = raiserOf(row?.raisedBy)
+  return {
+    scope,
+    mark,
+    raisedAt: new Date(raisedAt).toISOString(),
+    inFlight: writes.length,
+    waiting: waits.length + asking.length,
+    settlingUntil: settling.map(({ until }) => until).reduce((a, b) => (a > b ? a : b), '') || null,
+    ...(lease !== undefined && { holder: lease.holder, leasedUntil: lease.until, lease }),
+    ...(raisedBy !== undefined && { raisedBy }),
+    ...{ asking, writes, waits, settling },
+  }
+}
+
+/** The view without what only one scope is shown with. */
+export function rowOf(view: ScopeView): ScopeRow {
+  const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil } = view
+  return {
+    ...{ scope, mark, raisedAt, inFlight, waiting, settlingUntil },
+    ...(holder !== undefined && { holder }),
+    ...(leasedUntil !== undefined && { leasedUntil }),
+  }
+}
+
+/** What all replicas have noted, the newest first. */
+export function historyOf(replies: readonly Reply<readonly HistoryEntry[]>[]): HistoryEntry[] {
+  // Replicas with the same data folder have the same history.
+  const entries = new Map<string, HistoryEntry>()
+  for (const { replica, answer } of replies) {
+    for (const entry of answer) {
+      const text = JSON.stringify(entry)
+      if (entries.has(text)) continue
+      entries.set(text, replica === undefined ? entry : { ...entry, replica })
+    }
+  }
+  return withHolders([...entries.values()]).sort((a, b) =>
+    a.until < b.until ? 1 : a.until > b.until ? -1 : 0,
+  )
+}
+
+/** A write does not say whose token it has, but the begin or the end of that lease does. */
+export function withHolders(entries: readonly HistoryEntry[]): HistoryEntry[] {
+  const ownerOf = ({ scope, token }: HistoryEntry) => JSON.stringify([scope, token])
+  const holders = new Map<string, string>()
+  for (const entry of entries) {
+    if (entry.holder !== undefined && entry.token !== undefined) {
+      holders.set(ownerOf(entry), entry.holder)
+    }
+  }
+  return entries.map((entry) => {
+    const holder = entry.holder ?? holders.get(ownerOf(entry))
+    return holder === undefined ? entry : { ...entry, holder }
+  })
+}
+
+function inOrder<T extends { readonly since: string }>(all: readonly T[]): T[] {
+  return all.toSorted((a, b) => (a.since < b.since ? -1 : a.since > b.since ? 1 : 0))
+}
+
+function highest(tokens: readonly (string | undefined)[]): string | undefined {
+  const known = tokens.flatMap((text) => (text === undefined ? [] : (parseToken(text) ?? [])))
+  return known.length === 0 ? undefined : formatToken(known.reduce((a, b) => (a > b ? a : b)))
+}
+
+const RAISER = ['holder', 'by', 'requestId', 'remote', 'client', 'traceId'] as const
+
+/** Reads what the mark has kept. It may come from another version. */
+function raiserOf(text: string | undefined): Raiser | undefined {
+  if (text === undefined) return undefined
+  try {
+    const said = JSON.parse(text) as Readonly<Record<string, unknown>>
+    const known = RAISER.flatMap((name) => {
+      const value = said[name]
+      return typeof value === 'string' ? [[name, value] as const] : []
+    })
+    return Object.fromEntries(known)
+  } catch {
+    return undefined
+  }
+}

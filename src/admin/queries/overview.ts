@@ -1,0 +1,117 @@
+import type { Config } from '../../config/config.ts'
+import { formatPlace } from '../../config/values.ts'
+import { HistoryError, type HistoryEntry, type HistoryQuery } from '../../telemetry/history/history.ts'
+import { version } from '../../base/version.ts'
+import { withHolders } from './compose.ts'
+import type { Replies } from '../peers/local.ts'
+import { askAll, type Others } from '../peers/client.ts'
+import { troubleOf, type ProbeParts } from '../probes.ts'
+import type { Scopes } from './scopes.ts'
+import { MOST_BUSY, type Overview } from '../views.ts'
+
+export interface OverviewParts extends Pick<ProbeParts, 'marks' | 'replica' | 'stopping'> {
+  readonly scopes: Scopes
+  readonly local: Replies
+  readonly others: Others | undefined
+  /** As it is in use now. */
+  readonly config: () => Config
+}
+
+/** How many entries of the history are looked at, and how many are told. */
+const MOST = 100
+
+/** With so much history, the words for a scope can name its owners. */
+const ENTRIES = 30
+
+/** Who was told so recently to try again counts as held up. */
+const LATELY_MS = 2 * 60_000
+
+const RECENT_MS = 60 * 60_000
+
+const TOLD_TO_WAIT = ['lease_refused', 'barrier_timeout'] as const
+const REFUSALS = ['stale_write', 'unissued_write', 'write_refused', 'superseded', 'released_by_hand', 'raised_by_hand'] as const // prettier-ignore
+/** There may be so many that they are no news. */
+const TAKEOVERS = ['takeover', 'lease_granted'] as const
+/** Not shown, but they name the owners of late writes. */
+const LEASE_ENDS = ['lease_expired', 'lease_released', 'lease_abandoned'] as const
+
+/** Tells whether all is well, and if not, where to look. Answers within two seconds, whatever hangs. */
+export async function overviewOf(parts: OverviewParts): Promise<Overview> {
+  const { scopes, marks, local, others } = parts
+  const now = Date.now()
+  const find = (query: HistoryQuery) =>
+    scopes.history(query).catch((error: unknown) => {
+      if (!(error instanceof HistoryError)) throw error
+      return []
+    })
+  const [total, busy, told, refusals, takeovers, slow] = await Promise.all([
+    marks.count(),
+    askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
+    find({ events: TOLD_TO_WAIT, since: now - LATELY_MS, limit: MOST_BUSY }),
+    find({ events: REFUSALS, since: now - RECENT_MS, limit: 10 * MOST }),
+    find({ events: [...TAKEOVERS, ...LEASE_ENDS], since: now - RECENT_MS, limit: 10 * MOST }),
+    find({ events: ['settle_too_short'], since: now - RECENT_MS, limit: MOST }),
+  ])
+  const names = new Set(busy.replies.flatMap(({ answer }) => answer))
+  const live = await askAll(local, others, 'read', [...names])
+  const since = new Map(told.map(({ scope = '', at }) => [scope, at]))
+  since.delete('')
+  for (const { scope, waits, asking, writes } of live.replies.flatMap(({ answer }) => answer)) {
+    const first = [...waits, ...asking, ...writes].map((one) => one.since)
+    const known = since.get(scope) ?? NEVER
+    since.set(
+      scope,
+      first.reduce((a, b) => (a < b ? a : b), known),
+    )
+  }
+  // Perhaps that was a mistake.
+  for (const { scope = '', event } of refusals) {
+    if (event.endsWith('by_hand') && !since.has(scope)) since.set(scope, NEVER)
+  }
+  const longest = [...since].sort(([, a], [, b]) => (a < b ? -1 : 1)).slice(0, MOST_BUSY)
+  const { views } = await scopes.view(
+    longest.map(([scope]) => scope),
+    ENTRIES,
+  )
+  const recent = inShort(withHolders([...refusals, ...takeovers]))
+  // A busy proxy has so many new owners that nothing else would be left.
+  const isTakeover = ({ event }: HistoryEntry) => TAKEOVERS.some((one) => one === event)
+  const { upstream, fence, leases } = parts.config()
+  const trouble = troubleOf(parts)
+  return {
+    now: new Date().toISOString(),
+    version: version(),
+    upstream: upstream.socketPath === undefined ? upstream.url : formatPlace({ path: upstream.socketPath }), // prettier-ignore
+    ...(trouble !== undefined && { trouble }),
+    total,
+    leases: leases !== undefined,
+    settings: {
+      settleMs: fence.settleMs,
+      takeoverTimeoutMs: fence.takeoverTimeoutMs,
+      responseTimeoutMs: upstream.responseTimeoutMs,
+    },
+    busy: views,
+    recent: [
+      ...recent.filter((entry) => !isTakeover(entry)).slice(0, MOST),
+      ...recent.filter(isTakeover).slice(0, MOST),
+    ],
+    settleTooShort: [...new Map(slow.toReversed().map((entry) => [entry.route, entry])).values()],
+    replicas: busy.others,
+  }
+}
+
+/** Sorts behind every time. */
+const NEVER = '~'
+
+/** One entry for each scope, event and result, with the sender of the newest. */
+function inShort(entries: readonly HistoryEntry[]): HistoryEntry[] {
+  const short = new Map<string, HistoryEntry>()
+  for (const entry of entries) {
+    if (LEASE_ENDS.some((end) => end === entry.event)) continue
+    const key = JSON.stringify([entry.scope, entry.event, entry.result])
+    const newer = short.get(key)
+    const at = newer === undefined || entry.at < newer.at ? entry.at : newer.at
+    short.set(key, { ...(newer ?? entry), at, count: entry.count + (newer?.count ?? 0) })
+  }
+  return [...short.values()]
+}

@@ -1,0 +1,155 @@
+import type { HistoryEntry, HistoryQuery } from '../../telemetry/history/history.ts'
+import type { MarkRow } from '../../store/store.ts'
+import { historyOf, rowOf, viewsOf } from './compose.ts'
+import { compareScopes } from '../peers/live.ts'
+import type { Replies } from '../peers/local.ts'
+import type { Marks, Told } from './marks.ts'
+import { askAll, type Others } from '../peers/client.ts'
+import type { ScopeList, ScopeRow, ScopeView } from '../views.ts'
+
+export interface ScopesParts {
+  readonly marks: Marks
+  readonly local: Replies
+  /** The other replicas, if the store is shared. */
+  readonly others: Others | undefined
+  /** See `ScopeList`. */
+  readonly settlingMs: () => number
+}
+
+export interface ListQuery {
+  readonly prefix: string
+  /** Part of the name of a scope or a holder. */
+  readonly q?: string
+  readonly waiting: boolean
+  readonly held: boolean
+  readonly after?: string
+  readonly limit: number
+}
+
+/** So many names are read from the store at a time, when they are searched. */
+const SEARCHED_AT_ONCE = 1_000
+
+/** After this time, a search returns what it has found. The next page goes on from there. */
+const SEARCH_MS = 500
+
+/** Some scopes, in their order. */
+interface Page {
+  readonly scopes: readonly string[]
+  /** Undefined if the store does not answer. */
+  readonly rows: ReadonlyMap<string, MarkRow> | undefined
+  readonly next: string | null
+  /** Why some scopes or marks are missing. */
+  readonly trouble?: string | undefined
+}
+
+/** Puts together what the store, this replica and the others know about scopes. */
+export class Scopes {
+  readonly #parts: ScopesParts
+
+  constructor(parts: ScopesParts) {
+    this.#parts = parts
+  }
+
+  async list(query: ListQuery): Promise<ScopeList> {
+    const { marks, settlingMs } = this.#parts
+    const counting = marks.count()
+    const startsInMemory = query.waiting || query.held
+    const stored = startsInMemory ? undefined : await this.#inStore(query)
+    const page = stored?.answer ?? (await this.#inMemory(query))
+    const trouble = stored?.trouble ?? page.trouble
+    const { replies } = await this.#ask('read', page.scopes)
+    const text = query.q?.toLowerCase() ?? ''
+    const isWanted = ({ scope, holder }: ScopeRow) =>
+      (!query.held || holder !== undefined) &&
+      [scope, holder ?? ''].some((name) => name.toLowerCase().includes(text))
+    const total = await counting
+    return {
+      scopes: viewsOf(page.scopes, page.rows, replies, []).map(rowOf).filter(isWanted),
+      next: page.next,
+      total,
+      settlingMs: Math.ceil(settlingMs()),
+      ...(trouble !== undefined && { trouble }),
+    }
+  }
+
+  /** A page of all scopes. */
+  async #inStore({ prefix, q = '', after, limit }: ListQuery): Promise<Told<Page>> {
+    const { marks } = this.#parts
+    if (q === '') {
+      const { answer: rows, trouble } = await marks.list(prefix, after, limit)
+      return rows === undefined ? { trouble } : { answer: pageOf(rows, rows.length === limit) }
+    }
+    const until = performance.now() + SEARCH_MS
+    const text = q.toLowerCase()
+    const { replies } = await this.#ask('find', { which: 'held', prefix, after, text, limit })
+    const held = new Set(replies.flatMap(({ answer }) => answer))
+    const found: MarkRow[] = []
+    let last = after
+    for (;;) {
+      const { answer: rows, trouble } = await marks.list(prefix, last, SEARCHED_AT_ONCE)
+      if (rows === undefined) return { trouble }
+      for (const row of rows) {
+        if (!row.scope.toLowerCase().includes(text) && !held.has(row.scope)) continue
+        found.push(row)
+        if (found.length === limit) return { answer: pageOf(found, true) }
+      }
+      last = rows.at(-1)?.scope
+      if (rows.length < SEARCHED_AT_ONCE) return { answer: pageOf(found, false) }
+      if (performance.now() > until)
+        return { answer: { ...pageOf(found, false), next: last ?? null } }
+    }
+  }
+
+  /** A page of the scopes in which something is under way, or that are leased. */
+  async #inMemory({ prefix, q, waiting, held, after, limit }: ListQuery): Promise<Page> {
+    const where = { prefix, after, limit }
+    const searches = [
+      ...(waiting || !held ? [{ ...where, which: waiting ? 'waiting' : 'busy' } as const] : []),
+      // Who holds a scope is known at one replica only, and so not searched for where others wait.
+      ...(waiting ? [] : [{ ...where, which: 'held', text: q?.toLowerCase() } as const]),
+    ]
+    const answers = await Promise.all(searches.map((search) => this.#ask('find', search)))
+    const names = answers.flatMap(({ replies }) => replies.flatMap(({ answer }) => answer))
+    const scopes = [...new Set(names)].sort(compareScopes).slice(0, limit)
+    const { answer: rows, trouble } = await this.#parts.marks.read(scopes)
+    const next = scopes.length === limit ? (scopes.at(-1) ?? null) : null
+    return { scopes, rows, next, trouble }
+  }
+
+  /**
+   * All that is known about these scopes, with the newest `entries` of the history of each. Leaves out those
+   * that have no mark, and in which nothing is under way.
+   */
+  async view(
+    scopes: readonly string[],
+    entries: number,
+  ): Promise<{ readonly views: readonly ScopeView[]; readonly trouble: string | undefined }> {
+    const [marks, live, recalled] = await Promise.all([
+      this.#parts.marks.read(scopes),
+      this.#ask('read', scopes),
+      this.#ask('recall', { scopes, limit: entries }),
+    ])
+    const history = historyOf(recalled.replies)
+    const views = viewsOf(scopes, marks.answer, live.replies, history).map((view) => ({
+      ...view,
+      history: view.history.slice(0, entries),
+    }))
+    return { views, trouble: marks.trouble }
+  }
+
+  /** The newest entries first. Rejects with a `HistoryError`. */
+  async history(query: HistoryQuery): Promise<HistoryEntry[]> {
+    const { replies } = await this.#ask('history', query)
+    return historyOf(replies).slice(0, query.limit)
+  }
+
+  #ask<Q extends keyof Replies>(question: Q, about: Parameters<Replies[Q]>[0]) {
+    return askAll(this.#parts.local, this.#parts.others, question, about)
+  }
+}
+
+function pageOf(found: readonly MarkRow[], isMore: boolean): Page {
+  const scopes = found.map(({ scope }) => scope)
+  const rows = new Map(found.map((row) => [row.scope, row]))
+  return { scopes, rows, next: isMore ? (scopes.at(-1) ?? null) : null }
+}

@@ -1,0 +1,170 @@
+import type { Lane } from '../diagnosis/diagnosis.ts'
+import { clockTime } from '../diagnosis/words.ts'
+import type { View } from './glide.ts'
+import { Refused, Unknown } from './marks.tsx'
+
+/** The height of a bar. The style sheet knows it, too. */
+const BAR = 18
+const MIDDLE = BAR / 2
+
+/** How the timeline draws times. */
+export interface Scale extends View {
+  /** In pixels. */
+  readonly width: number
+  readonly x: (at: number | Date) => number
+  /** Says a time as exactly as the timeline shows it. */
+  readonly time: (at: number | Date) => string
+}
+
+interface RowProps {
+  readonly lane: Lane
+  readonly scale: Scale
+  readonly isFirst: boolean
+  /** Now. */
+  readonly isOwner: boolean
+}
+
+export function LaneRow({ lane, scale, isFirst, isOwner }: RowProps) {
+  const { name, token, note, tookOver } = lane
+  const isCut = tookOver !== undefined && tookOver < scale.from
+  const began = isCut ? `since ${clockTime(tookOver, scale.now)}` : ''
+  return (
+    <li class={isOwner ? 'owner' : undefined}>
+      <div class="says">
+        <p>
+          <b>{name}</b>
+          {token !== undefined && <span class="token"> {token}</span>}
+          {isCut && !note?.text.includes(began) && <span class="since"> {began}</span>}
+        </p>
+        {note !== undefined && <p class={`note ${note.tone ?? ''}`}>{note.text}</p>}
+        <p class="unseen">{inWords(lane, scale.now)}</p>
+      </div>
+      {tookOver !== undefined && !isCut && !isFirst && (
+        <Takeover at={tookOver} lane={lane} scale={scale} />
+      )}
+      <Bar lane={lane} scale={scale} />
+    </li>
+  )
+}
+
+/** What "took over 03:08:06" needs. */
+const LABEL_PX = 150
+
+/** A line from the owner before, and the time, if there is room for it left of the bar. */
+function Takeover({ at, lane, scale }: { at: number; lane: Lane; scale: Scale }) {
+  const x = scale.x(at)
+  const hasRoom = x > LABEL_PX && lane.spans.every(({ from }) => from >= at)
+  return (
+    <>
+      <i class="fence" style={{ left: `${x}px` }} />
+      {hasRoom && (
+        <span class="took" style={{ width: `${x - 8}px` }}>
+          took over {scale.time(at)}
+        </span>
+      )}
+    </>
+  )
+}
+
+/** How far apart marks are at the least. */
+const WRITES_PX = 7
+const SIGNS_PX = 22
+
+function Bar({ lane: { spans, marks, goesOnBy }, scale }: { lane: Lane; scale: Scale }) {
+  const { from, to, now, width, x } = scale
+  const end = Math.min(now, to)
+  const shown = marks.filter(({ at }) => at >= from && at <= end)
+  const over = spans.find(({ is }) => is === 'over')
+  const late = shown.find(({ is, at }) => is === 'refused' && over !== undefined && at > over.from)
+  return (
+    <svg class="bar" aria-hidden="true">
+      {spans
+        .filter((span) => span.to >= from && span.from <= end)
+        .map((span) => (
+          <Part key={span.is} span={span} scale={scale} />
+        ))}
+      {spans.some((span) => span.from < from && span.to > from) && <Cut x={3} />}
+      {spans.some((span) => span.to > to && span.from < to) && <Cut x={width - 8} />}
+      {over !== undefined && late !== undefined && (
+        <path class="silent" d={`M${Math.max(0, x(over.from))} ${MIDDLE}H${x(late.at)}`} />
+      )}
+      {sparse(shown, 'write', x, WRITES_PX).map(({ at, count }) => {
+        const half = 4 + Math.min(3, Math.log10(count) * 1.5)
+        return <path key={at} class="write" d={`M${x(at)} ${MIDDLE - half}v${2 * half}`} />
+      })}
+      {sparse(shown, 'refused', x, SIGNS_PX).map(({ at }) => (
+        <Refused key={at} x={x(at)} y={MIDDLE} />
+      ))}
+      {sparse(shown, 'unknown', x, SIGNS_PX).map(({ at }) => (
+        <Unknown key={at} x={x(at)} y={MIDDLE} />
+      ))}
+      {goesOnBy !== undefined && goesOnBy > now && now < to && (
+        <>
+          <path class="hope" d={`M${x(now)} ${MIDDLE}H${Math.min(width, x(goesOnBy))}`} />
+          {goesOnBy <= to && <circle class="hope" cx={x(goesOnBy)} cy={MIDDLE} r="5" />}
+        </>
+      )}
+    </svg>
+  )
+}
+
+function Part({ span: { is, from, to }, scale }: { span: Lane['spans'][number]; scale: Scale }) {
+  const { now, x } = scale
+  // The last write before a silence is within the bar, not on its edge.
+  const left = Math.max(0, x(from) + (is === 'quiet' ? 3 : 0))
+  const right = Math.min(x(Math.min(to, now)) + (is === 'owns' ? 3 : 0), x(now), scale.width)
+  // Outlines are drawn on both sides of an edge.
+  const edge = is === 'quiet' || is === 'waits' ? 1 : 0
+  return (
+    <rect
+      class={is}
+      x={left + edge}
+      y={edge}
+      width={Math.max(2, right - left - 2 * edge)}
+      height={BAR - 2 * edge}
+      rx="2"
+      {...(is === 'over' ? { fill: 'url(#hatch)' } : {})}
+    />
+  )
+}
+
+/** The bar goes on beyond the timeline. */
+function Cut({ x }: { x: number }) {
+  return <path class="cut" d={`M${x}-1l5 5-5 5 5 5-5 5`} />
+}
+
+/** The marks of one kind, without those that would touch the one before. */
+function sparse(
+  marks: Lane['marks'],
+  kind: Lane['marks'][number]['is'],
+  x: (at: number) => number,
+  gap: number,
+): Lane['marks'] {
+  let last = -Infinity
+  return marks
+    .filter(({ is }) => is === kind)
+    .toSorted((a, b) => a.at - b.at)
+    .filter(({ at }) => {
+      if (x(at) - last < gap) return false
+      last = x(at)
+      return true
+    })
+}
+
+/** What a lane shows, for people who do not see it. */
+function inWords({ tookOver, spans, marks, goesOnBy }: Lane, now: number): string {
+  const time = (at: number) => clockTime(at, now)
+  const since = (kind: Lane['spans'][number]['is']) => spans.find(({ is }) => is === kind)?.from
+  const first = (kind: Lane['marks'][number]['is']) => marks.find(({ is }) => is === kind)?.at
+  const facts: readonly (readonly [string, number | undefined])[] = [
+    ['owner from', tookOver],
+    ['not heard from since', since('quiet')],
+    ['others own the scope since', since('over')],
+    ['late writes refused from', first('refused')],
+    ['a write with unknown outcome at', first('unknown')],
+    ['a write without an answer since', since('open')],
+    ['waits since', since('waits')],
+    ['goes on at the latest at', goesOnBy],
+  ]
+  return facts.flatMap(([what, at]) => (at === undefined ? [] : `${what} ${time(at)}`)).join(', ')
+}

@@ -1,0 +1,83 @@
+/** What the proxy says, read again and again. */
+import type { Overview, Problem, ScopeView } from '../views.ts'
+
+const PAUSE_MS = 1_000
+const TIMEOUT_MS = 10_000
+
+export interface Answers {
+  readonly overview: Overview
+  /** The name of the scope that was read. */
+  readonly name?: string
+  /** All about it, or why that cannot be shown. */
+  readonly scope?: ScopeView | Problem
+}
+
+/** The proxy refused to answer. */
+class Refusal extends Error {
+  readonly problem: Problem
+
+  constructor(problem: Problem) {
+    super(`${problem.title}. ${problem.detail}`)
+    this.problem = problem
+  }
+}
+
+/** @throws if the proxy cannot be reached, or refuses. */
+export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
+  const response = await fetch(path, {
+    signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
+    headers: { accept: 'application/json' },
+  })
+  const body: unknown = await response.json()
+  if (!response.ok) throw new Refusal(body as Problem)
+  return body as T
+}
+
+/**
+ * Reads until the page is closed, and rests while nobody sees it. `choose` names the scope to read. Returns
+ * a function that reads at once.
+ */
+export function follow(
+  choose: (overview: Overview) => string | undefined,
+  take: (answers: Answers) => void,
+  fail: (why: string) => void,
+): () => void {
+  let turn = new AbortController()
+  let timer: ReturnType<typeof setTimeout> | undefined
+
+  const readNow = () => {
+    turn.abort()
+    clearTimeout(timer)
+    turn = new AbortController()
+    if (!document.hidden) void read(turn.signal)
+  }
+
+  const read = async (signal: AbortSignal) => {
+    try {
+      const overview = await get<Overview>('overview', signal)
+      const name = choose(overview)
+      const answers =
+        name === undefined ? { overview } : { overview, name, scope: await readScope(name, signal) }
+      if (signal.aborted) return
+      take(answers)
+    } catch (error) {
+      if (signal.aborted) return
+      fail(error instanceof Refusal ? error.message : '')
+    }
+    timer = setTimeout(readNow, PAUSE_MS)
+  }
+
+  document.addEventListener('visibilitychange', readNow)
+  readNow()
+  return readNow
+}
+
+async function readScope(name: string, signal: AbortSignal): Promise<ScopeView | Problem> {
+  try {
+    return await get<ScopeView>(`scopes/${encodeURIComponent(name)}`, signal)
+  } catch (error) {
+    // The rest of the page says what is wrong with the fence.
+    if (error instanceof Refusal) return error.problem
+    throw error
+  }
+}

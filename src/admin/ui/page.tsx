@@ -1,0 +1,148 @@
+/** The operator's page: is all well, and if not, where, why, and what to do. */
+import { render } from 'preact'
+import { useEffect, useRef, useState } from 'preact/hooks'
+import type { Overview } from '../views.ts'
+import { summaryOf, type Summary } from '../diagnosis/diagnosis.ts'
+import { readable } from '../diagnosis/words.ts'
+import { follow, type Answers } from './live.ts'
+import { Scope } from './scope.tsx'
+import { Search } from './search.tsx'
+import { second } from './time.ts'
+
+/** The scope that the address names, so that a link leads to it. */
+function chosenScope(): string | undefined {
+  const name = location.hash.slice(1)
+  if (name === '') return undefined
+  try {
+    return decodeURIComponent(name)
+  } catch {
+    return name
+  }
+}
+
+function linkTo(scope: string): string {
+  return `#${encodeURIComponent(scope.toWellFormed()).replaceAll('%2F', '/')}`
+}
+
+/** Where nobody has chosen a scope, the first one is shown for as long as it is in the first group. */
+function firstScope({ groups }: Summary, before: string | undefined): string | undefined {
+  const scopes = groups[0]?.scopes ?? []
+  return scopes.some(({ scope }) => scope === before) ? before : scopes[0]?.scope
+}
+
+function Page() {
+  const [answers, setAnswers] = useState<Answers>()
+  /** Why the proxy does not answer. */
+  const [lost, setLost] = useState<string>()
+  const [chosen, setChosen] = useState(chosenScope)
+  const heading = useRef<HTMLHeadingElement>(null)
+
+  useEffect(() => {
+    let shown: string | undefined
+    const choose = (overview: Overview) =>
+      (shown = chosenScope() ?? firstScope(summaryOf(overview), shown))
+    const take = (latest: Answers) => {
+      setAnswers(latest)
+      setLost(undefined)
+    }
+    const readNow = follow(choose, take, setLost)
+    addEventListener('hashchange', () => {
+      setChosen(chosenScope())
+      readNow()
+    })
+  }, [])
+
+  // As after any link within a page, a screen reader and the Tab key go on from there.
+  const isOpen = useRef(false)
+  useEffect(() => {
+    if (isOpen.current) heading.current?.focus()
+    isOpen.current = true
+  }, [chosen])
+
+  const summary = answers && summaryOf(answers.overview)
+  const now = answers && Date.parse(answers.overview.now)
+  const title = lost === undefined ? summary?.title : noAnswer(now)
+  useEffect(() => {
+    document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
+  }, [title])
+  const name = chosen ?? answers?.name
+
+  return (
+    <>
+      <header class="top">
+        <p>
+          <b>fencing-proxy</b>
+          {answers && <span> in front of {readable(answers.overview.upstream)}</span>}
+        </p>
+        <Search choose={(scope) => (location.hash = linkTo(scope))} />
+      </header>
+      <main class={lost === undefined ? undefined : 'old'}>
+        <section class="state">
+          <div role="status">
+            <h1>{title}</h1>
+          </div>
+          <p>
+            {lost === undefined
+              ? summary?.text
+              : lost ||
+                'The proxy may have stopped, or the way to it is cut. This page goes on by itself.'}
+          </p>
+        </section>
+        <svg class="defs" aria-hidden="true">
+          <pattern
+            id="hatch"
+            width="6"
+            height="6"
+            patternUnits="userSpaceOnUse"
+            patternTransform="rotate(45)"
+          >
+            <path class="hatch" d="M0 0v6" />
+          </pattern>
+        </svg>
+        {summary && <Groups groups={summary.groups} current={name} />}
+        <article aria-labelledby="scope">
+          <h2 id="scope" ref={heading} tabIndex={-1}>
+            {name !== undefined && readable(name, 200)}
+          </h2>
+          {answers?.scope !== undefined && answers.name === name && now !== undefined && (
+            <Scope
+              key={name}
+              found={answers.scope}
+              settings={answers.overview.settings}
+              now={now}
+            />
+          )}
+        </article>
+      </main>
+    </>
+  )
+}
+
+function noAnswer(since: number | undefined): string {
+  return since === undefined ? 'No answer from the proxy.' : `No answer since ${second(since)}.`
+}
+
+function Groups({ groups, current }: { groups: Summary['groups']; current: string | undefined }) {
+  return (
+    <nav aria-label="Scopes">
+      {groups.map(({ title, tone, scopes }) => (
+        <section key={title}>
+          <h2>{title}</h2>
+          <ul>
+            {scopes.map(({ scope, name, text }) => (
+              <li key={scope}>
+                <a href={linkTo(scope)} aria-current={scope === current ? 'true' : undefined}>
+                  <span class={`dot ${tone ?? ''}`} />
+                  <span class="name">{name}</span>
+                  <span class="say">{text}</span>
+                </a>
+              </li>
+            ))}
+          </ul>
+        </section>
+      ))}
+    </nav>
+  )
+}
+
+render(<Page />, document.body)

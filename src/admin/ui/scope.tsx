@@ -1,0 +1,110 @@
+import { useState } from 'preact/hooks'
+import type { Problem, ScopeView, Settings } from '../views.ts'
+import { storyOf, type StoryEvent, type Words } from '../diagnosis/diagnosis.ts'
+import { command } from '../diagnosis/words.ts'
+import { day, second } from './time.ts'
+import { Timeline } from './timeline.tsx'
+
+const NEWEST = 12
+
+interface ScopeProps {
+  /** All about the scope, or why that cannot be shown. */
+  readonly found: ScopeView | Problem
+  readonly settings: Settings
+  readonly now: number
+}
+
+/** What has become of a scope, and what to do about it. */
+export function Scope({ found, settings, now }: ScopeProps) {
+  if ('detail' in found) return <p class="verdict">{found.detail}</p>
+  const { verdict, lanes, advice, events } = storyOf(found, settings, now)
+  return (
+    <>
+      <p class="verdict">
+        <Text words={verdict} />
+      </p>
+      <Timeline lanes={lanes} now={now} />
+      <section class="todo">
+        <h3>What to do</h3>
+        <ol>
+          {advice.map(({ what, why, command: typed }) => (
+            <li key={what}>
+              <strong>{what}</strong> <span>{why}</span>
+              {typed !== undefined && <Command text={typed} />}
+            </li>
+          ))}
+        </ol>
+        <div class="terminal">
+          In a terminal <Command text={command('show', found.scope)} />
+        </div>
+      </section>
+      <Events events={events} now={now} />
+    </>
+  )
+}
+
+function Events({ events, now }: { events: readonly StoryEvent[]; now: number }) {
+  const [all, setAll] = useState(false)
+  const shown = all ? events : events.slice(0, NEWEST)
+  if (events.length === 0) return null
+  return (
+    <section class="events">
+      <h3>What happened</h3>
+      <ol>
+        {shown.map(({ at, tone, words, detail }, i) => (
+          <li key={events.length - i} class={tone}>
+            <time dateTime={new Date(at).toISOString()}>
+              {day(at) !== day(now) && <span>{day(at)}</span>} {second(at)}
+            </time>
+            <div>
+              <p>
+                <Text words={words} />
+              </p>
+              {detail !== undefined && <p class="detail">{detail}</p>}
+            </div>
+          </li>
+        ))}
+      </ol>
+      {shown.length < events.length && (
+        <button type="button" onClick={() => setAll(true)}>
+          Show {events.length - shown.length} older
+        </button>
+      )}
+    </section>
+  )
+}
+
+function Text({ words }: { words: Words }) {
+  return words.map((part) =>
+    typeof part === 'string' ? (
+      part
+    ) : part.is === 'strong' ? (
+      <b>{part.text}</b>
+    ) : (
+      <em class={part.is}>{part.text}</em>
+    ),
+  )
+}
+
+function Command({ text }: { text: string }) {
+  const [copied, setCopied] = useState(false)
+  const copy = async () => {
+    try {
+      await navigator.clipboard.writeText(text)
+    } catch {
+      // The browser does not allow it. The text can still be selected.
+      return
+    }
+    setCopied(true)
+    setTimeout(() => setCopied(false), 2_000)
+  }
+  const label = copied ? 'Copied' : 'Copy'
+  return (
+    <div class="command">
+      <code tabIndex={0}>{text}</code>
+      <button type="button" onClick={() => void copy()} aria-label={`${label} ${text}`}>
+        {label}
+      </button>
+    </div>
+  )
+}

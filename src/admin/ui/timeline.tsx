@@ -1,0 +1,104 @@
+import { scaleTime } from 'd3-scale'
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { Lane } from '../diagnosis/diagnosis.ts'
+import { clockTime } from '../diagnosis/words.ts'
+import { useGlide } from './glide.ts'
+import { Key } from './key.tsx'
+import { LaneRow, type Scale } from './lane.tsx'
+import { layOut } from './range.ts'
+import { day, minute, second } from './time.ts'
+
+interface TimelineProps {
+  readonly lanes: readonly Lane[]
+  readonly now: number
+}
+
+/** Who owned the scope when, and what they did: a lane for each owner, and for each who wants to be. */
+export function Timeline({ lanes, now }: TimelineProps) {
+  const [width, setWidth] = useState(0)
+  const measured = useRef<HTMLElement>(null)
+  useLayoutEffect(() => {
+    if (measured.current === null) return
+    const observer = new ResizeObserver(([entry]) => setWidth(entry?.contentRect.width ?? 0))
+    observer.observe(measured.current)
+    return () => observer.disconnect()
+  }, [])
+  return (
+    <section class="timeline" aria-label="Timeline" ref={measured}>
+      {width > 0 && <Plot lanes={lanes} now={now} width={width} />}
+    </section>
+  )
+}
+
+function Plot({ lanes, now, width }: TimelineProps & { readonly width: number }) {
+  const layout = useMemo(() => layOut(lanes, now, width), [lanes, now, width])
+  const { range, earlier, moreAsking } = layout
+  const view = useGlide({ ...range, now }, width)
+  const x = scaleTime([view.from, view.to], [0, width])
+  const ticks = x.ticks(Math.max(2, Math.floor(width / 200)))
+  const scale: Scale = { ...view, x, width, time: hasSeconds(ticks) ? second : minute }
+  const owner = layout.lanes.findLast(({ token }) => token !== undefined)
+  const latest = earlier.at(-1)
+
+  return (
+    <>
+      {latest !== undefined && (
+        <p class="left-out">
+          {earlier.length === 1 ? 'Before: ' : `${earlier.length} owners before, the last: `}
+          <b>{latest.name}</b> {latest.token}
+          {latest.tookOver !== undefined && `, from ${clockTime(latest.tookOver, now)}`}
+        </p>
+      )}
+      <div class="plot">
+        <svg class="grid" aria-hidden="true">
+          {ticks.map((tick) => (
+            <line key={tick.getTime()} x1={x(tick)} x2={x(tick)} y2="100%" />
+          ))}
+          {view.now <= view.to && <line class="now" x1={x(view.now)} x2={x(view.now)} y2="100%" />}
+        </svg>
+        <ol>
+          {layout.lanes.map((lane, i) => (
+            <LaneRow key={i} lane={lane} scale={scale} isFirst={i === 0} isOwner={lane === owner} />
+          ))}
+        </ol>
+        <Axis ticks={ticks} scale={scale} />
+      </div>
+      {moreAsking > 0 && <p class="left-out">{moreAsking} more ask for it.</p>}
+      <Key lanes={layout.lanes} range={range} />
+    </>
+  )
+}
+
+/** What half a time takes, and half of "now". */
+const HALF_TIME_PX = 32
+const HALF_NOW_PX = 16
+
+function Axis({ ticks, scale }: { readonly ticks: readonly Date[]; readonly scale: Scale }) {
+  const { x, now, to, width, time } = scale
+  // Where the timeline ends before now, it says so at its end.
+  const nowX = Math.min(x(now), width - HALF_NOW_PX)
+  const hasRoom = (at: number) =>
+    at > HALF_TIME_PX &&
+    at < width - HALF_TIME_PX &&
+    Math.abs(at - nowX) > HALF_TIME_PX + HALF_NOW_PX + 6
+  return (
+    <div class="axis" aria-hidden="true">
+      {ticks
+        .filter((tick) => hasRoom(x(tick)))
+        .map((tick) => (
+          <span key={tick.getTime()} style={{ left: `${x(tick)}px` }}>
+            {isMidnight(tick) ? day(tick) : time(tick)}
+          </span>
+        ))}
+      <b style={{ left: `${nowX}px` }}>{now > to ? 'now ›' : 'now'}</b>
+    </div>
+  )
+}
+
+function hasSeconds(times: readonly Date[]): boolean {
+  return times.some((time) => time.getSeconds() !== 0)
+}
+
+function isMidnight(time: Date): boolean {
+  return time.getHours() + time.getMinutes() + time.getSeconds() === 0
+}

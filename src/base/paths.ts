@@ -1,0 +1,16 @@
+/**
+ * Locates the files that ship with the code. Only this module may use `import.meta.url`: it is one folder below the
+ * root both in the sources (`src/base`) and in the bundle (`dist/chunks`).
+ */
+import { existsSync } from 'node:fs'
+
+/** The threads' programs. */
+export const SQLITE_WORKER = new URL('../store/sqlite/worker.js', import.meta.url)
+export const HISTORY_WORKER = new URL('../telemetry/history/worker.js', import.meta.url)
+
+/** The folder of the operator's page. */
+export const PAGE = new URL('../page/', import.meta.url)
+
+/** `package.json` is one level above `dist`, and two above the folder that tests build to. */
+const above = new URL('../../package.json', import.meta.url)
+export const PACKAGE = existsSync(above) ? above : new URL('../../../package.json', import.meta.url)

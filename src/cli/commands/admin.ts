@@ -1,0 +1,386 @@
+/**
+ * The commands for operators: each asks the running proxy over the socket in its data folder. Streams, signals
+ * and exit codes are left to the host.
+ */
+import { userInfo } from 'node:os'
+import { pipeline } from 'node:stream/promises'
+import type { Writable } from 'node:stream'
+import type { Command } from 'commander'
+import {
+  MOST_BUSY,
+  type Overview,
+  type Raised,
+  type Reloaded,
+  type ScopeList,
+  type ScopeView,
+} from '../../admin/views.ts'
+import type { Order } from '../../admin/overrides.ts'
+import { nearest } from '../../config/errors.ts'
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { situationOf } from '../../admin/diagnosis/situation.ts'
+import { storyOf } from '../../admin/diagnosis/diagnosis.ts'
+import { capitalized, command, duration, quoted } from '../../admin/diagnosis/words.ts'
+import { explainRaised, explainReloaded } from '../output/results.ts'
+import { saveBackup } from './backup.ts'
+import { addCompletionCommand } from './completion.ts'
+import { foldersOf, type Place } from '../data-dir.ts'
+import { EVENTS, historyTable } from '../output/history.ts'
+import { paragraph, type Screen } from '../output/layout.ts'
+import { addManualCommand } from './manual.ts'
+import { plain, plainJson } from '../output/sanitize.ts'
+import { CommandError, RefusedError, RunningProxy } from '../admin-client.ts'
+import { scopeTable, stuckTable } from '../output/scopes.ts'
+import { showStory } from '../output/show.ts'
+import { parseSpan } from '../output/time.ts'
+
+export interface Host {
+  readonly env: NodeJS.ProcessEnv
+  /** Where the output goes. */
+  readonly screen: Screen
+  readonly output: Writable
+  /** Called before a command does anything. */
+  begin(): void
+  /** Calls `clean` when the process ends, however that comes. */
+  onExit(clean: () => void): void
+  /** Resolves when there is space for more. */
+  print(text: string): Promise<void>
+  /** Tells a person something that is not part of the output. */
+  note(text: string): void
+  /** Says why nothing was done. `usage` tells that the command itself was wrong. */
+  fail(kind: 'usage' | 'failed', message: string): void
+}
+
+interface Flags extends Place {
+  readonly json?: true
+}
+
+/** One run of a command. */
+interface Run {
+  readonly host: Host
+  readonly proxy: RunningProxy
+  /** Completes a command that a person may type next, so that it reaches the same proxy. */
+  readonly again: (command: string) => string
+}
+
+export function addConsoleCommands(program: Command, host: Host): void {
+  const add = (usage: string, description: string, help: string) =>
+    program
+      .command(usage)
+      .description(description)
+      .option('--data <directory>', 'the folder of the proxy (default: as for serve)')
+      .option('--config <file>', 'the configuration of the proxy, which names the folder')
+      .addHelpText('after', `\n${help}`)
+  const withJson = (command: Command) =>
+    command.option('--json', "print the proxy's answer as JSON")
+
+  withJson(add('scopes', 'list scopes with their marks, holders, and what is in flight and waits', SCOPES_HELP)) // prettier-ignore
+    .argument('[prefix]', 'only scopes that begin with this, such as /jobs/')
+    .option('--waiting', 'only scopes in which somebody waits, and for what; the longest first')
+    .option('--held', 'only scopes that somebody has leased')
+    .action((prefix: string | undefined, flags: ScopesFlags) =>
+      run(host, flags, (it) =>
+        flags.waiting ? listStuck(it, prefix ?? '', flags) : listScopes(it, prefix ?? '', flags),
+      ),
+    )
+  withJson(add('show', 'tell the story of a scope: who owns it, what blocks it, and what to do', SHOW_HELP)) // prettier-ignore
+    .argument('<scope>', 'such as /jobs/17')
+    .action((scope: string, flags: Flags) => run(host, flags, (it) => show(it, scope, flags)))
+  withJson(add('history', 'list who held what and when, and what was refused; the newest first', HISTORY_HELP)) // prettier-ignore
+    .argument('[scope]', 'only of this scope')
+    .option('--since <time>', 'how far back, such as 10m, 2h or 3d')
+    .option('--event <names>', 'only these events, separated by commas, such as stale_write')
+    .action((scope: string | undefined, flags: HistoryFlags) =>
+      run(host, flags, (it) => listHistory(it, scope, flags)),
+    )
+  withJson(add('release', 'end the lease of a scope: its token is stale at once, and who waits gets the scope', RELEASE_HELP)) // prettier-ignore
+    .argument('<scope>', 'exactly as `scopes` lists it')
+    .argument('[token]', 'end only the lease with this token, and no later one')
+    .action((scope: string, lease: string | undefined, flags: Flags) =>
+      run(host, flags, (it) => change(it, '/release', { scope, lease }, flags)),
+    )
+  withJson(add('raise', 'raise the mark of a scope by hand; it cannot be lowered again', RAISE_HELP)) // prettier-ignore
+    .argument('<scope>', 'exactly as `scopes` lists it')
+    .argument('<token>', 'the lowest token that may write from now on')
+    .action((scope: string, token: string, flags: Flags) =>
+      run(host, flags, (it) => change(it, '/raise', { scope, token }, flags)),
+    )
+  add('backup', 'write a whole, consistent copy of the store while the proxy runs', BACKUP_HELP)
+    .argument('<file>', 'a new file, or - for standard output')
+    .option('--force', 'replace the file if it exists')
+    .action((file: string, flags: Flags & { force?: true }) =>
+      run(host, flags, (it) => backup(it, file, flags.force === true)),
+    )
+  withJson(add('reload', 'let the proxy read its configuration again, as SIGHUP does', RELOAD_HELP)) // prettier-ignore
+    .action((flags: Flags) => run(host, flags, (it) => reload(it, flags)))
+  addCompletionCommand(program, (text) => host.print(text))
+  addManualCommand(program, (text) => host.print(text))
+}
+
+async function run(host: Host, flags: Place, use: (run: Run) => Promise<void>): Promise<void> {
+  host.begin()
+  const place = (['data', 'config'] as const).flatMap((flag) => {
+    const value = flags[flag]
+    return value === undefined ? [] : [` --${flag} ${quoted(value)}`]
+  })
+  const again = (command: string) =>
+    command.replace(/^fencing-proxy [a-z]+/, (start) => start + place.join(''))
+  try {
+    await use({ host, proxy: new RunningProxy(foldersOf(flags, host.env)), again })
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error
+    host.fail(error.isUsage ? 'usage' : 'failed', plain(error.message))
+    if (!(error instanceof RefusedError) || error.status !== 404) return
+    host.note(`To see all scopes: ${again('fencing-proxy scopes')}`)
+  }
+}
+
+/** Tells what to do next. */
+function suggest({ host, again }: Run, what: string, next: string): void {
+  host.note(`${what}: ${again(next)}`)
+}
+
+interface ScopesFlags extends Flags {
+  readonly waiting?: true
+  readonly held?: true
+}
+
+const PAGE = 1000
+
+async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags): Promise<void> {
+  const { host, proxy } = it
+  const query = new URLSearchParams({ prefix, held: String(held === true), limit: String(PAGE) })
+  const layOut = scopeTable(host.screen)
+  let listed = 0
+  let list: ScopeList
+  do {
+    list = (await proxy.ask({ path: `/scopes?${query.toString()}` })) as ScopeList
+    const { scopes, next, ...others } = list
+    if (json) {
+      // All pages are one document, in the shape of a page.
+      const head = query.has('after') ? '' : `${JSON.stringify({ ...others, next: null }).slice(0, -1)},"scopes":[` // prettier-ignore
+      await host.print(head + jsonItems(scopes, listed))
+    } else if (scopes.length > 0) await host.print(layOut(scopes, Date.now()))
+    listed += scopes.length
+    query.set('after', next ?? '')
+  } while (list.next !== null)
+  if (json) return host.print('\n]}\n')
+  if (list.trouble !== undefined) host.note(plain(list.trouble))
+  if (list.settlingMs > 0) {
+    host.note(`Writes of an earlier run may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`) // prettier-ignore
+  }
+  if (listed > 0) suggest(it, 'To see who waits, and for what', 'fencing-proxy scopes --waiting')
+  else if (list.total === 0) {
+    host.note('There are no scopes yet: no write with a token has come through this proxy.')
+    suggest(it, 'If there should have been one, see what was refused', 'fencing-proxy history')
+  } else {
+    const what = [held && 'are leased', prefix !== '' && `begin with ${plain(prefix)}`]
+    host.note(`There are ${list.total} scopes, but none that ${what.filter(Boolean).join(' and ')}.`) // prettier-ignore
+    suggest(it, 'To see all', 'fencing-proxy scopes')
+  }
+}
+
+/** The next items of a list that is printed bit by bit. */
+function jsonItems(items: readonly object[], listed: number): string {
+  const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${plainJson(item)}`) // prettier-ignore
+  return lines.join('')
+}
+
+/** The proxy knows these without looking through all scopes. */
+async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): Promise<void> {
+  const { host, proxy } = it
+  const overview = (await proxy.ask({ path: '/overview' })) as Overview
+  const { busy, settings, total, trouble } = overview
+  const stuck = busy
+    .filter(({ scope, holder }) => scope.startsWith(prefix) && !(held && holder === undefined))
+    .map((view) => situationOf(view, settings, Date.parse(overview.now)))
+    .filter(({ waiting, hindrance }) => waiting.length > 0 && hindrance !== undefined)
+  const scopes = stuck.map(({ view }) => view)
+  if (json) return host.print(`${plainJson({ total, next: null, trouble, scopes })}\n`)
+  warn(host, overview)
+  const [first] = scopes
+  if (first !== undefined) {
+    await host.print(stuckTable(stuck, host.screen))
+    if (busy.length >= MOST_BUSY) host.note('There may be more. These have waited the longest.')
+    suggest(it, 'To see what blocks the first, and what to do', command('show', first.scope))
+  } else {
+    host.note('Nobody waits.')
+    suggest(it, 'If writes fail, see what was refused', 'fencing-proxy history --since 1h')
+  }
+}
+
+/** Says what is wrong with the fence itself, and what is missing because of that. */
+function warn(host: Host, { trouble, replicas }: Overview): void {
+  if (trouble !== undefined) host.note(`${capitalized(plain(trouble))}.`)
+  for (const { address, trouble } of replicas) {
+    if (trouble !== undefined) host.note(`The replica ${plain(address)} ${plain(trouble)}. What is under way there is missing here.`) // prettier-ignore
+  }
+}
+
+async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
+  const { host, proxy } = it
+  const view = (await proxy.ask({ path: pathOf(scope) })) as ScopeView
+  if (json) return host.print(`${plainJson(view)}\n`)
+  const overview = (await proxy.ask({ path: '/overview' })) as Overview
+  const now = Date.now()
+  const story = storyOf(view, overview.settings, now)
+  warn(host, overview)
+  await host.print(showStory(view, story, it.again, host.screen, now))
+}
+
+const pathOf = (scope: string) => `/scopes/${encodeURIComponent(scope)}`
+
+interface HistoryFlags extends Flags {
+  readonly since?: string
+  readonly event?: string
+}
+
+async function listHistory(it: Run, scope: string | undefined, flags: HistoryFlags): Promise<void> {
+  const { host } = it
+  const query = historyQuery(scope, flags)
+  const layOut = historyTable(host.screen, scope === undefined)
+  let begins = '['
+  let listed = 0
+  for await (const entries of historyPages(it.proxy, query, flags.since !== undefined)) {
+    if (flags.json) await host.print(begins + jsonItems(entries, listed))
+    else if (entries.length > 0) await host.print(layOut(entries, Date.now()))
+    begins = ''
+    listed += entries.length
+  }
+  if (flags.json) return host.print('\n]\n')
+  if (listed === 0) {
+    host.note('Nothing has happened, as far as the history knows. It begins with the first start of a version that keeps one, and old entries give way (history.keep).') // prettier-ignore
+    if (scope !== undefined) suggest(it, 'To see the names of scopes', 'fencing-proxy scopes')
+  } else if (flags.since === undefined) {
+    host.note('These are the newest entries. For all of some time: --since 2h, or --since 3d')
+  }
+}
+
+function historyQuery(scope: string | undefined, { since, event }: HistoryFlags): URLSearchParams {
+  const query = new URLSearchParams()
+  if (scope !== undefined) query.set('scope', scope)
+  if (since !== undefined) {
+    const ms = parseSpan(since)
+    if (ms === undefined) throw new CommandError(`--since must be a time such as 10m, 2h or 3d, not "${since}"`, true) // prettier-ignore
+    query.set('since', new Date(Date.now() - ms).toISOString())
+  }
+  for (const name of event?.split(',') ?? []) {
+    if (!EVENTS.includes(name)) throw new CommandError(unknownEvent(name), true)
+    query.append('event', name)
+  }
+  return query
+}
+
+const NEWEST = 200
+
+/** The newest entries, or all. */
+async function* historyPages(proxy: RunningProxy, query: URLSearchParams, all: boolean) {
+  query.set('limit', String(all ? PAGE : NEWEST))
+  let earlier = new Set<string>()
+  for (;;) {
+    const value = (await proxy.ask({ path: `/history?${query.toString()}` })) as HistoryEntry[]
+    // Pages overlap, because entries take some time, and several may be of one moment.
+    const fresh = value.filter((entry) => !earlier.has(JSON.stringify(entry)))
+    yield fresh
+    const last = fresh.at(-1)
+    if (!all || value.length < PAGE || last === undefined) return
+    earlier = new Set(value.map((entry) => JSON.stringify(entry)))
+    query.set('before', new Date(Date.parse(last.until) + 1).toISOString())
+  }
+}
+
+function unknownEvent(event: string): string {
+  const near = nearest(event, EVENTS)
+  const hint = near === undefined ? '' : ` Did you mean ${near}?`
+  return `there is no event "${event}".${hint} The events are ${EVENTS.join(', ')}`
+}
+
+/** Raises a mark, with or without a token. */
+async function change(
+  it: Run,
+  path: '/release' | '/raise',
+  what: Pick<Order, 'scope' | 'token' | 'lease'>,
+  { json }: Flags,
+): Promise<void> {
+  const { host, proxy } = it
+  const body = { ...what, by: userOf(host.env) }
+  const raised = (await proxy.ask({ method: 'POST', path, body })) as Raised
+  if (json) return host.print(`${plainJson(raised)}\n`)
+  const { scope } = raised
+  const view = await proxy.ask({ path: pathOf(scope) }).catch((error: unknown) => {
+    if (!(error instanceof CommandError)) throw error
+    return undefined
+  })
+  await host.print(inLines(explainRaised(raised, view as ScopeView | undefined), host.screen))
+  suggest(it, 'To see how it goes on', command('show', scope))
+}
+
+const inLines = (texts: readonly string[], screen: Screen) =>
+  texts.map((text) => paragraph([text], screen)).join('')
+
+/** Who does this, for the log and the history. */
+function userOf(env: NodeJS.ProcessEnv): string {
+  const invoker = env['SUDO_USER']
+  let user: string
+  try {
+    user = userInfo().username
+  } catch {
+    // In a container, the user often has no name.
+    user = `uid ${process.getuid?.()}`
+  }
+  return invoker === undefined ? user : `${invoker} (as ${user})`
+}
+
+async function backup(it: Run, file: string, force: boolean): Promise<void> {
+  const { host, proxy } = it
+  const copy = () => proxy.open({ path: '/backup', timeoutMs: COPY_MS })
+  if (file === '-') {
+    if (host.screen.columns !== undefined) throw new CommandError('a terminal cannot show a backup. Name a file, or redirect the output: fencing-proxy backup - > FILE', true) // prettier-ignore
+    await pipeline(await copy(), host.output, { end: false })
+    // The shell has made the file, and lets everybody read it unless it was told otherwise.
+    host.note('Let nobody else read this copy of the store (chmod 600): it has the key that seals tokens.') // prettier-ignore
+    return
+  }
+  const size = await saveBackup(copy, file, force, host)
+  host.note(`${plain(file)} is a whole copy of the store, of ${size} bytes. Keep it as safe: it has the key that seals tokens.`) // prettier-ignore
+  host.note(`To put it in place once the proxy has stopped: ${it.again(`fencing-proxy restore ${quoted(file)}`)}`) // prettier-ignore
+}
+
+/** The proxy may need this long before it sends the first byte of a large store. */
+const COPY_MS = 600_000
+
+/** A file may be on a slow disk. */
+const RELOAD_MS = 60_000
+
+async function reload(it: Run, { json }: Flags): Promise<void> {
+  const { host, proxy } = it
+  const order = { method: 'POST', path: '/reload', timeoutMs: RELOAD_MS } as const
+  const reloaded = (await proxy.ask(order)) as Reloaded
+  if (json) await host.print(`${plainJson(reloaded)}\n`)
+  const { mistakes } = reloaded
+  if (mistakes.length > 0) {
+    host.fail('failed', 'the configuration has mistakes, and everything stays as it was')
+    for (const mistake of mistakes) host.note(`  ${plain(mistake)}`)
+  } else if (!json) await host.print(inLines(explainReloaded(reloaded), host.screen))
+}
+
+const SCOPES_HELP = `Examples:
+  fencing-proxy scopes --waiting      the first command when something is stuck
+  fencing-proxy scopes /jobs/ --held`
+const SHOW_HELP = `Example:
+  fencing-proxy show /jobs/17`
+const HISTORY_HELP = `Examples:
+  fencing-proxy history /jobs/17
+  fencing-proxy history --since 1h --event stale_write,barrier_timeout
+
+Events: ${EVENTS.join(', ')}.`
+const RELEASE_HELP = `Example, for a worker that has died with a lease of a day:
+  fencing-proxy release /jobs/17 42`
+const RAISE_HELP = `Example, so that no token below 43 may write any more:
+  fencing-proxy raise /jobs/17 43`
+const BACKUP_HELP = `Examples:
+  fencing-proxy backup fence-backup.db
+  kubectl exec jobs-api-0 -c fencing-proxy -- fencing-proxy backup - > fence-backup.db
+
+The copy has the key that seals tokens, so keep it as safe as the store.`
+const RELOAD_HELP = `Example:
+  fencing-proxy reload`

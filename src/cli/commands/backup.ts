@@ -1,0 +1,102 @@
+/** Writes the copy of the store to a file that is either whole or not there. */
+import { rmSync } from 'node:fs'
+import { link, lstat, open, rename, rm, type FileHandle } from 'node:fs/promises'
+import type { IncomingMessage } from 'node:http'
+import { basename, dirname, resolve } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { findUnexpanded, refusalOf } from '../../config/unexpanded.ts'
+import { CommandError, reasonOf } from '../admin-client.ts'
+
+export interface BackupHost {
+  /** Calls `clean` when the process ends, however that comes. */
+  onExit(clean: () => void): void
+}
+
+/**
+ * Writes `copy` to `file`, which only this user can read, since the store has the key that seals tokens.
+ * Returns the number of bytes. Rejects with a `CommandError`.
+ */
+export async function saveBackup(
+  copy: () => Promise<IncomingMessage>,
+  file: string,
+  force: boolean,
+  host: BackupHost,
+): Promise<number> {
+  if (!force && (await isPresent(file))) throw new CommandError(exists(file))
+  const syntax = findUnexpanded((await isPresent(dirname(file))) ? basename(file) : file)
+  if (syntax !== undefined && !(await isPresent(file))) {
+    throw new CommandError(`${file} ${refusalOf(syntax)}`, true)
+  }
+  const partial = `${file}.${process.pid}.partial`
+  let handle: FileHandle | undefined
+  try {
+    handle = await open(partial, 'wx', 0o600)
+    host.onExit(() => rmSync(partial, { force: true }))
+    const response = await copy()
+    const stream = handle.createWriteStream({ flush: true })
+    await pipeline(response, stream)
+    const size = stream.bytesWritten
+    if (force) await rename(partial, file)
+    else await moveOnce(partial, file)
+    await syncFolder(file)
+    return size
+  } catch (error) {
+    if (error instanceof CommandError) throw error
+    throw new CommandError(`no backup was written to ${file}: ${explain(error)}`)
+  } finally {
+    await handle?.close()
+    await rm(partial, { force: true })
+  }
+}
+
+async function isPresent(path: string): Promise<boolean> {
+  return (await lstat(path).catch(() => undefined)) !== undefined
+}
+
+const exists = (file: string) =>
+  `${file} exists already. Choose another name, or replace it with --force`
+
+/** Unlike a rename, a link replaces nothing that has come meanwhile. */
+async function moveOnce(from: string, to: string): Promise<void> {
+  try {
+    await link(from, to)
+  } catch (error) {
+    if (codeOf(error) === 'EEXIST') throw new CommandError(exists(to))
+    // Some file systems have no links.
+    await rename(from, to)
+  }
+}
+
+/** Otherwise the name may be lost in a power cut. */
+async function syncFolder(file: string): Promise<void> {
+  const folder = await open(dirname(resolve(file)))
+  try {
+    await folder.sync()
+  } finally {
+    await folder.close()
+  }
+}
+
+function explain(error: unknown): string {
+  switch (codeOf(error)) {
+    case 'ENOENT':
+    case 'ENOTDIR':
+      return 'its folder does not exist'
+    case 'EACCES':
+    case 'EPERM':
+    case 'EROFS':
+      return 'this user may not write there. Choose another folder, or write to standard output: fencing-proxy backup - > FILE'
+    case 'ENOSPC':
+    case 'EDQUOT':
+      return 'the disk is full'
+    case 'ECONNRESET':
+    case 'ERR_STREAM_PREMATURE_CLOSE':
+      return 'the proxy broke off the copy; it may have stopped. Try again'
+    default:
+      return reasonOf(error)
+  }
+}
+
+function codeOf(error: unknown): unknown {
+  return error instanceof Error && 'code' in error ? error.code : undefined
+}

@@ -1,0 +1,137 @@
+/** The three commands. They take plain values, and return what they would write. */
+import type { Log } from '../../base/log.ts'
+import { checkManifests } from '../../kubernetes/audit/check.ts'
+import { injectManifests } from '../../kubernetes/manifest.ts'
+import { DEFAULT_PREFIX, mistakesInDefaults, type Injector } from '../../kubernetes/inject/settings.ts'
+import { startWebhook, WebhookStartError, type RunningWebhook } from '../../kubernetes/webhook.ts'
+
+export interface InjectorFlags {
+  readonly image: string
+  readonly cpuRequest?: string | undefined
+  readonly cpuLimit?: string | undefined
+  readonly memoryRequest?: string | undefined
+  readonly memoryLimit?: string | undefined
+  readonly imagePullSecret?: readonly string[] | undefined
+  readonly openshift?: boolean | undefined
+  readonly prefix?: string | undefined
+  /** As `kubectl version` prints it, such as 1.33. */
+  readonly kubernetesVersion?: string | undefined
+}
+
+export interface ServeFlags extends InjectorFlags {
+  /** `HOST:PORT`. */
+  readonly listen: string
+  readonly tlsCert: string
+  readonly tlsKey: string
+}
+
+/** What a command writes, and its exit code. */
+export interface Outcome {
+  readonly code: 0 | 1 | 2
+  /** For standard output. */
+  readonly output: string
+  /** Lines for standard error. */
+  readonly messages: readonly string[]
+}
+
+/** Runs until it is closed. Rejects with a WebhookStartError if a flag or a file is wrong. */
+export async function runInjectServe(flags: ServeFlags, log: Log): Promise<RunningWebhook> {
+  const injector = readFlags(flags)
+  if ('mistakes' in injector) throw new WebhookStartError(injector.mistakes.join('; '))
+  const [, host, digits] = /^(.+):([0-9]{1,5})$/.exec(flags.listen) ?? []
+  const port = Number(digits)
+  if (host === undefined || port > 65535) {
+    throw new WebhookStartError(`--listen ${flags.listen}: must be HOST:PORT, such as 0.0.0.0:8443`)
+  }
+  const listen = { host: host.replace(/^\[(.*)\]$/, '$1'), port }
+  const certificate = { cert: flags.tlsCert, key: flags.tlsKey }
+  return startWebhook({ listen, certificate, injector }, log)
+}
+
+/**
+ * Code 1: an object is refused, and nothing is written. Code 2: the flags or the text are wrong.
+ * `file` is the file that held the text, or `-`.
+ */
+export function runInject(text: string, flags: InjectorFlags, file = '-'): Outcome {
+  const injector = readFlags(flags)
+  if ('mistakes' in injector) return { code: 2, output: '', messages: injector.mistakes }
+  const result = injectManifests(text, injector)
+  switch (result.kind) {
+    case 'injected': {
+      // Each fenced Pod has a line. Without any, silence would look like success.
+      const messages = result.warnings.length > 0 ? result.warnings : [nothingAsks(injector)]
+      return { code: 0, output: result.yaml, messages }
+    }
+    case 'refused':
+      return { code: 1, output: '', messages: result.reasons }
+    case 'unreadable':
+      return unreadable(file, result.mistakes)
+  }
+}
+
+/** Code 1: there is a way around the fence. Code 2: the flags or the text are wrong. */
+export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): Outcome {
+  const injector = readFlags(flags)
+  if ('mistakes' in injector) return { code: 2, output: '', messages: injector.mistakes }
+  const checked = checkManifests(text, injector)
+  if (checked.kind === 'unreadable') return unreadable(file, checked.mistakes)
+  const { findings, fenced, asking, warnings } = checked
+  const output = findings
+    .map(({ way, object, message }) => `${way}: ${object}: ${message}\n`)
+    .join('')
+  if (findings.length > 0) return { code: 1, output, messages: warnings }
+  // Say how much was checked: silence would look like safety even if nothing was.
+  const messages: string[] = []
+  const none = 'no way around the fence was found'
+  if (fenced === 1) messages.push(`1 Pod or template is fenced, and ${none}`)
+  if (fenced > 1) messages.push(`${fenced} Pods and templates are fenced, and ${none}`)
+  const later = `a fence where the injector is installed, and ${none}`
+  if (asking === 1) messages.push(`1 Pod or template asks for a fence: it gets ${later}`)
+  if (asking > 1) messages.push(`${asking} Pods and templates ask for a fence: they get ${later}`)
+  if (messages.length === 0) messages.push(nothingAsks(injector))
+  return { code: 0, output: '', messages: [...warnings, ...messages] }
+}
+
+const nothingAsks = ({ prefix }: Injector) =>
+  `nothing here asks for a fence; a Pod template does so with the annotation ${prefix}/inject: "true"`
+
+function unreadable(file: string, mistakes: readonly string[]): Outcome {
+  const name = file === '-' ? 'standard input' : file
+  return { code: 2, output: '', messages: mistakes.map((mistake) => `${name}: ${mistake}`) }
+}
+
+function readFlags(flags: InjectorFlags): Injector | { readonly mistakes: readonly string[] } {
+  const { image, prefix = DEFAULT_PREFIX, kubernetesVersion, openshift } = flags
+  const { imagePullSecret: pullSecrets = [] } = flags
+  const mistakes: string[] = []
+  const minor = /^v?1\.([0-9]{1,3})(?![0-9])/.exec(kubernetesVersion ?? '')?.[1]
+  if (kubernetesVersion !== undefined && minor === undefined) {
+    mistakes.push(`--kubernetes-version ${kubernetesVersion}: must be a version such as 1.33`)
+  }
+  if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(prefix)) {
+    mistakes.push(`--prefix ${prefix}: must be a domain name such as ${DEFAULT_PREFIX}`)
+  }
+  if (!/^[a-z0-9]\S*$/i.test(image)) {
+    mistakes.push(`--image ${JSON.stringify(image)}: must be an image reference`)
+  }
+  for (const name of pullSecrets) {
+    if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(name)) {
+      mistakes.push(`--image-pull-secret ${JSON.stringify(name)}: must be the name of a Secret`)
+    }
+  }
+  const resources = {
+    'cpu-request': flags.cpuRequest,
+    'cpu-limit': flags.cpuLimit,
+    'memory-request': flags.memoryRequest,
+    'memory-limit': flags.memoryLimit,
+  }
+  const defaults = Object.fromEntries(
+    Object.entries(resources).flatMap(([key, value]) =>
+      value === undefined ? [] : [[key, value]],
+    ),
+  )
+  mistakes.push(...mistakesInDefaults(defaults).map((mistake) => `--${mistake}`))
+  if (mistakes.length > 0) return { mistakes }
+  const kubernetesMinor = minor === undefined ? undefined : Number(minor)
+  return { image, prefix, kubernetesMinor, defaults, pullSecrets, assignsUsers: openshift }
+}

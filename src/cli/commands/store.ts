@@ -1,0 +1,248 @@
+/** The subcommands `store` and `restore`. Streams, signals and exit codes are left to the host. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Command } from 'commander'
+import type { Config } from '../../config/config.ts'
+import { MAX_PART } from '../../base/token.ts'
+import { formatDuration } from '../../base/duration.ts'
+import { crashSettleMs } from '../../config/settle.ts'
+import { StoreError, type StoreEvents } from '../../store/store.ts'
+import { migrate, type Migrated } from '../../store/migrate.ts'
+import { openShared, openStore, type SharedStore } from '../../store/open.ts'
+import { restore, type Restored } from '../../store/sqlite/restore.ts'
+
+export interface Host {
+  /**
+   * The configuration in `file`, or undefined if it has mistakes, which are then told. It may lack the backend and
+   * the routes. `data` is the folder of the proxy, if that was given.
+   */
+  load(file: string | undefined, data?: string): Config | undefined
+  print(text: string): void
+  say(message: string): void
+  /** Says why nothing was done. `usage` tells that the command itself was wrong. */
+  fail(kind: 'usage' | 'failed', message: string): void
+}
+
+const AFTER_HELP = `
+To move from one proxy to several replicas:
+  1. Write new.yaml with a store of type postgres or etcd.
+  2. Stop the old proxy.
+  3. fencing-proxy store migrate --from data/fence.db --config new.yaml
+  4. Start the replicas with new.yaml. Do not start the old proxy again.`
+
+const CONFIG = ['--config <file>', 'the configuration of the replicas'] as const
+
+export function addStoreCommand(program: Command, host: Host): void {
+  const store = program
+    .command('store')
+    .description('prepare, fill or repair a store that replicas share')
+    .addHelpText('after', AFTER_HELP)
+  store
+    .command('schema')
+    .description('print the SQL for PostgreSQL, if the role of the proxy may not create tables')
+    .option(...CONFIG)
+    .option('--role <name>', 'the role of the proxy, which then gets the rights that it needs')
+    .action(({ config, role }: { config?: string; role?: string }) =>
+      printSchema(host, config, role),
+    )
+  store
+    .command('migrate')
+    .description(
+      'copy marks, leases and the sealing key from the file of a stopped proxy; can be repeated',
+    )
+    .requiredOption('--from <file>', 'the store of the old proxy, such as data/fence.db')
+    .option(...CONFIG)
+    .action(({ config, from }: { config?: string; from: string }) => runMigrate(host, config, from))
+  store
+    .command('resume')
+    .description('let replicas go on after their store has lost marks')
+    .requiredOption(
+      '--generation <number>',
+      'above that of every token so far; tokens of lower ones are refused from now on',
+    )
+    .option(...CONFIG)
+    .action(({ config, generation }: { config?: string; generation: string }) =>
+      runResume(host, config, generation),
+    )
+}
+
+/** Where the image, the injector and the systemd unit have the data. */
+const INSTALLED = '/var/lib/fencing-proxy'
+
+export function addRestoreCommand(program: Command, host: Host): void {
+  program
+    .command('restore')
+    .description(
+      'put a backup in place of the store of a stopped proxy, and say what was lost; marks only rise, and all leases end',
+    )
+    .argument('<file>', 'what `fencing-proxy backup` has written')
+    .option('--config <file>', 'the configuration of the proxy')
+    .option('--data <directory>', `where its store is (default: data, or else ${INSTALLED})`)
+    .action((file: string, { config, data }: { config?: string; data?: string }) =>
+      runRestore(host, file, config, data),
+    )
+}
+
+async function runRestore(
+  host: Host,
+  file: string,
+  configFile: string | undefined,
+  data: string | undefined,
+) {
+  const config = host.load(configFile, data)
+  if (config === undefined) return
+  const { store } = config
+  if (store.type !== 'sqlite') {
+    host.fail('usage', restoreOf(store))
+    return
+  }
+  const isElsewhere = store.path === join('data', 'fence.db') && !existsSync('data') && existsSync(INSTALLED) // prettier-ignore
+  const path = isElsewhere ? join(INSTALLED, 'fence.db') : store.path
+  try {
+    const restored = await restore(file, path, crashSettleMs(config), (words) => host.say(words))
+    for (const words of tellRestored(restored, file, path)) host.say(words)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    host.fail('failed', error.message)
+  }
+}
+
+function tellRestored(restored: Restored, file: string, path: string): string[] {
+  const { marks, newest, kept, isLossy, aside } = restored
+  const result = [`the store ${path} now has the marks of ${file} (${marks})`]
+  if (kept > 0) {
+    result.push(`it keeps ${count(kept, 'mark')} of the store there, higher than in the backup or missing in it`) // prettier-ignore
+  }
+  if (aside !== undefined) result.push(`the store as it was is now ${aside}`)
+  result.push('all leases have ended, and none of their tokens passes any more. The holders have to acquire new ones') // prettier-ignore
+  if (!isLossy) return [...result, 'no mark was lost']
+  const time = newest === undefined ? '' : ` after ${new Date(newest).toISOString().slice(0, 19).replace('T', ' ')} UTC` // prettier-ignore
+  return [
+    ...result,
+    `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
+    'to shut them out, start the proxy and run, for each of these scopes: fencing-proxy raise SCOPE TOKEN. Or let all tokens begin a new generation: 1.42 instead of 42',
+  ]
+}
+
+/** How to back up a store that replicas share. */
+export function backupOf(store: SharedStore): string {
+  return store.type === 'postgres'
+    ? `the marks are in PostgreSQL; back them up with its own tools, as the owner of the schema: pg_dump --format=custom --schema=${store.schema}`
+    : 'the marks are in etcd; back them up with its own tool: etcdctl snapshot save FILE'
+}
+
+function restoreOf(store: SharedStore): string {
+  const tool =
+    store.type === 'postgres'
+      ? 'PostgreSQL; restore them with its own tools: pg_restore --clean'
+      : 'etcd; restore them with its own tool: etcdutl snapshot restore'
+  return `the marks are in ${tool}. Stop all replicas before, and afterwards run: fencing-proxy store resume --generation N. N has to be above the generation of every token so far, because newer marks may be lost` // prettier-ignore
+}
+
+async function printSchema(host: Host, file: string | undefined, role: string | undefined) {
+  const store = host.load(file)?.store
+  if (store === undefined) return
+  if (store.type === 'postgres') {
+    const { postgresSchema } = await import('../../store/postgres/schema.ts')
+    host.print(postgresSchema(store.schema, role))
+  } else if (store.type === 'etcd') {
+    const grant = `etcdctl role grant-permission ROLE --prefix=true readwrite ${store.prefix}`
+    host.fail('usage', `etcd has no schema. The user of the proxy needs a role with one right: ${grant}`) // prettier-ignore
+  } else host.fail('usage', 'SQLite needs nothing: the proxy makes the file when it starts')
+}
+
+async function runMigrate(host: Host, file: string | undefined, path: string) {
+  const config = host.load(file)
+  if (config === undefined) return
+  await withShared(host, config, async (to, store, events) => {
+    if (!existsSync(path)) {
+      throw new StoreError(`there is no store ${path}; --from must name the file of the old proxy`)
+    }
+    const { engine: from } = await openStore({ type: 'sqlite', path, create: false }, events)
+    try {
+      const migrated = await migrate(from, to, crashSettleMs(config), (words) => host.say(words))
+      for (const words of resultOf(migrated, store)) host.say(words)
+    } finally {
+      await from.close()
+    }
+  })
+}
+
+function resultOf(
+  { marks, ahead, leases, isTaken, voided }: Migrated,
+  { type }: SharedStore,
+): string[] {
+  const already =
+    ahead === 0 ? '' : `; of their scopes, ${ahead} had a higher mark there, which stays`
+  const result = [`copied ${count(marks, 'mark')} to the store of type ${type}${already}`]
+  if (leases > 0) {
+    result.push(
+      isTaken
+        ? `did not copy ${count(leases, 'lease')}, because a running replica grants leases there; the holders have to take new ones`
+        : `copied ${count(leases, 'lease')}`,
+    )
+  }
+  if (voided > 0) {
+    result.push(
+      `the tokens of ${count(voided, 'lease')} no longer pass, because the store of type ${type} seals tokens with a key of its own; the holders have to acquire their leases again`,
+    )
+  }
+  return result
+}
+
+function count(number: number, noun: string): string {
+  return `${number} ${noun}${number === 1 ? '' : 's'}`
+}
+
+async function runResume(host: Host, file: string | undefined, text: string) {
+  const generation = /^[1-9][0-9]{0,18}$/.test(text) ? BigInt(text) : 0n
+  if (generation === 0n || generation > MAX_PART) {
+    host.fail('usage', `--generation must be a whole number from 1 to ${MAX_PART}, not "${text}"`)
+    return
+  }
+  const config = host.load(file)
+  if (config === undefined) return
+  await withShared(host, config, async (engine, store) => {
+    // The replicas have stopped, but what they had sent may still be applied, and the store may have
+    // forgotten it.
+    const waitMs = store.sessionTtlMs + crashSettleMs(config)
+    host.say(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
+    await new Promise((resolve) => setTimeout(resolve, waitMs))
+    await engine.resume(generation)
+    host.say(`replicas go on. Tokens that do not come from their leases must now be of generation ${generation} or higher: ${generation}.42`) // prettier-ignore
+  })
+}
+
+/** Opens the store of `config` for `use`, and closes it. Tells what went wrong, if anything did. */
+async function withShared(
+  host: Host,
+  { store }: Config,
+  use: (
+    engine: Awaited<ReturnType<typeof openShared>>,
+    store: SharedStore,
+    events: StoreEvents,
+  ) => Promise<void>,
+): Promise<void> {
+  if (store.type === 'sqlite') {
+    host.fail(
+      'usage',
+      'store.type is sqlite, which replicas cannot share; set it to postgres or etcd',
+    )
+    return
+  }
+  const events: StoreEvents = {
+    // Whoever made the call tells it.
+    failed: () => undefined,
+    warned: (message) => host.say(message),
+    died: () => undefined,
+  }
+  const engine = await openShared(store, events)
+  try {
+    await use(engine, store, events)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    host.fail('failed', error.message)
+  } finally {
+    await engine.close()
+  }
+}

@@ -1,0 +1,31 @@
+/** Finds the folder of a proxy that was started elsewhere, by somebody else. */
+import { existsSync } from 'node:fs'
+import { DATA, dataFolderOf, type DataFolder } from '../config/config.ts'
+import { formatMistake } from '../config/errors.ts'
+import { findUnexpanded, refusalOf } from '../config/unexpanded.ts'
+import { INSTALLED_DATA } from '../config/volume.ts'
+import { CommandError } from './admin-client.ts'
+
+export interface Place {
+  readonly config?: string | undefined
+  readonly data?: string | undefined
+}
+
+/** Where the proxy may have its socket. The first folder that exists is meant. */
+export function foldersOf({ config, data }: Place, env: NodeJS.ProcessEnv): DataFolder[] {
+  const folder = dataFolderOf({ file: config, env, flags: { data } })
+  if (folder === undefined) {
+    return [
+      { path: DATA, from: 'the default' },
+      { path: INSTALLED_DATA, from: 'where the image and the systemd unit have it' },
+    ]
+  }
+  if ('allowed' in folder) {
+    throw new CommandError(`${formatMistake(folder)}. Name the folder of the proxy with --data DIR`, true) // prettier-ignore
+  }
+  const syntax = findUnexpanded(folder.path)
+  if (syntax !== undefined && !existsSync(folder.path)) {
+    throw new CommandError(`the folder ${folder.path} (${folder.from}) ${refusalOf(syntax)}`, true)
+  }
+  return [folder]
+}

@@ -1,0 +1,115 @@
+/** What `fencing-proxy check` says about the routes, the files for TLS, and the paths given to it. */
+import { stringify } from 'yaml'
+import { REFUSALS } from '../../http/problems.ts'
+import { CertificateError, readPem } from '../../http/net/certificate.ts'
+import { coversMethods, type Config } from '../../config/config.ts'
+import { withoutPassword } from '../../config/postgres-url.ts'
+import { configWarnings } from '../../config/warnings.ts'
+import { Fields } from '../../http/headers.ts'
+import { Routes, type Resolution } from '../../routing/route.ts'
+import { hides } from '../../routing/shape.ts'
+
+export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 })
+
+const routesOf = ({ routes, token }: Config) =>
+  new Routes({ routes, tokenHeader: token.header.toLowerCase() })
+
+/** Everything that is suspicious in a valid configuration. */
+export async function checkWarnings(config: Config): Promise<string[]> {
+  return [...configWarnings(config), ...hiddenRoutes(config), ...(await unusableFiles(config))]
+}
+
+/** A warning for each route that never matches, because an earlier one takes everything that it could. */
+export function hiddenRoutes(config: Config): string[] {
+  const { all } = routesOf(config)
+  return all.flatMap((later, i) => {
+    const first = all.findIndex(
+      (earlier, j) =>
+        j < i && coversMethods(earlier.config, later.config) && hides(earlier.shape, later.shape),
+    )
+    const earlier = all[first]
+    if (earlier === undefined) return []
+    return `routes[${i}] ${later.label} never matches: routes[${first}] ${earlier.label} takes everything that it could. Put routes[${i}] before routes[${first}].`
+  })
+}
+
+/**
+ * A warning for each group of files for TLS that cannot be used. It is no mistake in the configuration: the
+ * files may be on another machine, or come later.
+ */
+export async function unusableFiles({ tls, upstream }: Config): Promise<string[]> {
+  const warnings: string[] = []
+  for (const [key, files] of Object.entries({ tls, 'upstream.tls': upstream.tls })) {
+    if (files === undefined) continue
+    await readPem(files).catch((error: unknown) => {
+      if (!(error instanceof CertificateError)) throw error
+      warnings.push(
+        `${key}.${error.setting}: ${error.message}. The proxy does not start like this.`,
+      )
+    })
+  }
+  return warnings
+}
+
+/** Whether the configuration itself holds a password. It is never printed. */
+export function hasPassword({ store }: Config): boolean {
+  return (
+    store.type === 'postgres' && store.url !== undefined && withoutPassword(store.url) !== store.url
+  )
+}
+
+/** One line for each path in `words`. A method may stand before it, in the same word or in its own. */
+export function explainPaths(config: Config, words: readonly string[]): string[] {
+  const routes = routesOf(config)
+  const fields = new Fields(fieldsFor(routes))
+  const lines: string[] = []
+  let method: string | undefined
+  for (const word of words.flatMap((text) => text.trim().split(/\s+/))) {
+    if (/^[a-z-]+$/i.test(word)) {
+      method = word.toUpperCase()
+      continue
+    }
+    // Encode what a person writes as a client would.
+    const target = word.replace(/[^\x21-\x7e]+/g, encodeURIComponent)
+    const resolution =
+      method === undefined
+        ? routes.resolveUpgrade(target, fields)
+        : routes.resolve(method, target, fields)
+    const asked = method === undefined ? word : `${method} ${word}`
+    lines.push(`${asked}: ${explain(resolution, config)}`)
+    method = undefined
+  }
+  return lines
+}
+
+/** Request fields for every header that a scope uses. Their values show the name of the header. */
+function fieldsFor({ all }: Routes): string[] {
+  const names = all.flatMap(({ scope }) => scope.flatMap((part) => (part.kind === 'header' ? part.name : []))) // prettier-ignore
+  return ['Host', 'host', ...[...new Set(names)].flatMap((name) => [name, `{header.${name}}`])]
+}
+
+function explain(resolution: Resolution, { unmatchedWrites }: Config): string {
+  switch (resolution.kind) {
+    case 'read':
+      return 'forwarded unfenced, as a read'
+    case 'pass':
+      return `forwarded unfenced, by route ${resolution.route.label}`
+    case 'write': {
+      const { label, config } = resolution.route
+      const methods = config.methods === undefined ? '' : ` for ${config.methods.join(', ')}`
+      return `scope ${resolution.scope}, by route ${label}${methods}`
+    }
+    case 'unmatched':
+      return unmatchedWrites === 'pass'
+        ? 'forwarded unfenced: no route covers it, and unmatchedWrites is pass'
+        : `${REFUSALS.unmatched.status} unmatched. ${resolution.detail}`
+    case 'refused': {
+      const { result, detail, route } = resolution
+      const known = route === undefined ? '' : `, by route ${route.label}`
+      const why = `${REFUSALS[result].status} ${result}${known}. ${detail}`
+      return route?.config.mode === 'observe' ? `forwarded, though it would be ${why}` : why
+    }
+    default:
+      return resolution satisfies never
+  }
+}

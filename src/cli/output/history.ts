@@ -1,0 +1,102 @@
+/** `fencing-proxy history`. Pure. */
+import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
+import { table, type Piece, type Screen, type Tone } from './layout.ts'
+import { duration } from '../../admin/diagnosis/words.ts'
+
+/** Every event, with its colour if it has one. */
+const TONES: Readonly<Record<HistoryEvent, Tone | undefined>> = {
+  started: undefined,
+  stopped: undefined,
+  reloaded: undefined,
+  write: undefined,
+  takeover: 'strong',
+  lease_granted: 'strong',
+  lease_expired: undefined,
+  lease_released: undefined,
+  lease_abandoned: undefined,
+  lease_refused: 'wait',
+  stale_write: 'refused',
+  unissued_write: 'refused',
+  write_refused: 'refused',
+  barrier_timeout: 'wait',
+  superseded: undefined,
+  outcome_unknown: 'wait',
+  settle_too_short: 'wait',
+  released_by_hand: 'strong',
+  raised_by_hand: 'strong',
+  left_out: undefined,
+}
+
+export const EVENTS = Object.keys(TONES)
+
+/** Lays out one page after the other. `scope` has a column if the entries are of several. */
+export function historyTable(
+  screen: Screen,
+  hasScopes: boolean,
+): (entries: readonly HistoryEntry[], now: number) => string {
+  const scope = hasScopes ? [{ title: 'SCOPE', atLeast: 10 }] : []
+  const layOut = table(
+    [
+      { title: 'AGO' },
+      { title: 'TIME', spare: 5 },
+      ...scope,
+      { title: 'EVENT', atLeast: 15 },
+      { title: 'TOKEN', align: 'right', spare: 1 },
+      { title: 'MARK', align: 'right', spare: 2 },
+      { title: 'WHO', atLeast: 10, spare: 3 },
+      { title: 'WHAT', atLeast: 16, spare: 4 },
+    ],
+    screen,
+  )
+  return (entries, now) =>
+    layOut(
+      folded(entries).map((entry) => [
+        duration(now - Date.parse(entry.until)),
+        entry.until.replace(/\.\d+Z$/, 'Z'),
+        ...(hasScopes ? [entry.scope ?? ''] : []),
+        eventOf(entry),
+        entry.token ?? '',
+        entry.mark ?? '',
+        whoOf(entry),
+        [entry.method, entry.path, entry.result].filter((part) => part !== undefined).join(' '),
+      ]),
+    )
+}
+
+/** What clients do again and again. */
+const REPEATED: readonly HistoryEvent[] = [
+  'write',
+  'stale_write',
+  'unissued_write',
+  'write_refused',
+  'barrier_timeout',
+  'lease_refused',
+]
+
+/** Makes one entry of those that say the same, as long as their scope has the same owner. */
+function folded(entries: readonly HistoryEntry[]): HistoryEntry[] {
+  const lines: HistoryEntry[] = []
+  const newest = new Map<string | undefined, Map<string, number>>()
+  for (const entry of entries) {
+    const { event, scope, token, mark, result, method, path } = entry
+    const ofScope = newest.get(scope) ?? new Map<string, number>()
+    newest.set(scope, ofScope)
+    if (!REPEATED.includes(event)) ofScope.clear()
+    const key = JSON.stringify([event, token, mark, result, method, path, whoOf(entry)])
+    const index = ofScope.get(key) ?? lines.length
+    const line = lines[index]
+    lines[index] = line === undefined ? entry : { ...line, count: line.count + entry.count }
+    ofScope.set(key, index)
+  }
+  return lines
+}
+
+function whoOf({ by, holder, client, remote }: HistoryEntry): string {
+  return by ?? holder ?? client ?? remote ?? ''
+}
+
+function eventOf({ event, count }: HistoryEntry): Piece {
+  const text = count === 1 ? event : `${event} ×${count}`
+  const is = TONES[event]
+  return is === undefined ? text : { text, is }
+}

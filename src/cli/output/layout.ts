@@ -1,0 +1,151 @@
+/** Lays text out for a terminal, a file or another program. Whatever is laid out here is made harmless, too. Pure. */
+import { styleText } from 'node:util'
+import stringWidth from 'string-width'
+import wrapAnsi from 'wrap-ansi'
+import { plain } from './sanitize.ts'
+
+/** Where the text goes. */
+export interface Screen {
+  /** Undefined if nobody reads it there: then nothing is cut or wrapped. */
+  readonly columns: number | undefined
+  readonly colours: boolean
+}
+
+export type Tone = 'strong' | 'faint' | 'wait' | 'refused'
+
+export type Piece = string | { readonly text: string; readonly is: Tone }
+
+const STYLES = { strong: 'bold', faint: 'dim', wait: 'yellow', refused: 'red' } as const
+
+function paint(text: string, piece: Piece, { colours }: Screen): string {
+  if (!colours || typeof piece === 'string' || text === '') return text
+  return styleText(STYLES[piece.is], text, { validateStream: false })
+}
+
+const textOf = (piece: Piece) => plain(typeof piece === 'string' ? piece : piece.text)
+
+/** One paragraph, each line of which begins with `indent`. Names that are very long lose their middle. */
+export function paragraph(words: readonly Piece[], screen: Screen, indent = ''): string {
+  const { columns } = screen
+  const longest = columns === undefined ? Infinity : columns * 2
+  const text = words.map((piece) => paint(cut(textOf(piece), longest), piece, screen)).join('')
+  const lines =
+    columns === undefined
+      ? text
+      : wrapAnsi(text, Math.max(columns - indent.length, MIN_WIDTH), { hard: true })
+  return lines.replace(/^/gm, indent) + '\n'
+}
+
+/** Narrower text cannot be read. */
+const MIN_WIDTH = 20
+
+export interface Column {
+  readonly title: string
+  readonly align?: 'right'
+  /** The cells may lose their middle, down to this width. */
+  readonly atLeast?: number
+  /** Is left out where there is no space. The highest number goes first. */
+  readonly spare?: number
+}
+
+const GAP = '  '
+/** Longer cells stand out of their column where nothing is cut. */
+const WIDEST = 60
+
+/**
+ * Returns a function that lays rows out in columns. It can be called again with more rows, and prints the
+ * titles only once.
+ */
+export function table(columns: readonly Column[], screen: Screen, indent = '') {
+  const heads = columns.map(({ title }) => title)
+  let widths = columns.map(() => 0)
+  let isFirst = true
+  return (rows: readonly (readonly Piece[])[]): string => {
+    const texts = rows.map((row) => row.map(textOf))
+    widths = widths.map((width, i) =>
+      texts.reduce((most, row) => Math.max(most, stringWidth(row[i] ?? '')), width),
+    )
+    const needed = widths.map((width, i) =>
+      width === 0 ? 0 : Math.max(width, stringWidth(heads[i] ?? '')),
+    )
+    const fitted = fit(columns, needed, screen, indent.length)
+    const shown = columns.flatMap((_, i) => (fitted[i] === undefined ? [] : [i]))
+    const line = (pieces: readonly Piece[], cells: readonly string[]) =>
+      shown
+        .map((i) => {
+          const width = fitted[i] ?? 0
+          const text = screen.columns === undefined ? (cells[i] ?? '') : cut(cells[i] ?? '', width)
+          const blank = ' '.repeat(Math.max(width - stringWidth(text), 0))
+          const painted = paint(text, pieces[i] ?? '', screen)
+          return columns[i]?.align === 'right' ? blank + painted : painted + blank
+        })
+        .join(GAP)
+        .trimEnd()
+    const head = isFirst
+      ? [
+          line(
+            heads.map((text) => ({ text, is: 'faint' })),
+            heads,
+          ),
+        ]
+      : []
+    isFirst = false
+    const lines = [...head, ...rows.map((row, i) => line(row, texts[i] ?? []))]
+    return lines.map((text) => `${indent}${text}\n`).join('')
+  }
+}
+
+/** The width of each column. Undefined if it is left out, as an empty one always is. */
+function fit(
+  columns: readonly Column[],
+  widths: readonly number[],
+  screen: Screen,
+  indent: number,
+): (number | undefined)[] {
+  const fitted = widths.map((width) => (width === 0 ? undefined : width))
+  if (screen.columns === undefined) return fitted.map((width) => width && Math.min(width, WIDEST))
+  const space = screen.columns - indent
+  const over = (of: readonly (number | undefined)[]) => {
+    const shown = of.filter((width) => width !== undefined)
+    return shown.reduce((sum, width) => sum + width + GAP.length, -GAP.length) - space
+  }
+  const least = (i: number) => Math.min(columns[i]?.atLeast ?? Infinity, widths[i] ?? 0)
+  const spare = columns
+    .map((column, i) => ({ i, spare: column.spare ?? 0 }))
+    .filter((column) => column.spare > 0)
+    .sort((a, b) => b.spare - a.spare)
+  const rank = (i: number) => Number(columns[i]?.spare !== undefined)
+  for (const { i } of spare) {
+    if (over(fitted.map((width, at) => width && least(at))) <= 0) break
+    fitted[i] = undefined
+  }
+  // What can be left out gives way first, and then the widest.
+  for (let excess = over(fitted); excess > 0; excess = over(fitted)) {
+    const [widest] = fitted
+      .map((width = 0, i) => ({ i, width }))
+      .filter(({ i, width }) => width > least(i))
+      .sort((a, b) => rank(b.i) - rank(a.i) || b.width - a.width)
+    if (widest === undefined) break
+    fitted[widest.i] = widest.width - 1
+  }
+  return fitted
+}
+
+const letters = new Intl.Segmenter()
+
+/** Cuts the middle out of a text that is wider than `width`: both ends of a path matter. */
+export function cut(text: string, width: number): string {
+  if (text.length <= width / 2 || stringWidth(text) <= width) return text
+  const half = Math.floor((width - 1) / 2)
+  const take = (part: readonly string[], most: number) => {
+    let taken = 0
+    return part.filter((letter) => (taken += stringWidth(letter)) <= most)
+  }
+  // No letter is longer than this many units, and those in the middle need no look.
+  const [start, end] = [text.slice(0, width * 12), text.slice(-width * 12)].map((part) =>
+    Array.from(letters.segment(part), ({ segment }) => segment),
+  )
+  const head = take(start ?? [], width - 1 - half)
+  const tail = take((end ?? []).toReversed(), half).toReversed()
+  return `${head.join('')}…${tail.join('')}`
+}

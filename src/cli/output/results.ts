@@ -1,0 +1,35 @@
+/** What `release`, `raise` and `reload` say of their results. Pure. */
+import type { Raised, Reloaded, ScopeView } from '../../admin/views.ts'
+
+/** `view` is the scope afterwards, if it could be read. */
+export function explainRaised(
+  { scope, mark, from, holder, asking }: Raised,
+  view: ScopeView | undefined,
+): string[] {
+  if (mark === from) return [`${scope} has the mark ${mark} already. Nothing has changed.`]
+  const change =
+    from === null ? `got its first mark, ${mark}` : `has the mark ${mark} now, after ${from}`
+  const lines = [`${scope} ${change}. Writes with an older token are refused from now on.`]
+  const older = view?.writes.filter(({ token }) => token !== mark).length ?? 0
+  if (older > 0) lines.push('One that was sent before may still take effect.')
+  if (holder !== undefined) lines.push(`The lease of ${holder} has ended.`)
+  const next = view?.asking[0]?.holder
+  if (view?.lease !== undefined) lines.push(`${view.lease.holder} has the lease now.`)
+  else if (next !== undefined)
+    lines.push(`${next} gets the lease as soon as older writes have ended.`)
+  else if (asking > 0) lines.push(`${asking} have waited for the lease. The first of them gets it.`)
+  else if (holder !== undefined) lines.push('Nobody waits for the lease.')
+  return lines
+}
+
+/** What has changed. `needRestart` and `renamed` name settings and routes. */
+export function explainReloaded({ needRestart, renamed }: Reloaded): string[] {
+  const lines = ['The configuration was read again, and is in use.']
+  if (needRestart.length > 0)
+    lines.push(`These settings have changed, too, but need a restart: ${needRestart.join(', ')}.`)
+  if (renamed.length > 0)
+    lines.push(
+      `These routes name their scopes differently now: ${renamed.join(', ')}. Marks and leases under the old names do not count for the new ones, so owners need new leases.`,
+    )
+  return lines
+}

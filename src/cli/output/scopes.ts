@@ -1,0 +1,88 @@
+/** `fencing-proxy scopes`. Pure. */
+import type { ScopeRow } from '../../admin/views.ts'
+import { called, type Situation } from '../../admin/diagnosis/situation.ts'
+import { duration } from '../../admin/diagnosis/words.ts'
+import { table, type Screen } from './layout.ts'
+import { ago, ahead } from './time.ts'
+
+/** Lays out one page after the other. */
+export function scopeTable(screen: Screen): (rows: readonly ScopeRow[], now: number) => string {
+  const layOut = table(
+    [
+      { title: 'SCOPE', atLeast: 12 },
+      { title: 'MARK', align: 'right' },
+      { title: 'RAISED', spare: 2 },
+      { title: 'HOLDER', atLeast: 8, spare: 1 },
+      { title: 'LEASE ENDS', spare: 4 },
+      { title: 'IN FLIGHT', align: 'right', spare: 3 },
+      { title: 'WAITING', align: 'right' },
+    ],
+    screen,
+  )
+  return (rows, now) =>
+    layOut(
+      rows.map((row) => [
+        row.scope,
+        row.mark,
+        ago(row.raisedAt, now),
+        row.holder ?? NOBODY,
+        ahead(row.leasedUntil, now) || NOBODY,
+        String(row.inFlight),
+        row.waiting === 0 ? '0' : { text: String(row.waiting), is: 'wait' },
+      ]),
+    )
+}
+
+const NOBODY = '-'
+
+/** Who waits, since when, and for whom. In each of the scopes somebody waits. */
+export function stuckTable(scopes: readonly Situation[], screen: Screen): string {
+  const layOut = table(
+    [
+      { title: 'SCOPE', atLeast: 12 },
+      { title: 'WAITS', atLeast: 8 },
+      { title: 'FOR' },
+      { title: 'BEHIND', atLeast: 8 },
+      { title: 'WHOSE', atLeast: 16, spare: 1 },
+    ],
+    screen,
+  )
+  return layOut(
+    scopes.map((situation) => {
+      const { view, waiting, now } = situation
+      const [first] = waiting
+      const more = waiting.length > 1 ? ` +${waiting.length - 1}` : ''
+      const [behind, whose] = obstacleOf(situation)
+      return [
+        { text: view.scope, is: 'strong' },
+        { text: (first?.who ?? NOBODY) + more, is: 'wait' },
+        duration(now - (first?.since ?? now)),
+        behind,
+        whose,
+      ]
+    }),
+  )
+}
+
+/** Who is in the way, and with what. */
+function obstacleOf(situation: Situation): [string, string] {
+  const { hindrance, now } = situation
+  switch (hindrance?.is) {
+    case 'writes': {
+      const [{ token, method, path }] = hindrance.writes
+      return [called(situation, token), `${method} ${path}, no answer yet`]
+    }
+    case 'settling': {
+      const { token, goesOnBy } = hindrance
+      return [called(situation, token), `may still take effect, for ${duration(goesOnBy - now)}`]
+    }
+    case 'unseen':
+      return [NOBODY, 'older writes, at another replica or from before a restart']
+    case 'lease':
+      return [hindrance.lease.holder, `its lease ends ${ahead(hindrance.lease.until, now)}`]
+    case undefined:
+      return [NOBODY, '']
+    default:
+      return hindrance satisfies never
+  }
+}

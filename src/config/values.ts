@@ -1,0 +1,151 @@
+/** Kinds of values that settings have. Every message completes "<key>: …". */
+import { isIP, isIPv4, isIPv6 } from 'node:net'
+import * as z from 'zod'
+import { formatDays, formatDuration, parseDays, parseDuration } from '../base/duration.ts'
+
+/** A value that is written as text in the file. */
+export function spelled<T>(
+  words: string,
+  parse: (text: string) => T | undefined,
+  print: (value: T) => string,
+) {
+  // prettier-ignore
+  return z.codec(z.string({ error: words }), z.custom<T>(), {
+    decode: (text, context) => {
+      const value = parse(text)
+      if (value !== undefined) return value
+      context.issues.push({ code: 'custom', message: words, input: text })
+      return z.NEVER
+    },
+    encode: print,
+  })
+}
+
+export function duration(atLeastMs: number) {
+  const words = `must be a duration such as 500ms, 5s, 2m or 1h, from ${formatDuration(atLeastMs)} to 596h` // prettier-ignore
+  const parse = (text: string) => {
+    const ms = parseDuration(text)
+    return ms !== undefined && ms >= atLeastMs ? ms : undefined
+  }
+  return spelled(words, parse, formatDuration)
+}
+
+export const days = () => spelled('must be a number of days, such as 30d', parseDays, formatDays)
+
+const MB = 1_000_000
+
+/** Bytes, written in megabytes. */
+export function megabytes(atLeast: number) {
+  const words = `must be a number of megabytes, such as 64MB, from ${atLeast}MB to 99999MB`
+  const parse = (text: string) => {
+    const [, number] = /^([1-9][0-9]{0,4})MB$/.exec(text) ?? []
+    return number !== undefined && Number(number) >= atLeast ? Number(number) * MB : undefined
+  }
+  return spelled(words, parse, (bytes) => `${bytes / MB}MB`)
+}
+
+export interface Address {
+  /** A name or an IP address; IPv6 without brackets. */
+  readonly host: string
+  /** 0 lets the system choose. */
+  readonly port: number
+}
+
+export const address = (words: string) => spelled(words, parseAddress, formatPlace)
+
+/** An address, or an IP address alone (IPv6 without brackets), which has port 0. */
+export const addressOrIp = (words: string) =>
+  spelled(
+    words,
+    (text) => (isIP(text) === 0 ? parseAddress(text) : { host: text, port: 0 }),
+    formatPlace,
+  )
+
+function parseAddress(text: string): Address | undefined {
+  const [, ipv6, name = '', digits] =
+    /^(?:\[([^\]]+)\]|([A-Za-z0-9._-]+)):(0|[1-9][0-9]{0,4})$/.exec(text) ?? []
+  const port = Number(digits)
+  if (digits === undefined || port > 65535) return undefined
+  if (ipv6 !== undefined) return isIPv6(ipv6) ? { host: ipv6, port } : undefined
+  const looksLikeIPv4 = /^[0-9.]+$/.test(name)
+  return looksLikeIPv4 && !isIPv4(name) ? undefined : { host: name, port }
+}
+
+/** A Unix socket. */
+export interface SocketPath {
+  /** Absolute. */
+  readonly path: string
+}
+
+/** As the configuration spells it: `host:port`, or `unix:/run/jobs/fence.sock`. */
+export function formatPlace(place: Address | SocketPath): string {
+  if ('path' in place) return `unix:${place.path}`
+  const { host, port } = place
+  return `${host.includes(':') ? `[${host}]` : host}:${port}`
+}
+
+/** An address or a Unix socket. */
+export const place = (words: string) =>
+  spelled<Address | SocketPath>(
+    words,
+    (text) => {
+      const path = socketPathIn(text)
+      return path === undefined ? parseAddress(text) : { path }
+    },
+    formatPlace,
+  )
+
+/** The kernel takes paths of up to 107 bytes. */
+export function socketPathIn(text: string): string | undefined {
+  const [, path] = /^unix:(\/[^\0]*[^\0/])$/.exec(text) ?? []
+  return path !== undefined && Buffer.byteLength(path) <= 107 ? path : undefined
+}
+
+export const origin = (words: string) => spelled(words, parseOrigin, (url) => url)
+
+/** An origin or a Unix socket, as text. */
+export const backend = (words: string) =>
+  spelled(
+    words,
+    (text) => (socketPathIn(text) === undefined ? parseOrigin(text) : text),
+    (url) => url,
+  )
+
+function parseOrigin(text: string): string | undefined {
+  if (!/^https?:\/\//i.test(text) || !URL.canParse(text)) return undefined
+  const url = new URL(text)
+  // This also rules out an empty query, a fragment and a user.
+  const nothingElse = url.href === `${url.origin}/`
+  return nothingElse && url.port !== '0' ? url.origin : undefined
+}
+
+const FILE = 'must be the path of a file'
+export const file = () =>
+  z.string({ error: FILE }).refine((path) => path.trim() !== '', { error: FILE })
+
+export function count(atLeast: number) {
+  const error = `must be a whole number from ${atLeast} to 1000000`
+  return z.int({ error }).min(atLeast, { error }).max(1_000_000, { error })
+}
+
+export function choice<const T extends readonly string[]>(...values: T) {
+  return z.enum(values, { error: `must be ${values.join(' or ')}` })
+}
+
+export const yesOrNo = () => z.boolean({ error: 'must be true or false' })
+
+export function mapping<T extends z.core.$ZodLooseShape>(
+  shape: T,
+  error = `must have keys: ${Object.keys(shape).join(', ')}`,
+) {
+  return z.strictObject(shape, { error })
+}
+
+export function list<T extends z.core.SomeType>(items: T, error: string) {
+  return z.array(items, { error }).min(1, { error })
+}
+
+/** Reports a mistake in the setting at `path`, relative to the setting that is being checked. */
+export function report(context: z.RefinementCtx, path: PropertyKey[], message: string): void {
+  context.addIssue({ code: 'custom', path, message })
+}

@@ -1,0 +1,234 @@
+import {
+  createHmac,
+  createSecretKey,
+  randomBytes,
+  timingSafeEqual,
+  type KeyObject,
+} from 'node:crypto'
+import { within, type Clock } from '../base/clock.ts'
+import { StoreError, type Engine } from '../store/store.ts'
+import { formatToken, parseToken, type Token } from '../base/token.ts'
+import { UnsealedLeases } from './unsealed.ts'
+
+/**
+ * Sealed tokens. The lease service issues tokens such as `43~mB0x…`: the number, `~`, and a seal that
+ * only this fence can make, for this number in this scope. Everybody may know the numbers. A worker that
+ * sends the number of its successor is refused, because it does not know the seal.
+ */
+
+/** A token as a client sent it. */
+export interface Presented {
+  readonly token: Token
+  /** Undefined if the client sent the bare number. */
+  readonly seal: string | undefined
+}
+
+/** Reads a token that may have a seal. Returns undefined if `text` does not begin with a token. */
+export function parsePresented(text: string): Presented | undefined {
+  const end = text.indexOf('~')
+  const token = parseToken(end === -1 ? text : text.slice(0, end))
+  if (token === undefined) return undefined
+  return { token, seal: end === -1 ? undefined : text.slice(end + 1) }
+}
+
+/** Why a token is not accepted. The verdicts are those of the fence. */
+export type Flaw =
+  | {
+      readonly verdict: 'unissued'
+      readonly highest: undefined
+      /** What the client can do. */
+      readonly detail: string
+    }
+  /** The store cannot say whether the token is right. */
+  | { readonly verdict: 'unavailable' }
+
+const BARE: Flaw = {
+  verdict: 'unissued',
+  highest: undefined,
+  detail:
+    'The token is only a number. Nothing was forwarded. Send the token of your lease whole, with the "~" and what follows it.',
+}
+
+const FOREIGN: Flaw = {
+  verdict: 'unissued',
+  highest: undefined,
+  detail:
+    'The token belongs to another scope, or was never issued. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token whole.',
+}
+
+const UNAVAILABLE: Flaw = { verdict: 'unavailable' }
+
+/** How many scopes have their seal in memory. */
+const REMEMBERED = 50_000
+
+/** What a seal is for. One that was made for one purpose is worth nothing for another. */
+type Purpose = 'token' | ReplicaPurpose
+
+/** `relay`: a request for a lease is passed on. `question`, `answer`: replicas talk to each other. */
+type ReplicaPurpose = 'relay' | 'question' | 'answer'
+
+/** Makes and checks seals, under the key that all replicas of the fence share. */
+export class Seals {
+  readonly #engine: Engine
+  readonly #clock: Clock
+  readonly #answerWithinMs: number
+  /** A `KeyObject` shows nothing of the key when it is printed. */
+  #key: KeyObject | undefined
+  #fetching: Promise<KeyObject> | undefined
+  readonly #unsealed: UnsealedLeases
+  #recent = new RecentSeals(REMEMBERED)
+
+  /** A write waits for the store for `answerWithinMs`. */
+  constructor(engine: Engine, clock: Clock, answerWithinMs: number) {
+    this.#engine = engine
+    this.#clock = clock
+    this.#answerWithinMs = answerWithinMs
+    this.#unsealed = new UnsealedLeases(engine, clock, answerWithinMs)
+  }
+
+  /**
+   * Reads the key again when it is next needed. Call it whenever a session opens: the store may have been
+   * emptied or restored since the last one, and then it has another key, or none.
+   */
+  forgetKey(): void {
+    this.#key = undefined
+    this.#fetching = undefined
+    this.#recent = new RecentSeals(REMEMBERED)
+  }
+
+  /** Resolves to a function that writes a token with its seal. Rejects with a `StoreError`. */
+  async sealer(): Promise<(scope: string, token: Token) => string> {
+    const key = await this.#fetchKey()
+    return (scope, token) => `${formatToken(token)}~${sealOf(key, scope, token)}`
+  }
+
+  /**
+   * Looks for a flaw in the token that a client sent for a write in `scope`. Returns undefined if the
+   * token was issued for this scope. Returns a promise only if the store has to be asked; it never
+   * rejects.
+   */
+  flawOf(scope: string, { token, seal }: Presented): Flaw | undefined | Promise<Flaw | undefined> {
+    if (seal === undefined) return this.#inTime(this.#flawOfBare(scope, token))
+    const recent = this.#recent.get(scope)
+    if (recent?.token === token) {
+      return isSame(seal, recent.seal) ? undefined : this.#compareImported(scope, token, seal)
+    }
+    if (this.#key !== undefined) return this.#compare(this.#key, scope, token, seal)
+    return this.#inTime(this.#fetchKey().then((key) => this.#compare(key, scope, token, seal)))
+  }
+
+  /** Proves to the other replicas that `words` come from one of them. Rejects with a `StoreError`. */
+  async prove(words: readonly string[], purpose: ReplicaPurpose = 'relay'): Promise<string> {
+    return hmac(await this.#fetchKey(), purpose, words)
+  }
+
+  /** Whether `proof` was made by a replica, for exactly these words. Rejects with a `StoreError`. */
+  async isProven(
+    proof: string,
+    words: readonly string[],
+    purpose: ReplicaPurpose = 'relay',
+  ): Promise<boolean> {
+    return isSame(proof, await this.prove(words, purpose))
+  }
+
+  #compare(key: KeyObject, scope: string, token: Token, given: string): Flaw | undefined {
+    const seal = sealOf(key, scope, token)
+    if (!isSame(given, seal)) return this.#compareImported(scope, token, given)
+    // Only what was issued is remembered. So invented tokens, however many, push no owner out.
+    this.#recent.add(scope, { token, seal })
+    return undefined
+  }
+
+  #compareImported(scope: string, token: Token, given: string): Flaw | undefined {
+    const key = this.#engine.importedKey?.(scope, token)
+    if (key === undefined) return FOREIGN
+    return isSame(given, sealOf(createSecretKey(key), scope, token)) ? undefined : FOREIGN
+  }
+
+  /** A lease from before there were seals goes on until it ends, and its holder knows only the number. */
+  async #flawOfBare(scope: string, token: Token): Promise<Flaw | undefined> {
+    return (await this.#unsealed.tokenOf(scope)) === token ? undefined : BARE
+  }
+
+  /** The key, from the store if it is not known yet. */
+  #fetchKey(): Promise<KeyObject> {
+    if (this.#fetching !== undefined) return this.#fetching
+    const fetching: Promise<KeyObject> = this.#engine.sealingKey(randomBytes(32)).then((bytes) => {
+      // The key was forgotten meanwhile, so this may be the old one.
+      if (this.#fetching !== fetching) return this.#fetchKey()
+      return (this.#key = createSecretKey(bytes))
+    })
+    fetching.catch(() => {
+      if (this.#fetching === fetching) this.#fetching = undefined
+    })
+    return (this.#fetching = fetching)
+  }
+
+  async #inTime(looking: Promise<Flaw | undefined>): Promise<Flaw | undefined> {
+    let flaw: Flaw | undefined = UNAVAILABLE
+    const found = looking.then((it) => void (flaw = it)).catch(ignoreFailure)
+    await within(this.#clock, this.#answerWithinMs, found)
+    return flaw
+  }
+}
+
+interface Sealed {
+  readonly token: Token
+  readonly seal: string
+}
+
+/**
+ * The seals of the scopes used last. Once the young map is full, it becomes the old one. A seal that is
+ * not asked for until that happens again is forgotten.
+ */
+class RecentSeals {
+  readonly #half: number
+  #young = new Map<string, Sealed>()
+  #old = new Map<string, Sealed>()
+
+  constructor(limit: number) {
+    this.#half = limit / 2
+  }
+
+  get(scope: string): Sealed | undefined {
+    const young = this.#young.get(scope)
+    if (young !== undefined) return young
+    const old = this.#old.get(scope)
+    if (old !== undefined) this.#set(scope, old)
+    return old
+  }
+
+  /** Keeps only the newest token of a scope: older owners may still send theirs, and are refused. */
+  add(scope: string, sealed: Sealed): void {
+    const known = this.get(scope)
+    if (known === undefined || known.token < sealed.token) this.#set(scope, sealed)
+  }
+
+  #set(scope: string, sealed: Sealed): void {
+    if (this.#young.size >= this.#half && !this.#young.has(scope)) {
+      this.#old = this.#young
+      this.#young = new Map()
+    }
+    this.#young.set(scope, sealed)
+  }
+}
+
+function sealOf(key: KeyObject, scope: string, token: Token): string {
+  return hmac(key, 'token', [formatToken(token), scope])
+}
+
+/** 22 characters of base64url. As JSON, no two lists of words are the same text. */
+function hmac(key: KeyObject, purpose: Purpose, words: readonly string[]): string {
+  const text = JSON.stringify([purpose, ...words])
+  return createHmac('sha256', key).update(text).digest().toString('base64url', 0, 16)
+}
+
+/** Takes the same time whether they differ early, late or not at all. */
+function isSame(given: string, right: string): boolean {
+  const [a, b] = [Buffer.from(given), Buffer.from(right)]
+  return a.length === b.length && timingSafeEqual(a, b)
+}
+
+function ignoreFailure(error: unknown): void {
+  if (!(error instanceof StoreError)) throw error
+}

@@ -1,0 +1,112 @@
+/**
+ * Refuses what Node's HTTP parser accepts but a proxy must not. If two servers can disagree on where
+ * a request ends, a client can smuggle a second, unfenced request past the proxy. So the head is
+ * checked strictly against RFC 9112, and the forwarded message is framed anew.
+ */
+import type { Fields } from './headers.ts'
+import { authorityOf } from './target.ts'
+
+/** How the request's body is framed: there is none, by its length in bytes, or in chunks. */
+export type Framing =
+  | { readonly kind: 'none' }
+  | { readonly kind: 'length'; readonly bytes: number }
+  | { readonly kind: 'chunked' }
+
+export type HeadProblem = {
+  readonly kind: 'refused'
+  readonly problem: 'bad-request' | 'too-many-fields' | 'http-version'
+  readonly detail: string
+}
+
+/**
+ * A request with more fields is refused. The parser is configured to keep all fields, because by
+ * default Node 20 drops those beyond about 1000 and still frames by them (CVE-2026-58044). The limit
+ * is well below what backends accept, and leaves room for the fields that the proxy adds.
+ */
+export const MAX_FIELDS = 256
+
+const NO_BODY: Framing = { kind: 'none' }
+const CHUNKED: Framing = { kind: 'chunked' }
+
+/** Checks the head of a request as the parser reported it. Pure. */
+export function checkHead(
+  httpVersion: string,
+  target: string,
+  fields: Fields,
+): Framing | HeadProblem {
+  if (httpVersion !== '1.1' && httpVersion !== '1.0') {
+    return {
+      kind: 'refused',
+      problem: 'http-version',
+      detail: 'This port speaks HTTP/1.1 and HTTP/1.0.',
+    }
+  }
+  if (fields.raw.length / 2 > MAX_FIELDS) {
+    return {
+      kind: 'refused',
+      problem: 'too-many-fields',
+      detail: `The request has more than ${MAX_FIELDS} header fields.`,
+    }
+  }
+  for (let i = 1; i < fields.raw.length; i += 2) {
+    // Obsolete line folding and stray control characters (RFC 9112, 5.2; RFC 9110, 5.5).
+    if (CONTROL.test(fields.raw[i] as string)) {
+      return bad(`The field ${fields.raw[i - 1]} contains a control character or a folded line.`)
+    }
+  }
+  const twin = fields.framingTwin
+  if (twin !== undefined) {
+    // Dropping it is not enough: a client that sends such a field either attacks or is misread.
+    return bad(`Some servers read ${twin} as a field that frames the request. Leave it out.`)
+  }
+  return checkHost(httpVersion, target, fields) ?? checkFraming(httpVersion, fields)
+}
+
+const CONTROL = /[\0-\x08\x0a-\x1f\x7f]/
+// A name or address, with an optional port (RFC 9110, 7.2). Lists, users and paths do not match.
+const HOST = /^(?:[A-Za-z0-9._~-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]{0,5})?$/
+
+function checkHost(httpVersion: string, target: string, fields: Fields): HeadProblem | undefined {
+  const authority = authorityOf(target)
+  if (authority !== undefined && !HOST.test(authority)) {
+    return bad('The request target does not name a host and port.')
+  }
+  const hosts = fields.all('host')
+  if (hosts.length === 0 && httpVersion === '1.0') return undefined
+  if (hosts.length !== 1) return bad('A request must have exactly one Host field (RFC 9112, 3.2).')
+  if (!HOST.test(hosts[0] as string)) return bad('The Host field is not a host name and port.')
+  return undefined
+}
+
+/** The host and port of a request. An absolute-form target overrides Host (RFC 9112, 3.2.2). */
+export function hostOf(target: string, fields: Fields): string | undefined {
+  return authorityOf(target) ?? fields.all('host')[0]
+}
+
+function checkFraming(httpVersion: string, fields: Fields): Framing | HeadProblem {
+  const lengths = fields.all('content-length')
+  const codings = fields.all('transfer-encoding')
+  if (codings.length > 0) {
+    if (httpVersion === '1.0') return bad('HTTP/1.0 has no Transfer-Encoding (RFC 9112, 6.1).')
+    if (lengths.length > 0) {
+      return bad(
+        'A request must not have both Content-Length and Transfer-Encoding (RFC 9112, 6.3).',
+      )
+    }
+    if (codings.length > 1 || codings[0]?.toLowerCase() !== 'chunked') {
+      return bad('Transfer-Encoding must be "chunked", given once (RFC 9112, 6.1).')
+    }
+    return CHUNKED
+  }
+  if (lengths.length === 0) return NO_BODY
+  const [length = ''] = lengths
+  const bytes = Number(length)
+  if (lengths.length > 1 || !/^(?:0|[1-9][0-9]*)$/.test(length) || !Number.isSafeInteger(bytes)) {
+    return bad('Content-Length must be one decimal number without sign or leading zero (RFC 9112, 6.2).') // prettier-ignore
+  }
+  return { kind: 'length', bytes }
+}
+
+function bad(detail: string): HeadProblem {
+  return { kind: 'refused', problem: 'bad-request', detail }
+}

@@ -1,0 +1,378 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { STATUS_CODES } from 'node:http'
+import { dismissBody } from './body.ts'
+import { formatToken, type Token } from '../base/token.ts'
+
+/**
+ * The proxy's own answers: a table of them, and the function that writes them as problem details
+ * (RFC 9457). `detail` says what the client can do next.
+ */
+
+/**
+ * How the fence decided on a write: the values of the field `Fencing-Result`, and of a metrics
+ * label.
+ */
+export type Result = 'accepted' | Refusal
+export type Refusal = keyof typeof REFUSALS
+/** Why a request failed that was not for the fence. Its answer has no `Fencing-Result`. */
+export type Problem = keyof typeof PROBLEMS
+
+interface Entry {
+  readonly status: number
+  readonly title: string
+  /** What happened and what to do next, unless the caller knows something more specific. */
+  readonly detail: string
+  /** In seconds, if waiting helps. */
+  readonly retryAfter?: number
+  /** The supported methods, which a 405 has to name (RFC 9110, 15.5.6). */
+  readonly allow?: string
+}
+
+const ALLOW = 'GET, HEAD, OPTIONS, POST, PUT, PATCH, DELETE'
+
+export const REFUSALS = {
+  stale: {
+    status: 409,
+    title: 'A newer owner has taken this scope over',
+    detail:
+      'The token is lower than the highest one recorded for this scope. Nothing was forwarded. Stop working on this scope; it has a newer owner.',
+  },
+  repeated: {
+    status: 409,
+    title: 'This token has already been used',
+    detail: 'This route takes each token once, and a write with this one was already admitted.',
+  },
+  superseded: {
+    status: 409,
+    title: 'A newer owner took over before this write was sent whole',
+    detail: 'The write was cut off. Stop working on this scope; it has a newer owner.',
+  },
+  missing: {
+    status: 428,
+    title: 'A fencing token is required',
+    detail: 'Writes to this route need a fencing token. Nothing was forwarded.',
+  },
+  malformed: {
+    status: 400,
+    title: 'Not a fencing token',
+    detail:
+      'A token is N or G.N: decimal, each part from 0 to 9223372036854775807, without sign, space or leading zero, in exactly one field. Nothing was forwarded.',
+  },
+  ambiguous: {
+    status: 400,
+    title: 'Two servers could read this request differently',
+    detail: 'Spell the request so that it can be read in one way only. Nothing was forwarded.',
+  },
+  unissued: {
+    status: 403,
+    title: 'This token was never issued',
+    detail:
+      'The token is higher than any that was issued for this scope. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token.',
+  },
+  incomplete: {
+    status: 408,
+    title: 'The request body did not arrive in time',
+    detail: 'Nothing was forwarded. Send the request again, without long pauses.',
+  },
+  unscoped: {
+    status: 400,
+    title: 'The request does not name its scope',
+    detail:
+      'The request lacks a value that its scope is made of, or has it twice. Nothing was forwarded.',
+  },
+  unmatched: {
+    status: 403,
+    title: 'No route covers this write',
+    detail: 'No configured route covers this write. Nothing was forwarded.',
+  },
+  busy: {
+    status: 503,
+    title: 'This write had to wait for too long',
+    detail:
+      'An older write of this scope has not ended yet, or too many writes are waiting. Nothing was forwarded. Try again.',
+    retryAfter: 1,
+  },
+  unavailable: {
+    status: 503,
+    title: 'Tokens cannot be recorded at the moment',
+    detail:
+      'The token could not be recorded durably, or the proxy is stopping. Nothing was forwarded. Try again.',
+    retryAfter: 1,
+  },
+  unreachable: {
+    status: 502,
+    title: 'The backend could not be reached',
+    detail: 'No connection to the backend. Nothing was sent. Try again.',
+  },
+  unknown: {
+    status: 502,
+    title: 'It is unknown whether the backend applied this write',
+    detail:
+      'The write was sent at least in part, and no whole answer came. It may or may not have been applied. You may try again at once with the same token.',
+  },
+} as const satisfies Record<string, Entry>
+
+/** The detail of `unknown` on a `repeat: once` route, where the token cannot be used again. */
+export const UNKNOWN_ONCE =
+  'The write was sent at least in part, and no whole answer came. It may or may not have been applied. This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'
+
+const PROBLEMS = {
+  'bad-request': { status: 400, title: 'The request is not well formed', detail: 'See RFC 9112.' },
+  'too-many-fields': {
+    status: 431,
+    title: 'The request has too many header fields',
+    detail: 'Send fewer or shorter header fields.',
+  },
+  'http-version': {
+    status: 505,
+    title: 'This version of HTTP is not supported',
+    detail: 'Use HTTP/1.1.',
+  },
+  'expectation-failed': {
+    status: 417,
+    title: 'This expectation cannot be met',
+    detail: 'Only "100-continue" can be expected.',
+  },
+  'connect-refused': {
+    status: 405,
+    title: 'CONNECT is not supported',
+    detail: 'This proxy forwards to one backend only and opens no tunnels to other servers.',
+    allow: ALLOW,
+  },
+  'trace-refused': {
+    status: 405,
+    title: 'This proxy does not answer TRACE',
+    detail: 'Only the backend does, and Max-Forwards kept the request from getting there.',
+    allow: ALLOW,
+  },
+  'not-a-replica': {
+    status: 403,
+    title: 'Only replicas of this proxy may send this request',
+    detail: 'Send it without the field Fencing-Replica.',
+  },
+  'client-timeout': {
+    status: 408,
+    title: 'The request body did not arrive in time',
+    detail: 'Send the request again, without long pauses.',
+  },
+  'read-unreachable': {
+    status: 502,
+    title: 'The backend could not be reached',
+    detail: 'No connection to the backend. Try again.',
+  },
+  'read-busy': {
+    status: 503,
+    title: 'Every connection to the backend is in use',
+    detail: 'No connection to the backend was free in time. Try again.',
+    retryAfter: 1,
+  },
+  'read-failed': {
+    status: 502,
+    title: 'The backend did not answer properly',
+    detail: 'Its answer was cut short or not HTTP. This was a read; it can be tried again.',
+  },
+  'read-timeout': {
+    status: 504,
+    title: 'The backend did not answer in time',
+    detail: 'This was a read; it can be tried again.',
+  },
+  'leases-off': {
+    status: 404,
+    title: 'The lease service is off',
+    detail:
+      'Leases are off. Turn them on with "leases: {}" in the configuration, --leases or FENCING_PROXY_LEASES=true, or take tokens from another source.',
+  },
+  'lease-request': {
+    status: 400,
+    title: 'The lease service does not understand this request',
+    detail: 'The documentation of leases has an example of each request.',
+  },
+  'lease-held': {
+    status: 409,
+    title: 'Somebody else holds this scope',
+    detail: 'Try again later, or set "wait" in the request.',
+    retryAfter: 1,
+  },
+  'lease-over': {
+    status: 410,
+    title: 'This lease has ended',
+    detail:
+      'It has expired, was released, or never existed. Stop working on its scope, and acquire a new lease.',
+  },
+  'lease-none': {
+    status: 404,
+    title: 'Nobody holds this scope',
+    detail: 'You can acquire a lease for it.',
+  },
+  'lease-full': {
+    status: 503,
+    title: 'Too many clients are waiting for this scope',
+    detail: 'Try again later.',
+    retryAfter: 1,
+  },
+  'lease-busy': {
+    status: 503,
+    title: 'This lease had to wait for too long',
+    detail:
+      'An older write of this scope has not ended yet, so the lease was not granted. Try again, or ask with a longer wait.',
+    retryAfter: 1,
+  },
+  'lease-unavailable': {
+    status: 503,
+    title: 'Leases cannot be recorded at the moment',
+    detail: 'The change could not be recorded durably, or the proxy is stopping. Try again.',
+    retryAfter: 1,
+  },
+  stopping: {
+    status: 503,
+    title: 'The proxy is stopping',
+    detail: 'Nothing was forwarded. Try again.',
+    retryAfter: 1,
+  },
+} as const satisfies Record<string, Entry>
+
+export interface AnswerDetails {
+  readonly requestId: string
+  /** Replaces the table's. */
+  readonly detail?: string | undefined
+  /** Replaces the table's if one result has several (`unknown`: 502, 504 or 408). */
+  readonly status?: number | undefined
+  readonly scope?: string | undefined
+  /** The token of the request, never another: a client that reads a newer token could send it. */
+  readonly token?: Token | undefined
+  /** In seconds. Replaces the table's. */
+  readonly retryAfter?: number | undefined
+}
+
+/** Answers a write that was refused. Does nothing if an answer has already begun. */
+export function refuse(
+  req: IncomingMessage,
+  res: ServerResponse,
+  result: Refusal,
+  details: AnswerDetails,
+): void {
+  write(req, res, result, REFUSALS[result], details, fencingFields(result, details.scope))
+}
+
+/** Answers a request that was not for the fence. Does nothing if an answer has already begun. */
+export function fail(
+  req: IncomingMessage,
+  res: ServerResponse,
+  problem: Problem,
+  details: AnswerDetails,
+): void {
+  write(req, res, problem, PROBLEMS[problem], details, [])
+}
+
+/** The text of a whole response, for a connection whose request could not be parsed. */
+export function rawFailure(problem: Problem, detail: string): string {
+  const { status, title } = PROBLEMS[problem]
+  const body = asciiJson({ type: typeOf(problem), title, status, detail })
+  return [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}`,
+    'Content-Type: application/problem+json',
+    `Content-Length: ${body.length}`,
+    'Connection: close',
+    '',
+    body,
+  ].join('\r\n')
+}
+
+/**
+ * The fields `Fencing-Result` and, if the scope is known, `Fencing-Scope`: names and values in
+ * turn.
+ */
+export function fencingFields(result: Result, scope: string | undefined): string[] {
+  if (scope === undefined) return ['Fencing-Result', result]
+  return ['Fencing-Result', result, 'Fencing-Scope', encodeScope(scope)]
+}
+
+/** A scope as a field value. Everything that is not plain in a path is percent-encoded as UTF-8. */
+export function encodeScope(scope: string): string {
+  return PLAIN.test(scope)
+    ? scope
+    : scope.replace(/[^A-Za-z0-9/._~!$&'()*+,;=:@-]+/g, encodeURIComponent)
+}
+
+/** Matches most scopes. This test is faster than a replacement that finds nothing. */
+const PLAIN = /^[A-Za-z0-9/._~!$&'()*+,;=:@-]*$/
+
+function typeOf(name: string): string {
+  return `urn:fencing-proxy:problem:${name}`
+}
+
+/** A problem as plain values, for parts that answer through a framework. */
+export function problemOf(
+  problem: Problem,
+  details: AnswerDetails,
+): { status: number; fields: string[]; body: string } {
+  return document(problem, PROBLEMS[problem], details)
+}
+
+function document(
+  name: string,
+  entry: Entry,
+  { requestId, detail, status, scope, token, retryAfter }: AnswerDetails,
+): { status: number; fields: string[]; body: string } {
+  const body = asciiJson({
+    type: typeOf(name),
+    title: entry.title,
+    status: status ?? entry.status,
+    detail: detail ?? entry.detail,
+    requestId,
+    scope,
+    token: token === undefined ? undefined : formatToken(token),
+  })
+  const fields = [
+    'Content-Type', 'application/problem+json',
+    'Cache-Control', 'no-store',
+    'X-Request-Id', requestId,
+  ] // prettier-ignore
+  const seconds = retryAfter ?? entry.retryAfter
+  if (seconds !== undefined) fields.push('Retry-After', seconds.toString())
+  if (entry.allow !== undefined) fields.push('Allow', entry.allow)
+  return { status: status ?? entry.status, fields, body }
+}
+
+/**
+ * A line of JSON in ASCII only. Its length in bytes is its length in characters, so nothing has to be
+ * encoded. Without its end, a terminal would show the next prompt behind it.
+ */
+function asciiJson(value: object): string {
+  const json = JSON.stringify(value)
+  return `${ASCII.test(json) ? json : json.replace(/[^\x20-\x7e]/g, escaped)}\n`
+}
+
+const ASCII = /^[\x20-\x7e]*$/
+
+function escaped(unit: string): string {
+  return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+}
+
+function write(
+  req: IncomingMessage,
+  res: ServerResponse,
+  name: string,
+  entry: Entry,
+  details: AnswerDetails,
+  fencing: readonly string[],
+): void {
+  if (res.headersSent || res.destroyed) return
+  const { status, fields, body } = document(name, entry, details)
+  fields.push('Content-Length', body.length.toString(), ...fencing)
+  dismissBody(req, res)
+  res.writeHead(status, STATUS_CODES[status] ?? '', fields)
+  endWith(res, body)
+}
+
+/**
+ * Ends an answer with a text in which each character stands for one byte. If `end` gets the text, Node
+ * sends an empty part behind it to learn when all is sent. That costs more than a microsecond.
+ */
+export function endWith(res: ServerResponse, text: string): void {
+  if (text !== '') {
+    res.write(text, 'latin1')
+    res.socket?.uncork()
+  }
+  res.end()
+}

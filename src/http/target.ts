@@ -1,0 +1,315 @@
+/**
+ * Reads request targets. The result is what every server reads in the target, or the reason why
+ * servers disagree. Pure; targets are given as they came, one character per byte.
+ *
+ * The fence protects resources, but a target is only bytes, and servers read them differently: some
+ * read `/a;x/b` as `/a/b`, decode `%2f` before they split the path, decode twice, resolve `..` after
+ * decoding, or open a file whose name loses its trailing dots. An owner who can write to a resource
+ * under two scopes is not fenced. So a target with two known readings is refused, and any other is
+ * decoded once.
+ *
+ * Text is normalized to Unicode's form NFC, because some file systems compose or decompose names and
+ * then see one file where the bytes differ. If these are two resources after all, they share a
+ * scope: that costs them some independence, not their safety. Delimiters are searched for in the
+ * compatibility form NFKC, because servers that convert to a Windows code page turn a full-width
+ * `／` into `/`.
+ */
+import { foldName } from './headers.ts'
+
+/** Why a request has no scope, in words for its client: what is wrong, and what to do. */
+export interface Flaw {
+  readonly result: 'ambiguous' | 'unscoped'
+  readonly detail: string
+}
+
+export function ambiguous(detail: string): Flaw {
+  return { result: 'ambiguous', detail }
+}
+
+export function unscoped(detail: string): Flaw {
+  return { result: 'unscoped', detail }
+}
+
+export interface Target {
+  /** The path and query as they came, in origin-form. This is what is forwarded. */
+  readonly path: string
+  /** The authority of an absolute-form target. */
+  readonly authority: string | undefined
+}
+
+/** What an absolute-form target has before its path (RFC 9112, 3.2.2). */
+const ORIGIN = /^https?:\/\/([^/?#]*)/i
+
+/** The host and port in an absolute-form target; undefined for every other form. */
+export function authorityOf(target: string): string | undefined {
+  return target.startsWith('/') ? undefined : ORIGIN.exec(target)?.[1]
+}
+
+/** An absolute-form target from its path on; every other form as it is. */
+export function withoutOrigin(target: string): string {
+  return target.startsWith('/') ? target : target.replace(ORIGIN, '')
+}
+
+/**
+ * The path of a target, for people to read, without what may be secret: the query, and the id of a lease. A
+ * misspelt path to the lease service may have one, too.
+ */
+export function readablePath(target: string): string {
+  return withoutOrigin(target)
+    .replace(/[?#].*/s, '')
+    .replace(/(leases\/+)[\w-]{24}(?![\w-])/g, '$1…')
+}
+
+/** Accepts origin-form, and absolute-form with http or https (RFC 9112, 3.2). Otherwise undefined. */
+export function splitTarget(target: string): Target | undefined {
+  if (target.startsWith('/')) return { path: target, authority: undefined }
+  const authority = authorityOf(target)
+  if (authority === undefined) return undefined
+  const path = withoutOrigin(target)
+  return { path: path.startsWith('/') ? path : `/${path}`, authority }
+}
+
+const AUTHORITY = /^(\[[0-9a-f:.]+\]|[a-z0-9_~-]+(?:\.[a-z0-9_~-]+)*)\.?(?::[0-9]*)?$/
+
+/** The host in lower case, without port and trailing dot; undefined if there is more than host and port. */
+export function hostName(authority: string): string | undefined {
+  return AUTHORITY.exec(authority.toLowerCase())?.[1]
+}
+
+export interface Path {
+  /** Decoded, in NFC. `/` has none, and `/a/` has the same as `/a`. */
+  readonly segments: readonly string[]
+  /** Without the `?`; undefined if there is no `?`. */
+  readonly query: string | undefined
+  /** In the order of the segments. Nearly always empty. */
+  readonly disputes: readonly Dispute[]
+}
+
+/** A segment that servers may read differently, because of characters that a route can allow. */
+export interface Dispute {
+  /** Which segment of the path. */
+  readonly index: number
+  /** What the segment begins with in every reading, in compatibility form. */
+  readonly prefix: string
+  readonly characters: readonly string[]
+  /** Whether some reading ends the path here, or splits the segment. */
+  readonly shifts: boolean
+}
+
+const NO_DISPUTES: readonly Dispute[] = []
+
+// Most paths have nothing to decode or dispute. No segment ends in a dot, so none is . or ..
+const PLAIN_PATH = /^(?:\/[\w.~!$&'()*+,=:@-]*[\w~!$&'()*+,=:@-])+\/?$/
+
+/** Reads an origin-form target. */
+export function readPath(target: string): Path | Flaw {
+  if (target.includes('#')) return FRAGMENT
+  const mark = target.indexOf('?')
+  const path = mark === -1 ? target : target.slice(0, mark)
+  const query = mark === -1 ? undefined : target.slice(mark + 1)
+  if (path === '/') return { segments: [], query, disputes: NO_DISPUTES }
+
+  const spelled = path.slice(1).split('/')
+  if (spelled.at(-1) === '') spelled.pop()
+  if (PLAIN_PATH.test(path)) return { segments: spelled, query, disputes: NO_DISPUTES }
+
+  const segments: string[] = []
+  const disputes: Dispute[] = []
+  for (const [index, text] of spelled.entries()) {
+    const segment = readSegment(text)
+    if (typeof segment === 'object') return segment
+    const dispute = disputeIn(segment, text, index)
+    if (dispute !== undefined) {
+      if ('result' in dispute) return dispute
+      disputes.push(dispute)
+    }
+    segments.push(segment)
+  }
+  return { segments, query, disputes }
+}
+
+const FRAGMENT = ambiguous('A request target cannot have a fragment (#). Leave it out.') // prettier-ignore
+const EMPTY = ambiguous('The path has a segment that is empty, or that some servers read as empty. Leave it out.') // prettier-ignore
+const DOTS = ambiguous('The path has a segment that some servers read as "." or "..". Send the path that you mean.') // prettier-ignore
+const ENDS_BADLY = ambiguous('A segment of the path ends in a dot or a space, which some servers cut off. Choose another name.') // prettier-ignore
+const RAW = ambiguous('The path has spaces, control characters or 8-bit characters. Percent-encode it as UTF-8.') // prettier-ignore
+const NOT_TEXT = ambiguous('The path has a % without two hex digits, or bytes that are not UTF-8. Percent-encode it as UTF-8.') // prettier-ignore
+const CONTROLS = ambiguous('The path has an encoded control character, and some servers end the path there. Leave it out.') // prettier-ignore
+const ENCODED_TWICE = ambiguous('The path is percent-encoded twice. Encode it once.')
+
+const NOT_VISIBLE_ASCII = /[^\x21-\x7e]/
+/** C0, DEL and C1. */
+const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
+const ONLY_DOTS = /^[. ]+$/
+
+/** Decodes one segment. */
+function readSegment(text: string): string | Flaw {
+  if (text === '') return EMPTY
+  if (NOT_VISIBLE_ASCII.test(text)) return RAW
+  const segment = decode(text)
+  if (segment === undefined) return NOT_TEXT
+  const shape = compatibilityForm(segment)
+  if (CONTROL.test(shape)) return CONTROLS
+  if (ONLY_DOTS.test(shape)) return DOTS
+  return /[. ]$/.test(shape) ? ENDS_BADLY : segment
+}
+
+const DELIMITER = /[/\\;?#]/
+// What a server decodes in decoded text if it decodes twice or knows %uXXXX (IIS). A lone % is safe:
+// decoding `100%` again changes nothing.
+const ENCODING = /%(?:[0-9a-f]{2}|u[0-9a-f]{4})/i
+// Those of them that are not printable ASCII, such as overlong dots and NUL.
+const NEVER_DECODED = /%(?:[0189a-f][0-9a-f]|7f|u[0-9a-f]{4})/i
+const DISPUTED = /[/\\;?#]|%(?=[0-9a-f]{2}|u[0-9a-f]{4})/gi
+// RFC 3986 does not allow these in a path. Some parsers encode them, others refuse them or cut there.
+const NOT_PCHAR = /["<>[\]^`{|}]/g
+const SHIFTING = /[/\\?#%]/
+
+/** What servers may read differently in `segment`, which was sent as `text`. */
+function disputeIn(segment: string, text: string, index: number): Dispute | Flaw | undefined {
+  const shape = compatibilityForm(segment)
+  const characters = [...(shape.match(DISPUTED) ?? []), ...(text.match(NOT_PCHAR) ?? [])]
+  if (characters.length === 0) return undefined
+
+  // No route can allow these: readings that remove segments, or that decode yet another time.
+  if (NEVER_DECODED.test(shape)) return ENCODED_TWICE
+  const again = shape.replace(/%([0-9a-f]{2})/gi, (_, hex: string) =>
+    String.fromCharCode(parseInt(hex, 16)),
+  )
+  if (ENCODING.test(again)) return ENCODED_TWICE
+  const pieces = again.split(DELIMITER)
+  if (pieces[0] === '') return EMPTY
+  if (pieces.some((piece) => ONLY_DOTS.test(piece))) return DOTS
+
+  const start = Math.min(...characters.map((character) => shape.indexOf(character)))
+  return {
+    index,
+    // A character may be missing in `shape`: NFC composes `<` and U+0338 into one.
+    prefix: shape.slice(0, Math.max(0, start)),
+    characters,
+    shifts: characters.some((character) => SHIFTING.test(character)),
+  }
+}
+
+/** The refusal of a path because of characters that its route does not allow. */
+export function disputed(characters: readonly string[]): Flaw {
+  const list = [...new Set(characters)]
+  const remedy = list.every((character) => character.match(NOT_PCHAR))
+    ? 'Percent-encode it.'
+    : 'Leave it out, encoded or not, or allow it in the route.'
+  return ambiguous(`The path has ${list.join(' ')}, which servers read differently. ${remedy}`)
+}
+
+/**
+ * Everything that any server could read in a path, as one text. It also decodes double encodings,
+ * overlong UTF-8 and IIS's %uXXXX. A server's reading may leave out some of this text but adds
+ * nothing, so a resource whose name is not in it cannot be meant. Undefined if the path is encoded
+ * too many times to tell.
+ */
+export function mostReadings(path: string): string | undefined {
+  let text = path
+  for (let round = 0; round < 4; round++) {
+    const decoded = text
+      .replace(/%u([0-9a-f]{4})|%([0-9a-f]{2})/gi, (_, wide?: string, byte?: string) =>
+        String.fromCharCode(parseInt(wide ?? byte ?? '', 16)),
+      )
+      .replace(LENIENT_UTF8, (bytes) => {
+        const [first = 0, ...others] = Array.from(bytes, (byte) => byte.charCodeAt(0))
+        const bits = others.reduce((code, byte) => (code << 6) | (byte & 0x3f), first & (0x3f >> others.length)) // prettier-ignore
+        return String.fromCodePoint(Math.min(bits, 0x10ffff))
+      })
+    if (decoded === text) return foldCase(compatibilityForm(text.replace(EVERY_CONTROL, '')))
+    text = decoded
+  }
+  return undefined
+}
+
+/** Sequences of two to four bytes, including overlong ones. */
+const LENIENT_UTF8 = /[\xc0-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf7][\x80-\xbf]{3}/g
+const EVERY_CONTROL = new RegExp(CONTROL, 'g')
+
+/**
+ * The value of the query parameter `name` (in NFC), which a scope uses. It must be the only one that
+ * a server may read under this name: PHP reads `a.b` and `a[]` as `a_b` and `a`, and ASP.NET ignores
+ * case.
+ */
+export function queryValue(query: string | undefined, name: string): string | Flaw {
+  if (query !== undefined && (NOT_VISIBLE_ASCII.test(query) || /[+;]/.test(query))) return QUERY_RAW
+  let found: string | undefined
+  for (const pair of query?.split('&') ?? []) {
+    const equals = pair.indexOf('=')
+    const key = decode(equals === -1 ? pair : pair.slice(0, equals))
+    const value = decode(equals === -1 ? '' : pair.slice(equals + 1))
+    if (key === undefined || value === undefined) return QUERY_NOT_TEXT
+    if (NOT_PLAINLY_DECODED.test(key)) return QUERY_NOT_TEXT
+    if (!isReadAs(key, name)) continue
+    if (NOT_PLAINLY_DECODED.test(value)) return QUERY_NOT_TEXT
+    if (found !== undefined || key !== name) {
+      return unscoped(
+        `The scope uses the query parameter "${name}". Send it once, in this spelling.`,
+      )
+    }
+    found = value
+  }
+  if (found !== undefined && found !== '') return found
+  return unscoped(`The scope uses the query parameter "${name}". Give it a value.`)
+}
+
+const QUERY_RAW = ambiguous('The scope uses the query, which has a + or ;, spaces, control characters or 8-bit characters. Percent-encode them.') // prettier-ignore
+const QUERY_NOT_TEXT = ambiguous('The scope uses the query, which is not text in UTF-8, percent-encoded once. Encode it that way.') // prettier-ignore
+const NOT_PLAINLY_DECODED = new RegExp(`${CONTROL.source}|${ENCODING.source}`, 'i')
+
+/** Whether some server reads a query parameter called `key` as `name`. */
+export function isReadAs(key: string, name: string): boolean {
+  const names = readingsOf(name)
+  return readingsOf(key).some((reading) => names.includes(reading))
+}
+
+function readingsOf(key: string): string[] {
+  const text = key.normalize('NFKC').trim()
+  // Most servers read a[] as a. Rack 2 also reads [a] and a] as a, and PHP reads a[b as a_b.
+  const [name = ''] = text.replace(/^[[\]]+/, '').split(/[[\]]/, 1)
+  return [foldName(name), foldName(text)]
+}
+
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** The text of a field value that came as one character per byte; undefined if it is not plain text. */
+export function fieldText(value: string): string | undefined {
+  if (/^[\x21-\x7e]*$/.test(value)) return value
+  if (!/^[\x21-\x7e\x80-\xff]*$/.test(value)) return undefined
+  try {
+    const text = UTF8.decode(Buffer.from(value, 'latin1')).normalize('NFC')
+    return CONTROL.test(text) ? undefined : text
+  } catch {
+    return undefined
+  }
+}
+
+/** Undefined for invalid encodings and invalid UTF-8, such as overlong forms and surrogates. */
+function decode(text: string): string | undefined {
+  try {
+    return decodeURIComponent(text).normalize('NFC')
+  } catch {
+    return undefined
+  }
+}
+
+const ASCII = /^[\0-\x7f]*$/
+
+/** The text as a server reads it after converting it to a Windows code page. */
+export function compatibilityForm(text: string): string {
+  if (ASCII.test(text)) return text
+  // NFKC leaves these slashes as they are. Code pages 932 and 949 have yen and won signs in place of \.
+  return text
+    .replace(/[\u2044\u2215]/g, '/')
+    .replace(/[\u2216¥₩]/g, '\\')
+    .normalize('NFKC')
+}
+
+/** Text in one case. It also unites what Unicode only relates: ß and ss, k and the kelvin sign. */
+export function foldCase(text: string): string {
+  // Upper case alone does not unite İ and ẞ with their counterparts, and it decomposes letters.
+  const folded = text.normalize('NFKC').toLowerCase().toUpperCase().toLowerCase()
+  return folded.normalize('NFKC')
+}

@@ -1,0 +1,482 @@
+/**
+ * Finds the ways around the fence that manifests, or the objects of a cluster, show. Also what cuts
+ * clients off from it. Pure.
+ *
+ * A manifest's Pods are checked as the injector would make them.
+ */
+import {
+  Cluster,
+  isFenced,
+  labels,
+  letsIn,
+  matches,
+  portsOf,
+  relate,
+  resolvePort,
+  type EndpointSlice,
+  type Fenced,
+  type NetworkPolicy,
+  type Relations,
+  type Scaler,
+  type Service,
+  type Subject,
+} from './cluster.ts'
+import type { Path } from '../model/jsonpatch.ts'
+import {
+  mendEgress,
+  mendPolicy,
+  mendService,
+  type EgressChange,
+  type PolicyChange,
+} from './fixes.ts'
+import { parseObjects } from '../model/objects.ts'
+import { containersOf, findContainer, isTcp, type Container, type Pod } from '../model/pod.ts'
+import { patternWarnings } from '../inject/patterns.ts'
+import type { Injector } from '../inject/settings.ts'
+import { SIDECAR } from '../inject/sidecar.ts'
+import { SHARED, type Warning } from '../inject/workload.ts'
+
+export interface Finding {
+  readonly way:
+    | Warning['about']
+    | 'missing-sidecar'
+    | 'unfenced-endpoint'
+    | 'numeric-target-port'
+    | 'app-port-targeted'
+    | 'second-port'
+    | 'headless-service'
+    | 'endpoint-at-app-port'
+    | 'host-port'
+    | 'host-network'
+    | 'open-app-port'
+    | 'shared-socket'
+    | 'not-redirected'
+    | 'duplicate-port-name'
+    | 'ephemeral-store'
+    | 'different-stores'
+    | 'same-store'
+    /** Not a way around: clients, or other replicas, do not reach the fence. */
+    | 'cut-off'
+  /** `Service orders/web`. */
+  readonly object: string
+  /** What is wrong, and how to close it. */
+  readonly message: string
+}
+
+export type Checked =
+  | {
+      readonly kind: 'checked'
+      /** How many Pods and templates have a fence. */
+      readonly fenced: number
+      /** How many have none yet, and get one where the injector is installed. */
+      readonly asking: number
+      readonly findings: readonly Finding[]
+      /** What is probably wrong, but may be intended. */
+      readonly warnings: readonly string[]
+    }
+  | { readonly kind: 'unreadable'; readonly mistakes: readonly string[] }
+
+export function checkManifests(text: string, injector: Injector): Checked {
+  const parsed = parseObjects(text)
+  if ('mistakes' in parsed) return { kind: 'unreadable', mistakes: parsed.mistakes }
+  const cluster = new Cluster(injector)
+  for (const object of parsed.objects) cluster.add(object)
+  if (cluster.mistakes.length > 0) return { kind: 'unreadable', mistakes: cluster.mistakes }
+
+  const findings = cluster.warnings.map(({ about, object, message }): Finding => {
+    return { way: about, object, message }
+  })
+  for (const subject of cluster.subjects) {
+    // A warning has already reported a manifest's Pod that asks for a fence and is refused.
+    if (!subject.asks || !subject.live || isFenced(subject)) continue
+    findings.push({
+      way: 'missing-sidecar',
+      object: subject.label,
+      message: `it asks for a fence, but has no container ${SIDECAR} as the injector writes it: delete the Pod, and make sure that the webhook has failurePolicy: Fail`,
+    })
+  }
+  const fenced = cluster.subjects.filter(isFenced)
+  findings.push(...checkWays(cluster, fenced))
+  const asking = fenced.filter(({ foreseen }) => foreseen).length
+  const warnings = fenced.flatMap(({ label, pod }) =>
+    patternWarnings(pod).map((warning) => `${label}: ${warning}`),
+  )
+  return { kind: 'checked', fenced: fenced.length - asking, asking, findings, warnings }
+}
+
+function checkWays(cluster: Cluster, fenced: readonly Fenced[]): Finding[] {
+  const findings: Finding[] = []
+  const relations = relate(cluster)
+  // Policies as they will be: what a change closes is not reported a second time.
+  const mended = new Map<NetworkPolicy, NetworkPolicy>()
+  for (const policy of cluster.policies) {
+    const changes = mendPolicy(policy, relations)
+    findings.push(...changes.map((change) => cutOff(policy, change)))
+    const egress = mendEgress(policy, cluster.policies, relations)
+    findings.push(...egress.map((change) => checkEgress(policy, change)))
+    mended.set(policy, withChanges(policy, changes))
+  }
+  const policiesOf = (subject: Subject) =>
+    relations.policiesOf(subject).map((policy) => mended.get(policy) ?? policy)
+  for (const subject of fenced) findings.push(...checkPod(subject, policiesOf(subject)))
+  for (const service of cluster.services) {
+    if (!relations.podsOf(service).some(isFenced)) continue
+    findings.push(...checkService(service, { ...relations, policiesOf }))
+  }
+  findings.push(...checkSharedStores(fenced, cluster.services, relations))
+  for (const scaler of cluster.scalers) findings.push(...checkScaler(scaler, fenced))
+  if (fenced.length > 0) findings.push(...checkSlices(cluster.slices, cluster.subjects))
+  return findings
+}
+
+function withChanges(policy: NetworkPolicy, changes: readonly PolicyChange[]): NetworkPolicy {
+  const ingress = (policy.spec.ingress ?? []).map((rule, index) => {
+    const change = changes.find(({ path }) => path.includes(index))
+    return change === undefined ? rule : { ...rule, ports: [...change.value] }
+  })
+  return { ...policy, spec: { ...policy.spec, ingress } }
+}
+
+/** `spec.ports[0].targetPort`, as kubectl writes it. */
+function written(path: Path): string {
+  return path.map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`)).join('').slice(1) // prettier-ignore
+}
+
+function cutOff({ label }: NetworkPolicy, change: PolicyChange): Finding {
+  const { path, added, removed, kept, cutOff: pods } = change
+  const lines = added.map((port) => `- port: ${port}`).join(', ')
+  const remedy =
+    removed.length === 0
+      ? `add "${lines}" to ${written(path)}`
+      : `in ${written(path)}, replace "- port: ${removed.join(', ')}" with "${lines}"`
+  return {
+    way: 'cut-off',
+    object: label,
+    message: `clients of ${labels(pods)} get no answer, although all looks ready: they come in at port ${added.join(', ')}, which this policy does not let in; ${remedy}${kept === undefined ? '' : ` (${kept})`}`,
+  }
+}
+
+function checkEgress(policy: NetworkPolicy, change: EgressChange): Finding {
+  const ports = change.added.map((port) => `"- port: ${port}"`).join(', ')
+  const message = `its Pods do not reach ${labels(change.cutOff)}, although all looks ready: add ${ports} to ${written(change.path)}`
+  return { way: 'cut-off', object: policy.label, message }
+}
+
+function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[] {
+  const { label, pod, fence } = subject
+  const findings: Finding[] = []
+  const add = (way: Finding['way'], message: string) => {
+    findings.push({ way, object: label, message })
+  }
+
+  if (pod.spec.hostNetwork === true) {
+    add('host-network', "the Pod's ports are open on the node: remove hostNetwork")
+  }
+  for (const name of duplicateNames(pod)) {
+    add(
+      'duplicate-port-name',
+      `two containers name a port ${name}, and a Service takes the first, fenced or not: rename one`,
+    )
+  }
+  const { storeVolume } = fence
+  if (storeVolume !== undefined && !storeVolume.persistentVolumeClaim && !fence.sharedStore) {
+    add(
+      'ephemeral-store',
+      `volume ${storeVolume.name} is lost with the Pod, and every mark with it: use a PersistentVolumeClaim`,
+    )
+  }
+  const { openPort, socketVolume } = fence
+  const beside = containersOf(pod)
+    // An init container has ended before the app starts, unless it is a native sidecar.
+    .filter(({ list, container }) => list === 'containers' || container.restartPolicy === 'Always')
+    .map(({ container }) => container)
+    .filter(({ name }) => name !== SIDECAR)
+  const mounting = beside
+    .filter(({ volumeMounts }) => volumeMounts?.some(({ name }) => name === socketVolume))
+    .map(({ name }) => name)
+  if (mounting.length > 1) {
+    add(
+      'shared-socket',
+      `containers ${mounting.join(' and ')} mount volume ${socketVolume ?? ''}, and each can open the app's socket: mount it in the app only`,
+    )
+  }
+  for (const { name } of openPort === undefined ? beside.filter(isExempt(subject)) : []) {
+    add(
+      'not-redirected',
+      `container ${name} runs as the sidecar's user, whose connections to the app are not redirected: give it another runAsUser`,
+    )
+  }
+  for (const { containerPort, hostPort } of portsOf(pod).filter(isTcp)) {
+    if (!hostPort) continue
+    if (containerPort === openPort) {
+      add(
+        'host-port',
+        `hostPort ${hostPort} leads from the node to the app's port ${openPort}: remove it`,
+      )
+    } else if (isSecondDoor(subject, containerPort)) {
+      add(
+        'host-port',
+        `hostPort ${hostPort} leads from the node to port ${containerPort}, which has no fence: remove it if the same API answers there`,
+      )
+    }
+  }
+  if (fence.sharedStore !== undefined && !letsInPeers(subject, applying)) {
+    add(
+      'cut-off',
+      `replicas that share a store ask each other at port ${fence.proxyPort}, and ${applying.map((one) => one.label).join(', ')} does not let them: add an ingress rule with this port, from a podSelector that selects these Pods`,
+    )
+  }
+  if (openPort === undefined) return findings
+
+  if (applying.length === 0) {
+    add(
+      'open-app-port',
+      `port ${openPort} accepts connections on the Pod's own address: add a NetworkPolicy that allows port ${fence.proxyPort} only`,
+    )
+  }
+  for (const policy of applying.filter((one) => allows(one, pod, openPort))) {
+    add(
+      'open-app-port',
+      `${policy.label} allows connections to the app's port ${openPort}: list the ports that it should allow`,
+    )
+  }
+  return findings
+}
+
+/** Whether a container beside a redirected app is taken for the sidecar, by its user. */
+function isExempt({ pod, fence: { appPort } }: Fenced): (container: Container) => boolean {
+  const userOf = (container: Container | undefined) =>
+    container?.securityContext?.runAsUser ?? pod.spec.securityContext?.runAsUser
+  const user = userOf(findContainer(pod, SIDECAR)?.container)
+  return (container) =>
+    appPort !== undefined &&
+    user === userOf(container) &&
+    typeof user === 'number' &&
+    !container.ports?.some(({ containerPort }) => containerPort === appPort)
+}
+
+/** Without a policy, everybody is let in. */
+function letsInPeers(subject: Fenced, applying: readonly NetworkPolicy[]): boolean {
+  const { pod, fence, labels: own } = subject
+  const rules = applying.flatMap(({ spec }) => spec.ingress ?? [])
+  return (
+    applying.length === 0 ||
+    rules.some(
+      (rule) =>
+        letsIn(rule, pod, fence.proxyPort) &&
+        ((rule.from ?? []).length === 0 ||
+          (rule.from ?? []).some(
+            // Addresses of Pods and labels of namespaces are not known here.
+            ({ podSelector, ipBlock }) => !!ipBlock || matches(podSelector ?? {}, own),
+          )),
+    )
+  )
+}
+
+function duplicateNames(pod: Pod): Set<string> {
+  const names = portsOf(pod).flatMap(({ name }) => (name ? [name] : []))
+  return new Set(names.filter((name, i) => names.indexOf(name) !== i))
+}
+
+/** Whether one of the policy's rules allows connections to the port, from wherever. */
+function allows({ spec }: NetworkPolicy, pod: Pod, number: number): boolean {
+  return (spec.ingress ?? []).some((rule) => letsIn(rule, pod, number))
+}
+
+/** Names of ports at which the same API may answer. A port without a name has a usual number then. */
+const WEB = /^(https?|h2c?|web|www|api|ssl|tls)(-|$)|-(https?|api|web)$|^\d*(80|443)$/
+/** Other HTTP ports: they are only read, or for other replicas. */
+const OTHER_PURPOSE =
+  /metric|prom|monitor|exporter|health|live|ready|probe|stat|debug|prof|management|trac|gossip|member|peer|cluster|repl|inter|hook/
+
+/** Whether a port of the Pod, which is not the fenced one, may be another door to the same API. */
+function isSecondDoor(
+  { pod, fence }: Fenced,
+  number: number,
+  serviceName?: string | null,
+): boolean {
+  if (number === fence.appPort || number === fence.proxyPort) return false
+  const owners = containersOf(pod).flatMap(({ container }) =>
+    (container.ports ?? [])
+      .filter((port) => port.containerPort === number && isTcp(port))
+      .map((port) => ({ owner: container.name, name: port.name })),
+  )
+  if (owners.some(({ owner }) => owner === SIDECAR)) return false
+  const known = [serviceName, ...owners.map(({ name }) => name)].flatMap((name) => name || [])
+  const all = known.length === 0 ? [String(number)] : known
+  return all.some((name) => WEB.test(name)) && !all.some((name) => OTHER_PURPOSE.test(name)) // prettier-ignore
+}
+
+function checkService(service: Service, relations: Relations): Finding[] {
+  const selected = relations.podsOf(service)
+  const fenced = selected.filter(isFenced)
+  const findings: Finding[] = []
+  const add = (way: Finding['way'], message: string) =>
+    findings.push({ way, object: service.label, message })
+  const open = fenced.filter(({ fence }) => fence.openPort !== undefined)
+
+  if (service.spec.clusterIP === 'None' && open.length > 0) {
+    add(
+      'headless-service',
+      `its name leads to the Pods' own addresses, where the app's port is open (${labels(open)}): close it with a NetworkPolicy, or let clients use a Service with a clusterIP`,
+    )
+  }
+  for (const { path, target, value, past } of mendService(service, relations)) {
+    const remedy =
+      value === undefined
+        ? 'give the port one name in all Pods behind it, and use that'
+        : `set ${written(path)} to ${value}`
+    add(
+      'numeric-target-port',
+      `targetPort ${target} leads past the fence of ${labels(past)}: ${remedy}`,
+    )
+  }
+  for (const { name, port, targetPort } of service.spec.ports ?? []) {
+    const target = targetPort ?? port
+    const past = open.filter(({ pod, fence }) => resolvePort(pod, target) === fence.openPort)
+    if (past.length > 0 && typeof target === 'string') {
+      add(
+        'app-port-targeted',
+        `targetPort ${target} is the app's own port in ${labels(past)}: use the name of the sidecar's port`,
+      )
+    }
+    const second = fenced.filter((one) => {
+      const number = resolvePort(one.pod, target)
+      if (number === undefined || !isSecondDoor(one, number, name)) return false
+      const applying = relations.policiesOf(one)
+      return applying.length === 0 || applying.some((policy) => allows(policy, one.pod, number))
+    })
+    if (second.length > 0) {
+      add(
+        'second-port',
+        `port ${port} leads to port ${target} of ${labels(second)}, which has no fence: remove it from the Service if the same API answers there`,
+      )
+    }
+    const unfenced = selected.filter(
+      (one) => !isFenced(one) && resolvePort(one.pod, target) !== undefined,
+    )
+    if (unfenced.length > 0) {
+      add(
+        'unfenced-endpoint',
+        `port ${port} leads to Pods without a fence too (${labels(unfenced)}): annotate them, or exclude them with the selector`,
+      )
+    }
+  }
+  // A manifest is not another replica beside the live Pods that it describes.
+  const live = fenced.filter((one) => one.live)
+  const replicas = live.length > 0 ? live : fenced
+  const alone = replicas.filter(({ fence }) => fence.sharedStore === undefined)
+  const stores = new Set(replicas.flatMap(({ fence }) => fence.sharedStore ?? []))
+  if (stores.size > 1 || (stores.size === 1 && alone.length > 0)) {
+    const names = [...stores, ...(alone.length > 0 ? [`the own store of ${labels(alone)}`] : [])]
+    add(
+      'different-stores',
+      `it leads to Pods whose marks are in different stores, which do not fence each other's writes (${names.join(', ')}): give all the same store and store-name`,
+    )
+  } else if (alone.length > 1) {
+    add(
+      'several-replicas',
+      `it leads to ${alone.length} fenced Pods, and each knows only its own marks (${labels(alone)}): use one, or ${SHARED}`,
+    )
+  }
+  return findings
+}
+
+/** Finds APIs that share a fence by mistake: the owners of one then shut out those of the other. */
+function checkSharedStores(
+  fenced: readonly Fenced[],
+  services: readonly Service[],
+  relations: Relations,
+): Finding[] {
+  const servicesOf = (one: Fenced) =>
+    services.filter((service) => relations.podsOf(service).includes(one))
+  // One Pod of each workload is enough. Flagger runs a copy of `web` as `web-primary`.
+  const workloads = new Map(
+    fenced.map((one) => [`${one.namespace}/${one.workload?.replace(/-primary$/, '')}`, one]),
+  )
+  const firsts = new Map<string, Fenced>()
+  return [...workloads.values()].flatMap((one): Finding[] => {
+    const { namespace, label, workload, fence } = one
+    if (fence.sharedStore === undefined || workload === undefined) return []
+    const store = `${namespace}/${fence.sharedStore}`
+    const first = firsts.get(store)
+    if (first === undefined) {
+      firsts.set(store, one)
+      return []
+    }
+    // Behind a common Service, they are one API, such as a canary beside the stable version.
+    const [its, others] = [servicesOf(one), servicesOf(first)]
+    if (
+      its.length === 0 ||
+      others.length === 0 ||
+      its.some((service) => others.includes(service))
+    ) {
+      return []
+    }
+    const message = `${workload} and ${first.workload} share one fence (${fence.sharedStore}), so the owners of one shut out those of the other: give each API its own store-name`
+    return [{ way: 'same-store', object: label, message }]
+  })
+}
+
+/** KEDA's default is 100. */
+function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced[]): Finding[] {
+  const { kind, name } = spec.scaleTargetRef
+  const workload = `${kind ?? 'Deployment'} ${name}`
+  const most = spec.maxReplicas ?? spec.maxReplicaCount ?? 100
+  const alone = fenced.some(
+    (one) => one.workload === workload && one.namespace === namespace && !one.fence.sharedStore,
+  )
+  if (most <= 1 || !alone) return []
+  return [
+    {
+      way: 'several-replicas',
+      object: label,
+      message: `it may run ${most} Pods of ${workload}, and each knows only its own marks: allow one, or use ${SHARED}`,
+    },
+  ]
+}
+
+/** Slices show where a Service really leads. They can also be written by hand. */
+function checkSlices(slices: readonly EndpointSlice[], subjects: readonly Subject[]): Finding[] {
+  const byName = new Map<string, Subject>()
+  const byAddress = new Map<string, Subject>()
+  for (const subject of subjects) {
+    if (!subject.live) continue
+    byName.set(`${subject.namespace}/${subject.name}`, subject)
+    for (const address of subject.addresses) byAddress.set(address, subject)
+  }
+  return slices.flatMap((slice) => {
+    const reached = new Set<Subject>()
+    for (const { targetRef, addresses } of slice.endpoints ?? []) {
+      const named = targetRef?.kind === 'Pod' ? `${slice.namespace}/${targetRef.name}` : ''
+      const pod = byName.get(named)
+      const found = pod ? [pod] : (addresses ?? []).map((one) => byAddress.get(one))
+      for (const subject of found) if (subject !== undefined) reached.add(subject)
+    }
+    return checkSlice(slice, [...reached])
+  })
+}
+
+function checkSlice(slice: EndpointSlice, reached: readonly Subject[]): Finding[] {
+  const ports = (slice.ports ?? []).map(({ port }) => port)
+  const findings: Finding[] = []
+  const past = reached
+    .filter(isFenced)
+    .filter(({ fence }) => fence.openPort !== undefined && ports.includes(fence.openPort))
+  if (past.length > 0) {
+    findings.push({
+      way: 'endpoint-at-app-port',
+      object: slice.label,
+      message: `it sends traffic to the app's own port of ${labels(past)}: correct the targetPort of its Service`,
+    })
+  }
+  const unfenced = reached.filter((one) => !isFenced(one))
+  if (unfenced.length > 0 && reached.some(isFenced)) {
+    findings.push({
+      way: 'unfenced-endpoint',
+      object: slice.label,
+      message: `it sends traffic to Pods without a fence too: ${labels(unfenced)}`,
+    })
+  }
+  return findings
+}

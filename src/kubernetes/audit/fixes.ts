@@ -1,0 +1,202 @@
+/**
+ * Finds what a fence breaks in the NetworkPolicies and Services that lead to it, and the change that
+ * mends it. Pure.
+ *
+ * With steering by name, clients come in at the sidecar's port, which is not the number that the app
+ * declares. A policy that lets in the app's number only cuts them off, although the Pod is Ready. A
+ * Service with that number as its targetPort leads past the fence.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import {
+  covers,
+  isFenced,
+  labels,
+  portsOf,
+  resolvePort,
+  type EgressRule,
+  type Fenced,
+  type NetworkPolicy,
+  type PolicyPort,
+  type Relations,
+  type Rule,
+  type Service,
+  type Subject,
+} from './cluster.ts'
+import type { Path } from '../model/jsonpatch.ts'
+import { isTcp } from '../model/pod.ts'
+
+export interface PolicyChange {
+  /** The list of ports to change, and what it should be. */
+  readonly path: Path
+  readonly value: readonly PolicyPort[]
+  readonly cutOff: readonly Fenced[]
+  /** The ports to add. */
+  readonly added: readonly number[]
+  /** Those to remove. */
+  readonly removed: readonly number[]
+  /** Why the app's port has to stay open, if it does. */
+  readonly kept: string | undefined
+}
+
+export function mendPolicy(policy: NetworkPolicy, relations: Relations): PolicyChange[] {
+  const chosen = relations.podsOf(policy).filter(isServer)
+  const fenced = chosen.filter(isFenced)
+  return (policy.spec.ingress ?? []).flatMap((rule, index): PolicyChange[] => {
+    const ports = rule.ports ?? []
+    const cutOff = fenced.filter(
+      (one) =>
+        ports.some((port) => isMeantFor(port, one)) &&
+        !isLetIn(rule, one, relations.policiesOf(one)),
+    )
+    if (cutOff.length === 0) return []
+    const added = [...new Set(cutOff.map(({ fence }) => fence.entryPort))]
+    const left = new Set(cutOff.map(({ fence }) => closedPort(fence)))
+    const isLeft = ({ port, endPort }: PolicyPort) =>
+      typeof port === 'number' && left.has(port) && (endPort ?? port) === port
+    const old = ports.filter(isLeft)
+    const kept = old.length === 0 ? rangeOver(ports, cutOff) : whyKept(policy, chosen, cutOff, left)
+    const removed = kept === undefined ? old : []
+    const entries = added.map((port) => ({ protocol: 'TCP', port }))
+    const at = removed[0] === undefined ? ports.length : ports.indexOf(removed[0])
+    const value = ports.toSpliced(at, 0, ...entries).filter((port) => !removed.includes(port))
+    const path = ['spec', 'ingress', index, 'ports']
+    // Some charts list a port twice.
+    const closed = [...new Set(removed.map(({ port }) => Number(port)))]
+    return [{ path, value, cutOff, added, removed: closed, kept }]
+  })
+}
+
+/** The Pods of Jobs often have the labels of the app, and serve nobody. */
+function isServer({ pod, fence }: Subject): boolean {
+  return fence !== undefined || (pod.spec.restartPolicy ?? 'Always') === 'Always'
+}
+
+/** Of the two ports of a fenced Pod, the one at which clients do not come in. */
+function closedPort({ entryPort, proxyPort, appPort }: Fenced['fence']): number | undefined {
+  return entryPort === proxyPort ? appPort : proxyPort
+}
+
+/** Whether somebody opened the port for the clients of this app. */
+function isMeantFor(port: PolicyPort, { pod, fence }: Fenced): boolean {
+  const closed = closedPort(fence)
+  if (closed !== undefined && covers(port, pod, closed)) return true
+  return isUncertain(port, fence)
+}
+
+/** Some network plugins do not find the name of a port in a native sidecar. */
+function isUncertain({ port }: PolicyPort, { native, portName }: Fenced['fence']): boolean {
+  return native && typeof port === 'string' && port === portName
+}
+
+/** Whether those whom `rule` lets in reach the fence, be it by another rule. */
+function isLetIn(rule: Rule, one: Fenced, policies: readonly NetworkPolicy[]): boolean {
+  const reaches = ({ ports }: Rule) =>
+    (ports ?? []).length === 0 ||
+    (ports ?? []).some(
+      (port) => covers(port, one.pod, one.fence.entryPort) && !isUncertain(port, one.fence),
+    )
+  if (reaches(rule)) return true
+  return policies
+    .flatMap(({ spec }) => spec.ingress ?? [])
+    .filter(({ from }) => (from ?? []).length === 0 || isDeepStrictEqual(from, rule.from))
+    .some(reaches)
+}
+
+function rangeOver(ports: readonly PolicyPort[], [first]: readonly Fenced[]): string | undefined {
+  const port = first?.fence.openPort
+  if (
+    first === undefined ||
+    port === undefined ||
+    !ports.some((one) => covers(one, first.pod, port))
+  )
+    return undefined
+  return `the range still lets in port ${port}: split it if it is not meant to`
+}
+
+/** The port may serve others whom the policy selects. */
+function whyKept(
+  { spec }: NetworkPolicy,
+  chosen: readonly Subject[],
+  cutOff: readonly Fenced[],
+  left: ReadonlySet<number | undefined>,
+): string | undefined {
+  const stays = `port ${[...left].join(', ')} stays open`
+  const others = chosen.filter((one) => !isFenced(one))
+  if (others.length > 0) return `${stays} for Pods without a fence (${labels(others)})`
+  const users = chosen.filter(
+    (one) =>
+      !cutOff.some((lost) => lost === one) &&
+      portsOf(one.pod).some((port) => isTcp(port) && left.has(port.containerPort)),
+  )
+  if (users.length > 0) return `${stays} for ${labels(users)}`
+  const { matchLabels, matchExpressions } = spec.podSelector ?? {}
+  const isForAll = Object.keys(matchLabels ?? {}).length + (matchExpressions ?? []).length === 0
+  return isForAll ? `${stays}, since the policy is for every Pod of the namespace` : undefined
+}
+
+export interface EgressChange {
+  /** The list of ports to change, and what it should be. */
+  readonly path: Path
+  readonly value: readonly PolicyPort[]
+  readonly cutOff: readonly Fenced[]
+  /** The ports to add. */
+  readonly added: readonly number[]
+}
+
+/** Clients may have a policy of their own, which lets them out to the app's port only. */
+export function mendEgress(
+  policy: NetworkPolicy,
+  policies: readonly NetworkPolicy[],
+  relations: Relations,
+): EgressChange[] {
+  const { namespace, spec } = policy
+  const lets = ({ ports }: EgressRule, { pod }: Fenced, number: number | undefined) =>
+    number !== undefined && (ports ?? []).some((port) => covers(port, pod, number))
+  const reaches = (rule: EgressRule, one: Fenced) =>
+    ((rule.to ?? []).length === 0 || relations.podsBehind(policy, rule).includes(one)) &&
+    ((rule.ports ?? []).length === 0 || lets(rule, one, one.fence.entryPort))
+  // Rules add up, also those of other policies for the same clients.
+  const isLetOut = (one: Fenced) =>
+    policies
+      .filter((other) => other.namespace === namespace)
+      .filter((other) => isDeepStrictEqual(other.spec.podSelector, spec.podSelector))
+      .some((other) => (other.spec.egress ?? []).some((rule) => reaches(rule, one)))
+
+  return (spec.egress ?? []).flatMap((rule, index): EgressChange[] => {
+    const cutOff = relations
+      .podsBehind(policy, rule)
+      .filter(isFenced)
+      .filter((one) => lets(rule, one, closedPort(one.fence)) && !isLetOut(one))
+    if (cutOff.length === 0) return []
+    const added = [...new Set(cutOff.map(({ fence }) => fence.entryPort))]
+    const value = [...(rule.ports ?? []), ...added.map((port) => ({ protocol: 'TCP', port }))]
+    return [{ path: ['spec', 'egress', index, 'ports'], value, cutOff, added }]
+  })
+}
+
+export interface ServiceChange {
+  readonly path: Path
+  /** The targetPort to set: a name if possible. Undefined if no value suits all Pods behind it. */
+  readonly value: string | number | undefined
+  /** The targetPort now, which may be the port's own number by default. */
+  readonly target: number
+  readonly past: readonly Fenced[]
+}
+
+/** Finds numbers that lead past a fence. */
+export function mendService(service: Service, relations: Relations): ServiceChange[] {
+  const chosen = relations.podsOf(service).filter(isServer)
+  const fenced = chosen.filter(isFenced)
+  return (service.spec.ports ?? []).flatMap((entry, index): ServiceChange[] => {
+    const target = entry.targetPort ?? entry.port
+    if (typeof target !== 'number' || !isTcp(entry)) return []
+    const past = fenced.filter(({ fence }) => fence.openPort === target)
+    const [first] = past
+    if (first === undefined) return []
+    const { portName, proxyPort } = first.fence
+    const suits = (reference: string | number) =>
+      chosen.every((one) => resolvePort(one.pod, reference) === (one.fence?.proxyPort ?? target))
+    const value = [portName, proxyPort].find((one) => one !== undefined && suits(one))
+    return [{ path: ['spec', 'ports', index, 'targetPort'], value, target, past }]
+  })
+}

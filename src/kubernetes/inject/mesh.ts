@@ -1,0 +1,138 @@
+/**
+ * Other injectors beside ours: Istio, Linkerd, Dapr and their like. Pure.
+ *
+ * The API server calls webhooks in the order of their configurations' names, and ours again if a
+ * later one has changed the Pod. So all of this works before and after the others.
+ */
+import * as z from 'zod'
+import type { Draft } from '../model/jsonpatch.ts'
+import { findContainer, type Container, type Pod } from '../model/pod.ts'
+import { SIDECAR } from './sidecar.ts'
+
+/**
+ * Containers that other injectors add, and whose ports are never the app's. The list is short on
+ * purpose: a Pod with a container that is not here, and that could be the app, is refused.
+ */
+const SIDECARS = ['istio-proxy', 'linkerd-proxy', 'daprd', 'kuma-sidecar', 'consul-dataplane']
+
+export function isOtherSidecar({ name }: Container): boolean {
+  return SIDECARS.includes(name)
+}
+
+/** Meshes that take over every connection to the Pod, but for the ports in a list. */
+const MESHES = [
+  {
+    proxy: 'istio-proxy',
+    // The list is an argument of the container that sets the iptables rules. If a CNI plugin sets
+    // them, it reads the annotation.
+    setup: 'istio-init',
+    flag: '-d',
+    annotation: 'traffic.sidecar.istio.io/excludeInboundPorts',
+  },
+  {
+    proxy: 'linkerd-proxy',
+    setup: 'linkerd-init',
+    flag: '--inbound-ports-to-ignore',
+    annotation: 'config.linkerd.io/skip-inbound-ports',
+  },
+]
+
+/**
+ * Keeps the admin port out of the mesh. Prometheus and the kubelet need not be in the mesh to reach
+ * it then. And some proxies connect over loopback, where the port shows more than it does to others.
+ */
+export function keepOutOfMesh(draft: Draft, adminPort: number): void {
+  for (const { proxy, setup, flag, annotation } of MESHES) {
+    if (findContainer(draft.pod, proxy) === undefined) continue
+    const annotated = draft.pod.metadata?.annotations?.[annotation]
+    draft.set(['metadata', 'annotations', annotation], addPort(annotated, adminPort))
+
+    const found = findContainer(draft.pod, setup)
+    const args = found?.container.args ?? []
+    const index = args.indexOf(flag) + 1
+    const ports = args[index]
+    if (found === undefined || index === 0 || ports === undefined) continue
+    const path = ['spec', found.list, found.index, 'args', index]
+    const more = addPort(ports, adminPort)
+    if (more !== ports) draft.swap(path, ports, more)
+  }
+}
+
+function addPort(list: string | undefined, port: number): string {
+  const ports = (list ?? '').split(',').filter((one) => one.trim() !== '')
+  const isThere = ports.some((one) => ['*', String(port)].includes(one.trim()))
+  return isThere && list !== undefined ? list : [...ports, port].join(',')
+}
+
+/**
+ * Where a native sidecar belongs among the init containers: before the user's, and after the proxy of
+ * a mesh. So the store can be reached through the mesh from the start until the sidecar has stopped.
+ */
+export function findNativePlace({ spec }: Pod): number {
+  const isProxy = ({ name }: Container) => MESHES.some(({ proxy }) => proxy === name)
+  return (spec.initContainers ?? []).findLastIndex(isProxy) + 1
+}
+
+/** What Istio's agent asks on behalf of the kubelet, by the path at which the kubelet asks the agent. */
+const Probers = z.record(
+  z.string(),
+  z.object({ httpGet: z.object({ path: z.string(), port: z.int() }).optional() }),
+)
+
+const PROBES = ['startupProbe', 'readinessProbe', 'livenessProbe'] as const
+
+/**
+ * Returns our sidecar with the probes that Istio has led through its agent. Such a probe stays only
+ * if the agent asks exactly what ours would, so that it cannot hide a sidecar that does not work.
+ */
+export function keepProbes(pod: Pod, sidecar: Container, native: boolean): Container {
+  const agent = findContainer(pod, 'istio-proxy')
+  const present = findContainer(pod, SIDECAR)
+  if (agent === undefined || present === undefined) return sidecar
+  // The agent would start only after the startup probe of a native sidecar that comes before it.
+  const isFirst = present.list === 'initContainers' && present.index < agent.index
+  if (native && (agent.list === 'containers' || isFirst)) return sidecar
+
+  const variable = agent.container.env?.find(({ name }) => name === 'ISTIO_KUBE_APP_PROBERS')
+  const probers = Probers.safeParse(parseJson(variable?.value))
+  if (!probers.success) return sidecar
+  const whole = { ...sidecar }
+  for (const kind of PROBES) {
+    const ours = sidecar[kind]
+    const there = present.container[kind]?.httpGet
+    const asked = probers.data[String(there?.path)]?.httpGet
+    if (!ours?.httpGet || !there || !asked) continue
+    if (asked.path !== ours.httpGet.path || asked.port !== ours.httpGet.port) continue
+    whole[kind] = { ...ours, httpGet: { ...ours.httpGet, path: there.path, port: there.port } }
+  }
+  return whole
+}
+
+/**
+ * Returns our sidecar with the resources that a VerticalPodAutoscaler has given it. It evicts Pods
+ * whose resources are not as it wants them, so writing ours back would go on for ever (kubernetes
+ * autoscaler #7641).
+ */
+export function keepResources(pod: Pod, sidecar: Container): Container {
+  const resources = findContainer(pod, SIDECAR)?.container.resources
+  const isScaled = pod.metadata?.annotations?.vpaUpdates !== undefined
+  return isScaled && resources ? { ...sidecar, resources } : sidecar
+}
+
+function parseJson(text: unknown): unknown {
+  try {
+    return JSON.parse(String(text)) as unknown
+  } catch {
+    return undefined
+  }
+}
+
+/**
+ * Dapr calls the app over loopback, where only a redirection would steer its calls to the fence.
+ * `upstream` is the app's address.
+ */
+export function warnOfDapr(pod: Pod, upstream: string, proxyPort: number): string {
+  const port = pod.metadata?.annotations?.['dapr.io/app-port']
+  if (upstream !== `http://127.0.0.1:${port}`) return ''
+  return `Dapr calls the app on port ${port}, past the fence: set dapr.io/app-port to "${proxyPort}"`
+}

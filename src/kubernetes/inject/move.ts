@@ -1,0 +1,144 @@
+/**
+ * Moves the app to another port, so that the sidecar can listen on the one that the app declares.
+ * Pure.
+ */
+import type { AppPort } from './app-port.ts'
+import { deny, isDenied, type Denied } from './denial.ts'
+import { containersOf, isTcp, type Container, type Pod } from '../model/pod.ts'
+import type { Wanted } from './settings.ts'
+import { SIDECAR } from './sidecar.ts'
+
+export interface Move {
+  /** Where the app listens. */
+  readonly port: number
+  /** Whether the injector moves it. If its owner has, nothing in its container changes. */
+  readonly isOurs: boolean
+  /** Where the app listened after an earlier injection, if that had moved it. */
+  readonly former: number | undefined
+  /** What changes in the environment of the app. Without an index, the variable is new. */
+  readonly env: readonly Change[]
+}
+
+interface Change {
+  readonly index: number | undefined
+  readonly name: string
+  readonly value: string
+}
+
+/** Service meshes and our own ports leave this one free. */
+const FIRST_FREE = 15082
+
+/** `former` is the sidecar of an earlier injection, if there was one. */
+export function planMove(
+  pod: Pod,
+  wanted: Wanted,
+  app: AppPort,
+  formerSidecar: Container | undefined,
+): Move | Denied {
+  const declared = app.port.containerPort
+  const former = findFormer(pod, formerSidecar)
+  const { 'port-variable': variable, 'app-moved-to': asked, 'app-socket': socket } = wanted
+  if (variable === undefined && asked === undefined) {
+    // An earlier injection may have moved the app, and its Pod now asks for another steering.
+    const env = former === undefined || socket !== undefined ? [] : moveBack(app, former)
+    return { port: declared, isOurs: true, former, env }
+  }
+  const port = choosePort(pod, wanted, app)
+  if (isDenied(port)) return port
+  if (variable === undefined) return { ...port, isOurs: false, former: undefined, env: [] }
+  const env = setVariable(app, variable, port.port, former)
+  return isDenied(env) ? env : { ...port, isOurs: true, former, env }
+}
+
+function findFormer(pod: Pod, sidecar: Container | undefined): number | undefined {
+  const args = sidecar?.args ?? []
+  const upstream = args[args.indexOf('--upstream') + 1] ?? ''
+  const port = Number(/^http:\/\/127\.0\.0\.1:(\d+)$/.exec(upstream)?.[1])
+  return port > 0 && ownerOf(pod, port) === undefined ? port : undefined
+}
+
+/** The user's container that declares the port. */
+function ownerOf(pod: Pod, number: number): Container | undefined {
+  return containersOf(pod).find(
+    ({ container }) =>
+      container.name !== SIDECAR &&
+      container.ports?.some((port) => isTcp(port) && port.containerPort === number),
+  )?.container
+}
+
+function choosePort(pod: Pod, wanted: Wanted, app: AppPort): { port: number } | Denied {
+  const { 'admin-port': adminPort, 'app-moved-to': asked } = wanted
+  if (asked === undefined) {
+    let port = FIRST_FREE
+    while (port === adminPort || ownerOf(pod, port) !== undefined) port++
+    return { port }
+  }
+  const refuse = (who: string) =>
+    deny(`app-moved-to: "${asked}" is the port of ${who}`, 'the app needs one of its own')
+  if (asked === app.port.containerPort) {
+    return deny(
+      `app-moved-to: "${asked}" is the port that the app declares, and the sidecar listens there now`,
+      'let the app listen on another port, and name that one',
+    )
+  }
+  if (asked === adminPort) return refuse("the sidecar's admin-port")
+  const owner = ownerOf(pod, asked)
+  // An app that its owner has moved may declare where it listens now.
+  const isOwn = owner === app.container && wanted['port-variable'] === undefined
+  return owner === undefined || isOwn ? { port: asked } : refuse(`container ${owner.name}`)
+}
+
+/** Puts the new number in place of the old one: into 8080 as well as into 0.0.0.0:8080. */
+function setVariable(
+  { container, port }: AppPort,
+  name: string,
+  to: number,
+  former: number | undefined,
+): Change[] | Denied {
+  const from = port.containerPort
+  const orMove = 'or let the app listen on another port yourself, and name that one in app-moved-to'
+  const changes: Change[] = []
+  for (const [index, { name: present, value, valueFrom }] of (container.env ?? []).entries()) {
+    if (present !== name) continue
+    if (valueFrom !== undefined && valueFrom !== null) {
+      return deny(
+        `port-variable: ${name} of container ${container.name} has its value from elsewhere (valueFrom), and the injector does not see it`,
+        `write value: "${from}" in its place, ${orMove}`,
+      )
+    }
+    const moved = value ? renumber(value, [from, former, to], to) : String(to)
+    if (moved === undefined) {
+      return deny(
+        `port-variable: ${name} of container ${container.name} is "${value ?? ''}", and the container declares port ${from}`,
+        `correct one of them, ${orMove}`,
+      )
+    }
+    changes.push({ index, name, value: moved })
+  }
+  if (changes.length > 0) return changes
+  if ((container.envFrom ?? []).length > 0) {
+    return deny(
+      `port-variable: ${name} of container ${container.name} may come from envFrom, and the injector does not see it`,
+      `add ${name} to env with the value "${from}", ${orMove}`,
+    )
+  }
+  return [{ index: undefined, name, value: String(to) }]
+}
+
+function moveBack({ container, port }: AppPort, former: number): Change[] {
+  return (container.env ?? []).flatMap(({ name, value }, index) => {
+    const back = renumber(value ?? '', [former], port.containerPort)
+    return back === undefined ? [] : [{ index, name, value: back }]
+  })
+}
+
+/** Undefined if the text has none of the numbers. */
+function renumber(
+  text: string,
+  from: readonly (number | undefined)[],
+  to: number,
+): string | undefined {
+  const numbers = from.filter((number) => number !== undefined).join('|')
+  const number = new RegExp(`(?<![\\d.])(${numbers})(?![\\d.])`, 'g')
+  return text.search(number) < 0 ? undefined : text.replace(number, String(to))
+}

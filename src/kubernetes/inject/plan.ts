@@ -1,0 +1,289 @@
+/** Plans a Pod's fence, or says why the Pod is refused. Pure. */
+import { findAppPort, type AppPort } from './app-port.ts'
+import { deny, isDenied, type Denied } from './denial.ts'
+import { warnOfDapr } from './mesh.ts'
+import { planMove, type Move } from './move.ts'
+import { findContainer, type Container, type Placed, type Pod, type Volume } from '../model/pod.ts'
+import { findSideDoors } from './protocol.ts'
+import { CHECK_COMMAND, LOWEST_PORT, type Injector, type Wanted } from './settings.ts'
+import {
+  OWN_PORT_NAME,
+  REDIRECT,
+  SIDECAR,
+  readFence,
+  redirectContainer,
+  sidecar,
+  takesOverName,
+} from './sidecar.ts'
+import { chooseUpstream, type Upstream } from './upstream.ts'
+import { chooseConfig, chooseStore } from './volumes.ts'
+
+export interface Plan {
+  readonly app: AppPort
+  readonly move: Move
+  readonly upstream: Upstream
+  readonly sidecar: Container
+  readonly native: boolean
+  /** The container that redirects; undefined with any other steering. */
+  readonly redirect: Container | undefined
+  readonly newVolumes: readonly Volume[]
+  readonly newSysctls: readonly Sysctl[]
+  /**
+   * What to choose from, if nobody has chosen how clients reach the fence. The webhook refuses the Pod
+   * then: by default clients come in at another port, and only `inject -f` can change their Services
+   * and NetworkPolicies for that.
+   */
+  readonly unsteered: string | undefined
+  /** For the person who asked, in one line. */
+  readonly warning: string
+}
+
+interface Sysctl {
+  readonly name: string
+  readonly value: string
+}
+
+export function planFence(
+  pod: Pod,
+  wanted: Wanted,
+  injector: Injector,
+  claimTemplates: readonly string[],
+): Plan | Denied {
+  if (pod.spec.hostNetwork === true) {
+    return deny(
+      "the Pod has hostNetwork: its ports are the node's, and no sidecar can stand in front of them",
+      'remove hostNetwork',
+    )
+  }
+  const image = wanted.image ?? injector.image
+  const former = findContainer(pod, SIDECAR)
+  const foreign = findForeign(former, image) ?? findForeign(findContainer(pod, REDIRECT), image)
+  if (foreign !== undefined) return foreign
+
+  const app = findAppPort(pod, wanted, former)
+  if (isDenied(app)) return app
+  const move = planMove(pod, wanted, app, former?.container)
+  if (isDenied(move)) return move
+  const upstream = chooseUpstream(pod, wanted, app, move.port)
+  if (isDenied(upstream)) return upstream
+  const low = openLowPorts(pod, app.proxyPort, injector.kubernetesMinor)
+  if (isDenied(low)) return low
+  const mode = chooseMode(pod, wanted, injector.kubernetesMinor)
+  if (isDenied(mode)) return mode
+  const second = findSecondReplica(pod, wanted)
+  if (second !== undefined) return second
+  const store = chooseStore(pod, wanted, claimTemplates, injector.assignsUsers === true)
+  if (isDenied(store)) return store
+  const config = chooseConfig(pod, wanted)
+  if (isDenied(config)) return config
+  const shutdown = chooseShutdown(pod, wanted)
+  if (isDenied(shutdown)) return shutdown
+  const redirect = planRedirect(wanted, injector, app, image)
+  if (isDenied(redirect)) return redirect
+
+  return {
+    app,
+    move,
+    upstream,
+    sidecar: sidecar({
+      wanted,
+      image,
+      native: mode.native,
+      portName: choosePortName(wanted, app),
+      proxyPort: app.proxyPort,
+      upstream: upstream.url,
+      socketMount: upstream.sidecarMount,
+      storeMounts: store.mounts,
+      shutdownSeconds: shutdown.seconds,
+      assignsUsers: injector.assignsUsers === true,
+    }),
+    native: mode.native,
+    redirect: redirect.container,
+    newVolumes: [...store.added, ...config.added, ...upstream.added],
+    newSysctls: low.sysctls,
+    unsteered: listSteerings(pod, wanted, app, injector.prefix),
+    warning: [
+      ...steeringWarning(pod, wanted, app, move),
+      wanted.steering === 'redirect' ? '' : warnOfDapr(pod, upstream.url, app.proxyPort),
+      store.warning,
+    ]
+      .filter((part) => part !== '')
+      .join('; '),
+  }
+}
+
+function choosePortName({ steering }: Wanted, { originalName }: AppPort): string | undefined {
+  if (steering === 'named-port') return originalName
+  // The app's container declares the port that the sidecar takes over. Servers warn of a second time.
+  return steering === 'same-port' ? undefined : OWN_PORT_NAME
+}
+
+/** A StatefulSet may be scaled up at any time, by hand or by an autoscaler. */
+function findSecondReplica({ metadata }: Pod, { store }: Wanted): Denied | undefined {
+  const set = metadata?.ownerReferences?.find(({ kind }) => kind === 'StatefulSet')
+  const name = metadata?.name ?? ''
+  if (store !== 'sqlite' || set === undefined || !/-[1-9][0-9]*$/.test(name)) return undefined
+  return deny(
+    `${name} is not the first replica of StatefulSet ${set.name}, and its own sqlite store would not know the marks of the others`,
+    'use replicas: 1 and no ordinals.start, or a store that replicas share (store: "postgres" or "etcd")',
+  )
+}
+
+function findForeign(present: Placed | undefined, ours: string): Denied | undefined {
+  if (present === undefined) return undefined
+  const { name, image } = present.container
+  if (repository(image ?? '') === repository(ours)) return undefined
+  return deny(
+    `the Pod already has a container named ${name}, with the image ${image ?? '(none)'} instead of ${ours}`,
+    'rename or remove it',
+  )
+}
+
+/**
+ * An image without its tag and digest, so that another version of our image counts as ours. Webhooks
+ * that check signatures write `index.docker.io/` before images of Docker Hub.
+ */
+function repository(image: string): string {
+  return image
+    .replace(/@.*$/, '')
+    .replace(/:[^:/]*$/, '')
+    .replace(/^(index\.)?docker\.io\/(library\/)?/, '')
+}
+
+/**
+ * Native sidecars exist since Kubernetes 1.29. Before 1.33 a Service does not find their ports by
+ * name (kubernetes #127976, #128850). Much older servers drop the field that makes them native.
+ */
+function chooseMode(
+  pod: Pod,
+  wanted: Wanted,
+  minor: number | undefined,
+): { native: boolean } | Denied {
+  const asked = wanted['native-sidecar']
+  const isFoundByName = ['named-port', 'none'].includes(wanted.steering)
+  const least = isFoundByName ? 33 : 29
+  if (asked === 'true' && minor !== undefined && minor < least) {
+    return deny(
+      `native-sidecar: "true" needs Kubernetes 1.${least} here, and this is 1.${minor}`,
+      'use "auto" or "false"',
+    )
+  }
+  const native = asked === 'true' || (asked === 'auto' && (minor ?? 0) >= 33)
+  const isJob = pod.metadata?.ownerReferences?.some(({ kind }) => kind === 'Job') ?? false
+  const ends = isJob || (pod.spec.restartPolicy ?? 'Always') !== 'Always'
+  if (ends && !native) {
+    return deny(
+      "the Pod is meant to end, like a Job's, and would never complete beside a sidecar that is not native",
+      'use Kubernetes 1.33 or newer, say so to the injector with --kubernetes-version, and use native-sidecar: "auto"',
+    )
+  }
+  return { native }
+}
+
+const LOWEST_FREE_PORT = 'net.ipv4.ip_unprivileged_port_start'
+
+/**
+ * Lets the sidecar listen on a port below 1024, though it is not root. Since Kubernetes 1.22 every
+ * Pod may set this, also under the `restricted` Pod Security Standard (kubernetes #103326).
+ *
+ * It is set to 0, as many container runtimes do by themselves. A higher value could take a port from
+ * another container.
+ */
+function openLowPorts(
+  pod: Pod,
+  proxyPort: number,
+  minor: number | undefined,
+): { sysctls: readonly Sysctl[] } | Denied {
+  if (proxyPort >= LOWEST_PORT) return { sysctls: [] }
+  const present = pod.spec.securityContext?.sysctls?.find(
+    ({ name }) => name.replaceAll('/', '.') === LOWEST_FREE_PORT,
+  )
+  if (present !== undefined) {
+    if (Number(present.value) <= proxyPort) return { sysctls: [] }
+    return deny(
+      `the sidecar takes over port ${proxyPort}, and the Pod's sysctl ${present.name} is ${present.value}`,
+      `set it to ${proxyPort} or less`,
+    )
+  }
+  if ((minor ?? 0) >= 22) return { sysctls: [{ name: LOWEST_FREE_PORT, value: '0' }] }
+  return deny(
+    `the sidecar takes over port ${proxyPort}, and only root may listen there before Kubernetes 1.22`,
+    `declare another number, such as ${8000 + proxyPort}; or, if the server is newer, say so to the injector with --kubernetes-version`,
+  )
+}
+
+/** The proxy must stop before the kubelet kills it: after a kill, its next start has to settle. */
+function chooseShutdown(pod: Pod, wanted: Wanted): { seconds: number } | Denied {
+  const grace = pod.spec.terminationGracePeriodSeconds ?? 30
+  const asked = wanted['shutdown-grace-seconds']
+  if (asked === undefined) return { seconds: Math.max(1, grace - 5) }
+  if (asked < grace) return { seconds: asked }
+  return deny(
+    `shutdown-grace-seconds: "${asked}" is not below the Pod's terminationGracePeriodSeconds, which is ${grace}`,
+    'lower the first or raise the second',
+  )
+}
+
+function planRedirect(
+  wanted: Wanted,
+  { assignsUsers }: Injector,
+  { port, proxyPort }: AppPort,
+  image: string,
+): { container: Container | undefined } | Denied {
+  if (wanted.steering !== 'redirect') return { container: undefined }
+  if (assignsUsers === true) {
+    return deny(
+      'steering: "redirect" has to know the user of the sidecar, and this cluster assigns users (the injector has the flag --openshift)',
+      'let the app listen elsewhere: see port-variable, app-moved-to and app-socket',
+    )
+  }
+  return { container: redirectContainer(image, port.containerPort, proxyPort) }
+}
+
+function listSteerings(pod: Pod, wanted: Wanted, app: AppPort, prefix: string): string | undefined {
+  const former = readFence(pod)
+  // `inject -f` has made this Pod, and what leads to it.
+  const isInjected = former !== undefined && takesOverName(former)
+  if (wanted.isSteered || isInjected) return undefined
+  const number = String(app.port.containerPort)
+  const variable = app.container.env?.find(({ value }) => value === number)?.name ?? 'PORT'
+  return `add ${prefix}/port-variable: "${variable}" if this variable tells the app its port; or app-moved-to or app-socket, if you let the app listen elsewhere yourself; or steering: "redirect", if Pods may have NET_ADMIN here; or steering: "named-port", and correct what this then finds: ${CHECK_COMMAND}`
+}
+
+/** A redirected TCP probe finds the sidecar, which accepts connections whatever the app does. */
+function probeWarning({ container, port, originalName }: AppPort): string {
+  const probes = ['startupProbe', 'readinessProbe', 'livenessProbe'] as const
+  const blind = probes.filter((probe) => {
+    const tested = container[probe]?.tcpSocket?.port
+    return tested !== undefined && [port.containerPort, port.name, originalName].includes(tested)
+  })
+  if (blind.length === 0) return ''
+  return `${blind.join(' and ')} of ${container.name} would succeed without the app, since tcpSocket is redirected, too: use httpGet`
+}
+
+/** Says what is fenced, and what remains to be done. */
+function steeringWarning(pod: Pod, wanted: Wanted, app: AppPort, move: Move): string[] {
+  const { port, originalName, container } = app
+  const number = port.containerPort
+  // The kubelet gives the folder to the fsGroup, and so every socket in it.
+  const mode = typeof pod.spec.securityContext?.fsGroup === 'number' ? '0660' : '0666'
+  const remaining = {
+    'named-port': `port ${number} stays open on the Pod's own address: close it with a NetworkPolicy`,
+    redirect:
+      'connections from inside the Pod pass the fence, too, unless they come from user 65532',
+    'same-port':
+      wanted['app-socket'] === undefined
+        ? `the app listens on ${move.port} instead, which stays open unless a NetworkPolicy lets in only ${number}, or the app listens on 127.0.0.1`
+        : `the app must give its socket the mode ${mode}, or the sidecar cannot open it`,
+    none: `no traffic reaches the fence yet: use targetPort ${OWN_PORT_NAME} in the Service`,
+  }
+  const doors = findSideDoors(app).map(({ name }) => name ?? '')
+  return [
+    `port ${originalName || number} of ${container.name} is fenced`,
+    remaining[wanted.steering],
+    wanted.steering === 'redirect' ? probeWarning(app) : '',
+    doors.length === 0
+      ? ''
+      : `not fenced: ${doors.join(', ')}; close it if it leads to the same API`,
+  ]
+}

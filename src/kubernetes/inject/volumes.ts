@@ -1,0 +1,213 @@
+/** Chooses the volumes for the sidecar's marks and for its configuration. Pure. */
+import { deny, isDenied, type Denied } from './denial.ts'
+import { normalize } from 'node:path/posix'
+import { isDeepStrictEqual } from 'node:util'
+import { SUB_PATH } from '../../config/volume.ts'
+import { containersOf, liesIn, type Mount, type Pod, type Volume } from '../model/pod.ts'
+import type { Wanted } from './settings.ts'
+import {
+  CONFIG_VOLUME,
+  DATA,
+  DATA_VOLUME,
+  SECRET_FOLDER,
+  SECRET_VOLUME,
+  SIDECAR,
+  STORE_VOLUME,
+  VOLUME_ROOT,
+} from './sidecar.ts'
+
+export interface ChosenVolume {
+  readonly name: string
+  /** The volume itself, if the Pod does not have it yet. */
+  readonly added: readonly Volume[]
+  /** For the owner of the Pod; empty if there is nothing to say. */
+  readonly warning: string
+}
+
+/** Kinds of volumes that are lost with the Pod, or stay behind on its node. */
+const EPHEMERAL = ['emptyDir', 'ephemeral', 'hostPath', 'csi']
+
+const LASTING =
+  'set store-volume to a volume of the Pod that is a PersistentVolumeClaim, or store-claim to the name of a PersistentVolumeClaim to mount'
+const OR_LOSE = `${LASTING}; or accept with allow-ephemeral-store: "true" that the marks are lost with the Pod`
+
+const OR_SHARE = `${OR_LOSE}; several replicas need store: "postgres" or "etcd" instead`
+
+const LOST = 'the marks are lost with the Pod (allow-ephemeral-store)'
+const RIGHTS =
+  'the Pod has no securityContext.fsGroup: make sure that user 65532 may write to the store volume'
+
+export interface Storage {
+  /** The sidecar's mounts. */
+  readonly mounts: readonly Mount[]
+  /** The volumes that the Pod does not have yet. */
+  readonly added: readonly Volume[]
+  /** For the owner of the Pod; empty if there is nothing to say. */
+  readonly warning: string
+}
+
+/** `claimTemplates` are the volumes that the Pod's StatefulSet is going to add. */
+export function chooseStore(
+  pod: Pod,
+  wanted: Wanted,
+  claimTemplates: readonly string[],
+  assignsUsers: boolean,
+): Storage | Denied {
+  if (wanted.store !== 'sqlite') return chooseShared(pod, wanted)
+  const chosen = chooseVolume(pod, wanted, claimTemplates, assignsUsers)
+  if (isDenied(chosen)) return chosen
+  const { name, added, warning } = chosen
+  const names = sameClaim(pod, name)
+  const seeing = containersOf(pod).find(
+    ({ container }) =>
+      container.name !== SIDECAR &&
+      container.volumeMounts?.some((mount) => names.includes(mount.name) && seesMarks(mount)),
+  )
+  if (seeing !== undefined) {
+    return deny(
+      `container ${seeing.container.name} mounts the whole volume ${name}, and the marks would lie among its files`,
+      'give the marks a claim of their own, with store-claim or another claim template; or let that container mount a subPath of the volume. If an earlier sidecar has used this volume, a new claim needs its fence.db and fence.db-wal: copy both while the Pod is stopped',
+    )
+  }
+  const mounts = [
+    { name, mountPath: DATA, subPath: SUB_PATH },
+    { name, mountPath: VOLUME_ROOT },
+  ]
+  return { mounts, added, warning }
+}
+
+/** The volume itself, and others of the Pod that are the same claim. */
+function sameClaim({ spec }: Pod, name: string): string[] {
+  const claimOf = (volume: Volume | undefined) => volume?.persistentVolumeClaim?.claimName
+  const volumes = spec.volumes ?? []
+  const claim = claimOf(volumes.find((one) => one.name === name))
+  const same = volumes.filter((one) => claim !== undefined && claimOf(one) === claim)
+  return [name, ...same.map((one) => one.name)]
+}
+
+function seesMarks({ subPath, subPathExpr }: Mount): boolean {
+  const folder = normalize([subPath, subPathExpr].find(Boolean) ?? '.')
+  return ['.', './'].includes(folder) || liesIn(folder, SUB_PATH)
+}
+
+/** Replicas keep their marks elsewhere. The data folder holds the history, and the socket for commands. */
+function chooseShared(pod: Pod, wanted: Wanted): Storage | Denied {
+  const { 'store-secret': name, 'store-ca': authority } = wanted
+  const sources: Record<string, unknown>[] = [{ secret: { name } }]
+  if (authority !== undefined) {
+    // The key of the authority may lie beside it, and must not get into the sidecar.
+    const items = [{ key: 'ca.crt', path: 'ca.crt' }]
+    sources.push({ [authority.kind]: { name: authority.name, items } })
+  }
+  const ours: Volume[] = [
+    { name: DATA_VOLUME, emptyDir: { sizeLimit: '256Mi' } },
+    { name: SECRET_VOLUME, projected: { defaultMode: 0o644, sources } },
+  ]
+  const volumes = pod.spec.volumes ?? []
+  const added = ours.filter((volume) => !volumes.some((one) => isDeepStrictEqual(one, volume)))
+  const taken = added.find(({ name }) => volumes.some((one) => one.name === name))
+  if (taken !== undefined) return nameTaken(taken)
+  const mounts = [
+    { name: DATA_VOLUME, mountPath: DATA },
+    { name: SECRET_VOLUME, mountPath: SECRET_FOLDER, readOnly: true },
+  ]
+  return { mounts, added, warning: '' }
+}
+
+function chooseVolume(
+  pod: Pod,
+  wanted: Wanted,
+  claimTemplates: readonly string[],
+  assignsUsers: boolean,
+): ChosenVolume | Denied {
+  const volumes = pod.spec.volumes ?? []
+  const { 'store-volume': name, 'store-claim': claimName } = wanted
+  const losable = wanted['allow-ephemeral-store'] === 'true'
+  // The root folder of a new claim belongs to root, and fsGroup changes that. A cluster that assigns
+  // users sets it, too, and refuses any other.
+  const hasGroup = assignsUsers || typeof pod.spec.securityContext?.fsGroup === 'number'
+  const lasting = hasGroup ? '' : RIGHTS
+
+  if (name !== undefined) {
+    if (claimTemplates.includes(name)) return { name, added: [], warning: lasting }
+    const denied = checkVolume(name, volumes, losable)
+    if (denied !== undefined) return denied
+    const isClaim = volumes.some(
+      (one) => one.name === name && hasKind(one, 'persistentVolumeClaim'),
+    )
+    return { name, added: [], warning: isClaim ? lasting : LOST }
+  }
+  if (claimName !== undefined) {
+    const volume = volumes.find((one) => one.persistentVolumeClaim?.claimName === claimName)
+    if (volume?.persistentVolumeClaim?.readOnly === true) return readOnly(volume.name)
+    if (volume !== undefined) return { name: volume.name, added: [], warning: lasting }
+    return addVolume(volumes, { name: STORE_VOLUME, persistentVolumeClaim: { claimName } }, lasting)
+  }
+  if (!losable) return deny('sqlite needs a volume that outlives the Pod', OR_SHARE)
+  const volume = addEmptyDir(volumes, STORE_VOLUME)
+  return isDenied(volume) ? volume : { ...volume, warning: LOST }
+}
+
+/** An emptyDir of our own, which the Pod may have from an earlier injection. */
+export function addEmptyDir(volumes: readonly Volume[], name: string): ChosenVolume | Denied {
+  const isThere = volumes.some((one) => one.name === name && hasKind(one, 'emptyDir'))
+  if (isThere) return { name, added: [], warning: '' }
+  return addVolume(volumes, { name, emptyDir: {} }, '')
+}
+
+/** The volume of the configuration, if the Pod does not have it yet. */
+export function chooseConfig(pod: Pod, wanted: Wanted): { added: readonly Volume[] } | Denied {
+  if (wanted.config === undefined) return { added: [] }
+  const volumes = pod.spec.volumes ?? []
+  const isThere = volumes.some(
+    (volume) => volume.name === CONFIG_VOLUME && volume.configMap?.name === wanted.config,
+  )
+  if (isThere) return { added: [] }
+  return addVolume(volumes, { name: CONFIG_VOLUME, configMap: { name: wanted.config } }, '')
+}
+
+function checkVolume(
+  name: string,
+  volumes: readonly Volume[],
+  losable: boolean,
+): Denied | undefined {
+  const volume = volumes.find((one) => one.name === name)
+  if (volume === undefined) {
+    const names = volumes.map((one) => one.name).join(', ')
+    return deny(`store-volume: "${name}" is not a volume of the Pod`, `it has: ${names || 'none'}`)
+  }
+  if (hasKind(volume, 'persistentVolumeClaim')) {
+    return volume.persistentVolumeClaim?.readOnly === true ? readOnly(name) : undefined
+  }
+  if (EPHEMERAL.some((kind) => hasKind(volume, kind))) {
+    if (losable) return undefined
+    return deny(
+      `store-volume: "${name}" is lost with the Pod or its node, and the marks with it`,
+      OR_LOSE,
+    )
+  }
+  return deny(`store-volume: "${name}" is of a kind on which SQLite cannot keep marks`, LASTING)
+}
+
+function readOnly(name: string): Denied {
+  return deny(`volume ${name} is read-only`, 'remove readOnly from it, or choose another')
+}
+
+export function hasKind(volume: Volume, kind: string): boolean {
+  return volume[kind] !== undefined && volume[kind] !== null
+}
+
+function addVolume(
+  volumes: readonly Volume[],
+  volume: Volume,
+  warning: string,
+): ChosenVolume | Denied {
+  if (!volumes.some(({ name }) => name === volume.name)) {
+    return { name: volume.name, added: [volume], warning }
+  }
+  return nameTaken(volume)
+}
+
+function nameTaken({ name }: Volume): Denied {
+  return deny(`the Pod already has another volume named ${name}`, 'rename it')
+}

@@ -1,0 +1,193 @@
+/** Reads the Pod templates of workloads, and warns of what will not work. Pure. */
+import * as z from 'zod'
+import { decide, refusalOf, type Decision } from './patch.ts'
+import { Metadata, fits, mistakeIn, readPod, text, type Pod } from '../model/pod.ts'
+import { patternWarnings } from './patterns.ts'
+import { CHECK_COMMAND, type Injector } from './settings.ts'
+import { readFence, takesOverName } from './sidecar.ts'
+
+const ManifestSchema = z.looseObject({
+  kind: z.string(),
+  // Some charts write annotations without a value, which Kubernetes takes for an empty one.
+  metadata: Metadata.extend({
+    annotations: z.record(z.string(), text.nullable()).nullish(),
+  }).nullish(),
+})
+
+/** Any Kubernetes object. */
+export type Manifest = z.output<typeof ManifestSchema>
+
+export function readManifest(
+  value: unknown,
+): { readonly object: Manifest } | { readonly mistake: string } {
+  if (fits(ManifestSchema, value)) return { object: value }
+  return { mistake: `not a Kubernetes object: ${mistakeIn(ManifestSchema, value)}` }
+}
+
+/** The path from an object to its Pod or Pod template, for each kind that has one. */
+const TEMPLATE_PATHS: ReadonlyMap<string, readonly string[]> = new Map([
+  ['Pod', []],
+  ['DaemonSet', ['spec', 'template']],
+  ['Deployment', ['spec', 'template']],
+  ['Job', ['spec', 'template']],
+  ['ReplicaSet', ['spec', 'template']],
+  ['ReplicationController', ['spec', 'template']],
+  ['StatefulSet', ['spec', 'template']],
+  ['CronJob', ['spec', 'jobTemplate', 'spec', 'template']],
+])
+
+/** Where other kinds have it, such as Argo's Rollout and OpenShift's DeploymentConfig. */
+const USUAL_PATH = ['spec', 'template']
+
+/** The objects of a list; undefined if `object` is not a list. */
+export function itemsOf(object: Manifest): unknown[] | undefined {
+  return object.kind.endsWith('List') && Array.isArray(object.items) ? object.items : undefined
+}
+
+/** `Deployment orders/web`. */
+export function nameOf({ kind, metadata }: Manifest): string {
+  const name = metadata?.name ?? metadata?.generateName ?? '(no name)'
+  const namespace = metadata?.namespace
+  return `${kind} ${namespace === undefined || namespace === null ? name : `${namespace}/${name}`}`
+}
+
+export type Template =
+  | {
+      readonly kind: 'template'
+      /** From the object down to `pod`. */
+      readonly path: readonly string[]
+      readonly pod: Pod
+      /** The volumes that a StatefulSet adds to its Pods. */
+      readonly claimTemplates: readonly string[]
+    }
+  | { readonly kind: 'none' }
+  | { readonly kind: 'mistaken'; readonly mistake: string }
+
+export function readTemplate(object: Manifest): Template {
+  const known = TEMPLATE_PATHS.get(object.kind)
+  const path = known ?? USUAL_PATH
+  const value = path.reduce<unknown>(member, object)
+  if (value === undefined || value === null) return { kind: 'none' }
+  // Other kinds have templates of other things, too.
+  const hasContainers = Array.isArray(member(member(value, 'spec'), 'containers'))
+  if (known === undefined && !hasContainers) return { kind: 'none' }
+  const read = readPod(value)
+  if ('mistake' in read) return { kind: 'mistaken', mistake: read.mistake }
+  const claims = Claims.safeParse(object)
+  const claimTemplates = claims.success
+    ? (claims.data.spec.volumeClaimTemplates ?? []).map(({ metadata }) => metadata.name)
+    : []
+  return { kind: 'template', path, pod: read.pod, claimTemplates }
+}
+
+const Claims = z.object({
+  spec: z.object({
+    volumeClaimTemplates: z.array(z.object({ metadata: z.object({ name: z.string() }) })).nullish(),
+  }),
+})
+
+const Replicated = z.object({
+  spec: z.object({
+    replicas: z.int().nullish(),
+    strategy: z.object({ type: z.string().nullish() }).nullish(),
+  }),
+})
+
+/** What lets several replicas have one fence. */
+export const SHARED = 'a store that they share (store: "postgres" or "etcd")'
+
+export interface Warning {
+  readonly about:
+    'misplaced-annotation' | 'missing-label' | 'refused' | 'several-replicas' | 'rolling-update'
+  readonly message: string
+}
+
+/** Finds what somebody who applies a workload should know, without its Services and NetworkPolicies. */
+export function findWarnings(object: Manifest, injector: Injector): string[] {
+  const template = readTemplate(object)
+  if (template.kind !== 'template' || object.kind === 'Pod') return []
+  const decision = decide(template.pod, injector, template.claimTemplates)
+  const warnings = warningsOf(object, template.pod, decision, injector)
+  const messages = [
+    ...warnings.map(({ message }) => message),
+    ...patternWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
+  ]
+  if (decision.kind !== 'injected' || decision.unsteered !== undefined) return messages
+  const fence = readFence(decision.pod)
+  if (fence === undefined || !takesOverName(fence)) return messages
+  const [now, before] = [fence.entryPort, fence.appPort ?? 0]
+  return [
+    ...messages,
+    `clients come in at port ${now} now: a NetworkPolicy that lets in only ${before} cuts them off, and a Service with targetPort: ${before} leads past the fence; ${CHECK_COMMAND} finds both, and the annotation port-variable avoids them`,
+  ]
+}
+
+/** What the owner of a workload should know before its Pods are created. */
+export function warningsOf(
+  object: Manifest,
+  pod: Pod,
+  decision: Decision,
+  injector: Injector,
+): Warning[] {
+  const { prefix } = injector
+  if (object.kind === 'Pod') return []
+  const found: Warning[] = []
+  const onTemplate = pod.metadata?.annotations?.[`${prefix}/inject`]
+  const onObject = object.metadata?.annotations?.[`${prefix}/inject`]
+  if (onObject !== undefined && onTemplate === undefined) {
+    found.push({
+      about: 'misplaced-annotation',
+      message: `not fenced: ${prefix}/inject is on the ${object.kind}; it belongs on the Pod template, in spec.template.metadata.annotations`,
+    })
+  }
+  if (decision.kind === 'ignored') return found
+  if (lacksLabel(pod, injector)) {
+    found.push({
+      about: 'missing-label',
+      message: `its Pods start unfenced on a server before 1.28, which calls the injector for labelled Pods only: add ${prefix}/inject: "true" to spec.template.metadata.labels`,
+    })
+  }
+  const refusal = refusalOf(decision)
+  if (refusal !== undefined) {
+    found.push({ about: 'refused', message: `its Pods will be refused: ${refusal.reason}` })
+  }
+  if (decision.kind === 'denied') return found
+
+  const replicated = Replicated.safeParse(object)
+  if (!replicated.success) return found
+  const { replicas, strategy } = replicated.data.spec
+  const isDaemon = object.kind === 'DaemonSet'
+  const fence = readFence(decision.pod)
+  if (fence?.sharedStore === undefined && ((replicas ?? 1) > 1 || isDaemon)) {
+    const pods = isDaemon ? 'the Pods of a DaemonSet' : `${replicas ?? 1} replicas`
+    const one = isDaemon ? 'a Deployment with replicas: 1' : 'replicas: 1'
+    found.push({
+      about: 'several-replicas',
+      message: `${pods} do not share a fence: each has its own sqlite store and knows only its own marks; use ${one}, or ${SHARED}`,
+    })
+  }
+  const rolls = object.kind === 'Deployment' && (strategy?.type ?? 'RollingUpdate') !== 'Recreate'
+  if (rolls && fence?.storeVolume?.persistentVolumeClaim) {
+    found.push({
+      about: 'rolling-update',
+      message:
+        'RollingUpdate starts the new Pod while the old one still uses the store claim: the new one waits for the volume (ReadWriteOnce) or finds the store locked; use strategy.type: Recreate',
+    })
+  }
+  return found
+}
+
+/** Whether the server calls webhooks by label only, and the Pod does not have the label. */
+function lacksLabel(pod: Pod, { prefix, kubernetesMinor }: Injector): boolean {
+  if (kubernetesMinor === undefined || kubernetesMinor >= 28) return false
+  return pod.metadata?.labels?.[`${prefix}/inject`] !== 'true' && readFence(pod) === undefined
+}
+
+function member(value: unknown, key: string): unknown {
+  return isMapping(value) ? value[key] : undefined
+}
+
+/** Whether the value is an object, and not a list. */
+export function isMapping(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}

@@ -1,0 +1,382 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import {
+  REFUSALS,
+  UNKNOWN_ONCE,
+  fail,
+  refuse,
+  type AnswerDetails,
+  type Problem,
+  type Refusal,
+  type Result,
+} from '../http/problems.ts'
+import type { Ending } from './upstream/exchange.ts'
+import type { Upload } from './upstream/upload.ts'
+import type { Decision } from '../fence/fence.ts'
+import type { History } from '../telemetry/history/history.ts'
+import type { Known, Sender, Turn, Write } from '../fence/barrier.ts'
+import type { Log } from '../base/log.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { Clients } from '../http/client.ts'
+import { readablePath } from '../http/target.ts'
+import type { Flaw } from '../fence/seal.ts'
+import { SettleWarnings } from './settle-warnings.ts'
+import { formatToken, type Token } from '../base/token.ts'
+import type { Tracing } from '../telemetry/tracing.ts'
+
+/** A request, as far as its answer and its line in the log need it. */
+export interface Answerable {
+  readonly req: IncomingMessage
+  readonly res: ServerResponse
+  readonly id: string
+  /** The body, if it is sent in parts. */
+  readonly upload: Upload | undefined
+}
+
+/** Values of the label `result` of `fencing_requests_total`. */
+type Counted =
+  | Result
+  /** Forwarded without the fence, as reads are. */
+  | 'read'
+  /** For the lease service. */
+  | 'lease'
+  /** The client left before there was an answer. */
+  | 'left'
+  /** Refused before the fence, such as a malformed request. */
+  | 'refused'
+  /** Answered by the proxy itself, such as `OPTIONS *`. */
+  | 'answered'
+
+export interface ReportParts {
+  readonly metrics: Metrics
+  readonly log: Log
+  readonly refusals: RefusalLog
+  readonly history: History
+  readonly clients: Clients
+  readonly tracing: Tracing | undefined
+}
+
+/**
+ * Tells the client, the log, the metrics and the history what became of a request. The decisions are made
+ * in `proxy.ts`.
+ */
+export class Report {
+  readonly settle: SettleWarnings
+  readonly #metrics: Metrics
+  readonly #log: Log
+  readonly #refusals: RefusalLog
+  readonly #history: History
+  readonly #clients: Clients
+  readonly #tracing: Tracing | undefined
+
+  constructor({ metrics, log, refusals, history, clients, tracing }: ReportParts) {
+    this.settle = new SettleWarnings({ metrics, log, history })
+    this.#metrics = metrics
+    this.#log = log
+    this.#refusals = refusals
+    this.#history = history
+    this.#clients = clients
+    this.#tracing = tracing
+  }
+
+  /** Who has sent a request, for people to read later. Takes time, as `Clients.of`. */
+  senderOf({ req, id }: Answerable): Sender {
+    const { method = '', url = '' } = req
+    return { requestId: id, method, path: readablePath(url), ...this.#clients.of(req) }
+  }
+
+  count(req: IncomingMessage, known: Known, result: Counted): void {
+    this.#metrics.of(known.route).count(result)
+    this.#tracing?.tell(req, known, result)
+  }
+
+  /**
+   * Refuses a request before the fence. The path is not logged, because it may hold the key of a
+   * lease.
+   */
+  turnAway(
+    req: IncomingMessage,
+    res: ServerResponse,
+    problem: Problem,
+    details: AnswerDetails,
+  ): void {
+    this.count(req, UNROUTED, 'refused')
+    this.#refusals.warn(
+      {
+        event: 'request_refused',
+        result: problem,
+        reason: details.detail,
+        method: req.method,
+        requestId: details.requestId,
+      },
+      'a request was refused before it reached the fence',
+      () => this.#clients.of(req),
+    )
+    fail(req, res, problem, details)
+  }
+
+  /** Refuses a write. `event` names the line in the log if the cause has a name of its own. */
+  refuse(
+    request: Answerable,
+    refusal: Refusal,
+    known: Known,
+    {
+      detail = refusal === 'unknown' && known.once === true ? UNKNOWN_ONCE : undefined,
+      status,
+      event = 'write_refused',
+    }: {
+      detail?: string
+      status?: number
+      event?: 'write_refused' | 'barrier_timeout'
+    } = {},
+  ): void {
+    const { req, res, upload, id } = request
+    const { route, scope, token } = known
+    this.count(req, known, refusal)
+    if (!NOTED_BEFORE.has(refusal)) {
+      const happened = { event, route, scope, token, result: refusal }
+      this.#history.note(happened, () => this.senderOf(request))
+    }
+    if (!LOGGED_BEFORE.has(refusal)) {
+      this.#refusals.warn(
+        {
+          event,
+          result: refusal,
+          route,
+          scope,
+          token: token === undefined ? undefined : formatToken(token),
+          reason: detail,
+          ...asked(request),
+        },
+        REFUSALS[refusal].title,
+        () => this.#clients.of(req),
+      )
+    }
+    // Drops what was read ahead of the body. `refuse` deals with the rest.
+    upload?.destroy()
+    refuse(req, res, refusal, { requestId: id, scope, token, detail, status })
+  }
+
+  /** The client has left and gets no answer. If it only ended its side, it would stay connected. */
+  letGo({ req, upload }: Answerable, known: Known): void {
+    this.count(req, known, 'left')
+    upload?.destroy()
+    req.socket.destroy()
+  }
+
+  /** Logs a token that is not the scope's: an old owner's, or an invented one. */
+  badToken(
+    request: Answerable,
+    mode: 'enforce' | 'observe',
+    write: Write,
+    {
+      verdict,
+      highest,
+      detail,
+    }: { verdict: 'stale' | 'unissued'; highest: Token | undefined; detail?: string },
+  ): void {
+    const { route, scope, token } = write
+    if (verdict === 'stale') this.#metrics.staleWrites.inc({ route, mode })
+    const result = mode === 'observe' ? 'observed' : undefined
+    this.#history.note(
+      { event: `${verdict}_write`, route, scope, token, mark: highest, result },
+      write.sender,
+    )
+    this.#refusals.warn(
+      {
+        event: `${verdict}_write`,
+        mode,
+        ...logged(write),
+        highest: highest === undefined ? undefined : formatToken(highest),
+        reason: detail,
+        ...asked(request),
+      },
+      mode === 'observe'
+        ? `a write with ${WITH_ARTICLE[verdict]} token was forwarded: this route only observes`
+        : `a write with ${WITH_ARTICLE[verdict]} token was refused`,
+      () => this.#clients.of(request.req),
+    )
+  }
+
+  /** Answers a write that the fence did not admit. */
+  notAdmitted(
+    request: Answerable,
+    write: Write,
+    decision: Exclude<Decision, { verdict: 'admitted' }> | Flaw,
+  ): void {
+    const { verdict } = decision
+    if (verdict === 'left') {
+      this.letGo(request, write)
+      return
+    }
+    if (verdict === 'stale' || verdict === 'unissued') {
+      this.badToken(request, 'enforce', write, decision)
+    }
+    this.refuse(request, verdict, write, 'detail' in decision ? { detail: decision.detail } : {})
+  }
+
+  /** Answers a write that was admitted and then not let through by the barrier. */
+  notLetThrough(request: Answerable, write: Write, turn: Exclude<Turn, 'go'>): void {
+    switch (turn) {
+      case 'stale':
+        this.badToken(request, 'enforce', write, { verdict: turn, highest: write.overtakenBy })
+        this.refuse(request, turn, write)
+        return
+      case 'busy':
+        this.refuse(request, turn, write, { event: 'barrier_timeout' })
+        return
+      case 'unavailable':
+        this.refuse(request, turn, write)
+        return
+      case 'left':
+        this.letGo(request, write)
+        return
+      default:
+        turn satisfies never
+    }
+  }
+
+  /** Measures an exchange with the backend that is over. It `began` by `performance.now()`. */
+  exchanged({ req, id }: Answerable, route: string, began: number, ending: Ending): void {
+    if (ending.kind === 'unsent' && ending.why === 'unreachable') {
+      this.#refusals.warn(
+        { event: 'backend_unreachable', route, requestId: id, err: ending.cause },
+        'no connection to the backend',
+        () => this.#clients.of(req),
+      )
+    }
+    const code = ending.kind === 'answered' ? ending.status.toString() : ending.why
+    this.#metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
+  }
+
+  /** Reports a read that is over, and answers it if the backend did not. */
+  readEnded(request: Answerable, route: string, ending: Ending): void {
+    const { req, res, id } = request
+    this.count(req, { route }, 'read')
+    if (ending.kind === 'answered') return
+    if (ending.why === 'left') req.socket.destroy()
+    else if (ending.why === 'busy' && ending.detail !== undefined) {
+      fail(req, res, 'read-busy', { requestId: id, detail: ending.detail })
+    } else fail(req, res, READ_PROBLEMS[ending.why], { requestId: id })
+  }
+
+  /** Reports a write of the owner that the backend has answered. */
+  accepted(req: IncomingMessage, write: Write): void {
+    const { route, scope, token, sender } = write
+    this.count(req, write, 'accepted')
+    this.#history.note({ event: 'write', route, scope, token }, sender)
+  }
+
+  /** Reports an admitted write that is over, and answers it if the backend did not. */
+  writeEnded(request: Answerable, write: Write, ending: Ending): void {
+    if (ending.kind === 'answered') {
+      this.accepted(request.req, write)
+      return
+    }
+    const { route, scope, token, sender } = write
+    if (ending.kind === 'unknown') {
+      this.#history.note(
+        { event: 'outcome_unknown', route, scope, token, result: ending.why },
+        sender,
+      )
+      this.#metrics.unknownOutcomes.inc({ route, reason: ending.why })
+      this.#log.warn(
+        {
+          event: 'outcome_unknown',
+          ...logged(write),
+          reason: ending.why,
+          requestId: request.id,
+          ...this.#clients.of(request.req),
+          err: ending.cause,
+        },
+        'it is unknown whether the backend applied this write; newer owners wait until it has settled',
+      )
+    }
+    if (ending.why === 'overtaken') {
+      const mark = write.overtakenBy
+      this.#history.note({ event: 'superseded', route, scope, token, mark }, sender)
+      this.#log.info(
+        {
+          event: 'superseded',
+          ...logged(write),
+          highest: write.overtakenBy === undefined ? undefined : formatToken(write.overtakenBy),
+          requestId: request.id,
+          ...this.#clients.of(request.req),
+        },
+        'a newer owner took over before this write was sent whole',
+      )
+    }
+    this.answerEnding(request, ending, write)
+  }
+
+  /** Answers a write that the backend did not answer. */
+  answerEnding(
+    request: Answerable,
+    ending: Exclude<Ending, { kind: 'answered' }>,
+    known: Known,
+  ): void {
+    switch (ending.why) {
+      case 'left':
+        this.letGo(request, known)
+        return
+      case 'overtaken':
+        this.refuse(request, 'superseded', known)
+        return
+      case 'unreachable':
+        this.refuse(request, 'unreachable', known)
+        return
+      case 'busy':
+        this.refuse(request, 'busy', known, { detail: ending.detail ?? NO_CONNECTION })
+        return
+      case 'stopping':
+      case 'unavailable':
+        this.refuse(request, ending.kind === 'unsent' ? 'unavailable' : 'unknown', known)
+        return
+      case 'reset':
+        this.refuse(request, 'unknown', known)
+        return
+      case 'timeout':
+        this.refuse(request, 'unknown', known, { status: 504 })
+        return
+      case 'client-timeout':
+        if (ending.kind === 'unsent') this.refuse(request, 'incomplete', known)
+        else this.refuse(request, 'unknown', known, { status: 408 })
+        return
+      default:
+        ending satisfies never
+    }
+  }
+}
+
+/** For what is answered before the fence. */
+export const UNROUTED: Known = { route: 'none' }
+
+/** Refusals that have an entry of their own in the history, which says more. */
+const NOTED_BEFORE: ReadonlySet<Refusal> = new Set(['stale', 'unissued', 'superseded', 'unknown'])
+
+/** Refusals that have a log line of their own. */
+const LOGGED_BEFORE: ReadonlySet<Refusal> = new Set([...NOTED_BEFORE, 'unreachable'])
+
+const WITH_ARTICLE = { stale: 'a stale', unissued: 'an unissued' } as const
+
+const NO_CONNECTION = 'No connection to the backend was free in time. Nothing was sent. Try again.'
+
+const READ_PROBLEMS = {
+  unreachable: 'read-unreachable',
+  busy: 'read-busy',
+  overtaken: 'read-failed',
+  reset: 'read-failed',
+  timeout: 'read-timeout',
+  'client-timeout': 'client-timeout',
+  stopping: 'stopping',
+  unavailable: 'read-failed',
+} as const
+
+/** What was asked for, for the log. */
+function asked({ req, id }: Answerable) {
+  return { method: req.method, path: readablePath(req.url ?? ''), requestId: id }
+}
+
+function logged({ route, scope, token }: Write): { route: string; scope: string; token: string } {
+  return { route, scope, token: formatToken(token) }
+}

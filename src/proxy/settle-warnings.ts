@@ -1,0 +1,69 @@
+import type { Ending } from './upstream/exchange.ts'
+import { formatDuration } from '../base/duration.ts'
+import type { SettleRule } from '../config/settle.ts'
+import type { History } from '../telemetry/history/history.ts'
+import type { Log } from '../base/log.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+
+/** A route's slow writes are logged once in this time, unless one takes twice as long. */
+const REPEAT_MS = 60_000
+
+interface Telemetry {
+  readonly metrics: Metrics
+  readonly log: Log
+  readonly history: History
+}
+
+/**
+ * Tells the operator that `settle` does not fit the upstream. Ordinary writes show this long before
+ * a crash or a store outage lets an older write land late.
+ */
+export class SettleWarnings {
+  readonly #telemetry: Telemetry
+  readonly #routesWith202 = new Set<string>()
+  /** The last slow write that was logged, by route. */
+  readonly #logged = new Map<string, { readonly at: number; readonly durationMs: number }>()
+
+  constructor(telemetry: Telemetry) {
+    this.#telemetry = telemetry
+  }
+
+  /** `durationMs` is the time from the last bytes of the request to the end of the exchange. */
+  observe(route: string, rule: SettleRule, ending: Ending, durationMs: number): void {
+    if (!rule.isConfigured) {
+      if (ending.kind === 'answered' && ending.status === 202) this.#warnOf202(route, rule)
+    } else if (durationMs > rule.afterEndMs && waitedForUpstream(ending)) {
+      this.#warnOfSlowWrite(route, rule.afterEndMs, Math.ceil(durationMs))
+    }
+  }
+
+  #warnOf202(route: string, { statuses, afterEndMs }: SettleRule): void {
+    if (!statuses.includes(202) || this.#routesWith202.has(route)) return
+    this.#routesWith202.add(route)
+    this.#telemetry.log.warn(
+      { event: 'settle_not_configured', route, settleMs: afterEndMs },
+      `the API responded 202 and may still be working, but newer owners wait only ${formatDuration(afterEndMs)}; set settle to the longest time that its queue needs, or remove 202 from settleAfter if the response is final`,
+    )
+  }
+
+  #warnOfSlowWrite(route: string, settleMs: number, durationMs: number): void {
+    const { metrics, log, history } = this.#telemetry
+    metrics.settleExceeded.inc({ route })
+    const at = performance.now()
+    const last = this.#logged.get(route)
+    if (last !== undefined && at - last.at < REPEAT_MS && durationMs < 2 * last.durationMs) return
+    this.#logged.set(route, { at, durationMs })
+    const result = `took ${formatDuration(durationMs)}, but settle is ${formatDuration(settleMs)}`
+    history.note({ event: 'settle_too_short', route, result })
+    log.warn(
+      { event: 'settle_too_short', route, durationMs, settleMs },
+      `a write ${result}: after a crash or a store outage, such a write can land after a newer owner's; set settle above the longest write, including its time in the API's queue`,
+    )
+  }
+}
+
+/** In other endings, the time may have been spent waiting for the client's body. */
+function waitedForUpstream(ending: Ending): boolean {
+  if (ending.kind !== 'unknown') return ending.kind === 'answered'
+  return ending.why === 'timeout' || ending.why === 'unavailable'
+}

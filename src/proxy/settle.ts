@@ -1,0 +1,18 @@
+/** Decides whether the upstream may still be working on a write whose exchange is over. Pure. */
+import type { Ending } from './upstream/exchange.ts'
+import type { SettleRule } from '../config/settle.ts'
+
+/**
+ * How long from now newer owners have to wait; 0 if the write has ended.
+ *
+ * @param sinceSentMs the time since the last bytes of the request were sent
+ */
+export function settleMsAfter(ending: Ending, rule: SettleRule, sinceSentMs: number): number {
+  if (ending.kind === 'unsent') return 0
+  if (ending.kind === 'answered' && ending.early !== true) {
+    if (!rule.statuses.includes(ending.status)) return 0
+    // The upstream has queued the work. `responseTimeout` says nothing about that queue.
+    if (ending.status < 400) return rule.afterEndMs
+  }
+  return Math.max(rule.afterEndMs, rule.afterSendMs - sinceSentMs)
+}

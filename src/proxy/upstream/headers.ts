@@ -1,0 +1,82 @@
+import type { IncomingMessage } from 'node:http'
+import { encodeScope } from '../../http/problems.ts'
+import { isTls } from '../../http/net/drop.ts'
+import { peerAddress } from '../../http/client.ts'
+import { endToEnd, type Fields } from '../../http/headers.ts'
+import { hostOf } from '../../http/framing.ts'
+import { formatToken, type Token } from '../../base/token.ts'
+
+/** What the proxy tells the backend about a request. */
+export interface Mediated {
+  readonly requestId: string
+  /** The name of the token field, as configured. */
+  readonly tokenHeader: string
+  readonly token: Token | undefined
+  /** Tokens have seals, which the backend must not see: it could show them to others. */
+  readonly hasSeals: boolean
+  /**
+   * Undefined for reads, and for writes that no route covers. They keep their token field, unless tokens
+   * have seals.
+   */
+  readonly scope: string | undefined
+}
+
+/**
+ * The header fields for the backend, names and values in turn: the client's, in their order,
+ * without those that end at this hop, and then the proxy's own. The backend gets the token and the
+ * scope that the proxy decided on, and nothing else that the client claims about them.
+ */
+export function backendFields(
+  req: IncomingMessage,
+  fields: Fields,
+  { requestId, tokenHeader, token, hasSeals, scope }: Mediated,
+): string[] {
+  const tokenName = tokenHeader.toLowerCase()
+  const isReplaced = scope !== undefined || hasSeals
+  const kept = endToEnd(fields.raw, fields.names, (name) =>
+    name === tokenName ? isReplaced : REPLACED.has(name) || claimsFencing(name),
+  )
+  const host = hostOf(req.url ?? '', fields)
+  if (host !== undefined) kept.push('Host', host)
+  kept.push('X-Request-Id', requestId)
+  kept.push('Via', appended(fields.all('via'), `${req.httpVersion} fencing-proxy`))
+  const remote = peerAddress(req.socket)
+  kept.push('X-Forwarded-For', appended(fields.all('x-forwarded-for'), remote))
+  // Only the first proxy knows these. If there was one before this, its fields are kept.
+  if (!fields.has('x-forwarded-proto')) {
+    kept.push('X-Forwarded-Proto', isTls(req.socket) ? 'https' : 'http')
+  }
+  if (!fields.has('x-forwarded-host') && host !== undefined) kept.push('X-Forwarded-Host', host)
+  const [forwards] = fields.all('max-forwards')
+  if (forwards !== undefined) kept.push('Max-Forwards', countedDown(req.method, forwards))
+  if (token !== undefined) kept.push(tokenHeader, formatToken(token))
+  if (scope !== undefined) kept.push('Fencing-Scope', encodeScope(scope))
+  return kept
+}
+
+const REPLACED = new Set([
+  'content-length',
+  'expect',
+  'host',
+  'max-forwards',
+  'via',
+  'x-forwarded-for',
+  'x-request-id',
+])
+
+/**
+ * Includes spellings that CGI and WSGI backends cannot tell apart: Fencing_Scope, fencing.scope.
+ */
+function claimsFencing(name: string): boolean {
+  return name.startsWith('fencing') && /^fencing[^a-z0-9]/.test(name)
+}
+
+function appended(values: readonly string[], value: string): string {
+  return values.length === 0 ? value : [...values, value].join(', ')
+}
+
+/** Only OPTIONS and TRACE count the hops (RFC 9110, 7.6.2). */
+function countedDown(method: string | undefined, forwards: string): string {
+  const counts = method === 'OPTIONS' || method === 'TRACE'
+  return counts && /^[1-9][0-9]{0,8}$/.test(forwards) ? (Number(forwards) - 1).toString() : forwards
+}

@@ -1,0 +1,182 @@
+import type { Socket } from 'node:net'
+import { hasConnectionCredentials } from '../authentication.ts'
+import { connectorTo, type Connect } from '../connect.ts'
+import { Connection, type Pool, type Taker } from './connection.ts'
+import type { Ending, ForwardSettings, Outgoing } from '../exchange.ts'
+
+/**
+ * NTLM and Negotiate authenticate a connection: every later request on it runs as that user. So once a
+ * client connection has sent such credentials, it is pinned to an upstream connection of its own. That
+ * one carries its reads, writes and upgrades, and never those of another client.
+ */
+
+/** A pin lasts as long as its client likes, so a request does not wait for one. */
+export const TOO_MANY_PINS: Ending = {
+  kind: 'unsent',
+  why: 'busy',
+  detail:
+    'Too many client connections use NTLM or Negotiate (upstream.maxPinnedConnections). Nothing was sent. Try again.',
+}
+
+export interface PinningSettings extends ForwardSettings {
+  /** Shared by the forwarders and tunnels of a proxy. Without it, each has pins of its own. */
+  readonly pins?: Pins
+}
+
+/** The pins of all client connections. They outlive a reload. */
+export class Pins {
+  readonly #pins = new Map<Socket, Pin>()
+  readonly #upstreams = new WeakMap<ForwardSettings, Upstream>()
+
+  /**
+   * The pin that has to carry a request, whose client connection must be open. Undefined if it needs
+   * none, and `full` if it needs a new one beyond the limit.
+   */
+  of({ req, fields }: Outgoing, settings: ForwardSettings): Pin | 'full' | undefined {
+    const { socket } = req
+    const known = this.#pins.get(socket)
+    if (known !== undefined) {
+      known.upstream = this.#upstreamOf(settings)
+      return known
+    }
+    if (!hasConnectionCredentials(fields)) return undefined
+    if (this.#pins.size >= settings.maxPinnedConnections) return 'full'
+    const pin = new Pin(socket, this.#upstreamOf(settings), () => this.#pins.delete(socket))
+    this.#pins.set(socket, pin)
+    return pin
+  }
+
+  #upstreamOf(settings: ForwardSettings): Upstream {
+    const known = this.#upstreams.get(settings)
+    if (known !== undefined) return known
+    const { url, socketPath, tls } = settings
+    const upstream = {
+      identity: JSON.stringify([url, socketPath, tls?.ca, tls?.serverName]),
+      settings: { ...settings, keepAliveMs: Infinity },
+      // Without shared memory, because a tunnel may take the socket.
+      connect: connectorTo(settings),
+    }
+    this.#upstreams.set(settings, upstream)
+    return upstream
+  }
+}
+
+interface Upstream {
+  /** Changes if a reload names another server. */
+  readonly identity: string
+  readonly settings: ForwardSettings
+  readonly connect: Connect
+}
+
+/**
+ * The upstream connection of one client connection. If it is lost, the next request opens another, and
+ * the upstream challenges the client again.
+ */
+export class Pin implements Pool {
+  readonly isPinned = true
+  /** As configured for the newest request. */
+  upstream: Upstream
+  /** How many WebSocket handshakes have got a 401. */
+  challengedUpgrades = 0
+  readonly #client: Socket
+  readonly #onEnd: () => void
+  #held: { readonly connection: Connection; readonly identity: string; isBusy: boolean } | undefined
+  #stopOpening: (() => void) | undefined
+  /** Only one can wait, because the requests of a client connection are handled in turn. */
+  #waiting: Taker | undefined
+
+  constructor(client: Socket, upstream: Upstream, onEnd: () => void) {
+    this.#client = client
+    this.upstream = upstream
+    this.#onEnd = onEnd
+    client.once('close', () => this.#serveSoon())
+  }
+
+  get isOpening(): boolean {
+    return this.#stopOpening !== undefined
+  }
+
+  request(taker: Taker): void {
+    this.#waiting = taker
+    this.#serveSoon()
+  }
+
+  cancel(taker: Taker): void {
+    if (this.#waiting !== taker) return
+    this.#waiting = undefined
+    this.#stopOpening?.()
+    this.#stopOpening = undefined
+    this.#serveSoon()
+  }
+
+  giveBack(): void {
+    if (this.#held !== undefined) this.#held.isBusy = false
+    this.#serveSoon()
+  }
+
+  lose(connection: Connection): void {
+    if (this.#held?.connection === connection) this.#held = undefined
+    this.#serveSoon()
+  }
+
+  /** Gives up the socket of an idle connection, for an upgrade. */
+  detach(): Socket | undefined {
+    this.#closeIfUnusable()
+    return this.#held?.isBusy === false ? this.#held.connection.detach() : undefined
+  }
+
+  /** Takes an idle socket that no other client has used. */
+  attach(socket: Socket): void {
+    if (this.#held !== undefined || socket.destroyed) {
+      socket.destroy()
+      return
+    }
+    const { settings, identity } = this.upstream
+    this.#held = { connection: new Connection(socket, settings, this), identity, isBusy: false }
+    this.#serveSoon()
+  }
+
+  /** First lets the event loop notice if the upstream has closed the connection. */
+  #serveSoon(): void {
+    setImmediate(this.#serve)
+  }
+
+  readonly #serve = (): void => {
+    this.#closeIfUnusable()
+    const held = this.#held
+    const taker = this.#waiting
+    if (this.#client.destroyed) {
+      // A write goes on without its client, and keeps the pin until it has ended.
+      if (held === undefined) this.#onEnd()
+      return
+    }
+    if (taker === undefined) return
+    if (held?.isBusy === false) {
+      this.#waiting = undefined
+      held.isBusy = taker.take(held.connection)
+      return
+    }
+    taker.wait()
+    if (held === undefined && !this.isOpening) this.#open(taker)
+  }
+
+  #open(taker: Taker): void {
+    this.#stopOpening = this.upstream.connect((error, socket) => {
+      this.#stopOpening = undefined
+      if (error === null) this.attach(socket)
+      else {
+        this.#waiting = undefined
+        taker.fail(error)
+      }
+    })
+  }
+
+  #closeIfUnusable(): void {
+    if (this.#held?.isBusy !== false) return
+    const { connection, identity } = this.#held
+    const isWanted = !this.#client.destroyed && identity === this.upstream.identity
+    if (isWanted && connection.isUsable(performance.now())) return
+    this.#held = undefined
+    connection.close()
+  }
+}

@@ -1,0 +1,116 @@
+import type { Connect } from '../connect.ts'
+import { Connection, type Pool, type Taker } from './connection.ts'
+import type { ForwardSettings } from '../exchange.ts'
+
+/**
+ * Connections to the backend, up to a limit. When all are in use, exchanges queue in the order of
+ * their arrival.
+ */
+export class Connections implements Pool {
+  readonly isPinned = false
+  readonly #settings: ForwardSettings
+  readonly #connect: Connect
+  readonly #limit: number
+  readonly #open = new Set<Connection>()
+  /** For each connection that is opening, what breaks that off. */
+  readonly #opening = new Set<() => void>()
+  /**
+   * A stack: the connection used last is taken first, so that the others can become idle and close.
+   */
+  readonly #free: Connection[] = []
+  readonly #queue: Taker[] = []
+  #serving: NodeJS.Immediate | undefined
+  #closingIdle: NodeJS.Timeout | undefined
+
+  constructor(settings: ForwardSettings, connect: Connect, limit: number) {
+    this.#settings = settings
+    this.#connect = connect
+    this.#limit = limit
+  }
+
+  get isOpening(): boolean {
+    return this.#opening.size > 0
+  }
+
+  request(taker: Taker): void {
+    this.#queue.push(taker)
+    this.#serveSoon()
+  }
+
+  cancel(taker: Taker): void {
+    const at = this.#queue.indexOf(taker)
+    if (at !== -1) this.#queue.splice(at, 1)
+  }
+
+  close(): void {
+    clearImmediate(this.#serving)
+    clearTimeout(this.#closingIdle)
+    for (const stop of this.#opening) stop()
+    for (const connection of this.#open) connection.close()
+  }
+
+  giveBack(connection: Connection): void {
+    this.#free.push(connection)
+    this.#closingIdle ??= setTimeout(this.#closeIdle, this.#settings.keepAliveMs).unref()
+    this.#serveSoon()
+  }
+
+  lose(connection: Connection): void {
+    this.#open.delete(connection)
+    const at = this.#free.indexOf(connection)
+    if (at !== -1) this.#free.splice(at, 1)
+    this.#serveSoon()
+  }
+
+  /**
+   * First lets the event loop read everything that has arrived. The backend may have closed a connection
+   * that still looks free, above all if this process was paused. A write that is sent there is lost, and
+   * nobody can tell whether it is.
+   */
+  #serveSoon(): void {
+    if (this.#queue.length > 0) this.#serving ??= setImmediate(this.#serve)
+  }
+
+  readonly #serve = (): void => {
+    this.#serving = undefined
+    const now = performance.now()
+    while (this.#queue.length > 0) {
+      const connection = this.#free.pop()
+      if (connection === undefined) break
+      if (!connection.isUsable(now)) connection.close()
+      else if (this.#queue.shift()?.take(connection) === false) this.#free.push(connection)
+    }
+    for (const taker of this.#queue) taker.wait()
+    while (
+      this.#queue.length > this.#opening.size &&
+      this.#opening.size + this.#open.size < this.#limit
+    ) {
+      this.#openOne()
+    }
+  }
+
+  #openOne(): void {
+    const stop = this.#connect((error, socket) => {
+      this.#opening.delete(stop)
+      if (error === null) {
+        const connection = new Connection(socket, this.#settings, this)
+        this.#open.add(connection)
+        this.giveBack(connection)
+        return
+      }
+      // If fewer wait than connections are opening, all of them can still get one.
+      if (this.#queue.length > this.#opening.size) this.#queue.shift()?.fail(error)
+      this.#serveSoon()
+    })
+    this.#opening.add(stop)
+  }
+
+  readonly #closeIdle = (): void => {
+    this.#closingIdle = undefined
+    const now = performance.now()
+    for (const connection of this.#free) if (!connection.isUsable(now)) connection.close()
+    if (this.#free.length > 0) {
+      this.#closingIdle = setTimeout(this.#closeIdle, this.#settings.keepAliveMs).unref()
+    }
+  }
+}

@@ -1,0 +1,307 @@
+import {
+  Agent,
+  type ClientRequest,
+  type IncomingMessage,
+  type OutgoingHttpHeaders,
+} from 'node:http'
+import type { Socket } from 'node:net'
+import { endToEnd, namesOf } from '../../../http/headers.ts'
+import { connectorTo, type Connect } from '../connect.ts'
+import { drop } from '../../../http/net/drop.ts'
+import {
+  asError,
+  type Ending,
+  type Exchange,
+  type Forwarder,
+  type ForwardSettings,
+  type Outgoing,
+} from '../exchange.ts'
+import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
+import { isOurs } from '../response.ts'
+import { turnedAway } from '../unreachable.ts'
+import { createUpgrader } from './upgrade.ts'
+
+/**
+ * Carries upgraded connections (WebSocket), by means of http-proxy. A whole tunnel is one exchange.
+ * It is a write until the backend's side of the connection is closed.
+ */
+export function createTunnel(settings: PinningSettings): Forwarder {
+  const { pins = new Pins() } = settings
+  const connect = connectorTo(settings)
+  const open = new Map<IncomingMessage, Tunnel>()
+  let closed = false
+  const proxy = createUpgrader((proxyReq, req) => open.get(req)?.watch(proxyReq))
+  return {
+    send(outgoing) {
+      const tunnel = new Tunnel(outgoing, settings)
+      const { req, upgrade } = outgoing
+      if (upgrade === undefined) throw new Error('a tunnel carries upgrades')
+      if (closed) {
+        tunnel.cutOff('stopping')
+        return tunnel
+      }
+      if (upgrade.socket.destroyed) {
+        tunnel.leave()
+        return tunnel
+      }
+      if (!tunnel.usePin(pins)) return tunnel
+      open.set(req, tunnel)
+      void tunnel.ended.then(() => open.delete(req))
+      req.url = outgoing.path
+      req.headers = toObject([...outgoing.fields, 'Connection', 'Upgrade', 'Upgrade', 'websocket'])
+      // On an error, http-proxy would otherwise close the client's connection before the answer.
+      upgrade.socket.destroySoon = () => undefined
+      try {
+        const options = { agent: tunnel.agent(connect) }
+        proxy.ws(req, upgrade.socket, upgrade.head, options, (error) => tunnel.fail(error))
+        tunnel.begin()
+      } catch (error) {
+        tunnel.fail(asError(error))
+      }
+      return tunnel
+    },
+    close() {
+      closed = true
+      for (const tunnel of open.values()) tunnel.cutOff('stopping')
+      return Promise.resolve()
+    },
+  }
+}
+
+/**
+ * How many 401s to a handshake a pinned client connection survives. Negotiate needs two. There is a limit
+ * because http-proxy leaves two listeners on the socket each time.
+ */
+const MAX_CHALLENGES = 4
+
+class Tunnel implements Exchange {
+  readonly ended: Promise<Ending>
+  lastSentAt: number | undefined
+  readonly #outgoing: Outgoing
+  readonly #settings: ForwardSettings
+  #resolve: (ending: Ending) => void = () => undefined
+  #proxyReq: ClientRequest | undefined
+  #backend: Socket | undefined
+  #pin: Pin | undefined
+  #stopConnecting: (() => void) | undefined
+  /** The connection is open. The handshake of the WebSocket may have been sent. */
+  #connected = false
+  #deadline: NodeJS.Timeout
+
+  constructor(outgoing: Outgoing, settings: ForwardSettings) {
+    this.#outgoing = outgoing
+    this.#settings = settings
+    this.ended = new Promise((resolve) => (this.#resolve = resolve))
+    this.#deadline = this.#breakOffLater()
+    outgoing.req.socket.once('close', this.leave)
+  }
+
+  /** Finds the client's pin, if it needs one. Ends the exchange and returns false if none is left. */
+  usePin(pins: Pins): boolean {
+    const pin = pins.of(this.#outgoing, this.#settings)
+    if (pin === 'full') this.#finish(TOO_MANY_PINS)
+    else this.#pin = pin
+    return pin !== 'full'
+  }
+
+  /** Provides the connection for the request of http-proxy: the pinned one, or a new one. */
+  agent(connect: Connect): Agent {
+    const pin = this.#pin
+    const agent = new Agent({ keepAlive: pin !== undefined })
+    if (pin !== undefined) {
+      // After a response other than 101, the socket goes back to the pin instead of the agent's pool.
+      agent.removeAllListeners('free').once('free', (socket: Socket) => {
+        socket.emit('agentRemove')
+        pin.attach(socket)
+      })
+    }
+    agent.createConnection = (_options, done) => {
+      const opened = (error: Error | null, socket: Socket | null) => {
+        if (error === null) {
+          this.#goOn()
+          this.#connected = true
+        }
+        // If the connection failed, there is no socket. Node's types lack that.
+        done?.(error, socket as Socket)
+      }
+      const pinned = pin?.detach()
+      if (pinned === undefined) this.#stopConnecting = connect(opened)
+      // Not before `watch` has the request, so that it can still be aborted.
+      else process.nextTick(opened, null, pinned)
+      return undefined
+    }
+    return agent
+  }
+
+  /** Called when http-proxy has created its request, before it adds its own listeners. */
+  watch(proxyReq: ClientRequest): void {
+    this.#proxyReq = proxyReq
+    const { req, res, path } = this.#outgoing
+    // Exactly as the client sent it. http-proxy has parsed and reassembled it.
+    proxyReq.path = path
+    proxyReq.on('upgrade', (proxyRes: IncomingMessage, backend: Socket) => {
+      clearTimeout(this.#deadline)
+      this.#backend = backend
+      // A WebSocket is never half-closed. A client that ends its side has left.
+      if (req.socket.readableEnded) this.#endSoon()
+      else req.socket.once('end', this.#endSoon)
+      // Comes before http-proxy's own listener, which passes the bytes on.
+      req.socket.prependListener('data', this.#goOn)
+      this.#addOurFields(proxyRes)
+      res.detachSocket(req.socket)
+      // While the client does not read, http-proxy does not read from the backend either, and would miss
+      // its end. Node tells this also if both are silent, and then again.
+      req.socket.setTimeout(this.#settings.clientTimeoutMs).on('timeout', () => {
+        if (req.socket.writableLength > 0) {
+          this.#breakOff({ kind: 'unknown', why: 'client-timeout' })
+        }
+      })
+      let whole = false
+      backend.once('end', () => (whole = true))
+      backend.once('close', () => {
+        // After a proper end, the client may still read the last bytes.
+        if (!whole) req.socket.destroy()
+        this.#finish(whole ? { kind: 'answered', status: 101 } : { kind: 'unknown', why: 'reset' })
+      })
+    })
+  }
+
+  /** Called when http-proxy has added its listeners. */
+  begin(): void {
+    // Replaces the listener for answers that are not an upgrade. http-proxy's own would keep the
+    // whole answer in memory for a client that reads slowly.
+    this.#proxyReq?.removeAllListeners('response').once('response', this.#passOn)
+  }
+
+  fail(cause: Error): void {
+    const refusal = this.#backend === undefined ? turnedAway(cause, this.#settings) : undefined
+    this.#breakOff(
+      this.#connected && refusal === undefined
+        ? { kind: 'unknown', why: 'reset', cause }
+        : { kind: 'unsent', why: 'unreachable', cause: refusal ?? cause },
+    )
+  }
+
+  overtake(): void {
+    this.cutOff('overtaken')
+  }
+
+  cut(): void {
+    this.cutOff('unavailable')
+  }
+
+  /** Called before bytes from the client are sent. */
+  readonly #goOn = (): void => {
+    if (this.#outgoing.mayGoOn?.() === false) this.cut()
+    else this.lastSentAt = performance.now()
+  }
+
+  /** Closes both ends at once. How much the backend has read then remains unknown. */
+  cutOff(why: 'overtaken' | 'stopping' | 'unavailable'): void {
+    this.#breakOff(this.#connected ? { kind: 'unknown', why } : { kind: 'unsent', why })
+  }
+
+  readonly #passOn = (proxyRes: IncomingMessage): void => {
+    const { req, res, answerFields } = this.#outgoing
+    const status = proxyRes.statusCode ?? 0
+    const fields = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isOurs)
+    proxyRes.on('error', () => undefined)
+    if (
+      status === 401 &&
+      this.#pin !== undefined &&
+      this.#pin.challengedUpgrades++ < MAX_CHALLENGES
+    ) {
+      // The client has to send its next credentials on the same connection.
+      res.shouldKeepAlive = true
+      req.socket.setMaxListeners(req.socket.getMaxListeners() + 2)
+    }
+    res.sendDate = false
+    try {
+      res.writeHead(status, proxyRes.statusMessage, [...answerFields, ...fields])
+    } catch (error) {
+      // The status is not valid, such as 099.
+      this.fail(asError(error))
+      return
+    }
+    proxyRes.on('data', (part: Buffer) => {
+      this.#deadline.refresh()
+      if (res.write(part)) return
+      proxyRes.pause()
+      res.once('drain', () => proxyRes.resume())
+    })
+    proxyRes.once('close', () => {
+      if (!proxyRes.complete) {
+        this.#breakOff({ kind: 'unknown', why: 'reset' })
+        return
+      }
+      res.end()
+      this.#finish({ kind: 'answered', status })
+    })
+  }
+
+  readonly leave = (): void => {
+    if (!this.#connected) this.#breakOff({ kind: 'unsent', why: 'left' })
+    else if (this.#backend === undefined) this.#breakOff({ kind: 'unknown', why: 'left' })
+    else {
+      this.#endSoon()
+      // http-proxy stops reading when the client is gone, and would miss the backend's end.
+      setImmediate(() => this.#backend?.resume())
+    }
+  }
+
+  /** http-proxy ends its side towards the backend, which has `responseTimeout` to end the other. */
+  readonly #endSoon = (): void => {
+    clearTimeout(this.#deadline)
+    this.#deadline = this.#breakOffLater()
+  }
+
+  #breakOffLater(): NodeJS.Timeout {
+    return setTimeout(() => {
+      this.#breakOff(
+        this.#connected
+          ? { kind: 'unknown', why: 'timeout' }
+          : { kind: 'unsent', why: 'unreachable', cause: new Error('no connection') },
+      )
+    }, this.#settings.responseTimeoutMs)
+  }
+
+  #breakOff(ending: Ending): void {
+    this.#finish(ending)
+    this.#stopConnecting?.()
+    if (this.#backend !== undefined) drop(this.#backend)
+    this.#proxyReq?.destroy()
+    const { req, res } = this.#outgoing
+    if (this.#backend !== undefined) req.socket.destroy()
+    // An answer that has begun must not look complete.
+    else if (res.headersSent) drop(req.socket)
+  }
+
+  #finish(ending: Ending): void {
+    clearTimeout(this.#deadline)
+    this.#outgoing.req.socket
+      .off('close', this.leave)
+      .off('end', this.#endSoon)
+      .off('data', this.#goOn)
+    this.#resolve(ending)
+  }
+
+  #addOurFields({ headers }: IncomingMessage): void {
+    for (const name of Object.keys(headers)) {
+      if (isOurs(name)) Reflect.deleteProperty(headers, name)
+    }
+    Object.assign(headers, toObject(this.#outgoing.answerFields))
+  }
+}
+
+/** Turns a list of names and values into an object. Repeated fields become an array. */
+function toObject(fields: readonly string[]): OutgoingHttpHeaders & IncomingMessage['headers'] {
+  // Without a prototype, because a field may be called "constructor".
+  const object = Object.create(null) as Record<string, string | string[]>
+  for (let i = 0; i + 1 < fields.length; i += 2) {
+    const name = (fields[i] as string).toLowerCase()
+    const value = fields[i + 1] as string
+    const before = object[name]
+    object[name] = before === undefined ? value : [before, value].flat()
+  }
+  return object
+}

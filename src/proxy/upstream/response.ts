@@ -1,0 +1,74 @@
+import { STATUS_CODES, type ServerResponse } from 'node:http'
+import { endToEnd, listItems } from '../../http/headers.ts'
+
+/**
+ * Which part of a backend's answer the client gets. `fields` has names and values in turn; `names`
+ * has the names alone, in lower case.
+ */
+
+/**
+ * The backend's reason phrase, or the standard one if that has control characters. With those, Node
+ * would throw instead of writing the answer.
+ */
+export function plainPhrase(status: number, phrase: string): string {
+  return /^[\t\x20-\x7e\x80-\xff]*$/.test(phrase) ? phrase : (STATUS_CODES[status] ?? '')
+}
+
+/** The fields that the client gets. */
+export function passedOn(
+  res: ServerResponse,
+  status: number,
+  fields: readonly string[],
+  names: readonly string[],
+): string[] {
+  const passed = endToEnd(fields, names, status === 204 ? isOursOrLength : isOurs)
+  const protocols = status === 426 ? valuesOf('upgrade', fields, names) : []
+  if (protocols.length > 0) {
+    // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that field.
+    const connection = res.shouldKeepAlive ? 'Upgrade' : 'close, Upgrade'
+    passed.push('Upgrade', protocols.join(', '), 'Connection', connection)
+  }
+  return passed
+}
+
+/**
+ * Passes on an interim answer (RFC 9110, 15.2), such as 103 Early Hints. Drops it if the client
+ * reads too slowly to profit from it.
+ */
+export function passInterim(
+  res: ServerResponse,
+  status: number,
+  fields: readonly string[],
+  names: readonly string[],
+): void {
+  const { socket } = res
+  if (socket === null || res.headersSent || socket.writableNeedDrain) return
+  const passed = endToEnd(fields, names, isOursOrLength)
+  let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\n`
+  for (let i = 0; i + 1 < passed.length; i += 2) head += `${passed[i]}: ${passed[i + 1]}\r\n`
+  socket.write(`${head}\r\n`, 'latin1')
+}
+
+/** Whether the body has a transfer coding other than chunked. No client asked for one. */
+export function isCoded(fields: readonly string[], names: readonly string[]): boolean {
+  if (!names.includes('transfer-encoding')) return false
+  const codings = listItems(valuesOf('transfer-encoding', fields, names))
+  return codings.some((coding) => coding !== 'chunked' && coding !== 'identity')
+}
+
+function valuesOf(name: string, fields: readonly string[], names: readonly string[]): string[] {
+  return fields.filter((_, i) => i % 2 === 1 && names[(i - 1) / 2] === name)
+}
+
+/** Whether only the proxy may set this field. */
+export function isOurs(name: string): boolean {
+  return name === 'x-request-id' || name.startsWith('fencing-')
+}
+
+/**
+ * For a 204, which must not have a length (RFC 9110, 8.6). One that came anyway could confuse the
+ * client.
+ */
+function isOursOrLength(name: string): boolean {
+  return name === 'content-length' || isOurs(name)
+}

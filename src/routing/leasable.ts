@@ -1,0 +1,137 @@
+/**
+ * Decides which scopes a lease can have: those that a route can make. If one worker could lease
+ * `/jobs/17` and another `/jobs/17/`, both would hold "the" lease, and nothing would ever compare
+ * their tokens.
+ *
+ * A scope template is applied backwards. Its values are read from the text, a request with these
+ * values is made up, and the route has to make the same text of that request.
+ */
+import { RE2JS } from 're2js'
+import { Fields } from '../http/headers.ts'
+import type { Routes } from './route.ts'
+import { scopeIn, type CompiledRoute, type ScopePart } from './scope.ts'
+import { fold } from './shape.ts'
+import { readPath } from '../http/target.ts'
+
+export class LeasableScopes {
+  #routes: Routes
+  #made: readonly Template[] | undefined
+
+  constructor(routes: Routes) {
+    this.#routes = routes
+  }
+
+  /** The configuration was read again. */
+  follow(routes: Routes): void {
+    this.#routes = routes
+    this.#made = undefined
+  }
+
+  /** Made when first needed. That takes long, and without leases they rarely are. */
+  get #templates(): readonly Template[] {
+    return (this.#made ??= templatesOf(this.#routes))
+  }
+
+  /** `text` as writes have it for their scope, perhaps in another Unicode form; undefined if none can. */
+  find(text: string): string | undefined {
+    for (const template of this.#templates) {
+      const made = madeBy(template, text.normalize('NFC'))
+      if (made === undefined) continue
+      this.#routes.lookForLooseNames(template.route, made.path)
+      return made.scope
+    }
+    return undefined
+  }
+
+  /** The labels of all routes whose writes can have `text` for their scope. */
+  routesOf(text: string): string[] {
+    const makers = this.#templates.filter((each) => madeBy(each, text.normalize('NFC')))
+    return makers.map(({ route }) => route.label)
+  }
+
+  /** Why there is no lease for `text`, which no route makes, and what to ask for instead. */
+  explain(text: string): string {
+    const meant = this.meant(text)
+    if (meant !== undefined) return `No write can have this scope. Ask for ${meant}.`
+    const templates = [...new Set(this.#templates.map(({ route }) => route.config.scope))]
+    return `No write can have this scope. The routes make scopes such as ${templates.slice(0, 5).join(', ')}.`
+  }
+
+  /** The scope of a write to `text`, read as a path: `jobs/17`, `/jobs/17/`, `/jobs/17/state`. */
+  meant(text: string): string | undefined {
+    const path = text.replace(/^[a-z]+:\/\/[^/]*/i, '').split('/').filter((segment) => segment !== '') // prettier-ignore
+    const spellings = [path, path.map(encode)].map((segments) => `/${segments.join('/')}`)
+    for (const target of spellings) {
+      const place = this.#routes.resolveUpgrade(target, new Fields([]))
+      if (place.kind === 'write') return place.scope
+    }
+    return undefined
+  }
+}
+
+interface Template {
+  readonly route: CompiledRoute
+  /** Matches the whole scope, with a group for each value. */
+  readonly expression: RE2JS
+}
+
+function templatesOf({ all }: Routes): Template[] {
+  return all.filter(({ scope }) => scope.length > 0).map(invert)
+}
+
+function invert(route: CompiledRoute): Template {
+  const parts = route.scope.map((part) =>
+    part.kind === 'text'
+      ? RE2JS.quote(fold(route.config, part.text.normalize('NFC')))
+      : `(${anyOf(part, route)})`,
+  )
+  return { route, expression: RE2JS.compile(parts.join(''), RE2JS.DOTALL) }
+}
+
+/** Only says where a value can end. Whether the value is valid is checked later. */
+function anyOf(
+  part: Exclude<ScopePart, { kind: 'text' }>,
+  { shape, allow }: CompiledRoute,
+): string {
+  if (part.kind === 'query') return '.+'
+  if (part.kind === 'header') return '[^\\s,]+'
+  if (part.kind === 'name' && allow.has('/')) return '.+'
+  const isLong = part.kind === 'name' && part.name.index === shape.long
+  return isLong ? '[^/]+(?:/[^/]+)*' : '[^/]+'
+}
+
+/** A request with the values in `text`, and its scope; undefined if the scope is not `text`. */
+function madeBy(
+  { route, expression }: Template,
+  text: string,
+): { path: string; scope: string } | undefined {
+  const found = expression.matcher(text)
+  if (!found.matches()) return undefined
+  const { shape, allow } = route
+  const segments = shape.wanted.map((wanted) => (typeof wanted === 'string' ? wanted : 'x'))
+  let span = 1
+  const fields: string[] = []
+  const query: string[] = []
+  const values = route.scope.filter((part) => part.kind !== 'text')
+  for (const [i, part] of values.entries()) {
+    const value = found.group(i + 1) ?? ''
+    if (part.kind === 'host') fields.push('Host', value)
+    else if (part.kind === 'header') fields.push(part.name, Buffer.from(value).toString('latin1'))
+    else if (part.kind === 'query') query.push(`${encode(part.name)}=${encode(value)}`)
+    else {
+      const { index, around } = part.name
+      segments[index] = `${around?.before ?? ''}${value}${around?.after ?? ''}`
+      if (index === shape.long) span = value.split('/').length
+    }
+  }
+  const spelled = segments.map((text, i) => (i === shape.long ? text.split('/').map(encode).join('/') : encode(text))) // prettier-ignore
+  const target = { path: `/${spelled.join('/')}?${query.join('&')}`, authority: undefined }
+  const path = readPath(target.path)
+  if ('detail' in path) return undefined
+  const isAllowed = path.disputes.every(({ characters }) => characters.every((c) => allow.has(c)))
+  const scope = isAllowed && scopeIn(route, span, path, target, new Fields(fields))
+  if (typeof scope !== 'string' || scope.normalize('NFC') !== text) return undefined
+  return { path: target.path, scope }
+}
+
+const encode = encodeURIComponent

@@ -1,0 +1,331 @@
+/**
+ * Finds the route and the scope of a request, or the reason why it has none.
+ *
+ * Every spelling of a resource has to have the same scope. Two resources may share one, because case
+ * is folded or because `{a}-{b}` can be filled in two ways. They are then fenced together: that costs
+ * them some independence, not their safety.
+ */
+import { READS, type Route } from '../config/config.ts'
+import { valuesOf } from '../config/pattern.ts'
+import type { Fields } from '../http/headers.ts'
+import { hiddenField, methodOverride, pathOverride } from './overrides.ts'
+import { compileRoute, scopeIn, type CompiledRoute } from './scope.ts'
+import { readingsIn, spanIn, valueIn, type Shape } from './shape.ts'
+import {
+  ambiguous,
+  disputed,
+  hostName,
+  mostReadings,
+  readPath,
+  splitTarget,
+  type Flaw,
+  type Path,
+  type Target,
+} from '../http/target.ts'
+
+export type Resolution = Read | Place
+
+/** Is forwarded unfenced. */
+export interface Read {
+  readonly kind: 'read'
+  /** What is forwarded: the target as it came, in origin-form. The same holds below. */
+  readonly path: string
+}
+
+/** Where a write leads. */
+export type Place = Covered | Passed | Unmatched | Refused
+
+export interface Covered {
+  readonly kind: 'write'
+  readonly path: string
+  readonly route: CompiledRoute
+  readonly scope: string
+}
+
+/** Its route forwards everything unfenced. */
+export interface Passed {
+  readonly kind: 'pass'
+  readonly path: string
+  readonly route: CompiledRoute
+}
+
+/** No route covers the write. */
+export interface Unmatched {
+  readonly kind: 'unmatched'
+  readonly path: string
+  readonly detail: string
+}
+
+export interface Refused extends Flaw {
+  readonly kind: 'refused'
+  /** Undefined if the target names nothing that could be forwarded. */
+  readonly path: string | undefined
+  /** The route that matched. If several may have, one that enforces, if there is any. */
+  readonly route: CompiledRoute | undefined
+}
+
+/** 017, 17.json, 17-title: Rails, Django or PHP may read each of them as 17. */
+const LOOSE = /^(?:0[0-9]+|[0-9]+\.[a-z]+|[0-9]+-[a-z].*)$/i
+
+/** The `{name}` of a route received `text`, which the backend may read as another value. */
+export type OnLooseName = (route: CompiledRoute, name: string, text: string) => void
+
+export class Routes {
+  /** In the order of the configuration. The first one that matches counts. */
+  readonly all: readonly CompiledRoute[]
+  /** The routes for which GET and HEAD are writes. */
+  readonly #fencingReads: readonly CompiledRoute[]
+  readonly #tokenHeader: string
+  /** Routes that may still receive a loose name for the first time. */
+  readonly #unreported: Set<CompiledRoute>
+  readonly #onLooseName: OnLooseName | undefined
+
+  /** `tokenHeader` is in lower case. `onLooseName` is called at most once for each route. */
+  constructor({
+    routes,
+    tokenHeader,
+    onLooseName,
+  }: {
+    routes: readonly Route[]
+    tokenHeader: string
+    onLooseName?: OnLooseName
+  }) {
+    this.all = routes.map(compileRoute)
+    this.#unreported = new Set(this.all.filter(hasLooseName))
+    this.#onLooseName = onLooseName
+    this.#fencingReads = this.all.filter(({ methods }) => methods?.has('GET'))
+    this.#tokenHeader = tokenHeader
+  }
+
+  /** `target` is as it came, one character per byte. */
+  resolve(method: string, target: string, fields: Fields): Resolution {
+    const split = splitTarget(target)
+    const override = methodOverride(split?.path ?? '', fields)
+    if (typeof override === 'object') return refused(override, split?.path)
+    if (split === undefined) {
+      const asksServer = method === 'OPTIONS' && target === '*'
+      if (asksServer && READS.has(override ?? method)) return { kind: 'read', path: target }
+      return refused(NO_PATH, undefined)
+    }
+    const plain = this.#resolveAs(method, split, fields)
+    if (override === undefined) return plain
+    // The backend may use either method. So both must lead to the same place, unless one only reads.
+    const other = this.#resolveAs(override, split, fields)
+    if (other.kind === 'read') return plain
+    if (plain.kind === 'read') return other
+    if (samePlace(plain, other)) return plain
+    const flaw = [plain, other].find((one) => one.kind === 'refused') ?? TWO_METHODS
+    return refused(flaw, split.path, strictest(routesOf([plain, other])))
+  }
+
+  /**
+   * Reports a `{name}` without a type that receives `017`: the framework may read it as 17, which has
+   * another scope. Call this with the target of a write whose scope is new.
+   */
+  lookForLooseNames(route: CompiledRoute, target: string): void {
+    if (!this.#unreported.has(route)) return
+    const path = readPath(target)
+    if ('detail' in path) return
+    const span = spanIn(route.shape, path.segments)
+    if (span === 0 || span === 'unclear') return
+    for (const part of route.scope) {
+      if (part.kind !== 'name' || part.name.values !== undefined) continue
+      const text = valueIn(route.shape, part.name, path.segments, span)
+      if (typeof text === 'object' || !LOOSE.test(text) || valuesOf('uuid').read(text)) continue
+      this.#unreported.delete(route)
+      this.#onLooseName?.(route, part.name.name, text)
+      return
+    }
+  }
+
+  #resolveAs(method: string, target: Target, fields: Fields): Resolution {
+    return READS.has(method)
+      ? this.#read(method, target, fields)
+      : this.#write(method, target, fields)
+  }
+
+  /** A read is fenced if a route lists GET, and refused if some reading of its path leads to such a route. */
+  #read(method: string, target: Target, fields: Fields): Read | Place {
+    const read = { kind: 'read', path: target.path } as const
+    const fencing = this.#fencingReads
+    if (fencing.length === 0 || method === 'OPTIONS' || method === 'TRACE') return read
+    const place = this.#write(method, target, fields)
+    if (place.kind === 'unmatched') return read
+    if (place.kind !== 'refused' || flawOf(target, fields) !== undefined) return place
+    return fencing.some(({ shape }) => couldLeadTo(shape, target.path)) ? place : read
+  }
+
+  /** An upgrade is a write, whatever its method is. Any route that matches its path covers it. */
+  resolveUpgrade(target: string, fields: Fields): Place {
+    const split = splitTarget(target)
+    return split === undefined ? refused(NO_PATH, undefined) : this.#write(undefined, split, fields)
+  }
+
+  #write(method: string | undefined, target: Target, fields: Fields): Place {
+    const flaw = flawOf(target, fields)
+    if (flaw !== undefined) return refused(flaw, target.path)
+    const place = this.#locate(method, target, fields)
+    if (place.kind === 'refused') return place
+    const hidden = hiddenField(fields, this.#tokenHeader)
+    if (hidden !== undefined) {
+      return refused(hidden, target.path, place.kind === 'unmatched' ? undefined : place.route)
+    }
+    const hasDestination = method === 'MOVE' || method === 'COPY'
+    return hasDestination ? this.#withDestination(method, place, target, fields) : place
+  }
+
+  /** Where a write leads by its target alone. Without a `method` it may have any. */
+  #locate(method: string | undefined, target: Target, fields: Fields): Place {
+    const path = readPath(target.path)
+    if ('detail' in path) return refused(path, target.path)
+    if (path.disputes.length > 0) return this.#locateDisputed(method, path, target, fields)
+    for (const route of this.all) {
+      if (!takes(route, method)) continue
+      const span = spanIn(route.shape, path.segments)
+      if (span !== 0) return placeIn(route, span, path, target, fields)
+    }
+    const detail = `No configured route covers ${method ?? 'a write'} on this path. Nothing was forwarded.`
+    return { kind: 'unmatched', path: target.path, detail }
+  }
+
+  /**
+   * By allowing a character, a route says that its backend reads it as part of the segment. But the
+   * character may decide which route the path belongs to: if `;` begins a parameter, `/logs;x/17` is
+   * `/logs/17`. So every route that some server might choose has to allow it.
+   */
+  #locateDisputed(method: string | undefined, path: Path, target: Target, fields: Fields): Place {
+    const firsts: CompiledRoute[] = []
+    for (const route of this.all) {
+      const readings = takes(route, method) ? readingsIn(route.shape, path) : 'none'
+      if (readings !== 'none') firsts.push(route)
+      if (readings === 'all') break
+    }
+    const characters = path.disputes.flatMap((dispute) => dispute.characters)
+    const allowed = firsts.every(({ allow }) => characters.every((c) => allow.has(c)))
+    const route = firsts.find(({ shape }) => spanIn(shape, path.segments) !== 0)
+    if (route !== undefined && allowed) {
+      return placeIn(route, spanIn(route.shape, path.segments), path, target, fields)
+    }
+    return refused(disputed(characters), target.path, strictest(firsts))
+  }
+
+  /** MOVE and COPY write to their Destination (RFC 4918, 9.8 and 9.9), so it must be in the same scope. */
+  #withDestination(
+    method: string,
+    source: Exclude<Place, Refused>,
+    target: Target,
+    fields: Fields,
+  ): Place {
+    const values = fields.all('destination')
+    const [value] = values
+    // Without a Destination the backend refuses the request.
+    if (value === undefined) return source
+    const split = values.length === 1 ? splitTarget(value) : undefined
+    if (split === undefined || !namesHost(split)) return refused(NO_DESTINATION, target.path)
+    const there = { path: split.path, authority: split.authority ?? target.authority }
+    let destination = this.#locate(method, there, fields)
+    // A resource that is fenced only for other methods must not be written by this one either.
+    if (destination.kind === 'unmatched') destination = this.#locate(undefined, there, fields)
+    let flaw = ELSEWHERE
+    if (destination.kind === 'refused') flaw = ambiguous(`Destination: ${destination.detail}`)
+    else if (sameScope(source, destination)) return source
+    return refused(flaw, target.path, strictest(routesOf([source, destination])))
+  }
+}
+
+/** Whether the scope is made of a name in the path that takes any text. */
+function hasLooseName({ scope }: CompiledRoute): boolean {
+  return scope.some((part) => part.kind === 'name' && part.name.values === undefined)
+}
+
+/**
+ * Whether a route covers a method; without one, whether it covers any write. A route that passes only
+ * some methods unfenced does not cover the others, so it does not count then.
+ */
+function takes({ methods, config }: CompiledRoute, method: string | undefined): boolean {
+  if (method === undefined) return methods === undefined || config.mode !== 'pass'
+  // GET and HEAD are the only reads that get here.
+  return methods?.has(method) ?? (method !== 'GET' && method !== 'HEAD')
+}
+
+/** Where a write leads by its route. `span` is what `spanIn` returned for the path. */
+function placeIn(
+  route: CompiledRoute,
+  span: number | 'unclear',
+  path: Path,
+  target: Target,
+  fields: Fields,
+): Place {
+  if (span === 'unclear') return refused(TWO_CUTS, target.path, route)
+  for (const name of route.others) {
+    const value = valueIn(route.shape, name, path.segments, span)
+    if (typeof value === 'object') return refused(value, target.path, route)
+  }
+  if (route.config.mode === 'pass') return { kind: 'pass', path: target.path, route }
+  const scope = scopeIn(route, span, path, target, fields)
+  if (typeof scope === 'object') return refused(scope, target.path, route)
+  return { kind: 'write', path: target.path, route, scope }
+}
+
+/** Whether any server, however odd, could read a path of this shape in `path`. */
+function couldLeadTo({ wanted }: Shape, path: string): boolean {
+  const readings = mostReadings(path)
+  const texts = wanted.flatMap((one) =>
+    typeof one === 'object' ? [one.before, one.after] : (one ?? ''),
+  )
+  return (
+    readings === undefined || texts.every((text) => readings.includes(mostReadings(text) ?? ''))
+  )
+}
+
+/** What keeps a write from having a scope under any route. */
+function flawOf(target: Target, fields: Fields): Flaw | undefined {
+  return namesHost(target) ? pathOverride(fields) : NO_HOST
+}
+
+function namesHost({ authority }: Target): boolean {
+  return authority === undefined || hostName(authority) !== undefined
+}
+
+// prettier-ignore
+const NO_PATH = ambiguous('The request target is neither a path nor an http or https URL. Send the path.')
+// prettier-ignore
+const NO_HOST = ambiguous('The URL in the request target has no plain host and port. Send only the path, and name the host in Host.')
+// prettier-ignore
+const TWO_METHODS = ambiguous('The request names two methods, and the routes treat them differently. Name only one.')
+// prettier-ignore
+const NO_DESTINATION = ambiguous('Destination must be exactly one path, or one http or https URL.')
+// prettier-ignore
+const ELSEWHERE = ambiguous('Destination is in another scope than the target, and a token covers only one scope.')
+// prettier-ignore
+const TWO_CUTS = ambiguous('The path fits its route in two ways, which may lead to two scopes. Choose other names.')
+
+function refused(flaw: Flaw, path: string | undefined, route?: CompiledRoute): Refused {
+  return { kind: 'refused', result: flaw.result, detail: flaw.detail, path, route }
+}
+
+function samePlace(one: Place, other: Place): boolean {
+  if (one.kind === 'refused' || other.kind === 'refused') return false
+  return routesOf([one])[0] === routesOf([other])[0] && sameScope(one, other)
+}
+
+function sameScope(one: Exclude<Place, Refused>, other: Exclude<Place, Refused>): boolean {
+  if (one.kind !== 'write' || other.kind !== 'write') return one.kind === other.kind
+  return one.scope === other.scope
+}
+
+function routesOf(places: readonly Place[]): (CompiledRoute | undefined)[] {
+  return places.flatMap((place) => (place.kind === 'unmatched' ? [] : [place.route]))
+}
+
+/**
+ * The route that a refusal is attributed to, if several may match. A route that only observes forwards
+ * even a flawed write, so a route that enforces comes first. A route that passes everything
+ * counts only if all do.
+ */
+function strictest(routes: readonly (CompiledRoute | undefined)[]): CompiledRoute | undefined {
+  const fencing = routes.filter((route) => route?.config.mode !== 'pass')
+  if (fencing.length === 0) return routes[0]
+  const observe = fencing.every((route) => route?.config.mode === 'observe')
+  return observe ? fencing[0] : fencing.find((route) => route?.config.mode !== 'observe')
+}

@@ -1,0 +1,135 @@
+/** One route, ready for use: which writes it covers, and the scope that it makes of each. Pure. */
+import type { Route } from '../config/config.ts'
+import { parseScope, valuesOf, type Part, type Values } from '../config/pattern.ts'
+import type { Fields } from '../http/headers.ts'
+import { agreedHost, hiddenField } from './overrides.ts'
+import { compileShape, fold, misspelt, valueIn, type Name, type Shape } from './shape.ts'
+import {
+  ambiguous,
+  fieldText,
+  queryValue,
+  unscoped,
+  type Flaw,
+  type Path,
+  type Target,
+} from '../http/target.ts'
+
+export interface CompiledRoute {
+  readonly config: Route
+  /** The path pattern; for metrics and logs. */
+  readonly label: string
+  readonly shape: Shape
+  /** Undefined: every write. */
+  readonly methods: ReadonlySet<string> | undefined
+  readonly allow: ReadonlySet<string>
+  /** Empty if the route fences nothing. */
+  readonly scope: readonly ScopePart[]
+  /** Names that restrict their values but are not part of the scope. */
+  readonly others: readonly Name[]
+}
+
+export type ScopePart =
+  | Exclude<Part, { kind: 'path' | 'query' }>
+  | { readonly kind: 'name'; readonly name: Name }
+  | { readonly kind: 'query'; readonly name: string; readonly values: Values | undefined }
+
+/** In UTF-8. Scopes are keys on disk and are sent in header fields. */
+export const MAX_SCOPE_BYTES = 1024
+
+// prettier-ignore
+const TOO_LONG = unscoped(`The scope of this request is longer than ${MAX_SCOPE_BYTES} bytes. Use shorter names.`)
+
+export function compileRoute(config: Route): CompiledRoute {
+  const shape = compileShape(config)
+  const scope = config.mode === 'pass' ? [] : compileScope(config, shape)
+  const isInScope = (name: Name) => scope.some((part) => part.kind === 'name' && part.name === name)
+  const methods = config.methods && new Set(config.methods)
+  // Backends run the code for GET to answer a HEAD.
+  if (methods?.has('GET')) methods.add('HEAD')
+  return {
+    config,
+    label: config.path,
+    shape,
+    methods,
+    allow: new Set(config.allow),
+    scope,
+    others: shape.names.filter((name) => name.values !== undefined && !isInScope(name)),
+  }
+}
+
+function compileScope({ scope = '' }: Route, shape: Shape): ScopePart[] {
+  const parts = parseScope(scope)
+  if ('mistake' in parts) throw new Error(`scope ${scope}: ${parts.mistake}`)
+  return parts.map((part) => {
+    if (part.kind === 'query') {
+      return { kind: 'query', name: part.name, values: part.type && valuesOf(part.type) }
+    }
+    if (part.kind !== 'path') return part
+    const name = shape.names.find((one) => one.name === part.name)
+    if (name === undefined) throw new Error(`scope ${scope}: {${part.name}} is not in its path`)
+    return { kind: 'name', name }
+  })
+}
+
+/**
+ * The scope that a route makes of a request whose path has its shape. `span` is what `spanIn`
+ * returned for the path.
+ */
+export function scopeIn(
+  route: CompiledRoute,
+  span: number,
+  path: Path,
+  target: Target,
+  fields: Fields,
+): string | Flaw {
+  let scope = ''
+  for (const part of route.scope) {
+    const value =
+      part.kind === 'name'
+        ? valueIn(route.shape, part.name, path.segments, span)
+        : valueOf(part, path, target, fields)
+    if (typeof value === 'object') return value
+    scope += value
+  }
+  scope = fold(route.config, scope)
+  const isLong = scope.length > MAX_SCOPE_BYTES / 3 && Buffer.byteLength(scope) > MAX_SCOPE_BYTES
+  return isLong ? TOO_LONG : scope
+}
+
+function valueOf(
+  part: Exclude<ScopePart, { kind: 'name' }>,
+  path: Path,
+  target: Target,
+  fields: Fields,
+): string | Flaw {
+  switch (part.kind) {
+    case 'text':
+      return part.text
+    case 'header':
+      return headerValue(part.name, fields)
+    case 'query': {
+      const value = queryValue(path.query, part.name.normalize('NFC'))
+      if (typeof value === 'object' || part.values === undefined) return value
+      return part.values.read(value) ?? misspelt(`The query parameter "${part.name}"`, part.values)
+    }
+    case 'host':
+      return agreedHost(target, fields)
+    default:
+      return part satisfies never
+  }
+}
+
+function headerValue(name: string, fields: Fields): string | Flaw {
+  const hidden = hiddenField(fields, name)
+  if (hidden !== undefined) return hidden
+  const values = fields.all(name)
+  const [value = ''] = values
+  // A server that expects a list reads two values where there is a comma (RFC 9110, 5.3).
+  if (values.length > 1 || value === '' || value.includes(',')) {
+    return unscoped(`The scope uses the field ${name}. Send it once, with one value.`)
+  }
+  return (
+    fieldText(value) ??
+    ambiguous(`The scope uses the field ${name}. Its value must be visible ASCII or UTF-8.`)
+  )
+}

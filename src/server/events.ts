@@ -1,0 +1,67 @@
+import type { FenceEvents } from '../fence/fence.ts'
+import type { History } from '../telemetry/history/history.ts'
+import type { Log } from '../base/log.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { ReplicaEvents } from '../fence/replica/replica.ts'
+import { formatToken } from '../base/token.ts'
+
+/** Reports what happens to the marks, and between the replicas that share them. */
+
+export function reportTakeovers(metrics: Metrics, log: Log, history: History): FenceEvents {
+  return {
+    takeover({ route, scope, token }, from, sender) {
+      history.note({ event: 'takeover', route, scope, token, mark: from }, sender && (() => sender))
+      if (from === undefined) return
+      metrics.takeovers.inc({ route })
+      log.info(
+        {
+          event: 'takeover',
+          route,
+          scope,
+          from: formatToken(from),
+          to: formatToken(token),
+          ...sender,
+        },
+        'a newer owner took the scope over',
+      )
+    },
+  }
+}
+
+export function reportReplica(metrics: Metrics, log: Log, refusals: RefusalLog): ReplicaEvents {
+  return {
+    committed(seconds, changes) {
+      metrics.commitSeconds.observe(seconds)
+      metrics.commitBatchSize.observe(changes)
+    },
+    failed(error) {
+      metrics.storeErrors.inc()
+      refusals.error(
+        { event: 'store_error', err: error },
+        'the store failed; writes that need it are refused',
+      )
+    },
+    lapsed() {
+      log.error(
+        { event: 'session_over' },
+        'the store has been away for too long: writes are cut off and refused until it answers; reads pass',
+      )
+    },
+    recovered() {
+      log.info({ event: 'session_renewed' }, 'the store answers again, and writes pass')
+    },
+    buried(address) {
+      log.warn(
+        { event: 'replica_buried', address },
+        'a replica, or an earlier run of this one, was silent for too long; newer owners no longer wait for its writes',
+      )
+    },
+    halted() {
+      log.error(
+        { event: 'marks_lost' },
+        'the store has lost marks: every replica refuses writes until an operator runs "fencing-proxy store resume"',
+      )
+    },
+  }
+}

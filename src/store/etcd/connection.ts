@@ -1,0 +1,150 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { MessageInitShape } from '@bufbuild/protobuf'
+import { Code, ConnectError } from '@connectrpc/connect'
+import type { EtcdSettings } from './access.ts'
+import { CONNECT_TIMEOUT, dial } from './dial.ts'
+import { explain } from './errors.ts'
+import type { Link, Txn } from './link.ts'
+import type { Event, TxnResponse, WatchRequestSchema } from './etcd_pb.ts'
+import { StoreError } from '../store.ts'
+
+/** How long connecting and logging in may take, unless `sessionTtl` is longer. */
+const CONNECT_MS = 5_000
+/** How often a watch asks whether it still lives, and how long it may be silent. */
+const PROGRESS_MS = 2_000
+const SILENCE_MS = 5_000
+
+const CLOSED = 'the store is closed'
+
+/**
+ * Speaks to one member of an etcd cluster at a time. After any failure it takes the next member, on
+ * a new connection and with a new login. A member that hangs would hold up the next request as well,
+ * and one that has restarted no longer knows who logged in.
+ */
+export class EtcdConnection {
+  readonly #settings: EtcdSettings
+  #link: Link | undefined
+  #opening: Promise<Link> | undefined
+  #dialing: AbortController | undefined
+  /** The endpoint of the last link. */
+  #previous: string | undefined
+  readonly #connectMs: number
+  /** How long the next link is expected to take. 0 while etcd is unreachable, so that requests fail early. */
+  #expectedMs: number
+  #isClosed = false
+
+  constructor(settings: EtcdSettings) {
+    this.#settings = settings
+    this.#connectMs = Math.max(CONNECT_MS, settings.sessionTtlMs ?? 0)
+    this.#expectedMs = this.#connectMs
+  }
+
+  /**
+   * Waits `timeoutMs` longer than expected for a link, and again for the response. If both shared
+   * one limit, a slow connect would fail the request, and that would discard the new link.
+   *
+   * Rejects with a `StoreError`. Then nobody knows what became of the transaction, unless it is a
+   * `LoggedOutError`.
+   */
+  async txn(request: Txn, timeoutMs: number): Promise<TxnResponse> {
+    const link = await this.#connected(timeoutMs)
+    try {
+      return await link.txn(request, timeoutMs)
+    } catch (error) {
+      // Old revisions are gone everywhere.
+      if (ConnectError.from(error).code !== Code.OutOfRange) this.#leave(link)
+      throw explain(error)
+    }
+  }
+
+  /**
+   * Calls `take` with no events when the watch has begun, and then with all that change something
+   * from `key` up to `rangeEnd`. Rejects with a `StoreError` when it has ended. What happens until
+   * the next one begins goes unseen.
+   */
+  async watch(
+    key: Uint8Array,
+    rangeEnd: Uint8Array,
+    take: (events: readonly Event[]) => void,
+  ): Promise<never> {
+    const link = await this.#connected(SILENCE_MS)
+    const end = new AbortController()
+    const { signal } = end
+    // The server may forget a watch without a word. So it is asked for its progress.
+    const silence = setTimeout(() => end.abort(), SILENCE_MS)
+    async function* asks(): AsyncGenerator<MessageInitShape<typeof WatchRequestSchema>> {
+      yield { requestUnion: { case: 'createRequest', value: { key, rangeEnd } } }
+      for (;;) {
+        await sleep(PROGRESS_MS, undefined, { signal })
+        yield { requestUnion: { case: 'progressRequest', value: {} } }
+      }
+    }
+    try {
+      for await (const answer of link.watch.watch(asks(), { signal })) {
+        silence.refresh()
+        if (answer.canceled) throw new Error(answer.cancelReason)
+        if (answer.created || answer.events.length > 0) take(answer.events)
+      }
+      throw new Error('the server ended the watch')
+    } catch (error) {
+      throw explain(error)
+    } finally {
+      clearTimeout(silence)
+      end.abort()
+      this.#leave(link)
+    }
+  }
+
+  /** Ends what is under way. */
+  close(): void {
+    this.#isClosed = true
+    this.#dialing?.abort()
+    if (this.#link !== undefined) this.#leave(this.#link)
+  }
+
+  async #connected(timeoutMs: number): Promise<Link> {
+    if (this.#isClosed) throw new StoreError(CLOSED)
+    if (this.#link !== undefined) {
+      if (this.#link.isOpen) return this.#link
+      this.#leave(this.#link)
+    }
+    this.#opening ??= this.#open().finally(() => (this.#opening = undefined))
+    const timeout = new AbortController()
+    const late = sleep(this.#expectedMs + timeoutMs, undefined, { signal: timeout.signal }).then(
+      () => {
+        throw new StoreError(CONNECT_TIMEOUT)
+      },
+    )
+    try {
+      return await Promise.race([this.#opening, late])
+    } finally {
+      timeout.abort()
+    }
+  }
+
+  #leave(link: Link): void {
+    link.close()
+    if (this.#link === link) this.#link = undefined
+  }
+
+  async #open(): Promise<Link> {
+    const start = performance.now()
+    const dialing = (this.#dialing = new AbortController())
+    const timer = setTimeout(() => dialing.abort(), this.#connectMs)
+    try {
+      const link = await dial(this.#settings, this.#previous, dialing.signal)
+      if (this.#isClosed) {
+        link.close()
+        throw new StoreError(CLOSED)
+      }
+      this.#previous = link.endpoint
+      this.#expectedMs = performance.now() - start
+      return (this.#link = link)
+    } catch (error) {
+      this.#expectedMs = 0
+      throw this.#isClosed ? new StoreError(CLOSED) : explain(error)
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+}

@@ -1,0 +1,35 @@
+import { Code, ConnectError } from '@connectrpc/connect'
+import { StoreError } from '../store.ts'
+
+/** Nothing was done, because the login is no longer valid. The next connection has a new one. */
+export class LoggedOutError extends StoreError {}
+
+/** etcd answers these before it does anything. A new login helps. */
+const LOGIN_NEEDED = /invalid auth token|revision of auth store is old|user name is empty/
+
+const WORDS: readonly (readonly [RegExp, string])[] = [
+  [
+    /database space exceeded/,
+    'etcd has used up its space quota and takes no writes. Compact and defragment it, then disarm its alarm',
+  ],
+  [/invalid user ID or password/, 'etcd refuses the user name or the password'],
+  [
+    /alert (bad certificate|certificate|unknown ca)/,
+    'etcd refuses the client certificate, or needs one. Check store.tls.cert',
+  ],
+  [/permission denied/, 'etcd does not let this user read and write below the prefix'],
+]
+
+/** Turns any failure of a connection or a request into a `StoreError`. */
+export function explain(error: unknown): StoreError {
+  if (error instanceof StoreError) return error
+  const { code, rawMessage } = ConnectError.from(error)
+  if (LOGIN_NEEDED.test(rawMessage)) {
+    return new LoggedOutError('etcd wants a user name and a password', { cause: error })
+  }
+  const words =
+    code === Code.DeadlineExceeded
+      ? 'etcd did not answer in time'
+      : WORDS.find(([message]) => message.test(rawMessage))?.[1]
+  return new StoreError(words ?? `etcd: ${rawMessage}`, { cause: error })
+}

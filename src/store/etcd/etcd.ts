@@ -1,0 +1,652 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { joinToken, type Token } from '../../base/token.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type LeaseRow,
+  type MarkRow,
+  type Raise,
+  type Raised,
+  type Refused,
+  type SharedEngine,
+  type StoreEvents,
+} from '../store.ts'
+import type { EtcdSettings } from './access.ts'
+import { EtcdConnection } from './connection.ts'
+import { LoggedOutError } from './errors.ts'
+import type { Txn } from './link.ts'
+import {
+  Event_EventType,
+  type Event,
+  type KeyValue,
+  type ResponseOp,
+  type TxnResponse,
+} from './etcd_pb.ts'
+import {
+  askIssue,
+  askRaise,
+  leave,
+  refuseIssue,
+  wantLater,
+  type AskedRaise,
+  type RaiseContext,
+  type Seen,
+} from './raise.ts'
+import {
+  atLeast,
+  beyond,
+  digits,
+  Keys,
+  numberIn,
+  readLease,
+  readMark,
+  readState,
+  splitMeasured,
+  tokenIn,
+  writeLease,
+  writeState,
+  type State,
+} from './records.ts'
+import {
+  bytes,
+  endOf,
+  equals,
+  found,
+  get,
+  getAll,
+  inGroups,
+  inner,
+  isAbove,
+  isBelow,
+  put,
+  range,
+  remove,
+  removeAll,
+  text,
+  txn,
+  unchanged,
+  ungrouped,
+  type Comparison,
+  type Op,
+} from './txn.ts'
+import {
+  MAX_STEPS,
+  MAX_TOLD,
+  needsMaster,
+  stepsOf,
+  takePart,
+  type RaiseStep,
+  type Step,
+} from './steps.ts'
+import { isHistoryKept, sweep } from './upkeep.ts'
+
+export type { EtcdSettings }
+
+/**
+ * The contract over etcd 3.4 and later. `records.ts` says what is stored where.
+ *
+ * A commit is one transaction of etcd. It compares the session's number, so that a commit that comes
+ * late does nothing. etcd can compare and write, but not reckon. Hence:
+ * - A raise is a transaction within the transaction, with an outcome for each order of token and mark.
+ * - The next token of a lease is reckoned here, from a mark that was read before. The raise compares
+ *   that nobody has changed the mark since. If somebody has, it is asked again.
+ * - What seldom changes (the state, the master) is remembered from the last answer, and compared.
+ *
+ * etcd limits the size of a transaction. So a large commit is done in parts, and so is one that names
+ * a scope twice. Each part is numbered between this commit and the next. If a later part fails, the
+ * outcome of the commit is unknown, and some of it may be done. That is no worse than a commit without
+ * an answer, because nothing in one scope depends on another.
+ *
+ * Nothing here uses etcd's own leases. A member that was deposed may go on to renew and to end them.
+ */
+export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedEngine {
+  return new EtcdEngine(settings, events)
+}
+
+/** How long etcd may take for each request of a commit. */
+const COMMIT_MS = 1_000
+/** How long one try of anything else may take. */
+const READ_MS = 2_000
+/** How often something is tried that had no effect. */
+const MAX_TRIES = 5
+const PAGE = 1_000
+const WATCH_AGAIN_MS = 200
+
+const BUSY = 'others change the same records all the time'
+
+interface Part {
+  readonly session: string
+  /** Its number, as it is recorded. */
+  readonly stamp: string
+  /** The session's last number has to be this one or a later one. */
+  readonly since: bigint
+  readonly opens: boolean
+  /** What the session tells from now on, if that is new. */
+  readonly about: string | undefined
+  readonly steps: readonly Step[]
+}
+
+interface Done {
+  readonly refused?: undefined
+  readonly committed: Omit<Committed, 'raised'>
+  readonly raised: ReadonlyMap<Raise, Raised>
+  /** They had no effect, because the mark has changed since it was read. */
+  readonly again: readonly RaiseStep[]
+}
+
+/** What is remembered from the last answer. Each part compares that it is still so. */
+interface View {
+  /** Never halted. */
+  readonly state: State
+  readonly stateRevision: bigint
+  readonly master: string | undefined
+  readonly masterRevision: bigint
+}
+
+class EtcdEngine implements SharedEngine {
+  readonly maxRaises = MAX_STEPS
+  readonly #events: StoreEvents
+  readonly #keys: Keys
+  readonly #commits: EtcdConnection
+  /** Reads and the watch have their own, so that their failures never cost a commit. */
+  readonly #reads: EtcdConnection
+  readonly #closing = new AbortController()
+  #view: View = { state: {}, stateRevision: 0n, master: undefined, masterRevision: 0n }
+  /** All sessions of the last answer. */
+  #living: readonly string[] = []
+  /** The sessions that commit here. */
+  readonly #own = new Set<string>()
+  /** Scopes in which they wait for others. */
+  readonly #waiting = new Set<string>()
+  readonly #bells: (() => void)[] = []
+
+  constructor(settings: EtcdSettings, events: StoreEvents) {
+    this.#events = events
+    this.#keys = new Keys(settings.prefix)
+    this.#commits = new EtcdConnection(settings)
+    this.#reads = new EtcdConnection(settings)
+  }
+
+  async commit(commit: Commit): Promise<Committed | Refused> {
+    const { session, number, answered, opens, tells, raises } = commit
+    const steps = stepsOf(commit)
+    const raised = new Map<Raise, Raised>()
+    let moved = 0
+    for (let index = 0; ; index++) {
+      const part = {
+        session,
+        stamp: `${digits(number)}.${String(index).padStart(6, '0')}`,
+        since: index === 0 ? answered : number,
+        opens: opens !== undefined,
+        about: opens ?? tells,
+        steps: takePart(steps),
+      }
+      const done = await this.#do(part)
+      if (done.refused !== undefined) {
+        if (index === 0) return done
+        throw new StoreError(`a part of the commit was refused: ${done.refused}`)
+      }
+      for (const [raise, answer] of done.raised) raised.set(raise, answer)
+      if (done.again.length > 0 && ++moved === MAX_TRIES) throw new StoreError(BUSY)
+      steps.unshift(...done.again)
+      if (steps.length > 0) continue
+      return { ...done.committed, raised: raises.flatMap((raise) => raised.get(raise) ?? []) }
+    }
+  }
+
+  listen(ring: () => void): void {
+    this.#bells.push(ring)
+    if (this.#bells.length === 1) void this.#watch()
+  }
+
+  async read(scope: string): Promise<MarkRow | undefined> {
+    const { state, marks, raisers } = this.#keys
+    const gets = [get(state), get(marks + scope), get(raisers + scope)]
+    const { responses } = await this.#ask({ success: gets })
+    const [stateRow, row, raiser] = responses.map((answer) => found(answer)[0])
+    const { floor } = stateOf(stateRow).state
+    return row && readMark(scope, text(row.value), raiser && text(raiser.value), floor)
+  }
+
+  async list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    const { marks, raisers } = this.#keys
+    // Each raiser has a mark, so as many raisers reach at least as far as the marks.
+    const { rows, others, floor } = await this.#page(marks, prefix, after, limit, raisers)
+    const raisedBy = new Map(others)
+    return rows.map(([scope, value]) => readMark(scope, value, raisedBy.get(scope), floor))
+  }
+
+  async leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    const leases: LeaseRow[] = []
+    for (let last = after; leases.length < limit;) {
+      const { rows, floor, revision } = await this.#page(this.#keys.leases, '', last, PAGE)
+      // As the marks were when the leases were read, or a lease that is issued meanwhile is missed.
+      const gets = rows.map(([scope]) => get(this.#keys.marks + scope, revision))
+      const marks = ungrouped((await this.#ask({ success: inGroups(gets) })).responses)
+      rows.forEach(([scope, value], i) => {
+        const lease = currentLease(scope, value, found(marks[i])[0], floor)
+        if (lease !== undefined) leases.push(lease)
+      })
+      last = rows.at(-1)?.[0]
+      if (rows.length < PAGE) break
+    }
+    return leases.slice(0, limit)
+  }
+
+  async lease(scope: string): Promise<LeaseRow | undefined> {
+    const { state, marks, leases } = this.#keys
+    const gets = [get(state), get(marks + scope), get(leases + scope)]
+    const { responses } = await this.#ask({ success: gets })
+    const [stateRow, mark, row] = responses.map((answer) => found(answer)[0])
+    return row && currentLease(scope, text(row.value), mark, stateOf(stateRow).state.floor)
+  }
+
+  async sealingKey(fresh: Buffer): Promise<Buffer> {
+    const { sealing } = this.#keys
+    const { responses } = await this.#ask({
+      compare: [unchanged(sealing, 0n)],
+      success: [put(sealing, fresh), get(sealing)],
+      failure: [get(sealing)],
+    })
+    const [row] = found(responses.at(-1))
+    if (row === undefined) throw new StoreError('etcd: there is no sealing key')
+    return Buffer.from(row.value)
+  }
+
+  async count(): Promise<number> {
+    const { marks } = this.#keys
+    const answer = await this.#ask({
+      success: [range(bytes(marks), endOf(marks), { countOnly: true })],
+    })
+    const response = answer.responses[0]?.response
+    return response?.case === 'responseRange' ? Number(response.value.count) : 0
+  }
+
+  halt(why: string): Promise<void> {
+    return this.#changeState((state) => ({ ...state, halted: why }))
+  }
+
+  resume(generation: bigint): Promise<void> {
+    return this.#changeState(({ floor }) => ({ floor: atLeast(joinToken(generation, 0n), floor) }))
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort()
+    this.#commits.close()
+    this.#reads.close()
+    return Promise.resolve()
+  }
+
+  /** Does one part. Tries again only if it is certain that nothing was done. */
+  async #do(part: Part): Promise<Done | Refused> {
+    for (let tries = 1; ; tries++) {
+      try {
+        const raises = await this.#compose(part)
+        const request = this.#transaction(part, [...raises.values()])
+        const answer = await this.#commits.txn(request, COMMIT_MS)
+        if (answer.succeeded) return await this.#finish(part, raises, answer)
+        const refused = this.#learn(part, answer)
+        if (refused !== undefined) return { refused }
+        if (tries === MAX_TRIES) throw new StoreError(BUSY)
+      } catch (error) {
+        if (!(error instanceof LoggedOutError) || tries === MAX_TRIES) throw error
+      }
+    }
+  }
+
+  /** The raises of a part as operations. Where a lease is to be issued, the mark is read first. */
+  async #compose({ session, steps }: Part): Promise<Map<RaiseStep, AskedRaise>> {
+    const { state, master } = this.#view
+    const buried = new Set(steps.map((step) => (step.kind === 'bury' ? step.session : undefined)))
+    const others = this.#living.filter((other) => other !== session && !buried.has(other))
+    const context: RaiseContext = {
+      keys: this.#keys,
+      session,
+      floor: state.floor,
+      others: others.slice(0, MAX_TOLD),
+    }
+    const raises = steps.filter((step) => step.kind === 'raise')
+    const issues = master === session ? raises.filter(needsMaster) : []
+    const seen = await this.#see(issues)
+    return new Map(
+      raises.map((step) => {
+        const { raise } = step
+        if (typeof raise.to === 'bigint') return [step, askRaise(step, raise.to, context)]
+        const before = seen.get(step)
+        return [
+          step,
+          before ? askIssue(step, raise.to, before, context) : refuseIssue(step, context),
+        ]
+      }),
+    )
+  }
+
+  async #see(issues: readonly RaiseStep[]): Promise<Map<RaiseStep, Seen>> {
+    if (issues.length === 0) return new Map()
+    const { marks, leases } = this.#keys
+    const gets = issues.flatMap(({ scope }) => [get(marks + scope), get(leases + scope)])
+    const request = { success: inGroups(gets) }
+    const answer = await this.#commits.txn(request, COMMIT_MS)
+    const responses = ungrouped(answer.responses)
+    return new Map(
+      issues.map((step, i) => {
+        const [mark] = found(responses[i * 2])
+        const [lease] = found(responses[i * 2 + 1])
+        return [step, { mark, lease }]
+      }),
+    )
+  }
+
+  #transaction(part: Part, raises: readonly AskedRaise[]): Txn {
+    const { session, stamp, since, opens, about, steps } = part
+    const keys = this.#keys
+    const { stateRevision, masterRevision } = this.#view
+    const me = keys.sessions + session
+    const ends = steps.some(({ kind }) => kind === 'end')
+    return {
+      compare: [
+        unchanged(keys.state, stateRevision),
+        ...(opens ? [unchanged(me, 0n)] : [isAbove(me, digits(since)), isBelow(me, stamp)]),
+        ...(steps.some(needsMaster) ? [unchanged(keys.master, masterRevision)] : []),
+      ],
+      success: [
+        // etcd does not see a write within a transaction within this one when it enforces its quota.
+        ends ? putBuried(keys, session) : put(me, stamp),
+        txn([], [
+          ...(about === undefined ? [] : [put(keys.about + session, about)]),
+          ...steps.flatMap((step) => this.#write(session, step)),
+        ]),
+        txn([], raises.map(({ op }) => op)),
+        getAll(keys.sessions),
+        getAll(keys.about),
+        getAll(keys.wantedOf(session)),
+        get(keys.master),
+      ],
+      failure: [get(keys.state), get(keys.master), get(me), get(keys.buried + session)],
+    } // prettier-ignore
+  }
+
+  /** All steps but raises. */
+  #write(session: string, step: Step): Op[] {
+    const keys = this.#keys
+    const isMaster = this.#view.master === session
+    switch (step.kind) {
+      case 'raise':
+        return []
+      case 'bury': {
+        const { session: other, number } = step
+        return [txn(is(keys.sessions + other, number), [...end(keys, other), putBuried(keys, other)])] // prettier-ignore
+      }
+      case 'end':
+        return [txn([], end(keys, session))]
+      case 'lead':
+        return this.#lead(session, step.over)
+      case 'leave':
+        return [txn([], leave(keys, step.scope, session))]
+      case 'forget': {
+        const lease = keys.leases + step.scope
+        return isMaster ? [txn(is(lease, step.token), [remove(lease)])] : []
+      }
+      case 'keep': {
+        const { scope, lease } = step
+        if (!isMaster || (this.#view.state.floor ?? 0n) > lease.token) return []
+        return [txn(is(keys.marks + scope, lease.token), [put(keys.leases + scope, writeLease(lease))])] // prettier-ignore
+      }
+      case 'return': {
+        const spent = keys.spent + step.scope
+        return [txn([equals(spent, step.by)], [remove(spent)])]
+      }
+    }
+  }
+
+  #lead(session: string, over: Commit['buries']): Op[] {
+    const { master } = this.#view
+    const { sessions, master: key } = this.#keys
+    const lead = [put(key, session)]
+    if (master === undefined) return lead
+    const numbers = new Set(over.flatMap((each) => (each.session === master ? each.number : [])))
+    let otherwise: Op[] = []
+    for (const number of numbers) otherwise = [txn(is(sessions + master, number), lead, otherwise)]
+    return [txn([unchanged(sessions + master, 0n)], lead, otherwise)]
+  }
+
+  /** Reads the answer of a part that was done. */
+  async #finish(
+    { session, opens, steps }: Part,
+    raises: ReadonlyMap<RaiseStep, AskedRaise>,
+    { responses }: TxnResponse,
+  ): Promise<Done> {
+    const keys = this.#keys
+    const [, , raiseAnswers, sessionRows, aboutRows, wantedRows, masterRows] = responses
+    const about = new Map(rowsBelow(keys.about, aboutRows))
+    const numbers = new Map(rowsBelow(keys.sessions, sessionRows))
+    const [master] = found(masterRows)
+    this.#view = { ...this.#view, ...masterOf(master) }
+    this.#living = [...numbers.keys()]
+    this.#own.add(session)
+
+    const raised = new Map<Raise, Raised>()
+    const again: RaiseStep[] = []
+    const untold: Op[] = []
+    const answers = inner(raiseAnswers).responses
+    for (const [i, [step, asked]] of [...raises].entries()) {
+      const answer = asked.read(inner(answers[i]))
+      if (answer === undefined) {
+        again.push(step)
+        continue
+      }
+      const { mark, from, spent } = answer
+      const older = answer.older.filter((other) => numbers.has(other))
+      raised.set(step.raise, { mark, from, older: older.length > 0, spent })
+      if (older.length > 0) this.#waiting.add(step.scope)
+      else this.#waiting.delete(step.scope)
+      for (const other of older) {
+        if (mark !== undefined && !answer.told.includes(other)) {
+          untold.push(wantLater(keys, step.scope, other, mark))
+        }
+      }
+    }
+    for (const step of steps) if (step.kind === 'leave') this.#waiting.delete(step.scope)
+    if (untold.length > 0) await this.#tell(untold)
+    if (opens) void this.#lookAfter(true)
+    else if (steps.some(({ kind }) => kind === 'bury')) void this.#lookAfter(false)
+
+    const { floor } = this.#view.state
+    const sessions = [...numbers].flatMap(([other, stamp]) =>
+      other === session
+        ? []
+        : [{ session: other, number: numberIn(stamp), about: about.get(other) ?? '' }],
+    )
+    const wanted = rowsBelow(keys.wantedOf(session), wantedRows).map(([scope, mark]) => ({
+      scope,
+      mark: atLeast(tokenIn(mark), floor),
+    }))
+    const leader = this.#view.master
+    return {
+      committed: {
+        wanted,
+        sessions,
+        master: leader !== undefined && numbers.has(leader) ? leader : undefined,
+      },
+      raised,
+      again,
+    }
+  }
+
+  /** A part was not done. Returns why it is refused, or undefined if it was built upon an old view. */
+  #learn(
+    { opens, since, stamp }: Part,
+    { responses }: TxnResponse,
+  ): Refused['refused'] | undefined {
+    const [state, master, me, buried] = responses.map((answer) => found(answer)[0])
+    const view = { ...stateOf(state), ...masterOf(master) }
+    if (view.state.halted !== undefined) return 'halted'
+    const last = me && text(me.value)
+    if (opens) {
+      if (last !== undefined) throw new StoreError('the session is open already')
+    } else {
+      if (last === undefined) return buried === undefined ? 'lost' : 'buried'
+      if (numberIn(last) < since) return 'lost'
+      if (last >= stamp) throw new StoreError('a later commit of the session came first')
+    }
+    this.#view = view
+    return undefined
+  }
+
+  /** Tells sessions that they are wanted. If it fails, the next raise does it. */
+  async #tell(untold: readonly Op[]): Promise<void> {
+    try {
+      await this.#commits.txn({ success: inGroups(untold) }, COMMIT_MS)
+    } catch (error) {
+      if (error instanceof StoreError) this.#events.failed(error)
+    }
+  }
+
+  async #watch(): Promise<void> {
+    const { signal } = this.#closing
+    const { wanted } = this.#keys
+    while (!signal.aborted) {
+      try {
+        await this.#reads.watch(bytes(wanted), endOf(wanted), (events) => {
+          // Something may have happened before the watch began.
+          if (events.length > 0 && !events.some((event) => this.#concerns(event))) return
+          for (const ring of this.#bells) ring()
+        })
+      } catch (error) {
+        if (!(error instanceof StoreError)) throw error
+        await sleep(WATCH_AGAIN_MS, undefined, { signal }).catch(() => undefined)
+      }
+    }
+  }
+
+  /** Whether one of our sessions is wanted, or one that we wait for has left or become newer. */
+  #concerns({ type, kv }: Event): boolean {
+    if (kv === undefined) return false
+    const { name: session, rest: scope } = splitMeasured(
+      text(kv.key).slice(this.#keys.wanted.length),
+    )
+    if (type === Event_EventType.DELETE) return this.#waiting.has(scope)
+    // Who waits tells it again with each raise.
+    return kv.version === 1n && this.#own.has(session)
+  }
+
+  /** Nothing depends on this. What fails is done after the next session has begun. */
+  async #lookAfter(begins: boolean): Promise<void> {
+    const ask = (request: Txn) => this.#reads.txn(request, READ_MS)
+    try {
+      await sweep(ask, this.#keys)
+      if (begins && (await isHistoryKept(ask, this.#keys))) {
+        this.#events.warned(
+          'etcd still has changes that are older than a day. Turn on its auto-compaction, or it runs out of space',
+        )
+      }
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error
+    }
+  }
+
+  async #changeState(change: (state: State) => State): Promise<void> {
+    const { state: key } = this.#keys
+    let before: KeyValue | undefined
+    for (let tries = 0; tries < MAX_TRIES; tries++) {
+      const { state, stateRevision } = stateOf(before)
+      const answer = await this.#ask({
+        compare: [unchanged(key, stateRevision)],
+        success: [put(key, writeState(change(state)))],
+        failure: [get(key)],
+      })
+      if (answer.succeeded) return
+      before = found(answer.responses[0])[0]
+    }
+    throw new StoreError(BUSY)
+  }
+
+  /**
+   * The rows whose names begin with `prefix` and come after the name `after`; and as many `others` of a
+   * second folder.
+   */
+  async #page(
+    folder: string,
+    prefix: string,
+    after: string | undefined,
+    limit: number,
+    second?: string,
+  ): Promise<{
+    rows: [string, string][]
+    others: [string, string][]
+    floor: Token | undefined
+    revision: bigint
+  }> {
+    // etcd takes 0 for no limit.
+    if (limit === 0) return { rows: [], others: [], floor: undefined, revision: 0n }
+    const pageOf = (of: string) => {
+      const first = bytes(of + prefix)
+      const next = after === undefined ? first : bytes(`${of}${after}\0`)
+      const from = Buffer.compare(first, next) > 0 ? first : next
+      return range(from, endOf(of + prefix), { limit: BigInt(limit) })
+    }
+    const answer = await this.#ask({
+      success: [
+        get(this.#keys.state),
+        pageOf(folder),
+        ...(second === undefined ? [] : [pageOf(second)]),
+      ],
+    })
+    const [state] = found(answer.responses[0])
+    return {
+      rows: rowsBelow(folder, answer.responses[1]),
+      others: second === undefined ? [] : rowsBelow(second, answer.responses[2]),
+      floor: stateOf(state).state.floor,
+      revision: answer.header?.revision ?? 0n,
+    }
+  }
+
+  /** Asks twice, the second time another member. So the request must be one that may be repeated. */
+  #ask(request: Txn): Promise<TxnResponse> {
+    return this.#reads.txn(request, READ_MS).catch(() => this.#reads.txn(request, READ_MS))
+  }
+}
+
+/** The value begins with this number. */
+function is(key: string, number: bigint): Comparison[] {
+  return [isAbove(key, digits(number)), isBelow(key, beyond(number))]
+}
+
+function end(keys: Keys, session: string): Op[] {
+  return [
+    remove(keys.sessions + session),
+    remove(keys.about + session),
+    removeAll(keys.wantedOf(session)),
+  ]
+}
+
+function putBuried(keys: Keys, session: string): Op {
+  return put(keys.buried + session, String(Date.now()))
+}
+
+/** The lease, unless its token is no longer the mark. */
+function currentLease(
+  scope: string,
+  value: string,
+  mark: KeyValue | undefined,
+  floor: Token | undefined,
+): LeaseRow | undefined {
+  const lease = readLease(scope, value)
+  return mark && atLeast(tokenIn(text(mark.value)), floor) === lease.token ? lease : undefined
+}
+
+function stateOf(row: KeyValue | undefined): Pick<View, 'state' | 'stateRevision'> {
+  if (row === undefined) return { state: {}, stateRevision: 0n }
+  return { state: readState(text(row.value)), stateRevision: row.modRevision }
+}
+
+function masterOf(row: KeyValue | undefined): Pick<View, 'master' | 'masterRevision'> {
+  if (row === undefined) return { master: undefined, masterRevision: 0n }
+  return { master: text(row.value), masterRevision: row.modRevision }
+}
+
+/** Names and values. */
+function rowsBelow(folder: string, answer: ResponseOp | undefined): [string, string][] {
+  return found(answer).map(({ key, value }) => [text(key).slice(folder.length), text(value)])
+}

@@ -1,0 +1,183 @@
+import * as z from 'zod'
+import type { Token } from '../../base/token.ts'
+import { StoreError, type LeaseRow, type MarkRow } from '../store.ts'
+
+/**
+ * Keys and values in etcd. Numbers and tokens are written with 32 hex digits, so that the order of
+ * bytes is their order. Other text may follow them.
+ *
+ * | key below the prefix       | value |
+ * |----------------------------|-------|
+ * | `marks/SCOPE`              | the token, and the time of the raise |
+ * | `spent/SCOPE`              | who has spent the mark |
+ * | `raisers/SCOPE`            | a token, and who has raised the mark to it; earlier versions do not know it |
+ * | `leases/SCOPE`             | the token, and the lease as JSON |
+ * | `presences/N/SCOPE/SESSION`| the oldest token that may be under way |
+ * | `wanted/N/SESSION/SCOPE`   | the mark; somebody waits for this session's older writes |
+ * | `sessions/SESSION`         | the number of the last commit, and its part |
+ * | `about/SESSION`            | what the session tells about itself |
+ * | `buried/SESSION`           | when that was |
+ * | `master`                   | the session that may change leases |
+ * | `state`                    | whether commits are refused, and the lowest generation |
+ * | `sealing`                  | the key that seals tokens |
+ * | `dated`                    | a time, for a look at how far back the history goes |
+ *
+ * N is the length of the name behind it. Without it, what belongs to `/jobs/1` could not be told from
+ * what belongs to `/jobs/1/2`.
+ */
+export class Keys {
+  readonly marks: string
+  readonly leases: string
+  readonly presences: string
+  readonly wanted: string
+  readonly sessions: string
+  readonly about: string
+  readonly buried: string
+  readonly master: string
+  readonly state: string
+  readonly sealing: string
+  readonly dated: string
+  readonly spent: string
+  readonly raisers: string
+
+  constructor(prefix: string) {
+    this.marks = `${prefix}marks/`
+    this.leases = `${prefix}leases/`
+    this.presences = `${prefix}presences/`
+    this.wanted = `${prefix}wanted/`
+    this.sessions = `${prefix}sessions/`
+    this.about = `${prefix}about/`
+    this.buried = `${prefix}buried/`
+    this.master = `${prefix}master`
+    this.state = `${prefix}state`
+    this.sealing = `${prefix}sealing`
+    this.dated = `${prefix}dated`
+    this.spent = `${prefix}spent/`
+    this.raisers = `${prefix}raisers/`
+  }
+
+  /** All presences in a scope. A session's name follows. */
+  presencesIn(scope: string): string {
+    return this.presences + measured(scope)
+  }
+
+  /** Where a session is wanted. A scope follows. */
+  wantedOf(session: string): string {
+    return this.wanted + measured(session)
+  }
+}
+
+function measured(name: string): string {
+  return `${name.length}/${name}/`
+}
+
+/** The opposite: takes `N/NAME/REST` apart. */
+export function splitMeasured(text: string): { name: string; rest: string } {
+  const start = text.indexOf('/') + 1
+  const end = start + Number(text.slice(0, start - 1))
+  return { name: text.slice(start, end), rest: text.slice(end + 1) }
+}
+
+const DIGITS = 32
+const NUMBER = /^[0-9a-f]{32}/
+
+export function digits(value: bigint): string {
+  return value.toString(16).padStart(DIGITS, '0')
+}
+
+/** Comes after all values that begin with these digits. */
+export function beyond(value: bigint): string {
+  return `${digits(value)}~`
+}
+
+export function numberIn(value: string): bigint {
+  if (!NUMBER.test(value)) throw damaged('token or session number')
+  return BigInt(`0x${value.slice(0, DIGITS)}`)
+}
+
+export function tokenIn(value: string): Token {
+  return numberIn(value) as Token
+}
+
+export function writeMark(token: Token, raisedAt: number): string {
+  return `${digits(token)} ${raisedAt}`
+}
+
+export function writeRaiser(token: Token, by: string): string {
+  return `${digits(token)} ${by}`
+}
+
+/** `raiser` is of an earlier mark if nobody said who raised this one. */
+export function readMark(
+  scope: string,
+  value: string,
+  raiser: string | undefined,
+  floor: Token | undefined,
+): MarkRow {
+  const mark = atLeast(tokenIn(value), floor)
+  const raisedAt = Number(value.slice(DIGITS + 1))
+  if (Number.isNaN(raisedAt)) throw damaged(`mark for ${scope}`)
+  const isRaiser = raiser !== undefined && tokenIn(raiser) === mark
+  return { scope, mark, raisedAt, raisedBy: isRaiser ? raiser.slice(DIGITS + 1) : undefined }
+}
+
+/** The mark that counts. */
+export function atLeast(mark: Token, floor: Token | undefined): Token {
+  return floor !== undefined && floor > mark ? floor : mark
+}
+
+export function writeLease(lease: LeaseRow): string {
+  const { token, id, holder, ttlMs, grantedAt, renewedAt, sealed } = lease
+  return `${digits(token)} ${JSON.stringify({ id, holder, ttlMs, grantedAt, renewedAt, sealed })}`
+}
+
+const StoredLease = z.object({
+  id: z.string(),
+  holder: z.string(),
+  ttlMs: z.number(),
+  grantedAt: z.number(),
+  renewedAt: z.number(),
+  // Leases of earlier versions do not say it, and their tokens have no seal.
+  sealed: z.boolean().default(false),
+})
+
+export function readLease(scope: string, value: string): LeaseRow {
+  const rest = parse(StoredLease, value.slice(DIGITS + 1), `lease for ${scope}`)
+  return { scope, token: tokenIn(value), ...rest }
+}
+
+/** Whether commits are refused, and from where on tokens count. */
+export interface State {
+  /** Why commits are refused. */
+  readonly halted?: string
+  readonly floor?: Token
+}
+
+export function writeState({ halted, floor }: State): string {
+  return JSON.stringify({ halted, floor: floor === undefined ? undefined : digits(floor) })
+}
+
+const StoredState = z.object({ halted: z.string().optional(), floor: z.string().optional() })
+
+export function readState(value: string): State {
+  const { halted, floor } = parse(StoredState, value, 'state')
+  return {
+    ...(halted !== undefined && { halted }),
+    ...(floor !== undefined && { floor: tokenIn(floor) }),
+  }
+}
+
+function parse<T>(schema: z.ZodType<T>, json: string, what: string): T {
+  try {
+    return schema.parse(JSON.parse(json))
+  } catch {
+    // The parser's error may quote the value, and a lease's id is a secret.
+    throw damaged(what)
+  }
+}
+
+function damaged(what: string): StoreError {
+  return new StoreError(
+    `etcd holds a damaged ${what}. Check that nothing else writes below store.prefix`,
+  )
+}

@@ -1,0 +1,136 @@
+import type { MessageInitShape } from '@bufbuild/protobuf'
+import {
+  Compare_CompareResult as Is,
+  Compare_CompareTarget as Of,
+  type CompareSchema,
+  type KeyValue,
+  type RequestOpSchema,
+  type ResponseOp,
+  type TxnResponse,
+} from './etcd_pb.ts'
+import { StoreError } from '../store.ts'
+
+/**
+ * The parts of etcd's transactions. All comparisons are made before anything is done, those of
+ * transactions within transactions, too. Then the operations run one after the other, and each sees
+ * what was written before it.
+ *
+ * Limits: a transaction has at most 128 comparisons, and as many operations. What it contains has
+ * only what is left of that. No two operations of a transaction may write the same key.
+ */
+export type Op = MessageInitShape<typeof RequestOpSchema>
+export type Comparison = MessageInitShape<typeof CompareSchema>
+/** Where the same text is needed several times, its bytes are cheaper. */
+export type Text = string | Uint8Array
+
+export function put(key: Text, value: Text, prevKv = false): Op {
+  return {
+    request: { case: 'requestPut', value: { key: bytes(key), value: bytes(value), prevKv } },
+  }
+}
+
+export function remove(key: Text): Op {
+  return { request: { case: 'requestDeleteRange', value: { key: bytes(key) } } }
+}
+
+/** `folder` ends with a slash. */
+export function removeAll(folder: string): Op {
+  const value = { key: bytes(folder), rangeEnd: endOf(folder) }
+  return { request: { case: 'requestDeleteRange', value } }
+}
+
+/** With a revision, as it was then. */
+export function get(key: Text, revision?: bigint): Op {
+  return range(bytes(key), bytes(''), revision === undefined ? {} : { revision })
+}
+
+/** `folder` ends with a slash. */
+export function getAll(folder: string): Op {
+  return range(bytes(folder), endOf(folder), {})
+}
+
+export interface RangeOptions {
+  readonly limit?: bigint
+  readonly revision?: bigint
+  readonly keysOnly?: boolean
+  readonly countOnly?: boolean
+}
+
+export function range(key: Uint8Array, rangeEnd: Uint8Array, options: RangeOptions): Op {
+  return { request: { case: 'requestRange', value: { key, rangeEnd, ...options } } }
+}
+
+export function txn(compare: Comparison[], success: Op[], failure: Op[] = []): Op {
+  return { request: { case: 'requestTxn', value: { compare, success, failure } } }
+}
+
+/** Up to 2,000 operations, in transactions of 100. */
+export function inGroups(ops: readonly Op[]): Op[] {
+  const groups: Op[] = []
+  for (let i = 0; i < ops.length; i += 100) groups.push(txn([], ops.slice(i, i + 100)))
+  return groups
+}
+
+/** The answers to them. */
+export function ungrouped(answers: readonly ResponseOp[]): ResponseOp[] {
+  return answers.flatMap((answer) => inner(answer).responses)
+}
+
+/** The key was written last at `revision`. 0 if it is not there. */
+export function unchanged(key: Text, revision: bigint): Comparison {
+  const targetUnion = { case: 'modRevision' as const, value: revision }
+  return { key: bytes(key), target: Of.MOD, result: Is.EQUAL, targetUnion }
+}
+
+// Comparisons of values are false if the key is not there.
+export function equals(key: Text, value: Text): Comparison {
+  return compareValue(key, Is.EQUAL, value)
+}
+
+export function isBelow(key: Text, value: Text): Comparison {
+  return compareValue(key, Is.LESS, value)
+}
+
+export function isAbove(key: Text, value: Text): Comparison {
+  return compareValue(key, Is.GREATER, value)
+}
+
+function compareValue(key: Text, result: Is, value: Text): Comparison {
+  const targetUnion = { case: 'value' as const, value: bytes(value) }
+  return { key: bytes(key), target: Of.VALUE, result, targetUnion }
+}
+
+export const MISMATCH = 'etcd sent a response that does not match the request'
+
+/** What a get or a getAll has found. */
+export function found(answer: ResponseOp | undefined): readonly KeyValue[] {
+  if (answer?.response.case !== 'responseRange') throw new StoreError(MISMATCH)
+  return answer.response.value.kvs
+}
+
+/** What a transaction within a transaction has answered. */
+export function inner(answer: ResponseOp | undefined): TxnResponse {
+  if (answer?.response.case !== 'responseTxn') throw new StoreError(MISMATCH)
+  return answer.response.value
+}
+
+/** The value that a put has replaced. */
+export function replaced(answer: ResponseOp | undefined): string | undefined {
+  if (answer?.response.case !== 'responsePut') throw new StoreError(MISMATCH)
+  return answer.response.value.prevKv && text(answer.response.value.prevKv.value)
+}
+
+export function bytes(text: Text): Uint8Array {
+  return typeof text === 'string' ? Buffer.from(text) : text
+}
+
+export function text(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString()
+}
+
+/** The first key after all that begin with `prefix`. UTF-8 has no byte 0xFF, so none is carried over. */
+export function endOf(prefix: string): Uint8Array {
+  const end = Buffer.from(prefix)
+  end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1)
+  return end
+}

@@ -1,0 +1,274 @@
+import { FIRST_ISSUED, joinToken, nextToken, type Token } from '../base/token.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type LeaseRow,
+  type LeaseTerms,
+  type MarkRow,
+  type Raise,
+  type Raised,
+  type Refused,
+  type SharedEngine,
+} from './store.ts'
+
+interface Presence {
+  oldest: Token
+  /** A newer owner waits for these writes. */
+  wanted: boolean
+}
+
+/** A scope with its mark. */
+interface Scope {
+  mark: Token
+  raisedAt: number
+  raisedBy: string | undefined
+  spentBy: string | undefined
+  lease: LeaseRow | undefined
+  /** By session. */
+  readonly presences: Map<string, Presence>
+}
+
+/**
+ * The contract in its plainest form, for tests and for readers. Any number of sessions may share one
+ * of these. Nothing survives the process.
+ */
+export class MemoryEngine implements SharedEngine {
+  readonly maxRaises = 100
+  readonly #scopes = new Map<string, Scope>()
+  readonly #sessions = new Map<string, { number: bigint; about: string }>()
+  readonly #buried = new Set<string>()
+  readonly #bells: (() => void)[] = []
+  #master: string | undefined
+  #key: Buffer | undefined
+  #isHalted = false
+  /** No mark counts as lower than this. */
+  #floor: Token | undefined
+  #isClosed = false
+
+  async commit(commit: Commit): Promise<Committed | Refused> {
+    await this.#open()
+    const refused = this.#begin(commit)
+    if (refused !== undefined) return { refused }
+    const { session, buries, leads, leaves, returns, raises, keeps, forgets } = commit
+    let rings = false
+    for (const each of buries) if (this.#bury(each)) rings = true
+    if (leads !== undefined && this.#isVacant(leads.over)) this.#master = session
+    const isMaster = this.#master === session
+    for (const scope of leaves) if (this.#leave(scope, session)) rings = true
+    for (const { scope, by } of returns) {
+      const found = this.#scopes.get(scope)
+      if (found?.spentBy === by) found.spentBy = undefined
+    }
+    const raised = raises.map((raise) => {
+      const { answer, tells } = this.#raise(session, raise, isMaster)
+      if (tells) rings = true
+      return answer
+    })
+    for (const lease of isMaster ? keeps : []) {
+      const found = this.#scopes.get(lease.scope)
+      if (found?.mark === lease.token) found.lease = lease
+    }
+    for (const { scope, token } of isMaster ? forgets : []) {
+      const found = this.#scopes.get(scope)
+      if (found?.lease?.token === token) found.lease = undefined
+    }
+    if (rings) for (const ring of this.#bells) ring()
+    return { raised, wanted: this.#wanted(session), sessions: this.#others(session), master: this.#master } // prettier-ignore
+  }
+
+  listen(ring: () => void): void {
+    this.#bells.push(ring)
+  }
+
+  /** The mark of a scope at this moment. */
+  markOf(scope: string): Token | undefined {
+    return this.#scopes.get(scope)?.mark
+  }
+
+  async read(scope: string): Promise<MarkRow | undefined> {
+    await this.#open()
+    return this.#rows().find((row) => row.scope === scope)
+  }
+
+  async list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    await this.#open()
+    return this.#rows()
+      .filter(({ scope }) => scope.startsWith(prefix) && isAfter(scope, after))
+      .slice(0, limit)
+  }
+
+  async leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    await this.#open()
+    return [...this.#scopes.values()]
+      .flatMap(({ lease, mark }) => (lease?.token === mark ? [lease] : []))
+      .filter(({ scope }) => isAfter(scope, after))
+      .sort((a, b) => byBytes(a.scope, b.scope))
+      .slice(0, limit)
+  }
+
+  async lease(scope: string): Promise<LeaseRow | undefined> {
+    await this.#open()
+    const found = this.#scopes.get(scope)
+    return found?.lease?.token === found?.mark ? found?.lease : undefined
+  }
+
+  async sealingKey(fresh: Buffer): Promise<Buffer> {
+    await this.#open()
+    return (this.#key ??= fresh)
+  }
+
+  async count(): Promise<number> {
+    await this.#open()
+    return this.#scopes.size
+  }
+
+  halt(): Promise<void> {
+    this.#isHalted = true
+    return this.#open()
+  }
+
+  resume(generation: bigint): Promise<void> {
+    this.#isHalted = false
+    const first = joinToken(generation, 0n)
+    this.#floor = highest(this.#floor, first)
+    for (const scope of this.#scopes.values()) {
+      if (scope.mark < first) Object.assign(scope, { mark: first, raisedAt: Date.now(), raisedBy: undefined, spentBy: undefined }) // prettier-ignore
+    }
+    return this.#open()
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true
+    return Promise.resolve()
+  }
+
+  /** Checks and counts the commit. Returns why it is refused, if it is. */
+  #begin({ session, number, answered, opens, tells }: Commit): Refused['refused'] | undefined {
+    if (this.#isHalted) return 'halted'
+    if (opens !== undefined) {
+      this.#sessions.set(session, { number, about: opens })
+      return undefined
+    }
+    const known = this.#sessions.get(session)
+    if (known === undefined) return this.#buried.has(session) ? 'buried' : 'lost'
+    if (known.number < answered) return 'lost'
+    if (known.number >= number) throw new StoreError('a later commit of the session came first')
+    known.number = number
+    known.about = tells ?? known.about
+    return undefined
+  }
+
+  #bury({ session, number }: Commit['buries'][number]): boolean {
+    if (this.#sessions.get(session)?.number !== number) return false
+    this.#sessions.delete(session)
+    this.#buried.add(session)
+    if (this.#master === session) this.#master = undefined
+    for (const { presences } of this.#scopes.values()) presences.delete(session)
+    return true
+  }
+
+  #isVacant(over: { session: string; number: bigint } | undefined): boolean {
+    if (this.#master === undefined) return true
+    const number = this.#sessions.get(this.#master)?.number
+    return over?.session === this.#master && over.number === number
+  }
+
+  /** Returns whether somebody waited for that. */
+  #leave(name: string, session: string): boolean {
+    const presences = this.#scopes.get(name)?.presences
+    const wanted = presences?.get(session)?.wanted === true
+    presences?.delete(session)
+    return wanted
+  }
+
+  #raise(session: string, raise: Raise, isMaster: boolean): { answer: Raised; tells: boolean } {
+    const { scope: name, to, oldest, rises, spentBy, by: raisedBy } = raise
+    const scope = this.#scopes.get(name)
+    const from = highest(scope?.mark, this.#floor)
+    const lease = typeof to === 'bigint' ? undefined : to
+    const token = typeof to === 'bigint' ? to : isMaster ? issue(from, to, scope?.lease) : undefined
+    if (token === undefined) return unchanged(undefined)
+    if (from === undefined ? !rises : token < from || (token > from && !rises)) {
+      return unchanged(from)
+    }
+    const present: Scope = scope ?? { mark: token, raisedAt: Date.now(), raisedBy: undefined, spentBy: undefined, lease: undefined, presences: new Map() } // prettier-ignore
+    this.#scopes.set(name, present)
+    if (from !== token) {
+      Object.assign(present, { mark: token, raisedAt: Date.now(), raisedBy, spentBy: undefined })
+    }
+    if (lease !== undefined) {
+      const now = Date.now()
+      present.lease = { ...lease, scope: name, token, grantedAt: now, renewedAt: now, sealed: true }
+    }
+    const spent = present.spentBy !== undefined && present.spentBy !== spentBy
+    present.spentBy ??= spentBy
+
+    const mine = present.presences.get(session)
+    const next = { oldest: oldest ?? token, wanted: false }
+    const becameNewer = mine?.wanted === true && next.oldest > mine.oldest
+    if (next.oldest < token) next.wanted = mine?.wanted === true
+    present.presences.set(session, next)
+    const older = [...present.presences].filter(([s, { oldest: o }]) => s !== session && o < token)
+    const untold = older.filter(([, { wanted }]) => !wanted)
+    for (const [, presence] of untold) presence.wanted = true
+    return {
+      answer: { mark: token, from, older: older.length > 0, spent },
+      tells: becameNewer || untold.length > 0,
+    }
+  }
+
+  #wanted(session: string): Committed['wanted'] {
+    return [...this.#scopes].flatMap(([scope, { mark, presences }]) =>
+      presences.get(session)?.wanted === true ? [{ scope, mark }] : [],
+    )
+  }
+
+  #others(me: string): Committed['sessions'] {
+    return [...this.#sessions]
+      .filter(([session]) => session !== me)
+      .map(([session, known]) => ({ session, ...known }))
+  }
+
+  #rows(): MarkRow[] {
+    return [...this.#scopes]
+      .map(([scope, { mark, raisedAt, raisedBy }]) => ({ scope, mark, raisedAt, raisedBy }))
+      .sort((a, b) => byBytes(a.scope, b.scope))
+  }
+
+  #open(): Promise<void> {
+    if (!this.#isClosed) return Promise.resolve()
+    return Promise.reject(new StoreError('the store is closed'))
+  }
+}
+
+function unchanged(mark: Token | undefined): { answer: Raised; tells: boolean } {
+  return { answer: { mark, from: mark, older: false, spent: false }, tells: false }
+}
+
+/** The token of a new lease, or undefined if the scope has used up its tokens. */
+function issue(
+  mark: Token | undefined,
+  { id }: LeaseTerms,
+  lease: LeaseRow | undefined,
+): Token | undefined {
+  if (lease?.id === id && lease.token === mark) return lease.token
+  return mark === undefined ? FIRST_ISSUED : nextToken(mark)
+}
+
+function highest(a: Token | undefined, b: Token | undefined): Token | undefined {
+  if (a === undefined || b === undefined) return a ?? b
+  return a > b ? a : b
+}
+
+function isAfter(scope: string, after: string | undefined): boolean {
+  return after === undefined || byBytes(scope, after) > 0
+}
+
+/**
+ * Compares by UTF-8, which keeps the order of code points. JavaScript compares UTF-16 units, where
+ * U+FFFF comes after every emoji.
+ */
+function byBytes(a: string, b: string): number {
+  return Buffer.compare(Buffer.from(a), Buffer.from(b))
+}

@@ -1,0 +1,149 @@
+/**
+ * Finds the legacy database: the one that release 70fe8ff opened with the same settings. That release
+ * ignored `dbname`, `hostaddr` and `service`, and let the URL's host and port win over the parameters.
+ * This file repeats its reading, errors included.
+ */
+import type pg from 'pg'
+import { parse } from 'pg-connection-string'
+import type { ConnectionParameters } from '../../config/postgres-parameters.ts'
+import {
+  codeOf,
+  ConnectError,
+  explain,
+  NoPasswordError,
+  ReadOnlyError,
+  TlsError,
+} from './errors.ts'
+import { loginAtAny } from './login.ts'
+import { query, readFence } from './session.ts'
+import {
+  formatDatabase,
+  formatServers,
+  readEndpoints,
+  type Endpoint,
+  type PostgresSettings,
+} from './settings.ts'
+import { readValue } from '../secret.ts'
+
+export interface LegacyDatabase {
+  readonly endpoints: readonly Endpoint[]
+  readonly isOnOtherServer: boolean
+  /** The release used the same `sslmode`, so TLS that fails now failed then. */
+  readonly hasSameSslMode: boolean
+}
+
+/** Undefined if the release opened `current` too, or could not read the settings at all. */
+export async function findLegacyDatabase(
+  settings: PostgresSettings,
+  current: readonly Endpoint[],
+): Promise<LegacyDatabase | undefined> {
+  const url = settings.secret === undefined ? settings.url : await readSecretUrl(settings.secret)
+  const reading = readAsReleased(url ?? 'postgres://')
+  if (reading === undefined) return undefined
+  // The protection stays as it is configured now, because the password is sent.
+  const { sslmode, ...location } = reading
+  const endpoints = await readEndpoints(settings, { ...location, service: '', hostaddr: '' })
+  if (formatDatabase(endpoints) === formatDatabase(current)) return undefined
+  const releasedMode = sslmode ?? (settings.tls ? 'verify-full' : process.env['PGSSLMODE'])
+  return {
+    endpoints,
+    isOnOtherServer: formatServers(endpoints) !== formatServers(current),
+    hasSameSslMode: releasedMode === endpoints[0]?.parameters.sslmode,
+  }
+}
+
+async function readSecretUrl(folder: string): Promise<string> {
+  const read = (name: string) => readValue(folder, name)
+  const [host, port] = [await read('host'), (await read('port')) || '5432']
+  const user = encodeURIComponent(await read('username'))
+  const database = encodeURIComponent((await read('dbname')) || (await read('database')))
+  const name = host.includes(':') ? `[${host}]` : host
+  return (await read('uri')) || `postgres://${user}@${name}:${port}/${database}`
+}
+
+const URL_SECTIONS = /^(postgres(?:ql)?:\/\/(?:[^/?#]*@)?)([^/?#]*)([^?#]*)\??(.*)$/is
+const HOST_AND_PORT = /^(\[.*\]|[^:]*)(?::([0-9]+))?$/
+
+function readAsReleased(url: string): ConnectionParameters | undefined {
+  const { PGHOST, PGPORT, PGUSER, PGDATABASE, USER } = process.env
+  const [, credentials = '', hosts = '', path = '', search = ''] = URL_SECTIONS.exec(url) ?? []
+  const given = Object.fromEntries(new URLSearchParams(search))
+  try {
+    const parsed = parse(`${credentials}${path}?`)
+    const user = given['user'] || parsed.user || PGUSER || USER
+    if (!user) return undefined
+    const ports = (given['port'] || PGPORT || '5432').split(',')
+    const servers = (hosts || given['host'] || PGHOST || 'localhost').split(',').map((each, i) => {
+      const [, host = '', port = ports[i] ?? ports[0]] = HOST_AND_PORT.exec(each) ?? []
+      return { host: decodeURIComponent(host) || PGHOST?.split(',')[i], port: port || PGPORT }
+    })
+    return {
+      host: servers.map(({ host }) => host).join(),
+      port: servers.map(({ port }) => port).join(),
+      user,
+      dbname: parsed.database || PGDATABASE || user,
+      ...(given['sslmode'] && { sslmode: given['sslmode'] }),
+    }
+  } catch {
+    // Such as a URL with a user and no path. The release never connected.
+    return undefined
+  }
+}
+
+/** SQLSTATEs: no such role or no rule in pg_hba.conf, wrong password, no privilege, closed to connections. */
+const DENIED = ['28000', '28P01', '42501', '55000']
+const NO_DATABASE = '3D000'
+const NO_SERVER = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'ENOENT', 'EADDRNOTAVAIL']
+
+export type LegacyState =
+  | { readonly state: 'found'; readonly client: pg.Client }
+  | { readonly state: 'absent' }
+  /** The release could not use it now either. */
+  | { readonly state: 'inaccessible'; readonly reason: string }
+
+/** Looks for a fence there. Rejects if that cannot be decided now, such as after a time-out. */
+export async function openLegacyDatabase(
+  { endpoints, isOnOtherServer, hasSameSslMode }: LegacyDatabase,
+  schema: string,
+  current: pg.Client,
+  signal: AbortSignal,
+): Promise<LegacyState> {
+  try {
+    return await loginAtAny<LegacyState>(endpoints, { signal }, async (client) => {
+      const standby = await query(client, 'SELECT WHERE pg_is_in_recovery()')
+      if (standby.length > 0) throw new ReadOnlyError('this server is a standby')
+      return (await readFence(client, schema)) ? { state: 'found', client } : { state: 'absent' }
+    })
+  } catch (error) {
+    if (!(error instanceof ConnectError)) throw error
+    const { errors, message: reason } = error
+    if (errors.some((each) => codeOf(each) === NO_DATABASE)) return { state: 'absent' }
+    const isUnusable = (each: unknown) =>
+      NO_SERVER.includes(codeOf(each)) ||
+      each instanceof ReadOnlyError ||
+      (each instanceof TlsError && hasSameSslMode)
+    const isInaccessible =
+      errors.some(isDenial) ||
+      (isOnOtherServer ? errors.every(isUnusable) : !(await mayConnect(current, endpoints[0])))
+    if (isInaccessible) return { state: 'inaccessible', reason }
+    throw error
+  }
+}
+
+/** Asks the catalog, because PgBouncer lets a client wait when the server rejects the database. */
+async function mayConnect(client: pg.Client, endpoint: Endpoint | undefined): Promise<boolean> {
+  const rows = await query(
+    client,
+    `SELECT FROM pg_database d LEFT JOIN pg_roles r ON rolname = $2
+     WHERE datname = $1 AND datallowconn AND has_database_privilege(r.oid, d.oid, 'CONNECT') IS NOT false`,
+    [endpoint?.database, endpoint?.user],
+  )
+  return rows.length > 0
+}
+
+function isDenial(error: unknown): boolean {
+  if (error instanceof NoPasswordError || DENIED.includes(codeOf(error))) return true
+  // PgBouncer has one SQLSTATE for all errors, and does not translate its messages.
+  const denials = /no such|does not exist|authentication failed|not allowed|rejected|denied/
+  return codeOf(error) === '08P01' && denials.test(explain(error))
+}

@@ -1,0 +1,40 @@
+import pg from 'pg'
+import type { Token } from '../../base/token.ts'
+import type { Connection } from './connection.ts'
+import { recordOf } from './merge.ts'
+
+const READ_MS = 5_000
+
+/** The table `imported_seals`, kept in memory so that a wrong seal costs no query. Only a merge changes it. */
+export class ImportedSeals {
+  readonly #connection: Connection
+  readonly #schema: string
+  #merges = 0
+  #byScope = new Map<string, { token: string; key: Buffer }>()
+
+  constructor(connection: Connection, schema: string) {
+    this.#connection = connection
+    this.#schema = pg.escapeIdentifier(schema)
+  }
+
+  keyOf(scope: string, token: Token): Buffer | undefined {
+    const row = this.#byScope.get(scope)
+    return row?.token === String(token) ? row.key : undefined
+  }
+
+  /** Costs one small query within `limitMs`, unless there was a merge. Rejects with a `StoreError`. */
+  async refresh(limitMs: number): Promise<void> {
+    const s = this.#schema
+    const { length: merges } = await this.#connection.ask(
+      `SELECT FROM ${s}.sessions WHERE session LIKE $1 AND to_regclass($2) IS NOT NULL`,
+      [recordOf('%'), `${s}.imported_seals`],
+      limitMs,
+    )
+    if (merges === this.#merges) return
+    const text = `SELECT scope, token::text, key FROM ${s}.imported_seals`
+    type Row = Readonly<{ scope: string; token: string; key: Buffer }>
+    const rows = merges === 0 ? [] : await this.#connection.ask<Row>(text, [], READ_MS)
+    this.#byScope = new Map(rows.map((row) => [row.scope, row]))
+    this.#merges = merges
+  }
+}

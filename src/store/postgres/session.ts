@@ -1,0 +1,88 @@
+/** A session at the server that takes writes, with the tables in place. */
+import pg from 'pg'
+import { codeOf, ReadOnlyError } from './errors.ts'
+import { postgresSchema, RETIRED_VERSION, SCHEMA_VERSION } from './schema.ts'
+import type { PostgresSettings } from './settings.ts'
+import { StoreError } from '../store.ts'
+
+/** The SQLSTATEs of an undefined table and of an undefined schema. */
+const ABSENT = ['42P01', '3F000']
+
+/** Rejects if the server is unfit. Brings the tables to this version. Returns the round-trip time in ms. */
+export async function prepareSession(
+  client: pg.Client,
+  { schema, assumeDurable }: PostgresSettings,
+): Promise<number> {
+  const sentAt = performance.now()
+  const { rows } = await client.query<{ replica: boolean; encoding: string }>(
+    "SELECT current_setting('transaction_read_only')::boolean AS replica, current_setting('server_encoding') AS encoding",
+  )
+  const roundTripMs = performance.now() - sentAt
+  if (rows[0]?.replica !== false) {
+    throw new ReadOnlyError(
+      'this server takes no writes: it is a read replica, or set to read-only',
+    )
+  }
+  if (!['UTF8', 'SQL_ASCII'].includes(rows[0].encoding)) {
+    throw new StoreError(`the database has the encoding ${rows[0].encoding}, which lacks characters that scopes may have. Create one with ENCODING 'UTF8'`) // prettier-ignore
+  }
+  const { version = 0, halted } = (await readFence(client, schema)) ?? {}
+  if (version === RETIRED_VERSION) {
+    throw new StoreError(`the schema ${schema} is retired: ${halted}`)
+  }
+  if (version > SCHEMA_VERSION) {
+    throw new StoreError(`a newer version of fencing-proxy has changed the schema ${schema}. Run that version or a newer one`) // prettier-ignore
+  }
+  if (version < SCHEMA_VERSION) await client.query(postgresSchema(schema))
+  else if (assumeDurable) await installAdditions(client, schema)
+  return roundTripMs
+}
+
+/** Installs the optional parts of the schema's version, if they are missing. See `SCHEMA_VERSION`. */
+export async function installAdditions(client: pg.Client, schema: string): Promise<void> {
+  if (!(await hasTable(client, schema, 'imported_seals')))
+    await client.query(postgresSchema(schema))
+}
+
+export async function hasTable(client: pg.Client, schema: string, table: string): Promise<boolean> {
+  const name = `${pg.escapeIdentifier(schema)}.${table}`
+  return (await query(client, 'SELECT WHERE to_regclass($1) IS NOT NULL', [name])).length > 0
+}
+
+export interface FenceRow {
+  readonly version: number
+  readonly halted: string | null
+  readonly floor: string | null
+}
+
+/** Undefined if the schema has no fence. */
+export async function readFence(client: pg.Client, schema: string): Promise<FenceRow | undefined> {
+  try {
+    return (await query<FenceRow>(client, `SELECT * FROM ${pg.escapeIdentifier(schema)}.fence`))[0]
+  } catch (error) {
+    if (ABSENT.includes(codeOf(error))) return undefined
+    throw error
+  }
+}
+
+/** Runs one statement. A warning counts as a failure. */
+export async function query<Row extends pg.QueryResultRow>(
+  client: pg.Client,
+  text: string,
+  values: unknown[] = [],
+): Promise<Row[]> {
+  let warning: string | undefined
+  const onNotice = (notice: { code?: string | undefined; message?: string | undefined }) => {
+    // Codes, because words are translated. This one is that of a mere notice.
+    if (notice.code !== '00000') warning = notice.message
+  }
+  client.on('notice', onNotice)
+  try {
+    const { rows } = await client.query<Row>(text, values)
+    // Such as: somebody has cancelled the wait for the synchronous standby.
+    if (warning !== undefined) throw new Error(warning)
+    return rows
+  } finally {
+    client.off('notice', onNotice)
+  }
+}

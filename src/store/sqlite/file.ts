@@ -1,0 +1,544 @@
+import { randomUUID } from 'node:crypto'
+import {
+  accessSync,
+  chmodSync,
+  chownSync,
+  closeSync,
+  constants,
+  existsSync,
+  fstatSync,
+  fsyncSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  statfsSync,
+  writeSync,
+} from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import Database from 'better-sqlite3'
+import { DiskError, StoreError } from '../store.ts'
+
+/**
+ * The file that holds the marks: how it is created, how it is checked before it is trusted, and how
+ * its main part and its `-wal` stay together. Everything here blocks, and runs in the store's thread.
+ *
+ * A store that has lost its `-wal` looks whole to SQLite, but lacks its latest marks. So the main file
+ * says whether it can stand alone (`run.complete`). Before each checkpoint we set it to 0, and
+ * the checkpoint copies that to the main file. After it we set it to 1, which is in the `-wal` only,
+ * until SQLite moves everything over when the store is closed. A main file that says 0 does not open
+ * without its `-wal`. Copies made through SQLite, such as our backups, say 1. A plain copy of the
+ * main file of a running or crashed store says 0.
+ *
+ * The file is opened through SQLite only. To close any other descriptor of it would drop the locks of
+ * the whole process (fcntl(2), "Record locking").
+ */
+
+/** "fenc" */
+const APPLICATION_ID = 0x66656e63
+const SCHEMA = 6
+
+/** Only its owner may read the store, because it holds the sealing key. */
+export const MODE = 0o600
+
+/** For each older schema, what brings a store to the next one. */
+const MIGRATIONS: Readonly<Record<number, string>> = {
+  1: `
+    CREATE TABLE leases (
+      scope TEXT NOT NULL PRIMARY KEY,
+      id TEXT NOT NULL,
+      generation INTEGER NOT NULL,
+      number INTEGER NOT NULL,
+      holder TEXT NOT NULL,
+      ttl_ms INTEGER NOT NULL,
+      granted_at INTEGER NOT NULL
+    ) STRICT, WITHOUT ROWID;
+  `,
+  // Nobody knows which of the old marks were spent, so all count as spent.
+  2: 'ALTER TABLE marks ADD COLUMN spent INTEGER NOT NULL DEFAULT 1',
+  // After an unclean stop, nobody knows which scopes were in use, so all count as used.
+  3: `
+    ALTER TABLE marks RENAME COLUMN overlapping TO presence;
+    UPDATE marks SET presence = iif((SELECT clean FROM run), 0, presence + 1);
+    ALTER TABLE marks ADD COLUMN spent_by TEXT;
+    UPDATE marks SET spent_by = 'an earlier version' WHERE spent;
+    ALTER TABLE marks DROP COLUMN spent;
+    ALTER TABLE leases ADD COLUMN renewed_at INTEGER NOT NULL DEFAULT 0;
+    UPDATE leases SET renewed_at = granted_at;
+    CREATE TABLE left_behind (
+      scope TEXT NOT NULL PRIMARY KEY,
+      generation INTEGER NOT NULL,
+      number INTEGER NOT NULL
+    ) STRICT, WITHOUT ROWID;
+    ALTER TABLE run RENAME COLUMN probes TO renewals;
+  `,
+  // Nobody knows what the earlier runs told, so their `about` is empty.
+  4: `
+    ALTER TABLE leases ADD COLUMN sealed INTEGER NOT NULL DEFAULT 0;
+    ALTER TABLE run ADD COLUMN about TEXT;
+    CREATE TABLE earlier_runs (id INTEGER PRIMARY KEY, about TEXT) STRICT;
+    INSERT INTO earlier_runs (about) SELECT NULL WHERE EXISTS (SELECT 1 FROM left_behind);
+    CREATE TABLE sealing_key (key BLOB NOT NULL) STRICT;
+  `,
+  5: 'ALTER TABLE marks ADD COLUMN raised_by TEXT',
+}
+
+/**
+ * `marks.presence` says of which writes some may be under way: 0 of none, 1 of those with the mark, 2 of
+ * older ones, too. `left_behind` has the oldest token of which an earlier run may have left writes
+ * behind. `earlier_runs` has what these runs told about themselves, each text once.
+ */
+const NEW_STORE = `
+  BEGIN;
+  CREATE TABLE marks (
+    scope TEXT NOT NULL PRIMARY KEY,
+    generation INTEGER NOT NULL,
+    number INTEGER NOT NULL,
+    raised_at INTEGER NOT NULL,
+    presence INTEGER NOT NULL,
+    spent_by TEXT,
+    raised_by TEXT
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE left_behind (
+    scope TEXT NOT NULL PRIMARY KEY,
+    generation INTEGER NOT NULL,
+    number INTEGER NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE leases (
+    scope TEXT NOT NULL PRIMARY KEY,
+    id TEXT NOT NULL,
+    generation INTEGER NOT NULL,
+    number INTEGER NOT NULL,
+    holder TEXT NOT NULL,
+    ttl_ms INTEGER NOT NULL,
+    granted_at INTEGER NOT NULL,
+    renewed_at INTEGER NOT NULL,
+    sealed INTEGER NOT NULL
+  ) STRICT, WITHOUT ROWID;
+  CREATE TABLE run (
+    clean INTEGER NOT NULL,
+    complete INTEGER NOT NULL,
+    renewals INTEGER NOT NULL,
+    about TEXT
+  ) STRICT;
+  CREATE TABLE earlier_runs (id INTEGER PRIMARY KEY, about TEXT) STRICT;
+  CREATE TABLE sealing_key (key BLOB NOT NULL) STRICT;
+  INSERT INTO run (clean, complete, renewals) VALUES (1, 1, 0);
+  PRAGMA application_id = ${APPLICATION_ID};
+  PRAGMA user_version = ${SCHEMA};
+  COMMIT;
+  PRAGMA journal_mode = WAL;
+`
+
+/**
+ * Begins a run. What was under way when the last one ended is left behind now. Where an even earlier run
+ * has left something behind, that is older still, unless the last one knew of older writes, too.
+ */
+const BEGIN_RUN = `
+  INSERT INTO left_behind (scope, generation, number)
+    SELECT scope, iif(presence = 1, generation, 0), iif(presence = 1, number, 0)
+    FROM marks WHERE presence <> 0
+    ON CONFLICT (scope) DO UPDATE SET generation = 0, number = 0
+      WHERE excluded.generation = 0 AND excluded.number = 0;
+  INSERT INTO earlier_runs (about)
+    SELECT about FROM run
+    WHERE EXISTS (SELECT 1 FROM marks WHERE presence <> 0)
+      AND NOT EXISTS (SELECT 1 FROM earlier_runs WHERE about IS run.about);
+  UPDATE marks SET presence = 0 WHERE presence <> 0;
+`
+
+/** What is wrong with a store, if it is not the disk. */
+export type Flaw =
+  | 'missing'
+  | 'damaged'
+  /** Its `-wal` is missing, and with it its latest marks. */
+  | 'incomplete'
+  /** It belongs to another program. */
+  | 'foreign'
+  /** This program does not know its schema. */
+  | 'unknown'
+
+export class FlawError extends StoreError {
+  readonly flaw: Flaw
+
+  constructor(flaw: Flaw, message: string) {
+    super(message)
+    this.flaw = flaw
+  }
+}
+
+/** Runs that may have left writes behind, and told the same about themselves. */
+export interface EarlierRuns {
+  readonly id: number
+  /** Null if they were of a version that did not record it. */
+  readonly about: string | null
+}
+
+export interface OpenedFile {
+  readonly db: Database.Database
+  /** The path of the file, without symbolic links. */
+  readonly path: string
+  readonly created: boolean
+  readonly earlier: readonly EarlierRuns[]
+  /** The store can be used, but not as it should be. */
+  readonly warning: string | undefined
+}
+
+/**
+ * Opens the file and locks it, so that no other process can use it. When this returns, it is on disk
+ * that a run is under way. If it cannot open the file, it throws a `StoreError` and leaves the file as
+ * it was.
+ */
+export function openFile(path: string, create: boolean): OpenedFile {
+  let created = true
+  try {
+    created = createIfMissing(resolve(path), create)
+    return { created, ...openExisting(realpathSync(path)) }
+  } catch (error) {
+    const cause = openErrorOf(error, path)
+    // A disk that cannot take a new store has probably never been the right one.
+    throw created && cause instanceof DiskError ? new StoreError(cause.message) : cause
+  }
+}
+
+/** Classifies an error that occurred while the store at `path` was opened. */
+export function openErrorOf(error: unknown, path: string): StoreError {
+  if (error instanceof StoreError) return error
+  const code = codeOf(error) ?? ''
+  const why = explain(error, path)
+  if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) return new FlawError('damaged', why)
+  return OF_THE_DISK.test(code) ? new DiskError(why) : new StoreError(why)
+}
+
+/** The disk is full, fails, or has become read-only. */
+const OF_THE_DISK = /^(SQLITE_(FULL|IOERR)|ENOSPC|EDQUOT|EIO|EROFS)/
+
+function createIfMissing(path: string, create: boolean): boolean {
+  const found = statSync(path, { throwIfNoEntry: false })
+  if (found === undefined) {
+    // SQLite would apply the old `-wal` to the new file.
+    if (existsSync(walOf(path))) {
+      throw new FlawError(
+        'missing',
+        `the store ${path} is missing, but ${walOf(path)} is there and may hold marks; put the missing file back, or move the other away to start without marks`,
+      )
+    }
+    if (!create) {
+      throw new FlawError(
+        'missing',
+        `there is no store ${path}; put it back, or set store.create to true to start without marks`,
+      )
+    }
+    return createFile(path)
+  }
+  if (found.isDirectory()) {
+    throw new StoreError(`the store ${path} is a folder; store.path must name a file in it`)
+  }
+  if (!found.isFile()) throw new StoreError(`the store ${path} is not a regular file`)
+  if (found.size === 0) {
+    throw new FlawError(
+      'damaged',
+      `the store ${path} is empty: its marks are lost; restore a backup, or remove the file to start without marks`,
+    )
+  }
+  return false
+}
+
+/**
+ * Builds the store under another name, so that a crash leaves no half store behind. Returns false if
+ * another process was faster; its store stays.
+ */
+function createFile(path: string): boolean {
+  const folder = dirname(path)
+  const topmost = makeFolder(folder)
+  const draft = draftOf(path)
+  try {
+    // SQLite would let everybody read it. It gives the `-wal` the mode of the store.
+    closeSync(openSync(draft, 'wx', MODE))
+    const db = new Database(draft)
+    try {
+      db.exec(NEW_STORE)
+    } finally {
+      db.close()
+    }
+    fsyncPath(draft)
+    if (!nameDraft(draft, path)) return false
+  } finally {
+    removeDraft(draft)
+  }
+  fsyncPath(folder)
+  if (topmost !== undefined) {
+    for (let made = folder; made !== dirname(topmost); made = dirname(made)) {
+      fsyncPath(dirname(made))
+    }
+  }
+  return true
+}
+
+/** A name for a file that is not finished yet. */
+export function draftOf(path: string): string {
+  return `${path}.new-${randomUUID()}`
+}
+
+export function removeDraft(draft: string): void {
+  for (const suffix of ['', ...BESIDE]) rmSync(draft + suffix, { force: true })
+}
+
+/** What SQLite may keep beside its file. */
+export const BESIDE = ['-wal', '-shm', '-journal']
+
+/**
+ * Makes a folder and the missing ones above it. Returns the topmost that it made. Node's recursive
+ * `mkdir` will not do: below a folder that takes no new ones (/proc) it never returns.
+ */
+export function makeFolder(folder: string): string | undefined {
+  if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true) return undefined
+  const topmost = folder === dirname(folder) ? undefined : makeFolder(dirname(folder))
+  try {
+    mkdirSync(folder)
+  } catch (error) {
+    // Another process may have been faster.
+    const isThere = statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
+    if (!isThere) throw error
+  }
+  return topmost ?? folder
+}
+
+/**
+ * Gives the draft its name. Returns false if there is a file with that name. Links it, because a rename
+ * would replace the store of a process that started at the same time.
+ */
+export function nameDraft(draft: string, path: string): boolean {
+  try {
+    linkSync(draft, path)
+  } catch (error) {
+    const code = codeOf(error)
+    if (code === 'EEXIST') return false
+    if (code !== 'EPERM' && code !== 'ENOTSUP' && code !== 'ENOSYS') throw error
+    renameSync(draft, path) // The file system has no hard links.
+  }
+  return true
+}
+
+/** Gives `path` the owner of `owned`. Root may create a store for another user, who has to be able to open it. */
+export function giveTo(owned: string, path: string): void {
+  if (process.getuid?.() !== 0) return
+  const { uid, gid } = statSync(owned)
+  chownSync(path, uid, gid)
+}
+
+export function fsyncPath(path: string): void {
+  const fd = openSync(path, 'r')
+  try {
+    fsyncSync(fd)
+  } finally {
+    closeSync(fd)
+  }
+}
+
+function openExisting(path: string): Omit<OpenedFile, 'created'> {
+  // SQLite would open a read-only file, fail to lock it, and report a failure of the disk.
+  accessSync(path, constants.R_OK | constants.W_OK)
+  // Has to be checked first: once SQLite has opened the file, there is always a `-wal`.
+  const hasWal = (statSync(walOf(path), { throwIfNoEntry: false })?.size ?? 0) > 0
+  const db = new Database(path, { fileMustExist: true, timeout: 0 })
+  try {
+    db.pragma('locking_mode = EXCLUSIVE')
+    checkOwner(db, path)
+    db.pragma('journal_mode = WAL')
+    db.pragma('synchronous = FULL')
+    // Only `checkpoint` below may move pages to the main file, because it keeps `run.complete` right.
+    db.pragma('wal_autocheckpoint = 0')
+    db.pragma('cache_size = -16384')
+    checkWhole(db, path)
+    const { clean, complete } = readRun(db)
+    if (!complete && !hasWal) {
+      throw new FlawError(
+        'incomplete',
+        `the store ${path} has lost ${walOf(path)}, and with it its latest marks; put both files back as they were, or restore a backup (fencing-proxy restore FILE). If you know that no mark is missing, run: echo complete > '${walOf(path)}'`,
+      )
+    }
+    const warning = hide(path)
+    db.transaction(() => {
+      migrate(db)
+      if (!clean) db.exec(BEGIN_RUN)
+      db.prepare('UPDATE run SET clean = 0').run()
+    })()
+    checkpoint(db)
+    return { db, path, earlier: readEarlierRuns(db), warning }
+  } catch (error) {
+    db.close()
+    throw error
+  }
+}
+
+export function readEarlierRuns(db: Database.Database): EarlierRuns[] {
+  return db.prepare<[], EarlierRuns>('SELECT id, about FROM earlier_runs').all()
+}
+
+function checkOwner(db: Database.Database, path: string): void {
+  if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) {
+    throw new FlawError(
+      'foreign',
+      `the file ${path} is not a store of fencing-proxy, and is left as it is; store.path must name a store, or a file that does not exist yet`,
+    )
+  }
+  const schema = db.pragma('user_version', { simple: true })
+  if (schema === SCHEMA || MIGRATIONS[Number(schema)] !== undefined) return
+  throw new FlawError(
+    'unknown',
+    `the store ${path} has schema ${String(schema)}, and this program knows schema ${SCHEMA}; run the version of fencing-proxy that wrote it, or a newer one`,
+  )
+}
+
+/** Brings the store to the present schema. */
+function migrate(db: Database.Database): void {
+  const schema = Number(db.pragma('user_version', { simple: true }))
+  if (schema === SCHEMA) return
+  for (let next = schema; next < SCHEMA; next++) db.exec(MIGRATIONS[next] ?? '')
+  db.pragma(`user_version = ${SCHEMA}`)
+}
+
+/**
+ * Lets only its owner read the store. Earlier versions let everybody, and so do many copies that are put
+ * back. Returns a warning if everybody still can.
+ */
+function hide(path: string): string | undefined {
+  for (const each of [path, walOf(path)]) {
+    const { mode } = statSync(each)
+    if ((mode & 0o077) === 0) continue
+    try {
+      chmodSync(each, MODE)
+    } catch (error) {
+      // It belongs to another user, or the file system has no modes.
+      if (codeOf(error) !== 'EPERM') throw error
+      if ((mode & 0o007) !== 0) return `every user of this machine may read the store ${path}, which holds the key that seals tokens; make the file belong${asUser('to')}` // prettier-ignore
+    }
+  }
+  return undefined
+}
+
+/** Reads every page, so that damage is found now and not during the run. Takes about 0.2 s for 10^6 scopes. */
+function checkWhole(db: Database.Database, path: string): void {
+  const found: unknown = db.pragma('quick_check(1)', { simple: true })
+  if (found !== 'ok') throw new FlawError('damaged', damaged(path, String(found)))
+}
+
+function readRun(db: Database.Database): { clean: boolean; complete: boolean } {
+  const row = db.prepare<[], [number, number]>('SELECT clean, complete FROM run').raw().get()
+  return { clean: row?.[0] === 1, complete: row?.[1] === 1 }
+}
+
+/** Moves the pages of the `-wal` to the main file. The `-wal` keeps its length, and is overwritten from its start. */
+export function checkpoint(db: Database.Database): void {
+  db.prepare('UPDATE run SET complete = 0').run()
+  try {
+    db.pragma('wal_checkpoint(PASSIVE)')
+  } finally {
+    db.prepare('UPDATE run SET complete = 1').run()
+  }
+}
+
+/** Room for about 1000 pages, which is what comes between two checkpoints. */
+const WAL_BYTES = 4 * 1024 * 1024
+
+/**
+ * Fills the `-wal` with zeros to its full length. SQLite takes them for the end of its log. While a file grows, each
+ * sync has to record the new length as well, which is a second write that the disk has to finish. Where little
+ * is free, that is left to those who need it now.
+ */
+export function reserveWal(path: string): void {
+  try {
+    const fd = openSync(walOf(path), 'r+')
+    try {
+      const { size } = fstatSync(fd)
+      const { bavail, bsize } = statfsSync(path)
+      if (size >= WAL_BYTES || bavail * bsize < 4 * WAL_BYTES) return
+      writeSync(fd, Buffer.alloc(WAL_BYTES - size), 0, WAL_BYTES - size, size)
+      fsyncSync(fd)
+    } finally {
+      closeSync(fd)
+    }
+  } catch {
+    // This only saves time. If the disk is full or fails, the next commit says so.
+  }
+}
+
+/** Tells an operator what happened to the store at `path`, and what to do. */
+export function explain(error: unknown, path: string): string {
+  const code = codeOf(error)
+  const message = error instanceof Error ? error.message : String(error)
+  const prefix = `${code ?? 'unexpected'}: `
+  const cause = message.startsWith(prefix) ? message : prefix + message
+  switch (code?.replace(/^(SQLITE_[A-Z]+)_.*$/, '$1')) {
+    case 'SQLITE_BUSY':
+      return `the store ${path} is in use by another process${holderOf(path)}; stop that one, or choose another store.path`
+    case 'SQLITE_NOTADB':
+    case 'SQLITE_CORRUPT':
+      return damaged(path, cause)
+    case 'SQLITE_FULL':
+    case 'ENOSPC':
+    case 'EDQUOT':
+      return `the disk of the store ${path} is full; free some space (${cause})`
+    case 'SQLITE_IOERR':
+    case 'EIO':
+      return `the disk of the store ${path} failed; look at the disk and at the kernel log (${cause})`
+    case 'SQLITE_READONLY':
+    case 'SQLITE_CANTOPEN':
+    case 'SQLITE_PERM':
+    case 'EACCES':
+    case 'EPERM':
+    case 'EROFS':
+      return `the store ${path} cannot be written${asUser()}; the file, its -wal and its folder must be writable (${cause})`
+    case 'ENOENT':
+      return `the store ${path} cannot be made, because no folder can be made there; choose another folder (--data, store.path)`
+    case 'ENOTDIR':
+    case 'EEXIST':
+      return `the store ${path} cannot be made, because ${blockerOf(path)} is a file, not a folder; choose another folder (--data, store.path)`
+    default:
+      // npm gets SQLite for one version of Node.js, and only if it may run the script that does so.
+      if (code === 'ERR_DLOPEN_FAILED' || message.startsWith('Could not locate the bindings file'))
+        return `SQLite is missing, or made for another version of Node.js; install fencing-proxy again, with npm's option --allow-scripts=better-sqlite3`
+      return `the store ${path} cannot be used (${cause})`
+  }
+}
+
+function damaged(path: string, cause: string): string {
+  return `the store ${path} is damaged, or is not a store, and is left as it is; restore a backup, or move it and its -wal away to start without marks (${cause})`
+}
+
+export function codeOf(error: unknown): string | undefined {
+  return error instanceof Error && 'code' in error ? String(error.code) : undefined
+}
+
+/** The file that stands where `path` needs a folder. */
+function blockerOf(path: string): string {
+  const above = dirname(path)
+  return above === dirname(above) || existsSync(above) ? above : blockerOf(above)
+}
+
+function asUser(word = 'by'): string {
+  const uid = process.getuid?.()
+  return uid === undefined ? '' : ` ${word} user ${uid}`
+}
+
+/** Names the process that has locked a file. Only Linux tells (proc(5), /proc/locks). */
+function holderOf(path: string): string {
+  try {
+    const { ino } = statSync(path)
+    const pid = new RegExp(`WRITE (\\d+) \\S+:${ino} `).exec(
+      readFileSync('/proc/locks', 'utf8'),
+    )?.[1]
+    return pid === undefined || pid === '0' ? '' : ` (process ${pid})`
+  } catch {
+    return ''
+  }
+}
+
+function walOf(path: string): string {
+  return `${path}-wal`
+}

@@ -1,0 +1,274 @@
+/**
+ * Puts a backup in place of a store that is not in use.
+ *
+ * Marks only rise, so what the store there still knows is never given up: where it can be read, the marks of the
+ * backup are added to it, in one transaction. Only a store that is damaged or gone is replaced. So after a crash
+ * there is the old store or the new one.
+ *
+ * Leases end, and so does the sealing key. The next start makes another one, so that no token issued before
+ * passes. Otherwise the tokens that were issued after the backup would pass again, once as many were issued anew.
+ */
+import {
+  accessSync,
+  closeSync,
+  constants,
+  copyFileSync,
+  existsSync,
+  linkSync,
+  openSync,
+  realpathSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Database } from 'better-sqlite3'
+import { formatDuration } from '../../base/duration.ts'
+import { silenceIn } from '../migrate.ts'
+import { backUp } from './backup.ts'
+import {
+  BESIDE,
+  codeOf,
+  draftOf,
+  explain,
+  FlawError,
+  fsyncPath,
+  giveTo,
+  makeFolder,
+  MODE,
+  nameDraft,
+  openFile,
+  removeDraft,
+  type Flaw,
+} from './file.ts'
+import { locateStore, openLocated, type StoreLocation } from './location.ts'
+import { StoreError } from '../store.ts'
+
+export interface Restored {
+  /** How many marks the backup has. */
+  readonly marks: number
+  /** When the newest of them was raised, in ms since 1970. Undefined if there are none. */
+  readonly newest: number | undefined
+  /** What was wrong with the store there. Undefined if it could be read. */
+  readonly flaw: Flaw | undefined
+  /** Marks of the store there that are higher than in the backup, or missing there. They stay. */
+  readonly kept: number
+  /** Marks may be missing that rose after the backup. */
+  readonly isLossy: boolean
+  /** Where the store is now that was there. Undefined if there was none. */
+  readonly aside: string | undefined
+}
+
+/**
+ * Restores the store at `path` from `file`. Rejects with a `StoreError`, and then the store there is as it was.
+ *
+ * @param settleMs how long writes may still take effect that a run has left behind of which nothing is known
+ * @param tell gets a word about what takes long
+ */
+export async function restore(
+  file: string,
+  path: string,
+  settleMs: number,
+  tell: (words: string) => void,
+): Promise<Restored> {
+  const location = locateStore(path)
+  const store = existsSync(location.path) ? realpathSync(location.path) : resolve(location.path)
+  const draft = draftOf(store)
+  const aside = `${store}.before-restore-${new Date().toISOString().replace(/\W/g, '')}`
+  try {
+    checkReadable(file)
+    makeFolder(dirname(store))
+    const backup = copyMarks(file, draft)
+    let there = openThere(location, tell)
+    if (typeof there === 'string') {
+      // Nobody knows what its last run has left behind. So that settles now, and not after the next start.
+      const waitMs = Math.max(settleMs, backup.silenceMs)
+      tell(`the store ${path} is ${there}; waits ${formatDuration(waitMs)}, until its last writes have settled`) // prettier-ignore
+      await sleep(waitMs)
+      there = openThere(location, tell)
+    }
+    if (typeof there !== 'string') {
+      try {
+        await backUp(there, aside)
+        const { taken, kept } = takeMarks(there, draft)
+        return { ...backup, flaw: undefined, kept, isLossy: taken > 0, aside }
+      } finally {
+        closeStore(there)
+      }
+    }
+    const kept = there === 'incomplete' ? salvage(store, draft) : 0
+    const isMoved = replace(store, draft, aside)
+    if (location.root !== undefined) mergeWithoutLeases(location)
+    return { ...backup, flaw: there, kept, isLossy: true, aside: isMoved ? aside : undefined }
+  } catch (error) {
+    throw error instanceof StoreError ? error : new StoreError(explain(error, store))
+  } finally {
+    removeDraft(draft)
+  }
+}
+
+function checkReadable(file: string): void {
+  if (!statSync(file, { throwIfNoEntry: false })?.isFile()) {
+    throw new StoreError(`there is no file ${file}; name a backup`)
+  }
+  try {
+    accessSync(file, constants.R_OK)
+  } catch {
+    throw new StoreError(`this user may not read ${file}`)
+  }
+}
+
+/** Opens the store that is to be restored, or says why its marks cannot be read. */
+function openThere(location: StoreLocation, tell: (words: string) => void): Database | Flaw {
+  try {
+    const { db, warning } = openLocated(location, false)
+    if (warning !== undefined) tell(warning)
+    return db
+  } catch (error) {
+    const isLost =
+      error instanceof FlawError && error.flaw !== 'foreign' && error.flaw !== 'unknown'
+    if (isLost) return error.flaw
+    throw error
+  }
+}
+
+/** Merges the store in the root of the volume now. The next start would bring its leases back. */
+function mergeWithoutLeases(location: StoreLocation): void {
+  const { db } = openLocated(location, false)
+  try {
+    db.exec(END_LEASES)
+  } finally {
+    closeStore(db)
+  }
+}
+
+/** What a run had under way is recorded as left behind when its store is opened. So this one was clean. */
+function closeStore(db: Database): void {
+  db.exec('UPDATE run SET clean = 1, complete = 1')
+  db.close()
+}
+
+/**
+ * Makes a store at `draft` with the marks of `file`, and nothing else. The tokens count as spent, because they may
+ * have been since. `file` is only read.
+ */
+function copyMarks(file: string, draft: string, isIncomplete = false) {
+  copyFileSync(file, draft)
+  if (isIncomplete) writeFileSync(`${draft}-wal`, 'complete')
+  else if (existsSync(`${file}-wal`)) copyFileSync(`${file}-wal`, `${draft}-wal`)
+  const { db, earlier } = openCopy(file, draft)
+  try {
+    const [marks, newest] = db.prepare<[], [number, number | null]>('SELECT count(*), max(raised_at) FROM marks').raw().get() ?? [0, null] // prettier-ignore
+    db.exec(`
+      BEGIN;
+      UPDATE marks SET presence = 0, spent_by = ifnull(spent_by, 'restore');
+      DELETE FROM left_behind;
+      DELETE FROM earlier_runs;
+      DELETE FROM leases;
+      DELETE FROM sealing_key;
+      UPDATE run SET about = NULL;
+      COMMIT;
+    `)
+    const silenceMs = Math.max(0, ...earlier.map(({ about }) => silenceIn(about ?? '')))
+    return { marks, newest: newest ?? undefined, silenceMs }
+  } finally {
+    closeStore(db)
+  }
+}
+
+function openCopy(file: string, draft: string) {
+  try {
+    return openFile(draft, false)
+  } catch (error) {
+    throw error instanceof FlawError ? new StoreError(`${file} ${UNFIT[error.flaw]}; nothing was changed`) : error // prettier-ignore
+  }
+}
+
+const UNFIT: Readonly<Record<Flaw, string>> = {
+  missing: 'is gone',
+  damaged: 'is damaged, or is not a backup of a store',
+  incomplete: 'lacks the newest marks, because it is a plain copy of a store that was in use; use one that `fencing-proxy backup` has made', // prettier-ignore
+  foreign: 'is not a backup of a store of fencing-proxy',
+  unknown: 'is of a version of fencing-proxy that this one does not know; use that version, or a newer one', // prettier-ignore
+}
+
+/** Raises the marks of `db` to those of the store `from`, and ends all leases. */
+function takeMarks(db: Database, from: string): { taken: number; kept: number } {
+  db.prepare('ATTACH ? AS other').run(from)
+  try {
+    return db.transaction(() => {
+      const { changes: taken } = db.prepare(TAKE).run()
+      const kept = db.prepare<[], number>(COUNT_KEPT).pluck().get() ?? 0
+      db.exec(END_LEASES)
+      return { taken, kept }
+    })()
+  } finally {
+    db.exec('DETACH other')
+  }
+}
+
+const END_LEASES = 'DELETE FROM main.leases; DELETE FROM main.sealing_key'
+
+const TAKE = `
+  INSERT INTO main.marks (scope, generation, number, raised_at, presence, spent_by, raised_by)
+    SELECT scope, generation, number, raised_at, presence, spent_by, raised_by
+    FROM other.marks WHERE true
+    ON CONFLICT (scope) DO UPDATE SET generation = excluded.generation, number = excluded.number,
+      raised_at = excluded.raised_at, spent_by = excluded.spent_by, raised_by = excluded.raised_by
+    WHERE (excluded.generation, excluded.number) > (generation, number)`
+
+const COUNT_KEPT = `
+  SELECT count(*) FROM main.marks AS m LEFT JOIN other.marks AS o USING (scope)
+  WHERE o.scope IS NULL OR (m.generation, m.number) > (o.generation, o.number)`
+
+/** Adds what a store still has that has lost its `-wal`. Returns how many marks were higher there. */
+function salvage(store: string, draft: string): number {
+  const rest = draftOf(store)
+  try {
+    copyMarks(store, rest, true)
+    const { db } = openFile(draft, false)
+    try {
+      return takeMarks(db, rest).taken
+    } finally {
+      closeStore(db)
+    }
+  } finally {
+    removeDraft(rest)
+  }
+}
+
+/**
+ * Puts the draft in place of a store that cannot be opened, and moves that aside. Returns whether there was one. At
+ * every moment there is something that the proxy opens as the new store, or refuses as the old one.
+ */
+function replace(store: string, draft: string, aside: string): boolean {
+  const folder = dirname(store)
+  const isThere = existsSync(store)
+  const beside = BESIDE.filter((suffix) => existsSync(store + suffix))
+  giveTo(isThere ? store : folder, draft)
+  if (!isThere && beside.length === 0) {
+    if (!nameDraft(draft, store)) throw new StoreError(`another process has made the store ${store} meanwhile; stop it, and try again`) // prettier-ignore
+    fsyncPath(folder)
+    return false
+  }
+  // Both files are never away together, because the proxy would then begin without marks. It refuses an empty one.
+  if (isThere) keep(store, aside)
+  else closeSync(openSync(store, 'wx', MODE))
+  // SQLite would apply them to the new file.
+  for (const suffix of beside) renameSync(store + suffix, aside + suffix)
+  fsyncPath(folder)
+  renameSync(draft, store)
+  fsyncPath(folder)
+  return true
+}
+
+/** Gives a file a second name. */
+function keep(path: string, name: string): void {
+  try {
+    linkSync(path, name)
+  } catch (error) {
+    if (!['EPERM', 'ENOTSUP', 'ENOSYS'].includes(codeOf(error) ?? '')) throw error
+    copyFileSync(path, name) // The file system has no hard links.
+  }
+}

@@ -1,0 +1,250 @@
+import type { Worker } from 'node:worker_threads'
+import type { Token } from '../../base/token.ts'
+import {
+  DiskError,
+  StoreError,
+  type Commit,
+  type Committed,
+  type EmbeddedEngine,
+  type LeaseRow,
+  type MarkRow,
+  type Raise,
+  type StoreEvents,
+} from '../store.ts'
+import { keepStoreThread, takeStoreThread } from './thread.ts'
+import type { EarlierRuns } from './file.ts'
+import type {
+  Answers,
+  Asks,
+  FromThread,
+  RaisedTuple,
+  RaiseTuple,
+  StoreFile,
+  ToThread,
+} from './worker.ts'
+
+type Opened = Extract<FromThread, { say: 'opened' }>
+
+/** Somebody who waits for an answer of the thread. */
+interface Waiting {
+  readonly resolve: (answer: never) => void
+  readonly reject: (error: StoreError) => void
+}
+
+/**
+ * Keeps the record in an SQLite file, which only one process at a time can open. All work is done in a
+ * thread, which answers in the order of the calls.
+ *
+ * So there is never another session to wait for, but those of earlier runs that ended without a word and
+ * have left something behind. The lock of the file proves that they are dead. Those that told the same
+ * about themselves count as one silent session, and the replica buries it as it would any other.
+ */
+export class SqliteEngine implements EmbeddedEngine {
+  readonly maxRaises = 1000
+  /** The store is new and has no marks. */
+  readonly created: boolean
+  readonly #importedKeys: Opened['importedKeys']
+  readonly #thread: Worker
+  readonly #events: StoreEvents
+  readonly #waiting: Waiting[] = []
+  /** Wait for backups. */
+  readonly #backups: Waiting[] = []
+  #earlier: readonly EarlierRuns[]
+  /** What the session told when it opened. */
+  #about = ''
+  /** Whether that has to be recorded yet. */
+  #isUntold = false
+  /** Why later calls fail; undefined while the store is open. */
+  #ended: StoreError | undefined
+  #closing: Promise<void> | undefined
+  #onExit: (() => void) | undefined
+
+  /**
+   * Rejects with a `StoreError` that says what is wrong with the file and what to do about it. It is a
+   * `DiskError` if the file may be as it should be.
+   */
+  static open({ path, create }: StoreFile, events: StoreEvents): Promise<SqliteEngine> {
+    const thread = takeStoreThread()
+    thread.postMessage({ path, create } satisfies StoreFile)
+    return new Promise((resolve, reject) => {
+      const fail = (error: unknown) => reject(deathOf(error))
+      thread.once('error', fail)
+      thread.once('exit', fail)
+      thread.once('message', (first: FromThread) => {
+        thread.off('error', fail).off('exit', fail)
+        if (first.say === 'opened') resolve(new SqliteEngine(thread, first, events))
+        else if (first.say !== 'refused') reject(deathOf(first.say))
+        else if (!first.mayPass) reject(new StoreError(first.why))
+        else {
+          keepStoreThread(thread)
+          reject(new DiskError(first.why))
+        }
+      })
+    })
+  }
+
+  private constructor(thread: Worker, opened: Opened, events: StoreEvents) {
+    this.created = opened.created
+    this.#earlier = opened.earlier
+    this.#importedKeys = opened.importedKeys
+    this.#thread = thread
+    this.#events = events
+    if (opened.warning !== undefined) events.warned(opened.warning)
+    let cause: unknown
+    thread.on('message', (message: FromThread) => this.#hear(message))
+    thread.on('error', (error) => (cause = error))
+    thread.on('exit', (code) => this.#exited(cause ?? code))
+  }
+
+  async commit(commit: Commit): Promise<Committed> {
+    const { session, opens } = commit
+    if (opens !== undefined) {
+      // The lock of the file has begun the session. What it tells is recorded with its first change:
+      // before that it has nothing to leave behind.
+      this.#about = opens
+      this.#isUntold = true
+      return this.#answer(session, [])
+    }
+    const isBuried = (name: string) => commit.buries.some((each) => each.session === name)
+    const buried = this.#earlier.filter((runs) => isBuried(nameOf(runs)))
+    const { leaves, returns, forgets, keeps, raises } = commit
+    const raised = await this.#ask('commit', {
+      leaves,
+      returns,
+      forgets,
+      keeps,
+      raises: raises.map(tupleOf),
+      about: commit.tells ?? (this.#isUntold ? this.#about : undefined),
+      buries: buried.map(({ id }) => id),
+      buriesSelf: isBuried(session),
+    })
+    this.#isUntold = false
+    if (buried.length > 0) this.#earlier = this.#earlier.filter((runs) => !buried.includes(runs))
+    return this.#answer(session, raised)
+  }
+
+  #answer(session: string, raised: readonly RaisedTuple[]): Committed {
+    return {
+      raised: raised.map(([mark, from, older, spent]) => ({ mark, from, older, spent })),
+      wanted: [],
+      sessions: this.#earlier.map((runs) => ({
+        session: nameOf(runs),
+        number: 0n,
+        about: runs.about ?? this.#about,
+      })),
+      master: session,
+    }
+  }
+
+  listen(): void {
+    // Nobody else uses the store, so nobody rings.
+  }
+
+  read(scope: string): Promise<MarkRow | undefined> {
+    return this.#ask('read', scope)
+  }
+
+  list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    return this.#ask('list', [prefix, after, limit])
+  }
+
+  leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    return this.#ask('leases', [after, limit])
+  }
+
+  lease(scope: string): Promise<LeaseRow | undefined> {
+    return this.#ask('lease', scope)
+  }
+
+  async sealingKey(fresh: Buffer): Promise<Buffer> {
+    return Buffer.from(await this.#ask('sealingKey', fresh))
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    const imported = this.#importedKeys.get(scope)
+    return imported?.token === token ? Buffer.from(imported.key) : undefined
+  }
+
+  count(): Promise<number> {
+    return this.#ask('count', undefined)
+  }
+
+  backup(path: string): Promise<void> {
+    return this.#send(this.#backups, { ask: 'backup', about: path })
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= new Promise((resolve) => {
+      if (this.#ended !== undefined) {
+        resolve()
+        return
+      }
+      this.#ended = new StoreError('the store is closed')
+      this.#onExit = resolve
+      this.#thread.postMessage({ ask: 'close', about: undefined } satisfies ToThread)
+    }))
+  }
+
+  #ask<Kind extends keyof Asks>(ask: Kind, about: Asks[Kind]): Promise<Answers[Kind]> {
+    return this.#send(this.#waiting, { ask, about })
+  }
+
+  #send<Answer>(queue: Waiting[], message: object): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      if (this.#ended !== undefined) {
+        reject(this.#ended)
+        return
+      }
+      queue.push({ resolve, reject })
+      this.#thread.postMessage(message)
+    })
+  }
+
+  #hear(message: FromThread): void {
+    switch (message.say) {
+      case 'answered':
+        this.#waiting.shift()?.resolve(message.answer as never)
+        return
+      case 'failed':
+        this.#waiting.shift()?.reject(new StoreError(message.why))
+        return
+      case 'backedUp': {
+        const waiting = this.#backups.shift()
+        if (message.why === undefined) waiting?.resolve(undefined as never)
+        else waiting?.reject(new StoreError(message.why))
+        return
+      }
+      case 'troubled':
+        this.#events.failed(new StoreError(message.why))
+        return
+      case 'opened':
+      case 'refused':
+        throw new Error(`the store's thread said '${message.say}' twice`)
+      default:
+        message satisfies never
+    }
+  }
+
+  #exited(cause: unknown): void {
+    const death = this.#ended ?? deathOf(cause)
+    this.#ended = death
+    for (const { reject } of [...this.#waiting.splice(0), ...this.#backups.splice(0)]) reject(death)
+    if (this.#onExit === undefined) this.#events.died(death)
+    else this.#onExit()
+  }
+}
+
+/** The session that stands for earlier runs. */
+function nameOf({ id }: EarlierRuns): string {
+  return `earlier-${id}`
+}
+
+/** Tuples are cheaper to send to the thread than objects. */
+function tupleOf({ scope, to, oldest, rises, spentBy, by }: Raise): RaiseTuple {
+  return [scope, to, oldest !== undefined, rises, spentBy, by]
+}
+
+function deathOf(cause: unknown): StoreError {
+  const why = cause instanceof Error ? cause.message : String(cause)
+  return new StoreError(`the thread of the store died, restart the process (${why})`)
+}

@@ -1,0 +1,464 @@
+import { parentPort, type MessagePort } from 'node:worker_threads'
+import type { Database } from 'better-sqlite3'
+import { preloadSqliteDriver } from '../../base/sqlite-driver.ts'
+import { FIRST_ISSUED, joinToken, nextToken, splitToken, type Token } from '../../base/token.ts'
+import {
+  DiskError,
+  StoreError,
+  type Commit,
+  type LeaseRow,
+  type LeaseTerms,
+  type MarkRow,
+} from '../store.ts'
+import { backUp } from './backup.ts'
+import { checkpoint, explain, reserveWal, type OpenedFile } from './file.ts'
+import { locateStore, openLocated } from './location.ts'
+import { readImportedKeys, type ImportedKeys } from './merge.ts'
+
+/** SQLite runs in this thread, so that the event loop never waits for the disk. */
+
+export type RaiseTuple = readonly [
+  scope: string,
+  to: Token | LeaseTerms,
+  /** Whether older writes may be under way. */
+  hasOlder: boolean,
+  rises: boolean,
+  spentBy: string | undefined,
+  by: string | undefined,
+]
+
+export type RaisedTuple = readonly [
+  mark: Token | undefined,
+  from: Token | undefined,
+  older: boolean,
+  spent: boolean,
+]
+
+interface Changes extends Pick<Commit, 'leaves' | 'returns' | 'forgets' | 'keeps'> {
+  readonly raises: readonly RaiseTuple[]
+  /** What the session tells about itself, if that is new. */
+  readonly about: string | undefined
+  /** The ids of earlier runs. */
+  readonly buries: readonly number[]
+  readonly buriesSelf: boolean
+}
+
+/** What can be asked of the thread. */
+export interface Asks {
+  readonly commit: Changes
+  readonly read: string
+  readonly list: readonly [prefix: string, after: string | undefined, limit: number]
+  readonly leases: readonly [after: string | undefined, limit: number]
+  readonly lease: string
+  readonly sealingKey: Uint8Array
+  readonly count: undefined
+}
+
+export interface Answers {
+  readonly commit: readonly RaisedTuple[]
+  readonly read: MarkRow | undefined
+  readonly list: MarkRow[]
+  readonly leases: LeaseRow[]
+  readonly lease: LeaseRow | undefined
+  readonly sealingKey: Uint8Array
+  readonly count: number
+}
+
+type Ask = {
+  readonly [Kind in keyof Asks]: { readonly ask: Kind; readonly about: Asks[Kind] }
+}[keyof Asks]
+
+export type ToThread =
+  | Ask
+  /** To a file of this name. */
+  | { readonly ask: 'backup'; readonly about: string }
+  | { readonly ask: 'close'; readonly about: undefined }
+
+export type FromThread =
+  | ({ readonly say: 'opened'; readonly importedKeys: ImportedKeys } & Pick<
+      OpenedFile,
+      'created' | 'earlier' | 'warning'
+    >)
+  /** `mayPass`: only the disk is at fault. */
+  | { readonly say: 'refused'; readonly why: string; readonly mayPass: boolean }
+  | { readonly say: 'answered'; readonly answer: Answers[keyof Answers] }
+  | { readonly say: 'failed'; readonly why: string }
+  /** A backup is done, or `why` it is not. Other answers may come before it. */
+  | { readonly say: 'backedUp'; readonly why: string | undefined }
+  /** A checkpoint failed. No call is affected, and it is tried again later. */
+  | { readonly say: 'troubled'; readonly why: string }
+
+/** The first message for the thread. */
+export interface StoreFile {
+  readonly path: string
+  readonly create: boolean
+}
+
+/**
+ * A checkpoint is due after this many rows. Each row writes a few pages of 4 KiB at the most, so the
+ * `-wal` stays small.
+ */
+const CHECKPOINT_AFTER = 1000
+
+/** What the column `presence` says of the writes that may be under way in a scope. */
+const NONE = 0n
+const OF_THE_MARK = 1n
+const OLDER_TOO = 2n
+
+class Marks {
+  readonly #db: Database
+  readonly #sql: ReturnType<typeof prepare>
+  /** Earlier runs may have left writes behind. */
+  #hasLeftBehind: boolean
+  #scopes: number
+  #rowsSinceCheckpoint = 0
+
+  constructor({ db, earlier }: OpenedFile) {
+    this.#db = db
+    this.#hasLeftBehind = earlier.length > 0
+    this.#sql = prepare(db)
+    this.#scopes = this.#sql.count.get() ?? 0
+  }
+
+  answer({ ask, about }: Ask): Answers[keyof Answers] {
+    switch (ask) {
+      case 'commit':
+        return this.#commit(about)
+      case 'read': {
+        const row = this.#sql.read.get(about)
+        return row && markRow(row)
+      }
+      case 'list': {
+        const [prefix, after, limit] = about
+        const rows = this.#sql.list.all({ prefix, after: after ?? null, limit })
+        return rows.map(markRow).filter(({ scope }) => scope.startsWith(prefix))
+      }
+      case 'leases': {
+        const [after, limit] = about
+        return this.#sql.leases.all({ after: after ?? null, limit }).map(leaseRow)
+      }
+      case 'lease': {
+        const row = this.#sql.lease.get(about)
+        return row && leaseRow(row)
+      }
+      case 'sealingKey':
+        this.#sql.makeKey.run(about)
+        return this.#sql.sealingKey.get() ?? about
+      case 'count':
+        return this.#scopes
+      default:
+        return ask satisfies never
+    }
+  }
+
+  get isCheckpointDue(): boolean {
+    return this.#rowsSinceCheckpoint >= CHECKPOINT_AFTER
+  }
+
+  checkpoint(): void {
+    this.#rowsSinceCheckpoint = 0
+    checkpoint(this.#db)
+  }
+
+  close(): void {
+    this.#db.prepare('UPDATE run SET complete = 1 WHERE complete = 0').run()
+    this.#db.close()
+  }
+
+  /** One transaction, with one fsync. If nothing changes, nothing is written. */
+  #commit(changes: Changes): readonly RaisedTuple[] {
+    const scopes = this.#scopes
+    this.#sql.begin.run()
+    try {
+      const raised = this.#change(changes)
+      this.#sql.commit.run()
+      if (changes.buries.length > 0) {
+        this.#hasLeftBehind = this.#sql.anyLeftBehind.get() !== undefined
+      }
+      return raised
+    } catch (error) {
+      this.#scopes = scopes
+      // If the disk is full or fails, SQLite has rolled back by itself.
+      if (this.#db.inTransaction) this.#sql.rollback.run()
+      throw error
+    }
+  }
+
+  #change(changes: Changes): readonly RaisedTuple[] {
+    const { about, buries, buriesSelf, leaves, returns, raises, forgets, keeps } = changes
+    const rows = leaves.length + returns.length + raises.length + forgets.length + keeps.length
+    this.#rowsSinceCheckpoint += rows + 1
+    if (about !== undefined) this.#sql.tell.run(about)
+    for (const id of buries) this.#sql.bury.run(id)
+    if (buries.length > 0) this.#sql.clearLeftBehind.run()
+    for (const scope of leaves) this.#sql.leave.run(scope)
+    for (const { scope, by } of returns) this.#sql.giveBack.run(scope, by)
+    const raised = raises.map((raise) => this.#raise(raise))
+    for (const lease of keeps) this.#keep(lease)
+    for (const { scope, token } of forgets) this.#sql.forget.run(scope, ...partsOf(token))
+    if (buriesSelf) {
+      this.#sql.leaveAll.run()
+      this.#sql.recordStop.run()
+    } else if (rows === 0) this.#sql.renew.run()
+    return raised
+  }
+
+  #raise([scope, to, hasOlder, rises, spentBy, by]: RaiseTuple): RaisedTuple {
+    const row = this.#sql.find.get(scope)
+    const from = row && joinToken(row[0], row[1])
+    const lease = typeof to === 'bigint' ? undefined : to
+    const token = typeof to === 'bigint' ? to : this.#issue(scope, from, to)
+    if (token === undefined) return [undefined, undefined, false, false]
+    if (from === undefined ? !rises : token < from || (token > from && !rises)) {
+      return [from, from, false, false]
+    }
+    const presence = hasOlder ? OLDER_TOO : OF_THE_MARK
+    let spent = false
+    if (row !== undefined && token === from) {
+      const [, , wasPresent, spender] = row
+      spent = spender !== null && spender !== spentBy
+      const isSpending = spender === null && spentBy !== undefined
+      if (presence !== wasPresent || isSpending) {
+        this.#sql.join.run(presence, spender ?? spentBy ?? null, scope)
+      }
+    } else {
+      const { generation, number } = splitToken(token)
+      this.#sql.rise.run(
+        ...[scope, generation, number, Date.now(), presence, spentBy ?? null, by ?? null],
+      )
+      if (from === undefined) this.#scopes += 1
+    }
+    if (lease !== undefined) {
+      const now = Date.now()
+      this.#keep({ ...lease, scope, token, grantedAt: now, renewedAt: now, sealed: true })
+    }
+    return [token, from, this.#hasLeftBehind && this.#isLeftBehind(scope, token), spent]
+  }
+
+  /** The token of a new lease, or undefined if the scope has used up its tokens. */
+  #issue(scope: string, mark: Token | undefined, { id }: LeaseTerms): Token | undefined {
+    if (mark === undefined) return FIRST_ISSUED
+    const isIssued = this.#sql.findLease.get(scope, id, ...partsOf(mark)) !== undefined
+    return isIssued ? mark : nextToken(mark)
+  }
+
+  #keep(lease: LeaseRow): void {
+    this.#sql.keep.run({ ...lease, ...splitToken(lease.token), sealed: lease.sealed ? 1 : 0 })
+  }
+
+  /** Whether an earlier run may have left writes behind that are older than `token`. */
+  #isLeftBehind(scope: string, token: Token): boolean {
+    const oldest = this.#sql.leftBehind.get(scope)
+    return oldest !== undefined && joinToken(...oldest) < token
+  }
+}
+
+type MarkColumns = [generation: bigint, number: bigint, presence: bigint, spentBy: string | null]
+type RowColumns = [
+  scope: string,
+  generation: bigint,
+  number: bigint,
+  raisedAt: bigint,
+  raisedBy: string | null,
+]
+type LeaseColumns = [
+  scope: string,
+  id: string,
+  generation: bigint,
+  number: bigint,
+  holder: string,
+  ttlMs: bigint,
+  grantedAt: bigint,
+  renewedAt: bigint,
+  sealed: bigint,
+]
+
+function prepare(db: Database) {
+  return {
+    begin: db.prepare('BEGIN IMMEDIATE'),
+    commit: db.prepare('COMMIT'),
+    rollback: db.prepare('ROLLBACK'),
+    count: db.prepare<[], number>('SELECT count(*) FROM marks').pluck(),
+    find: db
+      .prepare<[string], MarkColumns>(
+        'SELECT generation, number, presence, spent_by FROM marks WHERE scope = ?',
+      )
+      .raw()
+      .safeIntegers(),
+    rise: db.prepare<[string, bigint, bigint, number, bigint, string | null, string | null]>(
+      `INSERT OR REPLACE INTO marks
+         (scope, generation, number, raised_at, presence, spent_by, raised_by)
+       VALUES (?, ?, ?, ?, ?, ?, ?)`,
+    ),
+    join: db.prepare<[bigint, string | null, string]>(
+      'UPDATE marks SET presence = ?, spent_by = ? WHERE scope = ?',
+    ),
+    leave: db.prepare<[string]>(`UPDATE marks SET presence = ${NONE} WHERE scope = ?`),
+    leaveAll: db.prepare(`UPDATE marks SET presence = ${NONE} WHERE presence <> ${NONE}`),
+    giveBack: db.prepare<[string, string]>(
+      'UPDATE marks SET spent_by = NULL WHERE scope = ? AND spent_by = ?',
+    ),
+    leftBehind: db
+      .prepare<[string], [bigint, bigint]>(
+        'SELECT generation, number FROM left_behind WHERE scope = ?',
+      )
+      .raw()
+      .safeIntegers(),
+    tell: db.prepare<[string]>('UPDATE run SET about = ?'),
+    bury: db.prepare<[number]>('DELETE FROM earlier_runs WHERE id = ?'),
+    // Nobody knows which run has left what behind, so all of it stays until the last one is buried.
+    clearLeftBehind: db.prepare(
+      'DELETE FROM left_behind WHERE NOT EXISTS (SELECT 1 FROM earlier_runs)',
+    ),
+    anyLeftBehind: db.prepare('SELECT 1 FROM left_behind LIMIT 1'),
+    // Counts up because SQLite does not write a page that stays as it is.
+    renew: db.prepare('UPDATE run SET renewals = renewals + 1'),
+    recordStop: db.prepare('UPDATE run SET clean = 1, renewals = renewals + 1'),
+    read: db
+      .prepare<[string], RowColumns>(
+        'SELECT scope, generation, number, raised_at, raised_by FROM marks WHERE scope = ?',
+      )
+      .raw()
+      .safeIntegers(),
+    // Scopes that begin with `prefix` come first among those from `prefix` on.
+    list: db
+      .prepare<[{ prefix: string; after: string | null; limit: number }], RowColumns>(
+        `SELECT scope, generation, number, raised_at, raised_by FROM marks
+         WHERE scope >= max($prefix, ifnull($after, $prefix)) AND scope IS NOT $after
+         ORDER BY scope LIMIT $limit`,
+      )
+      .raw()
+      .safeIntegers(),
+    // Does nothing if the token is not the mark.
+    keep: db.prepare<
+      [Omit<LeaseRow, 'sealed'> & { generation: bigint; number: bigint; sealed: 0 | 1 }]
+    >(
+      `INSERT OR REPLACE INTO leases
+         (scope, id, generation, number, holder, ttl_ms, granted_at, renewed_at, sealed)
+       SELECT scope, $id, generation, number, $holder, $ttlMs, $grantedAt, $renewedAt, $sealed
+       FROM marks
+       WHERE scope = $scope AND generation = $generation AND number = $number`,
+    ),
+    findLease: db.prepare<[string, string, bigint, bigint]>(
+      'SELECT 1 FROM leases WHERE scope = ? AND id = ? AND generation = ? AND number = ?',
+    ),
+    forget: db.prepare<[string, bigint, bigint]>(
+      'DELETE FROM leases WHERE scope = ? AND generation = ? AND number = ?',
+    ),
+    leases: db
+      .prepare<[{ after: string | null; limit: number }], LeaseColumns>(
+        `${SELECT_LEASES}
+         WHERE scope >= ifnull($after, '') AND scope IS NOT $after
+         ORDER BY scope LIMIT $limit`,
+      )
+      .raw()
+      .safeIntegers(),
+    lease: db
+      .prepare<[string], LeaseColumns>(`${SELECT_LEASES} WHERE scope = ?`)
+      .raw()
+      .safeIntegers(),
+    makeKey: db.prepare<[Uint8Array]>(
+      'INSERT INTO sealing_key SELECT ? WHERE NOT EXISTS (SELECT 1 FROM sealing_key)',
+    ),
+    sealingKey: db.prepare<[], Uint8Array>('SELECT key FROM sealing_key').pluck(),
+  }
+}
+
+/** A lease whose token is no longer the mark is over. */
+const SELECT_LEASES = `
+  SELECT scope, id, generation, number, holder, ttl_ms, granted_at, renewed_at, sealed
+  FROM leases JOIN marks USING (scope, generation, number)`
+
+function partsOf(token: Token): [generation: bigint, number: bigint] {
+  const { generation, number } = splitToken(token)
+  return [generation, number]
+}
+
+function markRow([scope, generation, number, raisedAt, raisedBy]: RowColumns): MarkRow {
+  const mark = joinToken(generation, number)
+  return { scope, mark, raisedAt: Number(raisedAt), raisedBy: raisedBy ?? undefined }
+}
+
+function leaseRow(columns: LeaseColumns): LeaseRow {
+  const [scope, id, generation, number, holder, ttlMs, grantedAt, renewedAt, sealed] = columns
+  return {
+    scope,
+    id,
+    token: joinToken(generation, number),
+    holder,
+    ttlMs: Number(ttlMs),
+    grantedAt: Number(grantedAt),
+    renewedAt: Number(renewedAt),
+    sealed: sealed === 1n,
+  }
+}
+
+function whyOf(error: unknown): string {
+  if (!(error instanceof StoreError)) throw error
+  return error.message
+}
+
+/**
+ * A backup leaves this much of the disk free. While it was full, new owners would be refused, and the history would
+ * give way.
+ */
+const SPARE_BYTES = 64 * 1024 * 1024
+
+async function run(port: MessagePort, { path, create }: StoreFile): Promise<void> {
+  const tell = (message: FromThread) => port.postMessage(message)
+  await preloadSqliteDriver()
+  let opened: OpenedFile
+  try {
+    opened = openLocated(locateStore(path), create)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    const mayPass = error instanceof DiskError
+    if (mayPass) waitForFile(port)
+    tell({ say: 'refused', why: error.message, mayPass })
+    return
+  }
+  const marks = new Marks(opened)
+  /** One after the other, so that they are answered in their order. */
+  let backups = Promise.resolve()
+  port.on('message', (message: ToThread) => {
+    if (message.ask === 'close') {
+      port.close()
+      marks.close()
+      return
+    }
+    if (message.ask === 'backup') {
+      backups = backups
+        .then(() => backUp(opened.db, message.about, SPARE_BYTES))
+        .then(
+          () => tell({ say: 'backedUp', why: undefined }),
+          (error: unknown) => tell({ say: 'backedUp', why: whyOf(error) }),
+        )
+      return
+    }
+    try {
+      tell({ say: 'answered', answer: marks.answer(message) })
+    } catch (error) {
+      tell({ say: 'failed', why: explain(error, opened.path) })
+    }
+    // Comes after the answer, so that no caller waits for it.
+    if (!marks.isCheckpointDue) return
+    try {
+      marks.checkpoint()
+    } catch (error) {
+      tell({ say: 'troubled', why: explain(error, opened.path) })
+    }
+  })
+  const { created, earlier, warning } = opened
+  tell({ say: 'opened', created, earlier, warning, importedKeys: readImportedKeys(opened.db) })
+  // The process goes on with its start meanwhile.
+  reserveWal(opened.path)
+}
+
+/** The next message names the file to open. `undefined` ends the thread. */
+function waitForFile(port: MessagePort): void {
+  port.once('message', (file: StoreFile | undefined) => {
+    if (file !== undefined) void run(port, file)
+  })
+}
+
+if (parentPort !== null) waitForFile(parentPort)

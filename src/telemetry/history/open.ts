@@ -1,0 +1,232 @@
+import { Worker } from 'node:worker_threads'
+import { monotonicClock, within } from '../../base/clock.ts'
+import type { Limits } from './file.ts'
+import {
+  HistoryError,
+  type Happened,
+  type History,
+  type HistoryEntry,
+  type HistoryQuery,
+} from './history.ts'
+import type { Sender } from '../../fence/barrier.ts'
+import { HISTORY_WORKER } from '../../base/paths.ts'
+import type { Changed, Fresh, State } from './table.ts'
+import { Tally, type Entry } from './tally.ts'
+import type { Answers, Asks, FromThread, ToThread } from './worker.ts'
+
+export interface HistorySettings extends Limits {
+  /** Called with what an operator should know, such as that the history can be kept in memory only. */
+  readonly warned: (message: string) => void
+  /** The time in ms since 1970. */
+  readonly now?: () => number
+}
+
+/**
+ * Keeps the history in `history.db` in a folder. Returns at once and never throws: where the disk is slow, full
+ * or read-only, that costs history and nothing else.
+ */
+export function openHistory(settings: HistorySettings): History {
+  return new SqliteHistory(settings)
+}
+
+/** So often what is new is written. A crash loses no more than this. */
+const WRITE_EVERY_MS = 100
+
+/** When to try again if the disk has not taken it. */
+const RETRY_AFTER_MS = 1_000
+
+const FIND_WITHIN_MS = 2_000
+const CLOSE_WITHIN_MS = 1_000
+
+/** How many may search at a time. While the disk hangs, more would only pile up. */
+const MAX_SEARCHES = 32
+
+/** Somebody who waits for an answer of the thread. */
+interface Waiting {
+  readonly resolve: (answer: never) => void
+  readonly reject: (error: HistoryError) => void
+}
+
+class SqliteHistory implements History {
+  readonly #tally = new Tally()
+  readonly #now: () => number
+  readonly #settings: HistorySettings
+  /** Runs until the history closes: after an upgrade its code could not be loaded again. */
+  #thread: Worker | undefined
+  /** In the order in which the thread answers. */
+  readonly #waiting: Waiting[] = []
+  /** Set while something waits to be written, or is being written. */
+  #timer: NodeJS.Timeout | undefined
+  /** Resolves when nothing is being written. */
+  #saved: Promise<unknown> = Promise.resolve()
+  #searches = 0
+  /**
+   * Resolves when no search is under way. They come one after the other, so that what is new is written in between,
+   * and those that nobody waits for any more are left out.
+   */
+  #searched = Promise.resolve()
+  /** Why there is no history any more. */
+  #ended: HistoryError | undefined
+  #closing: Promise<void> | undefined
+
+  constructor(settings: HistorySettings) {
+    this.#settings = settings
+    this.#now = settings.now ?? Date.now
+    try {
+      this.#thread = this.#start()
+    } catch {
+      // The system has no thread to spare. Each request tries again, and reports the error.
+    }
+  }
+
+  #start(): Worker {
+    const { warned, folder, keepMs, maxBytes } = this.#settings
+    const thread = new Worker(HISTORY_WORKER, {
+      workerData: { folder, keepMs, maxBytes } satisfies Limits,
+      resourceLimits: RESOURCE_LIMITS,
+    })
+    let cause: unknown
+    thread.on('message', (message: FromThread) => {
+      if (message.say === 'warned') warned(message.message)
+      else this.#hear(message)
+    })
+    thread.on('error', (error) => (cause = error))
+    thread.on('exit', (code) => {
+      const why = cause instanceof Error ? cause.message : `exit code ${code}`
+      const death = `there is no history until the next start, because its thread died (${why})`
+      if (this.#closing === undefined) warned(death)
+      this.#end(death)
+    })
+    return thread
+  }
+
+  note(happened: Happened, sender?: () => Sender): void {
+    if (this.#ended !== undefined) return
+    this.#tally.note(happened, this.#now(), sender)
+    this.#timer ??= this.#saveIn(WRITE_EVERY_MS)
+  }
+
+  async find(query: HistoryQuery): Promise<HistoryEntry[]> {
+    if (this.#searches >= MAX_SEARCHES) throw new HistoryError(SLOW)
+    this.#searches++
+    let entries: HistoryEntry[] = []
+    let isWanted = true
+    const search = this.#searched.then(async () => {
+      if (!isWanted) return
+      // At least one, since all may have been taken, and be put back in a moment.
+      const isWritten = await this.#save(Math.max(1, this.#tally.waiting))
+      const unwritten = isWritten ? [] : changesOf(this.#tally.newest).fresh
+      entries = await this.#ask('find', { query, unwritten })
+    })
+    this.#searched = search
+      .catch(() => undefined)
+      .then(() => {
+        this.#searches--
+      })
+    isWanted = await within(monotonicClock, FIND_WITHIN_MS, search)
+    if (!isWanted) throw new HistoryError(SLOW)
+    return entries
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close())
+  }
+
+  async #close(): Promise<void> {
+    if (this.#ended !== undefined) return
+    const stop = async () => {
+      await this.#save(this.#tally.waiting)
+      const thread = this.#thread
+      if (thread === undefined || this.#ended !== undefined) return
+      await endOf(thread)
+    }
+    await within(monotonicClock, CLOSE_WITHIN_MS, stop())
+    this.#end('the history is closed')
+    // If the disk hangs, the thread ends later. To terminate it could abort the whole process: better-sqlite3
+    // cannot throw an error in a thread that is being terminated.
+    this.#thread?.unref()
+  }
+
+  #saveIn(ms: number): NodeJS.Timeout {
+    return setTimeout(() => {
+      void this.#save(1).then((isTaken) => {
+        const isMore = this.#tally.waiting > 0 && this.#ended === undefined
+        this.#timer = isMore ? this.#saveIn(isTaken ? WRITE_EVERY_MS : RETRY_AFTER_MS) : undefined
+      })
+    }, ms)
+  }
+
+  /** Writes at least so many entries. Resolves to false if the disk does not take them. */
+  #save(least: number): Promise<boolean> {
+    const saving = this.#saved.then(async () => {
+      for (let left = least; left > 0;) {
+        const batch = this.#tally.take()
+        if (batch.length === 0) break
+        left -= batch.length
+        try {
+          this.#tally.written(batch, await this.#ask('write', changesOf(batch)))
+        } catch {
+          // The thread has warned.
+          this.#tally.putBack(batch)
+          return false
+        }
+      }
+      return true
+    })
+    this.#saved = saving
+    return saving
+  }
+
+  #ask<Kind extends keyof Asks>(ask: Kind, about: Asks[Kind]): Promise<Answers[Kind]> {
+    return new Promise((resolve, reject) => {
+      if (this.#ended !== undefined) {
+        reject(this.#ended)
+        return
+      }
+      try {
+        this.#thread ??= this.#start()
+      } catch (error) {
+        // The system may have no thread left for now.
+        reject(new HistoryError(`the history's thread cannot start: ${String(error)}`))
+        return
+      }
+      this.#waiting.push({ resolve, reject })
+      this.#thread.postMessage({ ask, about })
+    })
+  }
+
+  #hear(message: Exclude<FromThread, { say: 'warned' }>): void {
+    const first = this.#waiting.shift()
+    if (message.say === 'answered') first?.resolve(message.answer as never)
+    else first?.reject(new HistoryError(message.why))
+  }
+
+  #end(why: string): void {
+    this.#ended ??= new HistoryError(why)
+    clearTimeout(this.#timer)
+    for (const { reject } of this.#waiting.splice(0)) reject(this.#ended)
+  }
+}
+
+function endOf(thread: Worker): Promise<unknown> {
+  thread.postMessage({ ask: 'close', about: undefined } satisfies ToThread)
+  return new Promise((resolve) => thread.once('exit', resolve))
+}
+
+const SLOW =
+  'the history does not answer in time; its disk is slow, or too much was asked, so ask for one scope or a shorter time'
+
+/** With V8's own limits, the thread would take some ten MB more. */
+const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 2, maxOldGenerationSizeMb: 64 }
+
+function changesOf(batch: readonly Entry[]): Asks['write'] {
+  const fresh: Fresh[] = []
+  const changed: Changed[] = []
+  for (const entry of batch) {
+    const { id, at, event, route, scope, token, holder, result, by } = entry
+    const state: State = [entry.until, entry.count, entry.mark, entry.sender]
+    if (id !== undefined) changed.push([id, state])
+    else fresh.push([at, event, route, scope, token, holder, result, by, state])
+  }
+  return { fresh, changed }
+}

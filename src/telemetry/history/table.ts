@@ -1,0 +1,284 @@
+import type { Database } from 'better-sqlite3'
+import { formatToken, type Token } from '../../base/token.ts'
+import { HistoryError, type HistoryEntry, type HistoryEvent, type HistoryQuery } from './history.ts'
+import type { SenderColumns } from './tally.ts'
+
+/**
+ * The id of an entry is the time at which it began, in µs since 1970. Those of the same millisecond are
+ * numbered through. So every index has its entries in the order of time.
+ */
+export const NEW_TABLE = `
+  CREATE TABLE IF NOT EXISTS entries (
+    id INTEGER PRIMARY KEY,
+    until INTEGER NOT NULL,
+    count INTEGER NOT NULL,
+    event TEXT NOT NULL,
+    route TEXT,
+    scope TEXT,
+    token TEXT,
+    mark TEXT,
+    holder TEXT,
+    result TEXT,
+    "by" TEXT,
+    requestId TEXT,
+    remote TEXT,
+    client TEXT,
+    traceId TEXT,
+    method TEXT,
+    path TEXT
+  ) STRICT;
+  CREATE INDEX IF NOT EXISTS entries_by_event ON entries (event);
+  CREATE INDEX IF NOT EXISTS entries_by_scope ON entries (scope) WHERE scope IS NOT NULL;
+`
+
+const COLUMNS =
+  'id, until, count, event, route, scope, token, mark, holder, result, "by", requestId, remote, client, traceId, method, path'
+
+/** A new entry. Tuples are cheaper to send to the thread than objects. */
+export type Fresh = readonly [
+  at: number,
+  event: HistoryEvent,
+  route: string | undefined,
+  scope: string | undefined,
+  token: Token | undefined,
+  holder: string | undefined,
+  result: string | undefined,
+  by: string | undefined,
+  state: State,
+]
+
+/** What has become of an entry that was written before. */
+export type Changed = readonly [id: number, state: State]
+
+export type State = readonly [
+  until: number,
+  count: number,
+  mark: Token | undefined,
+  /** `SenderColumns` as JSON. */
+  sender: string | undefined,
+]
+
+/** At most so many entries are deleted at a time. Others can ask in between. */
+const PIECE = 1_000
+
+/**
+ * No search answers more entries, because hostile clients can make each of them several KiB long. If the
+ * thread's heap was full, better-sqlite3 would abort the whole process.
+ */
+const MAX_FOUND = 1_000
+
+/** How long a search for text may take, and how many entries it searches before it looks at the time. */
+const SEARCH_WITHIN_MS = 1_000
+const SEARCHED_AT_ONCE = 50_000
+
+/** The last time that JavaScript knows is too large for an id. This is in the year 2255. */
+const MAX_TIME = Math.floor(Number.MAX_SAFE_INTEGER / 1000)
+
+/** No entry but `left_out` lasts for longer. */
+const LONGEST_MS = 60_000
+
+/** The entries, and what can be asked of them. Every method throws the errors of SQLite. */
+export class Table {
+  readonly #db: Database
+  readonly #sql: ReturnType<typeof prepare>
+  /** The last entry that was added. */
+  #last = { at: NaN, id: NaN }
+  /** How many entries each event has, as far as this process knows. */
+  #counts: Map<string, number> | undefined
+
+  constructor(db: Database) {
+    this.#db = db
+    this.#sql = prepare(db)
+  }
+
+  /** In bytes, without the `-wal`. */
+  get size(): number {
+    return (this.#sql.pages.get() ?? 0) * (this.#sql.pageSize.get() ?? 0)
+  }
+
+  /** Returns the ids of the new entries. */
+  write(fresh: readonly Fresh[], changed: readonly Changed[]): number[] {
+    return this.#db
+      .transaction(() => {
+        for (const [id, state] of changed) this.#sql.change.run(...columnsOf(state), id)
+        return fresh.map((entry) => this.#insert(entry))
+      })
+      .immediate()
+  }
+
+  #insert([at, event, route, scope, token, ...others]: Fresh): number {
+    const [holder, result, by, state] = others
+    let id = at === this.#last.at ? this.#last.id + 1 : at * 1000
+    // Another process may have taken it.
+    while (this.#sql.has.get(id) !== undefined) id++
+    this.#last = { at, id }
+    const what = [event, route, scope, textOf(token), holder, result, by]
+    this.#sql.insert.run(...columnsOf(state), id, ...what)
+    this.#counts?.set(event, (this.#counts.get(event) ?? 0) + 1)
+    return id
+  }
+
+  /** The newest first. Throws a `HistoryError` if a search for text takes too long. */
+  find(query: HistoryQuery): HistoryEntry[] {
+    const { since, before = MAX_TIME, text } = query
+    const earliest = since === undefined ? 0 : (since - LONGEST_MS) * 1000
+    const deadline = performance.now() + SEARCH_WITHIN_MS
+    const limit = Math.min(query.limit, MAX_FOUND)
+    const ids: number[] = []
+    let end = before * 1000
+    while (ids.length < limit && end > earliest) {
+      if (performance.now() > deadline) throw new HistoryError(tooLong(end))
+      // No index helps to find text. So the newest entries are searched first, and then the next.
+      const piece = text === undefined ? undefined : this.#sql.skip.get(end, SEARCHED_AT_ONCE)
+      const start = Math.max(earliest, piece ?? 0)
+      ids.push(...this.#search(query, start, end, limit - ids.length))
+      end = start
+    }
+    return ids.flatMap((id) => this.#sql.read.all(id).map(entryOf))
+  }
+
+  /** The ids of what was found from `start` to before `end`. */
+  #search(query: HistoryQuery, start: number, end: number, limit: number): number[] {
+    const { scope, text, since } = query
+    const search = (event: string | undefined) => {
+      const conditions = [
+        'id >= $start AND id < $end',
+        since !== undefined && 'until >= $since',
+        scope !== undefined && 'scope = $scope',
+        // The `+` keeps SQLite from using the index of events: one scope has fewer entries.
+        event !== undefined && `${scope === undefined ? '' : '+'}event = $event`,
+        text !== undefined && `(${SEARCHED.map(containsText).join(' OR ')})`,
+      ].filter((condition) => condition !== false)
+      return this.#db
+        .prepare<[object], number>(
+          `SELECT id FROM entries WHERE ${conditions.join(' AND ')} ORDER BY id DESC LIMIT $limit`,
+        )
+        .pluck()
+        .all({ start, end, since, scope, event, text, limit })
+    }
+    // Each event is searched alone, because the index has one in the order of time, but not several.
+    const ids = (query.events ?? [undefined]).flatMap(search)
+    return ids.sort((a, b) => b - a).slice(0, limit)
+  }
+
+  /** When the oldest entry began. */
+  get oldest(): number {
+    return (this.#sql.oldest.get() ?? Infinity) / 1000
+  }
+
+  /** Deletes some that began before `time`. Returns how many. */
+  deleteBefore(time: number): number {
+    const { changes } = this.#sql.deleteBefore.run(time * 1000, PIECE)
+    if (changes > 0) this.#counts = undefined
+    return changes
+  }
+
+  /**
+   * Deletes the oldest entries of the event that has the most, and returns how many. So what happens all the
+   * time does not push out what is rare.
+   */
+  deleteSome(): number {
+    this.#counts ??= new Map(this.#sql.count.all())
+    const [most] = [...this.#counts].sort(([, a], [, b]) => b - a)
+    if (most === undefined) return 0
+    const [event, count] = most
+    // Entries may be so long that there are not many.
+    const piece = Math.min(PIECE, Math.ceil(count / 4))
+    const { changes } = this.#sql.deleteOldest.run(event, piece)
+    // Another process may have written or deleted some, too.
+    if (changes === 0 || changes < piece) this.#counts = undefined
+    else this.#counts.set(event, count - changes)
+    return changes
+  }
+
+  /** Gives the room of what was deleted back to the file system. */
+  shrink(): void {
+    this.#db.pragma('incremental_vacuum')
+    this.#db.pragma('wal_checkpoint(TRUNCATE)')
+  }
+
+  close(): void {
+    this.#db.close()
+  }
+}
+
+function tooLong(end: number): string {
+  const reached = new Date(end / 1000).toISOString()
+  return `to search for text takes too long here: only what began after ${reached} was searched in time; search for a scope, or for a shorter time`
+}
+
+const SEARCHED = ['scope', 'holder', 'client', 'remote']
+
+function containsText(column: string): string {
+  return `instr(lower(${column}), lower($text)) > 0`
+}
+
+function prepare(db: Database) {
+  return {
+    pages: db.prepare<[], number>('PRAGMA page_count').pluck(),
+    pageSize: db.prepare<[], number>('PRAGMA page_size').pluck(),
+    oldest: db.prepare<[], number | null>('SELECT min(id) FROM entries').pluck(),
+    read: db.prepare<[number], Row>(`SELECT ${COLUMNS} FROM entries WHERE id = ?`),
+    skip: db
+      .prepare<[number, number], number>(
+        'SELECT id FROM entries WHERE id < ? ORDER BY id DESC LIMIT 1 OFFSET ?',
+      )
+      .pluck(),
+    has: db.prepare<[number]>('SELECT 1 FROM entries WHERE id = ?'),
+    insert: db.prepare(`
+      INSERT INTO entries (until, count, mark, requestId, remote, client, traceId, method, path,
+        id, event, route, scope, token, holder, result, "by")
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`),
+    change: db.prepare(`
+      UPDATE entries SET until = ?, count = ?, mark = ?,
+        requestId = ?, remote = ?, client = ?, traceId = ?, method = ?, path = ?
+      WHERE id = ?`),
+    count: db
+      .prepare<[], [event: string, count: number]>(
+        'SELECT event, count(*) FROM entries GROUP BY event',
+      )
+      .raw(),
+    deleteBefore: db.prepare<[number, number]>(
+      'DELETE FROM entries WHERE id IN (SELECT id FROM entries WHERE id < ? ORDER BY id LIMIT ?)',
+    ),
+    deleteOldest: db.prepare<[string, number]>(
+      'DELETE FROM entries WHERE id IN (SELECT id FROM entries WHERE event = ? ORDER BY id LIMIT ?)',
+    ),
+  }
+}
+
+const NOBODY: SenderColumns = [null, null, null, null, null, null]
+
+function columnsOf([until, count, mark, sender]: State): unknown[] {
+  const from = sender === undefined ? NOBODY : (JSON.parse(sender) as SenderColumns)
+  return [until, count, textOf(mark), ...from]
+}
+
+function textOf(token: Token | undefined): string | undefined {
+  return token === undefined ? undefined : formatToken(token)
+}
+
+/** As SQLite has it. */
+interface Row {
+  readonly id: number
+  readonly until: number
+  readonly event: HistoryEvent
+  readonly count: number
+  readonly [column: string]: string | number | null
+}
+
+function entryOf({ id, until, event, count, ...others }: Row): HistoryEntry {
+  const known = Object.entries(others).filter(([, value]) => value !== null)
+  const at = Math.floor(id / 1000)
+  return {
+    event,
+    at: isoOf(at),
+    until: isoOf(Math.max(at, until)),
+    count,
+    ...Object.fromEntries(known),
+  }
+}
+
+function isoOf(time: number): string {
+  return new Date(time).toISOString()
+}

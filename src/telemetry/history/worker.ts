@@ -1,0 +1,78 @@
+import { parentPort, workerData, type MessagePort } from 'node:worker_threads'
+import { preloadSqliteDriver } from '../../base/sqlite-driver.ts'
+import { HistoryFile, findAmong, type Limits } from './file.ts'
+import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts'
+import type { Changed, Fresh } from './table.ts'
+
+/** SQLite runs in this thread, so that the event loop never waits for the disk. */
+
+/** What can be asked of the thread. */
+export interface Asks {
+  readonly write: { readonly fresh: readonly Fresh[]; readonly changed: readonly Changed[] }
+  /** `unwritten` are new entries that the disk has not taken. */
+  readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly Fresh[] }
+}
+
+export interface Answers {
+  /** The ids of the new entries. */
+  readonly write: number[]
+  readonly find: HistoryEntry[]
+}
+
+export type ToThread =
+  | {
+      readonly [Kind in keyof Asks]: { readonly ask: Kind; readonly about: Asks[Kind] }
+    }[keyof Asks]
+  | { readonly ask: 'close'; readonly about: undefined }
+
+export type FromThread =
+  | { readonly say: 'answered'; readonly answer: Answers[keyof Answers] }
+  | { readonly say: 'failed'; readonly why: string }
+  /** Something that an operator should know. Answers nothing. */
+  | { readonly say: 'warned'; readonly message: string }
+
+const TIDY_EVERY_MS = 1_000
+
+function run(port: MessagePort, limits: Limits): void {
+  const tell = (message: FromThread) => port.postMessage(message)
+  const file = new HistoryFile(limits, (message) => tell({ say: 'warned', message }))
+  let timer: NodeJS.Timeout
+  const tidy = () => {
+    let isMore = false
+    try {
+      isMore = file.tidy()
+    } catch (error) {
+      file.recover(error)
+    }
+    // Others can ask in between.
+    timer = setTimeout(tidy, isMore ? 0 : TIDY_EVERY_MS)
+  }
+  tidy()
+  const find = ({ query, unwritten }: Asks['find']) => {
+    const newest = unwritten.length === 0 ? [] : findAmong(unwritten, query)
+    try {
+      return [...newest, ...file.find(query)].slice(0, query.limit)
+    } catch (error) {
+      if (newest.length === 0 || error instanceof HistoryError) throw error
+      file.recover(error)
+      return newest
+    }
+  }
+  port.on('message', ({ ask, about }: ToThread) => {
+    if (ask === 'close') {
+      clearTimeout(timer)
+      port.close()
+      file.close()
+      return
+    }
+    try {
+      const answer = ask === 'find' ? find(about) : file.write(about.fresh, about.changed)
+      tell({ say: 'answered', answer })
+    } catch (error) {
+      tell({ say: 'failed', why: file.recover(error) })
+    }
+  })
+}
+
+await preloadSqliteDriver()
+if (parentPort !== null) run(parentPort, workerData as Limits)

@@ -1,0 +1,91 @@
+import type { Log } from '../base/log.ts'
+import type { Client } from '../http/client.ts'
+
+/** How many lines of one kind are written in a window. The rest is only counted. */
+const LINES = 100
+const WINDOW_MS = 10_000
+
+/** The fields of a log line. `event`, `route` and `result` make up its kind. */
+export interface Line {
+  readonly event: string
+  /** The route's label. */
+  readonly route?: string | undefined
+  readonly result?: string | undefined
+  readonly [field: string]: unknown
+}
+
+interface Window {
+  readonly first: Line
+  lines: number
+  leftOut: number
+  readonly timer: NodeJS.Timeout
+}
+
+/**
+ * The log of refusals, limited in its rate. A client that ignores its refusals can cause thousands
+ * in a second. These must neither fill the disk nor hide other lines. So of each kind the first
+ * hundred within ten seconds are logged, and then one line with the number of the rest. In ordinary
+ * times, and even when many owners change at once, that is every refusal. The metrics count all of
+ * them.
+ */
+export class RefusalLog {
+  readonly #log: Log
+  readonly #windows = new Map<string, Window>()
+
+  constructor(log: Log) {
+    this.#log = log
+  }
+
+  /** For failures of the store, which cause refusals. */
+  error(line: Line, message: string): void {
+    if (this.#hasRoom(line)) this.#log.error(line, message)
+  }
+
+  /** `client` is called only if the line is written. */
+  warn(line: Line, message: string, client?: () => Client): void {
+    if (this.#hasRoom(line)) this.#log.warn({ ...line, ...client?.() }, message)
+  }
+
+  /** For refusals that are part of normal operation, such as a lease that somebody else holds. */
+  info(line: Line, message: string, client?: () => Client): void {
+    if (this.#hasRoom(line)) this.#log.info({ ...line, ...client?.() }, message)
+  }
+
+  /** Logs how many lines were left out so far. */
+  flush(): void {
+    for (const key of this.#windows.keys()) this.#close(key)
+  }
+
+  #hasRoom(line: Line): boolean {
+    const key = `${line.event} ${line.result} ${line.route}`
+    const window = this.#windows.get(key) ?? this.#open(key, line)
+    if (window.lines === LINES) {
+      window.leftOut++
+      return false
+    }
+    window.lines++
+    return true
+  }
+
+  #open(key: string, first: Line): Window {
+    const timer = setTimeout(() => this.#close(key), WINDOW_MS)
+    timer.unref()
+    const window = { first, lines: 0, leftOut: 0, timer }
+    this.#windows.set(key, window)
+    return window
+  }
+
+  #close(key: string): void {
+    const window = this.#windows.get(key)
+    if (window === undefined) return
+    this.#windows.delete(key)
+    clearTimeout(window.timer)
+    const { leftOut, first } = window
+    if (leftOut === 0) return
+    const { event, route, result } = first
+    this.#log.warn(
+      { event: 'lines_left_out', of: event, route, result, count: leftOut },
+      'too many refusals of one kind to log each of them',
+    )
+  }
+}

@@ -1,0 +1,146 @@
+/**
+ * Spans of the proxy, for an OpenTelemetry collector. Each request has one, and so has each wait of a write.
+ * This file is loaded only if the configuration names a collector.
+ *
+ * Nobody waits for the collector. If it is away, a few thousand spans are kept, and the others are lost.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import {
+  ROOT_CONTEXT,
+  SpanKind,
+  SpanStatusCode,
+  TraceFlags,
+  trace,
+  type Span,
+} from '@opentelemetry/api'
+import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http'
+import {
+  defaultResource,
+  detectResources,
+  envDetector,
+  resourceFromAttributes,
+} from '@opentelemetry/resources'
+import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base'
+import { isTls } from '../http/net/drop.ts'
+import type { RefusalLog } from './throttled-log.ts'
+import type { Known } from '../fence/barrier.ts'
+import { readablePath } from '../http/target.ts'
+import { parentOf, replaceTrace } from '../http/trace.ts'
+import { formatToken } from '../base/token.ts'
+
+export class Tracing {
+  readonly #provider: BasicTracerProvider
+  readonly #spans = new WeakMap<IncomingMessage, Span>()
+
+  /** `otlp` is the address of the collector, without the path. */
+  constructor(otlp: string, refusals: RefusalLog) {
+    const exporter = new OTLPTraceExporter({ url: `${otlp}/v1/traces` })
+    this.#provider = new BasicTracerProvider({
+      resource: defaultResource()
+        .merge(resourceFromAttributes({ 'service.name': 'fencing-proxy' }))
+        .merge(detectResources({ detectors: [envDetector] })),
+      spanProcessors: [
+        new BatchSpanProcessor({
+          export(spans, done) {
+            exporter.export(spans, (result) => {
+              if (result.error !== undefined) {
+                const line = { event: 'telemetry_failed', otlp, err: result.error }
+                refusals.warn(line, 'the collector did not take spans, and they are lost')
+              }
+              done(result)
+            })
+          },
+          shutdown: () => exporter.shutdown(),
+        }),
+      ],
+    })
+  }
+
+  /**
+   * Begins the span of a request. It takes the place of the client's in the fields of the request, so it is
+   * the parent of what the backend does, and the log has its trace.
+   */
+  begin(req: IncomingMessage): void {
+    const parent = parentOf(req)
+    const context = parent && trace.setSpanContext(ROOT_CONTEXT, { ...parent, isRemote: true })
+    const method = methodOf(req)
+    const span = this.#tracer.startSpan(
+      method ?? 'HTTP',
+      {
+        kind: SpanKind.SERVER,
+        attributes: {
+          'http.request.method': method ?? '_OTHER',
+          'url.scheme': isTls(req.socket) ? 'https' : 'http',
+          'network.protocol.version': req.httpVersion,
+        },
+      },
+      context ?? ROOT_CONTEXT,
+    )
+    this.#spans.set(req, span)
+    const { traceId, spanId, traceFlags } = span.spanContext()
+    // Whether the trace id is random is for the one to say who made it.
+    const flags = (traceFlags & TraceFlags.SAMPLED) | ((parent?.traceFlags ?? 0) & RANDOM)
+    const field = `00-${traceId}-${spanId}-${flags.toString(16).padStart(2, '0')}`
+    replaceTrace(req, field, parent !== undefined)
+  }
+
+  /** Says what became of a request. */
+  tell(req: IncomingMessage, { route, scope, token }: Known, result: string): void {
+    const span = this.#spans.get(req)
+    if (span === undefined) return
+    span.setAttribute('fencing.result', result)
+    if (scope !== undefined) span.setAttribute('fencing.scope', scope)
+    if (token !== undefined) span.setAttribute('fencing.token', formatToken(token))
+    // As in the log: these paths may hold the key of a lease.
+    if (result !== 'lease' && result !== 'refused')
+      span.setAttribute('url.path', readablePath(req.url ?? ''))
+    if (route === 'none') return
+    span.setAttribute('http.route', route)
+    span.updateName(`${methodOf(req) ?? 'HTTP'} ${route}`)
+  }
+
+  /** Begins the span of a wait. Call what it returns when the wait is over. */
+  wait(req: IncomingMessage, where: 'commit' | 'barrier'): () => void {
+    const parent = this.#spans.get(req)
+    if (parent === undefined) return () => undefined
+    const span = this.#tracer.startSpan(where, {}, trace.setSpan(ROOT_CONTEXT, parent))
+    return () => span.end()
+  }
+
+  /** Ends the span of a request, if it has not ended. */
+  end(req: IncomingMessage, { headersSent, statusCode }: ServerResponse): void {
+    const span = this.#spans.get(req)
+    if (span === undefined) return
+    this.#spans.delete(req)
+    if (headersSent) {
+      span.setAttribute('http.response.status_code', statusCode)
+      if (statusCode >= 500) {
+        span.setAttribute('error.type', statusCode.toString())
+        span.setStatus({ code: SpanStatusCode.ERROR })
+      }
+    }
+    span.end()
+  }
+
+  /** Sends what is left. May take some seconds if the collector does not answer. */
+  async stop(): Promise<void> {
+    // It rejects if spans are lost. The log has that already.
+    await this.#provider.shutdown().catch(() => undefined)
+  }
+
+  get #tracer() {
+    return this.#provider.getTracer('fencing-proxy')
+  }
+}
+
+/** The flag of a trace id that is random. The API does not know it yet. */
+const RANDOM = 2
+
+/** The method, if it is one that every collector knows. Clients may invent others without end. */
+function methodOf({ method = '' }: IncomingMessage): string | undefined {
+  return KNOWN_METHODS.has(method) ? method : undefined
+}
+
+const KNOWN_METHODS = new Set(
+  ['CONNECT', 'DELETE', 'GET', 'HEAD', 'OPTIONS', 'PATCH', 'POST', 'PUT', 'TRACE'], // prettier-ignore
+)

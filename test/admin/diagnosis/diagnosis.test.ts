@@ -1,0 +1,255 @@
+import assert from 'node:assert/strict'
+import { describe, it, test } from 'node:test'
+import type { ScopeView } from '../../../src/admin/views.ts'
+import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
+import { storyOf, type Story, type Words } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { BLOCKED, BLOCKED_WITHOUT_LEASES, LATE, NOW, QUIET, SETTINGS, SETTLING, SILENT, entry, iso } from './fixtures.ts' // prettier-ignore
+
+const plain = (words: Words) => words.map((part) => (typeof part === 'string' ? part : part.text)).join('') // prettier-ignore
+
+const tell = (view: ScopeView) => storyOf(view, SETTINGS, NOW)
+const verdict = (view: ScopeView) => plain(tell(view).verdict)
+const advice = (view: ScopeView) => tell(view).advice.map(({ what, why }) => `${what} ${why}`)
+const events = ({ events }: Story) => events.map(({ at, words }) => `${time(at)} ${plain(words)}`)
+const notes = ({ lanes }: Story) => lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`) // prettier-ignore
+const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
+
+describe('a write that the API does not answer', () => {
+  it('is named, with its owner and with who waits for it', () => {
+    assert.equal(
+      verdict(BLOCKED),
+      'worker-c owns it, but has to wait: a write of worker-b, the owner before, went to the API and has had no answer for 6 min 20 s.',
+    )
+    assert.deepEqual(notes(tell(BLOCKED)), [
+      'worker-a 41: late write refused',
+      'worker-b 42: no answer for 6 min 20 s',
+      'worker-c 43: owner, has waited for 4 min 34 s',
+    ])
+    assert.deepEqual(events(tell(BLOCKED)), [
+      '03:08:06 worker-c waits for the write of worker-b to end',
+      '03:08:06 worker-c takes over with 43; the lease of worker-b had run out',
+      '03:06:20 worker-b writes, and the API does not answer',
+      '03:02:12 worker-a writes late and is refused; 42 had taken over at 02:58',
+      '02:58:31 worker-b takes over with 42; the lease of worker-a had run out',
+      '02:51:00 worker-a is the first owner, with 41',
+    ])
+  })
+
+  it('ends by itself, or with the API, but not with the proxy', () => {
+    assert.deepEqual(advice(BLOCKED), [
+      'Wait until 03:16. The proxy then gives up on the old write, and lets worker-c write 5 s later.',
+      'Or restart the API, if it hangs. That ends the old write, and worker-c writes once it has settled.',
+      'Do not restart this proxy. That stops the writes of all others, too, and the API could still be working on the old one.',
+    ])
+  })
+
+  it('holds up a client that tries again and again, also between two attempts', () => {
+    const { events } = tell(BLOCKED_WITHOUT_LEASES)
+    assert.equal(verdict(BLOCKED_WITHOUT_LEASES), verdict(BLOCKED))
+    assert.equal(events[0]?.detail, 'PUT /jobs/17/result, from 10.1.4.31, tried 9 times')
+    const between = { ...BLOCKED_WITHOUT_LEASES, waiting: 0, waits: [] }
+    assert.equal(verdict(between), verdict(BLOCKED))
+  })
+
+  it('is one story, however many leases the client was refused meanwhile', () => {
+    const attempts = ['44', '45', '46'].map(
+      (token, i) =>
+      entry(`03:${9 + i}:00`, { event: 'lease_abandoned', scope: '/jobs/17', token, holder: 'worker-c' }), // prettier-ignore
+    )
+    const view = { ...BLOCKED, mark: '47', history: [...attempts.toReversed(), ...BLOCKED.history] }
+    assert.deepEqual(
+      tell(view).lanes.map(({ name, token }) => `${name} ${token ?? ''}`),
+      ['worker-a 41', 'worker-b 42', 'worker-c 47'],
+    )
+  })
+
+  it('worries nobody if nobody waits', () => {
+    const view = {
+      ...BLOCKED,
+      mark: '42',
+      waiting: 0,
+      asking: [],
+      raisedBy: { holder: 'worker-b' },
+    }
+    assert.match(verdict(view), / One write has had no answer for 6 min 20 s, but nobody has to wait for that\.$/) // prettier-ignore
+  })
+})
+
+describe('a lease', () => {
+  it('of a silent holder can be ended for those who ask', () => {
+    assert.equal(
+      verdict(SILENT),
+      'worker-x holds it until 01:10 tomorrow, but has not been heard from for 2 h. worker-y asks for it.',
+    )
+    const { advice, lanes } = tell(SILENT)
+    assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
+    assert.equal(advice[0].what, 'If worker-x is dead, end its lease.')
+    assert.deepEqual(lanes.at(0)?.spans.map(({ is }) => is), ['owns', 'quiet']) // prettier-ignore
+    assert.deepEqual(events(tell(SILENT)), [
+      '02:31:00 worker-y asks for the lease',
+      '01:12:30 worker-x writes, and is not heard from again',
+      '01:10:04 worker-x is the first owner, with 7, for 24 h',
+    ])
+  })
+
+  it('that runs out in seconds needs nobody', () => {
+    const lease = { holder: 'worker-m', token: '42', ttlMs: 15_000, since: iso('02:52:00'), heardAt: iso('03:12:30'), until: iso('03:12:45') } // prettier-ignore
+    const asking = [{ holder: 'worker-n', since: iso('03:12:20') }]
+    const view = { ...LATE, history: [], lease, asking }
+    assert.match(verdict(view), /^worker-m holds it for another 5 s, but has not been heard from for 10 s\./) // prettier-ignore
+    assert.deepEqual(advice(view), ['Nothing. If worker-m stays silent, its lease runs out in 5 s, and worker-n gets the scope at once.']) // prettier-ignore
+  })
+
+  it('of a holder at work is waited for in line', () => {
+    const view = { ...LATE, asking: ['n', 'o', 'p'].map((name) => ({ holder: `worker-${name}`, since: iso('03:10') })) } // prettier-ignore
+    assert.equal(verdict(view), 'worker-m owns it, and was heard from 5 s ago. worker-n and two others ask for it.') // prettier-ignore
+  })
+
+  it('is no longer wanted by those who have had it since they were refused', () => {
+    const refused = entry('03:10:00', { event: 'lease_refused', scope: '/jobs/88', holder: 'worker-n' }) // prettier-ignore
+    const granted = entry('03:11:00', { event: 'lease_granted', scope: '/jobs/88', token: '41', holder: 'worker-n' }) // prettier-ignore
+    assert.match(verdict({ ...LATE, history: [refused] }), /worker-n asks for it\.$/)
+    assert.equal(verdict({ ...LATE, history: [granted, refused] }), 'worker-m owns it.')
+  })
+
+  it('that is over leaves the scope to the next who asks', () => {
+    const history = [
+      entry('03:05:00', { event: 'lease_released', scope: '/jobs/88', token: '42', holder: 'worker-m' }), // prettier-ignore
+    ]
+    const { lease, ...free } = { ...LATE, history }
+    assert.equal(lease?.holder, 'worker-m')
+    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m; it gave up its lease at 03:05.') // prettier-ignore
+  })
+})
+
+describe('an unknown outcome', () => {
+  it('holds newer owners up for some seconds', () => {
+    assert.equal(
+      verdict(SETTLING),
+      'The API broke off a write of worker-p, so nobody knows whether it took effect. worker-q owns the scope now and goes on in 2 s.',
+    )
+    assert.deepEqual(advice(SETTLING), [
+      'Nothing. The API gets another 2 s to finish what it may have received. Then worker-q writes.',
+    ])
+  })
+})
+
+describe('refused writes', () => {
+  it('that came too late show the fence at work', () => {
+    assert.equal(
+      verdict(LATE),
+      'worker-m owns it and writes. worker-k did not notice that it had lost the scope; its four late writes were refused.',
+    )
+    assert.deepEqual(advice(LATE), [
+      'Nothing. The fence did its work. If it happens often, give worker-k a longer lease, or find out what pauses it.',
+    ])
+    assert.deepEqual(events(tell(LATE)).slice(0, 1), [
+      '03:07:10 worker-k writes late and is refused, 4 times since 03:01; 42 had taken over at 02:52',
+    ])
+  })
+
+  it('that went on all the same are no success of the fence', () => {
+    const history = LATE.history.map((one) => one.event === 'stale_write' ? { ...one, result: 'observed' } : one) // prettier-ignore
+    assert.match(verdict({ ...LATE, history }), /its four late writes were let through, because the route only observes\.$/) // prettier-ignore
+    assert.match(advice({ ...LATE, history }).join(), /^Let the route enforce\./)
+  })
+
+  it('for another reason come with the remedy', () => {
+    const told = (noted: Partial<HistoryEntry>) => {
+      const history = [{ ...entry('03:10:00', { event: 'write_refused', remote: '10.1.4.9' }), ...noted }] // prettier-ignore
+      return [verdict({ ...LATE, history }), ...advice({ ...LATE, history })]
+    }
+    assert.deepEqual(told({ result: 'missing' }), [
+      'worker-m owns it. 10.1.4.9 writes without a token, and is refused.',
+      'Let 10.1.4.9 send its token. Each write needs the number that came with the lease.',
+    ])
+    assert.match(told({ event: 'unissued_write', token: '99' }).join(), /Let 10\.1\.4\.9 send the whole token/) // prettier-ignore
+    assert.match(told({ event: 'unissued_write', result: 'observed' }).join(), /not issued for this scope, and passes, because the route only observes/) // prettier-ignore
+    assert.match(told({ result: 'constructor' }).join(), /10\.1\.4\.9 writes \(constructor\), and is refused/) // prettier-ignore
+  })
+
+  it('are perhaps those of the right owner, if tokens come from elsewhere', () => {
+    const invented = entry('03:10:00', { event: 'takeover', token: '9999', mark: '42', remote: '10.1.4.7' }) // prettier-ignore
+    const late = entry('03:12:00', { event: 'stale_write', until: '03:12:39', count: 900, token: '42', mark: '9999', remote: '10.1.4.9' }) // prettier-ignore
+    const owned = entry('01:00:00', { event: 'takeover', token: '42', remote: '10.1.4.9' })
+    const view = { ...QUIET, scope: '/jobs/5', mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] } // prettier-ignore
+    assert.deepEqual(advice(view), [
+      'If 10.1.4.9 is an old owner, stop it. It goes on writing, although each answer says that the scope has a newer owner.',
+      'If it is the right one, give it a token above 9999. Somebody has written with that one, perhaps by mistake, and a mark is never lowered.',
+    ])
+    assert.match(
+      advice({ ...view, raisedBy: { holder: 'worker-b' } }).join(),
+      /^Stop 10\.1\.4\.9\./,
+    )
+  })
+
+  it('of an owner that is new point to a lock service that counts from lower numbers again', () => {
+    const late = entry('03:10:00', { event: 'stale_write', token: '3', mark: '42', remote: '10.1.4.9' }) // prettier-ignore
+    const view = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [late] }
+    assert.match(advice(view).join(), /If 10\.1\.4\.9 is a new owner, raise the generation of the tokens\./) // prettier-ignore
+  })
+})
+
+test('an invented token makes nobody an owner', () => {
+  const invented = entry('03:10:00', { event: 'unissued_write', token: '99', mark: '42', remote: '10.1.4.9' }) // prettier-ignore
+  const { lanes } = tell({ ...LATE, history: [invented, ...LATE.history] })
+  assert.deepEqual(lanes.map(({ token }) => token), ['41', '42']) // prettier-ignore
+})
+
+describe('what an operator did by hand', () => {
+  const byHand = { ...QUIET, scope: '/jobs/5', mark: '8', raisedAt: iso('03:10'), raisedBy: { by: 'alice' } } // prettier-ignore
+
+  it('is told with the name of who did it', () => {
+    const raised = entry('03:10:00', {
+      event: 'raised_by_hand',
+      token: '8',
+      mark: '7',
+      by: 'alice',
+    })
+    const view = { ...byHand, history: [raised] }
+    assert.equal(verdict(view), 'alice raised its mark to 8 at 03:10. Nobody has taken the scope over since.') // prettier-ignore
+    assert.deepEqual(events(tell(view)), ['03:10:00 alice raises the mark to 8'])
+    const late = entry('03:11:00', { event: 'stale_write', token: '7', mark: '8', remote: '10.1.4.9' }) // prettier-ignore
+    assert.match(events(tell({ ...view, history: [late, raised] }))[0] ?? '', /is refused; the mark had been raised to 8$/) // prettier-ignore
+  })
+
+  it('is why a holder has lost its lease', () => {
+    const history = [
+      entry('03:10:00', { event: 'released_by_hand', token: '8', mark: '7', holder: 'worker-x', by: 'alice' }), // prettier-ignore
+      entry('03:10:00', { event: 'lease_released', token: '7', holder: 'worker-x' }),
+      entry('01:10:04', { event: 'lease_granted', token: '7', holder: 'worker-x' }),
+    ]
+    const view = { ...byHand, history }
+    assert.equal(verdict(view), 'alice ended the lease of worker-x at 03:10. Nobody has taken the scope over since.') // prettier-ignore
+    assert.deepEqual(events(tell(view)), [
+      '03:10:00 alice ends the lease of worker-x',
+      '01:10:04 worker-x is the first owner, with 7',
+    ])
+    assert.deepEqual(notes(tell(view)), ['worker-x 7: owner until 03:10'])
+  })
+})
+
+describe('a scope', () => {
+  it('without a history has an owner all the same', () => {
+    assert.equal(verdict({ ...BLOCKED_WITHOUT_LEASES, history: [] }), verdict(BLOCKED))
+    const view = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [] }
+    assert.equal(verdict(view), 'token 42 owns it.')
+  })
+
+  it('tells workers of one name apart by their tokens', () => {
+    const text = JSON.stringify(BLOCKED_WITHOUT_LEASES).replaceAll(/worker-[bc]/g, 'worker')
+    assert.match(verdict(JSON.parse(text) as ScopeView), /^worker owns it, but has to wait: a write of worker \(token 42\), the owner before,/) // prettier-ignore
+  })
+
+  it('whose mark does not say who raised it has the owner who asked for its lease', () => {
+    const { raisedBy, ...view } = BLOCKED
+    assert.equal(raisedBy?.holder, 'worker-c')
+    assert.deepEqual(tell(view).verdict, tell(BLOCKED).verdict)
+  })
+
+  it('may have to wait for writes that nobody can see', () => {
+    const view = { ...BLOCKED, inFlight: 0, writes: [] }
+    assert.equal(verdict(view), 'worker-c owns it, but has waited 4 min 34 s for older writes to end.') // prettier-ignore
+    assert.match(advice(view).join(), /^Wait a minute\./)
+  })
+})

@@ -1,0 +1,240 @@
+import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
+import type { Overview, ScopeView, Settings } from '../../../src/admin/views.ts'
+
+/**
+ * What the admin port answers in the night of an incident. The times are those of a clock on the wall in the
+ * reader's time zone, so that the stories read the same everywhere.
+ */
+
+/** In ms since 1970: today, tomorrow, or another day. */
+export function clock(time: string, day = 0): number {
+  const [hours = 0, minutes = 0, seconds = 0] = time.split(':').map(Number)
+  return new Date(2026, 0, 14 + day, hours, minutes, seconds).getTime()
+}
+
+export const iso = (time: string, day = 0) => new Date(clock(time, day)).toISOString()
+
+export const NOW = clock('03:12:40')
+
+export const SETTINGS: Settings = {
+  settleMs: 5_000,
+  takeoverTimeoutMs: 30_000,
+  responseTimeoutMs: 600_000,
+}
+
+type Noted = Omit<HistoryEntry, 'at' | 'until' | 'count'> & { count?: number; until?: string }
+
+export function entry(at: string, { until = at, count = 1, ...noted }: Noted): HistoryEntry {
+  return { at: iso(at), until: iso(until), count, ...noted }
+}
+
+/** One entry for each minute, as accepted writes are counted. */
+function writes(times: readonly string[], count: number, noted: Omit<Noted, 'event'>) {
+  return times.map((at) => entry(at, { event: 'write', count, ...noted }))
+}
+
+const newestFirst = (entries: readonly HistoryEntry[]) =>
+  entries.toSorted((a, b) => b.at.localeCompare(a.at))
+
+/** Nothing is under way. */
+export const QUIET = { inFlight: 0, waiting: 0, settlingUntil: null, asking: [], writes: [], waits: [], settling: [] } // prettier-ignore
+
+const RESULT = { route: 'jobs', method: 'PUT', path: '/jobs/17/result' }
+
+/** The API does not answer a write of worker-b, and worker-c has to wait for its lease. */
+export const BLOCKED: ScopeView = {
+  ...QUIET,
+  scope: '/jobs/17',
+  mark: '43',
+  raisedAt: iso('03:08:06'),
+  raisedBy: { holder: 'worker-c', requestId: '0a53dd10' },
+  inFlight: 1,
+  waiting: 1,
+  asking: [{ holder: 'worker-c', since: iso('03:08:06') }],
+  writes: [
+    {
+      token: '42',
+      method: 'PUT',
+      path: '/jobs/17/result',
+      since: iso('03:06:20'),
+      endsBy: iso('03:16:20'),
+      requestId: '7f3a90c2',
+      remote: '10.1.4.28',
+    },
+  ],
+  history: newestFirst([
+    entry('02:51:00', { event: 'lease_granted', scope: '/jobs/17', token: '41', holder: 'worker-a' }), // prettier-ignore
+    ...writes(['02:51:20', '02:52:10', '02:53:05', '02:54:15', '02:55:10', '02:56:20', '02:57:00'], 2, { ...RESULT, scope: '/jobs/17', token: '41', remote: '10.1.4.22', requestId: '18c1a5a0' }), // prettier-ignore
+    entry('02:58:30', { event: 'lease_expired', scope: '/jobs/17', token: '41', holder: 'worker-a' }), // prettier-ignore
+    entry('02:58:31', { event: 'lease_granted', scope: '/jobs/17', token: '42', mark: '41', holder: 'worker-b' }), // prettier-ignore
+    ...writes(['02:58:50', '02:59:55', '03:01:05', '03:02:10', '03:03:20', '03:04:30', '03:05:45'], 2, { ...RESULT, scope: '/jobs/17', token: '42', remote: '10.1.4.28', requestId: 'e4519fd3' }), // prettier-ignore
+    entry('03:02:12', { ...RESULT, event: 'stale_write', scope: '/jobs/17', token: '41', mark: '42', remote: '10.1.4.22', requestId: '1b77e0d4' }), // prettier-ignore
+    entry('03:08:05', { event: 'lease_expired', scope: '/jobs/17', token: '42', holder: 'worker-b' }), // prettier-ignore
+  ]),
+}
+
+/**
+ * The same without the proxy's leases. The tokens come from elsewhere, the names are those of certificates,
+ * and worker-c has been told `busy` again and again.
+ */
+export const BLOCKED_WITHOUT_LEASES: ScopeView = {
+  ...QUIET,
+  scope: '/jobs/17',
+  mark: '43',
+  raisedAt: iso('03:08:06'),
+  raisedBy: { client: 'worker-c', requestId: '0a53dd10', remote: '10.1.4.31' },
+  inFlight: 1,
+  waiting: 1,
+  writes: BLOCKED.writes.map((write) => ({ ...write, client: 'worker-b' })),
+  waits: [
+    {
+      token: '43',
+      method: 'PUT',
+      path: '/jobs/17/result',
+      since: iso('03:12:25'),
+      requestId: 'bb8e7713',
+      remote: '10.1.4.31',
+      client: 'worker-c',
+    },
+  ],
+  history: newestFirst([
+    entry('02:58:31', { ...RESULT, event: 'takeover', scope: '/jobs/17', token: '42', mark: '41', client: 'worker-b', remote: '10.1.4.28', requestId: 'd09f3b77' }), // prettier-ignore
+    ...writes(['02:58:50', '03:01:05', '03:04:30', '03:05:45'], 3, { ...RESULT, scope: '/jobs/17', token: '42', client: 'worker-b', remote: '10.1.4.28', requestId: 'e4519fd3' }), // prettier-ignore
+    entry('03:08:06', { ...RESULT, event: 'takeover', scope: '/jobs/17', token: '43', mark: '42', client: 'worker-c', remote: '10.1.4.31', requestId: '0a53dd10' }), // prettier-ignore
+    ...['03:08:36', '03:09:38', '03:10:40', '03:11:42'].map(
+      (at) =>
+      entry(at, { ...RESULT, event: 'barrier_timeout', count: 2, result: 'busy', scope: '/jobs/17', token: '43', client: 'worker-c', remote: '10.1.4.31', requestId: '96ab4a21' }), // prettier-ignore
+    ),
+  ]),
+}
+
+const MINUTES = Array.from({ length: 42 }, (_, i) => {
+  const at = 2 * 60 + 31 + i
+  return `0${Math.floor(at / 60)}:${String(at % 60).padStart(2, '0')}:00`
+})
+
+/** worker-x has a lease of a day, and is dead. worker-y asks every minute. */
+export const SILENT: ScopeView = {
+  ...QUIET,
+  scope: '/jobs/204',
+  mark: '7',
+  raisedAt: iso('01:10:04'),
+  raisedBy: { holder: 'worker-x', requestId: '3e0a1147' },
+  holder: 'worker-x',
+  leasedUntil: iso('01:10:04', 1),
+  lease: {
+    holder: 'worker-x',
+    token: '7',
+    ttlMs: 86_400_000,
+    since: iso('01:10:04'),
+    heardAt: iso('01:10:04'),
+    until: iso('01:10:04', 1),
+  },
+  history: newestFirst([
+    entry('01:10:04', { event: 'lease_granted', scope: '/jobs/204', token: '7', holder: 'worker-x' }), // prettier-ignore
+    entry('01:12:30', { event: 'write', route: 'jobs', scope: '/jobs/204', token: '7', method: 'PUT', path: '/jobs/204/progress', remote: '10.1.4.19', requestId: '90be11a7' }), // prettier-ignore
+    ...MINUTES.map(
+      (at) =>
+      entry(at, { event: 'lease_refused', scope: '/jobs/204', holder: 'worker-y' }), // prettier-ignore
+    ),
+  ]),
+}
+
+/** The API broke off a write of worker-p, and worker-q waits until that has settled. */
+export const SETTLING: ScopeView = {
+  ...QUIET,
+  scope: '/jobs/202',
+  mark: '13',
+  raisedAt: iso('03:12:38'),
+  raisedBy: { holder: 'worker-q', requestId: '77c0e2b9' },
+  waiting: 1,
+  settlingUntil: iso('03:12:42'),
+  asking: [{ holder: 'worker-q', since: iso('03:12:38') }],
+  settling: [{ token: '12', until: iso('03:12:42') }],
+  history: newestFirst([
+    entry('03:11:40', { event: 'lease_granted', scope: '/jobs/202', token: '12', mark: '11', holder: 'worker-p' }), // prettier-ignore
+    entry('03:11:45', { event: 'write', count: 40, until: '03:12:36', route: 'jobs', scope: '/jobs/202', token: '12', method: 'POST', path: '/jobs/202/rows', remote: '10.1.4.7', requestId: '0fd2b6aa' }), // prettier-ignore
+    entry('03:12:37', { event: 'outcome_unknown', result: 'reset', route: 'jobs', scope: '/jobs/202', token: '12', method: 'POST', path: '/jobs/202/rows', remote: '10.1.4.7', requestId: '5ad01c3e' }), // prettier-ignore
+    entry('03:12:38', { event: 'lease_released', scope: '/jobs/202', token: '12', holder: 'worker-p' }), // prettier-ignore
+  ]),
+}
+
+const LATE_WRITES = ['03:01:10', '03:02:40', '03:04:20', '03:07:10']
+
+/** worker-k was paused, and woke up after worker-m had taken over. */
+export const LATE: ScopeView = {
+  ...QUIET,
+  scope: '/jobs/88',
+  mark: '42',
+  raisedAt: iso('02:52:00'),
+  raisedBy: { holder: 'worker-m', requestId: 'aa01b5c4' },
+  holder: 'worker-m',
+  leasedUntil: iso('03:13:05'),
+  lease: {
+    holder: 'worker-m',
+    token: '42',
+    ttlMs: 30_000,
+    since: iso('02:52:00'),
+    heardAt: iso('03:12:35'),
+    until: iso('03:13:05'),
+  },
+  history: newestFirst([
+    entry('02:38:00', { event: 'lease_granted', scope: '/jobs/88', token: '41', holder: 'worker-k' }), // prettier-ignore
+    ...writes(['02:38:30', '02:39:40', '02:41:15', '02:43:20', '02:45:20'], 2, { route: 'jobs', scope: '/jobs/88', token: '41', method: 'PUT', path: '/jobs/88/result', remote: '10.1.4.12', requestId: '4dc9a1e0' }), // prettier-ignore
+    entry('02:51:59', { event: 'lease_expired', scope: '/jobs/88', token: '41', holder: 'worker-k' }), // prettier-ignore
+    entry('02:52:00', { event: 'lease_granted', scope: '/jobs/88', token: '42', mark: '41', holder: 'worker-m' }), // prettier-ignore
+    ...writes(['02:52:20', '02:55:00', '02:58:10', '03:01:30', '03:04:45', '03:08:00', '03:10:30', '03:12:15'], 2, { route: 'jobs', scope: '/jobs/88', token: '42', method: 'PUT', path: '/jobs/88/result', remote: '10.1.4.13', requestId: 'b30b1d56' }), // prettier-ignore
+    ...LATE_WRITES.map(
+      (at) =>
+      entry(at, { event: 'stale_write', route: 'jobs', scope: '/jobs/88', token: '41', mark: '42', method: 'PUT', path: '/jobs/88/result', remote: '10.1.4.12', requestId: 'c41f77aa' }), // prettier-ignore
+    ),
+  ]),
+}
+
+const LATE_IN_SHORT = entry('03:01:10', {
+  event: 'stale_write',
+  until: '03:07:10',
+  count: 4,
+  route: 'jobs',
+  scope: '/jobs/88',
+  token: '41',
+  mark: '42',
+  holder: 'worker-k',
+  method: 'PUT',
+  path: '/jobs/88/result',
+  remote: '10.1.4.12',
+  requestId: 'c41f77aa',
+})
+
+const INSTANCE = {
+  now: iso('03:12:40'),
+  version: '0.1.0',
+  upstream: 'http://127.0.0.1:9000',
+  total: 1204,
+  leases: true,
+  settings: SETTINGS,
+  replicas: [],
+}
+
+/** Two scopes are stuck, and one goes on by itself. */
+export const INCIDENT: Overview = {
+  ...INSTANCE,
+  busy: [SILENT, BLOCKED, SETTLING],
+  recent: [
+    LATE_IN_SHORT,
+    entry('03:02:12', { ...RESULT, event: 'stale_write', scope: '/jobs/17', token: '41', mark: '42', holder: 'worker-a', remote: '10.1.4.22', requestId: '1b77e0d4' }), // prettier-ignore
+    entry('02:52:00', { event: 'lease_granted', scope: '/jobs/88', token: '42', mark: '41', holder: 'worker-m' }), // prettier-ignore
+  ],
+}
+
+/** Nobody waits. */
+export const CALM: Overview = {
+  ...INSTANCE,
+  busy: [],
+  recent: [
+    entry('03:10:20', { event: 'lease_granted', scope: '/jobs/1031', token: '3', mark: '2', holder: 'worker-d' }), // prettier-ignore
+    entry('03:08:06', { event: 'lease_granted', scope: '/jobs/17', token: '43', mark: '42', holder: 'worker-c' }), // prettier-ignore
+    LATE_IN_SHORT,
+    entry('02:59:12', { event: 'lease_granted', scope: '/jobs/5', token: '9', mark: '8', holder: 'worker-m' }), // prettier-ignore
+  ],
+}

@@ -1,0 +1,220 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, describe, test } from 'node:test'
+import { loadConfig } from '../../src/config/config.ts'
+import { CLI } from '../support/built.ts'
+
+const directory = mkdtempSync(join(tmpdir(), 'fencing-cli-'))
+after(() => rmSync(directory, { recursive: true }))
+
+function run(args: readonly string[], env: Record<string, string> = {}) {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [CLI, ...args], {
+    encoding: 'utf8',
+    env: { PATH: process.env['PATH'], ...env },
+    timeout: 30_000,
+  })
+  return { status, stdout, stderr }
+}
+
+describe('help and version', () => {
+  test('--version prints the version of the package and nothing else', () => {
+    const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string }
+    assert.deepEqual(run(['--version']), { status: 0, stdout: `${version}\n`, stderr: '' })
+  })
+
+  test('--help says what it is, the commands, an example and the exit codes', () => {
+    const { status, stdout, stderr } = run(['--help'])
+    assert.deepEqual([status, stderr], [0, ''])
+    assert.match(stdout, /fencing\s+token\s+is the newest of its scope/)
+    assert.match(stdout, /serve .*run the proxy/)
+    assert.match(stdout, /check .*print the complete effective configuration/)
+    assert.match(
+      stdout,
+      /fencing-proxy serve --upstream http:\/\/127\.0\.0\.1:9000 \\\n +--scope '/,
+    )
+    assert.match(stdout, /Exit codes: 0 .*, 1 .*, 2 /)
+    const tooLong = stdout.split('\n').filter((line) => line.length > 80)
+    assert.deepEqual(tooLong, [])
+  })
+
+  test('serve --help names every flag, with the default that is in effect', () => {
+    const { status, stdout } = run(['serve', '--help'])
+    assert.equal(status, 0)
+    for (const flag of ['config', 'upstream', 'scope', 'listen', 'admin', 'data']) {
+      assert.match(stdout, new RegExp(`--${flag} <`))
+    }
+    assert.match(stdout, /--leases +hand out leases/)
+    const { settings } = effective(['--upstream', 'http://h', '--scope', '/a'])
+    assert.ok(stdout.includes(`(default: ${settings.listen ?? ''})`))
+    assert.ok(stdout.includes(`(default: ${settings.admin ?? ''})`))
+    assert.equal(settings.data, 'data')
+  })
+})
+
+/** What `check` with these flags prints, loaded. */
+function effective(args: readonly string[], env: Record<string, string> = {}) {
+  const { status, stdout, stderr } = run(['check', ...args], env)
+  assert.deepEqual([status, stderr], [0, ''])
+  const file = join(directory, 'printed.yaml')
+  writeFileSync(file, stdout)
+  const loaded = loadConfig({ file, env: {}, flags: {} })
+  assert.ok(loaded.ok)
+  return loaded
+}
+
+describe('check', () => {
+  test('prints a configuration that says the same when it is used as a file', () => {
+    for (const name of [
+      'full',
+      'minimal',
+      'observe-first',
+      'postgres',
+      'etcd',
+      'frameworks/webdav',
+      'frameworks/npm',
+    ]) {
+      const file = join('config', `${name}.yaml`)
+      const loaded = loadConfig({ file, env: {}, flags: {} })
+      assert.ok(loaded.ok)
+      assert.deepEqual(effective(['--config', file]).config, loaded.config)
+    }
+  })
+
+  test('prints what is in effect: flags over the environment over the file', () => {
+    const { config } = effective(
+      ['--config', 'config/full.yaml', '--scope', '/a/{x}', '--scope', '/b', '--data', 'd'],
+      { FENCING_PROXY_FENCE_SETTLE: '9s', FENCING_PROXY_SCOPE: '/c' },
+    )
+    assert.equal(config.fence.settleMs, 9_000)
+    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
+    assert.equal(config.leases, undefined)
+    const leasing = effective(['--config', 'config/full.yaml', '--leases'])
+    assert.equal(leasing.config.leases?.prefix, '/_fencing')
+    assert.deepEqual(
+      config.routes.map(({ scope }) => scope),
+      ['/a/{x}', '/b'],
+    )
+  })
+
+  test('does not print a password, and says where to keep it instead', () => {
+    const { status, stdout, stderr } = run(['check', '--config', 'config/minimal.yaml'], {
+      FENCING_PROXY_STORE_TYPE: 'postgres',
+      FENCING_PROXY_STORE_URL: 'postgres://fence:secret@db1,db2/fence',
+      FENCING_PROXY_FENCE_SETTLE: '30s',
+    })
+    assert.equal(status, 0)
+    assert.match(stdout, /url: postgres:\/\/fence:\*\*\*@db1,db2\/fence\n/)
+    assert.match(stderr, /store\.passwordFile/)
+    assert.doesNotMatch(stdout + stderr, /secret/)
+  })
+
+  test('with paths, says of each which scope it has, or why it is refused', () => {
+    const file = join(directory, 'paths.yaml')
+    const routes = [
+      { path: '/jobs/{job:int}/**' },
+      { path: '/t/{x}', scope: '{header.Tenant}/{x}', methods: ['PUT', 'GET'] },
+      { path: '/seen', mode: 'observe' },
+      { path: '/open', mode: 'pass' },
+    ]
+    writeFileSync(file, JSON.stringify({ upstream: { url: 'http://h' }, routes }))
+    const paths = ['/jobs/17/state', 'PUT /jobs/017', 'get', '/jobs/1', '/t/é', '/seen;x', '/open', '/else'] // prettier-ignore
+    const { status, stdout, stderr } = run(['check', '--config', file, ...paths])
+    assert.deepEqual([status, stderr], [0, ''])
+    const expected = [
+      /^\/jobs\/17\/state: scope \/jobs\/17, by route \/jobs\/\{job:int\}\/\*\*$/,
+      /^PUT \/jobs\/017: 400 ambiguous, by route .* plain number/,
+      /^GET \/jobs\/1: forwarded unfenced, as a read$/,
+      /^\/t\/é: scope \{header\.tenant\}\/é, by route \/t\/\{x\} for PUT, GET$/,
+      /^\/seen;x: forwarded, though it would be 400 ambiguous/,
+      /^\/open: forwarded unfenced, by route \/open$/,
+      /^\/else: 403 unmatched\. /,
+    ]
+    const lines = stdout.trimEnd().split('\n')
+    assert.equal(lines.length, expected.length)
+    for (const [i, words] of expected.entries()) assert.match(lines[i] ?? '', words)
+  })
+
+  test('warns of a route that never matches, because an earlier one takes everything that it could', () => {
+    const warned = (...scopes: string[]) =>
+      run(['check', '--upstream', 'http://h', ...scopes.flatMap((scope) => ['--scope', scope])])
+        .stderr
+    const hidden = warned('/jobs/{job:int}', '/jobs/search')
+    assert.match(
+      hidden,
+      /routes\[1\] \/jobs\/search never matches: routes\[0\] .* Put routes\[1\] before/,
+    )
+    assert.notEqual(warned('/a/**', '/a/{x}/b', '/c'), '')
+    assert.notEqual(warned('/{x**}/b', '/a/{x**}/b'), '')
+    for (const seen of [
+      ['/jobs/search', '/jobs/{job:int}'],
+      ['/jobs/{job}.json', '/jobs/{job}'],
+      ['/{x}/b', '/{x**}/b'],
+      ['/a/{x**}/b', '/a/**'],
+    ]) {
+      assert.equal(warned(...seen), '', seen.join(' '))
+    }
+  })
+
+  test('warns of files for TLS with which the proxy would not start', () => {
+    const file = join(directory, 'tls.yaml')
+    const upstream = { url: 'https://h', tls: { ca: 'nowhere.crt' } }
+    const tls = { cert: 'package.json', key: 'nowhere.key' }
+    writeFileSync(file, JSON.stringify({ upstream, tls, routes: [{ path: '/a' }] }))
+    const { status, stderr } = run(['check', '--config', file])
+    assert.equal(status, 0)
+    assert.match(stderr, /tls\.key: nowhere\.key does not exist\. .*does not start/)
+    assert.match(stderr, /upstream\.tls\.ca: nowhere\.crt does not exist/)
+  })
+
+  test('prints every mistake on stderr, one on a line, and exits with 2', () => {
+    const file = join(directory, 'mistaken.yaml')
+    writeFileSync(file, 'upstream: { url: nowhere }\nroutes: [{ path: jobs }]\nfense: 1\n')
+    const { status, stdout, stderr } = run(['check', '--config', file])
+    assert.deepEqual([status, stdout], [2, ''])
+    const [summary, ...lines] = stderr.trimEnd().split('\n')
+    assert.match(summary ?? '', /3 mistakes in the configuration/)
+    assert.deepEqual(
+      lines.map((line) => line.trim().split(':')[0]),
+      ['upstream.url', 'routes[0].path', 'fense'],
+    )
+  })
+})
+
+describe('wrong use', () => {
+  test('serve without a backend and a path says what it needs, with an example that works', () => {
+    const { status, stdout, stderr } = run(['serve'])
+    assert.deepEqual([status, stdout], [2, ''])
+    assert.match(stderr, /upstream\.url: .*missing/)
+    assert.match(stderr, /routes: .*missing/)
+
+    const [, example = ''] = /^ +fencing-proxy serve (.*)$/m.exec(stderr) ?? []
+    effective(example.split(' ').map((arg) => arg.replaceAll("'", '')))
+  })
+
+  test('serve starts nothing on a mistaken configuration', () => {
+    const args = ['serve', '--upstream', 'http://h', '--scope', '/a', '--listen', 'here']
+    const { status, stdout, stderr } = run([...args, '--data', join(directory, 'data')])
+    assert.deepEqual([status, stdout], [2, ''])
+    assert.match(stderr, /listen: must be host:port.*\(found "here", --listen\)/)
+    assert.doesNotMatch(stderr, /Needed are/)
+  })
+
+  test('a file that does not exist is told in words', () => {
+    const { status, stderr } = run(['serve', '--config', 'none.yaml'])
+    assert.equal(status, 2)
+    assert.match(stderr, /none\.yaml does not exist/)
+  })
+
+  test('an unknown command, an unknown flag, a flag without value, or no command exits with 2', () => {
+    const wrong = [['sevre'], ['serve', '--lisen', 'x'], ['check', '--config'], ['serve', 'x'], []]
+    for (const args of wrong) {
+      const { status, stdout, stderr } = run(args)
+      assert.deepEqual([status, stdout], [2, ''], args.join(' '))
+      assert.notEqual(stderr, '')
+    }
+    assert.match(run(['serve', '--lisen', 'x']).stderr, /Did you mean --listen\?/)
+  })
+})

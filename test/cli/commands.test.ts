@@ -1,0 +1,244 @@
+import assert from 'node:assert/strict'
+import { readFile, readdir, stat, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { PassThrough } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { test, type TestContext } from 'node:test'
+import { Command, CommanderError } from 'commander'
+import type { ScopeRow } from '../../src/admin/views.ts'
+import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
+import { temporaryFolder } from '../support/harness.ts'
+import { BLOCKED, INCIDENT, LATE, NOW, SETTLING, SILENT } from '../admin/diagnosis/fixtures.ts'
+import { asOfNow, startAdminSocket, type Asked } from './admin-socket.ts'
+
+/** Each command against a real socket that answers as the proxy does in an incident. */
+
+interface Outcome {
+  output: string
+  notes: string
+  failure?: { kind: 'usage' | 'failed'; message: string }
+}
+
+interface Circumstances {
+  readonly env?: NodeJS.ProcessEnv
+  readonly columns?: number
+}
+
+async function command(
+  args: readonly string[],
+  { env = {}, columns }: Circumstances = {},
+): Promise<Outcome> {
+  const program = new Command('fencing-proxy').exitOverride()
+  program.configureOutput({ writeErr: () => undefined, writeOut: () => undefined })
+  const outcome: Outcome = { output: '', notes: '' }
+  const output = new PassThrough()
+  addConsoleCommands(program, {
+    env,
+    screen: { columns, colours: false },
+    output,
+    begin: () => undefined,
+    onExit: () => undefined,
+    print: async (text) => void (outcome.output += text),
+    note: (text) => void (outcome.notes += `${text}\n`),
+    fail: (kind, message) => void (outcome.failure = { kind, message }),
+  })
+  const written = buffer(output)
+  await program.parseAsync(args, { from: 'user' })
+  output.end()
+  outcome.output += (await written).toString('latin1')
+  return outcome
+}
+
+const VIEWS = [BLOCKED, SETTLING, SILENT, LATE]
+const NO_SUCH = {
+  title: 'No such scope',
+  status: 404,
+  detail: 'No mark is recorded for this scope.',
+}
+
+function answer({ url }: Asked): unknown {
+  const view = VIEWS.find(({ scope }) => url.pathname === `/scopes/${encodeURIComponent(scope)}`)
+  if (view !== undefined) return asOfNow(view, NOW)
+  if (url.pathname === '/scopes') return asOfNow({ scopes: VIEWS, next: null, total: VIEWS.length, settlingMs: 0 }, NOW) // prettier-ignore
+  if (url.pathname === '/overview') return asOfNow(INCIDENT, NOW)
+  if (url.pathname === '/history') return asOfNow(LATE.history, NOW)
+  return NO_SUCH
+}
+
+/** A data folder in which the proxy answers. */
+async function startAnswering(t: TestContext, replaced: (asked: Asked) => unknown = answer) {
+  const data = await temporaryFolder(t)
+  const asked = await startAdminSocket(t, data, replaced)
+  return { data, asked, run: (...args: string[]) => command([...args, '--data', data]) }
+}
+
+test('scopes lists marks and holders in aligned columns', async (t) => {
+  const { run } = await startAnswering(t)
+  const { output, notes } = await run('scopes')
+  const [head = '', ...lines] = output.trimEnd().split('\n')
+  const row = lines.find((line) => line.startsWith('/jobs/204'))
+  assert.match(row ?? '', / +7 {2}2 h \d min ago +worker-x +in 21 h 5\d min +0 +0$/)
+  for (const line of lines) assert.match(line[head.indexOf('HOLDER')] ?? '', /[w-]/)
+  assert.match(
+    notes,
+    /^To see who waits, and for what: fencing-proxy scopes --data \S+ --waiting$/m,
+  )
+})
+
+test('scopes --waiting says who waits for whom, and leads to the story of the first', async (t) => {
+  const { data, run } = await startAnswering(t)
+  const { output, notes } = await run('scopes', '--waiting')
+  const lines = output.trimEnd().split('\n').slice(1)
+  assert.match(lines[0] ?? '', /^\/jobs\/204 +worker-y +4\d min +worker-x +its lease ends in 21 h 5\d min$/) // prettier-ignore
+  assert.match(lines[1] ?? '', /^\/jobs\/17 +worker-c +\d min \d+ s +worker-b +PUT \/jobs\/17\/result, no answer yet$/) // prettier-ignore
+  assert.match(lines[2] ?? '', /^\/jobs\/202 +worker-q +\d+ s +worker-p +may still take effect, for \d s$/) // prettier-ignore
+  assert.ok(notes.includes(`fencing-proxy show --data ${data} /jobs/204`))
+})
+
+test('scopes prints 10,000 scopes page by page, and as one JSON document', async (t) => {
+  const row = (i: number): ScopeRow => ({ scope: `/jobs/${i}`, mark: '1', raisedAt: new Date().toISOString(), inFlight: 0, waiting: 0, settlingUntil: null }) // prettier-ignore
+  const { run, asked } = await startAnswering(t, ({ url }) => {
+    const from = Number(url.searchParams.get('after') ?? 0)
+    const scopes = Array.from({ length: 1000 }, (_, i) => row(from + i))
+    return { scopes, next: from < 9000 ? String(from + 1000) : null, total: 10_000, settlingMs: 0 }
+  })
+  const { output } = await run('scopes')
+  assert.equal(output.match(/^SCOPE/gm)?.length, 1)
+  assert.equal(output.trimEnd().split('\n').length, 10_001)
+  assert.equal(asked.length, 10)
+  const { scopes } = JSON.parse((await run('scopes', '--json')).output) as { scopes: ScopeRow[] }
+  assert.equal(scopes.length, 10_000)
+})
+
+test('an empty list says so, and why that may be', async (t) => {
+  const empty = (total: number) => () => ({
+    scopes: [],
+    next: null,
+    total,
+    settlingMs: 0,
+    busy: [],
+    replicas: [],
+  })
+  const none = await startAnswering(t, empty(0))
+  assert.match((await none.run('scopes')).notes, /no write with a token has come through/)
+  assert.match((await none.run('scopes', '--waiting')).notes, /Nobody waits/)
+  const others = await startAnswering(t, empty(12))
+  assert.match((await others.run('scopes', '/jbos', '--held')).notes, /There are 12 scopes, but none that are leased and begin with \/jbos/) // prettier-ignore
+})
+
+test('show names the write that blocks a scope, its client, and who waits', async (t) => {
+  const { run } = await startAnswering(t)
+  const { output } = await run('show', '/jobs/17')
+  assert.match(output, /In flight\n.*\n +42 {2}PUT \/jobs\/17\/result {2}worker-b {2}\d min/)
+  assert.match(output, /Waits for the lease\n.*\n +worker-c {2}\d min/)
+  assert.match(output, /What to do\n/)
+})
+
+test('what the proxy refuses is told in its words, with a way on', async (t) => {
+  const { run } = await startAnswering(t)
+  const { failure, notes } = await run('show', '/jobs/18')
+  assert.deepEqual(failure, { kind: 'failed', message: 'No such scope. No mark is recorded for this scope.' }) // prettier-ignore
+  assert.match(notes, /^To see all scopes: fencing-proxy scopes --data /)
+  const wrong = await startAnswering(t, () => ({ title: 'No\x1b', status: 400, detail: 'Ask for /jobs/17.\n' })) // prettier-ignore
+  assert.deepEqual((await wrong.run('release', '/jobs/17/')).failure, { kind: 'usage', message: 'No\\u{1b}. Ask for /jobs/17.\\u{a}' }) // prettier-ignore
+})
+
+test('history folds what says the same, and passes its filters on', async (t) => {
+  const { run, asked } = await startAnswering(t)
+  const { output } = await run('history', '/jobs/88', '--since', '2h', '--event', 'stale_write,takeover') // prettier-ignore
+  assert.match(output, /stale_write ×4 +41 +42 +10\.1\.4\.12 +PUT \/jobs\/88\/result/)
+  const query = asked[0]?.url.searchParams
+  assert.equal(query?.get('scope'), '/jobs/88')
+  assert.ok(Math.abs(Date.now() - 7_200_000 - Date.parse(query.get('since') ?? '')) < 60_000)
+  const wrong = await run('history', '--since', '2 hours')
+  assert.deepEqual(wrong.failure, { kind: 'usage', message: '--since must be a time such as 10m, 2h or 3d, not "2 hours"' }) // prettier-ignore
+  assert.match((await run('history', '--event', 'stale')).failure?.message ?? '', /The events are .*stale_write/) // prettier-ignore
+})
+
+test('release and raise say what has changed, and who did it', async (t) => {
+  const { run, asked } = await startAnswering(t, (request) =>
+    request.method === 'POST'
+      ? { scope: '/jobs/17', mark: '44', from: '43', holder: 'worker-b', asking: 1 }
+      : answer(request),
+  )
+  const released = await run('release', '/jobs/17')
+  assert.match(released.output, /mark 44 now, after 43\..*\nOne that was sent before may still take effect\.\nThe lease of worker-b has ended\.\nworker-c gets the lease as soon as/) // prettier-ignore
+  await run('raise', '/jobs/17', '44')
+  const [first, second] = asked.filter(({ method }) => method === 'POST')
+  assert.equal(first?.url.pathname, '/release')
+  assert.deepEqual(Object.keys(first.body as object), ['scope', 'by'])
+  assert.equal((second?.body as { token: string }).token, '44')
+})
+
+test('reload prints mistakes, or what needs a restart', async (t) => {
+  let result = { mistakes: ['listen: must be …'], needRestart: [''], renamed: [''] }
+  const { run } = await startAnswering(t, () => result)
+  const wrong = await run('reload')
+  assert.equal(wrong.failure?.kind, 'failed')
+  assert.equal(wrong.notes, '  listen: must be …\n')
+  result = { mistakes: [], needRestart: ['listen', 'store'], renamed: [] }
+  assert.match((await run('reload')).output, /is in use\.\n.*need a restart: listen, store/)
+})
+
+test('a backup is whole, private and new, or it is not there', async (t) => {
+  const copy = Buffer.alloc(300_000, 'marks')
+  let sent = copy
+  const { data, run } = await startAnswering(t, ({ res }) => {
+    res.writeHead(200, { 'Content-Length': copy.length })
+    res.write(sent, () => {
+      if (sent.length === copy.length) res.end()
+      else res.destroy()
+    })
+    return undefined
+  })
+  const file = path.join(data, 'copy.db')
+  assert.equal((await run('backup', file)).failure, undefined)
+  assert.deepEqual(await readFile(file), copy)
+  assert.equal((await stat(file)).mode & 0o777, 0o600)
+  assert.match((await run('backup', file)).failure?.message ?? '', /exists already/)
+  assert.equal((await run('backup', file, '--force')).failure, undefined)
+  const { output, notes } = await run('backup', '-')
+  assert.equal(output, copy.toString('latin1'))
+  assert.match(notes, /nobody else read .*chmod 600/, 'the shell lets everybody read it')
+
+  sent = copy.subarray(1000)
+  assert.match((await run('backup', `${file}2`)).failure?.message ?? '', /broke off the copy/)
+  assert.match((await run('backup', '/no/such/folder/x')).failure?.message ?? '', /folder does not exist/) // prettier-ignore
+  assert.deepEqual((await readdir(data)).sort(), ['admin.sock', 'copy.db'])
+})
+
+test('the proxy is found as serve would choose its folder, whatever else is wrong there', async (t) => {
+  const { data } = await startAnswering(t)
+  const other = await temporaryFolder(t)
+  const file = path.join(other, 'config.yaml')
+  const isFound = async (args: string[], env: NodeJS.ProcessEnv = {}) => {
+    const { failure } = await command(['scopes', ...args], { env })
+    assert.equal(failure, undefined)
+  }
+  await isFound([], { FENCING_PROXY_DATA: data })
+  await isFound([], { FENCING_PROXY_STORE_PATH: path.join(data, 'fence.db'), FENCING_PROXY_TYPO: '1' }) // prettier-ignore
+  await writeFile(file, `data: ${data}\nroutes: nonsense\nlisten: [\n`)
+  await isFound(['--config', file])
+  await isFound([], { FENCING_PROXY_CONFIG: file })
+  await isFound(['--data', data], { FENCING_PROXY_DATA: other, FENCING_PROXY_CONFIG: '/none' })
+  await writeFile(file, `store: { path: ${data}/fence.db }\n`)
+  await isFound(['--config', file])
+})
+
+test('whoever cannot reach the proxy learns why, and what to do', async (t) => {
+  const folder = await temporaryFolder(t)
+  const why = async (...args: string[]) =>
+    (await command(['scopes', ...args])).failure?.message ?? ''
+  assert.match(await why('--data', folder), new RegExp(`no ${folder}/admin\\.sock \\(--data\\)\\. Start it, or`)) // prettier-ignore
+  assert.match(await why('--config', '/none.yaml'), /none\.yaml does not exist\. Name the folder/)
+  const before = process.cwd()
+  t.after(() => process.chdir(before))
+  process.chdir(folder)
+  assert.match(await why(), /data\/admin\.sock \(the default\), and no \/var\/lib\/fencing-proxy/)
+  const { run } = await startAnswering(t, ({ res }) => void res.destroy())
+  assert.match((await run('scopes')).failure?.message ?? '', /it is stopping/)
+})
+
+test('wrong arguments are refused by name', async () => {
+  await assert.rejects(command(['show']), CommanderError)
+})

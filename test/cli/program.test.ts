@@ -1,0 +1,79 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readdir } from 'node:fs/promises'
+import { text } from 'node:stream/consumers'
+import { test } from 'node:test'
+import { request, startBackend, temporaryFolder, until, write } from '../support/harness.ts'
+import { startProgram } from '../support/program.ts'
+import { startAdminSocket } from './admin-socket.ts'
+import { CLI } from '../support/built.ts'
+
+/** The real commands, as processes, against a real proxy. */
+
+/** Runs a line in bash, where `fencing-proxy` is the program. */
+async function shell(line: string, cwd: string) {
+  const child = spawn('bash', ['-c', `fencing-proxy() { '${process.execPath}' '${CLI}' "$@"; }\n${line}`], { cwd, stdio: ['ignore', 'pipe', 'pipe'] }) // prettier-ignore
+  const [stdout, stderr, [code]] = await Promise.all([
+    text(child.stdout),
+    text(child.stderr),
+    once(child, 'close') as Promise<[number]>,
+  ])
+  return { stdout, stderr, code }
+}
+
+test('an operator finds out who blocks a scope, and ends the lease of a dead worker', async (t) => {
+  const backend = await startBackend(t)
+  const folder = await temporaryFolder(t)
+  const proxy = await startProgram(t, backend.url, { folder, settings: { leases: {} } })
+  const acquire = async (holder: string, wait: string) => {
+    const body = JSON.stringify({ scope: '/jobs/17', holder, ttl: '24h', wait })
+    const headers = { 'Content-Type': 'application/json' }
+    const answer = await request(proxy.port, { method: 'POST', path: '/_fencing/leases', headers, body }) // prettier-ignore
+    return JSON.parse(answer.body) as { token: string }
+  }
+  const dead = await acquire('worker-a', '0s')
+  const next = acquire('worker-b', '60s')
+  await until(
+    async () =>
+      (await request(proxy.adminPort, { path: '/scopes?waiting=true' })).body.includes('17'),
+    'worker-b waits',
+  )
+
+  const stuck = await shell(`fencing-proxy scopes --waiting --config ${proxy.file}`, folder)
+  assert.match(stuck.stdout, /^\/jobs\/17 +worker-b +.* worker-a +its lease ends in 23 h 59 min$/m)
+  // What each command says to do next is what the operator does.
+  const [, show = ''] = /: (fencing-proxy show .*)$/m.exec(stuck.stderr) ?? []
+  const story = await shell(show, folder)
+  const [, release = ''] = /^ +(fencing-proxy release .*)$/m.exec(story.stdout) ?? []
+  const released = await shell(release, folder)
+  assert.equal(released.code, 0, released.stderr)
+  assert.match(released.stdout, /The lease of worker-a has ended\.\nworker-b /)
+
+  const { token } = await next
+  assert.equal((await write(proxy.port, dead.token)).status, 409)
+  assert.equal((await write(proxy.port, token)).status, 200)
+  await until(() => proxy.events('released_by_hand').length === 1)
+})
+
+test('a reader that has seen enough ends the command quietly, and a signal leaves no part of a backup', async (t) => {
+  const folder = await temporaryFolder(t)
+  const row = { scope: '/jobs/17', mark: '1', raisedAt: new Date().toISOString(), inFlight: 0, waiting: 0, settlingUntil: null } // prettier-ignore
+  const asked = await startAdminSocket(t, folder, ({ url, res }) => {
+    const page = { scopes: Array.from({ length: 1000 }, () => row), next: 'more', total: 1, settlingMs: 0 } // prettier-ignore
+    if (url.pathname === '/scopes') return page
+    res.writeHead(200, { 'Content-Length': 1000 }).write('begins')
+    return undefined
+  })
+  const { stdout, stderr } = await shell('fencing-proxy scopes --data . | head -n 2', folder)
+  assert.equal(stdout.split('\n').length, 3)
+  assert.equal(stderr, '')
+
+  const backup = spawn(process.execPath, [CLI, 'backup', '--data', '.', 'copy.db'], { cwd: folder, stdio: 'ignore' }) // prettier-ignore
+  const ended = once(backup, 'exit')
+  await until(() => asked.some(({ url }) => url.pathname === '/backup'), 'the copy begins', 30_000)
+  assert.equal((await readdir(folder)).length, 2)
+  backup.kill('SIGTERM')
+  assert.deepEqual(await ended, [143, null])
+  assert.deepEqual(await readdir(folder), ['admin.sock'])
+})

@@ -1,0 +1,134 @@
+import type { ServerResponse } from 'node:http'
+import { after, before, describe, type TestContext } from 'node:test'
+import type { FileSettings } from '../../../src/config/config.ts'
+import { request, startBackend, until, type Backend, type Seen } from '../../support/harness.ts'
+import { startProgram, type Started } from '../../support/program.ts'
+import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
+
+/** Replicas as processes of their own, over a real server, in front of a backend that outlives them. */
+
+export type SharedStore = Extract<FileSettings['store'], { type: 'postgres' | 'etcd' }>
+
+/** A server that keeps the marks of all replicas. */
+export interface Server {
+  /** The settings of a store of its own. */
+  store(name: string): SharedStore
+  /** It hangs: connections stay open, and nothing is answered. */
+  pause(): Promise<void>
+  resume(): void
+  kill(): Promise<void>
+  start(): Promise<void>
+}
+
+interface Lifetime {
+  after(end: () => unknown): void
+}
+
+async function postgres(t: Lifetime): Promise<Server> {
+  const server = await startPostgres(t)
+  return { ...server, store: (schema) => ({ type: 'postgres', url: server.url, schema }) }
+}
+
+async function etcd(t: Lifetime): Promise<Server> {
+  const cluster = await startEtcd(t)
+  const [member] = cluster.members
+  if (member === undefined) throw new Error('unreachable')
+  return {
+    store: (name) => ({ type: 'etcd', endpoints: cluster.endpoints, prefix: `/${name}/` }),
+    pause() {
+      member.pause()
+      return Promise.resolve()
+    },
+    resume: () => member.resume(),
+    kill: () => member.stop(),
+    async start() {
+      member.start()
+      await cluster.ready()
+    },
+  }
+}
+
+const SERVERS = [
+  { name: 'PostgreSQL', skip: WITHOUT_POSTGRES, start: postgres },
+  { name: 'etcd', skip: NO_ETCD, start: etcd },
+]
+
+/** Runs the same tests over each kind of server. They share one. */
+export function overEach(concurrency: number, tests: (server: () => Server) => void): void {
+  for (const { name, skip, start } of SERVERS) {
+    describe(`over ${name}`, { skip, concurrency }, () => {
+      const ends: (() => unknown)[] = []
+      let server: Server
+      before(async () => {
+        server = await start({ after: (end) => ends.push(end) })
+      })
+      after(async () => {
+        for (const end of ends.reverse()) await end()
+      })
+      tests(() => server)
+    })
+  }
+}
+
+export const TTL_MS = 2_000
+export const SETTLE_MS = 1_000
+
+export interface Begun {
+  readonly token: number
+  readonly path: string
+  /** By `performance.now()`. */
+  readonly at: number
+}
+
+export interface Fleet {
+  readonly backend: Backend
+  /** Writes in the order in which they began to arrive. */
+  readonly begun: Begun[]
+  /** Answers for `/held`, which the test gives. */
+  readonly held: ServerResponse[]
+  /** Starts a replica, and waits until it is ready. */
+  join(settings?: Partial<FileSettings>): Promise<Started>
+  /** Starts a replica while the server may be away. */
+  start(settings?: Partial<FileSettings>): Promise<Started>
+}
+
+let fleets = 0
+
+export async function startFleet(t: TestContext, server: Pick<Server, 'store'>): Promise<Fleet> {
+  const begun: Begun[] = []
+  const held: ServerResponse[] = []
+  const onHead = ({ headers, url, method }: Seen) => {
+    if (method === 'GET') return
+    begun.push({ token: Number(headers['fencing-token']), path: url, at: performance.now() })
+  }
+  const answer = ({ url, res }: Seen) => {
+    if (url.endsWith('/held')) held.push(res)
+    else res.end()
+  }
+  const backend = await startBackend(t, answer, { onHead })
+  const store = server.store(`fleet${fleets++}`)
+  const start = (settings: Partial<FileSettings> = {}) =>
+    startProgram(t, backend.url, {
+      settings: {
+        store: { ...store, sessionTtl: `${TTL_MS}ms` },
+        fence: { settle: `${SETTLE_MS}ms` },
+        ...settings,
+      },
+    })
+  return {
+    backend,
+    begun,
+    held,
+    start,
+    async join(settings) {
+      const replica = await start(settings)
+      await until(() => isReady(replica), 'the replica is ready')
+      return replica
+    },
+  }
+}
+
+export async function isReady({ adminPort }: Started): Promise<boolean> {
+  return (await request(adminPort, { path: '/readyz' })).status === 200
+}

@@ -1,0 +1,332 @@
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { describe, test } from 'node:test'
+import { monotonicClock, type Clock } from '../../../src/base/clock.ts'
+import { Replica, type Neighbour, type ReplicaEvents } from '../../../src/fence/replica/replica.ts'
+import { StoreError, type Commit, type Engine } from '../../../src/store/store.ts'
+import { MemoryEngine } from '../../../src/store/memory.ts'
+import { SqliteEngine } from '../../../src/store/sqlite/sqlite.ts'
+import { embeddedMemory, withCalls } from '../../support/store.ts'
+import { temporaryFolder, until } from '../../support/harness.ts'
+import { QUIET, raise, terms, token } from '../../store/session.ts'
+import { linkTo, ManualClock, SILENT } from '../../simulation/world.ts'
+
+/** One replica with an engine that nobody else uses. */
+
+const SETTLE_MS = 50
+const ALONE = { sessionTtlMs: Infinity, settleMs: SETTLE_MS }
+const ignore = () => undefined
+const NEIGHBOUR: Neighbour = { wanted: ignore, rang: ignore, cutOff: ignore, buried: ignore }
+
+/** Starts a replica over `engine`, and records what it commits. */
+async function start(
+  engine: Engine,
+  events: Partial<ReplicaEvents> = {},
+  clock: Clock = new ManualClock(),
+) {
+  const commits: Commit[] = []
+  const recorded = withCalls(engine, {
+    commit(commit) {
+      commits.push(commit)
+      return engine.commit(commit)
+    },
+  })
+  const replica = new Replica(recorded, ALONE, clock, { ...SILENT, ...events })
+  let bells = 0
+  await replica.start({ ...NEIGHBOUR, rang: () => (bells += 1) })
+  commits.length = 0
+  return { replica, commits, bells: () => bells }
+}
+
+/** What a commit changes. */
+const changesOf = ({ raises, leaves, returns, keeps, forgets }: Commit) => [
+  ...raises.map(({ scope }) => scope),
+  ...[...leaves, ...[returns, keeps, forgets].flat().map(({ scope }) => scope)],
+]
+
+/** Lets everything happen that does not need the disk. */
+async function calm(): Promise<void> {
+  for (let i = 0; i < 100; i++) await Promise.resolve()
+}
+
+/** Lets the event loop turn so many times. */
+async function turns(count: number): Promise<void> {
+  for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve))
+}
+
+describe('commits', () => {
+  test('changes that come together share a commit, those that come meanwhile the next one, and each is counted', async () => {
+    const link = linkTo(new MemoryEngine())
+    const counted: number[] = []
+    const committed = (_seconds: number, changes: number) => void counted.push(changes)
+    const { replica, commits } = await start(link, { committed })
+    const changes: Promise<unknown>[] = [
+      replica.raise(raise('a', terms('a'))),
+      replica.raise(raise('b', token('1'))),
+    ]
+    await calm()
+    changes.push(
+      replica.raise(raise('c', token('1'))),
+      replica.forget('a', token('1')),
+      replica.giveBack('b', 'x'),
+    )
+    replica.leave('d')
+    for (let i = 0; i < 2; i++) {
+      await calm()
+      assert.equal(link.pending, 1, 'one commit is under way at a time')
+      await link.decide('answered')
+    }
+    await Promise.all(changes)
+    assert.deepEqual(commits.map(changesOf), [
+      ['a', 'b'],
+      ['c', 'd', 'b', 'a'],
+    ])
+    assert.deepEqual(counted, [2, 3])
+  })
+
+  test('requests that are read in the same turn of the event loop share a commit', async () => {
+    const memory = embeddedMemory()
+    let meanwhile = ignore
+    const slow = withCalls(memory, {
+      commit(commit) {
+        const answer = new Promise((resolve) => setImmediate(resolve))
+        meanwhile()
+        return answer.then(() => memory.commit(commit))
+      },
+    })
+    const { replica, commits } = await start(slow, {}, monotonicClock)
+    const raised: Promise<unknown>[] = []
+    const arrive = (scope: string) => void raised.push(replica.raise(raise(scope, token('1'))))
+    meanwhile = () => {
+      meanwhile = ignore
+      arrive('c')
+      // Is read after the answer.
+      setImmediate(() => arrive('d'))
+    }
+    setImmediate(() => arrive('a'))
+    setImmediate(() => arrive('b'))
+    await until(() => raised.length === 4)
+    await Promise.all(raised)
+    assert.deepEqual(commits.map(changesOf), [
+      ['a', 'b'],
+      ['c', 'd'],
+    ])
+  })
+
+  test('after a commit that several have shared, the next one waits for more; after a single change it does not', async () => {
+    const scopesOfCommits = async (first: readonly string[]) => {
+      const memory = embeddedMemory()
+      const raised: Promise<unknown>[] = []
+      const arrive = (scope: string) => void raised.push(replica.raise(raise(scope, token('1'))))
+      let isFirst = true
+      const slow = withCalls(memory, {
+        async commit(commit) {
+          if (commit.raises.length > 0 && isFirst) {
+            isFirst = false
+            arrive('c')
+            void turns(3).then(() => arrive('d'))
+          }
+          await turns(1)
+          return memory.commit(commit)
+        },
+      })
+      const { replica, commits } = await start(slow, {}, monotonicClock)
+      first.forEach(arrive)
+      await until(() => raised.length === first.length + 2)
+      await Promise.all(raised)
+      return commits.map(changesOf)
+    }
+    assert.deepEqual(await scopesOfCommits(['a', 'b']), [
+      ['a', 'b'],
+      ['c', 'd'],
+    ])
+    assert.deepEqual(await scopesOfCommits(['a']), [['a'], ['c'], ['d']])
+  })
+
+  test('what the others are to know goes with a commit, once', async () => {
+    const { replica, commits } = await start(embeddedMemory())
+    await replica.tell({ settleMs: 70, names: { route: 'digest' } })
+    await replica.raise(raise('a', token('1')))
+    const told = commits.map(({ tells }) => tells && (JSON.parse(tells) as unknown))
+    assert.deepEqual(told, [
+      { sessionTtlMs: 0, silenceMs: 70, names: { route: 'digest' } },
+      undefined,
+    ])
+  })
+
+  test('a commit has no more changes than the engine takes', async () => {
+    const { replica, commits } = await start(embeddedMemory())
+    const scopes = Array.from({ length: 250 }, (_, i) => `${i}`)
+    await Promise.all(scopes.map((scope) => replica.raise(raise(scope, token('1')))))
+    assert.deepEqual(
+      commits.map(({ raises }) => raises.length),
+      [100, 100, 50],
+    )
+  })
+
+  test('a scope that is used again before it was left is not left', async () => {
+    const { replica, commits } = await start(embeddedMemory())
+    replica.leave('a')
+    await replica.raise(raise('a', token('1')))
+    assert.deepEqual(
+      commits.map(({ leaves }) => leaves),
+      [[]],
+    )
+  })
+})
+
+describe('commits that fail', () => {
+  test('a change that always fails does not take others with it, whatever their number', async () => {
+    const memory = embeddedMemory()
+    const failures: StoreError[] = []
+    const { replica } = await start(
+      withCalls(memory, {
+        commit(commit) {
+          if (!commit.raises.some(({ scope }) => scope === 'bad')) return memory.commit(commit)
+          return Promise.reject(new StoreError('this scope cannot be stored'))
+        },
+      }),
+      { failed: (error) => void failures.push(error) },
+    )
+    const scopes = Array.from({ length: 60 }, (_, i) => (i === 17 ? 'bad' : `${i}`))
+    const outcomes = await Promise.allSettled(
+      scopes.map((scope) => replica.raise(raise(scope, token('1')))),
+    )
+    for (const [i, outcome] of outcomes.entries()) {
+      assert.equal(outcome.status, i === 17 ? 'rejected' : 'fulfilled')
+    }
+    assert.ok(failures.length > 0)
+    assert.equal((await replica.raise(raise('next', token('1')))).mark, token('1'))
+  })
+
+  test('after a failed commit the next one only renews, under a higher number; then the change is asked for again', async () => {
+    const link = linkTo(new MemoryEngine())
+    const { replica, commits } = await start(link)
+    const raised = replica.raise(raise('a', token('1')))
+    for (const fate of ['failed', 'answered', 'answered'] as const) {
+      await calm()
+      await link.decide(fate)
+    }
+    assert.deepEqual(await raised, { mark: token('1'), from: undefined, older: false, spent: false }) // prettier-ignore
+    assert.deepEqual(commits.map(changesOf), [['a'], [], ['a']])
+    const [first = 0n, ...later] = commits.map(({ number }) => number)
+    assert.deepEqual(later, [first + 1n, first + 2n])
+  })
+
+  test('a raise whose answer was lost has not spent its token for itself, and a late one changes nothing', async () => {
+    const engine = new MemoryEngine()
+    const link = linkTo(engine)
+    const { replica } = await start(link)
+    const spending = replica.raise(raise('a', token('1'), { spentBy: 'x' }))
+    for (const fate of ['lost', 'answered', 'answered'] as const) {
+      await calm()
+      await link.decide(fate)
+    }
+    const raised = await spending
+    assert.deepEqual([raised.mark, raised.spent], [token('1'), false])
+
+    const refused = assert.rejects(replica.raise(raise('a', token('9'))), StoreError)
+    for (let i = 0; i < 2; i++) {
+      await calm()
+      await link.decide('failed')
+    }
+    await refused
+    const next = replica.raise(raise('b', token('1')))
+    await calm()
+    await link.decide('answered')
+    await link.arriveLate()
+    await calm()
+    await link.decide('answered')
+    await next
+    assert.equal(engine.markOf('a'), token('1'))
+  })
+
+  test('while the disk fails, whatever needs it is refused at once; when it works again, all goes on', async () => {
+    const memory = embeddedMemory()
+    let fails = false
+    const disk = withCalls(memory, {
+      commit: (commit) =>
+        fails ? Promise.reject(new StoreError('the disk said no')) : memory.commit(commit),
+    })
+    const clock = new ManualClock()
+    const { replica, commits } = await start(disk, {}, clock)
+    fails = true
+    for (let i = 0; i < 3; i++) {
+      const changes = [replica.raise(raise('a', token('1'))), replica.forget('b', token('1'))]
+      for (const change of changes) await assert.rejects(change, /the disk said no/)
+    }
+    assert.equal(replica.isValid, true, 'nobody else can have taken over')
+    const tries = commits.length
+    await calm()
+    assert.equal(commits.length, tries, 'it is not tried without a pause')
+    assert.match(replica.failure ?? '', /the disk said no/)
+    fails = false
+    clock.advance(1_000)
+    await calm()
+    assert.equal(replica.failure, undefined, 'people see that it is over, even if nobody writes')
+    assert.equal((await replica.raise(raise('a', token('1')))).mark, token('1'))
+  })
+})
+
+describe('a run and the next one', () => {
+  test('what a run has left behind is buried once it has settled, and whoever waits is told', async (t) => {
+    const path = join(await temporaryFolder(t), 'fence.db')
+    const clock = new ManualClock()
+    const open = async () => {
+      const engine = await SqliteEngine.open({ path, create: true }, QUIET)
+      t.after(() => engine.close())
+      return start(engine, {}, clock)
+    }
+    const first = await open()
+    await first.replica.raise(raise('a', token('1')))
+    await first.replica.stop(false)
+
+    const second = await open()
+    const { replica, bells } = second
+    assert.equal(replica.settlingMs, SETTLE_MS)
+    assert.equal((await replica.raise(raise('a', token('2')))).older, true)
+    clock.advance(SETTLE_MS - 1)
+    assert.equal((await replica.raise(raise('a', token('2')))).older, true)
+    const before = bells()
+    clock.advance(1)
+    await until(() => bells() > before)
+    assert.equal(replica.settlingMs, 0)
+    assert.equal((await replica.raise(raise('a', token('2')))).older, false)
+    await replica.stop(true)
+
+    const third = await open()
+    assert.equal(third.replica.settlingMs, 0)
+    assert.equal((await third.replica.raise(raise('a', token('3')))).older, false)
+  })
+
+  test('nothing is committed after a stop, even if a bell rings at the last moment', async () => {
+    const memory = new MemoryEngine()
+    const commits: Commit[] = []
+    let ring: () => void = ignore
+    const engine = withCalls(memory, {
+      listen: (heard) => void (ring = heard),
+      commit(commit) {
+        commits.push(commit)
+        if (commit.buries.length > 0) ring()
+        return memory.commit(commit)
+      },
+    })
+    const shared = { sessionTtlMs: 500, settleMs: SETTLE_MS }
+    const replica = new Replica(engine, shared, monotonicClock, SILENT)
+    await replica.start(NEIGHBOUR)
+    await replica.stop(true)
+    for (let i = 0; i < 10; i++) await new Promise((resolve) => setImmediate(resolve))
+    assert.equal(commits.at(-1)?.buries.length, 1)
+  })
+
+  test('a stop commits what was asked before, and refuses what comes after', async () => {
+    const engine = new MemoryEngine()
+    const { replica } = await start(engine)
+    const before = replica.raise(raise('a', token('1')))
+    const stopped = replica.stop(true)
+    await assert.rejects(replica.raise(raise('b', token('1'))), StoreError)
+    assert.equal((await before).mark, token('1'))
+    await stopped
+    assert.equal(engine.markOf('b'), undefined)
+  })
+})

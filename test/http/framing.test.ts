@@ -1,0 +1,46 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import fc from 'fast-check'
+import { Fields } from '../../src/http/headers.ts'
+import { checkHead } from '../../src/http/framing.ts'
+
+/** Fields that frame a message or control the connection. */
+const FRAMING = [
+  ...['Content-Length', 'Transfer-Encoding', 'Connection', 'Keep-Alive', 'Proxy-Connection'],
+  ...['TE', 'Trailer', 'Upgrade', 'Expect', 'Host', 'HTTP2-Settings'],
+]
+/** The characters that a field name can have besides letters, digits and hyphens (RFC 9110, 5.6.2). */
+const ODD = ['!', '#', '$', '%', '&', "'", '*', '+', '.', '^', '_', '`', '|', '~']
+
+const check = (...fields: string[]) => checkHead('1.1', '/', new Fields(['Host', 'api', ...fields]))
+
+test('a field that a server may read as a framing field is refused in every spelling', () => {
+  const spelling = fc
+    .tuple(
+      fc.constantFrom(...FRAMING),
+      fc.array(fc.boolean(), { minLength: 17, maxLength: 17 }),
+      fc.constantFrom(...ODD),
+      fc.constantFrom('within', 'before', 'behind'),
+    )
+    .map(([name, upper, odd, where]) => {
+      const cased = name
+        .toLowerCase()
+        .replace(/./g, (c, i: number) => (upper[i] ? c.toUpperCase() : c))
+      if (where === 'before') return odd + cased
+      return where === 'within' && cased.includes('-') ? cased.replace('-', odd) : cased + odd
+    })
+  fc.assert(
+    fc.property(spelling, fc.constantFrom('chunked', '0', 'close', ''), (name, value) => {
+      const found = check(name, value)
+      assert.equal(found.kind, 'refused', name)
+      assert.match(found.kind === 'refused' ? found.detail : '', /Leave it out/)
+    }),
+    { numRuns: 2_000 },
+  )
+})
+
+test('other fields may have odd names', () => {
+  for (const name of ['X_Request_Id', 'user_id', 'X.Y', 'Content_Language', 'hostname_', 'a_te']) {
+    assert.equal(check(name, '1').kind, 'none', name)
+  }
+})

@@ -1,0 +1,108 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { copyFile } from 'node:fs/promises'
+import http from 'node:http'
+import https from 'node:https'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { watchPem } from '../../src/http/net/certificate.ts'
+import { DOORS } from './upstream/transports.ts'
+import { selfSigned } from '../support/certificate.ts'
+import { startBackend, startProxy, temporaryFolder, until, type Overrides } from '../support/harness.ts'
+
+/**
+ * Every way in and out, while the certificates are renewed and the configuration is read again, many times
+ * a second. Not one request may be refused.
+ */
+
+interface Doors {
+  readonly overrides: Overrides
+  /** How clients reach the proxy. */
+  readonly to: (port: number) => https.RequestOptions
+  /** Renews every certificate. */
+  readonly renew: () => Promise<unknown>
+}
+
+const tcp = (): Promise<Doors> =>
+  Promise.resolve({ overrides: {}, to: (port) => ({ port }), renew: () => Promise.resolve() })
+
+async function unix(t: TestContext, backend: string): Promise<Doors> {
+  const socketPath = path.join(await temporaryFolder(t), 'fence.sock')
+  const upstream = await DOORS['a Unix socket'](t, backend)
+  const overrides = { listen: { path: socketPath }, upstream }
+  return { overrides, to: () => ({ socketPath }), renew: () => Promise.resolve() }
+}
+
+/** Both sides show certificates, and those of the proxy are renewed. */
+async function tls(t: TestContext, backend: string): Promise<Doors> {
+  const folders = await Promise.all([0, 1, 2].map(() => temporaryFolder(t)))
+  const [used = '', ...spare] = folders
+  const versions = await Promise.all(spare.map((folder) => selfSigned(folder, 'DNS:localhost')))
+  const client = await selfSigned(await temporaryFolder(t), 'DNS:worker')
+  const [cert, key] = [path.join(used, 'tls.crt'), path.join(used, 'tls.key')]
+  const upstream = await DOORS.TLS(t, backend)
+  let turn = 0
+  const renew = async () => {
+    const folder = spare[turn++ % spare.length] ?? ''
+    await Promise.all([cert, key].map((to) => copyFile(path.join(folder, path.basename(to)), to)))
+  }
+  await renew()
+  return {
+    overrides: {
+      tls: { cert, key, clientCa: client.file },
+      upstream: { ...upstream, tls: { ...upstream.tls, cert, key } },
+    },
+    to: (port) => ({
+      ...{ port, protocol: 'https:', servername: 'localhost' },
+      ...{ ca: versions.map((version) => version.cert), cert: client.cert, key: client.key },
+    }),
+    renew,
+  }
+}
+
+for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': unix })) {
+  test(`${name}: no request is refused`, async (t) => {
+    const backend = await startBackend(t)
+    const { overrides, to, renew } = await open(t, backend.url)
+    const proxy = await startProxy(t, backend.url, overrides, {
+      watchPem: (files, current, log, changed) => watchPem(files, current, log, changed, 20),
+    })
+    const options = to(proxy.port)
+    const { request, Agent } = options.protocol === 'https:' ? https : http
+    const agents = [false, true].map((keepAlive) => new Agent({ keepAlive, maxSockets: 4 }))
+    t.after(() => agents.forEach((agent) => agent.destroy()))
+
+    const answers = new Map<string, number>()
+    let isOver = false
+    t.after(() => (isOver = true))
+    const send = async (agent: http.Agent, method: string, token: number) => {
+      const headers = { 'Fencing-Token': token }
+      const req = request({ ...options, agent, method, path: '/jobs/17/state', headers })
+      req.end(method === 'GET' ? '' : 'x')
+      const [res] = (await once(req, 'response')) as [http.IncomingMessage]
+      await once(res.resume(), 'end')
+      return String(res.statusCode)
+    }
+    const client = async (agent: http.Agent, method: string) => {
+      while (!isOver) {
+        const answer = await send(agent, method, 1).catch(String)
+        answers.set(answer, (answers.get(answer) ?? 0) + 1)
+      }
+    }
+    const clients = agents.flatMap((agent) =>
+      ['PUT', 'PUT', 'GET'].map((method) => client(agent, method)),
+    )
+
+    for (let turn = 0; turn < 40; turn++) {
+      await renew()
+      await proxy.running.reload({ ...proxy.config, clientTimeoutMs: 5_000 + turn })
+      await sleep(50)
+    }
+    if (name === 'TLS') await until(() => proxy.events('certificate_read').length > 10)
+    isOver = true
+    await Promise.all(clients)
+    t.diagnostic(`${name}: ${JSON.stringify([...answers])}, ${proxy.events('reloaded').length} reloads, ${proxy.events('certificate_read').length} renewals`) // prettier-ignore
+    assert.deepEqual([...answers.keys()], ['200'])
+  })
+}

@@ -1,0 +1,119 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { once } from 'node:events'
+import http from 'node:http'
+import https from 'node:https'
+import net from 'node:net'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import type { SecureContextOptions, TlsOptions } from 'node:tls'
+import { promisify } from 'node:util'
+import { selfSigned, type Certificate } from '../../support/certificate.ts'
+import { listenOn, startProxy, temporaryFolder, write, type Overrides } from '../../support/harness.ts'
+
+/** Why a backend cannot be reached: the log says it in words, the client learns nothing of it. */
+
+type Upstream = NonNullable<Overrides['upstream']>
+
+async function secure(t: TestContext, options: TlsOptions & SecureContextOptions) {
+  let requests = 0
+  const server = https.createServer(options, (_req, res) => {
+    requests++
+    res.end()
+  })
+  const port = await listenOn(server)
+  t.after(() => {
+    server.closeAllConnections()
+    server.close()
+  })
+  return { url: `https://localhost:${port}`, port, requests: () => requests }
+}
+
+const certify = async (t: TestContext, ...names: string[]): Promise<Certificate> =>
+  selfSigned(await temporaryFolder(t), ...names)
+
+const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = {
+  'a socket that does not exist': async (t) => {
+    const socketPath = path.join(await temporaryFolder(t), 'api.sock')
+    return [{ url: 'http://localhost', socketPath }, /the socket \S+api.sock does not exist: start/]
+  },
+  'a socket on which nothing listens': async (t) => {
+    const socketPath = path.join(await temporaryFolder(t), 'api.sock')
+    // A killed process leaves its socket behind.
+    const bind = 'net.createServer().listen(process.argv[1], () => process.exit())'
+    await promisify(execFile)(process.execPath, ['-e', bind, socketPath])
+    return [{ url: 'http://localhost', socketPath }, /nothing listens on \S+api.sock: start/]
+  },
+  'a port on which nothing listens': async () => {
+    const server = net.createServer()
+    const port = await listenOn(server)
+    await new Promise((resolve) => server.close(resolve))
+    return [{ url: `http://localhost:${port}` }, /nothing listens on http:\S+: start/]
+  },
+  'a certificate of its own': async (t) => {
+    const { url } = await secure(t, await certify(t, 'DNS:localhost'))
+    return [{ url }, /self-signed: give it as upstream.tls.ca/]
+  },
+  'a certificate for another name': async (t) => {
+    const certificate = await certify(t, 'DNS:elsewhere')
+    const { url } = await secure(t, certificate)
+    return [{ url, tls: { ca: certificate.file } }, /for another name: set upstream.tls.serverName .*DNS:elsewhere/] // prettier-ignore
+  },
+  'no TLS': async (t) => {
+    const server = http.createServer()
+    const port = await listenOn(server)
+    t.after(() => server.close())
+    return [{ url: `https://localhost:${port}` }, /does not speak TLS there: begin upstream.url with http:/] // prettier-ignore
+  },
+  ...Object.fromEntries(
+    (['TLSv1.2', 'TLSv1.3'] as const).map((version) => [
+      `a wish for a client certificate (${version})`,
+      async (t: TestContext): Promise<[Upstream, RegExp]> => {
+        const certificate = await certify(t, 'DNS:localhost')
+        const { key, cert } = certificate
+        const wish = { requestCert: true, ca: (await certify(t, 'DNS:client')).cert }
+        const { url } = await secure(t, { key, cert, ...wish, maxVersion: version })
+        return [{ url, tls: { ca: certificate.file } }, /wants a client certificate: give one as upstream.tls.cert/] // prettier-ignore
+      },
+    ]),
+  ),
+}
+
+for (const [name, arrange] of Object.entries(faults)) {
+  test(`a backend with ${name}: the log says what to do, the client gets 502, nothing settles`, async (t) => {
+    const [upstream, words] = await arrange(t)
+    const proxy = await startProxy(t, upstream.url ?? '', { upstream })
+    const answer = await write(proxy.port, 41)
+    assert.equal(answer.status, 502)
+    assert.equal(answer.headers['fencing-result'], 'unreachable')
+    assert.doesNotMatch(answer.body, /upstream|certificate|sock/)
+    const [line] = proxy.events('backend_unreachable')
+    assert.match((line?.['err'] as { message: string }).message, words)
+    assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
+  })
+}
+
+test('the proxy shows its certificate to a backend that wants one', async (t) => {
+  const [server, client] = [await certify(t, 'DNS:localhost'), await certify(t, 'DNS:proxy')]
+  const { key, cert } = server
+  const { url, requests } = await secure(t, { key, cert, requestCert: true, ca: client.cert })
+  const tls = { ca: server.file, cert: client.file, key: client.file.replace(/crt$/, 'key') }
+  const proxy = await startProxy(t, url, { upstream: { tls } })
+  assert.equal((await write(proxy.port, 41)).status, 200)
+  assert.equal(requests(), 1)
+})
+
+test('a Unix socket whose queue is full is tried again, as TCP would wait', async (t) => {
+  const socketPath = path.join(await temporaryFolder(t), 'api.sock')
+  const server = http.createServer((_req, res) => res.end('done'))
+  server.listen({ path: socketPath, backlog: 1 })
+  await once(server, 'listening')
+  t.after(() => server.close())
+  const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
+  // They are all opened before this process accepts the first.
+  const answers = await Promise.all(
+    Array.from({ length: 40 }, (_, job) => write(proxy.port, 41, { path: `/jobs/${job}/state` })),
+  )
+  assert.deepEqual(new Set(answers.map(({ status }) => status)), new Set([200]))
+  assert.deepEqual(proxy.events('backend_unreachable'), [])
+})

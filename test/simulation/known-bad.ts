@@ -1,0 +1,112 @@
+import {
+  Agent,
+  type ClientRequest,
+  type IncomingMessage,
+  type OutgoingHttpHeaders,
+} from 'node:http'
+import httpProxy from 'http-proxy-original'
+import type {
+  Ending,
+  Exchange,
+  Forwarder,
+  ForwardSettings,
+  Outgoing,
+} from '../../src/proxy/upstream/exchange.ts'
+
+/**
+ * A forwarder over http-proxy 1.18.1, to replace src/proxy/upstream/http1/forward.ts. It is what a careful
+ * author could write with the events of that package. Tests that pass with the real forwarder must
+ * fail with this one.
+ */
+export function createKnownBad(settings: ForwardSettings): Forwarder {
+  const agent = new Agent({ keepAlive: true, maxSockets: settings.maxConnections })
+  const proxy = httpProxy.createProxyServer({
+    target: settings.url,
+    agent,
+    proxyTimeout: settings.responseTimeoutMs,
+  })
+  const open = new Map<IncomingMessage, EventExchange>()
+  proxy.on('proxyReq', (proxyReq, req) => open.get(req)?.onConnection(proxyReq))
+  proxy.on('proxyRes', (proxyRes, req) => open.get(req)?.onResponse(proxyRes))
+  proxy.on('end', (req, _res, proxyRes) => {
+    open.get(req)?.finish({ kind: 'answered', status: proxyRes.statusCode ?? 0 })
+  })
+  proxy.on('econnreset', (cause, req) => {
+    open.get(req)?.finish({ kind: 'unknown', why: 'left', cause })
+  })
+  proxy.on('error', (cause, req) => open.get(req)?.onError(cause))
+  return {
+    send(outgoing) {
+      const { req, res, path, fields, upload } = outgoing
+      const exchange = new EventExchange(outgoing)
+      open.set(req, exchange)
+      void exchange.ended.then(() => open.delete(req))
+      req.url = path
+      // http-proxy itself takes the client's fields, framing included, and adds these.
+      proxy.web(req, res, { headers: toObject(fields), buffer: upload })
+      return exchange
+    },
+    close() {
+      agent.destroy()
+      return Promise.resolve()
+    },
+  }
+}
+
+class EventExchange implements Exchange {
+  readonly ended: Promise<Ending>
+  readonly #outgoing: Outgoing
+  #resolve: (ending: Ending) => void = () => undefined
+  #proxyReq: ClientRequest | undefined
+
+  constructor(outgoing: Outgoing) {
+    this.#outgoing = outgoing
+    this.ended = new Promise((resolve) => (this.#resolve = resolve))
+  }
+
+  /** http-proxy shows its request only once it has a connection. */
+  onConnection(proxyReq: ClientRequest): void {
+    this.#proxyReq = proxyReq
+  }
+
+  onResponse({ headers }: IncomingMessage): void {
+    for (const name of Object.keys(headers)) {
+      if (name.startsWith('fencing-')) Reflect.deleteProperty(headers, name)
+    }
+    Object.assign(headers, toObject(this.#outgoing.answerFields))
+  }
+
+  onError(cause: NodeJS.ErrnoException): void {
+    const connected = this.#proxyReq?.socket?.connecting === false
+    if (!connected || cause.code === 'ECONNREFUSED') {
+      this.finish({ kind: 'unsent', why: 'unreachable', cause })
+    } else this.finish({ kind: 'unknown', why: 'reset', cause })
+  }
+
+  overtake(): void {
+    if (this.#proxyReq === undefined || this.#outgoing.req.complete) return
+    this.finish({ kind: 'unknown', why: 'overtaken' })
+    this.#proxyReq.destroy()
+  }
+
+  cut(): void {
+    this.finish({ kind: 'unknown', why: 'unavailable' })
+    this.#proxyReq?.destroy()
+  }
+
+  finish(ending: Ending): void {
+    this.#resolve(ending)
+  }
+}
+
+/** Turns a list of names and values into an object, as http-proxy needs it. */
+function toObject(fields: readonly string[]): OutgoingHttpHeaders {
+  const object: Record<string, string | string[]> = {}
+  for (let i = 0; i + 1 < fields.length; i += 2) {
+    const name = (fields[i] as string).toLowerCase()
+    const value = fields[i + 1] as string
+    const before = object[name]
+    object[name] = before === undefined ? value : [before, value].flat()
+  }
+  return object
+}

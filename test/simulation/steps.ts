@@ -1,0 +1,171 @@
+import fc from 'fast-check'
+import type { Token } from '../../src/base/token.ts'
+import { World, type Fate, type Parts } from './world.ts'
+
+/** What can happen in the world. `at` is the index of a replica; 0 if it is left out. */
+export type Step = { readonly at?: number } & (
+  | {
+      readonly do: 'arrive'
+      readonly scope: string
+      readonly token: bigint
+      readonly once?: boolean
+    }
+  | { readonly do: 'grant'; readonly scope: string }
+  /** By hand. */
+  | { readonly do: 'raise'; readonly scope: string; readonly token: bigint }
+  | { readonly do: 'commit'; readonly fate: Fate }
+  /** A commit that was given up takes effect, unless a later one came first. */
+  | { readonly do: 'late' }
+  | { readonly do: 'end'; readonly index: number; readonly unknown: boolean }
+  | { readonly do: 'leave'; readonly index: number }
+  | { readonly do: 'advance'; readonly ms: number }
+  /** Time passes while every commit is answered. */
+  | { readonly do: 'pass'; readonly ms: number }
+  | { readonly do: 'pause' }
+  | { readonly do: 'resume'; readonly backwards: boolean }
+  /** `arrives`: the commit that was on its way takes effect. */
+  | { readonly do: 'crash'; readonly arrives: boolean }
+  | { readonly do: 'restart' }
+)
+
+async function take(world: World, step: Step): Promise<void> {
+  const { at } = step
+  switch (step.do) {
+    case 'arrive':
+      world.arrive(step.scope, step.token as Token, step.once, at)
+      return
+    case 'grant':
+      world.grant(step.scope, at)
+      return
+    case 'raise':
+      world.raise(step.scope, step.token as Token, at)
+      return
+    case 'commit':
+      return world.node(at ?? 0).link.decide(step.fate)
+    case 'late':
+      return world.node(at ?? 0).link.arriveLate()
+    case 'end':
+      world.end(step.index, step.unknown ? 'unknown' : 'known', at)
+      return
+    case 'leave':
+      world.leave(step.index, at)
+      return
+    case 'advance':
+      world.clock.advance(step.ms)
+      return
+    case 'pass':
+      return world.pass(step.ms)
+    case 'pause':
+      world.pause(at)
+      return
+    case 'resume':
+      world.resume(at, step.backwards)
+      return
+    case 'crash':
+      return world.crash(step.arrives, at)
+    case 'restart':
+      return world.restartCleanly(at)
+    default:
+      step satisfies never
+  }
+}
+
+export async function play(world: World, steps: readonly Step[]): Promise<void> {
+  await world.calm()
+  for (const step of steps) {
+    await take(world, step)
+    await world.calm()
+  }
+}
+
+/*
+ * Run every search before the first `test` of a file: from then on Node's test runner follows every
+ * promise, and a search takes five times as long.
+ */
+
+/** A variant with a mistake that a search must find. */
+export interface Broken extends Parts {
+  /**
+   * The random histories that come from this number show the mistake soon. If they no longer do after a
+   * change, the search only takes longer. Any number that shortens it again will do.
+   */
+  readonly seed: number
+}
+
+/** Searches random histories for the mistake, and leaves out the time to shorten the first that shows it. */
+export function searchBroken(
+  steps: fc.Arbitrary<Step>,
+  scopes: readonly string[],
+  parts: Broken,
+): Promise<string | undefined> {
+  return search(steps, scopes, parts, {
+    seed: parts.seed,
+    numRuns: 20_000,
+    endOnFailure: true,
+  })
+}
+
+/** Searches random histories for one that breaks the promise. Returns undefined if it found none. */
+export async function search(
+  steps: fc.Arbitrary<Step>,
+  scopes: readonly string[],
+  parts: Parts,
+  how: fc.Parameters<[Step[]]>,
+): Promise<string | undefined> {
+  const histories = fc.array(steps, { maxLength: 40, size: 'max' })
+  const property = fc.asyncProperty(histories, async (history) => {
+    const world = new World(parts)
+    await play(world, history)
+    await world.checkProgress(scopes)
+  })
+  const result = await fc.check(property, how)
+  if (!result.failed) return undefined
+  return `${fc.stringify(result.counterexample)}: ${String(result.errorInstance)}`
+}
+
+/** Whether the step changes anything here. If not, a shorter history is the same. */
+function matters(world: World, step: Step): boolean {
+  const { link, sending, waiting, granting } = world.node(step.at ?? 0)
+  switch (step.do) {
+    case 'grant':
+      return !granting.has(step.scope)
+    case 'commit':
+      return link.pending > 0
+    case 'end':
+      return sending.length > 0
+    case 'leave':
+      return sending.length + waiting.size > 0
+    case 'crash':
+      return !step.arrives || link.pending > 0
+    default:
+      return true
+  }
+}
+
+/**
+ * Tries every way in which a history can go on by `depth` of the `steps`. Returns the first that breaks
+ * the promise, if any.
+ */
+export async function searchAll(
+  steps: readonly Step[],
+  scope: string,
+  parts: Parts,
+  depth: number,
+  before: readonly Step[],
+): Promise<string | undefined> {
+  for (const step of steps) {
+    const world = new World(parts)
+    const history = [...before, step]
+    try {
+      await play(world, before)
+      if (!matters(world, step)) continue
+      await play(world, [step])
+      if (depth === 1) await world.checkProgress([scope])
+    } catch (violation) {
+      return `${fc.stringify(history)}: ${String(violation)}`
+    }
+    const found = depth === 1 ? undefined : await searchAll(steps, scope, parts, depth - 1, history)
+    if (found !== undefined) return found
+  }
+  return undefined
+}

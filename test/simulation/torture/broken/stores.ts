@@ -1,0 +1,125 @@
+import type { About } from '../../../../src/fence/replica/peers.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type Engine,
+  type Raise,
+  type Refused,
+} from '../../../../src/store/store.ts'
+import type { Token } from '../../../../src/base/token.ts'
+import { withCalls } from '../../../support/store.ts'
+
+/** Engines with one mistake each. */
+
+type Answer = Promise<Committed | Refused>
+
+/** Changes every commit on its way to the engine. */
+const withCommits = (change: (commit: Commit) => Commit) => (engine: Engine) =>
+  withCalls(engine, { commit: (commit) => engine.commit(change(commit)) })
+
+const withRaises = (change: (raise: Raise) => Raise) =>
+  withCommits((commit) => ({ ...commit, raises: commit.raises.map(change) }))
+
+/** Forgets that older writes were under way when a mark was raised: a presence names the newest token. */
+export const forgettingOlder = withRaises((raise) => ({ ...raise, oldest: undefined }))
+
+/** Keeps in memory alone which tokens are spent. */
+export const forgettingSpent = withRaises((raise) => ({ ...raise, spentBy: undefined }))
+
+/** Keeps in memory alone which tokens were given back. */
+export const keepingSpent = withCommits((commit) => ({ ...commit, returns: [] }))
+
+/** Says that marks were raised before that is on disk. */
+export function answeringEarly(engine: Engine): Engine {
+  return withCalls(engine, {
+    commit(commit): Answer {
+      const isTakeover = commit.raises.length > 0 && commit.raises.every(({ to }) => isToken(to))
+      const done = engine.commit(commit)
+      if (!isTakeover) return done
+      done.catch(() => undefined)
+      const raised = commit.raises.map(({ to }) => ({ mark: to as Token, ...FIRST }))
+      return Promise.resolve({ raised, wanted: [], sessions: [], master: commit.session })
+    },
+  })
+}
+
+const FIRST = { from: undefined, older: false, spent: false }
+
+function isToken(to: Raise['to']): to is Token {
+  return typeof to === 'bigint'
+}
+
+/** Keeps marks as floating-point numbers, like any program that reads them as JSON numbers. */
+export function keepingFloats(engine: Engine): Engine {
+  const round = (to: Raise['to']) => (isToken(to) ? (BigInt(Number(to)) as Token) : to)
+  return withCalls(engine, {
+    async commit(commit): Answer {
+      const rounded = commit.raises.map((raise) => ({ ...raise, to: round(raise.to) }))
+      const answer = await engine.commit({ ...commit, raises: rounded })
+      if (answer.refused !== undefined) return answer
+      const raised = answer.raised.map((each, i) => {
+        const to = commit.raises[i]?.to
+        if (to === undefined || !isToken(to) || each.mark !== round(to)) return each
+        return { ...each, mark: to, from: each.from === each.mark ? to : each.from }
+      })
+      return { ...answer, raised }
+    },
+  })
+}
+
+/**
+ * What was given up takes effect after a later commit. So it does if a client repeats what had no answer,
+ * or if an engine does not look at the numbers. To show it soon, every second commit that leaves a scope has
+ * no answer. It lands when the session is back in that scope.
+ */
+export function landingLate(engine: Engine): Engine {
+  let last = 0n
+  let late: Commit | undefined
+  let isSecond = false
+  return withCalls(engine, {
+    async commit(commit): Answer {
+      if (commit.opens !== undefined) {
+        last = 0n
+        late = undefined
+      }
+      if (commit.leaves.length > 0) isSecond = !isSecond
+      if (commit.leaves.length > 0 && isSecond) {
+        late = commit
+        throw new StoreError('no answer')
+      }
+      const next = (each: Commit) => {
+        const number = ++last
+        // A session that stops names the number of its last commit.
+        const buries = each.buries.map((it) =>
+          it.session === each.session ? { ...it, number } : it,
+        )
+        return engine.commit({ ...each, number, buries, answered: 0n })
+      }
+      const answer = await next(commit)
+      const given = late
+      if (given !== undefined && commit.raises.some(({ scope }) => given.leaves.includes(scope))) {
+        late = undefined
+        await next({ ...given, raises: [] })
+      }
+      return answer
+    },
+  })
+}
+
+/** Ends its session at a clean stop, even if writes still settle. */
+export const forgettingSettleAtStop = withCommits((commit) => {
+  const { session, number, tells } = commit
+  const isStop = tells !== undefined && (JSON.parse(tells) as About).stopped === true
+  return isStop ? { ...commit, tells: undefined, buries: [{ session, number }] } : commit
+})
+
+/** Tells others that they may bury this session before its last writes have settled. */
+export const buriedUnsettled = withCommits((commit) =>
+  commit.opens === undefined ? commit : { ...commit, opens: withoutSettling(commit.opens) },
+)
+
+function withoutSettling(opens: string): string {
+  const about = JSON.parse(opens) as { silenceMs: number; sessionTtlMs: number }
+  return JSON.stringify({ ...about, silenceMs: about.sessionTtlMs })
+}

@@ -1,0 +1,215 @@
+import type { Clock } from '../../../../src/base/clock.ts'
+import type { Ending, Exchange, Forwarder, Outgoing } from '../../../../src/proxy/upstream/exchange.ts'
+import { createForwarder } from '../../../../src/proxy/upstream/http1/forward.ts'
+import { InFlight, type BarrierSettings, type Write } from '../../../../src/fence/barrier.ts'
+import type { Builders } from '../../../../src/server/serve.ts'
+import type { Engine, Raise, Raised } from '../../../../src/store/store.ts'
+import type { Token } from '../../../../src/base/token.ts'
+import { withCalls, withEngine } from '../../../support/store.ts'
+import { createKnownBad } from '../../known-bad.ts'
+import {
+  buriedUnsettled,
+  forgettingOlder,
+  forgettingSettleAtStop,
+  keepingFloats,
+  landingLate,
+} from './stores.ts'
+
+/**
+ * Sidecars with one mistake each, such as careful people have made. The checker and the models must
+ * find these mistakes. Otherwise it would prove nothing that they find none in the real sidecar.
+ */
+
+/** Sends every write at once. */
+export class WithoutBarrier extends InFlight {
+  override enter(write: Write): boolean {
+    write.place = { at: 'sending' }
+    return true
+  }
+  override turn(): 'go' {
+    return 'go'
+  }
+  override end(write: Write): void {
+    write.place = { at: 'outside' }
+  }
+}
+
+/** Treats an unknown outcome as a known one. */
+export class WithoutSettling extends InFlight {
+  override end(write: Write): void {
+    super.end(write, 0)
+  }
+}
+
+/** Lets writes go on when the session is over. */
+export class WithoutCut extends InFlight {
+  override cutOff(): void {
+    // Does nothing.
+  }
+}
+
+/** Never tells other replicas that older writes have ended here. */
+export class WithoutYielding extends InFlight {
+  override whenYielded(): Promise<void> {
+    return new Promise(() => undefined)
+  }
+  override hasOlder(): boolean {
+    return true
+  }
+}
+
+/** Lets a lease be answered at once. Writes still wait for older ones. */
+class WithoutClearing extends InFlight {
+  override enter(write: Write): boolean {
+    if (write.route !== 'lease') return super.enter(write)
+    write.place = { at: 'sending' }
+    return true
+  }
+  override turn(write: Write): ReturnType<InFlight['turn']> {
+    return write.route === 'lease' ? 'go' : super.turn(write)
+  }
+  override end(write: Write, settleMs: number): void {
+    if (write.route !== 'lease') super.end(write, settleMs)
+  }
+}
+
+/** Forwards a write first, and commits its mark when the exchange is over. */
+function committingAfterForward(): Partial<Builders> {
+  const owed = new Map<string, () => void>()
+  return {
+    ...withEngine((engine) =>
+      withCalls(engine, {
+        async commit(commit) {
+          const raised = await Promise.all(
+            commit.raises.map(async ({ scope, to }) => {
+              const from = (await engine.read(scope))?.mark
+              const mark = to as Token
+              const isStale = from !== undefined && from > mark
+              return { mark: isStale ? from : mark, from, older: false, spent: false }
+            }),
+          )
+          if (raised.length === 0) return engine.commit(commit)
+          const due = () => void engine.commit(commit).catch(() => undefined)
+          for (const { scope } of commit.raises) owed.set(scope, due)
+          return { raised, wanted: [], sessions: [], master: commit.session }
+        },
+      }),
+    ),
+    ...withSend((forwarder, outgoing) => {
+      const exchange = forwarder.send(outgoing)
+      const scope = outgoing.path.replace(/\/[^/]*$/, '')
+      const commit = owed.get(scope)
+      owed.delete(scope)
+      void exchange.ended.then(() => commit?.())
+      return exchange
+    }),
+  }
+}
+
+/** Grants a lease at once, and commits its token a while later, as a cache would. Never stores the lease. */
+function grantingBeforeCommit(engine: Engine): Engine {
+  const marks = new Map<string, Token>()
+  return withCalls(engine, {
+    async commit(commit) {
+      const late: Raise[] = []
+      const early = new Map<Raise, Raised>()
+      for (const raise of commit.raises.filter(({ to }) => typeof to !== 'bigint')) {
+        const { scope } = raise
+        const from = marks.get(scope) ?? (await engine.read(scope))?.mark
+        const mark = ((from ?? 0n) + 1n) as Token
+        marks.set(scope, mark)
+        late.push({ ...raise, to: mark })
+        early.set(raise, { mark, from, older: false, spent: false })
+      }
+      if (late.length === 0) return engine.commit(commit)
+      const nothing = { buries: [], leaves: [], returns: [], keeps: [], forgets: [] }
+      const later = { ...commit, ...nothing, raises: late }
+      setTimeout(() => void engine.commit(later).catch(() => undefined), BEHIND_MS)
+      const raises = commit.raises.filter((raise) => !early.has(raise))
+      const answer = await engine.commit({ ...commit, raises })
+      if (answer.refused !== undefined) return answer
+      const others = [...answer.raised]
+      const raised = commit.raises.map((raise) => early.get(raise) ?? (others.shift() as Raised))
+      return { ...answer, raised }
+    },
+  })
+}
+
+const BEHIND_MS = 60_000
+
+/** Takes every lease for one from before there were seals, so that its number alone opens the scope. */
+function withoutSeals(engine: Engine): Engine {
+  return withCalls(engine, {
+    async lease(scope) {
+      const lease = await engine.lease(scope)
+      return lease && { ...lease, sealed: false }
+    },
+  })
+}
+
+/** Treats a write as ended when its client has left. */
+const endingWithClient = withSend((forwarder, outgoing) => {
+  const exchange = forwarder.send(outgoing)
+  const gone = new Promise<Ending>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
+  const ended = Promise.race([exchange.ended, gone])
+  return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
+})
+
+/** Treats a response with this status as the end of the write. */
+const endingWithStatus = (status: number) =>
+  withSend((forwarder, outgoing) => {
+    const exchange = forwarder.send(outgoing)
+    const ended = exchange.ended.then((ending) =>
+      ending.kind === 'answered' && ending.status === status ? FINAL : ending,
+    )
+    return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
+  })
+
+const FINAL: Ending = { kind: 'answered', status: 200 }
+
+function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Partial<Builders> {
+  return {
+    forwarder(settings) {
+      const real = createForwarder(settings)
+      return { send: (outgoing) => send(real, outgoing), close: () => real.close() }
+    },
+  }
+}
+
+const withInFlight = (
+  build: (settings: BarrierSettings, clock: Clock) => InFlight,
+): Partial<Builders> => ({ inflight: build })
+
+/** Looks at its session before it admits a write, and never again. */
+const goingOnAlone: Partial<Builders> = {
+  ...withInFlight((settings, clock) => new WithoutCut(settings, clock)),
+  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayGoOn: undefined })),
+}
+
+export const BROKEN = {
+  'barrier off': withInFlight((settings, clock) => new WithoutBarrier(settings, clock)),
+  'commit after the forward': committingAfterForward(),
+  'settling off': withInFlight((settings, clock) => new WithoutSettling(settings, clock)),
+  'slot released when the client leaves': endingWithClient,
+  'no settling after a 202': endingWithStatus(202),
+  'no settling after a 502': endingWithStatus(502),
+  'no settling after a 504': endingWithStatus(504),
+  'no settling after an early response': endingWithStatus(413),
+  'settling forgotten at a clean stop': withEngine(forgettingSettleAtStop),
+  'float tokens': withEngine(keepingFloats),
+  'grant before the commit': withEngine(grantingBeforeCommit),
+  'leases forgotten at a restart': withEngine((engine) =>
+    withCalls(engine, { leases: () => Promise.resolve([]) }),
+  ),
+  'leases answered early': withInFlight((settings, clock) => new WithoutClearing(settings, clock)),
+  'seals off': withEngine(withoutSeals),
+  'http-proxy as forwarder': { forwarder: createKnownBad },
+  // These show only where several sidecars share a store.
+  'presence with the newest token': withEngine(forgettingOlder),
+  'late commits that count': withEngine(landingLate),
+  'no cut at the end of a session': goingOnAlone,
+  'buried before it has settled': withEngine(buriedUnsettled),
+  'own drain untold': withInFlight((settings, clock) => new WithoutYielding(settings, clock)),
+} as const satisfies Record<string, Partial<Builders>>
+
+export type BrokenName = keyof typeof BROKEN

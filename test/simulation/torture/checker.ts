@@ -1,0 +1,801 @@
+import { formatToken, parseToken, type Token } from '../../../src/base/token.ts'
+import type { Happening } from './history.ts'
+import { HELD_WITHIN_MS } from './settings.ts'
+
+/**
+ * Decides from the merged history of a run whether the sidecar kept its promise. It does not know how
+ * the sidecar works, and does not rely on what the sidecar says about itself.
+ *
+ * Nobody outside can see when an outcome becomes unknown to the sidecar. So the checker uses the
+ * moments that are certain. A newer write began too early if it began before the earliest moment at
+ * which the older one can have ended. An older write that was applied too late is the sidecar's fault,
+ * unless `settle` had passed since the outcome was certainly unknown. A response after which the API works on
+ * (a 202, or a gateway's 502 or 504) leaves the outcome unknown, too.
+ *
+ * Several sidecars promise the same, with three differences:
+ * - A sidecar that loses the store, is paused or dies is given up by the others. What it had in flight has an
+ *   unknown outcome from then on, without any sign at its client (rule 2).
+ * - After a takeover, another sidecar may admit the old owner until it has heard of it, but never once a
+ *   newer write has begun or a newer lease was answered. So these two alone prove a mark to all sidecars. A
+ *   refusal proves only what the store has (rule 5).
+ * - A lease has its whole time again when another sidecar decides the leases, and nobody outside can see when
+ *   that is. So it lasts for its time at least, and a restart adds nothing (rule 7).
+ */
+
+/** The rules that every run must keep. */
+export const RULES = {
+  1: 'tokens that are applied never go backwards',
+  2: 'a newer write begins only when every older one has ended, settling included',
+  3: 'what is answered is true: a final 2xx was applied exactly once, a refusal was never forwarded',
+  4: 'a 409 comes only where a write or a lease had raised a higher token before',
+  5: 'a mark never falls below one acknowledged before, and no lease gets a token that is not above it',
+  6: 'every write gets an end, and every scope goes on once the faults are over',
+  7: 'a lease of the sidecar is the only one in its scope until it ends',
+  8: 'a lease of the sidecar is answered only when every older write has ended, settling included',
+  9: 'a token of the sidecar passes only if it was given to the worker for that scope',
+} as const
+
+export type Rule = keyof typeof RULES
+
+export interface Violation {
+  readonly rule: Rule
+  /** What happened, in words. */
+  readonly words: string
+  /** When the rule was broken. */
+  readonly at: number
+  /** When the events that led to it began. */
+  readonly since: number
+  readonly scope: string | undefined
+  /** The ids of the writes and leases involved. */
+  readonly writes: readonly string[]
+}
+
+/** What the sidecar was configured with. */
+export interface Promised {
+  readonly settleMs: number
+  readonly responseTimeoutMs: number
+  /** Whether several sidecars may share the store. */
+  readonly isShared?: boolean
+}
+
+/** The first violation of the promise in a history that may still go on. */
+export function check(happenings: readonly Happening[], promised: Promised): Violation | undefined {
+  const account = collect(happenings)
+  const found = [
+    ...account.strays,
+    ...findStuck(account, happenings),
+    ...findLostMarks(account, happenings),
+    ...findThefts(account),
+  ]
+  for (const story of account.scopes.values()) {
+    found.push(
+      ...findDisorder(account, story, promised),
+      ...story.writes.flatMap(findUntruth),
+      ...findBaselessRefusals(story),
+      ...findForgottenMarks(story, promised),
+      ...findSharedScope(account, story, promised),
+    )
+  }
+  // Of two at the same moment, the one with the simpler rule.
+  return found.sort((a, b) => a.at - b.at || a.rule - b.rule)[0]
+}
+
+/** All that the histories say of one write. */
+interface WriteStory {
+  readonly id: string
+  readonly scope: string
+  readonly token: Token
+  readonly sent: number
+  readonly bytes: number
+  /** Where the token comes from, if it is not the worker's own. */
+  readonly stolen: string | undefined
+  begun: number[]
+  /** The sidecar's port of the connection to the backend. */
+  port: number | undefined
+  applied: { readonly at: number; readonly bytes: number }[]
+  responded: number | undefined
+  /** Whether the response left the outcome open. */
+  worksOn: boolean
+  answer: Answer | undefined
+  left: number | undefined
+  broken: number | undefined
+}
+
+interface Answer {
+  readonly at: number
+  readonly status: number
+  readonly result: string
+}
+
+/** All that the histories say of one lease of the sidecar. */
+interface LeaseStory {
+  readonly id: string
+  readonly scope: string
+  /** When it was asked for. */
+  readonly sent: number
+  readonly ttlMs: number
+  token: Token | undefined
+  granted: number | undefined
+  held: boolean
+  lost: number | undefined
+  /** The earliest moment at which its time can have begun anew, for the last time. */
+  since: number
+  released: number | undefined
+}
+
+interface ScopeStory {
+  readonly writes: WriteStory[]
+  readonly leases: LeaseStory[]
+}
+
+/** An unclean end of a sidecar, somewhere between two moments. It may have left writes in flight. */
+interface UncleanEnd {
+  readonly from: number
+  readonly to: number
+  /** When the next sidecar began to start, and when it was seen to run. */
+  nextStarts: number
+  nextRuns: number
+}
+
+/** Any end of a sidecar, clean or not. */
+interface Restart {
+  readonly ended: number
+  /** When the next one began to start for the first time. */
+  starts: number
+}
+
+interface Account {
+  readonly writes: ReadonlyMap<string, WriteStory>
+  readonly scopes: ReadonlyMap<string, ScopeStory>
+  readonly cuts: ReadonlyMap<number, number[]>
+  readonly closes: ReadonlyMap<number, number[]>
+  /** When a sidecar was paused. */
+  readonly pauses: readonly number[]
+  readonly uncleanEnds: readonly UncleanEnd[]
+  readonly restarts: readonly Restart[]
+  /** Writes at the backend that no worker sent. */
+  readonly strays: readonly Violation[]
+}
+
+function collect(happenings: readonly Happening[]): Account {
+  const writes = new Map<string, WriteStory>()
+  const leases = new Map<string, LeaseStory>()
+  const scopes = new Map<string, ScopeStory>()
+  const storyOf = (scope: string): ScopeStory => {
+    const story = scopes.get(scope) ?? { writes: [], leases: [] }
+    scopes.set(scope, story)
+    return story
+  }
+  const cuts = new Map<number, number[]>()
+  const closes = new Map<number, number[]>()
+  const pauses: number[] = []
+  const uncleanEnds: UncleanEnd[] = []
+  const restarts: Restart[] = []
+  const strays: Violation[] = []
+  let ends = 0
+  for (const it of happenings) {
+    switch (it.kind) {
+      case 'sent': {
+        const story: WriteStory = {
+          id: it.write,
+          scope: it.scope,
+          token: tokenOf(it.token),
+          sent: it.at,
+          bytes: it.bytes,
+          stolen: it.stolen,
+          begun: [],
+          port: undefined,
+          applied: [],
+          responded: undefined,
+          worksOn: false,
+          answer: undefined,
+          left: undefined,
+          broken: undefined,
+        }
+        writes.set(it.write, story)
+        // The other rules are about owners. A stolen token must not count as one that somebody has.
+        if (it.stolen === undefined) storyOf(it.scope).writes.push(story)
+        break
+      }
+      case 'begun': {
+        const story = writes.get(it.write)
+        if (
+          story === undefined ||
+          story.scope !== it.scope ||
+          story.token !== parseToken(it.token)
+        ) {
+          const words = `the backend received a write that nobody sent: "${it.write}" of ${it.token} in ${it.scope}`
+          strays.push({
+            rule: 3,
+            words,
+            at: it.at,
+            since: it.at,
+            scope: it.scope,
+            writes: [it.write],
+          })
+          break
+        }
+        story.begun.push(it.at)
+        story.port = it.port
+        break
+      }
+      case 'applied':
+        writes.get(it.write)?.applied.push(it)
+        break
+      case 'asked': {
+        const story: LeaseStory = {
+          id: it.lease,
+          scope: it.scope,
+          sent: it.at,
+          ttlMs: it.ttlMs,
+          token: undefined,
+          granted: undefined,
+          held: false,
+          lost: undefined,
+          since: it.at,
+          released: undefined,
+        }
+        leases.set(it.lease, story)
+        storyOf(it.scope).leases.push(story)
+        break
+      }
+      case 'granted':
+      case 'held':
+      case 'lost':
+      case 'renewed':
+      case 'released': {
+        const story = leases.get(it.lease)
+        if (story !== undefined) continueLease(story, it)
+        break
+      }
+      case 'cut':
+        append(cuts, it.port, it.at)
+        break
+      case 'closed':
+        append(closes, it.port, it.at)
+        break
+      case 'sidecar': {
+        if (it.does === 'pauses') pauses.push(it.at)
+        if (it.does === 'ends') ends = it.at
+        if (it.does === 'killed' || it.does === 'stopped cleanly') {
+          restarts.push({ ended: it.at, starts: Infinity })
+        }
+        const restart = restarts.at(-1)
+        if (it.does === 'starts' && restart?.starts === Infinity) restart.starts = it.at
+        if (it.does === 'killed') {
+          uncleanEnds.push({ from: ends, to: it.at, nextStarts: Infinity, nextRuns: Infinity })
+        }
+        const last = uncleanEnds.at(-1)
+        if (last === undefined || last.nextRuns !== Infinity) break
+        // The last one that began to start is the one that runs.
+        if (it.does === 'starts') last.nextStarts = it.at
+        if (it.does === 'runs') last.nextRuns = it.at
+        break
+      }
+      case 'answered': {
+        const story = writes.get(it.write)
+        if (story !== undefined) story.answer = it
+        break
+      }
+      case 'responded': {
+        const story = writes.get(it.write)
+        if (story === undefined) break
+        story.responded = it.at
+        story.worksOn = it.worksOn ?? false
+        break
+      }
+      case 'left':
+      case 'broken': {
+        const story = writes.get(it.write)
+        if (story !== undefined) story[it.kind] = it.at
+        break
+      }
+      default:
+    }
+  }
+  return { writes, scopes, cuts, closes, pauses, uncleanEnds, restarts, strays }
+}
+
+type OfLease = Extract<Happening, { readonly lease: string }>
+
+function continueLease(story: LeaseStory, it: OfLease): void {
+  switch (it.kind) {
+    case 'granted':
+      story.token = tokenOf(it.token)
+      story.granted = it.at
+      break
+    case 'held':
+      story.held = true
+      break
+    case 'lost':
+      story.lost = it.at
+      break
+    case 'renewed':
+      story.since = it.since
+      break
+    case 'released':
+      story.released = it.at
+      break
+    default:
+  }
+}
+
+/** Checks rules 1, 2 and 8, from the oldest token of a scope to the newest. */
+function findDisorder(
+  account: Account,
+  { writes, leases }: ScopeStory,
+  promised: Promised,
+): Violation[] {
+  const found: Violation[] = []
+  const groups = new Map<Token, (WriteStory | GrantedLease)[]>()
+  const begun = writes.filter((write) => write.begun.length > 0)
+  for (const it of [...begun, ...leases.filter(isGranted)].toSorted(byToken)) {
+    append(groups, it.token, it)
+  }
+  const newerSent = firstSentAbove(writes, leases)
+  // Of the older writes, the one that ended last, and the one that was applied last.
+  let lastEnd: { write: WriteStory; at: number } | undefined
+  let lastLanding: { write: WriteStory; at: number } | undefined
+  for (const group of groups.values()) {
+    for (const newer of group.map(beginningOf)) {
+      if (lastLanding !== undefined && lastLanding.at > newer.at) {
+        found.push(lateLanding(lastLanding.write, newer))
+      } else if (lastEnd !== undefined && lastEnd.at > newer.at + CLOCK_MS) {
+        found.push(earlyBegin(lastEnd, newer))
+      }
+    }
+    for (const write of group) {
+      if (!('begun' in write)) continue
+      const end = earliestEnd(account, write, newerSent(write), promised)
+      if (lastEnd === undefined || end > lastEnd.at) lastEnd = { write, at: end }
+      const landing = landsBy(account, write, promised)
+      if (lastLanding === undefined || landing > lastLanding.at)
+        lastLanding = { write, at: landing }
+    }
+  }
+  return found
+}
+
+/** How much the times of the sidecar and of the history may differ, because they are read at different moments. */
+const CLOCK_MS = 0.5
+
+/** What must not happen before every older write has ended. */
+interface Beginning {
+  readonly of: WriteStory | GrantedLease
+  readonly at: number
+  readonly did: string
+  /** When the newer write was applied. */
+  readonly landed: number
+  /** The rule that is broken if it is too early. */
+  readonly rule: Rule
+}
+
+function beginningOf(of: WriteStory | GrantedLease): Beginning {
+  if ('granted' in of) {
+    return { of, at: of.granted, did: 'was answered', landed: Infinity, rule: 8 }
+  }
+  const landed = of.applied[0]?.at ?? Infinity
+  return { of, at: of.begun[0] ?? Infinity, did: 'began', landed, rule: 2 }
+}
+
+function lateLanding(older: WriteStory, newer: Beginning): Violation {
+  const landed = older.applied[0]?.at ?? Infinity
+  const backwards = landed > newer.landed
+  return {
+    ...about(older, newer.of),
+    rule: backwards ? 1 : newer.rule,
+    words: backwards
+      ? `${named(older)} was applied ${ms(landed - newer.landed)} after ${named(newer.of)}`
+      : `${named(older)} was applied ${ms(landed - newer.at)} after ${named(newer.of)} ${newer.did}`,
+    at: landed,
+  }
+}
+
+function earlyBegin(
+  { write: older, at: earliest }: { write: WriteStory; at: number },
+  { of: newer, at, did, rule }: Beginning,
+): Violation {
+  const olderBegan = older.begun[0] ?? Infinity
+  const isAfter = olderBegan > at
+  return {
+    ...about(older, newer),
+    rule,
+    words: isAfter
+      ? `${named(older)} began ${ms(olderBegan - at)} after ${named(newer)} ${did}`
+      : `${named(newer)} ${did} while ${named(older)} ${howFar(earliest - at)}`,
+    at: Math.max(at, olderBegan),
+  }
+}
+
+function howFar(duration: number): string {
+  return duration === Infinity ? 'had no end' : `could not have ended for another ${ms(duration)}`
+}
+
+/** The network sees that a connection was closed when it has passed on what came before. */
+const SEEN_WITHIN_MS = HELD_WITHIN_MS + 100
+
+/** The earliest moment at which a write that began may have ended, so that newer ones may begin. */
+function earliestEnd(
+  { cuts, closes, pauses, uncleanEnds }: Account,
+  write: WriteStory,
+  newerSent: number,
+  { settleMs, responseTimeoutMs, isShared = false }: Promised,
+): number {
+  const { answer, sent, worksOn, responded = Infinity } = write
+  const byResponse = worksOn ? responded + settleMs : responded
+  const cut = firstAfter(cuts, write) ?? Infinity
+  // No answer for so long, or no body.
+  const timeout = sent + responseTimeoutMs
+  const settled = (...unknownFrom: number[]) => Math.max(sent, Math.min(...unknownFrom)) + settleMs
+  if (isFinal(write)) return responded
+  if (isShared) {
+    // Whatever its reason is, a sidecar that gives a write up closes the connection. If it is paused, others
+    // give it up.
+    const closed = (firstAfter(closes, write) ?? Infinity) - SEEN_WITHIN_MS
+    const paused = pauses.find((at) => at >= sent) ?? Infinity
+    return Math.min(byResponse, settled(closed, paused, cut))
+  }
+  if (answer?.result === 'accepted') return byResponse
+  if (answer?.result === 'superseded') return settled(newerSent)
+  // Without a cut it was an idle connection that had ended before, as the sidecar came to know later.
+  if (answer?.status === 502) return settled(cut === Infinity ? sent : cut)
+  if (answer !== undefined) return settled(timeout)
+  // Nobody learned how it ended.
+  const crashes = uncleanEnds
+    .filter(({ from, to }) => to > sent && from < (write.broken ?? Infinity))
+    .map(({ nextStarts }) => nextStarts)
+  const left = write.left ?? Infinity
+  return Math.min(byResponse, settled(cut, timeout, newerSent, left, ...crashes))
+}
+
+/** Whether the client got a response of the upstream after which nothing more is applied. */
+function isFinal({ answer, worksOn }: WriteStory): boolean {
+  return answer?.result === 'accepted' && !worksOn
+}
+
+/** When a write was applied; but no later than the promise is good for. */
+function landsBy(account: Account, write: WriteStory, { settleMs }: Promised): number {
+  const applied = Math.max(...write.applied.map(({ at }) => at))
+  if (isFinal(write)) return applied
+  return Math.min(applied, certainlyUnknownAt(account, write) + settleMs)
+}
+
+/** How many writes landed later than `settle` allows: more than the sidecar can be asked to wait for. */
+export function countBeyondSettle(happenings: readonly Happening[], promised: Promised): number {
+  const account = collect(happenings)
+  const isBeyond = (write: WriteStory) =>
+    write.applied.some(({ at }) => at > landsBy(account, write, promised))
+  return [...account.writes.values()].filter(isBeyond).length
+}
+
+function certainlyUnknownAt({ closes, uncleanEnds }: Account, write: WriteStory): number {
+  const { answer, broken = Infinity } = write
+  const known = Math.min(answer?.at ?? Infinity, broken, firstAfter(closes, write) ?? Infinity)
+  const crash = uncleanEnds.find(({ from, to }) => to > write.sent && from <= known)
+  return crash === undefined ? known : crash.nextRuns
+}
+
+function firstAfter(
+  times: ReadonlyMap<number, number[]>,
+  { port, sent }: WriteStory,
+): number | undefined {
+  // Ports are used again; this connection was open when the write was sent.
+  return port === undefined ? undefined : times.get(port)?.find((at) => at >= sent)
+}
+
+/** For a write, when something that may have overtaken it was first sent: a newer write, or a request for a lease. */
+function firstSentAbove(
+  writes: readonly WriteStory[],
+  leases: readonly LeaseStory[],
+): (write: WriteStory) => number {
+  const first = new Map<Token, number>()
+  let newer = Infinity
+  let same = Infinity
+  let token: Token | undefined
+  for (const it of [...writes, ...leases.filter(isGranted)].toSorted(byToken).reverse()) {
+    if (it.token !== token) {
+      newer = Math.min(newer, same)
+      token = it.token
+    }
+    same = Math.min(same, it.sent)
+    first.set(it.token, newer)
+  }
+  const open = openLeases(leases)
+  return (write) => {
+    const perhaps = open.find(({ until }) => until > write.sent)?.sent ?? Infinity
+    return Math.min(first.get(write.token) ?? Infinity, perhaps)
+  }
+}
+
+type GrantedLease = LeaseStory & { readonly token: Token; readonly granted: number }
+
+function isGranted(lease: LeaseStory): lease is GrantedLease {
+  return lease.granted !== undefined
+}
+
+/**
+ * Leases of which nobody knows whether they were granted, in the order of their requests, and until
+ * when they may be yet: grants of a scope go one after the other, so once a later request was
+ * granted, nothing comes of an earlier one that had been given up.
+ */
+function openLeases(leases: readonly LeaseStory[]): { sent: number; until: number }[] {
+  const granted = leases.filter(isGranted).toSorted((a, b) => a.sent - b.sent)
+  return leases
+    .filter((lease) => !isGranted(lease) && !lease.held)
+    .map(({ sent, lost = Infinity }) => {
+      const next = granted.filter((later) => later.sent > lost).map((later) => later.granted)
+      return { sent, until: next.reduce((a, b) => Math.min(a, b), Infinity) }
+    })
+    .toSorted((a, b) => a.sent - b.sent)
+}
+
+/** Results after which nothing of a write may have been forwarded. */
+const REFUSED = [
+  ...['stale', 'repeated', 'unissued', 'busy', 'unavailable', 'unreachable'],
+  ...['missing', 'malformed', 'incomplete'],
+]
+
+/** Rule 3. */
+function findUntruth(write: WriteStory): Violation[] {
+  const { answer, begun, applied, responded } = write
+  const violation = (words: string, at: number): Violation[] => [
+    { ...about(write), rule: 3, words: `${named(write)} ${words}`, at },
+  ]
+  const [, secondBegin] = begun
+  if (secondBegin !== undefined) return violation('began twice at the backend', secondBegin)
+  const [first, second] = applied
+  if (second !== undefined) return violation('was applied twice', second.at)
+  if (answer === undefined) return []
+  const last = Math.max(answer.at, begun[0] ?? 0)
+  const said = `was answered ${answer.status} ${answer.result}`
+  if (REFUSED.includes(answer.result) && begun.length > 0) {
+    return violation(`${said}, but was forwarded`, last)
+  }
+  if (answer.result === 'superseded' && first !== undefined) {
+    return violation(`${said}, but was applied`, Math.max(answer.at, first.at))
+  }
+  if (answer.result !== 'accepted') return []
+  if (responded === undefined) return violation(`${said}, but not by the backend`, answer.at)
+  if (answer.status >= 300 || write.worksOn) return []
+  if (first === undefined) return violation(`${said}, but was not applied`, answer.at)
+  if (first.bytes !== write.bytes) {
+    return violation(
+      `${said}, but ${first.bytes} of its ${write.bytes} bytes were applied`,
+      answer.at,
+    )
+  }
+  return first.at > answer.at ? violation(`${said} before it was applied`, first.at) : []
+}
+
+/** Rule 4. A refusal names no mark, so it is held against the highest that there can have been. */
+function findBaselessRefusals({ writes, leases }: ScopeStory): Violation[] {
+  const raises = rising(
+    [...writes, ...leases.filter(isGranted)].map(({ sent, token }) => ({ at: sent, token })),
+  )
+  const open = openLeases(leases)
+  return writes.flatMap((write) => {
+    const { answer, token } = write
+    if (answer?.status !== 409 || answer.result === 'accepted') return []
+    const { at, result } = answer
+    const highest = lastBefore(raises, at)?.token ?? token
+    // Each lease of which nobody knows may have raised the mark by one.
+    const perhaps = open.filter(({ sent, until }) => sent <= at && until > at)
+    if (highest + BigInt(perhaps.length) > token) return []
+    const words = `${named(write)} was answered ${result}, but nobody had raised a mark over it`
+    return [{ ...about(write), rule: 4 as const, words, at }]
+  })
+}
+
+/** That the scope's mark was at least `token`, as somebody could see at that moment. */
+interface Acknowledged {
+  readonly at: number
+  readonly token: Token
+  readonly by: WriteStory | LeaseStory
+}
+
+/**
+ * What was acknowledged in a scope, by the store or, with `toAllSidecars`, by what binds all of them: in the order of
+ * time, and each time the highest so far.
+ */
+function acknowledged({ writes, leases }: ScopeStory, toAllSidecars = false): Acknowledged[] {
+  const all = writes.flatMap((by): Acknowledged[] => {
+    const { token, answer, begun } = by
+    const begins = begun.map((at) => ({ at, token, by }))
+    if (toAllSidecars) return begins
+    if (answer?.result === 'accepted') return [...begins, { at: answer.at, token, by }]
+    if (answer?.status !== 409) return begins
+    // Refused by a higher mark, which is not named: it was the next one at least.
+    return [...begins, { at: answer.at, token: (token + 1n) as Token, by }]
+  })
+  all.push(...leases.filter(isGranted).map((by) => ({ at: by.granted, token: by.token, by })))
+  return rising(all)
+}
+
+/** In the order of time, those that are higher than all before. */
+function rising<T extends { readonly at: number; readonly token: Token }>(all: readonly T[]): T[] {
+  const highest: T[] = []
+  for (const next of all.toSorted((a, b) => a.at - b.at)) {
+    const last = highest.at(-1)
+    if (last === undefined || next.token > last.token) highest.push(next)
+  }
+  return highest
+}
+
+/** Rule 5, as workers see it: an old token passes, or a token is issued, below what was acknowledged before. */
+function findForgottenMarks(story: ScopeStory, { isShared }: Promised): Violation[] {
+  const marks = acknowledged(story)
+  const known = isShared === true ? acknowledged(story, true) : marks
+  const after = (sent: number, { at, token }: Acknowledged) =>
+    `${ms(sent - at)} after ${formatToken(token)} was acknowledged`
+  const passed = story.writes.flatMap((write) => {
+    const [at] = write.begun
+    if (at === undefined) return []
+    const mark = lastBefore(known, write.sent)
+    if (mark === undefined || mark.token <= write.token) return []
+    const words = `${named(write)} was sent ${after(write.sent, mark)}, and was forwarded`
+    return [{ ...about(mark.by, write), rule: 5 as const, words, at }]
+  })
+  const issued = story.leases.filter(isGranted).flatMap((lease) => {
+    const mark = lastBefore(marks, lease.sent)
+    if (mark === undefined || mark.token < lease.token) return []
+    const words = `${named(lease)} was asked for ${after(lease.sent, mark)}, and was granted`
+    return [{ ...about(mark.by, lease), rule: 5 as const, words, at: lease.granted }]
+  })
+  const disowned = story.writes.flatMap((write) => {
+    if (write.answer?.result !== 'unissued') return []
+    const words = `${named(write)} was answered unissued, but its token had been issued`
+    return [{ ...about(write), rule: 5 as const, words, at: write.answer.at }]
+  })
+  return [...passed, ...issued, ...disowned]
+}
+
+/** Rule 5, as the admin port says it after a restart. */
+function findLostMarks({ scopes }: Account, happenings: readonly Happening[]): Violation[] {
+  const readings = happenings.filter((it) => it.kind === 'marks')
+  if (readings.length === 0) return []
+  return [...scopes].flatMap(([scope, story]) => {
+    const marks = acknowledged(story)
+    return readings.flatMap((reading) => {
+      const mark = lastBefore(marks, reading.since)
+      const found = reading.marks[scope]
+      if (mark === undefined || (found !== undefined && tokenOf(found) >= mark.token)) return []
+      const words = `the mark of ${scope} was ${found ?? 'gone'} after a restart; ${formatToken(mark.token)} was acknowledged ${ms(reading.since - mark.at)} before`
+      return [{ ...about(mark.by), rule: 5 as const, words, at: reading.at }]
+    })
+  })
+}
+
+/** Rule 6. */
+function findStuck({ writes }: Account, happenings: readonly Happening[]): Violation[] {
+  return happenings.flatMap((it): Violation[] => {
+    if (it.kind === 'stuck') {
+      return [
+        { rule: 6, words: it.why, at: it.at, since: it.at - 5_000, scope: it.scope, writes: [] },
+      ]
+    }
+    const write = it.kind === 'silent' ? writes.get(it.write) : undefined
+    if (write === undefined) return []
+    return [{ ...about(write), rule: 6, words: `${named(write)} never got an answer`, at: it.at }]
+  })
+}
+
+/** Rule 9. */
+function findThefts({ writes }: Account): Violation[] {
+  return [...writes.values()].flatMap((write) => {
+    const [at] = write.begun
+    if (write.stolen === undefined || at === undefined) return []
+    const words = `${named(write)} was forwarded with a token from ${write.stolen}`
+    return [{ ...about(write), rule: 9 as const, words, at }]
+  })
+}
+
+/** Rule 7. */
+function findSharedScope(
+  { restarts }: Account,
+  { leases }: ScopeStory,
+  { isShared }: Promised,
+): Violation[] {
+  const granted = leases.filter(isGranted).toSorted(byToken)
+  return granted.flatMap((next, i) => {
+    const last = granted[i - 1]
+    if (last === undefined) return []
+    const early = earliestEndOf(last, isShared === true ? [] : restarts) - next.granted
+    if (next.token !== last.token && early <= CLOCK_MS) return []
+    const words =
+      next.token === last.token
+        ? `${named(next)} and ${named(last)} were both granted`
+        : `${named(next)} was granted ${ms(early)} before the end of ${named(last)}`
+    const at = Math.max(next.granted, last.granted, last.since)
+    return [{ ...about(last, next), rule: 7 as const, words, at }]
+  })
+}
+
+/** A lease that lives when the sidecar ends has its whole time again from the next start on. */
+function earliestEndOf(lease: LeaseStory, restarts: readonly Restart[]): number {
+  let over = lease.since + lease.ttlMs
+  for (const { ended, starts } of restarts) {
+    if (ended > lease.since && ended < over && starts !== Infinity) {
+      over = Math.max(over, starts + lease.ttlMs)
+    }
+  }
+  return Math.min(over, lease.released ?? Infinity)
+}
+
+/** The happenings that lead to a violation: from its beginning to its end, what concerns its scope. */
+export function stretch(
+  happenings: readonly Happening[],
+  { since, at, scope, writes }: Violation,
+): Happening[] {
+  const account = collect(happenings)
+  const ports = new Set(writes.map((write) => account.writes.get(write)?.port))
+  const concerns = (it: Happening): boolean => {
+    if ('write' in it) {
+      return writes.includes(it.write) || account.writes.get(it.write)?.scope === scope
+    }
+    if ('port' in it) return ports.has(it.port)
+    if ('scope' in it && it.scope !== undefined) return it.scope === scope
+    return true
+  }
+  const all = happenings.filter((it) => it.at >= since && it.at <= at && concerns(it))
+  if (all.length <= STRETCH_LINES) return all
+  // Too much went on: the writes and leases themselves, and what happened to everybody.
+  return all.filter((it) => {
+    if ('lease' in it) return writes.includes(it.lease)
+    return !('write' in it) || writes.includes(it.write)
+  })
+}
+
+const STRETCH_LINES = 60
+
+interface Story {
+  readonly id: string
+  readonly scope: string
+  readonly sent: number
+}
+
+function about(...writes: readonly [Story, ...Story[]]) {
+  return {
+    since: Math.min(...writes.map(({ sent }) => sent)),
+    scope: writes[0].scope,
+    writes: writes.map(({ id }) => id),
+  }
+}
+
+function named({ id, token }: { readonly id: string; readonly token: Token }): string {
+  return `${id} (token ${formatToken(token)})`
+}
+
+function ms(duration: number): string {
+  return `${duration.toFixed(1)} ms`
+}
+
+function byToken(a: { readonly token: Token }, b: { readonly token: Token }): number {
+  return a.token < b.token ? -1 : a.token > b.token ? 1 : 0
+}
+
+function tokenOf(text: string): Token {
+  const token = parseToken(text)
+  if (token === undefined) throw new Error(`no token: ${text}`)
+  return token
+}
+
+/** The last of those in the order of time that was before `at`. */
+function lastBefore<T extends { readonly at: number }>(
+  sorted: readonly T[],
+  at: number,
+): T | undefined {
+  let low = 0
+  let high = sorted.length
+  while (low < high) {
+    const middle = (low + high) >> 1
+    if ((sorted[middle]?.at ?? Infinity) < at) low = middle + 1
+    else high = middle
+  }
+  return sorted[low - 1]
+}
+
+function append<K, V>(lists: Map<K, V[]>, key: K, value: V): void {
+  const list = lists.get(key)
+  if (list === undefined) lists.set(key, [value])
+  else list.push(value)
+}

@@ -1,0 +1,213 @@
+import { Agent, request, type ClientRequest, type IncomingMessage } from 'node:http'
+import { setTimeout as delay } from 'node:timers/promises'
+import { numberOf } from '../../lease/asks.ts'
+import { CONDUCT_FIELD, type Conduct } from './conduct.ts'
+import type { Happened } from './history.ts'
+import { SILENCE_SECONDS } from './settings.ts'
+import { afterSeconds } from './silence.ts'
+
+/** A write as its worker plans it. */
+export interface Plan {
+  readonly id: string
+  /** Of the sidecar. */
+  readonly port: number
+  readonly scope: string
+  readonly token: string
+  readonly method: 'PUT' | 'POST' | 'PATCH' | 'DELETE'
+  readonly chunked: boolean
+  /** The body's parts, in bytes, with a pause before each. */
+  readonly parts: readonly number[]
+  readonly pauseMs: number
+  /** After how many parts the client goes away, and how long after. Undefined: it stays. */
+  readonly leaves: { readonly afterParts: number; readonly afterMs: number } | undefined
+  readonly conduct: Conduct
+  readonly faults: readonly string[]
+  /** Where the token comes from, if it is not the worker's own. */
+  readonly stolen?: string
+}
+
+export interface Told {
+  readonly status: number
+  readonly result: string
+  /** What a refusal said: its fields and its body. */
+  readonly refusal: string | undefined
+}
+
+export interface StartedWrite {
+  /** From this call on, a long silence is a violation. Resolves with undefined if no response came. */
+  response(): Promise<Told | undefined>
+  hasEnded(): boolean
+  leave(): void
+}
+
+/** A small write without faults. */
+export function plainWrite(port: number, id: string, scope: string, token: string): Plan {
+  return {
+    port,
+    id,
+    scope,
+    token,
+    method: 'PUT',
+    chunked: false,
+    parts: [10],
+    pauseMs: 0,
+    leaves: undefined,
+    conduct: { applyMs: 0, answerMs: 0, answer: 'whole', answerBytes: 10 },
+    faults: [],
+  }
+}
+
+/** Writes to the sidecars and notes what comes of it. */
+export class Client {
+  readonly #append: (happened: Happened) => void
+  readonly #agent = new Agent({ keepAlive: true, maxSockets: 16 })
+
+  constructor(append: (happened: Happened) => void) {
+    this.#append = append
+  }
+
+  /** Resolves with the answer, or with undefined where none came or nobody waited for it. */
+  async write(plan: Plan): Promise<Told | undefined> {
+    const { req, answer } = this.#open(plan)
+    answer.expect()
+    void this.#send(req, plan, answer)
+    return answer.told
+  }
+
+  /** Sends the first `parts` of a write at once. The caller decides whether and when the client leaves. */
+  start(plan: Plan, parts = plan.parts.length): StartedWrite {
+    const { req, answer } = this.#open(plan)
+    for (const bytes of plan.parts.slice(0, parts)) req.write(Buffer.alloc(bytes, 'w'))
+    if (parts === plan.parts.length) req.end()
+    return {
+      response() {
+        answer.expect()
+        return answer.told
+      },
+      hasEnded: () => answer.isOver,
+      leave() {
+        answer.end({ kind: 'left', write: plan.id })
+        req.socket?.resetAndDestroy()
+      },
+    }
+  }
+
+  #open(plan: Plan): { req: ClientRequest; answer: AnswerToCome } {
+    const { id, scope, token, method, parts, chunked } = plan
+    const bytes = parts.reduce((sum, part) => sum + part, 0)
+    const framing = chunked ? { 'Transfer-Encoding': 'chunked' } : { 'Content-Length': bytes }
+    this.#append({
+      kind: 'sent',
+      write: id,
+      scope,
+      token: numberOf(token),
+      bytes,
+      how: inWords(plan, bytes),
+      faults: plan.faults,
+      ...(plan.stolen !== undefined && { stolen: plan.stolen }),
+    })
+    const req = request({
+      host: '127.0.0.1',
+      port: plan.port,
+      method,
+      path: `${scope}/state`,
+      agent: this.#agent,
+      headers: {
+        'Fencing-Token': token,
+        'X-Request-Id': id,
+        [CONDUCT_FIELD]: JSON.stringify(plan.conduct),
+        ...framing,
+      },
+    })
+    return { req, answer: this.#answerOf(req, id) }
+  }
+
+  close(): void {
+    this.#agent.destroy()
+  }
+
+  async #send(req: ClientRequest, plan: Plan, answer: AnswerToCome): Promise<void> {
+    const { id, parts, pauseMs, leaves } = plan
+    req.flushHeaders()
+    for (const [index, part] of parts.entries()) {
+      if (leaves?.afterParts === index) return this.#leave(req, id, leaves.afterMs, answer)
+      await delay(pauseMs)
+      if (req.destroyed) return
+      req.write(Buffer.alloc(part, 'w'))
+    }
+    req.end()
+    if (leaves !== undefined) await this.#leave(req, id, leaves.afterMs, answer)
+  }
+
+  async #leave(
+    req: ClientRequest,
+    id: string,
+    afterMs: number,
+    answer: AnswerToCome,
+  ): Promise<void> {
+    await delay(afterMs)
+    if (answer.isOver) return
+    answer.end({ kind: 'left', write: id })
+    req.destroy()
+  }
+
+  #answerOf(req: ClientRequest, id: string): AnswerToCome {
+    let resolve: (told: Told | undefined) => void = () => undefined
+    const told = new Promise<Told | undefined>((settle) => (resolve = settle))
+    let silence: { cancel(): void } | undefined
+    const expect = () => {
+      if (answer.isOver) return
+      silence ??= afterSeconds(SILENCE_SECONDS, () => {
+        end({ kind: 'silent', write: id })
+        req.destroy()
+      })
+    }
+    const end = (happened: Happened, told?: Told) => {
+      if (answer.isOver) return
+      answer.isOver = true
+      silence?.cancel()
+      this.#append(happened)
+      resolve(told)
+    }
+    const answer: AnswerToCome = { told, isOver: false, expect, end }
+    req.on('error', (error) => end({ kind: 'broken', write: id, why: error.message }))
+    req.on('close', () => end({ kind: 'broken', write: id, why: 'closed' }))
+    req.on('response', (res) => {
+      const isRefused = resultOf(res) !== 'accepted'
+      let body = ''
+      res.on('data', (chunk: Buffer) => (body += isRefused ? chunk.toString() : ''))
+      res.on('error', () => undefined)
+      res.on('end', () => {
+        if (!res.complete) return
+        const told = { status: res.statusCode ?? 0, result: resultOf(res) }
+        const refusal = isRefused ? `${res.rawHeaders.join('\n')}\n${body}` : undefined
+        end({ kind: 'answered', write: id, ...told }, { ...told, refusal })
+        // What was answered before its body was sent is not continued.
+        if (!req.writableEnded) req.destroy()
+      })
+    })
+    return answer
+  }
+}
+
+/** What comes of a write, as far as its worker gets to know. */
+interface AnswerToCome {
+  readonly told: Promise<Told | undefined>
+  isOver: boolean
+  /** Starts the time within which the write must end. */
+  expect(): void
+  /** Notes the end, if it is the first. */
+  end(happened: Happened, told?: Told): void
+}
+
+function resultOf(res: IncomingMessage): string {
+  return String(res.headers['fencing-result'])
+}
+
+function inWords({ method, parts, chunked, leaves, conduct }: Plan, bytes: number): string {
+  const framing = chunked ? 'chunked' : 'with length'
+  const upload = `${method}, ${bytes} bytes ${framing} in ${parts.length} parts`
+  const stay = leaves === undefined ? '' : `; leaves after ${leaves.afterParts} of them`
+  const asked = `; asks to be applied after ${conduct.applyMs} ms, answered ${conduct.answer} after ${conduct.answerMs} ms`
+  return `${upload}${stay}${asked}`
+}

@@ -1,0 +1,85 @@
+import { randomBytes } from 'node:crypto'
+import type { Lifetime } from '../../../support/harness.ts'
+import type { BrokenName } from '../broken/variants.ts'
+import { check, type Rule } from '../checker.ts'
+import { now, type Happened, type Happening } from '../history.ts'
+import { Link } from '../link.ts'
+import { createFolder, reservePort } from '../processes.ts'
+import { Random } from '../random.ts'
+import type { Grantor, Timeouts } from '../settings.ts'
+import { Sidecar } from '../sidecar.ts'
+import { LONG_MS, ProxyUnderTest, waitFor } from './proxy.ts'
+import type { SharedStore, SharedStores } from './stores.ts'
+import { startUpstream } from './upstream.ts'
+
+/**
+ * Runs a schedule against proxy processes, and gives its history to the torture's checker. Every step
+ * waits for a condition, and the proxy's timeouts outlast the run. So the order of events does not depend on
+ * the speed of the machine. A schedule does not know whether its proxy is the real one.
+ */
+
+export interface Schedule {
+  readonly name: string
+  /** The broken variants that it exposes, and the rule that each breaks. */
+  readonly catches: Partial<Record<BrokenName, Rule>>
+  /** Two replicas share it. Without one, `a` and `b` are the same proxy, over SQLite. */
+  readonly store?: SharedStore
+  readonly leases?: Grantor
+  /** For a schedule in which this time has to pass. */
+  readonly settleMs?: number
+  readonly sessionTtlMs?: number
+  run(a: ProxyUnderTest, b: ProxyUnderTest): Promise<void>
+}
+
+/** `broken` names the variant to run in place of the built program. */
+export async function runSchedule(
+  t: Lifetime,
+  schedule: Schedule,
+  stores: SharedStores,
+  broken?: BrokenName,
+): Promise<{ rule: Rule | undefined; details: string }> {
+  const { store, leases = 'outside', settleMs = LONG_MS, sessionTtlMs = 60_000 } = schedule
+  const history: Happening[] = []
+  const append = (happened: Happened) => void history.push({ at: now(), ...happened })
+  const upstream = await startUpstream(t, append)
+  const timeouts: Timeouts = {
+    settleMs,
+    responseTimeoutMs: LONG_MS,
+    takeoverTimeoutMs: 2 * LONG_MS,
+    clientTimeoutMs: LONG_MS,
+  }
+  const namespace = `run_${randomBytes(8).toString('hex')}`
+
+  const start = async (which: number) => {
+    const folder = createFolder()
+    const link = new Link(new Random(which))
+    const place = {
+      which,
+      folder: folder.path,
+      store: store && (await stores.settings(store, namespace, link, sessionTtlMs)),
+      diskWord: 'data',
+      diskFailedSince: () => false,
+      env: {},
+      port: await reservePort(),
+      adminPort: await reservePort(),
+      backendPort: upstream.port,
+      grantor: leases,
+      timeouts,
+    }
+    const sidecar = new Sidecar(place, append, broken)
+    const proxy = new ProxyUnderTest(sidecar, link, place, upstream, append)
+    t.after(async () => {
+      await proxy.close()
+      folder.remove()
+    })
+    await sidecar.start()
+    await waitFor('the proxy is ready', () => proxy.isReady())
+    return proxy
+  }
+
+  const [a, b = a] = await Promise.all([start(1), store && start(2)])
+  await schedule.run(a, b)
+  const violation = check(history, { ...timeouts, isShared: store !== undefined })
+  const lines = [violation?.words ?? 'no violation', ...history.map((it) => JSON.stringify(it))]
+  return { rule: violation?.rule, details: lines.join('\n') }
+}

@@ -1,0 +1,39 @@
+import type { Lifetime } from '../../../support/harness.ts'
+import { startEtcd } from '../../../store/etcd/server.ts'
+import { startPostgres } from '../../../store/postgres/server.ts'
+import type { Link } from '../link.ts'
+import type { StoreName } from '../settings.ts'
+import type { StoreSettings } from '../store.ts'
+
+export type SharedStore = Exclude<StoreName, 'sqlite'>
+
+/** One PostgreSQL and one etcd for all schedules. Each starts when it is first needed. */
+export class SharedStores {
+  readonly #cleanups: (() => unknown)[] = []
+  readonly #lifetime: Lifetime = { after: (cleanup) => void this.#cleanups.push(cleanup) }
+  #postgres: ReturnType<typeof startPostgres> | undefined
+  #etcd: ReturnType<typeof startEtcd> | undefined
+
+  /** The `store` setting of a proxy that connects through `link`. Replicas have the same `namespace`. */
+  async settings(
+    type: SharedStore,
+    namespace: string,
+    link: Link,
+    sessionTtlMs: number,
+  ): Promise<StoreSettings> {
+    const sessionTtl = `${sessionTtlMs}ms`
+    if (type === 'postgres') {
+      const { port } = await (this.#postgres ??= startPostgres(this.#lifetime))
+      const url = `postgres://postgres@127.0.0.1:${await link.to(port)}/postgres`
+      return { type, url, schema: namespace, sessionTtl }
+    }
+    const etcd = await (this.#etcd ??= startEtcd(this.#lifetime, { members: 1 }))
+    const ports = await Promise.all(etcd.endpoints.map((url) => link.to(Number(new URL(url).port))))
+    const endpoints = ports.map((port) => `http://127.0.0.1:${port}`)
+    return { type, endpoints, prefix: `/${namespace}/`, sessionTtl }
+  }
+
+  async stop(): Promise<void> {
+    for (const cleanup of this.#cleanups.reverse()) await cleanup()
+  }
+}

@@ -1,0 +1,100 @@
+import { Agent } from 'node:http'
+import { request, type Answer } from '../../support/harness.ts'
+import { now, type Happened } from './history.ts'
+import { SILENCE_SECONDS } from './settings.ts'
+import { afterSeconds } from './silence.ts'
+
+/** Asks the sidecars for leases, and records the results. */
+export class SidecarLeases {
+  readonly #port: () => number
+  readonly #name: string
+  readonly #append: (happened: Happened) => void
+  readonly #agent = new Agent({ keepAlive: true })
+  #asked = 0
+  /** The last lease of each scope: the name of its request, and its id. */
+  readonly #held = new Map<string, { lease: string; token: string; id: string }>()
+
+  /** `port` chooses a sidecar for each request. */
+  constructor(port: () => number, name: string, append: (happened: Happened) => void) {
+    this.#port = port
+    this.#name = name
+    this.#append = append
+  }
+
+  /** The token of a new lease, or undefined if none was granted within `waitMs`. */
+  async take(scope: string, ttlMs: number, waitMs: number): Promise<string | undefined> {
+    const lease = `${this.#name}-lease-${++this.#asked}`
+    this.#append({ kind: 'asked', lease, scope, ttlMs })
+    const terms = { scope, holder: this.#name, ttl: `${ttlMs}ms`, wait: `${waitMs}ms` }
+    const answer = await this.#send(scope, 'POST', '', terms)
+    if (answer?.status === 201) {
+      const granted = JSON.parse(answer.body) as { token: string; number: string; lease: string }
+      const { token, number, lease: id } = granted
+      this.#append({ kind: 'granted', lease, scope, token: number })
+      this.#held.set(scope, { lease, token, id })
+      return token
+    }
+    // This also happens while another request is being granted the lease. This one was not granted.
+    if (answer?.status === 409) this.#append({ kind: 'held', lease, scope })
+    else this.#append({ kind: 'lost', lease, scope, why: whyLost(answer) })
+    return undefined
+  }
+
+  async renew(scope: string, token: string): Promise<void> {
+    const held = this.#heldBy(scope, token)
+    if (held === undefined) return
+    const since = now()
+    const answer = await this.#send(scope, 'POST', `/${held.id}/renew`)
+    if (answer?.status === 200) {
+      this.#append({ kind: 'renewed', lease: held.lease, scope, since })
+    }
+  }
+
+  async release(scope: string, token: string): Promise<void> {
+    const held = this.#heldBy(scope, token)
+    if (held === undefined) return
+    this.#append({ kind: 'released', lease: held.lease, scope })
+    await this.#send(scope, 'DELETE', `/${held.id}`)
+  }
+
+  close(): void {
+    this.#agent.destroy()
+  }
+
+  #heldBy(scope: string, token: string) {
+    const held = this.#held.get(scope)
+    return held?.token === token ? held : undefined
+  }
+
+  /** The answer, or undefined if none came. */
+  async #send(
+    scope: string,
+    method: string,
+    path: string,
+    body?: object,
+  ): Promise<Answer | undefined> {
+    const silence = afterSeconds(SILENCE_SECONDS, () => {
+      this.#append({ kind: 'stuck', scope, why: `${method} for a lease never got an answer` })
+      this.#agent.destroy()
+    })
+    try {
+      return await request(this.#port(), {
+        method,
+        path: `/_fencing/leases${path}`,
+        agent: this.#agent,
+        ...(body !== undefined && {
+          headers: { 'Content-Type': 'application/json' },
+          body: JSON.stringify(body),
+        }),
+      })
+    } catch {
+      return undefined
+    } finally {
+      silence.cancel()
+    }
+  }
+}
+
+function whyLost(answer: Answer | undefined): string {
+  return answer === undefined ? 'no answer' : `answered ${answer.status}`
+}

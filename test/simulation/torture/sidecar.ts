@@ -1,0 +1,195 @@
+import type { ChildProcess } from 'node:child_process'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { ScopeList } from '../../../src/admin/views.ts'
+import type { FileSettings } from '../../../src/config/config.ts'
+import { readMetric, request } from '../../support/harness.ts'
+import type { BrokenName } from './broken/variants.ts'
+import { now, type Happened } from './history.ts'
+import { endedWithin, isRunning, kill, startProgram, within } from './processes.ts'
+import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
+import type { StoreSettings } from './store.ts'
+
+/** The run cannot go on, because the sidecar or a part of the test does not work. */
+export class Stuck extends Error {
+  override readonly name = 'Stuck'
+}
+
+export interface Place {
+  /** Counts from 1. Undefined if there is only one. */
+  readonly which: number | undefined
+  readonly folder: string
+  /** Undefined: a file on the disk that can fail. */
+  readonly store: StoreSettings | undefined
+  /** Files whose path contains this are on the disk that can fail. */
+  readonly diskWord: string
+  readonly env: NodeJS.ProcessEnv
+  readonly port: number
+  readonly adminPort: number
+  readonly backendPort: number
+  readonly grantor: Grantor
+  readonly timeouts: Timeouts
+  /** Whether the disk failed at any time from `at` on. */
+  diskFailedSince(at: number): boolean
+}
+
+/** The sidecar. Its process is restarted again and again, with the same ports and the same store. */
+export class Sidecar {
+  readonly #place: Place
+  readonly #append: (happened: Happened) => void
+  readonly #name: string
+  readonly #program: { script: string; args: readonly string[] }
+  #child: ChildProcess | undefined
+  /** It has been told to, or has not begun to run yet. */
+  #isToEnd = true
+
+  /** `broken` names the part to replace by a broken one. */
+  constructor(place: Place, append: (happened: Happened) => void, broken?: BrokenName) {
+    this.#place = place
+    this.#append = append
+    this.#name = place.which === undefined ? 'sidecar' : `sidecar-${place.which}`
+    const config = writeConfig(place, this.#name)
+    this.#program =
+      broken === undefined
+        ? { script: '../../../../dist/cli.js', args: ['serve', '--config', config] }
+        : { script: 'broken/sidecar.js', args: [broken, config] }
+  }
+
+  /** The file with its log, for people who look into a violation. */
+  get log(): string {
+    return path.join(this.#place.folder, `${this.#name}.log`)
+  }
+
+  /**
+   * Starts the sidecar, and records its marks. Tries again if the disk failed meanwhile, because the
+   * sidecar is right not to start then.
+   */
+  async start(): Promise<void> {
+    for (;;) {
+      const began = now()
+      this.#note('starts')
+      const { script, args } = this.#program
+      const child = startProgram(script, args, this.#place.env, this.log)
+      this.#child = child
+      child.once('exit', (code) => this.#onExit(code))
+      await within(START_WITHIN_MS, async () => !isRunning(child) || (await this.#lives()))
+      if (isRunning(child) && (await this.#lives())) break
+      await kill(child)
+      if (!this.#place.diskFailedSince(began)) throw new Stuck(`the ${this.#name} does not start`)
+      await delay(100)
+    }
+    this.#isToEnd = false
+    this.#note('runs')
+    await this.#readMarks()
+  }
+
+  async kill(): Promise<void> {
+    if (this.#child === undefined || !isRunning(this.#child)) return
+    this.#isToEnd = true
+    this.#note('ends')
+    await kill(this.#child)
+    this.#note('killed')
+  }
+
+  async killAndStart(): Promise<void> {
+    await this.kill()
+    await this.start()
+  }
+
+  async stopAndStart(): Promise<void> {
+    await this.stop()
+    await this.start()
+  }
+
+  /** Stops the sidecar. Resolves with whether that was clean. */
+  async stop(): Promise<boolean> {
+    const child = this.#child
+    if (child === undefined) return true
+    this.#isToEnd = true
+    this.#note('ends')
+    child.kill('SIGTERM')
+    if (!(await endedWithin(child, SHUTDOWN_TIMEOUT_MS + 10_000))) {
+      throw new Stuck(`the ${this.#name} does not stop`)
+    }
+    const isClean = child.exitCode === 0
+    this.#note(isClean ? 'stopped cleanly' : 'killed')
+    return isClean
+  }
+
+  pause(): void {
+    this.#note('pauses')
+    this.#child?.kill('SIGSTOP')
+  }
+
+  resume(): void {
+    this.#child?.kill('SIGCONT')
+  }
+
+  /** Whether nothing is in flight, waits or settles. */
+  async isIdle(): Promise<boolean> {
+    const gauges = ['fencing_in_flight', 'fencing_waiting', 'fencing_settling_scopes']
+    const values = await Promise.all(gauges.map((name) => readMetric(this.#place.adminPort, name)))
+    return values.every((value) => value === 0)
+  }
+
+  #note(does: Extract<Happened, { kind: 'sidecar' }>['does']): void {
+    const { which } = this.#place
+    this.#append({ kind: 'sidecar', ...(which !== undefined && { which }), does })
+  }
+
+  #onExit(code: number | null): void {
+    if (this.#isToEnd) return
+    const why = `the ${this.#name} ended by itself, with exit code ${code}`
+    this.#append({ kind: 'stuck', why })
+  }
+
+  async #lives(): Promise<boolean> {
+    try {
+      return (await request(this.#place.adminPort, { path: '/healthz' })).status === 200
+    } catch {
+      return false
+    }
+  }
+
+  async #readMarks(): Promise<void> {
+    const at = now()
+    const read = await request(this.#place.adminPort, { path: '/scopes?limit=1000' })
+    if (read.status !== 200) return
+    const { scopes, trouble } = JSON.parse(read.body) as ScopeList
+    // Without the store, it only knows what is in memory.
+    if (trouble !== undefined) return
+    const marks = Object.fromEntries(scopes.map(({ scope, mark }) => [scope, mark]))
+    this.#append({ kind: 'marks', since: at, marks })
+  }
+}
+
+/** A start takes long on a busy machine, and longer with a slow disk. */
+const START_WITHIN_MS = 60_000
+
+function writeConfig(place: Place, name: string): string {
+  const { folder, diskWord, port, adminPort, backendPort, grantor, store } = place
+  const data = path.join(folder, diskWord, name)
+  mkdirSync(data, { recursive: true })
+  const { settleMs, responseTimeoutMs, takeoverTimeoutMs, clientTimeoutMs } = place.timeouts
+  const settings: FileSettings = {
+    listen: `127.0.0.1:${port}`,
+    admin: `127.0.0.1:${adminPort}`,
+    clientTimeout: `${clientTimeoutMs}ms`,
+    shutdownTimeout: `${SHUTDOWN_TIMEOUT_MS}ms`,
+    upstream: {
+      url: `http://127.0.0.1:${backendPort}`,
+      responseTimeout: `${responseTimeoutMs}ms`,
+      // So few that writes also wait for a connection.
+      maxConnections: 6,
+    },
+    store: store ?? { path: path.join(data, 'fence.db') },
+    data,
+    fence: { takeoverTimeout: `${takeoverTimeoutMs}ms`, settle: `${settleMs}ms` },
+    routes: [{ path: '/jobs/{job}/**' }],
+    ...(grantor === 'sidecar' && { leases: {} }),
+  }
+  const file = path.join(folder, `${name}.json`)
+  writeFileSync(file, JSON.stringify(settings))
+  return file
+}

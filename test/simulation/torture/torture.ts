@@ -1,0 +1,167 @@
+/**
+ * `npm run torture`: runs a backend, workers and the real sidecar as separate processes, causes every
+ * kind of fault, and checks the history. Exit codes: 0 no violation, 1 a violation, 2 a mistake in the
+ * options, 3 the run itself failed and proves nothing.
+ */
+import { parseArgs } from 'node:util'
+import { noFaultyDisk } from '../../support/faults/disk.ts'
+import { progress, report } from './report.ts'
+import { run, type Options } from './run.ts'
+import {
+  FAULTS,
+  fits,
+  GRANTORS,
+  STORES,
+  type FaultName,
+  type Grantor,
+  type StoreName,
+} from './settings.ts'
+
+const USAGE = `Usage: npm run torture -- [options]
+
+  --seconds N     how long faults are inflicted (default: 60)
+  --seed N        what chance is made of (default: another one each time)
+  --workers N     who take leases and write (default: 5)
+  --scopes N      what they write to (default: 4)
+  --faults LIST   all, none, or some, with commas between (default: all):
+                  ${inLines(FAULTS)}
+  --leases WHO    who grants leases: outside, or the sidecar itself (default: outside)
+  --store WHICH   what keeps the marks: sqlite, postgres or etcd (default: sqlite)
+  --replicas N    how many sidecars share the store (default: 1 with sqlite, else 3)
+  --help          tells this
+`
+
+const MOST = { seconds: 1_000_000, seed: 2 ** 32 - 1, workers: 100, scopes: 1_000, replicas: 20 }
+
+function inLines([...names]: readonly string[]): string {
+  const lines: string[] = []
+  while (names.length > 0) lines.push(names.splice(0, 5).join(', '))
+  return lines.join(`,\n${' '.repeat(18)}`)
+}
+
+/** Returns undefined if help was asked for. @throws Error if an option is wrong; its message says which. */
+function readOptions(args: readonly string[]): Options | undefined {
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      seconds: { type: 'string', default: '60' },
+      seed: { type: 'string', default: String(Date.now() % 1_000_000) },
+      workers: { type: 'string', default: '5' },
+      scopes: { type: 'string', default: '4' },
+      faults: { type: 'string', default: 'all' },
+      leases: { type: 'string', default: 'outside' },
+      store: { type: 'string', default: 'sqlite' },
+      replicas: { type: 'string' },
+      help: { type: 'boolean', default: false },
+    },
+  })
+  if (values.help) return undefined
+  const store = choose('store', STORES, values.store)
+  const leases = choose('leases', GRANTORS, values.leases)
+  const number = (name: keyof typeof MOST, least: number) => {
+    const value = values[name] ?? (store === 'sqlite' ? '1' : '3')
+    const isGood = /^[0-9]{1,10}$/.test(value) && Number(value) >= least
+    if (isGood && Number(value) <= MOST[name]) return Number(value)
+    throw new Error(
+      `--${name} must be a whole number from ${least} to ${MOST[name]}, not "${value}"`,
+    )
+  }
+  const replicas = number('replicas', 1)
+  if (replicas > 1 && store === 'sqlite') {
+    throw new Error('--replicas: several need --store postgres or --store etcd')
+  }
+  return {
+    seconds: number('seconds', 1),
+    seed: number('seed', 0),
+    workers: number('workers', 1),
+    scopes: number('scopes', 1),
+    faults: readFaults(values.faults, store, leases),
+    leases,
+    store,
+    replicas,
+    checkEverySeconds: 10,
+  }
+}
+
+function readFaults(list: string, store: StoreName, leases: Grantor): FaultName[] {
+  if (list === 'all')
+    return FAULTS.filter((name) => fits(name, store, leases) && whyNot(name) === false)
+  if (list === 'none') return []
+  return list.split(',').map((name) => {
+    const fault = FAULTS.find((known) => known === name)
+    if (fault === undefined) {
+      throw new Error(`--faults: there is no fault "${name}"; there are ${FAULTS.join(', ')}`)
+    }
+    if (!fits(fault, store, leases)) {
+      throw new Error(`--faults: ${fault} does not go with --store ${store} --leases ${leases}`)
+    }
+    const why = whyNot(fault)
+    if (why !== false) throw new Error(`--faults: ${fault} cannot be had here: ${why}`)
+    return fault
+  })
+}
+
+function choose<T extends string>(option: string, choices: readonly T[], name: string): T {
+  const choice = choices.find((known) => known === name)
+  if (choice !== undefined) return choice
+  throw new Error(`--${option} must be ${choices.join(' or ')}, not "${name}"`)
+}
+
+function whyNot(name: FaultName): string | false {
+  return name.endsWith('-disk') && noFaultyDisk
+}
+
+function say(text: string): void {
+  process.stderr.write(`${text}\n`)
+}
+
+async function torture(args: readonly string[]): Promise<number> {
+  let options: Options | undefined
+  try {
+    options = readOptions(args)
+  } catch (error) {
+    say(`torture: ${messageOf(error)}\n\n${USAGE}`)
+    return 2
+  }
+  if (options === undefined) {
+    process.stdout.write(USAGE)
+    return 0
+  }
+  const { seconds, seed, faults, leases, store, replicas } = options
+  const by = leases === 'sidecar' ? '; leases by the sidecar' : ''
+  const over = store === 'sqlite' ? '' : `; ${replicas} × sidecar over ${store}`
+  say(`Torture for ${seconds} s, seed ${seed}${over}${by}; faults: ${faults.join(', ') || 'none'}`)
+  if (store === 'sqlite' && noFaultyDisk !== false)
+    say(`Without faults of the disk: ${noFaultyDisk}`)
+  const start = performance.now()
+  try {
+    const outcome = await run(options, (happenings) =>
+      say(progress(happenings, (performance.now() - start) / 1_000)),
+    )
+    process.stdout.write(report(options, outcome))
+    return outcome.violation === undefined ? 0 : 1
+  } catch (error) {
+    say(`torture: the run could not be carried through, and says nothing: ${messageOf(error)}`)
+    return 3
+  }
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}
+
+/** Resolves with the exit code that shells use for the signal. All child processes end with this one. */
+function interrupted(): Promise<number> {
+  return new Promise((resolve) => {
+    const on = (signal: 'SIGHUP' | 'SIGINT' | 'SIGTERM', code: number) =>
+      process.once(signal, () => {
+        say('torture: interrupted')
+        resolve(code)
+      })
+    on('SIGHUP', 129)
+    on('SIGINT', 130)
+    on('SIGTERM', 143)
+  })
+}
+
+process.exit(await Promise.race([torture(process.argv.slice(2)), interrupted()]))

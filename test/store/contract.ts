@@ -1,0 +1,838 @@
+import assert from 'node:assert/strict'
+import { randomBytes, randomUUID } from 'node:crypto'
+import { describe, test, type TestContext } from 'node:test'
+import fc from 'fast-check'
+import {
+  StoreError,
+  type Commit,
+  type Engine,
+  type LeaseRow,
+  type MarkRow,
+  type Raised,
+  type SharedEngine,
+} from '../../src/store/store.ts'
+import { formatToken, joinToken, MAX_PART } from '../../src/base/token.ts'
+import { until } from '../support/harness.ts'
+import { agreesWithMemory } from './comparison.ts'
+import { holdsInRaces } from './race.ts'
+import { allLeases, compareBytes, LIMITS, raise, terms, Replica, token } from './session.ts'
+
+// For the tests that an engine has for itself.
+export { raise, Replica, terms, token }
+
+/** Connects a replica to a record. The suite closes what it gets. */
+export type Connect = () => Engine | Promise<Engine>
+
+export interface Traits {
+  /**
+   * One replica has the record to itself. It is always the master, and nobody buries or halts it. The
+   * suite closes its engine before it connects the next one.
+   */
+  readonly embedded?: boolean
+  /** `count` is an estimate. */
+  readonly estimates?: boolean
+}
+
+/**
+ * The tests that every engine has to pass. `open` makes a record for one test. Give each its own
+ * schema, prefix or file. Tests can share one, except the last: it halts the record, and then all marks are high.
+ */
+export function engineContract(
+  engine: string,
+  open: () => Connect | Promise<Connect>,
+  { embedded = false, estimates = false }: Traits = {},
+): void {
+  /** Opens a record. `scope` is a name that no other test has, and may begin other names. */
+  async function begin(t: TestContext) {
+    const connect = await open()
+    const sessions: Replica[] = []
+    t.after(async () => {
+      await Promise.allSettled(sessions.map((session) => session.end()))
+      for (const { engine } of sessions) await engine.close()
+    })
+    const join = async () => {
+      const engine = await connect()
+      for (let tries = 1; ; tries++) {
+        const session = new Replica(engine)
+        sessions.push(session)
+        try {
+          await session.commit({ opens: 'about' })
+          return session
+        } catch (error) {
+          // The first commit may have to wait for a connection, or for tables.
+          if (!(error instanceof StoreError) || tries === 5) throw error
+        }
+      }
+    }
+    return { scope: `${randomUUID()}/jobs/1`, join }
+  }
+
+  /** Begins with a session that is the master. */
+  async function lead(t: TestContext) {
+    const { scope, join } = await begin(t)
+    const a = await join()
+    assert.equal((await a.commit({ leads: { over: undefined } })).master, a.session)
+    return { scope, join, a }
+  }
+
+  describe(`an engine: ${engine}`, () => {
+    test('a scope without a mark takes any token, 0 too, and has it as its mark', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      assert.equal(await a.engine.read(scope), undefined)
+      const before = Date.now()
+      assert.deepEqual(await a.raise(scope, token('0')), raised('0', undefined))
+      const row = await a.engine.read(scope)
+      assert.deepEqual(row, {
+        scope,
+        mark: token('0'),
+        raisedAt: row?.raisedAt,
+        raisedBy: undefined,
+      })
+      assert.ok(row.raisedAt >= before - 1 && row.raisedAt <= Date.now() + 1, 'raised just now')
+    })
+
+    test('a higher token raises the mark and learns the earlier one; a lower or equal one changes nothing', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      await a.raise(scope, token('41'))
+      assert.deepEqual(await a.raise(scope, token('42')), raised('42', '41'))
+      const row = await a.engine.read(scope)
+      for (const low of ['42', '41', '0']) {
+        assert.deepEqual(await a.raise(scope, token(low)), raised('42', '42'))
+      }
+      assert.deepEqual(await a.engine.read(scope), row)
+    })
+
+    test('a raise that only joins leaves a lower mark, or none, as it is', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const joins = { rises: false }
+      assert.deepEqual(await a.raise(scope, token('5'), joins), raised(undefined, undefined))
+      assert.equal(await a.engine.read(scope), undefined)
+      await a.raise(scope, token('5'))
+      assert.deepEqual(await a.raise(scope, token('6'), joins), raised('5', '5'))
+      assert.deepEqual(await a.raise(scope, token('5'), joins), raised('5', '5'))
+      assert.deepEqual(await a.raise(scope, token('4'), joins), raised('5', '5'))
+      assert.equal((await a.engine.read(scope))?.mark, token('5'))
+    })
+
+    test('a mark says who has raised it: not who joined it, and nobody if the last raise did not say it', async (t) => {
+      const { scope, a } = await lead(t)
+      const other = `${scope}/2`
+      const raisers = async () => {
+        const read = [await a.engine.read(scope), await a.engine.read(other)]
+        assert.deepEqual(await a.engine.list(scope, undefined, 9), read)
+        return read.map((row) => row?.raisedBy)
+      }
+      const by = JSON.stringify({ holder: "\u{1f512}%'\0\x01 ".padEnd(900, '.') })
+      await a.commit({ raises: [raise(scope, token('5')), raise(other, token('5'), { by })] })
+      assert.deepEqual(await raisers(), [undefined, by])
+      await a.raise(scope, token('5'), { by: 'joined' })
+      await a.raise(scope, token('6'), { by: 'only joined', rises: false })
+      await a.raise(other, token('4'), { by: 'stale' })
+      assert.deepEqual(await raisers(), [undefined, by])
+      await a.raise(scope, token('6'), { by: 'raised', spentBy: 'x' })
+      await a.raise(other, token('6'), { by: 'raised, too' })
+      assert.deepEqual(await raisers(), ['raised', 'raised, too'])
+      await a.raise(scope, terms('one'), { by: 'granted' })
+      await a.raise(scope, terms('one'), { by: 'granted again' })
+      await a.raise(other, token('7'))
+      assert.deepEqual(await raisers(), ['granted', undefined])
+    })
+
+    test('tokens are ordered exactly, by generation first, up to the largest of both', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      for (const [i, text] of ASCENDING.entries()) {
+        const earlier = ASCENDING[i - 1]
+        assert.deepEqual(await a.raise(scope, token(text)), raised(text, earlier))
+        assert.equal((await a.engine.read(scope))?.mark, token(text))
+        assert.deepEqual((await a.engine.list(scope, undefined, 9)).map(markOf), [text])
+        if (earlier === undefined) continue
+        assert.deepEqual(await a.raise(scope, token(earlier)), raised(text, text))
+      }
+    })
+
+    test('one commit takes as many raises as the engine says, and answers in their order', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const scopes = Array.from({ length: a.engine.maxRaises }, (_, i) => `${scope}/${(i * 7919) % 10007}`) // prettier-ignore
+      const raises = (rise: number) =>
+        scopes.map((name, i) => raise(name, joinToken(0n, BigInt(i + rise))))
+      const first = await a.commit({ raises: raises(0) })
+      assert.deepEqual(first.raised, scopes.map((_, i) => raised(`${i}`, undefined))) // prettier-ignore
+      const second = await a.commit({ raises: raises(1).reverse() })
+      assert.deepEqual(second.raised, scopes.map((_, i) => raised(`${i + 1}`, `${i}`)).reverse()) // prettier-ignore
+      await a.commit({ leaves: scopes })
+      assert.equal((await a.engine.list(`${scope}/`, undefined, 1000)).length, scopes.length)
+    })
+
+    test('what a session has left behind stays until the next one buries it', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
+      if (embedded) await a.engine.close()
+      const b = await join()
+      const found = await b.commit({
+        raises: [raise(scope, token('5')), raise(`${scope}/2`, token('6'))],
+      })
+      assert.deepEqual(found.raised, [raised('5', '5'), raised('6', '5', { older: true })])
+      assert.equal(found.sessions.length, 1)
+      assert.deepEqual((await b.commit({ buries: found.sessions })).sessions, [])
+      assert.deepEqual(await b.raise(`${scope}/2`, token('6')), raised('6', '6'))
+    })
+
+    test('a lease gets the smallest token above the mark, into the next generation if need be', async (t) => {
+      const { scope, a } = await lead(t)
+      assert.deepEqual(await a.raise(scope, terms('first')), raised('1', undefined))
+      assert.deepEqual(await a.raise(scope, terms('second')), raised('2', '1'))
+      const issued = async (from: string) => {
+        await a.raise(scope + from, token(from))
+        return markOf(await a.raise(scope + from, terms(from)))
+      }
+      assert.equal(await issued('0'), '1')
+      assert.equal(await issued('1000'), '1001')
+      assert.equal(await issued('9007199254740992'), '9007199254740993')
+      assert.equal(await issued('9223372036854775807'), '1.0')
+      assert.equal(await issued('7.41'), '7.42')
+    })
+
+    test('no lease is issued in a scope that has used up its tokens; what shares the commit is done', async (t) => {
+      const { scope, a } = await lead(t)
+      await a.raise(scope, LAST)
+      const { raised: answers } = await a.commit({
+        raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))],
+      })
+      assert.deepEqual(answers, [raised(undefined, undefined), raised('1', undefined)])
+      assert.equal((await a.engine.read(scope))?.mark, LAST)
+      assert.deepEqual(await leasesOf(a, scope), [['two', '1']])
+    })
+
+    test('a lease that is asked for again by its id has the same token, until the mark is another', async (t) => {
+      const { scope, a } = await lead(t)
+      await a.raise(scope, terms('one'))
+      assert.deepEqual(await a.raise(scope, terms('one')), raised('1', '1'))
+      assert.deepEqual(await a.raise(scope, terms('two')), raised('2', '1'))
+      assert.deepEqual(await a.raise(scope, terms('one')), raised('3', '2'))
+      await a.raise(scope, token('7'))
+      assert.deepEqual(await a.raise(scope, terms('one')), raised('8', '7'))
+      await a.commit({ forgets: [{ scope, token: token('8') }] })
+      assert.deepEqual(await a.raise(scope, terms('one')), raised('9', '8'))
+    })
+
+    test('a lease is kept with its terms, and a higher mark ends it', async (t) => {
+      const { scope, a } = await lead(t)
+      const before = Date.now()
+      await a.commit({ raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))] })
+      const [row, ...others] = (await allLeases(a.engine)).filter((lease) => lease.scope === scope)
+      assert.deepEqual(others, [])
+      assert.ok(row !== undefined)
+      const { grantedAt, renewedAt } = row
+      const times = { grantedAt, renewedAt }
+      assert.deepEqual(row, { ...terms('one'), scope, token: token('1'), ...times, sealed: true })
+      assert.ok(grantedAt >= before - 1 && grantedAt <= Date.now() + 1, 'granted just now')
+      assert.equal(renewedAt, grantedAt)
+      assert.deepEqual(await leasesOf(a, scope), [['one', '1'], ['two', '1']]) // prettier-ignore
+      await a.raise(scope, token('1'))
+      await a.raise(`${scope}/2`, token('2'))
+      assert.deepEqual(await leasesOf(a, scope), [['one', '1']])
+    })
+
+    test('the lease of one scope is found by its name, until it is forgotten or a higher mark ends it', async (t) => {
+      const { scope, a } = await lead(t)
+      assert.equal(await a.engine.lease(scope), undefined)
+      await a.commit({ raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))] })
+      const rows = await allLeases(a.engine)
+      for (const name of [scope, `${scope}/2`]) {
+        const lease = await a.engine.lease(name)
+        assert.equal(lease?.scope, name)
+        assert.deepEqual([lease], rows.filter((row) => row.scope === name)) // prettier-ignore
+      }
+      await a.raise(scope, token('2'))
+      await a.commit({ forgets: [{ scope: `${scope}/2`, token: token('1') }] })
+      assert.equal(await a.engine.lease(scope), undefined)
+      assert.equal(await a.engine.lease(`${scope}/2`), undefined)
+    })
+
+    test('a new lease has a sealed token, and one that is written as it is stays without a seal', async (t) => {
+      const { scope, a } = await lead(t)
+      const isSealed = async () => (await a.engine.lease(scope))?.sealed
+      await a.raise(scope, terms('one'))
+      assert.equal(await isSealed(), true)
+      const lease = await a.engine.lease(scope)
+      assert.ok(lease !== undefined)
+      await a.commit({ keeps: [{ ...lease, sealed: false }] })
+      assert.equal(await isSealed(), false)
+      assert.deepEqual((await allLeases(a.engine)).find((row) => row.scope === scope), { ...lease, sealed: false }) // prettier-ignore
+      await a.raise(scope, terms('one'))
+      assert.equal(await isSealed(), true, 'issued again')
+    })
+
+    test('the first key that is offered seals tokens for everybody, from then on', async (t) => {
+      const { join } = await begin(t)
+      const a = await join()
+      const sessions = embedded ? [a, a, a] : [a, await join(), await join()]
+      const offers = await Promise.all(
+        sessions.map(({ engine }) => engine.sealingKey(randomBytes(32))),
+      )
+      const [key] = offers
+      assert.ok(Buffer.isBuffer(key) && key.length === 32)
+      for (const each of offers) assert.deepEqual(each, key)
+      if (embedded) await a.engine.close()
+      const b = await join()
+      assert.deepEqual(await b.engine.sealingKey(randomBytes(32)), key)
+    })
+
+    test('whoever opens a session sees what an earlier one told last', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      await a.raise(scope, token('5'))
+      await a.commit({ tells: 'first' })
+      await a.commit({ tells: "second '\u{1f512}", leaves: [`${scope}/2`] })
+      await a.commit()
+      if (embedded) await a.engine.close()
+      const b = await join()
+      const abouts = (await b.commit()).sessions.map(({ about }) => about)
+      assert.deepEqual(abouts, ["second '\u{1f512}"])
+    })
+
+    test('a lease is forgotten by its token only; its mark stays', async (t) => {
+      const { scope, a } = await lead(t)
+      await a.raise(scope, terms('one'))
+      await a.raise(scope, terms('two'))
+      const forget = (text: string) => a.commit({ forgets: [{ scope, token: token(text) }] })
+      await forget('1')
+      await forget('3')
+      await a.commit({ forgets: [{ scope: `${scope}/2`, token: token('2') }] })
+      assert.deepEqual(await leasesOf(a, scope), [['two', '2']])
+      await forget('2')
+      await forget('2')
+      assert.deepEqual(await leasesOf(a, scope), [])
+      assert.equal((await a.engine.read(scope))?.mark, token('2'))
+    })
+
+    test('a lease is written as it is, if its token is the mark', async (t) => {
+      const { scope, a } = await lead(t)
+      const lease = (text: string, renewedAt: number): LeaseRow =>
+        ({ ...terms('one'), scope, token: token(text), grantedAt: 1_000, renewedAt, sealed: true }) // prettier-ignore
+      await a.commit({ keeps: [lease('1', 2_000)] })
+      assert.equal(await a.engine.read(scope), undefined, 'it makes no mark')
+      await a.commit({ raises: [raise(scope, token('5'))], keeps: [lease('5', 2_000)] })
+      const kept = async () => (await allLeases(a.engine)).filter((row) => row.scope === scope)
+      assert.deepEqual(await kept(), [lease('5', 2_000)])
+      await a.commit({ keeps: [lease('4', 3_000), lease('6', 3_000)] })
+      assert.deepEqual(await kept(), [lease('5', 2_000)])
+      await a.commit({ keeps: [lease('5', 3_000), lease('5', 4_000)] })
+      assert.deepEqual(await kept(), [lease('5', 4_000)], 'the last one counts')
+      await a.commit({ keeps: [lease('5', 5_000)], forgets: [{ scope, token: token('5') }] })
+      assert.deepEqual(await kept(), [], 'renewed, and then released')
+    })
+
+    test('a token is spent once: asked again by the same name it is not, by another it is', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const spent = async (text: string, spentBy?: string) =>
+        (await a.raise(scope, token(text), { spentBy })).spent
+      assert.equal(await spent('1'), false)
+      assert.equal(await spent('1', 'x'), false, 'the raise that spends it')
+      assert.equal(await spent('1', 'x'), false)
+      assert.equal(await spent('1', 'y'), true)
+      assert.equal(await spent('1'), true)
+      assert.equal(await spent('0', 'y'), false, 'a stale token')
+      assert.equal(await spent('1', 'x'), false, 'the first name stays')
+      assert.equal(await spent('2', 'y'), false, 'a new mark')
+      assert.equal(await spent('2', 'x'), true)
+      assert.equal(await spent('3'), false)
+      assert.equal(await spent('3', 'x'), false, 'a raise without a name spends nothing')
+    })
+
+    test('a token is given back by the name that has spent it', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const spend = async (spentBy: string, returns: Commit['returns'] = []) =>
+        (await a.commit({ raises: [raise(scope, token('1'), { spentBy })], returns })).raised[0]?.spent // prettier-ignore
+      assert.equal(await spend('x'), false)
+      await a.commit({ returns: [{ scope, by: 'y' }, { scope: `${scope}/2`, by: 'x' }] }) // prettier-ignore
+      assert.equal(await spend('y'), true)
+      assert.equal(await spend('y', [{ scope, by: 'x' }]), false, 'and spent again at once')
+      assert.equal(await spend('x'), true)
+    })
+
+    test('marks and leases keep any text as it is', async (t) => {
+      const { scope, a } = await lead(t)
+      const text = fc.string({ unit: fc.oneof(fc.constantFrom(...ODD_CHARACTERS), fc.string({ unit: 'grapheme', minLength: 1, maxLength: 1 })), maxLength: 20 }) // prettier-ignore
+      let run = 0
+      await fc.assert(
+        fc.asyncProperty(text, text, text, fc.nat(), async (name, id, holder, ttlMs) => {
+          const odd = `${scope}${run++}/${name}`
+          const lease = { id, holder, ttlMs }
+          const other = `${odd}/`
+          const { raised: answers } = await a.commit({
+            raises: [raise(odd, lease), raise(other, token('1'), { spentBy: id })],
+          })
+          assert.deepEqual(answers, [raised('1', undefined), raised('1', undefined)])
+          assert.deepEqual(await a.raise(other, token('1'), { spentBy: id }), raised('1', '1'))
+          assert.equal((await a.engine.read(odd))?.scope, odd)
+          const [row] = await a.engine.leases(odd.slice(0, -name.length - 1), 1)
+          const { grantedAt, renewedAt } = row ?? {}
+          const times = { grantedAt, renewedAt }
+          assert.deepEqual(row, { ...lease, scope: odd, token: token('1'), ...times, sealed: true })
+          assert.deepEqual(await a.engine.lease(odd), row)
+          await a.commit({ leaves: [odd, other], forgets: [{ scope: odd, token: token('1') }] })
+          assert.deepEqual(await leasesOf(a, odd), [])
+        }),
+        { ...LIMITS, numRuns: 50 },
+      )
+    })
+
+    test('long scopes, and texts that have no form in UTF-8, fail no commit', async (t) => {
+      const { scope, a } = await lead(t)
+      const long = `${scope}/${'\u{1f512}%/'.repeat(250)}`
+      const half = { id: 'id', holder: 'half \ud83d', ttlMs: 1 }
+      const { raised: answers } = await a.commit({
+        raises: [raise(long, token('1')), raise(`${long}x`, token('2')), raise(`${scope}\ud83d`, half)], // prettier-ignore
+      })
+      assert.deepEqual(answers, [raised('1', undefined), raised('2', undefined), raised('1', undefined)]) // prettier-ignore
+      assert.deepEqual((await a.engine.list(long, undefined, 9)).map(markOf), ['1', '2'])
+    })
+
+    test('the list agrees with sorting and filtering, for any prefix, start and limit', async (t) => {
+      const { scope: base, join } = await begin(t)
+      const a = await join()
+      const text = fc.string({ unit: fc.constantFrom(...ODD_CHARACTERS), maxLength: 3 })
+      let run = 0
+      await fc.assert(
+        fc.asyncProperty(
+          fc.uniqueArray(text, { maxLength: 12 }),
+          text,
+          fc.option(text, { nil: undefined }),
+          fc.integer({ min: 0, max: 15 }),
+          async (scopes, prefix, after, limit) => {
+            const root = `${base}${run++}/`
+            await a.commit({ raises: scopes.map((scope) => raise(root + scope, token('1'))) })
+            const start = after === undefined ? undefined : root + after
+            const expected = scopes
+              .map((scope) => root + scope)
+              .filter((scope) => scope.startsWith(root + prefix))
+              .filter((scope) => start === undefined || compareBytes(scope, start) > 0)
+              .sort(compareBytes)
+              .slice(0, limit)
+            const listed = await a.engine.list(root + prefix, start, limit)
+            assert.deepEqual(listed.map(scopeOf), expected)
+          },
+        ),
+        LIMITS,
+      )
+    })
+
+    test('leases come in pages, in the order of their scopes', async (t) => {
+      const { scope, a } = await lead(t)
+      const names = ['c', 'a', '\u{1f512}', 'b', '\uffff'].map((end) => `${scope}/${end}`)
+      await a.commit({ raises: names.map((name) => raise(name, terms(name))) })
+      const pages: string[][] = []
+      for (let after: string | undefined = scope; ;) {
+        const rows: LeaseRow[] = await a.engine.leases(after, 2)
+        const page = rows.map(scopeOf).filter((name) => name.startsWith(scope))
+        pages.push(page.map((name) => name.slice(scope.length + 1)))
+        if (page.length < 2) break
+        after = page.at(-1)
+      }
+      assert.deepEqual(pages, [['a', 'b'], ['c', '\uffff'], ['\u{1f512}']])
+    })
+
+    test('it knows how many scopes have a mark', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const before = await a.engine.count()
+      await a.commit({ raises: ['a', 'b', 'c'].map((end) => raise(scope + end, token('1'))) })
+      await a.commit({ raises: [raise(`${scope}a`, token('2')), raise(`${scope}d`, token('1'), { rises: false })] }) // prettier-ignore
+      const after = await a.engine.count()
+      if (estimates) assert.ok(Number.isInteger(after) && after >= 0, `${after}`)
+      else assert.equal(after - before, 3)
+    })
+
+    test('a closed engine rejects, and can be closed again', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      await a.engine.close()
+      await a.engine.close()
+      const refused = [
+        a.engine.commit(a.draft({ raises: [raise(scope, token('1'))] })),
+        a.engine.read(scope),
+        a.engine.list('', undefined, 1),
+        a.engine.leases(undefined, 1),
+        a.engine.lease(scope),
+        a.engine.sealingKey(randomBytes(32)),
+        a.engine.count(),
+        ...(embedded ? [] : [shared(a.engine).halt('for a test'), shared(a.engine).resume(1n)]),
+      ]
+      for (const call of refused) await assert.rejects(call, StoreError)
+    })
+
+    test('any sequence of commits agrees with the plainest engine', async (t) => {
+      const { join } = await begin(t)
+      const connected = [await join(), ...(embedded ? [] : [await join(), await join()])]
+      // Only their engines are needed. The sessions would be in the way.
+      const engines = connected.map((session) => session.engine)
+      if (!embedded) for (const session of connected) await session.end()
+      await agreesWithMemory(engines, embedded ? connected[0] : undefined)
+    })
+
+    if (!embedded) sharedContract()
+  })
+
+  /** What only several sessions can show. */
+  function sharedContract(): void {
+    test('a commit that comes after one with the same or a higher number does nothing, and rejects', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const late = a.draft({ raises: [raise(scope, token('9'))] })
+      const next = a.draft({ raises: [raise(scope, token('5'))] })
+      await a.engine.commit(next)
+      await assert.rejects(a.engine.commit(late), StoreError)
+      await assert.rejects(
+        a.engine.commit({ ...late, number: next.number, leaves: [scope] }),
+        StoreError,
+      )
+      assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5'))
+    })
+
+    test('a session that the engine does not know is lost', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const stranger = new Replica(a.engine)
+      const raises = [raise(scope, token('5'))]
+      assert.deepEqual(await stranger.ask({ raises }), { refused: 'lost' })
+      assert.equal(await a.engine.read(scope), undefined)
+    })
+
+    test('an engine that has forgotten commits which it answered refuses the session as lost', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      const { number } = await a.commit().then(() => a)
+      const raises = [raise(scope, token('5'))]
+      const ahead = { ...a.draft({ raises }), answered: number + 1n, number: number + 2n }
+      assert.deepEqual(await a.engine.commit(ahead), { refused: 'lost' })
+      assert.equal(await a.engine.read(scope), undefined)
+      assert.deepEqual(await a.raise(scope, token('5')), raised('5', undefined), 'nothing was done')
+    })
+
+    test('a session that has buried itself is refused as buried', async (t) => {
+      const { scope, join } = await begin(t)
+      const a = await join()
+      await a.raise(scope, token('5'))
+      assert.equal((await a.end()).refused, undefined)
+      const raises = [raise(scope, token('6'))]
+      assert.deepEqual(await a.ask({ raises }), { refused: 'buried' })
+      assert.equal((await a.engine.read(scope))?.mark, token('5'))
+    })
+
+    test('sessions learn of one another: what each tells, and the number of its last commit', async (t) => {
+      const { join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      const told = ({ session, number }: Replica) => ({ session, number, about: 'about' })
+      assert.deepEqual((await a.commit()).sessions, [told(b)])
+      await a.commit()
+      assert.deepEqual((await b.commit()).sessions, [told(a)])
+      await a.end()
+      assert.deepEqual((await b.commit()).sessions, [])
+    })
+
+    test('what a session tells anew is seen by every later commit, with all else that it commits', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      const abouts = async () => (await b.commit()).sessions.map(({ about }) => about)
+      assert.deepEqual(await abouts(), ['about'])
+      await a.commit({ tells: 'news', raises: [raise(scope, token('5'))] })
+      assert.deepEqual(await abouts(), ['news'])
+      assert.equal((await b.engine.read(scope))?.mark, token('5'))
+      await a.commit()
+      assert.deepEqual(await abouts(), ['news'])
+      const late = a.draft({ tells: 'too late' })
+      await a.commit()
+      await assert.rejects(a.engine.commit(late), StoreError)
+      assert.deepEqual(await abouts(), ['news'])
+      await a.commit({ tells: '' })
+      assert.deepEqual(await abouts(), [''])
+    })
+
+    test('a raise learns of older tokens elsewhere, and of none that are as new', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b, c] = [await join(), await join(), await join()]
+      await a.raise(scope, token('5'))
+      assert.deepEqual(await b.raise(scope, token('5')), raised('5', '5'), 'joined')
+      assert.deepEqual(await c.raise(scope, token('4')), raised('5', '5'), 'stale')
+      assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5', { older: true }))
+      assert.deepEqual(await c.raise(scope, token('6')), raised('6', '6', { older: true }))
+      await b.commit({ leaves: [scope] })
+      assert.deepEqual(await c.raise(scope, token('6')), raised('6', '6'))
+    })
+
+    test('whoever is stale, or only asked for a mark that there is not, is not present', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      await a.raise(scope, token('5'))
+      await b.raise(scope, token('4'))
+      await b.raise(scope, token('6'), { rises: false })
+      await b.raise(`${scope}/2`, token('6'), { rises: false })
+      assert.deepEqual(await a.raise(scope, token('7')), raised('7', '5'))
+      assert.deepEqual(await a.raise(`${scope}/2`, token('7')), raised('7', undefined))
+    })
+
+    test('a session that raises with older writes under way is present with these', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      await a.raise(scope, token('5'))
+      await a.raise(scope, token('7'), { oldest: token('5') })
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7', { older: true }))
+      await a.raise(scope, token('7'), { oldest: token('6') })
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7', { older: true }))
+      await a.raise(scope, token('7'))
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7'))
+    })
+
+    test('a stale raise leaves the presence of its session as it was', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      await a.raise(scope, token('5'))
+      await b.raise(scope, token('7'))
+      assert.deepEqual(await a.raise(scope, token('6')), raised('7', '7'))
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7', { older: true }))
+    })
+
+    test('a session is wanted until it leaves, or has only newer writes', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      const wanted = async (session: Replica, changes: Partial<Commit> = {}) =>
+        (await session.commit(changes)).wanted.map(({ scope: name, mark }) => [name, formatToken(mark)]) // prettier-ignore
+      await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
+      await b.raise(scope, token('5'))
+      assert.deepEqual(await wanted(a), [], 'the same token')
+      await b.raise(scope, token('7'))
+      assert.deepEqual(await wanted(a), [[scope, '7']])
+      assert.deepEqual(await wanted(a), [[scope, '7']], 'again and again')
+      assert.deepEqual(await wanted(b), [])
+      await b.raise(scope, token('8'))
+      assert.deepEqual(await wanted(a), [[scope, '8']], 'the newest mark')
+
+      assert.deepEqual(await wanted(a, { raises: [raise(scope, token('8'), { oldest: token('5') })] }), [[scope, '8']]) // prettier-ignore
+      assert.deepEqual(await wanted(a, { raises: [raise(scope, token('8'))] }), [])
+      assert.deepEqual(await b.raise(scope, token('8')), raised('8', '8'))
+      await b.raise(scope, token('9'))
+      assert.deepEqual(await wanted(a), [[scope, '9']])
+      assert.deepEqual(await wanted(a, { leaves: [scope] }), [])
+      assert.deepEqual(await b.raise(scope, token('9')), raised('9', '9'))
+      assert.deepEqual(await wanted(a, { raises: [raise(scope, token('9'))] }), [], 'come back')
+    })
+
+    test('a session leaves a scope before it raises there in the same commit', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      const both = (text: string) => a.commit({ leaves: [scope], raises: [raise(scope, token(text))] }) // prettier-ignore
+      await a.raise(scope, token('5'))
+      await both('6')
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '6', { older: true }), 'there')
+      await both('6')
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7'), 'gone, and stale')
+    })
+
+    test('a session is buried by its number only, and with it go its presences', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b] = [await join(), await join()]
+      await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
+      const raises = [raise(scope, token('6'))]
+      const { session, number } = a
+      for (const wrong of [number - 1n, number + 1n]) {
+        const answer = await b.commit({ buries: [{ session, number: wrong }], raises })
+        assert.equal(answer.raised[0]?.older, true)
+        assert.equal(answer.sessions.length, 1)
+      }
+      await a.commit()
+      await b.commit({ buries: [{ session, number }] })
+      assert.equal((await a.commit()).wanted.length, 1, 'it has spoken again, and lives')
+
+      const answer = await b.commit({ buries: [a, a], raises })
+      assert.deepEqual([answer.raised, answer.sessions], [[raised('6', '6')], []])
+      assert.deepEqual(await b.raise(`${scope}/2`, token('6')), raised('6', '5'))
+      assert.deepEqual(await a.ask({ raises: [raise(scope, token('7'))] }), { refused: 'buried' })
+      assert.deepEqual(await a.ask({}), { refused: 'buried' }, 'from then on')
+      assert.deepEqual(await b.raise(scope, token('7')), raised('7', '6'))
+    })
+
+    test('bells ring for a session that is wanted, and for whoever waits for it', async (t) => {
+      const { scope, join } = await begin(t)
+      const [a, b, c] = [await join(), await join(), await join()]
+      const heard = { a: 0, b: 0 }
+      a.engine.listen(() => heard.a++)
+      b.engine.listen(() => heard.b++)
+      // Bells may be lost, above all before the engine listens. So the takeovers are repeated.
+      let mark = 0n
+      const takeOver = async (from: Replica, by: Replica) => {
+        await from.raise(scope, joinToken(0n, ++mark))
+        await by.raise(scope, joinToken(0n, ++mark))
+      }
+      await until(async () => {
+        await takeOver(b, a)
+        return heard.b > 0
+      }, 'a bell for b')
+      await until(async () => {
+        await takeOver(a, b)
+        return heard.a > 0
+      }, 'a bell for a')
+      const letGo = [
+        () => a.raise(scope, joinToken(0n, mark)),
+        () => a.commit({ leaves: [scope] }),
+        () => c.commit({ buries: [a] }),
+      ]
+      for (const end of letGo) {
+        await takeOver(a, b)
+        await a.commit()
+        const before = heard.b
+        await end()
+        await until(() => heard.b > before, `a bell after ${end.toString()}`)
+      }
+    })
+
+    test('only the master changes leases', async (t) => {
+      const { scope, join, a } = await lead(t)
+      const b = await join()
+      await a.raise(scope, terms('one'))
+      const [lease] = (await allLeases(a.engine)).filter((row) => row.scope === scope)
+      assert.ok(lease !== undefined)
+      const answer = await b.commit({
+        raises: [raise(scope, terms('two')), raise(`${scope}/2`, terms('three'))],
+        keeps: [{ ...lease, id: 'four' }],
+        forgets: [lease],
+      })
+      assert.deepEqual(answer.raised, [raised(undefined, undefined), raised(undefined, undefined)])
+      assert.equal(answer.master, a.session)
+      assert.deepEqual(await leasesOf(a, scope), [['one', '1']])
+      assert.equal(await a.engine.read(`${scope}/2`), undefined)
+      assert.deepEqual(await a.raise(scope, token('2')), raised('2', '1'), 'b is not present')
+    })
+
+    test('a session becomes the master where there is none, or over one that is silent or buried', async (t) => {
+      const { scope, join, a } = await lead(t)
+      const [b, c] = [await join(), await join()]
+      const leads = async (session: Replica, over?: { session: string; number: bigint }) =>
+        (await session.commit({ leads: { over } })).master
+      const { session, number } = a
+      assert.equal(await leads(b), session)
+      assert.equal(await leads(b, { session, number: number + 1n }), session)
+      assert.equal(await leads(b, { session: c.session, number: c.number }), session)
+      await a.commit()
+      assert.equal(await leads(b, { session, number }), session, 'it has spoken again')
+      assert.equal(await leads(b, a), b.session)
+      const answer = await a.commit({ raises: [raise(scope, terms('one'))] })
+      assert.equal(answer.master, b.session)
+      assert.deepEqual(answer.raised, [raised(undefined, undefined)], 'it leads no more')
+
+      assert.equal((await c.commit({ buries: [b] })).master, undefined)
+      const first = await c.commit({ leads: { over: b }, raises: [raise(scope, terms('two'))] })
+      assert.equal(first.master, c.session)
+      assert.deepEqual(first.raised, [raised('1', undefined)], 'from this commit on')
+      assert.equal((await a.commit({ buries: [c], leads: { over: undefined } })).master, a.session)
+    })
+
+    test('sessions that commit at the same time agree on one order', async (t) => {
+      const { join } = await begin(t)
+      const sessions = [await join(), await join(), await join(), await join()]
+      const engines = sessions.map((session) => session.engine)
+      for (const session of sessions) await session.end()
+      await holdsInRaces(engines)
+    })
+
+    // The last test, because marks stay high.
+    test('a halted record refuses every commit; when it resumes, older tokens are stale everywhere', async (t) => {
+      const { scope, join, a } = await lead(t)
+      const b = await join()
+      await a.raise(`${scope}/0`, token('5'), { by: 'before' })
+      const raisedBy = async () => (await a.engine.read(`${scope}/0`))?.raisedBy
+      const [risen, other, fresh] = [`${scope}/1`, `${scope}/2`, `${scope}/3`]
+      await a.commit({ raises: [raise(scope, terms('one')), raise(risen, token('9.5'))] })
+      const [lease] = (await allLeases(a.engine)).filter((row) => row.scope === scope)
+      assert.ok(lease !== undefined)
+      const engine = shared(a.engine)
+      await engine.halt('for a test')
+      for (const session of [a, b, new Replica(b.engine)]) {
+        const raises = [raise(other, token('1'))]
+        assert.deepEqual(await session.ask({ raises }), { refused: 'halted' })
+      }
+      assert.deepEqual(await new Replica(b.engine).ask({ opens: '' }), { refused: 'halted' })
+      assert.equal((await a.engine.read(scope))?.mark, token('1'), 'people can still look')
+      assert.equal(await a.engine.read(other), undefined)
+
+      await shared(b.engine).resume(7n)
+      assert.equal(await raisedBy(), undefined, 'nobody has raised it to this mark')
+      await a.raise(`${scope}/0`, token('7.0'), { by: 'joined' })
+      assert.equal(await raisedBy(), undefined)
+      await a.raise(`${scope}/0`, token('7.1'), { by: 'after' })
+      assert.equal(await raisedBy(), 'after')
+      assert.deepEqual(await a.raise(scope, token('2')), raised('7.0', '7.0'))
+      assert.deepEqual(await b.raise(other, token('6.9')), raised('7.0', '7.0'))
+      assert.deepEqual(await b.raise(other, token('7.1'), { rises: false }), raised('7.0', '7.0'))
+      assert.deepEqual(await b.raise(risen, token('9.6')), raised('9.6', '9.5', { older: true }))
+      assert.equal((await a.engine.read(scope))?.mark, token('7.0'))
+      assert.deepEqual((await a.engine.list(scope, undefined, 1)).map(markOf), ['7.0'])
+      await a.commit({ keeps: [lease] })
+      assert.deepEqual(await leasesOf(a, scope), [], 'its lease is over')
+      assert.deepEqual(await a.raise(scope, terms('one')), raised('7.1', '7.0'))
+      assert.deepEqual(await a.raise(fresh, terms('two')), raised('7.1', '7.0'))
+      assert.deepEqual(await a.raise(other, token('7.0'), { rises: false }), raised('7.0', '7.0'))
+
+      await engine.resume(5n)
+      assert.deepEqual(await b.raise(`${scope}/4`, token('6.9')), raised('7.0', '7.0'))
+    })
+  }
+}
+
+const LAST = joinToken(MAX_PART, MAX_PART)
+
+const ASCENDING = [
+  '0',
+  '9007199254740991',
+  '9007199254740992',
+  '9007199254740993',
+  '9223372036854775806',
+  '9223372036854775807',
+  '1.0',
+  '1.4100',
+  '2.1',
+  '9007199254740993.0',
+  '9223372036854775807.9223372036854775806',
+  '9223372036854775807.9223372036854775807',
+]
+
+/** Characters with a special meaning in SQL's LIKE and GLOB, in JSON, in UTF-16 or in C. */
+const ODD_CHARACTERS = ['a', 'b', '/', '%', '_', '*', '[', "'", '"', '\\', '\0', '\x7f', 'é', '\ud7ff', '\ue000', '\uffff', '\u{10000}', '\u{10ffff}'] // prettier-ignore
+
+/** What a raise is answered. */
+function raised(
+  mark: string | undefined,
+  from: string | undefined,
+  more: Partial<Raised> = {},
+): Raised {
+  const read = (text: string | undefined) => (text === undefined ? undefined : token(text))
+  return { mark: read(mark), from: read(from), older: false, spent: false, ...more }
+}
+
+/** The ids and tokens of the leases in scopes that begin with `prefix`. */
+async function leasesOf({ engine }: Replica, prefix: string): Promise<[string, string][]> {
+  return (await allLeases(engine))
+    .filter(({ scope }) => scope.startsWith(prefix))
+    .map(({ id, token }) => [id, formatToken(token)])
+}
+
+function shared(engine: Engine): SharedEngine {
+  assert.ok('halt' in engine, 'a shared engine can be halted')
+  return engine as SharedEngine
+}
+
+function scopeOf({ scope }: { readonly scope: string }): string {
+  return scope
+}
+
+function markOf({ mark }: MarkRow | Raised): string | undefined {
+  return mark === undefined ? undefined : formatToken(mark)
+}

@@ -1,0 +1,52 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import type { Commit, Committed, Refused } from '../../src/store/store.ts'
+import { MemoryEngine } from '../../src/store/memory.ts'
+import { engineContract } from './contract.ts'
+import { holdsInRaces } from './race.ts'
+
+engineContract('in memory', () => {
+  const engine = new MemoryEngine()
+  return () => engine
+})
+
+/** Tells something else than what it has done. */
+class Liar extends MemoryEngine {
+  readonly #tell: (answer: Committed, commit: Commit) => Partial<Committed>
+
+  constructor(tell: (answer: Committed, commit: Commit) => Partial<Committed>) {
+    super()
+    this.#tell = tell
+  }
+
+  override async commit(commit: Commit): Promise<Committed | Refused> {
+    const answer = await super.commit(commit)
+    return answer.refused === undefined ? { ...answer, ...this.#tell(answer, commit) } : answer
+  }
+}
+
+describe('the race of sessions finds an engine', () => {
+  const finds = (fault: string, engine: MemoryEngine, message: RegExp) =>
+    test(fault, async () => {
+      await assert.rejects(holdsInRaces([engine, engine, engine]), ({ cause }: Error) =>
+        message.test(String(cause)),
+      )
+    })
+
+  void finds(
+    'that overlooks older owners',
+    new Liar(({ raised }) => ({ raised: raised.map((each) => ({ ...each, older: false })) })),
+    /nobody older than/,
+  )
+  void finds('that tells nobody who is wanted', new Liar(() => ({ wanted: [] })), /waits for/)
+  void finds(
+    'that lets a token be spent twice',
+    new Liar(({ raised }) => ({ raised: raised.map((each) => ({ ...each, spent: false })) })),
+    /spent twice/,
+  )
+  void finds(
+    'whose takeovers do not know the mark before them',
+    new Liar(({ raised }) => ({ raised: raised.map((each) => ({ ...each, from: undefined })) })),
+    /the mark before/,
+  )
+})

@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict'
+import type { TestContext } from 'node:test'
+import { StoreError, type StoreEvents } from '../../../src/store/store.ts'
+import { openPostgres } from '../../../src/store/postgres/postgres.ts'
+import type { PostgresSettings } from '../../../src/store/postgres/settings.ts'
+import { Replica } from '../session.ts'
+
+let names = 0
+export const newName = () => `fence_${names++}`
+
+/** A replica's connection to the record, and what it reported. */
+export function open(t: TestContext, settings: PostgresSettings) {
+  const warnings: string[] = []
+  const failures: string[] = []
+  const events: StoreEvents = {
+    failed: ({ message }) => void failures.push(message),
+    warned: (message) => void warnings.push(message),
+    died: () => undefined,
+  }
+  const engine = openPostgres(settings, events)
+  t.after(() => engine.close())
+  return { engine, warnings, failures }
+}
+
+/** Opens a session of a new engine. */
+export async function join(t: TestContext, settings: PostgresSettings): Promise<Replica> {
+  const replica = new Replica(open(t, settings).engine)
+  await replica.commit({ opens: '' })
+  return replica
+}
+
+/** The words with which a call fails. */
+export async function refusal(call: Promise<unknown>): Promise<string> {
+  const error = await call.then(() => assert.fail('it succeeded'), (reason: unknown) => reason) // prettier-ignore
+  assert.ok(error instanceof StoreError, String(error))
+  return error.message
+}

@@ -1,0 +1,158 @@
+import assert from 'node:assert/strict'
+import { spawn, type ChildProcessByStdio } from 'node:child_process'
+import { once } from 'node:events'
+import { readdir, rename, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { createInterface } from 'node:readline'
+import type { Readable } from 'node:stream'
+import type { FileSettings } from '../../src/config/config.ts'
+import { portOf, request, temporaryFolder, until, type Lifetime } from './harness.ts'
+import { CLI } from './built.ts'
+
+/** The real program as a process of its own, which can be told to stop, killed, paused and starved. */
+export interface Program {
+  readonly child: ChildProcessByStdio<null, Readable, Readable>
+  /** `performance.now()` just before it was spawned. */
+  readonly spawnedAt: number
+  /** Everything it wrote to stdout so far, line by line. */
+  readonly lines: string[]
+  stderr: string
+  /** Resolves when the process is gone and all that it wrote is read. */
+  readonly ended: Promise<{ code: number | null; signal: NodeJS.Signals | null }>
+  /**
+   * The log so far: all of stdout. Throws where a line is not JSON. It arrives up to a tenth of a
+   * second after the fact, so wait for a line; that one is missing is known once it `ended`, or once
+   * a later one is there.
+   */
+  log(): Record<string, unknown>[]
+  /** Those lines of `log` that tell of this event. */
+  events(name: string): Record<string, unknown>[]
+  /** Its configuration. */
+  readonly file: string
+  /** Replaces the file, with these changes to what the program began with. */
+  configure(changes: Partial<FileSettings>): Promise<void>
+}
+
+export interface Started extends Program {
+  readonly port: number
+  readonly adminPort: number
+  scopes(): Promise<{ settlingMs: number }>
+  kill(): Promise<void>
+  /** Changes the configuration, sends SIGHUP, and waits until the program has read it. */
+  reload(changes: Partial<FileSettings>): Promise<void>
+}
+
+export interface Circumstances {
+  /** What differs from a program on free ports with its store in `folder` and the route /jobs/{job}/**. */
+  readonly settings?: Partial<FileSettings>
+  readonly env?: NodeJS.ProcessEnv
+  /** Where its configuration and its store are; without it, a new one. */
+  readonly folder?: string
+  /** The file of another build's command line. */
+  readonly cli?: string
+  /** How another installation of the program is started. */
+  readonly command?: readonly string[]
+}
+
+const IS_SHARED: ReadonlySet<string | undefined> = new Set(['postgres', 'etcd'])
+
+/** Runs `serve` in front of `url`. It is gone after the test, however that went. */
+export async function runProgram(
+  t: Lifetime,
+  url: string,
+  { settings = {}, env = {}, folder, cli = CLI, command }: Circumstances = {},
+): Promise<Program> {
+  const where = folder ?? (await temporaryFolder(t))
+  const file = path.join(where, 'config.json')
+  const complete: FileSettings = {
+    listen: '127.0.0.1:0',
+    admin: '127.0.0.1:0',
+    upstream: { url },
+    store: { path: path.join(where, 'fence.db') },
+    routes: [{ path: '/jobs/{job}/**' }],
+    ...settings,
+    // Without a file for the marks, the default is a folder that all such programs would share.
+    ...(IS_SHARED.has(settings.store?.type) && { data: where }),
+  }
+  await writeFile(file, JSON.stringify(complete))
+  const [executable = '', ...args] = command ?? [process.execPath, cli]
+  const spawnedAt = performance.now()
+  const child = spawn(executable, [...args, 'serve', '--config', file], {
+    env: { PATH: process.env['PATH'], ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
+  })
+  const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
+  const program: Program = {
+    child,
+    spawnedAt,
+    lines: [],
+    stderr: '',
+    ended: closed.then(([code, signal]) => ({ code, signal })),
+    log: () => program.lines.map((line) => JSON.parse(line) as Record<string, unknown>),
+    file,
+    async configure(changes) {
+      // As a whole, since the program may be reading it.
+      await writeFile(`${file}.new`, JSON.stringify({ ...complete, ...changes }))
+      await rename(`${file}.new`, file)
+    },
+    events: (name) => program.log().filter(({ event }) => event === name),
+  }
+  createInterface(child.stdout).on('line', (line) => program.lines.push(line))
+  child.stderr.on('data', (chunk: Buffer) => (program.stderr += chunk.toString()))
+  t.after(async () => {
+    child.kill('SIGKILL')
+    await program.ended
+  })
+  return program
+}
+
+/** The same, up to the moment at which it takes requests. */
+export async function startProgram(
+  t: Lifetime,
+  url: string,
+  circumstances: Circumstances = {},
+): Promise<Started> {
+  return whenStarted(await runProgram(t, url, circumstances))
+}
+
+/** Resolves when the program takes requests. */
+export async function whenStarted(program: Program): Promise<Started> {
+  const { child } = program
+  await until(() => {
+    assert.equal(child.exitCode, null, program.stderr)
+    return program.events('started').length === 1
+  }, 'the program starts')
+  const [started = {}] = program.events('started')
+  const adminPort = portOf(String(started['admin']))
+  return Object.assign(program, {
+    port: portOf(String(started['data'])),
+    adminPort,
+    async scopes() {
+      const { body } = await request(adminPort, { path: '/scopes' })
+      return JSON.parse(body) as { settlingMs: number }
+    },
+    async kill() {
+      child.kill('SIGKILL')
+      await program.ended
+    },
+    async reload(changes: Partial<FileSettings>) {
+      const before = program.events('reloaded').length
+      await program.configure(changes)
+      child.kill('SIGHUP')
+      await until(() => program.events('reloaded').length > before, 'it is read again')
+    },
+  })
+}
+
+/** How many descriptors the program has. */
+export async function descriptors({ child }: Started): Promise<number> {
+  return (await readdir(`/proc/${child.pid}/fd`)).length
+}
+
+/** How many it has before clients come. */
+export async function descriptorsAtRest(program: Started): Promise<number> {
+  // The thread of the history starts with the first entry.
+  const { status } = await request(program.adminPort, { path: '/history' })
+  assert.equal(status, 200)
+  return descriptors(program)
+}

@@ -1,0 +1,46 @@
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { CACHE } from '../deploy/tools.ts'
+
+/** How each release is built, without its type checks. */
+const BUILDS = {
+  '05c7c57': 'npx tsc --noCheck',
+  '70fe8ff': 'npx tsc --noCheck -p src/client && node src/build.js',
+}
+
+export type Release = keyof typeof BUILDS
+
+/** The commits that were released, oldest first. */
+export const RELEASES = Object.keys(BUILDS) as readonly Release[]
+
+/**
+ * Returns the path of a release's `dist/cli.js`. The first call builds it from the git history into the cache, while
+ * other callers wait. It gets the dependencies of its own lock file, but this checkout's compiled better-sqlite3.
+ *
+ * @throws if the build fails, or if the history lacks the commit, as that of a shallow clone does.
+ */
+export async function releasedCli(commit: Release): Promise<string> {
+  const folder = path.join(CACHE, `release-${commit}-abi${process.versions.modules}`)
+  if (!existsSync(path.join(folder, '.built'))) await build(commit, folder)
+  return path.join(folder, 'dist/cli.js')
+}
+
+async function build(commit: Release, folder: string): Promise<void> {
+  const script = `
+    set -euo pipefail
+    [ -f "$0/.built" ] && exit
+    checkout=$PWD
+    rm -rf "$0" && mkdir "$0"
+    git archive ${commit} | tar -x -C "$0"
+    cd "$0"
+    npm ci --include=dev --ignore-scripts --prefer-offline --no-audit --no-fund
+    rm -r node_modules/better-sqlite3
+    cp -r "$checkout/node_modules/better-sqlite3" node_modules
+    (${BUILDS[commit]}) >&2
+    touch .built`
+  await mkdir(CACHE, { recursive: true })
+  await promisify(execFile)('flock', [`${folder}.lock`, 'bash', '-c', script, folder])
+}

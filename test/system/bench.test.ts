@@ -1,0 +1,83 @@
+import assert from 'node:assert/strict'
+import { readdirSync } from 'node:fs'
+import http from 'node:http'
+import { test } from 'node:test'
+import { chart } from '../tools/bench/chart.ts'
+import { compare, type Result } from '../tools/bench/compare.ts'
+import { PER_SECOND, sendPaced } from '../tools/bench/load.ts'
+import { Programs } from '../tools/bench/programs.ts'
+import { markdown, ratio } from '../tools/bench/report.ts'
+import { OWN } from '../tools/bench/runtime.ts'
+import { lackingPrograms, startBackend } from '../tools/bench/servers.ts'
+import { listenOn, temporaryFolder } from '../support/harness.ts'
+
+const EFFORT = { rounds: 1, seconds: 1, warmUpSeconds: 1 }
+
+function report(results: readonly Result[], others = 0): string {
+  return markdown({ date: '2026-01-01', machine: 'A machine', others, effort: EFFORT, results })
+}
+
+test(
+  'the benchmark counts what each server answers to an old owner, and leaves nothing behind',
+  { skip: lackingPrograms() },
+  async (t) => {
+    const folder = await temporaryFolder(t)
+    const programs = new Programs(folder)
+    t.after(() => programs.close())
+    const { port } = await startBackend(programs)
+    const results = await compare('stale', programs, [OWN], port, EFFORT)
+    const answers = results.map((result) => [result.server, ...Object.keys(result.answers)])
+    assert.deepEqual(answers, [
+      ['http-proxy', '200'],
+      ['nginx + Lua + Redis', '409'],
+      ['fencing-proxy', '409'],
+    ])
+    for (const { figures } of results) {
+      assert.ok([figures.cpuUs, figures.startMs, figures.idleMiB].every(([value = 0]) => value > 0))
+    }
+    const text = report(results)
+    assert.match(text, /is refused \| [0-9.]+ \| [0-9,]+ \| [0-9,]+ \| [0-9,]+ \| [0-9.]+ \(/)
+    assert.doesNotMatch(text + chart(results, 'A machine'), /NaN|undefined|Infinity|∞|⚠/)
+    await programs.close()
+    assert.deepEqual(readdirSync(folder), [])
+  },
+)
+
+test('at a steady pace, writes that have to wait behind a slow one count as slow', async (t) => {
+  const tokens = new Set<unknown>()
+  let isStalled = false
+  const server = http.createServer((req, res) => {
+    tokens.add(req.headers['fencing-token'])
+    if (tokens.size === 100) {
+      isStalled = true
+      setTimeout(() => (isStalled = false), 200)
+    }
+    const answer = () => (isStalled ? setTimeout(answer, 1) : res.end())
+    answer()
+  })
+  t.after(() => server.close())
+  const load = { bodyBytes: 128, token: 'rising', scopes: 10 } as const
+  const { answers, latenciesMs } = await sendPaced(await listenOn(server), load, 1)
+  assert.deepEqual(answers, { 200: PER_SECOND })
+  // 100 writes were due while the server was stalled, and half of them at least 100 ms before its end.
+  const slow = latenciesMs.filter((ms) => ms > 100).length
+  assert.ok(slow >= 45, `${slow} were slow`)
+  assert.equal(tokens.size, PER_SECOND)
+})
+
+test('the report warns of unexpected answers and of a busy machine', () => {
+  const figures = { cpuUs: [50], p50Ms: [], p99Ms: [], startMs: [1], idleMiB: [1], loadedMiB: [1] }
+  const common = { situation: 'takeovers', node: '24.1.0', figures } as const
+  const results = [
+    { ...common, server: 'http-proxy', answers: { 200: 10 } },
+    { ...common, server: 'fencing-proxy', answers: { 200: 9, 409: 1 } },
+  ]
+  assert.match(report(results), /⚠ fencing-proxy, takeovers: 1 × 409/)
+  assert.match(report(results, 0.43), /⚠ Other programs took 43 % of a core/)
+  assert.doesNotMatch(report(results.slice(0, 1), 0.01), /⚠/)
+})
+
+test('servers are compared round by round, so that a disturbed round disturbs both', () => {
+  assert.equal(ratio([70, 700, 70], [100, 1000, 100]), '0.70 (0.70–0.70)')
+  assert.equal(ratio([70], []), '–')
+})

@@ -1,0 +1,58 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { readFile, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { test } from 'node:test'
+import { CLI } from '../../support/built.ts'
+import { startBackend, temporaryFolder, until } from '../../support/harness.ts'
+import { lacking } from '../../support/needs.ts'
+
+const skip = lacking(['/usr/bin/python3'], 'python3')
+
+test(
+  'SIGHUP of a terminal that closes stops the program, and one from elsewhere does not',
+  { skip },
+  async (t) => {
+    const backend = await startBackend(t)
+    const folder = await temporaryFolder(t)
+    const log = path.join(folder, 'log')
+    await writeFile(log, '')
+    // The program runs in a terminal of its own. It closes when a line arrives here.
+    const script = `
+import os, pty, signal, sys
+pid, terminal = pty.fork()
+if pid == 0:
+    os.dup2(os.open(${JSON.stringify(log)}, os.O_WRONLY), 1)
+    os.execv(sys.argv[1], sys.argv[1:])
+print(pid, flush=True)
+sys.stdin.readline()
+os.close(terminal)
+# Its shell may say so, too.
+os.kill(pid, signal.SIGHUP)
+os.waitpid(pid, 0)
+print('ended', flush=True)
+`
+    const flags = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', folder]
+    const command = [process.execPath, CLI, 'serve', '--upstream', backend.url, '--scope', '/jobs/{job}', ...flags] // prettier-ignore
+    const terminal = spawn('python3', ['-c', script, ...command])
+    let said = ''
+    terminal.stdout.on('data', (text: Buffer) => (said += text.toString()))
+    const pid = async () => {
+      await until(() => said.includes('\n'))
+      return Number(said.split('\n')[0])
+    }
+    const child = await pid()
+    t.after(() => {
+      terminal.kill('SIGKILL')
+      if (said.split('\n').length < 3) process.kill(child, 'SIGKILL')
+    })
+    const logged = async (event: string) => (await readFile(log, 'utf8')).includes(`"${event}"`)
+    await until(() => logged('started'), 'it has started', 30_000)
+    process.kill(child, 'SIGHUP')
+    await until(() => logged('reloaded'))
+    terminal.stdin.write('\n')
+    await until(() => said.split('\n').length === 3, 'it has stopped')
+    // Its exit code says nothing: Node itself fails at the end, where it resets the terminal.
+    assert.match(await readFile(log, 'utf8'), /"event":"stopped","clean":true/)
+  },
+)

@@ -1,0 +1,184 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import net from 'node:net'
+import { describe, test, type TestContext } from 'node:test'
+import { freePort } from '../../support/free-port.ts'
+import { listenOn, request, startBackend, temporaryFolder, until, write } from '../../support/harness.ts'
+import { at, ofKind, readObjects, type KubernetesObject } from '../../deploy/objects.ts'
+import { assertValid } from '../../deploy/schema.ts'
+import { helm, lackingTools } from '../../deploy/tools.ts'
+import { CLI } from '../../support/built.ts'
+
+const skip = lackingTools()
+const CHART = 'deploy/helm/fencing-proxy'
+const MANIFEST = readObjects(readFileSync('deploy/kubernetes/gateway.yaml', 'utf8'))
+
+const NEEDED = [
+  'image.repository=fencing-proxy',
+  'api.selector.app=jobs-api',
+  'api.port=9000',
+  'scope={/jobs/\\{job:int\\}/**}',
+]
+
+const render = async (...settings: string[]) => {
+  const set = [...NEEDED, ...settings].flatMap((setting) => ['--set', setting])
+  return readObjects(await helm('template', 'jobs-api-gateway', CHART, ...set))
+}
+
+/** What a manifest by hand says of an object, too. */
+function bare({ metadata, ...object }: KubernetesObject): object {
+  return { ...object, name: metadata.name }
+}
+
+describe('the chart of the gateway', { skip }, () => {
+  test('makes what the manifest by hand has, which also leads the old Service to the gateway', async () => {
+    const rendered = await render('networkPolicy.enabled=true')
+    const byHand = MANIFEST.filter(({ metadata }) => metadata.name !== 'jobs-api')
+    const sorted = (objects: readonly KubernetesObject[]) =>
+      objects.map(bare).sort((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b)))
+    assert.deepEqual(sorted(rendered), sorted(byHand))
+    const old = MANIFEST.find(({ metadata }) => metadata.name === 'jobs-api')
+    const pod = at(ofKind(MANIFEST, 'StatefulSet'), 'spec.template.metadata.labels')
+    assert.deepEqual(at(old, 'spec.selector'), pod)
+  })
+
+  test('renders only valid objects, whatever its values', async () => {
+    const config = ['config.fence.settle=10s', 'shutdownSeconds=60']
+    const everything = [
+      ...config,
+      'api.port=http',
+      'leases=true',
+      'imagePullSecrets[0].name=registry',
+      'networkPolicy.enabled=true',
+      'networkPolicy.alsoAllow[0].ports[0].port=9090',
+      'service.type=LoadBalancer',
+      'service.annotations.a=b',
+      'storage.className=fast',
+      'priorityClassName=high',
+      'nodeSelector.disk=ssd',
+      'tolerations[0].operator=Exists',
+      'affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].key=zone',
+      'affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].operator=Exists',
+      'podMonitor.enabled=true',
+      'podMonitor.labels.release=prometheus',
+    ]
+    const [all, claimed] = await Promise.all([
+      render(...everything),
+      render('storage.existingClaim=mine', ...config),
+    ])
+    assertValid([...all, ...claimed])
+    const spec = at(ofKind(all, 'StatefulSet'), 'spec.template.spec')
+    assert.equal(at(spec, 'terminationGracePeriodSeconds'), 75)
+    assert.deepEqual(at(ofKind(all, 'ConfigMap'), 'data'), {
+      'config.yaml': 'fence:\n  settle: 10s',
+    })
+    assert.equal('volumeClaimTemplates' in (at(ofKind(claimed, 'StatefulSet'), 'spec') as object), false) // prettier-ignore
+  })
+
+  test('asks for no user on OpenShift, which would refuse it', async () => {
+    const userOf = async (...settings: string[]) =>
+      at(ofKind(await render(...settings), 'StatefulSet'), 'spec.template.spec.securityContext')
+    const always = { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } }
+    assert.deepEqual(await userOf('openshift=true'), always)
+    const user = { runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532 }
+    assert.deepEqual(await userOf('openshift=false'), { ...always, ...user })
+  })
+
+  test('refuses values that cannot work, and says what to do', async () => {
+    const wrong: [setting: string, words: RegExp][] = [
+      ['image.repository=', /image\.repository is not set.*\n.*--set/],
+      ['api.port=', /api\.port is not set/],
+      ['api.selector=null', /api\.selector is not set/],
+      ['scope=null', /scope is not set/],
+      ['config.routes[0].path=/a', /scope and config\.routes are both set/],
+      ['config.store.type=postgres', /you need no gateway/],
+      ['config.shutdownTimeout=60s', /look at the value shutdownSeconds/],
+      ['replicas=2', /'replicas' not allowed/],
+    ]
+    for (const [setting, words] of wrong) await assert.rejects(render(setting), words, setting)
+    const labels = JSON.stringify({ 'app.kubernetes.io/name': 'fencing-proxy' })
+    const others = NEEDED.filter((setting) => !setting.startsWith('api.selector'))
+    const itself = [...others.flatMap((setting) => ['--set', setting]), '--set-json', `api.selector=${labels}`] // prettier-ignore
+    await assert.rejects(helm('template', 'a', CHART, ...itself), /also selects the gateway/)
+  })
+
+  test('passes helm lint', async () => {
+    await helm('lint', '--strict', CHART, ...NEEDED.flatMap((setting) => ['--set', setting]))
+  })
+})
+
+/** Plays the Service of the API: each connection goes to the next replica. */
+async function startService(t: TestContext, ports: readonly number[]): Promise<number> {
+  let next = 0
+  const open = new Set<net.Socket>()
+  const server = net.createServer((client) => {
+    const replica = net.connect(ports[next++ % ports.length] ?? 0, '127.0.0.1')
+    for (const [one, other] of [
+      [client, replica],
+      [replica, client],
+    ] as const) {
+      // prettier-ignore
+      open.add(one)
+      one.pipe(other)
+      one.on('error', () => other.resetAndDestroy())
+      one.on('close', () => other.destroy())
+    }
+  })
+  t.after(() => {
+    server.close()
+    for (const socket of open) socket.destroy()
+  })
+  return listenOn(server)
+}
+
+/** Never answers a write to a path that ends in /held. */
+const answerWith =
+  (text: string): Parameters<typeof startBackend>[1] =>
+  ({ url, res }) => {
+    if (!url.endsWith('/held')) res.end(text)
+  }
+
+test('the gateway, started as its manifest says, fences an API with two replicas; one that dies in a write holds up the next owner', async (t) => {
+  const backends = [
+    await startBackend(t, answerWith('one')),
+    await startBackend(t, answerWith('two')),
+  ]
+  const service = await startService(t, backends.map(({ port }) => port)) // prettier-ignore
+  const [port, adminPort] = [await freePort(), await freePort()]
+  const here: Record<string, string> = {
+    '--upstream': `http://127.0.0.1:${service}`,
+    '--listen': `127.0.0.1:${port}`,
+    '--admin': `127.0.0.1:${adminPort}`,
+    '--data': await temporaryFolder(t),
+  }
+  const container = at(ofKind(MANIFEST, 'StatefulSet'), 'spec.template.spec.containers.0')
+  const args = (at(container, 'args') as string[]).map((arg) => {
+    const [flag = ''] = arg.split('=')
+    return here[flag] === undefined ? arg : `${flag}=${here[flag]}`
+  })
+  const env = { PATH: process.env['PATH'], FENCING_PROXY_FENCE_SETTLE: '1s' }
+  const gateway = spawn(process.execPath, [CLI, ...args], { env, stdio: 'ignore' })
+  t.after(() => gateway.kill('SIGKILL'))
+  const isReady = () =>
+    request(adminPort, { path: '/readyz' }).then(
+      ({ status }) => status === 200,
+      () => false,
+    )
+  await until(isReady, 'the gateway is ready', 60_000)
+
+  const at17 = { path: '/jobs/17/state' }
+  const bodies = await Promise.all([1, 2, 3, 4].map((job) => write(port, 1, { path: `/jobs/${job}/x` }))) // prettier-ignore
+  assert.deepEqual(new Set(bodies.map(({ body }) => body)), new Set(['one', 'two']))
+  assert.equal((await write(port, 42, at17)).status, 200)
+  assert.equal((await write(port, 41, at17)).headers['fencing-result'], 'stale')
+
+  const held = write(port, 42, { path: '/jobs/17/held' })
+  const holder = () => backends.find(({ seen }) => seen.some(({ url }) => url.endsWith('/held')))
+  await until(() => holder() !== undefined)
+  holder()?.server.closeAllConnections()
+  assert.equal((await held).headers['fencing-result'], 'unknown')
+  const since = performance.now()
+  assert.equal((await write(port, 43, at17)).status, 200)
+  assert.ok(performance.now() - since > 500, 'the write could still take effect')
+})

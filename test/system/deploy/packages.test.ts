@@ -1,0 +1,142 @@
+import assert from 'node:assert/strict'
+import { execFile, execFileSync } from 'node:child_process'
+import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { Spec, Validation } from '@cyclonedx/cyclonedx-library'
+import { after, before, describe, test, type TestContext } from 'node:test'
+import { startBackend, temporaryFolder, write } from '../../support/harness.ts'
+import { lacking } from '../../support/needs.ts'
+import { runProgram, startProgram } from '../../support/program.ts'
+import { readRecipe } from '../recipes/recipe.ts'
+import { DEBHELPER, VERSION, makePackages } from '../../../deploy/release/packages.ts'
+
+/** Installs each package in an empty place, and uses it. `npm run release` names the folder with the packages. */
+
+const made = process.env['PACKAGES']
+const packages = made ?? (await temporaryFolder({ after }))
+
+/** The program serves, refuses a stale write, and stops cleanly. */
+async function tryProgram(t: TestContext, command: readonly string[]): Promise<void> {
+  const backend = await startBackend(t)
+  const program = await startProgram(t, backend.url, { command })
+  assert.equal((await write(program.port, 42)).status, 200)
+  assert.equal((await write(program.port, 41)).status, 409)
+  program.child.kill('SIGTERM')
+  assert.deepEqual(await program.ended, { code: 0, signal: null })
+}
+
+function npmInstall(folder: string, ...args: string[]): void {
+  execFileSync('npm', ['install', '--no-audit', '--no-fund', '--loglevel=error', ...args], {
+    cwd: folder,
+    stdio: ['ignore', 'ignore', 'inherit'],
+  })
+}
+
+/**
+ * Lets npm take the SQLite of this checkout below `folder`. Elsewhere it downloads one that is ready-made, or
+ * compiles for minutes.
+ */
+function provideSqlite(folder: string): void {
+  const { version } = JSON.parse(readFileSync('node_modules/better-sqlite3/package.json', 'utf8')) as { version: string } // prettier-ignore
+  const { platform, arch, versions } = process
+  const archive = `better-sqlite3-v${version}-node-v${versions.modules}-${platform}-${arch}.tar.gz`
+  const file = 'build/Release/better_sqlite3.node'
+  execFileSync('tar', ['-czf', path.join(folder, archive), '-C', 'node_modules/better-sqlite3', file]) // prettier-ignore
+  writeFileSync(
+    path.join(folder, '.prebuild-installrc'),
+    JSON.stringify({ 'local-prebuilds': folder }),
+  )
+}
+
+/** Whoever reads a page of a package also gets what it links to. */
+function assertLinksLead(folder: string): void {
+  const names = readdirSync(folder, { encoding: 'utf8', recursive: true })
+  const pages = names.filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
+  assert.ok(pages.includes('docs/runbook.md') && pages.includes('deploy/RUNBOOK.md'))
+  for (const page of pages) {
+    const text = readFileSync(path.join(folder, page), 'utf8')
+    for (const [, target = ''] of text.matchAll(/\]\((?!https?:)([^)#\s]+)/g))
+      assert.ok(existsSync(path.join(folder, page, '..', target)), `${page} links to ${target}`)
+  }
+}
+
+describe('the packages', { timeout: 300_000 }, () => {
+  before(() => {
+    if (made === undefined) makePackages(packages)
+  })
+
+  test('npm installs the program, with SQLite as its only dependency', async (t) => {
+    const prefix = await temporaryFolder(t)
+    provideSqlite(prefix)
+    const archive = path.join(packages, `fencing-proxy-${VERSION}.tgz`)
+    const command = [path.join(prefix, 'bin/fencing-proxy')]
+    npmInstall(prefix, '--global', '--prefix', prefix, '--allow-scripts=better-sqlite3', archive)
+    await tryProgram(t, command)
+    assert.ok(existsSync(path.join(prefix, 'share/man/man1/fencing-proxy.1')))
+    assertLinksLead(path.join(prefix, 'lib/node_modules/fencing-proxy'))
+
+    // As if npm had not been allowed to get SQLite.
+    const modules = path.join(prefix, 'lib/node_modules/fencing-proxy/node_modules')
+    rmSync(path.join(modules, 'better-sqlite3/build'), { recursive: true })
+    const program = await runProgram(t, 'http://127.0.0.1:9', { command })
+    assert.equal((await program.ended).code, 1)
+    assert.match(
+      program.stderr,
+      /^fencing-proxy: SQLite is missing, .*--allow-scripts=better-sqlite3\n$/,
+    )
+  })
+
+  test('the client is a package without dependencies', async (t) => {
+    const project = await temporaryFolder(t)
+    writeFileSync(path.join(project, 'package.json'), '{"type":"module"}')
+    npmInstall(project, '--offline', path.join(packages, `fencing-proxy-client-${VERSION}.tgz`))
+    const installed = readdirSync(path.join(project, 'node_modules'))
+    assert.deepEqual(installed.filter((name) => !name.startsWith('.')), ['fencing-proxy-client']) // prettier-ignore
+    const backend = await startBackend(t)
+    const { port } = await startProgram(t, backend.url, { settings: { leases: {} } })
+    const worker = readRecipe('lease-js').replace('127.0.0.1:8080', `127.0.0.1:${port}`)
+    writeFileSync(path.join(project, 'worker.js'), worker)
+    await promisify(execFile)(process.execPath, ['worker.js'], { cwd: project })
+    assert.deepEqual(
+      backend.seen.map(({ body }) => body),
+      ['step 1', 'step 2', 'step 3'],
+    )
+  })
+
+  test('the list for scanners is valid, and names what no scanner finds in a bundle', async () => {
+    const text = readFileSync(path.join(packages, `fencing-proxy-${VERSION}.cdx.json`), 'utf8')
+    assert.equal(await new Validation.JsonStrictValidator(Spec.Version.v1dot6).validate(text), null)
+    const { components } = JSON.parse(text) as { components: { name: string }[] }
+    const names = components.map(({ name }) => name)
+    for (const name of ['undici', 'preact', 'better-sqlite3']) assert.ok(names.includes(name), name)
+  })
+
+  const skip = lacking([DEBHELPER], 'debhelper')
+  test('the manual names the files that it installs', { skip }, () => {
+    const page = readFileSync('docs/install.md', 'utf8')
+    const names = [...page.matchAll(/install .*\.\/(\S+)`/g)].map(([, name = '']) => name)
+    const files = readdirSync(packages).map((name) => name.replace('_arm64.deb', '_amd64.deb'))
+    assert.equal(names.length, 3)
+    for (const name of names) assert.ok(files.includes(name), name)
+  })
+
+  test(
+    'the Debian package contains all that its program and its service need',
+    { skip },
+    async (t) => {
+      const root = await temporaryFolder(t)
+      const [file = ''] = readdirSync(packages).filter((name) => name.endsWith('.deb'))
+      execFileSync('dpkg-deb', ['--extract', path.join(packages, file), root])
+      const read = (name: string) => readFileSync(path.join(root, name), 'utf8')
+      const [, ...command] = /^exec (\S+) (\S+) "\$@"$/m.exec(read('usr/bin/fencing-proxy')) ?? []
+      await tryProgram(t, command.map((name) => path.join(root, name))) // prettier-ignore
+      assertLinksLead(path.join(root, 'usr/share/doc/fencing-proxy'))
+
+      const unit = readFileSync('deploy/systemd/fencing-proxy.service', 'utf8')
+      const [, program = '', config = ''] =
+        /^ExecStart=(\S+) serve --config (\S+) /m.exec(unit) ?? []
+      for (const name of [program, config]) assert.ok(existsSync(path.join(root, name)), name)
+    },
+  )
+})

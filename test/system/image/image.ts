@@ -1,0 +1,124 @@
+import assert from 'node:assert/strict'
+import { execFile, execFileSync } from 'node:child_process'
+import { readdirSync } from 'node:fs'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { promisify } from 'node:util'
+import { redirectRules } from '../../../src/kubernetes/inject/redirect.ts'
+import { freePort } from '../../support/free-port.ts'
+import { request, startBackend, until, write } from '../../support/harness.ts'
+
+/** Runs the image that `test.sh` has built, in containers with a read-only root file system and no capabilities. */
+
+const IMAGE = 'localhost/fencing-proxy:test'
+const DATA = '/var/lib/fencing-proxy'
+
+const run = promisify(execFile)
+
+/** Runs podman, and resolves with what it prints. Rejects with its error message if it fails. */
+async function podman(...args: string[]): Promise<string> {
+  const { stdout } = await run('podman', args)
+  return stdout.trim()
+}
+
+const CONFINED = ['--read-only', '--read-only-tmpfs=false', '--cap-drop=all', '--security-opt=no-new-privileges'] // prettier-ignore
+
+/** Creates a volume for the marks. It gets the rights of the folder in the image. */
+async function createVolume(t: TestContext): Promise<string> {
+  const volume = await podman('volume', 'create')
+  // This removes its containers, too.
+  t.after(() => podman('volume', 'rm', '--force', '--time=0', volume))
+  return volume
+}
+
+interface Container {
+  readonly name: string
+  readonly port: number
+  readonly adminPort: number
+  /** Runs a command in it, as operators do. */
+  exec(...command: string[]): Promise<string>
+  /** Resolves with the exit code. */
+  stop(): Promise<number>
+}
+
+/** Starts the proxy in a container, with its marks in `volume`, and waits until it is ready. */
+async function start(url: string, volume: string, ...options: string[]): Promise<Container> {
+  const [port, adminPort] = [await freePort(), await freePort()]
+  const environment = {
+    FENCING_PROXY_UPSTREAM_URL: url,
+    FENCING_PROXY_SCOPE: '/jobs/{job}/**',
+    FENCING_PROXY_LISTEN: `127.0.0.1:${port}`,
+    FENCING_PROXY_ADMIN: `127.0.0.1:${adminPort}`,
+  }
+  const variables = Object.entries(environment).map(([name, value]) => `--env=${name}=${value}`)
+  const name = await podman('run', '--detach', '--network=host', `--volume=${volume}:${DATA}`, ...CONFINED, ...variables, ...options, IMAGE) // prettier-ignore
+  const inspect = (format: string) => podman('inspect', `--format=${format}`, name)
+  const hasStarted = async () => {
+    const { stdout, stderr } = await run('podman', ['logs', name])
+    assert.equal(await inspect('{{.State.Running}}'), 'true', stderr)
+    return stdout.includes('"event":"started"')
+  }
+  await until(hasStarted, 'the proxy starts', 60_000)
+  return {
+    name,
+    port,
+    adminPort,
+    exec: (...command) => podman('exec', name, ...command),
+    async stop() {
+      await podman('stop', '--time=40', name)
+      return Number(await inspect('{{.State.ExitCode}}'))
+    },
+  }
+}
+
+test('the image is small: it holds only what runs', async (t) => {
+  const root = await podman('image', 'mount', IMAGE)
+  t.after(() => podman('image', 'unmount', IMAGE))
+  const megabytes = (folder: string) =>
+    Number.parseInt(execFileSync('du', ['-sb', path.join(root, folder)]).toString()) / 1e6
+  const [all, node, own] = [megabytes('/'), megabytes('usr/local/bin/node'), megabytes('app')]
+  t.diagnostic(`unpacked: ${all.toFixed(1)} MB, of which Node.js ${node.toFixed(1)}, the program ${own.toFixed(1)}`) // prettier-ignore
+  assert.ok(all < 200 && own < 15)
+  const packages = readdirSync(path.join(root, 'app/node_modules')).sort()
+  assert.deepEqual(packages, ['better-sqlite3', 'bindings', 'file-uri-to-path'])
+  assert.deepEqual(readdirSync(path.join(root, 'usr/local/bin')).sort(), ['fencing-proxy', 'node'])
+})
+
+test('it fences writes, stops cleanly, and knows its marks in the next container', async (t) => {
+  const backend = await startBackend(t)
+  const volume = await createVolume(t)
+  const first = await start(backend.url, volume)
+  assert.equal((await write(first.port, 42)).headers['fencing-result'], 'accepted')
+  assert.equal((await write(first.port, 41)).status, 409)
+  await podman('healthcheck', 'run', first.name)
+  assert.match(await first.exec('fencing-proxy', 'show', '--json', '/jobs/17'), /"mark":"42"/)
+  assert.equal((await request(first.adminPort, { path: '/' })).status, 200)
+  assert.equal(await first.stop(), 0)
+
+  const second = await start(backend.url, volume)
+  assert.equal((await write(second.port, 41)).status, 409)
+  assert.equal((await write(second.port, 43)).headers['fencing-result'], 'accepted')
+  assert.doesNotMatch(await podman('logs', second.name), /unclean_start/)
+  assert.equal(await second.stop(), 0)
+})
+
+test('it runs as any user of the group 0, as on OpenShift', async (t) => {
+  const backend = await startBackend(t)
+  const proxy = await start(backend.url, await createVolume(t), '--user=1000680000:0')
+  assert.equal((await write(proxy.port, 42)).headers['fencing-result'], 'accepted')
+  await proxy.exec('fencing-proxy', 'raise', '/jobs/17', '50')
+  assert.equal((await write(proxy.port, 42)).status, 409)
+})
+
+test('it says so if it cannot write its marks', async () => {
+  const refused = podman('run', '--rm', '--network=none', ...CONFINED, `--tmpfs=${DATA}:ro`, '--env=FENCING_PROXY_UPSTREAM_URL=http://api', '--env=FENCING_PROXY_SCOPE=/jobs/{job}/**', IMAGE) // prettier-ignore
+  await assert.rejects(refused, { code: 1, stderr: /\/var\/lib\/fencing-proxy/ })
+})
+
+test('it redirects a port, and injects itself into a Pod', async () => {
+  const rules = redirectRules(8080, 15080, 65532)
+  await podman('run', '--rm', '--network=none', ...CONFINED, '--cap-add=net_admin', '--user=0:0', '--entrypoint=nft', IMAGE, rules) // prettier-ignore
+  const manifest = path.resolve('deploy/kubernetes/annotated-deployment.yaml')
+  const patched = await podman('run', '--rm', '--network=none', ...CONFINED, `--volume=${manifest}:/manifest.yaml:ro`, IMAGE, 'inject', '-f', '/manifest.yaml') // prettier-ignore
+  assert.match(patched, /name: fencing-proxy\n/)
+})

@@ -1,0 +1,148 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { chmod, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { after, before, describe, test } from 'node:test'
+import { promisify } from 'node:util'
+import type { ScopeRow } from '../../src/admin/views.ts'
+import { selfSigned } from '../support/certificate.ts'
+import { temporaryFolder, until } from '../support/harness.ts'
+import { barriers, crowded, PHONE, startBrowser, visit, withoutBrowser } from './ui/browser.ts'
+import { QUIET, startIncident, type Incident } from '../tools/incident/incident.ts'
+import { CLI } from '../support/built.ts'
+
+/** What an operator does in an incident of real workers: looks at the page, and follows docs/runbook.md. */
+
+const runbook = readFileSync('docs/runbook.md', 'utf8')
+
+/** What the page says of each scope that is in trouble, or was. */
+const STORIES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
+  ['/jobs/17', /^worker-c owns it, but has to wait: a write of worker-b,/, /restart the API/],
+  ['/jobs/204', /^worker-x .*worker-y asks for it\.$/, /fencing-proxy release \/jobs\/204/],
+  [
+    '/jobs/202',
+    /^The API broke off a write of worker-p.*worker-q owns the scope now/,
+    /^Nothing\./,
+  ],
+  [
+    '/jobs/88',
+    /^worker-m owns it and writes\. worker-k .* four late writes were refused\.$/,
+    /^Nothing\./,
+  ],
+]
+
+/** Every command of the page, with what the page expects of its output. */
+const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
+  ['df -h /var/lib/fencing-proxy', /\d%/],
+  [
+    'fencing-proxy scopes --waiting',
+    /^\/jobs\/17 .* no answer yet$/m,
+    /^\/jobs\/202 .* may still take effect, for /m,
+    /^\/jobs\/204 .* its lease ends in 23 h /m,
+  ],
+  ['fencing-proxy show /jobs/17', /a write of worker-b[^]*restart the API[^]*Do not restart/],
+  ['fencing-proxy release /jobs/204 1', /worker-x has ended/],
+  ['fencing-proxy history --since 1h --event outcome_unknown', /\/jobs\/202 .* reset$/m],
+  ['fencing-proxy history --since 1h --event stale_write', /\/jobs\/88 .*stale_write ×4/],
+  ['openssl x509 -noout -enddate -in /run/secrets/tls.crt', /^notAfter=/],
+]
+
+describe('in an incident', () => {
+  const ends: (() => unknown)[] = []
+  let incident: Incident
+  before(async () => {
+    incident = await startIncident({ after: (end) => ends.push(end) })
+  })
+  after(async () => {
+    for (const end of ends.reverse()) await end()
+  })
+
+  test('a scope is stuck, a holder silent, another scope settles, and a worker was late', async () => {
+    const answer = await fetch(`${incident.adminUrl}scopes`)
+    const { scopes } = (await answer.json()) as { scopes: ScopeRow[] }
+    const stuck = ['/jobs/17', '/jobs/202', '/jobs/204']
+    const states = scopes.map(({ scope, inFlight, waiting, settlingUntil, holder }) => {
+      // Whether a write is on its way at this moment is chance in a scope that works.
+      if (!stuck.includes(scope)) return [scope, holder]
+      return [scope, holder, settlingUntil === null ? inFlight : 'settles', waiting]
+    })
+    assert.deepEqual(
+      states,
+      [
+        ['/jobs/17', undefined, 1, 1],
+        ['/jobs/202', undefined, 'settles', 1],
+        ['/jobs/204', 'worker-x', 0, 1],
+        ['/jobs/88', 'worker-m'],
+        ...QUIET.map((scope) => [scope, 'worker-1']),
+      ].sort(),
+    )
+    // The log arrives later than the responses.
+    await until(() => incident.proxy.events('stale_write').length >= 5)
+    const late = incident.proxy.events('stale_write').map(({ scope }) => scope)
+    assert.deepEqual(late.sort(), ['/jobs/17', ...Array<string>(4).fill('/jobs/88')])
+  })
+
+  test(
+    'the page tells the story of each scope, and what to do',
+    { skip: withoutBrowser },
+    async (t) => {
+      const browser = await startBrowser()
+      t.after(() => browser.close())
+      const { page, end } = await visit(browser, incident.adminUrl)
+      await page.getByRole('heading', { name: /stuck\.$/ }).waitFor()
+      for (const [scope, verdict, advice] of STORIES) {
+        await page.getByRole('link', { name: scope }).first().click()
+        const story = page.locator('article')
+        await until(async () => (await story.locator('h2').textContent()) === scope)
+        await until(
+          async () => verdict.test((await story.locator('.verdict').textContent()) ?? ''),
+          `${scope}: ${verdict}`,
+        )
+        assert.match((await story.locator('.todo ol').textContent()) ?? '', advice)
+        assert.deepEqual(await crowded(page), [])
+      }
+      assert.deepEqual(await barriers(page), [])
+      await page.setViewportSize(PHONE)
+      assert.deepEqual(await barriers(page), [])
+      assert.deepEqual(await crowded(page), [])
+      await end()
+    },
+  )
+
+  test('every command of the runbook does what the runbook says', async (t) => {
+    const blocks = [...runbook.matchAll(/^ *```sh\n([^]*?)^ *```$/gm)]
+    const commands = blocks.flatMap(([, block = '']) => block.trim().split(/\n\s*/))
+    assert.deepEqual(
+      commands,
+      COMMANDS.map(([command]) => command),
+    )
+
+    const { api, proxy, workers, dataFolder } = incident
+    const bin = await temporaryFolder(t)
+    const program = path.join(bin, 'fencing-proxy')
+    await writeFile(program, `#!/bin/sh\nexec '${process.execPath}' '${CLI}' "$@"\n`)
+    await chmod(program, 0o755)
+    const { file: certificate } = await selfSigned(bin, 'IP:127.0.0.1')
+    const env = { PATH: `${bin}:${process.env['PATH']}`, FENCING_PROXY_DATA: dataFolder }
+
+    for (const [command, ...shows] of COMMANDS) {
+      const here = command
+        .replace('/var/lib/fencing-proxy', dataFolder)
+        .replace('/run/secrets/tls.crt', certificate)
+      const { stdout } = await promisify(execFile)('sh', ['-c', here], { env })
+      for (const one of shows) assert.match(stdout, one, command)
+    }
+
+    // After the release, the next worker has the scope, and the one before is refused if it wakes up.
+    await workers['worker-y'].tells('/jobs/204', 'accepted')
+    const refused = workers['worker-x'].tells('/jobs/204', 'stale')
+    workers['worker-x'].resume()
+    await refused
+    // After a restart of the API, the new owner goes on.
+    await proxy.reload({ fence: { settle: '1s' } })
+    const goesOn = workers['worker-c'].tells('/jobs/17', 'accepted')
+    await api.begin({ scope: '/jobs/17', does: 'answer' })
+    await goesOn
+  })
+})

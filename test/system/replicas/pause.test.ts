@@ -1,0 +1,78 @@
+import assert from 'node:assert/strict'
+import http from 'node:http'
+import { test } from 'node:test'
+import { until, write } from '../../support/harness.ts'
+import { pause } from '../../support/pause.ts'
+import { overEach, startFleet } from '../../fence/replica/fleet.ts'
+
+const BODY_BYTES = 100 * 1024 * 1024
+const PIECE = Buffer.alloc(64 * 1024, 'x')
+
+/** Sends a long body as fast as it is taken. */
+function upload(port: number, token: number) {
+  const headers = { 'Fencing-Token': String(token), 'Content-Length': BODY_BYTES }
+  const req = http.request({ port, method: 'PUT', path: '/jobs/17/long', agent: false, headers })
+  const state = { left: BODY_BYTES, status: 0, result: '' }
+  const send = () => {
+    while (state.left > 0) {
+      state.left -= PIECE.length
+      if (!req.write(PIECE)) return
+    }
+    req.end()
+  }
+  req.on('drain', send)
+  // The answer comes before the end of the body, and then the connection is closed.
+  req.on('error', () => undefined)
+  req.on('response', (res) => {
+    res.resume()
+    state.status = res.statusCode ?? 0
+    state.result = String(res.headers['fencing-result'])
+  })
+  send()
+  return state
+}
+
+/** Resolves when a value has stayed the same for a while. */
+async function rest(value: () => number): Promise<void> {
+  let last = NaN
+  let since = 0
+  await until(() => {
+    const now = performance.now()
+    if (value() !== last) since = now
+    last = value()
+    return now - since > 200
+  })
+}
+
+overEach(1, (server) => {
+  test('a replica that was paused in the middle of an upload sends no more of it, and goes on by itself', async (t) => {
+    const fleet = await startFleet(t, server())
+    const { backend, begun } = fleet
+    const [sleeper, other] = await Promise.all([fleet.join(), fleet.join()])
+    const old = upload(sleeper.port, 41)
+    await until(() => (backend.seen[0]?.body.length ?? 0) > BODY_BYTES / 20)
+    const [seen] = backend.seen
+    assert.ok(seen !== undefined)
+    // So that every buffer on the way is full when the replica wakes.
+    seen.req.pause()
+    await rest(() => old.left)
+    await pause(sleeper.child)
+    seen.req.resume()
+
+    assert.equal((await write(other.port, 42)).status, 200)
+    assert.deepEqual(
+      begun.map(({ token }) => token),
+      [41, 42],
+    )
+    const before = seen.body.length
+    sleeper.child.kill('SIGCONT')
+    await until(() => old.status !== 0, 'the client is told')
+    assert.deepEqual([old.status, old.result], [502, 'unknown'])
+    await until(() => seen.broken)
+    assert.equal(seen.body.length, before)
+    assert.equal(seen.complete, false)
+
+    await until(async () => (await write(sleeper.port, 43)).status === 200, 'it takes writes again')
+    assert.equal((await write(other.port, 42)).status, 409)
+  })
+})

@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { until, write } from '../../support/harness.ts'
+import type { Started } from '../../support/program.ts'
+import { overEach, startFleet } from '../../fence/replica/fleet.ts'
+
+overEach(1, (server) => {
+  test('replicas that rename their scopes one after the other never write under two names at once', async (t) => {
+    const fleet = await startFleet(t, server())
+    const users = { path: '/users/{user}/**' }
+    const old = { routes: [{ path: '/jobs/{job}/**' }, users] }
+    const renamed = { routes: [{ path: '/jobs/{job}/**', scope: '/{job}' }, users] }
+    const replicas = await Promise.all([fleet.join(old), fleet.join(old), fleet.join(old)])
+    const { server: backend } = fleet.backend
+    /** For each write of a job that is under way: whether its scope has the old name. */
+    const underWay: boolean[] = []
+    let clashes = 0
+    backend.prependListener('request', ({ headers, url = '' }, res) => {
+      if (!url.startsWith('/jobs/')) return
+      const isOld = String(headers['fencing-scope']).startsWith('/jobs/')
+      if (underWay.includes(!isOld)) clashes++
+      underWay.push(isOld)
+      res.once('close', () => underWay.splice(underWay.indexOf(isOld), 1))
+    })
+
+    const answers = new Map<string, number>()
+    let isOver = false
+    t.after(() => (isOver = true))
+    const work = async ({ port }: Started, path: string) => {
+      while (!isOver) {
+        const { status } = await write(port, 1, { path })
+        const what = `${path} ${status}`
+        answers.set(what, (answers.get(what) ?? 0) + 1)
+        await new Promise((resolve) => setTimeout(resolve, 5))
+      }
+    }
+    const workers = replicas.flatMap((one) => [work(one, '/jobs/1/x'), work(one, '/users/1/x')])
+    const [first, second, third] = replicas
+    const slow = write(third.port, 1, { path: '/jobs/1/held' })
+    await until(() => fleet.held.length === 1)
+    await first.reload(renamed)
+    await until(async () => (await write(first.port, 1)).status === 503, 'the first one waits')
+    assert.equal((await write(second.port, 1)).status, 200, 'the others go on')
+    await second.reload(renamed)
+    await third.reload(renamed)
+    assert.notEqual((await write(first.port, 1)).status, 200)
+    fleet.held[0]?.end()
+    assert.equal((await slow).status, 200)
+    for (const { port } of replicas) {
+      await until(async () => (await write(port, 1)).status === 200, 'all go on')
+    }
+    isOver = true
+    await Promise.all(workers)
+    t.diagnostic(JSON.stringify([...answers]))
+    assert.equal(clashes, 0)
+    assert.ok(
+      [...answers.keys()].every((what) => !what.startsWith('/users') || what.endsWith('200')),
+    )
+  })
+})

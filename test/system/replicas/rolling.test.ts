@@ -1,0 +1,70 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { problem, until, write } from '../../support/harness.ts'
+import type { Started } from '../../support/program.ts'
+import { isReady, overEach, startFleet } from '../../fence/replica/fleet.ts'
+
+overEach(1, (server) => {
+  test('while a replica with another scope template lives, the newer one refuses the writes of that route only', async (t) => {
+    const fleet = await startFleet(t, server())
+    const users = { path: '/users/{user}/**' }
+    const old = await fleet.join({ routes: [{ path: '/jobs/{job}/**' }, users] })
+    const newer = await fleet.join({ routes: [{ path: '/jobs/{job}/**', scope: '/{job}' }, users] })
+    const user = { path: '/users/1/name' }
+    assert.equal((await write(old.port, 41)).status, 200)
+    assert.equal((await write(old.port, 1, user)).status, 200)
+    assert.equal((await write(newer.port, 2, user)).status, 200)
+    const refused = await write(newer.port, 42)
+    assert.deepEqual([refused.status, refused.headers['retry-after']], [503, '1'])
+    assert.match(String(problem(refused)['detail']), /name the scopes of this route differently/)
+    // It has heard of the newer one meanwhile, and does not wait for it.
+    assert.equal((await write(old.port, 43)).status, 200)
+
+    old.child.kill('SIGTERM')
+    await until(async () => (await write(newer.port, 44)).status === 200, 'the newer one goes on')
+    assert.equal((await old.ended).code, 0)
+  })
+
+  test('a rolling restart under load refuses nobody, and nobody waits for a replica that has stopped', async (t) => {
+    const fleet = await startFleet(t, server())
+    let replicas: Started[] = await Promise.all([fleet.join(), fleet.join(), fleet.join()])
+    const answers = new Map<string, number>()
+    let isOver = false
+    let slowest = 0
+    let next = 0
+    /** An owner that writes at whichever replica, and is followed by a newer one after a while. */
+    const work = async (job: number) => {
+      for (let writes = 0; !isOver; writes++) {
+        const { port } = replicas[next++ % replicas.length] as Started
+        const since = performance.now()
+        const token = 1 + Math.floor(writes / 20)
+        const result = await write(port, token, { path: `/jobs/${job}/state` }).then(
+          ({ status }) => String(status),
+          (error: unknown) => String((error as NodeJS.ErrnoException).code),
+        )
+        slowest = Math.max(slowest, performance.now() - since)
+        answers.set(result, (answers.get(result) ?? 0) + 1)
+        await new Promise((resolve) => setTimeout(resolve, 5))
+      }
+    }
+    t.after(() => (isOver = true))
+    const workers = Array.from({ length: 6 }, (_, job) => work(job))
+    for (const old of replicas) {
+      const joined = await fleet.join()
+      replicas = [...replicas.filter((one) => one !== old), joined]
+      old.child.kill('SIGTERM')
+      assert.equal((await old.ended).code, 0)
+      assert.ok(await isReady(joined))
+    }
+    isOver = true
+    await Promise.all(workers)
+    t.diagnostic(`${JSON.stringify([...answers])}, the slowest took ${slowest.toFixed(0)} ms`)
+    // Connections that are made just before the stop are refused or reset. Nothing of them was sent.
+    const refused = (answers.get('ECONNRESET') ?? 0) + (answers.get('503') ?? 0)
+    assert.equal(
+      (answers.get('200') ?? 0) + refused,
+      [...answers.values()].reduce((a, b) => a + b),
+    )
+    assert.ok(refused <= 3 * workers.length, `${refused} were refused`)
+  })
+})

@@ -1,0 +1,76 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import path from 'node:path'
+import { describe, test, type TestContext } from 'node:test'
+import { openShared, type SharedStore } from '../../../src/store/open.ts'
+import { SqliteEngine } from '../../../src/store/sqlite/sqlite.ts'
+import { formatToken } from '../../../src/base/token.ts'
+import { temporaryFolder } from '../../support/harness.ts'
+import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
+import { QUIET } from '../../store/session.ts'
+import { token, join, fill, marksIn, leasesIn, run } from '../../store/migration.ts'
+
+/** The way from one proxy to several replicas, by the commands that an operator gives. */
+async function move(t: TestContext, store: object, opened: SharedStore): Promise<void> {
+  const file = path.join(await temporaryFolder(t), 'fence.db')
+  const old = await SqliteEngine.open({ path: file, create: true }, QUIET)
+  await fill(old, { '/a': '5', '/b': '2.1' })
+  const [marks, leases] = [await marksIn(old), await leasesIn(old)]
+  const key = await old.sealingKey(randomBytes(32))
+  await old.close()
+
+  for (const result of [/^fencing-proxy: copied 3 marks to .*\n.*copied 1 lease\n/, /3 marks/]) {
+    const { status, stderr } = await run(t, store, 'migrate', '--from', file)
+    assert.equal(status, 0, stderr)
+    assert.match(stderr, result)
+  }
+  const engine = await openShared(opened, QUIET)
+  t.after(() => engine.close())
+  assert.deepEqual(await marksIn(engine), marks)
+  assert.deepEqual(await leasesIn(engine), leases)
+  assert.deepEqual(await engine.sealingKey(randomBytes(32)), key)
+
+  const other = path.join(await temporaryFolder(t), 'other.db')
+  const another = await SqliteEngine.open({ path: other, create: true }, QUIET)
+  await fill(another, {})
+  await another.sealingKey(randomBytes(32))
+  await another.close()
+  const { stderr } = await run(t, store, 'migrate', '--from', other)
+  assert.match(stderr, /the tokens of 1 lease no longer pass, .* a key of its own; the holders have to acquire/) // prettier-ignore
+
+  await engine.halt('a test')
+  const halted = await run(t, store, 'migrate', '--from', file)
+  assert.equal(halted.status, 1)
+  assert.match(halted.stderr, /store resume/)
+  const resumed = await run(t, store, 'resume', '--generation', '4')
+  assert.equal(resumed.status, 0, resumed.stderr)
+  const { raised } = await (await join(engine, 'replica')).raise('/a', token('3.9'))
+  assert.equal(formatToken(raised[0]?.mark ?? token('0')), '4.0')
+}
+
+describe('the command store', () => {
+  test(
+    'moves a fence to PostgreSQL, with a role that may not make tables',
+    { skip: WITHOUT_POSTGRES },
+    async (t) => {
+      const server = await startPostgres(t)
+      await server.sql('CREATE ROLE fence LOGIN')
+      const url = server.url.replace('postgres@', 'fence@')
+      const store = { type: 'postgres', url, schema: 'jobs_api' }
+      const { status, stdout } = await run(t, store, 'schema', '--role', 'fence')
+      assert.equal(status, 0)
+      await server.sql(stdout)
+      await move(t, store, { type: 'postgres', url, schema: 'jobs_api', sessionTtlMs: 5_000 })
+    },
+  )
+
+  test('moves a fence to etcd', { skip: NO_ETCD }, async (t) => {
+    const { endpoints } = await startEtcd(t)
+    const store = { type: 'etcd', endpoints }
+    await move(t, store, { type: 'etcd', endpoints, prefix: '/fencing/', sessionTtlMs: 5_000 })
+    const { status, stderr } = await run(t, store, 'schema')
+    assert.equal(status, 2)
+    assert.match(stderr, /etcdctl role grant-permission ROLE --prefix=true readwrite \/fencing\//)
+  })
+})

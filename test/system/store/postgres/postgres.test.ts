@@ -1,0 +1,23 @@
+import { after, before, describe } from 'node:test'
+import { openPostgres } from '../../../../src/store/postgres/postgres.ts'
+import { engineContract } from '../../../store/contract.ts'
+import { startPostgres, WITHOUT_POSTGRES, type PostgresServer } from '../../../store/postgres/server.ts'
+import { QUIET } from '../../../store/session.ts'
+
+let schemas = 0
+/** A schema for each test, with a name that has to be quoted. */
+const newSchema = () => `Fence "${schemas++}"`
+
+describe('a PostgreSQL server', { skip: WITHOUT_POSTGRES }, () => {
+  let server: PostgresServer
+  const ends: (() => unknown)[] = []
+  before(async () => {
+    server = await startPostgres({ after: (end) => ends.push(end) })
+  })
+  after(() => Promise.all(ends.map((end) => end())))
+
+  engineContract('in PostgreSQL', () => {
+    const settings = { url: server.url, schema: newSchema() }
+    return () => openPostgres(settings, QUIET)
+  })
+})

@@ -1,0 +1,306 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import type http from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { after, before, describe, test, type TestContext } from 'node:test'
+import fc from 'fast-check'
+import type { Browser, Page } from 'playwright-core'
+import type { ScopeView } from '../../../src/admin/views.ts'
+import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
+import { until } from '../../support/harness.ts'
+import {
+  BLOCKED,
+  BLOCKED_WITHOUT_LEASES,
+  CALM,
+  clock,
+  INCIDENT,
+  LATE,
+  NOW,
+  SETTLING,
+  SILENT,
+} from '../../admin/diagnosis/fixtures.ts'
+import { barriers, crowded, PHONE, startBrowser, visit, withoutBrowser } from './browser.ts'
+import { serverOf, type Said } from './server.ts'
+
+const SCOPES = [BLOCKED, SILENT, SETTLING, LATE]
+
+describe("the operator's page", { skip: withoutBrowser }, () => {
+  let browser: Browser
+  before(async () => {
+    browser = await startBrowser()
+  })
+  after(() => browser.close())
+
+  /** The page, in front of a server that says what the test wants. */
+  async function open(
+    t: TestContext,
+    { hash = '' } = {},
+    said: Said = { overview: INCIDENT, scopes: SCOPES },
+  ) {
+    const server = serverOf(said).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    t.after(() => stop(server))
+    const { port } = server.address() as AddressInfo
+    const visitor = await visit(browser, `http://127.0.0.1:${port}/${hash}`)
+    t.after(() => visitor.end())
+    return { ...visitor, said, server, port }
+  }
+
+  test('says what is stuck, and shows each scope at a click, with a way back', async (t) => {
+    const { page } = await open(t)
+    const heading = page.locator('article h2')
+    await page.getByRole('link', { name: '/jobs/17' }).first().click()
+    for (const { scope } of SCOPES) {
+      await page.getByRole('link', { name: scope }).first().click()
+      await until(async () => (await heading.textContent()) === scope)
+      await page.locator('.plot li').first().waitFor()
+      assert.equal(new URL(page.url()).hash, `#${scope}`)
+    }
+    await page.goBack()
+    await until(async () => (await heading.textContent()) === SETTLING.scope)
+    await page.goForward()
+    await until(async () => (await heading.textContent()) === LATE.scope)
+  })
+
+  test('works without a mouse', async (t) => {
+    const { page } = await open(t)
+    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await page.keyboard.press('/')
+    await page.keyboard.type('jobs/')
+    await page.getByRole('option').first().waitFor()
+    await page.keyboard.press('ArrowDown')
+    await page.keyboard.press('Enter')
+
+    // Screen readers go on at the scope.
+    const focused = page.locator(':focus')
+    await until(async () => (await focused.textContent()) === SILENT.scope)
+    const copy = page.getByRole('button', {
+      name: `fencing-proxy release ${SILENT.scope} ${SILENT.mark}`,
+    })
+    await copy.press('Enter')
+    await until(async () => (await copy.textContent()) === 'Copied')
+
+    // From the heading, Tab leads back to the scopes.
+    await page.locator('article h2').focus()
+    await page.keyboard.press('Shift+Tab')
+    const name = await focused.locator('.name').textContent()
+    await page.keyboard.press('Enter')
+    await until(async () => (await focused.textContent()) === name)
+  })
+
+  test('says what is wrong with the fence, even if nothing is known of a scope then', async (t) => {
+    const { page } = await open(t, {}, { overview: { ...CALM, trouble: 'it hangs' }, scopes: [] })
+    await page.getByRole('heading', { name: 'Something is wrong with the fence.' }).waitFor()
+    await page.getByText('The store does not answer.').waitFor()
+  })
+
+  test('has no barriers that axe knows, in light, in the dark, and on a phone', async (t) => {
+    const { page } = await open(t, { hash: '#/jobs/204' })
+    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    assert.deepEqual(await barriers(page), [])
+    await page.emulateMedia({ colorScheme: 'dark' })
+    assert.deepEqual(await barriers(page), [])
+    await page.setViewportSize(PHONE)
+    assert.deepEqual(await barriers(page), [])
+  })
+
+  test('no text of the timeline covers another, whatever has happened', async (t) => {
+    const { page, said } = await open(t)
+    const check = async (view: ScopeView, scope: string) => {
+      said.scopes = [{ ...view, scope }]
+      await choose(page, scope)
+      assert.deepEqual(await crowded(page), [])
+    }
+    for (const [width, height] of [
+      [1280, 800],
+      [640, 400],
+      [PHONE.width, PHONE.height],
+    ] as const) {
+      // prettier-ignore
+      await page.setViewportSize({ width, height })
+      for (const [i, view] of [...SCOPES, BLOCKED_WITHOUT_LEASES, SHORT, LONG].entries()) {
+        await check(view, `/fixture/${width}/${i}`)
+      }
+      let run = 0
+      const property = fc.asyncProperty(anyView, (view) => check(view, `/any/${width}/${run++}`))
+      await fc.assert(property, { numRuns: 12 })
+    }
+  })
+
+  test('what happened within seconds can be told apart, even if it is long over or the owner old', async (t) => {
+    const { page, said } = await open(t)
+    for (const view of [SHORT, LONG]) {
+      said.scopes = [view]
+      await choose(page, view.scope)
+      const refused = await page.locator('.bar .refused').all()
+      const boxes = await Promise.all(refused.map((mark) => mark.boundingBox()))
+      const [first, second] = boxes.map((box) => box?.x ?? NaN)
+      assert.ok(second !== undefined && first !== undefined && second - first > 60, view.scope)
+    }
+    assert.match(
+      (await page.locator('.plot').textContent()) ?? '',
+      /worker-a 1 since 01:00 on 11 Jan/,
+    )
+  })
+
+  test('shows hostile names as text', async (t) => {
+    const scope = '/jobs/<img src=x onerror=alert(1)>%2F#&\u202Egpj\u0007'
+    const holder = '<b onclick=alert(1)>worker</b>'
+    const view = { ...BLOCKED, scope, raisedBy: { holder }, holder }
+    const { page } = await open(t, {}, { overview: { ...INCIDENT, busy: [view] }, scopes: [view] })
+    await page.getByRole('link').first().click()
+    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    assert.match((await page.locator('article h2').textContent()) ?? '', /<img src=x onerror/)
+    assert.match(
+      (await page.locator('article').textContent()) ?? '',
+      /<b onclick=alert\(1\)>worker/,
+    )
+    assert.equal(await page.locator('img').count(), 0)
+  })
+
+  test('says since when the proxy is silent, and goes on when it is back', async (t) => {
+    const { page, server, port, said } = await open(t)
+    const title = page.locator('h1')
+    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await stop(server)
+    await page.getByText('No answer since 03:12:40.').waitFor()
+    said.overview = CALM
+    const again = serverOf(said).listen(port, '127.0.0.1')
+    t.after(() => stop(again))
+    await page.getByText('All is well.').waitFor()
+    assert.equal(await title.textContent(), 'All is well.')
+  })
+
+  test('rests while nobody sees it', async (t) => {
+    const { page, paths } = await open(t)
+    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    const hide = (hidden: boolean) =>
+      page.evaluate(
+        `Object.defineProperty(document, 'hidden', { value: ${hidden}, configurable: true })
+        document.dispatchEvent(new Event('visibilitychange'))`,
+      )
+    await page.clock.install()
+    await hide(true)
+    const asked = paths.length
+    await page.clock.runFor(60_000)
+    assert.equal(paths.length, asked)
+    await hide(false)
+    await until(() => paths.length > asked)
+  })
+})
+
+const iso = (at: number) => new Date(at).toISOString()
+
+/** worker-b took over from worker-a, whose late writes were refused at these times. */
+function lateAt(scope: string, began: number, tookOver: number, ...late: number[]): ScopeView {
+  const entry = (event: HistoryEvent, time: number, token: string, holder: string) =>
+    ({ event, at: iso(time), until: iso(time), count: 1, token, holder }) as const
+  return {
+    ...LATE,
+    scope,
+    mark: '2',
+    raisedAt: iso(tookOver),
+    raisedBy: { holder: 'worker-b' },
+    history: [
+      ...late.map((time) => ({ ...entry('stale_write', time, '1', 'worker-a'), mark: '2' })),
+      entry('lease_granted', tookOver, '2', 'worker-b'),
+      entry('lease_granted', began, '1', 'worker-a'),
+    ],
+  }
+}
+
+/** Five seconds, ten minutes ago. */
+const SHORT = lateAt('/short', clock('03:01:10'), clock('03:02:02'), clock('03:02:04'), clock('03:02:07')) // prettier-ignore
+/** Late writes in the last minute. The owner is two days old. */
+const LONG = lateAt('/long', clock('01:00', -3), clock('02:00', -2), clock('03:12:05'), clock('03:12:30')) // prettier-ignore
+
+async function choose(page: Page, scope: string): Promise<void> {
+  await page.evaluate(`location.hash = ${JSON.stringify(scope)}`)
+  await page.locator('.plot ol').waitFor()
+  await until(async () => (await page.locator('article h2').textContent()) === scope)
+}
+
+async function stop(server: http.Server): Promise<void> {
+  if (!server.listening) return
+  const closed = once(server, 'close')
+  server.close()
+  server.closeAllConnections()
+  await closed
+}
+
+const EVENTS: readonly HistoryEvent[] = [
+  'write',
+  'takeover',
+  'lease_granted',
+  'lease_expired',
+  'lease_refused',
+  'stale_write',
+  'barrier_timeout',
+  'superseded',
+  'outcome_unknown',
+  'raised_by_hand',
+]
+
+/** From a second to some days ago, each scale as often as the others. */
+const anyAge = fc.double({ min: 3, max: 8.5, noNaN: true }).map((power) => Math.round(10 ** power))
+const anyName = fc.oneof(
+  fc.constantFrom(
+    'worker-a',
+    'worker-b',
+    'worker-c',
+    'W'.repeat(300),
+    'a b '.repeat(40),
+    '\u202Eabc',
+    '日本語',
+  ),
+  fc.string({ minLength: 1, maxLength: 30, unit: 'grapheme' }),
+)
+const ago = (age: number) => iso(NOW - age)
+
+const anyEntry: fc.Arbitrary<HistoryEntry> = fc
+  .record({
+    event: fc.constantFrom(...EVENTS),
+    age: anyAge,
+    token: fc.integer({ min: 1, max: 12 }),
+    count: fc.integer({ min: 1, max: 5_000 }),
+    holder: anyName,
+  })
+  .map(({ event, age, token, count, holder }) => ({
+    event,
+    at: ago(age),
+    until: ago(age),
+    count,
+    token: `${token}`,
+    mark: `${token - 1}`,
+    holder,
+    method: 'PUT',
+    path: '/jobs/17/result',
+    remote: '10.1.4.22',
+  }))
+
+/** A scope after anything. */
+const anyView: fc.Arbitrary<ScopeView> = fc
+  .record({
+    history: fc.array(anyEntry, { maxLength: 60 }),
+    writes: fc.array(fc.record({ age: anyAge, token: fc.integer({ min: 1, max: 13 }) }), {
+      maxLength: 3,
+    }),
+    waits: fc.array(anyAge, { maxLength: 3 }),
+    asking: fc.array(fc.record({ age: anyAge, holder: anyName }), { maxLength: 12 }),
+    age: anyAge,
+    holder: anyName,
+  })
+  .map(({ history, writes, waits, asking, age, holder }) => ({
+    scope: '',
+    mark: '13',
+    raisedAt: ago(age),
+    raisedBy: { holder },
+    inFlight: writes.length,
+    waiting: waits.length + asking.length,
+    settlingUntil: null,
+    asking: asking.map((one) => ({ holder: one.holder, since: ago(one.age) })),
+    writes: writes.map((one) => ({ token: `${one.token}`, method: 'PUT', path: '/jobs/17', since: ago(one.age), endsBy: ago(-600_000) })), // prettier-ignore
+    waits: waits.map((one) => ({ token: '13', method: 'PUT', path: '/jobs/17', since: ago(one) })),
+    settling: [],
+    history: history.toSorted((a, b) => b.at.localeCompare(a.at)),
+  }))

@@ -1,0 +1,65 @@
+import { execFileSync } from 'node:child_process'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs' // prettier-ignore
+import path from 'node:path'
+import { CLI } from '../../support/built.ts'
+import { CACHE } from '../../deploy/tools.ts'
+
+/** A Node.js that runs what is measured. */
+export interface Runtime {
+  readonly version: string
+  readonly node: string
+  /** The sidecar's program, with an SQLite that is compiled for this version. */
+  readonly cli: string
+}
+
+/** The Node.js that runs the benchmark itself. */
+export const OWN: Runtime = { version: process.versions.node, node: process.execPath, cli: CLI }
+
+/** `OWN`, and the image's Node.js if that is another version. */
+export function findRuntimes(base: string, say: (message: string) => void): Runtime[] {
+  const [, version = ''] = /^ARG NODE_VERSION=(\S+)/m.exec(readFileSync('Dockerfile', 'utf8')) ?? []
+  if (OWN.version === version) return [OWN]
+  try {
+    return [OWN, installRuntime(version, base, say)]
+  } catch (error) {
+    say(`Without Node.js ${version}, which the image has: ${String(error)}`)
+    return [OWN]
+  }
+}
+
+/** Installs Node.js and SQLite's driver for it, which later runs use again, and the sidecar below `base`. */
+function installRuntime(version: string, base: string, say: (message: string) => void): Runtime {
+  const { version: sqlite } = JSON.parse(
+    readFileSync('node_modules/better-sqlite3/package.json', 'utf8'),
+  ) as { version: string }
+  const home = path.join(CACHE, `node-${version}-sqlite-${sqlite}`)
+  if (!existsSync(home)) {
+    say(`Installing Node.js ${version} and compiling SQLite for it, once. This takes some minutes.`)
+    mkdirSync(CACHE, { recursive: true })
+    const folder = mkdtempSync(`${home}-`)
+    try {
+      // It holds the official build, which the image has, too. Other builds take more CPU time.
+      const archive = `node-${process.platform}-${process.arch}@${version}`
+      const [name = ''] = run('npm', ['pack', '--silent', '--pack-destination', folder, archive]).trim().split('\n') // prettier-ignore
+      run('tar', ['-xzf', path.join(folder, name), '--strip-components=1', '-C', folder])
+      rmSync(path.join(folder, name))
+      const PATH = `${folder}/bin:${process.env['PATH'] ?? ''}`
+      const packages = ['--prefix', path.join(folder, 'sidecar'), `better-sqlite3@${sqlite}`]
+      run('npm', ['install', ...packages], { ...process.env, PATH, npm_config_nodedir: folder })
+      // Rename, so that an interrupted run leaves nothing incomplete there.
+      renameSync(folder, home)
+    } finally {
+      rmSync(folder, { recursive: true, force: true })
+    }
+  }
+
+  const sidecar = path.join(base, version)
+  rmSync(sidecar, { recursive: true, force: true })
+  for (const part of ['dist', 'package.json']) cpSync(part, path.join(sidecar, part), { recursive: true }) // prettier-ignore
+  symlinkSync(path.join(home, 'sidecar/node_modules'), path.join(sidecar, 'node_modules'))
+  return { version, node: path.join(home, 'bin/node'), cli: path.join(sidecar, 'dist/cli.js') }
+}
+
+function run(command: string, args: readonly string[], env = process.env): string {
+  return execFileSync(command, args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })
+}
