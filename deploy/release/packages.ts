@@ -60,7 +60,8 @@ const DOCUMENTS = [
 ]
 
 function layOutProgram(folder: string): void {
-  const isInstalled = (file: string) => !/^(dist\/(\.|client\b)|deploy\/(debian|release)\b)/.test(file)
+  const isInstalled = (file: string) =>
+    !/^(dist\/(\.|client\b)|deploy\/(debian|release)\b)/.test(file)
   for (const name of ['dist', ...DOCUMENTS]) {
     cpSync(name, path.join(folder, name), { recursive: true, filter: isInstalled })
   }

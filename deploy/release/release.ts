@@ -110,7 +110,7 @@ try {
   if (values['dry-run'] === (values.registry !== undefined)) throw new TypeError('say either --dry-run or --registry') // prettier-ignore
   await release(values.registry)
 } catch (error) {
-  const isMistake = error instanceof TypeError
-  say(`${error instanceof Error ? error.message : String(error)}${isMistake ? `\n\n${USAGE}` : ''}`)
-  process.exitCode = isMistake ? 2 : 1
+  const isError = error instanceof TypeError
+  say(`${error instanceof Error ? error.message : String(error)}${isError ? `\n\n${USAGE}` : ''}`)
+  process.exitCode = isError ? 2 : 1
 }

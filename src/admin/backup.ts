@@ -2,9 +2,9 @@ import { randomUUID } from 'node:crypto'
 import { open, readdir, rm, type FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
-import type { EmbeddedEngine } from '../store/store.ts'
+import type { EmbeddedStore } from '../store/store.ts'
 
-export interface Copy {
+export interface Backup {
   readonly size: number
   /** The copy is gone when this closes. */
   readonly content: Readable
@@ -14,11 +14,11 @@ export interface Copy {
  * Copies the store to a file in `folder`, and opens that for reading. Its name is gone by then, so that nothing is
  * left behind, however the reader ends. Rejects with a `StoreError`.
  */
-export async function copyOf(engine: EmbeddedEngine, folder: string): Promise<Copy> {
+export async function createBackup(store: EmbeddedStore, folder: string): Promise<Backup> {
   const path = join(folder, `${PREFIX}${randomUUID()}`)
   let file: FileHandle
   try {
-    await engine.backup(path)
+    await store.backup(path)
     file = await open(path)
   } finally {
     await rm(path, { force: true })
@@ -28,7 +28,7 @@ export async function copyOf(engine: EmbeddedEngine, folder: string): Promise<Co
 }
 
 /** Removes what a crash has left of copies. Nobody else may use the folder. */
-export async function removeCopies(folder: string): Promise<void> {
+export async function removeStaleBackups(folder: string): Promise<void> {
   const left = (await readdir(folder)).filter((name) => name.startsWith(PREFIX))
   for (const name of left) await rm(join(folder, name), { force: true })
 }

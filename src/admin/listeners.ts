@@ -14,7 +14,7 @@ const FOLDER_WITHIN_MS = 1_000
  * The two doors of one application: the admin port, and a Unix socket that only the user of the proxy can open.
  * Only what comes through the socket may change something.
  */
-export class Doors {
+export class AdminListeners {
   readonly port: Server
   readonly #socket: Server
   /** What has come through the socket. Nothing in a request can put it here. */

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { isIPv4 } from 'node:net'
-import { Fields } from '../http/headers.ts'
+import { RequestHeaders } from '../http/headers.ts'
 import { authorityOf } from '../http/target.ts'
 
 /**
@@ -15,15 +15,15 @@ import { authorityOf } from '../http/target.ts'
  * A page elsewhere could also ask under the name `localhost`. Its browser keeps the answers from it, but answering
  * takes work, again and again. Browsers say so (Fetch Metadata), and only links from elsewhere may lead here.
  */
-export function isFromHere(req: IncomingMessage): boolean {
+export function isLocalRequest(req: IncomingMessage): boolean {
   const { remoteAddress = '', localAddress = '' } = req.socket
   if (!isLoopback(remoteAddress) || !isLoopback(localAddress)) return false
-  const fields = new Fields(req.rawHeaders)
-  if (fields.names.some((name) => FORWARDED.test(name))) return false
-  const [site = 'none'] = fields.all('sec-fetch-site')
+  const headers = new RequestHeaders(req.rawHeaders)
+  if (headers.names.some((name) => FORWARDED.test(name))) return false
+  const [site = 'none'] = headers.all('sec-fetch-site')
   const isOwn = site === 'none' || site === 'same-origin'
-  if (!isOwn && !fields.all('sec-fetch-dest').includes('document')) return false
-  const hosts = fields.all('host')
+  if (!isOwn && !headers.all('sec-fetch-dest').includes('document')) return false
+  const hosts = headers.all('host')
   const target = req.url ?? ''
   // A browser that uses this port as its proxy names the host in the target (RFC 9112, 3.2.2).
   const authority = target.startsWith('/') ? [] : [authorityOf(target) ?? '']

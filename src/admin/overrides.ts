@@ -10,7 +10,7 @@ import { formatToken, nextToken, parseToken } from '../base/token.ts'
 import type { Problem, Raised } from './views.ts'
 
 /** What an operator wants done. */
-export interface Order {
+export interface OverrideRequest {
   readonly scope: string
   /** The mark is to be at least this. Without it, the lease of the scope ends. */
   readonly token?: string | undefined
@@ -20,7 +20,7 @@ export interface Order {
   readonly by: string
 }
 
-export interface ByHandParts {
+export interface OverridesDependencies {
   readonly fence: Fence
   /** The lease service, if it is on. */
   readonly leases: Leases | undefined
@@ -34,14 +34,14 @@ export interface ByHandParts {
 const RECORDED_WITHIN_MS = 5_000
 
 /** Changes marks and ends leases by hand, at the replica that decides them. */
-export class ByHand {
-  readonly #parts: ByHandParts
+export class Overrides {
+  readonly #dependencies: OverridesDependencies
 
-  constructor(parts: ByHandParts) {
-    this.#parts = parts
+  constructor(dependencies: OverridesDependencies) {
+    this.#dependencies = dependencies
   }
 
-  async override(order: Order): Promise<Raised | Problem> {
+  async override(order: OverrideRequest): Promise<Raised | Problem> {
     let done: Raised | Problem = SILENT
     const doing = this.#override(order)
       .then((result) => void (done = result))
@@ -49,12 +49,17 @@ export class ByHand {
         if (!(error instanceof StoreError)) throw error
         done = { ...SILENT, detail: `${capitalized(error.message)}. ${MAYBE}` }
       })
-    await within(this.#parts.clock, RECORDED_WITHIN_MS, doing)
+    await within(this.#dependencies.clock, RECORDED_WITHIN_MS, doing)
     return done
   }
 
-  async #override({ scope: named, token, lease: meant, by }: Order): Promise<Raised | Problem> {
-    const { fence, leases, scopes } = this.#parts
+  async #override({
+    scope: named,
+    token,
+    lease: meant,
+    by,
+  }: OverrideRequest): Promise<Raised | Problem> {
+    const { fence, leases, scopes } = this.#dependencies
     const scope = scopes.find(named)
     if (scope === undefined) {
       return { title: 'There is no such scope', status: 400, detail: scopes.explain(named) }
@@ -98,7 +103,7 @@ export class ByHand {
     event: 'released_by_hand' | 'raised_by_hand',
     by: string,
   ): void {
-    const { history, log } = this.#parts
+    const { history, log } = this.#dependencies
     history.note({ event, scope, token: granted.token, mark: granted.from, holder, by })
     const line = { event, scope, from: from ?? undefined, to: mark, holder, by }
     log.warn(line, 'an operator has raised the mark of a scope; lower tokens are stale from now on')

@@ -8,7 +8,7 @@ export interface PageFile {
 }
 
 /** What browsers may do with the page: nothing but what it needs, and nothing from elsewhere. */
-export const PAGE_FIELDS = {
+export const PAGE_HEADERS = {
   'Content-Security-Policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
   'X-Content-Type-Options': 'nosniff',

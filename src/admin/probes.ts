@@ -2,21 +2,21 @@ import { logFailure } from '../telemetry/failure.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { Replica } from '../fence/replica/replica.ts'
-import type { EmbeddedEngine, Engine } from '../store/store.ts'
+import type { EmbeddedStore, Store } from '../store/store.ts'
 import type { Marks } from './queries/marks.ts'
 import type { Problem } from './views.ts'
 
-export interface ProbeParts {
-  readonly engine: Engine
+export interface ProbeDependencies {
+  readonly store: Store
   readonly replica: Replica
   readonly marks: Marks
   readonly metrics: Metrics
   readonly stopping: () => boolean
 }
 
-type Probe = () => ProbeAnswer | Promise<ProbeAnswer>
+type Probe = () => ProbeResponse | Promise<ProbeResponse>
 
-export interface ProbeAnswer {
+export interface ProbeResponse {
   readonly status: number
   readonly type: string
   readonly body: string
@@ -28,19 +28,19 @@ export interface ProbeAnswer {
  * Neither `/healthz` nor `/readyz` waits for the store. Kubernetes lets nobody reach an API whose proxy is not ready,
  * or kills the proxy. Neither helps a disk, and both would take the reads away, too.
  */
-export function createProbes(parts: ProbeParts): ReadonlyMap<string, Probe> {
-  const { engine, replica, metrics, stopping } = parts
+export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<string, Probe> {
+  const { store, replica, metrics, stopping } = dependencies
   return new Map<string, Probe>([
-    ['/healthz', () => json(200, { status: 'ok', trouble: troubleOf(parts) })],
+    ['/healthz', () => json(200, { status: 'ok', trouble: problemOf(dependencies) })],
     [
       '/readyz',
       () => {
         if (stopping()) return json(503, { status: 'stopping' })
         // A wrong address or password of a shared store has to stop a rollout while older replicas still work.
-        if (!replica.hasBegun && !isEmbedded(engine)) {
+        if (!replica.hasBegun && !isEmbedded(store)) {
           return json(503, { status: 'waiting for the store', reason: replica.trouble })
         }
-        return json(200, { status: 'ready', trouble: troubleOf(parts) })
+        return json(200, { status: 'ready', trouble: problemOf(dependencies) })
       },
     ],
     [
@@ -53,20 +53,20 @@ export function createProbes(parts: ProbeParts): ReadonlyMap<string, Probe> {
   ])
 }
 
-function json(status: number, content: object): ProbeAnswer {
+function json(status: number, content: object): ProbeResponse {
   return { status, type: 'application/json; charset=utf-8', body: JSON.stringify(content) }
 }
 
-export function isEmbedded(engine: Engine): engine is EmbeddedEngine {
-  return 'backup' in engine
+export function isEmbedded(store: Store): store is EmbeddedStore {
+  return 'backup' in store
 }
 
 /** Why not everything is fenced or forwarded now. */
-export function troubleOf({
+export function problemOf({
   stopping,
   replica,
   marks,
-}: Pick<ProbeParts, 'stopping' | 'replica' | 'marks'>): string | undefined {
+}: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): string | undefined {
   if (stopping()) return 'the proxy is stopping, and refuses new requests'
   if (!replica.hasBegun) {
     return `the proxy waits for the store, and refuses writes until it answers: ${replica.trouble}`

@@ -10,16 +10,16 @@ import { HistoryError, type HistoryEvent } from '../telemetry/history/history.ts
 import type { Log } from '../base/log.ts'
 import { StoreError } from '../store/store.ts'
 import { capitalized } from './diagnosis/words.ts'
-import { copyOf } from './backup.ts'
-import type { Order } from './overrides.ts'
-import type { Doors } from './listeners.ts'
-import { isFromHere } from './loopback.ts'
+import { createBackup } from './backup.ts'
+import type { OverrideRequest } from './overrides.ts'
+import type { AdminListeners } from './listeners.ts'
+import { isLocalRequest } from './loopback.ts'
 import type { Marks } from './queries/marks.ts'
 import { overviewOf } from './queries/overview.ts'
-import { PAGE_FIELDS, type PageFile } from './page.ts'
+import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
 import { Scopes, type ListQuery } from './queries/scopes.ts'
-import type { AdminParts } from './server.ts'
+import type { AdminDependencies } from './server.ts'
 import type { Problem } from './views.ts'
 
 /**
@@ -27,12 +27,12 @@ import type { Problem } from './views.ts'
  * the socket only.
  */
 export async function createRoutes(
-  parts: AdminParts,
+  dependencies: AdminDependencies,
   marks: Marks,
-  doors: Pick<Doors, 'isFromSocket'>,
+  listeners: Pick<AdminListeners, 'isFromSocket'>,
   page: ReadonlyMap<string, PageFile>,
 ): Promise<RequestListener> {
-  const { engine, replica, local, others, leasable, log } = parts
+  const { store, replica, local, others, leasable, log } = dependencies
   let take: RequestListener = () => undefined
   const app = fastify({
     logger: false,
@@ -45,25 +45,25 @@ export async function createRoutes(
     },
   })
   const scopes = new Scopes({ marks, local, others, settlingMs: () => replica.settlingMs })
-  answerMistakes(app, log)
+  setErrorHandler(app, log)
 
   app.addHook('onRequest', (_request, reply, done) => {
-    reply.headers({ ...PAGE_FIELDS, 'Cache-Control': 'no-store' })
+    reply.headers({ ...PAGE_HEADERS, 'Cache-Control': 'no-store' })
     done()
   })
   const onlyHere: onRequestHookHandler = ({ raw }, reply, done) => {
-    if (doors.isFromSocket(raw) || isFromHere(raw)) done()
+    if (listeners.isFromSocket(raw) || isLocalRequest(raw)) done()
     else void refuse(reply, ONLY_HERE)
   }
   const onlySocket: onRequestHookHandler = ({ raw }, reply, done) => {
-    if (doors.isFromSocket(raw)) done()
+    if (listeners.isFromSocket(raw)) done()
     else void refuse(reply, ONLY_SOCKET)
   }
 
   let looking = 0
   /** Looking takes work, and what writes wait for has to share the processor and the store with it. */
   const inTurn = async <T>({ raw }: FastifyRequest, look: () => Promise<T>): Promise<T> => {
-    if (looking >= MOST_LOOKING && !doors.isFromSocket(raw)) throw new CrowdError()
+    if (looking >= MOST_LOOKING && !listeners.isFromSocket(raw)) throw new TooManyRequestsError()
     looking++
     try {
       return await look()
@@ -75,7 +75,7 @@ export async function createRoutes(
   // For this machine.
 
   app.get('/overview', { onRequest: onlyHere }, (request) =>
-    inTurn(request, () => overviewOf({ ...parts, scopes, marks })),
+    inTurn(request, () => overviewOf({ ...dependencies, scopes, marks })),
   )
 
   app.get<{ Querystring: ListQuery }>(
@@ -123,30 +123,30 @@ export async function createRoutes(
 
   // For the socket.
 
-  const override = async (order: Order, reply: FastifyReply) => {
-    const decidesHere = parts.config().leases === undefined || replica.isLeading
+  const override = async (order: OverrideRequest, reply: FastifyReply) => {
+    const decidesHere = dependencies.config().leases === undefined || replica.isLeading
     const done =
       others === undefined || decidesHere
         ? await local.override(order)
         : ((await others.askLeader('override', order)) ?? NOBODY_DECIDES)
     return 'status' in done ? refuse(reply, done) : reply.send(done)
   }
-  app.post<{ Body: Order }>(
+  app.post<{ Body: OverrideRequest }>(
     '/release',
     { onRequest: onlySocket, schema: { body: bodyOf('scope', 'by') } },
     ({ body: { scope, lease, by } }, reply) => override({ scope, lease, by }, reply),
   )
-  app.post<{ Body: Order }>(
+  app.post<{ Body: OverrideRequest }>(
     '/raise',
     { onRequest: onlySocket, schema: { body: bodyOf('scope', 'token', 'by') } },
     ({ body }, reply) => override(body, reply),
   )
   app.post('/reload', { onRequest: onlySocket }, (_request, reply) =>
-    parts.reload === undefined ? refuse(reply, NO_RELOAD) : parts.reload(),
+    dependencies.reload === undefined ? refuse(reply, NO_RELOAD) : dependencies.reload(),
   )
   app.get('/backup', { onRequest: onlySocket }, async (_request, reply) => {
-    if (!isEmbedded(engine)) return refuse(reply, SHARED_STORE)
-    const { size, content } = await copyOf(engine, parts.config().data)
+    if (!isEmbedded(store)) return refuse(reply, SHARED_STORE)
+    const { size, content } = await createBackup(store, dependencies.config().data)
     return reply.type('application/vnd.sqlite3').header('Content-Length', size).send(content)
   })
 
@@ -155,8 +155,8 @@ export async function createRoutes(
   app.setNotFoundHandler(async ({ method, url, raw }, reply) => {
     const file = page.get(url.replace(/\?.*/, ''))
     if (file === undefined || (method !== 'GET' && method !== 'HEAD')) return refuse(reply, NO_PATH)
-    if (!doors.isFromSocket(raw) && !isFromHere(raw)) return refuse(reply, ONLY_HERE)
-    return reply.headers(PAGE_FIELDS).type(file.type).send(file.content)
+    if (!listeners.isFromSocket(raw) && !isLocalRequest(raw)) return refuse(reply, ONLY_HERE)
+    return reply.headers(PAGE_HEADERS).type(file.type).send(file.content)
   })
 
   await app.ready()
@@ -166,7 +166,7 @@ export async function createRoutes(
 /** How many requests to the port may look at scopes or the history at a time. */
 const MOST_LOOKING = 8
 
-class CrowdError extends Error {
+class TooManyRequestsError extends Error {
   readonly statusCode = 429
 
   constructor() {
@@ -178,7 +178,7 @@ function refuse(reply: FastifyReply, problem: Problem) {
   return reply.code(problem.status).type('application/problem+json').send(problem)
 }
 
-function answerMistakes(app: FastifyInstance, log: Log): void {
+function setErrorHandler(app: FastifyInstance, log: Log): void {
   app.setErrorHandler((error, _request, reply) => {
     const status = statusOf(error)
     if (status === 500 || !(error instanceof Error)) return refuse(reply, reportFailure(log, error))
@@ -190,9 +190,9 @@ function answerMistakes(app: FastifyInstance, log: Log): void {
 function statusOf(error: unknown): number {
   if (error instanceof StoreError || error instanceof HistoryError) return 503
   // What is wrong with the request, such as its body.
-  const isMistake =
+  const isClientError =
     error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500
-  return isMistake ? Number(error.statusCode) : 500
+  return isClientError ? Number(error.statusCode) : 500
 }
 
 const TITLES: Readonly<Record<number, string>> & { readonly 400: string } = {
@@ -243,7 +243,7 @@ const HISTORY = {
   },
 } as const
 
-function bodyOf(...required: readonly (keyof Order)[]) {
+function bodyOf(...required: readonly (keyof OverrideRequest)[]) {
   const properties = {
     scope: { ...TEXT, minLength: 1 },
     token: { type: 'string', maxLength: 64 },

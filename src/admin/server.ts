@@ -6,25 +6,25 @@ import { PAGE } from '../base/paths.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import { withoutOrigin } from '../http/target.ts'
-import type { Engine } from '../store/store.ts'
-import { removeCopies } from './backup.ts'
-import { Doors } from './listeners.ts'
+import type { Store } from '../store/store.ts'
+import { removeStaleBackups } from './backup.ts'
+import { AdminListeners } from './listeners.ts'
 import type { Replies } from './peers/local.ts'
 import { Marks } from './queries/marks.ts'
-import type { Others } from './peers/client.ts'
-import type { OverviewParts } from './queries/overview.ts'
-import { PAGE_FIELDS, readPage } from './page.ts'
-import { createProbes, reportFailure, type ProbeAnswer } from './probes.ts'
+import type { PeerClient } from './peers/client.ts'
+import type { OverviewDependencies } from './queries/overview.ts'
+import { PAGE_HEADERS, readPage } from './page.ts'
+import { createProbes, reportFailure, type ProbeResponse } from './probes.ts'
 import { createRoutes } from './routes.ts'
 import type { Reloaded } from './views.ts'
 
-export interface AdminParts extends Pick<OverviewParts, 'config' | 'stopping'> {
-  readonly engine: Engine
+export interface AdminDependencies extends Pick<OverviewDependencies, 'config' | 'stopping'> {
+  readonly store: Store
   readonly replica: Replica
   /** What this replica knows and can do. */
   readonly local: Replies
   /** The other replicas, if the store is shared. */
-  readonly others: Others | undefined
+  readonly others: PeerClient | undefined
   /** The scopes that routes can make. */
   readonly leasable: LeasableScopes
   readonly metrics: Metrics
@@ -43,12 +43,12 @@ export interface Admin {
 }
 
 /** The admin port and the admin socket. */
-export function createAdmin(parts: AdminParts): Admin {
-  const { engine, log, clock } = parts
-  const marks = new Marks(engine, clock)
-  const probes = createProbes({ ...parts, marks })
-  const doors = new Doors((req, res) => {
-    void answer(req, res).catch((error: unknown) => {
+export function createAdmin(dependencies: AdminDependencies): Admin {
+  const { store, log, clock } = dependencies
+  const marks = new Marks(store, clock)
+  const probes = createProbes({ ...dependencies, marks })
+  const listeners = new AdminListeners((req, res) => {
+    void respond(req, res).catch((error: unknown) => {
       const problem = reportFailure(log, error)
       send(res, { status: 500, type: 'application/problem+json', body: JSON.stringify(problem) })
     })
@@ -59,21 +59,21 @@ export function createAdmin(parts: AdminParts): Admin {
   // Built on first use: compiling the schemas is slow, and most proxies only get probes.
   let routes: Promise<RequestListener> | undefined
 
-  const answer = async (req: IncomingMessage, res: ServerResponse) => {
+  const respond = async (req: IncomingMessage, res: ServerResponse) => {
     const isRead = req.method === 'GET' || req.method === 'HEAD'
     const path = withoutOrigin(req.url ?? '').replace(/\?.*/s, '')
     const probe = isRead ? probes.get(path) : undefined
     if (probe !== undefined) send(res, await probe())
-    else (await (routes ??= createRoutes(parts, marks, doors, page)))(req, res)
+    else (await (routes ??= createRoutes(dependencies, marks, listeners, page)))(req, res)
   }
 
   return {
-    server: doors.port,
+    server: listeners.port,
     async openSocket() {
-      const { data } = parts.config()
+      const { data } = dependencies.config()
       try {
-        await doors.openSocket(data, clock)
-        await removeCopies(data)
+        await listeners.openSocket(data, clock)
+        await removeStaleBackups(data)
       } catch (error) {
         log.warn(
           { event: 'admin_socket_missing', err: error },
@@ -81,13 +81,13 @@ export function createAdmin(parts: AdminParts): Admin {
         )
       }
     },
-    close: () => doors.close(),
+    close: () => listeners.close(),
   }
 }
 
-function send(res: ServerResponse, { status, type, body }: ProbeAnswer): void {
+function send(res: ServerResponse, { status, type, body }: ProbeResponse): void {
   res.writeHead(status, {
-    ...PAGE_FIELDS,
+    ...PAGE_HEADERS,
     'Cache-Control': 'no-store',
     'Content-Type': type,
     'Content-Length': Buffer.byteLength(body),

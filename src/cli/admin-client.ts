@@ -29,7 +29,7 @@ export class RefusedError extends CommandError {
   }
 }
 
-export interface Question {
+export interface AdminRequest {
   readonly method?: 'POST'
   readonly path: string
   readonly body?: object
@@ -39,7 +39,7 @@ export interface Question {
 
 const TIMEOUT_MS = 10_000
 
-export class RunningProxy {
+export class AdminClient {
   /** The first one that exists is meant. */
   readonly #folders: readonly DataFolder[]
 
@@ -48,7 +48,7 @@ export class RunningProxy {
   }
 
   /** The answer is one of src/admin/views.ts. Rejects with a `CommandError`. */
-  async ask(question: Question): Promise<unknown> {
+  async ask(question: AdminRequest): Promise<unknown> {
     const response = await this.open(question)
     const json = await text(response).catch((error: unknown) => {
       throw new CommandError(`the proxy broke off its answer (${reasonOf(error)}); it may have stopped. Try again`) // prettier-ignore
@@ -57,7 +57,7 @@ export class RunningProxy {
   }
 
   /** The answer, which is still on its way. Rejects with a `CommandError`. */
-  async open(question: Question): Promise<IncomingMessage> {
+  async open(question: AdminRequest): Promise<IncomingMessage> {
     const { method = 'GET', path, body, timeoutMs = TIMEOUT_MS } = question
     const folder = this.#folders.find(({ path }) => exists(path)) ?? this.#folders[0]
     const socket = resolve(folder?.path ?? '', SOCKET)

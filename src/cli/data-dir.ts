@@ -1,18 +1,18 @@
 /** Finds the folder of a proxy that was started elsewhere, by somebody else. */
 import { existsSync } from 'node:fs'
 import { DATA, dataFolderOf, type DataFolder } from '../config/config.ts'
-import { formatMistake } from '../config/errors.ts'
+import { formatConfigError } from '../config/errors.ts'
 import { findUnexpanded, refusalOf } from '../config/unexpanded.ts'
 import { INSTALLED_DATA } from '../config/volume.ts'
 import { CommandError } from './admin-client.ts'
 
-export interface Place {
+export interface DataDirFlags {
   readonly config?: string | undefined
   readonly data?: string | undefined
 }
 
 /** Where the proxy may have its socket. The first folder that exists is meant. */
-export function foldersOf({ config, data }: Place, env: NodeJS.ProcessEnv): DataFolder[] {
+export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv): DataFolder[] {
   const folder = dataFolderOf({ file: config, env, flags: { data } })
   if (folder === undefined) {
     return [
@@ -21,7 +21,7 @@ export function foldersOf({ config, data }: Place, env: NodeJS.ProcessEnv): Data
     ]
   }
   if ('allowed' in folder) {
-    throw new CommandError(`${formatMistake(folder)}. Name the folder of the proxy with --data DIR`, true) // prettier-ignore
+    throw new CommandError(`${formatConfigError(folder)}. Name the folder of the proxy with --data DIR`, true) // prettier-ignore
   }
   const syntax = findUnexpanded(folder.path)
   if (syntax !== undefined && !existsSync(folder.path)) {

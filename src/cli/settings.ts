@@ -1,7 +1,7 @@
 /** The configuration flags that `serve` and `check` share, and how commands report configuration errors. */
 import type { Command } from 'commander'
 import { loadConfig, type Config, type Loaded } from '../config/config.ts'
-import { formatMistake, MISSING, type Mistake } from '../config/errors.ts'
+import { formatConfigError, MISSING, type ConfigError } from '../config/errors.ts'
 import type { Flags } from '../config/sources.ts'
 import type { Host } from './host.ts'
 
@@ -44,27 +44,27 @@ export function loadStoreSettings(
   const env = { FENCING_PROXY_ADVERTISE: '127.0.0.1:8080', ...process.env }
   const flags = { data }
   let loaded = loadConfig({ file: config, env, flags })
-  if (!loaded.ok && loaded.mistakes.every(isNeeded)) {
+  if (!loaded.ok && loaded.errors.every(isNeeded)) {
     // Nor do they forward anything.
     const any = { upstream: 'http://127.0.0.1', scope: ['/**'] }
     loaded = loadConfig({ file: config, env, flags: { ...any, ...flags } })
   }
   if (loaded.ok) return loaded.config
-  reportConfigErrors(host, loaded.mistakes)
+  reportConfigErrors(host, loaded.errors)
   return undefined
 }
 
-export function reportConfigErrors(host: Host, mistakes: readonly Mistake[]): void {
-  const number = mistakes.length === 1 ? 'a mistake' : `${mistakes.length} mistakes`
+export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): void {
+  const number = errors.length === 1 ? 'a mistake' : `${errors.length} mistakes`
   host.fail('usage', `${number} in the configuration; nothing was started`)
-  for (const mistake of mistakes) process.stderr.write(`  ${formatMistake(mistake)}\n`)
-  if (!mistakes.some(isNeeded)) return
+  for (const error of errors) process.stderr.write(`  ${formatConfigError(error)}\n`)
+  if (!errors.some(isNeeded)) return
   process.stderr.write(
     `Needed are the URL of the backend and the paths to fence. For example:\n  ${START}\n`,
   )
 }
 
 /** Whether the backend or the routes are missing, without which nothing can be fenced. */
-function isNeeded({ path, found }: Mistake): boolean {
+function isNeeded({ path, found }: ConfigError): boolean {
   return found === MISSING && (path === 'upstream.url' || path === 'routes')
 }

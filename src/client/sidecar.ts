@@ -49,13 +49,13 @@ export class Sidecar {
     const { scope, wait } = request
     const sentAt = performance.now()
     const timeoutMs = acquireTimeoutMs(wait, this.#takeoverTimeoutMs)
-    const answer = await this.#ask(scope, 'POST', '', timeoutMs, signal, request)
-    if (answer.status === 409) {
-      const { detail = '' } = problemOf(answer.body)
-      const retryAfterMs = parseRetryAfterMs(answer.headers.get('Retry-After'))
+    const response = await this.#ask(scope, 'POST', '', timeoutMs, signal, request)
+    if (response.status === 409) {
+      const { detail = '' } = problemOf(response.body)
+      const retryAfterMs = parseRetryAfterMs(response.headers.get('Retry-After'))
       throw new LeaseHeldError(scope, detail, retryAfterMs)
     }
-    return issuedLease(answer, scope, sentAt)
+    return issuedLease(response, scope, sentAt)
   }
 
   /** Resolves to the lease with its whole TTL again; undefined if it is over. Rejects like `acquire`. */
@@ -65,18 +65,18 @@ export class Sidecar {
   ): Promise<IssuedLease | undefined> {
     const sentAt = performance.now()
     const path = `/${encodeURIComponent(id)}/renew`
-    const answer = await this.#ask(scope, 'POST', path, renewalTimeoutMs(ttlMs), signal)
-    if (answer.status === 410) return undefined
-    const renewed = issuedLease(answer, scope, sentAt)
-    if (renewed.id !== id) throw unusable(scope, answer.status)
+    const response = await this.#ask(scope, 'POST', path, renewalTimeoutMs(ttlMs), signal)
+    if (response.status === 410) return undefined
+    const renewed = issuedLease(response, scope, sentAt)
+    if (renewed.id !== id) throw unusable(scope, response.status)
     return renewed
   }
 
   /** Succeeds even if the lease was already over. Rejects with a `LeaseError`. */
   async release({ scope, id, ttlMs }: IssuedLease): Promise<void> {
     const path = `/${encodeURIComponent(id)}`
-    const answer = await this.#ask(scope, 'DELETE', path, renewalTimeoutMs(ttlMs), undefined)
-    if (answer.status !== 410 && answer.status !== 204) refuse(answer, scope)
+    const response = await this.#ask(scope, 'DELETE', path, renewalTimeoutMs(ttlMs), undefined)
+    if (response.status !== 410 && response.status !== 204) refuse(response, scope)
   }
 
   /** Sends a request with the token. Any of `signals` aborts it. Throws a `TypeError` for another origin. */
@@ -116,7 +116,7 @@ export class Sidecar {
     timeoutMs: number,
     signal: AbortSignal | undefined,
     body?: object,
-  ): Promise<Answer> {
+  ): Promise<HttpResponse> {
     // The timer and the caller's signal hold this controller. `AbortSignal.any` and
     // `AbortSignal.timeout` would hold theirs only weakly.
     const ending = new AbortController()
@@ -136,13 +136,13 @@ export class Sidecar {
         signal: ending.signal,
       })
       const { status, headers } = response
-      const answer: Answer = {
+      const reply: HttpResponse = {
         status,
         headers,
         body: parse(await readText(response, ending.signal)),
       }
-      if (status < 500) return answer
-      const { detail = '' } = problemOf(answer.body)
+      if (status < 500) return reply
+      const { detail = '' } = problemOf(reply.body)
       throw new LeaseUnavailableError(scope, `Answered with ${status}. ${detail}`.trimEnd(), status)
     } catch (error) {
       signal?.throwIfAborted()
@@ -157,16 +157,16 @@ export class Sidecar {
   }
 }
 
-interface Answer {
+interface HttpResponse {
   readonly status: number
   readonly headers: Headers
   /** Undefined if it is not JSON. */
   readonly body: unknown
 }
 
-function issuedLease(answer: Answer, scope: string, sentAt: number): IssuedLease {
-  const { status, body } = answer
-  if (status >= 400) refuse(answer, scope)
+function issuedLease(response: HttpResponse, scope: string, sentAt: number): IssuedLease {
+  const { status, body } = response
+  if (status >= 400) refuse(response, scope)
   const said: Partial<Record<string, unknown>> = isObject(body) ? body : {}
   const { lease: id, token, scope: granted, ttl } = said
   const ttlMs = typeof ttl === 'string' ? parseDuration(ttl) : undefined
@@ -182,7 +182,7 @@ function issuedLease(answer: Answer, scope: string, sentAt: number): IssuedLease
   return { id, token, scope: granted, ttlMs, until: sentAt + ttlMs }
 }
 
-function refuse({ status, body }: Answer, scope: string): never {
+function refuse({ status, body }: HttpResponse, scope: string): never {
   throw new LeaseRequestError(scope, status, problemOf(body))
 }
 

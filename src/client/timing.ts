@@ -6,14 +6,14 @@ const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 
 const MAX_TIMEOUT_MS = 2 ** 31 - 1
 
 /** How long to wait for an answer before it counts as lost. */
-export const ANSWER_WITHIN_MS = 10_000
+export const RESPONSE_TIMEOUT_MS = 10_000
 
 /**
  * How long a request for a lease waits for its answer. The service waits first: for the holder to give
  * the scope back, and for older writes to end.
  */
 export function acquireTimeoutMs(wait: string | undefined, takeoverTimeoutMs: number): number {
-  return Math.max(parseDuration(wait ?? '') ?? 0, takeoverTimeoutMs) + ANSWER_WITHIN_MS
+  return Math.max(parseDuration(wait ?? '') ?? 0, takeoverTimeoutMs) + RESPONSE_TIMEOUT_MS
 }
 
 /** The milliseconds in a duration such as `500ms`, `15s`, `2m` or `1h`; undefined if it is not one. */
@@ -25,8 +25,8 @@ export function parseDuration(text: string): number | undefined {
 }
 
 /** `Retry-After`, which is in seconds. One second if it is missing or a date, since clocks may differ. */
-export function parseRetryAfterMs(field: string | null): number {
-  return field !== null && /^\d{1,9}$/.test(field) ? Number(field) * 1000 : 1000
+export function parseRetryAfterMs(header: string | null): number {
+  return header !== null && /^\d{1,9}$/.test(header) ? Number(header) * 1000 : 1000
 }
 
 /**
@@ -44,7 +44,7 @@ export function retryAfterMs(ttlMs: number, random: number): number {
 
 /** How long a renewal waits for its answer. If the answer is lost, there is time for two more tries. */
 export function renewalTimeoutMs(ttlMs: number): number {
-  return Math.min(ttlMs / 6, ANSWER_WITHIN_MS)
+  return Math.min(ttlMs / 6, RESPONSE_TIMEOUT_MS)
 }
 
 /** Node's `fetch` gives up after 300 s without an answer. */

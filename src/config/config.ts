@@ -13,7 +13,7 @@ import { formatDuration, MAX_DURATION_MS } from '../base/duration.ts'
 import {
   address,
   addressOrIp,
-  backend,
+  upstreamUrl,
   choice,
   count,
   days,
@@ -27,11 +27,11 @@ import {
   socketPathIn,
   yesOrNo,
 } from './values.ts'
-import { describeFound, formatPath, nearest, type Mistake } from './errors.ts'
-import { FIELD_NAME, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
+import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
+import { HEADER_NAME, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
-import { gather, type Given, type Key, type Sources } from './sources.ts'
+import { gather, type RawSettings, type Key, type Sources } from './sources.ts'
 import { store, STORE_TYPES, STORES } from './store.ts'
 import { clientTls, serverTls } from './tls.ts'
 
@@ -46,21 +46,21 @@ export type FileSettings = z.input<typeof Settings>
 
 export type Loaded =
   | { readonly ok: true; readonly config: Config; readonly settings: FileSettings }
-  | { readonly ok: false; readonly mistakes: readonly Mistake[] }
+  | { readonly ok: false; readonly errors: readonly ConfigError[] }
 
 /**
  * Reads all sources, and reports every mistake at once. Flags override the environment, which
  * overrides the file, which overrides the defaults.
  */
 export function loadConfig(sources: Sources): Loaded {
-  const { given, mistakes } = gather(sources, KEYS)
-  if (given === undefined) return { ok: false, mistakes }
+  const { given, errors } = gather(sources, KEYS)
+  if (given === undefined) return { ok: false, errors }
   const parsed = Settings.safeParse(given.settings, ONCE)
   if (!parsed.success) {
     const found = parsed.error.issues.flatMap((issue) => explain(issue, given))
-    return { ok: false, mistakes: [...mistakes, ...found] }
+    return { ok: false, errors: [...errors, ...found] }
   }
-  if (mistakes.length > 0) return { ok: false, mistakes }
+  if (errors.length > 0) return { ok: false, errors }
   const settings = fillIn(parsed.data)
   return {
     ok: true,
@@ -85,10 +85,10 @@ export interface DataFolder {
  * The folder of a process that was started with these sources, whatever mistakes they have elsewhere; undefined
  * if they do not name it. Returns the mistake if their file cannot be read.
  */
-export function dataFolderOf(sources: Sources): DataFolder | Mistake | undefined {
+export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undefined {
   if (sources.flags.data !== undefined) return { path: sources.flags.data, from: '--data' }
-  const { given, mistakes } = gather({ ...sources, lenient: true }, KEYS)
-  if (given === undefined) return mistakes[0]
+  const { given, errors } = gather({ ...sources, lenient: true }, KEYS)
+  if (given === undefined) return errors[0]
   const named = (...path: string[]) => {
     const value = valueAt(given.settings, path)
     return typeof value === 'string' && value !== '' ? { path: value, from: given.from(path) } : undefined // prettier-ignore
@@ -106,14 +106,14 @@ const pathPattern = z
   .string({ error: 'must be a path pattern such as /jobs/{job}/**' })
   .superRefine((path, context) => {
     const pattern = parsePath(path)
-    if ('mistake' in pattern) context.addIssue(pattern.mistake)
+    if ('error' in pattern) context.addIssue(pattern.error)
   })
 
 const scopeTemplate = z
   .string({ error: 'must be a scope such as /jobs/{job}' })
   .superRefine((scope, context) => {
     const parts = parseScope(scope)
-    if ('mistake' in parts) context.addIssue(parts.mistake)
+    if ('error' in parts) context.addIssue(parts.error)
   })
 
 /** Methods that only read, unless a route lists GET. */
@@ -134,7 +134,7 @@ const REFUSED = ['\\', ';', '?', '#']
 const EXPRESSION = 'must be a regular expression, such as [a-z0-9-]{1,40}'
 const expression = z.string({ error: EXPRESSION }).superRefine((text, context) => {
   const values = valuesLike(text)
-  if ('mistake' in values) context.addIssue(values.mistake)
+  if ('error' in values) context.addIssue(values.error)
 })
 
 const STATUS = 'must be a status from 200 to 599'
@@ -177,7 +177,7 @@ const Patterns = z.object({
 const checkedRoute = route.superRefine(
   (settings, context) => {
     const pattern = parsePath(settings.path)
-    if ('mistake' in pattern) return
+    if ('error' in pattern) return
     const names = new Map<string, NamedSegment>()
     for (const segment of pattern.segments)
       if (segment.kind === 'name') names.set(segment.name, segment)
@@ -229,7 +229,7 @@ function checkSegments(
 
 function checkScope(scope: string, names: Names, context: z.RefinementCtx): void {
   const parts = parseScope(scope)
-  if ('mistake' in parts) return
+  if ('error' in parts) return
   for (const part of parts) {
     if (part.kind !== 'path' || names.has(part.name)) continue
     report(context, ['scope'], unknownName(part.name, names))
@@ -332,7 +332,7 @@ const TAKEN = [
   ...['transfer-encoding', 'upgrade', 'via', 'x-forwarded-.*', 'x-request-id'],
 ]
 const IS_TAKEN = new RegExp(`^(${TAKEN.join('|')})$`, 'i')
-const FIELD = 'must be the name of a header field with no other meaning, such as Fencing-Token'
+const HEADER = 'must be the name of a header field with no other meaning, such as Fencing-Token'
 
 const COLLECTOR = 'must be the origin of an OpenTelemetry collector that takes OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces there' // prettier-ignore
 const FOLDER = 'must be the path of a folder'
@@ -371,7 +371,7 @@ const Settings = mapping({
   clientTimeout: duration(1).prefault('30s'),
   shutdownTimeout: duration(0).prefault('30s'),
   upstream: mapping({
-    url: backend(UPSTREAM),
+    url: upstreamUrl(UPSTREAM),
     tls: clientTls.exactOptional(),
     responseTimeout: duration(1).prefault('60s'),
     maxConnections: count(1).default(256),
@@ -381,8 +381,8 @@ const Settings = mapping({
   }).prefault({} as { url: string }),
   token: mapping({
     header: z
-      .string({ error: FIELD })
-      .refine((name) => FIELD_NAME.test(name) && !IS_TAKEN.test(name), { error: FIELD })
+      .string({ error: HEADER })
+      .refine((name) => HEADER_NAME.test(name) && !IS_TAKEN.test(name), { error: HEADER })
       .default('Fencing-Token'),
   }).prefault({}),
   store: store.prefault({}),
@@ -417,7 +417,7 @@ const Settings = mapping({
     for (const [i, { scope = '' }] of settings.routes.entries()) {
       const parts = parseScope(scope)
       const header = token.header.toLowerCase()
-      if ('mistake' in parts) continue
+      if ('error' in parts) continue
       if (!parts.some((part) => part.kind === 'header' && part.name === header)) continue
       const message = 'must not use the token, because every token would then have its own scope'
       report(context, ['routes', i, 'scope'], message)
@@ -613,7 +613,7 @@ function namesAt(path: readonly PropertyKey[]): string[] {
   return Object.keys((schema && shapeOf(bare(schema))) ?? {})
 }
 
-function explain(issue: z.core.$ZodIssue, given: Given): Mistake[] {
+function explain(issue: z.core.$ZodIssue, given: RawSettings): ConfigError[] {
   if (issue.code === 'unrecognized_keys') {
     return issue.keys.map((key) => unknownKey([...issue.path, key], given))
   }
@@ -628,7 +628,7 @@ function explain(issue: z.core.$ZodIssue, given: Given): Mistake[] {
   ]
 }
 
-function unknownKey(path: readonly PropertyKey[], given: Given): Mistake {
+function unknownKey(path: readonly PropertyKey[], given: RawSettings): ConfigError {
   const key = String(path.at(-1))
   const isOfStore = path.length === 2 && path[0] === 'store'
   const owners = isOfStore
@@ -646,7 +646,7 @@ function unknownKey(path: readonly PropertyKey[], given: Given): Mistake {
   return { path: formatPath(path), from: given.from(path), found: '', allowed }
 }
 
-function storeType({ settings }: Given): keyof typeof STORES {
+function storeType({ settings }: RawSettings): keyof typeof STORES {
   const type = valueAt(settings, ['store', 'type'])
   return STORE_TYPES.find((known) => known === type) ?? 'sqlite'
 }

@@ -1,5 +1,5 @@
 /** One wrong setting, as the person who wrote it needs to see it. */
-export interface Mistake {
+export interface ConfigError {
   /** Which setting: `routes[2].scope`; empty if it concerns a source as a whole. */
   readonly path: string
   /** Where it was given: `fencing.yaml:12:5`, `--listen`, …; empty if it was not given. */
@@ -11,7 +11,7 @@ export interface Mistake {
 }
 
 /** Puts a mistake on one line. */
-export function formatMistake({ path, from, found, allowed }: Mistake): string {
+export function formatConfigError({ path, from, found, allowed }: ConfigError): string {
   const setting = path === '' ? '' : `${path}: `
   const details = [found, from].filter((detail) => detail !== '').join(', ')
   return details === '' ? `${setting}${allowed}` : `${setting}${allowed} (${details})`

@@ -42,12 +42,12 @@ export type Part =
   | { readonly kind: 'host' }
 
 /** Why a text is not a valid pattern or template, for the person who wrote it. */
-export interface PatternMistake {
-  readonly mistake: string
+export interface PatternError {
+  readonly error: string
 }
 
-export function parsePath(pattern: string): PathPattern | PatternMistake {
-  if (!pattern.startsWith('/')) return { mistake: 'a path must begin with /' }
+export function parsePath(pattern: string): PathPattern | PatternError {
+  if (!pattern.startsWith('/')) return { error: 'a path must begin with /' }
   if (pattern === '/') return { segments: [], rest: false }
   const texts = pattern.slice(1).split('/')
   const rest = texts.at(-1) === '**'
@@ -58,15 +58,15 @@ export function parsePath(pattern: string): PathPattern | PatternMistake {
   let long: NamedSegment | undefined
   for (const text of texts) {
     const segment = parseSegment(text)
-    if ('mistake' in segment) return withHint(segment, `/${text}`, 'inPath')
+    if ('error' in segment) return withHint(segment, `/${text}`, 'inPath')
     if (segment.kind === 'name') {
       const { name } = segment
       if (names.has(name))
-        return { mistake: `{${name}} is there twice; every name must be different` }
+        return { error: `{${name}} is there twice; every name must be different` }
       names.add(name)
       if (segment.many && long !== undefined) {
         return {
-          mistake: `it is unclear where {${long.name}**} ends and {${name}**} begins; a path can have only one {name**}`,
+          error: `it is unclear where {${long.name}**} ends and {${name}**} begins; a path can have only one {name**}`,
         }
       }
       if (segment.many) long = segment
@@ -77,7 +77,7 @@ export function parsePath(pattern: string): PathPattern | PatternMistake {
     const after = segments.slice(segments.indexOf(long) + 1)
     if (!after.some(({ kind }) => kind === 'literal')) {
       return {
-        mistake: `it is unclear where {${long.name}**} ends and /** begins; put a fixed segment between them`,
+        error: `it is unclear where {${long.name}**} ends and /** begins; put a fixed segment between them`,
       }
     }
   }
@@ -85,49 +85,48 @@ export function parsePath(pattern: string): PathPattern | PatternMistake {
 }
 
 /** Names our placeholder, if the invalid `text` has that of another framework. */
-function withHint(error: PatternMistake, text: string, form: 'inPath' | 'inScope'): PatternMistake {
+function withHint(error: PatternError, text: string, form: 'inPath' | 'inScope'): PatternError {
   const placeholder = findPlaceholder(text)
   if (placeholder === undefined) return error
   return {
-    mistake: `${error.mistake}; instead of ${placeholder.found}, write ${placeholder[form]}`,
+    error: `${error.error}; instead of ${placeholder.found}, write ${placeholder[form]}`,
   }
 }
 
 const NAME = /^[A-Za-z_][A-Za-z0-9_-]*$/
 
-function parseSegment(text: string): Segment | PatternMistake {
+function parseSegment(text: string): Segment | PatternError {
   if (text === '*') return { kind: 'any' }
-  if (text === '**')
-    return { mistake: '** is allowed only at the end; {name**} is allowed anywhere' }
+  if (text === '**') return { error: '** is allowed only at the end; {name**} is allowed anywhere' }
   if (text === '') {
-    return { mistake: 'a segment is empty; leave out a / at the end, because /a also covers /a/' }
+    return { error: 'a segment is empty; leave out a / at the end, because /a also covers /a/' }
   }
   const [, before = '', inside, after = ''] = /^([^{}*]*)\{([^{}]*)\}([^{}*]*)$/.exec(text) ?? []
   if (inside === undefined) {
-    if (!/[{}*]/.test(text)) return mistakeIn(text) ?? { kind: 'literal', text }
+    if (!/[{}*]/.test(text)) return errorIn(text) ?? { kind: 'literal', text }
     return {
-      mistake: `"${text}": * must be a whole segment, and a segment can have only one {name}`,
+      error: `"${text}": * must be a whole segment, and a segment can have only one {name}`,
     }
   }
   const named = parseName(inside)
-  if ('mistake' in named || (before === '' && after === '')) return named
+  if ('error' in named || (before === '' && after === '')) return named
   if (named.many)
-    return { mistake: `{${inside}} stands for whole segments, so there can be no text around it` }
-  const mistake = mistakeIn(text)
-  return mistake ?? { ...named, around: { before, after } }
+    return { error: `{${inside}} stands for whole segments, so there can be no text around it` }
+  const error = errorIn(text)
+  return error ?? { ...named, around: { before, after } }
 }
 
-function parseName(inside: string): NamedSegment | PatternMistake {
+function parseName(inside: string): NamedSegment | PatternError {
   const [, name = '', colon, type, many] = /^([^:*]*)(?:(:)(.*)|(\*\*))?$/.exec(inside) ?? []
   if (name === 'host') {
     return {
-      mistake:
+      error:
         '{host} cannot name a segment, because a scope uses it for the host; choose another name',
     }
   }
   if (!NAME.test(name)) {
     return {
-      mistake: `{${inside}} is not a valid name; use letters, digits, _ and -, and begin with a letter or _`,
+      error: `{${inside}} is not a valid name; use letters, digits, _ and -, and begin with a letter or _`,
     }
   }
   if (many !== undefined) return { kind: 'name', name, many: true }
@@ -135,21 +134,21 @@ function parseName(inside: string): NamedSegment | PatternMistake {
   if (isValueType(type)) return { kind: 'name', name, type }
   const types = `{${name}:int} and {${name}:uuid}`
   return {
-    mistake: `{${inside}} has an unknown type; there are ${types}, and the route's key segments describes others`,
+    error: `{${inside}} has an unknown type; there are ${types}, and the route's key segments describes others`,
   }
 }
 
 /** Why plain text never matches a segment. */
-function mistakeIn(text: string): PatternMistake | undefined {
+function errorIn(text: string): PatternError | undefined {
   if (text === '.' || text === '..' || /[. ]$/.test(text)) {
-    return { mistake: `"${text}" never matches: segments that end in a dot or a space are refused` }
+    return { error: `"${text}" never matches: segments that end in a dot or a space are refused` }
   }
   if (text.includes('%')) {
-    return { mistake: `"${text}" has a %; write patterns decoded: "a b", not a%20b` }
+    return { error: `"${text}" has a %; write patterns decoded: "a b", not a%20b` }
   }
   const character = CONTROL.exec(text)?.[0]
   if (character !== undefined) {
-    return { mistake: `a control character (${codePoint(character)}) never matches` }
+    return { error: `a control character (${codePoint(character)}) never matches` }
   }
   return undefined
 }
@@ -157,34 +156,34 @@ function mistakeIn(text: string): PatternMistake | undefined {
 const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
 
 /** The name of a header field (RFC 9110, 5.1). */
-export const FIELD_NAME = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
+export const HEADER_NAME = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
 
-export function parseScope(template: string): Part[] | PatternMistake {
-  if (template === '') return { mistake: 'a scope must not be empty' }
+export function parseScope(template: string): Part[] | PatternError {
+  if (template === '') return { error: 'a scope must not be empty' }
   const character = CONTROL.exec(template)?.[0]
   if (character !== undefined) {
-    return { mistake: `a control character (${codePoint(character)}) cannot be in a scope` }
+    return { error: `a control character (${codePoint(character)}) cannot be in a scope` }
   }
   const parts: Part[] = []
   // Even entries are plain text; odd ones stood in braces.
   for (const [i, text] of template.split(/\{([^{}]*)\}/).entries()) {
     if (i % 2 === 1) {
       const value = parseValue(text)
-      if ('mistake' in value) return withHint(value, template, 'inScope')
+      if ('error' in value) return withHint(value, template, 'inScope')
       parts.push(value)
     } else if (/[{}]/.test(text)) {
-      const error = { mistake: 'a { has no matching }, or a } has no matching {' }
+      const error = { error: 'a { has no matching }, or a } has no matching {' }
       return withHint(error, template, 'inScope')
     } else if (text.includes('*')) {
       return {
-        mistake: 'a scope cannot use *; give the segment a {name} in the path, and use that',
+        error: 'a scope cannot use *; give the segment a {name} in the path, and use that',
       }
     } else if (text !== '') parts.push({ kind: 'text', text })
   }
   return parts
 }
 
-function parseValue(text: string): Part | PatternMistake {
+function parseValue(text: string): Part | PatternError {
   if (text === 'host') return { kind: 'host' }
   if (NAME.test(text)) return { kind: 'path', name: text }
   const [, source, name = ''] = /^(header|query)\.(.+)$/.exec(text) ?? []
@@ -192,14 +191,14 @@ function parseValue(text: string): Part | PatternMistake {
     const [, plain = '', type] = /^(.+):(.*)$/.exec(name) ?? []
     return isValueType(type) ? { kind: 'query', name: plain, type } : { kind: 'query', name }
   }
-  if (source === 'header' && FIELD_NAME.test(name)) {
+  if (source === 'header' && HEADER_NAME.test(name)) {
     return { kind: 'header', name: name.toLowerCase() }
   }
   const [typed] = /^[^:*.]+(?=:|\*\*$)/.exec(text) ?? []
   if (typed !== undefined)
-    return { mistake: `{${text}}: in a scope, write only the name: {${typed}}` }
+    return { error: `{${text}}: in a scope, write only the name: {${typed}}` }
   return {
-    mistake: `{${text}} is unknown; a scope can use names in the path, {header.Name}, {query.name} and {host}`,
+    error: `{${text}} is unknown; a scope can use names in the path, {header.Name}, {query.name} and {host}`,
   }
 }
 
@@ -246,7 +245,7 @@ export function valuesOf(type: ValueType): Values {
  * engine, such as JavaScript's own, busy for hours. RE2 takes linear time, and so has neither
  * lookaround nor backreferences.
  */
-export function valuesLike(expression: string, ignoreCase = false): Values | PatternMistake {
+export function valuesLike(expression: string, ignoreCase = false): Values | PatternError {
   try {
     const compiled = RE2JS.compile(expression, ignoreCase ? RE2JS.CASE_INSENSITIVE : 0)
     return {
@@ -255,7 +254,7 @@ export function valuesLike(expression: string, ignoreCase = false): Values | Pat
     }
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error)
-    return { mistake: `must be a regular expression in the syntax of RE2: ${reason}` }
+    return { error: `must be a regular expression in the syntax of RE2: ${reason}` }
   }
 }
 

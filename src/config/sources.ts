@@ -6,8 +6,8 @@
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { LineCounter, isNode, parseDocument, type Document } from 'yaml'
-import { describeFound, formatPath, nearest, type Mistake } from './errors.ts'
-import { slipOf, tellable } from './yaml-errors.ts'
+import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
+import { yamlErrorOf, reportableErrors } from './yaml-errors.ts'
 import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 
 export interface Sources {
@@ -42,7 +42,7 @@ export interface Key {
   readonly fromText: (text: string) => unknown
 }
 
-export interface Given {
+export interface RawSettings {
   /** All sources as one tree, in the shape of the file. Not checked. */
   readonly settings: unknown
   /** Where the setting at `path`, or the innermost setting around it, was given. */
@@ -53,12 +53,12 @@ export interface Given {
 export function gather(
   sources: Sources,
   keys: readonly Key[],
-): { given: Given | undefined; mistakes: Mistake[] } {
+): { given: RawSettings | undefined; errors: ConfigError[] } {
   const environment = fromEnvironment(sources.env, keys)
   const name = fileOf(sources)
   const file = name === undefined ? NO_FILE : readFile(name, sources)
-  if ('mistakes' in file) {
-    return { given: undefined, mistakes: [...file.mistakes, ...environment.mistakes] }
+  if ('errors' in file) {
+    return { given: undefined, errors: [...file.errors, ...environment.errors] }
   }
   const settings = file.settings ?? {}
   const origins = new Map<string, string>()
@@ -79,10 +79,10 @@ export function gather(
     return file.from(path)
   }
   const given = { settings, from }
-  return { given, mistakes: [...environment.mistakes, ...unexpandedErrors(given)] }
+  return { given, errors: [...environment.errors, ...unexpandedErrors(given)] }
 }
 
-function unexpandedErrors(given: Given): Mistake[] {
+function unexpandedErrors(given: RawSettings): ConfigError[] {
   if (!isMapping(given.settings)) return []
   const { data, store } = given.settings
   return unexpandedPaths({ data, store: isMapping(store) ? store : {} })
@@ -182,12 +182,12 @@ function isFromKubernetes(name: string, value: string): boolean {
 function fromEnvironment(
   env: Sources['env'],
   keys: readonly Key[],
-): { settings: Setting[]; mistakes: Mistake[] } {
+): { settings: Setting[]; errors: ConfigError[] } {
   const known = new Map(keys.map((key) => [variableOf(key.path), key]))
   const settings: Setting[] = []
   // Applied last, because variables have no order and this one overrides the other settings of leases.
   const turnedOff: Setting[] = []
-  const mistakes: Mistake[] = []
+  const errors: ConfigError[] = []
   for (const [name, text] of Object.entries(env)) {
     if (!name.startsWith(PREFIX) || name === CONFIG || text === undefined) continue
     const from = `environment variable ${name}`
@@ -201,17 +201,17 @@ function fromEnvironment(
       if (text === 'true') settings.push({ path: ['leases'], value: {}, from })
       else if (text === 'false') turnedOff.push({ path: ['leases'], value: undefined, from })
       else
-        mistakes.push({
+        errors.push({
           path: 'leases',
           from,
           found: describeFound(text),
           allowed: 'must be true or false',
         })
     } else if (!isFromKubernetes(name, text)) {
-      mistakes.push(unknownVariable(name, [...known.keys(), SCOPE, LEASES, CONFIG]))
+      errors.push(unknownVariable(name, [...known.keys(), SCOPE, LEASES, CONFIG]))
     }
   }
-  return { settings: [...settings, ...turnedOff], mistakes }
+  return { settings: [...settings, ...turnedOff], errors }
 }
 
 /** `clientTimeout` → FENCING_PROXY_CLIENT_TIMEOUT; `fence.settle` → FENCING_PROXY_FENCE_SETTLE. */
@@ -220,7 +220,7 @@ function variableOf(path: readonly string[]): string {
   return PREFIX + words.join('_')
 }
 
-function unknownVariable(name: string, names: readonly string[]): Mistake {
+function unknownVariable(name: string, names: readonly string[]): ConfigError {
   // All names share the prefix, so with it each would look similar.
   const near = nearest(
     name.slice(PREFIX.length),
@@ -240,14 +240,19 @@ interface SettingsFile {
 
 const NO_FILE: SettingsFile = { settings: undefined, from: () => '' }
 
-function readFile(name: string, sources: Sources): SettingsFile | { mistakes: Mistake[] } {
-  const wrong = (from: string, allowed: string): Mistake => ({ path: '', from, found: '', allowed })
+function readFile(name: string, sources: Sources): SettingsFile | { errors: ConfigError[] } {
+  const wrong = (from: string, allowed: string): ConfigError => ({
+    path: '',
+    from,
+    found: '',
+    allowed,
+  })
   let text: string
   try {
     if (sources.text instanceof Error) throw sources.text
     text = sources.text ?? readFileSync(resolve(sources.cwd ?? '', name), 'utf8')
   } catch (error) {
-    return { mistakes: [wrong('', `the configuration file ${name} ${reasonOf(error)}`)] }
+    return { errors: [wrong('', `the configuration file ${name} ${reasonOf(error)}`)] }
   }
 
   const lines = new LineCounter()
@@ -263,20 +268,20 @@ function readFile(name: string, sources: Sources): SettingsFile | { mistakes: Mi
     logLevel: 'error',
   })
   // The only warnings are about tags that YAML's core schema does not know.
-  const problems = tellable([...document.errors, ...document.warnings])
+  const problems = reportableErrors([...document.errors, ...document.warnings])
   if (problems.length > 0 && sources.lenient !== true) {
-    const mistakes = problems.map(({ code, message, pos }) => {
-      const { line, col, words } = slipOf(text, { code, message, ...lines.linePos(pos[0]) })
+    const errors = problems.map(({ code, message, pos }) => {
+      const { line, col, words } = yamlErrorOf(text, { code, message, ...lines.linePos(pos[0]) })
       return wrong(`${name}:${line}:${col}`, words)
     })
-    return { mistakes }
+    return { errors }
   }
   try {
     // Without a limit on aliases a few lines could expand to gigabytes.
     const settings: unknown = document.toJS({ maxAliasCount: 100 })
     return { settings, from: (path) => locate(document, path, at) ?? name }
   } catch (error) {
-    return { mistakes: [wrong(name, error instanceof Error ? error.message : String(error))] }
+    return { errors: [wrong(name, error instanceof Error ? error.message : String(error))] }
   }
 }
 

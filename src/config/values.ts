@@ -4,7 +4,7 @@ import * as z from 'zod'
 import { formatDays, formatDuration, parseDays, parseDuration } from '../base/duration.ts'
 
 /** A value that is written as text in the file. */
-export function spelled<T>(
+export function textValue<T>(
   words: string,
   parse: (text: string) => T | undefined,
   print: (value: T) => string,
@@ -27,10 +27,10 @@ export function duration(atLeastMs: number) {
     const ms = parseDuration(text)
     return ms !== undefined && ms >= atLeastMs ? ms : undefined
   }
-  return spelled(words, parse, formatDuration)
+  return textValue(words, parse, formatDuration)
 }
 
-export const days = () => spelled('must be a number of days, such as 30d', parseDays, formatDays)
+export const days = () => textValue('must be a number of days, such as 30d', parseDays, formatDays)
 
 const MB = 1_000_000
 
@@ -41,7 +41,7 @@ export function megabytes(atLeast: number) {
     const [, number] = /^([1-9][0-9]{0,4})MB$/.exec(text) ?? []
     return number !== undefined && Number(number) >= atLeast ? Number(number) * MB : undefined
   }
-  return spelled(words, parse, (bytes) => `${bytes / MB}MB`)
+  return textValue(words, parse, (bytes) => `${bytes / MB}MB`)
 }
 
 export interface Address {
@@ -51,14 +51,14 @@ export interface Address {
   readonly port: number
 }
 
-export const address = (words: string) => spelled(words, parseAddress, formatPlace)
+export const address = (words: string) => textValue(words, parseAddress, formatAddress)
 
 /** An address, or an IP address alone (IPv6 without brackets), which has port 0. */
 export const addressOrIp = (words: string) =>
-  spelled(
+  textValue(
     words,
     (text) => (isIP(text) === 0 ? parseAddress(text) : { host: text, port: 0 }),
-    formatPlace,
+    formatAddress,
   )
 
 function parseAddress(text: string): Address | undefined {
@@ -78,7 +78,7 @@ export interface SocketPath {
 }
 
 /** As the configuration spells it: `host:port`, or `unix:/run/jobs/fence.sock`. */
-export function formatPlace(place: Address | SocketPath): string {
+export function formatAddress(place: Address | SocketPath): string {
   if ('path' in place) return `unix:${place.path}`
   const { host, port } = place
   return `${host.includes(':') ? `[${host}]` : host}:${port}`
@@ -86,13 +86,13 @@ export function formatPlace(place: Address | SocketPath): string {
 
 /** An address or a Unix socket. */
 export const place = (words: string) =>
-  spelled<Address | SocketPath>(
+  textValue<Address | SocketPath>(
     words,
     (text) => {
       const path = socketPathIn(text)
       return path === undefined ? parseAddress(text) : { path }
     },
-    formatPlace,
+    formatAddress,
   )
 
 /** The kernel takes paths of up to 107 bytes. */
@@ -101,11 +101,11 @@ export function socketPathIn(text: string): string | undefined {
   return path !== undefined && Buffer.byteLength(path) <= 107 ? path : undefined
 }
 
-export const origin = (words: string) => spelled(words, parseOrigin, (url) => url)
+export const origin = (words: string) => textValue(words, parseOrigin, (url) => url)
 
 /** An origin or a Unix socket, as text. */
-export const backend = (words: string) =>
-  spelled(
+export const upstreamUrl = (words: string) =>
+  textValue(
     words,
     (text) => (socketPathIn(text) === undefined ? parseOrigin(text) : text),
     (url) => url,

@@ -5,7 +5,7 @@
 import type { ErrorCode } from 'yaml'
 
 /** Where the slip is, and what to do about it. `line` and `col` count from 1. */
-export interface Slip {
+export interface YamlError {
   readonly line: number
   readonly col: number
   readonly words: string
@@ -23,19 +23,21 @@ interface Noticed {
 const HARMLESS: readonly ErrorCode[] = ['DUPLICATE_KEY', 'TAG_RESOLVE_FAILED']
 
 /** The errors worth reporting. One slip in the structure causes many, so only the first of these counts. */
-export function tellable<T extends { readonly code: ErrorCode }>(noticed: readonly T[]): T[] {
-  const slip = noticed.find(({ code }) => !HARMLESS.includes(code))
-  return slip === undefined ? noticed.slice(0, 5) : [slip]
+export function reportableErrors<T extends { readonly code: ErrorCode }>(
+  noticed: readonly T[],
+): T[] {
+  const syntaxError = noticed.find(({ code }) => !HARMLESS.includes(code))
+  return syntaxError === undefined ? noticed.slice(0, 5) : [syntaxError]
 }
 
 const SAME_COLUMN =
   'begin the keys of one mapping, and the dashes of one list, in the same column, and indent with spaces'
 
-export function slipOf(text: string, noticed: Noticed): Slip {
+export function yamlErrorOf(text: string, noticed: Noticed): YamlError {
   const lines = text.split('\n')
   const { code, message, line, col } = noticed
-  const here = (words: string): Slip => ({ line, col, words })
-  const atIndent = (number: number, words: string): Slip => {
+  const here = (words: string): YamlError => ({ line, col, words })
+  const atIndent = (number: number, words: string): YamlError => {
     const indent = /^[ \t]*/.exec(lines[number - 1] ?? '')?.[0].length ?? 0
     return { line: number, col: indent + 1, words: `line ${number} ${words}` }
   }

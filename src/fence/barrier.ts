@@ -15,7 +15,7 @@ import { YoungMap } from '../base/young-map.ts'
  */
 
 /** What is known about a write so far. A `Write` has all of it. */
-export interface Known {
+export interface WriteInfo {
   /** The route's label. */
   readonly route: string
   readonly scope?: string
@@ -24,7 +24,7 @@ export interface Known {
   readonly once?: boolean
 }
 
-/** One write, from its decision to its end. The proxy creates it; Fence and InFlight move it on. */
+/** One write, from its decision to its end. The proxy creates it; Fence and Barrier move it on. */
 export class Write {
   readonly scope: string
   readonly token: Token
@@ -46,7 +46,7 @@ export class Write {
   sentAt = Infinity
   /** On a route that takes each token once: who has spent the token, if it was this write. */
   spentBy: string | undefined
-  /** Changed by InFlight only. */
+  /** Changed by Barrier only. */
   place: Place = OUTSIDE
 
   constructor(scope: string, token: Token, route: string, once: boolean, sender?: () => Sender) {
@@ -81,7 +81,7 @@ type Place =
   | {
       readonly at: 'waiting'
       readonly since: number
-      resolve?: (turn: Turn) => void
+      resolve?: (turn: WaitResult) => void
       cancel?: () => void
     }
   | { readonly at: 'sending' }
@@ -93,7 +93,7 @@ const SENDING: Place = { at: 'sending' }
  * Why the wait ended: the write may be sent, or a newer token came, or time ran out, or its client left,
  * or this replica may not act any more.
  */
-export type Turn = 'go' | 'stale' | 'busy' | 'left' | 'unavailable'
+export type WaitResult = 'go' | 'stale' | 'busy' | 'left' | 'unavailable'
 
 /** Until the clock reads `until`, writes of `token` may still be applied, and newer ones wait. */
 export interface Settling {
@@ -139,7 +139,7 @@ export interface BarrierState {
   readonly settling: readonly Settling[]
 }
 
-export class InFlight {
+export class Barrier {
   readonly #scopes = new YoungMap<string, Scope>()
   readonly #settings: BarrierSettings
   readonly #clock: Clock
@@ -237,7 +237,7 @@ export class InFlight {
    * Waits until nothing older is in flight or settling. Returns a promise only if there is something
    * to wait for. If the turn is not `go`, the write has ended.
    */
-  turn(write: Write): Turn | Promise<Turn> {
+  turn(write: Write): WaitResult | Promise<WaitResult> {
     const place = write.place
     switch (place.at) {
       case 'sending':
@@ -246,7 +246,7 @@ export class InFlight {
         const scope = this.#scopeOf(write)
         if (write.left) return this.#refuse(write, 'left')
         if (this.#waitsTooLong(scope)) return this.#refuse(write, 'unavailable')
-        return new Promise<Turn>((resolve) => {
+        return new Promise<WaitResult>((resolve) => {
           place.resolve = resolve
           place.cancel = this.#clock.after(this.#settings.takeoverTimeoutMs, () => {
             this.#stopWaiting(scope, write, 'busy')
@@ -451,7 +451,7 @@ export class InFlight {
     for (const resolve of this.#onIdle.splice(0)) resolve()
   }
 
-  #refuse(write: Write, turn: Turn): Turn {
+  #refuse(write: Write, turn: WaitResult): WaitResult {
     const scope = this.#scopeOf(write)
     if (write.place.at === 'waiting') this.#stopWaiting(scope, write, turn)
     else {
@@ -463,7 +463,7 @@ export class InFlight {
     return turn
   }
 
-  #stopWaiting(scope: Scope, write: Write, turn: Turn): void {
+  #stopWaiting(scope: Scope, write: Write, turn: WaitResult): void {
     const place = write.place
     if (place.at !== 'waiting') throw new Error('only a write that waits can stop waiting')
     remove(scope.waiting, write)

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
-import type { InFlight, Sender, Write } from './barrier.ts'
-import type { Neighbour, Replica } from './replica/replica.ts'
+import type { Barrier, Sender, Write } from './barrier.ts'
+import type { PeerHooks, Replica } from './replica/replica.ts'
 import { StoreError, type LeaseTerms, type Raise, type Raised } from '../store/store.ts'
 import type { Token } from '../base/token.ts'
 import { YoungMap } from '../base/young-map.ts'
@@ -108,9 +108,9 @@ interface Pending {
 
 const ADMITTED: Decision = { verdict: 'admitted' }
 
-export class Fence implements Neighbour {
+export class Fence implements PeerHooks {
   readonly #replica: Replica
-  readonly #inflight: InFlight
+  readonly #barrier: Barrier
   readonly #settings: FenceSettings
   readonly #clock: Clock
   readonly #events: FenceEvents
@@ -128,13 +128,13 @@ export class Fence implements Neighbour {
 
   constructor(
     replica: Replica,
-    inflight: InFlight,
+    barrier: Barrier,
     settings: FenceSettings,
     clock: Clock,
     events: FenceEvents,
   ) {
     this.#replica = replica
-    this.#inflight = inflight
+    this.#barrier = barrier
     this.#settings = settings
     this.#clock = clock
     this.#events = events
@@ -216,38 +216,38 @@ export class Fence implements Neighbour {
     if (known === undefined || known.token < mark) {
       this.#marks.set(scope, { ...UNKNOWN, token: mark, present: true })
     }
-    this.#inflight.overtake(scope, mark)
+    this.#barrier.overtake(scope, mark)
     if (this.#yielding.has(scope)) return
     this.#yielding.add(scope)
-    void this.#inflight.whenYielded(scope).then(() => this.#yield(scope))
+    void this.#barrier.whenYielded(scope).then(() => this.#yield(scope))
   }
 
-  rang(): void {
+  notified(): void {
     for (const scope of this.#heldUp) {
-      if (this.#inflight.waitsElsewhere(scope)) this.#askAgain(scope)
+      if (this.#barrier.waitsElsewhere(scope)) this.#askAgain(scope)
       else this.#heldUp.delete(scope)
     }
   }
 
   cutOff(): void {
-    this.#inflight.cutOff()
+    this.#barrier.cutOff()
   }
 
-  buried(): void {
+  evicted(): void {
     this.#overlapped.clear()
     for (const [, mark] of this.#marks.entries()) {
       mark.present = false
       mark.isClear = false
     }
     // A commit that was answered too late may have admitted writes after the session was cut off.
-    this.#inflight.cutOff()
+    this.#barrier.cutOff()
   }
 
   /** Older writes of this replica have ended. Tells the replicas that wait for it. */
   #yield(scope: string): void {
     this.#yielding.delete(scope)
     const mark = this.#marks.get(scope)
-    if (this.#inflight.has(scope) || this.#pending.has(scope)) this.#askAgain(scope)
+    if (this.#barrier.has(scope) || this.#pending.has(scope)) this.#askAgain(scope)
     else if (mark !== undefined) this.#leave(scope, mark)
   }
 
@@ -263,13 +263,13 @@ export class Fence implements Neighbour {
     // The owner's writes would wait for a store that does not respond.
     if (this.#replica.failure !== undefined) return
     for (const scope of this.#overlapped) {
-      if (!this.#inflight.hasOlder(scope)) this.#askAgain(scope)
+      if (!this.#barrier.hasOlder(scope)) this.#askAgain(scope)
     }
   }
 
   /** Whether something is under way in the scope. If not, leaves it. */
   #isUsed(scope: string, mark: KnownMark): boolean {
-    if (this.#inflight.has(scope) || this.#pending.has(scope)) return true
+    if (this.#barrier.has(scope) || this.#pending.has(scope)) return true
     if (mark.present) this.#leave(scope, mark)
     return false
   }
@@ -427,7 +427,7 @@ export class Fence implements Neighbour {
     { to, by }: PendingGrant,
   ): Promise<Granted | undefined> {
     const isToken = typeof to === 'bigint'
-    const oldest = isToken ? this.#oldest(scope, to) : this.#inflight.oldest(scope)
+    const oldest = isToken ? this.#oldest(scope, to) : this.#barrier.oldest(scope)
     const raised = await this.#raise({ scope, to, oldest, rises: true, spentBy: undefined, by })
     const { mark: token, from } = raised
     if (token === undefined) return undefined
@@ -472,10 +472,10 @@ export class Fence implements Neighbour {
       known.present ||= isPresent
       return known
     }
-    this.#inflight.overtake(scope, mark)
+    this.#barrier.overtake(scope, mark)
     // An answer to another token says nothing of older writes.
     if (isPresent && older) this.#heldUp.add(scope)
-    else if (isPresent) this.#inflight.clear(scope)
+    else if (isPresent) this.#barrier.clear(scope)
     return this.#marks.set(scope, {
       token: mark,
       present: isPresent || known?.present === true,
@@ -497,7 +497,7 @@ export class Fence implements Neighbour {
 
   /** The oldest token below `token` of which writes are, or may be, under way here. */
   #oldest(scope: string, token: Token): Token | undefined {
-    const oldest = this.#inflight.oldest(scope)
+    const oldest = this.#barrier.oldest(scope)
     return oldest === undefined || oldest >= token ? undefined : oldest
   }
 
@@ -506,7 +506,7 @@ export class Fence implements Neighbour {
     if (write.token > mark.token) return { verdict: 'unissued', highest: mark.token }
     if (write.once && mark.spent) return { verdict: 'repeated', highest: mark.token }
     if (write.left) return { verdict: 'left' }
-    if (enters && !this.#inflight.enter(write, !mark.isClear)) return { verdict: 'busy' }
+    if (enters && !this.#barrier.enter(write, !mark.isClear)) return { verdict: 'busy' }
     if (write.once) {
       mark.spent = true
       write.spentBy = mark.spentBy

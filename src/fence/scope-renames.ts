@@ -1,5 +1,5 @@
 import { within, type Clock } from '../base/clock.ts'
-import type { BarrierSettings, InFlight } from './barrier.ts'
+import type { BarrierSettings, Barrier } from './barrier.ts'
 
 /** How each route names its scopes: a digest by the label of the route. */
 export type Digests = Readonly<Record<string, string>>
@@ -12,10 +12,10 @@ export type Digests = Readonly<Record<string, string>>
  * resource. So the writes of such a route are held until every write on a route that is gone or changed
  * has ended, and until the other replicas know the new names.
  */
-export class Names {
+export class ScopeRenames {
   readonly #settings: BarrierSettings
   readonly #clock: Clock
-  readonly #inflight: Pick<InFlight, 'cutRoutes'>
+  readonly #barrier: Pick<Barrier, 'cutRoutes'>
   /** What the configuration says now. */
   #wanted: Digests
   /** Writes may be under way under these names only, and the other replicas know them. */
@@ -31,13 +31,13 @@ export class Names {
     digests: Digests,
     settings: BarrierSettings,
     clock: Clock,
-    inflight: Pick<InFlight, 'cutRoutes'>,
+    barrier: Pick<Barrier, 'cutRoutes'>,
   ) {
     this.#wanted = digests
     this.#free = digests
     this.#settings = settings
     this.#clock = clock
-    this.#inflight = inflight
+    this.#barrier = barrier
   }
 
   /** Counts a write, from before it is decided until `end`. Its route must not be held. */
@@ -119,7 +119,7 @@ export class Names {
       this.#clock.after(ms, () => {
         // The old names may have come back.
         if (this.#wanted !== digests) return
-        this.#inflight.cutRoutes(gone)
+        this.#barrier.cutRoutes(gone)
         // Some may have waited for their turn until now.
         cancel = cutIn(CUT_AGAIN_MS)
       })

@@ -6,7 +6,7 @@ import {
   type KeyObject,
 } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
-import { StoreError, type Engine } from '../store/store.ts'
+import { StoreError, type Store } from '../store/store.ts'
 import { formatToken, parseToken, type Token } from '../base/token.ts'
 import { UnsealedLeases } from './unsealed.ts'
 
@@ -17,14 +17,14 @@ import { UnsealedLeases } from './unsealed.ts'
  */
 
 /** A token as a client sent it. */
-export interface Presented {
+export interface PresentedToken {
   readonly token: Token
   /** Undefined if the client sent the bare number. */
   readonly seal: string | undefined
 }
 
 /** Reads a token that may have a seal. Returns undefined if `text` does not begin with a token. */
-export function parsePresented(text: string): Presented | undefined {
+export function parsePresented(text: string): PresentedToken | undefined {
   const end = text.indexOf('~')
   const token = parseToken(end === -1 ? text : text.slice(0, end))
   if (token === undefined) return undefined
@@ -32,7 +32,7 @@ export function parsePresented(text: string): Presented | undefined {
 }
 
 /** Why a token is not accepted. The verdicts are those of the fence. */
-export type Flaw =
+export type TokenRejection =
   | {
       readonly verdict: 'unissued'
       readonly highest: undefined
@@ -42,21 +42,21 @@ export type Flaw =
   /** The store cannot say whether the token is right. */
   | { readonly verdict: 'unavailable' }
 
-const BARE: Flaw = {
+const BARE: TokenRejection = {
   verdict: 'unissued',
   highest: undefined,
   detail:
     'The token is only a number. Nothing was forwarded. Send the token of your lease whole, with the "~" and what follows it.',
 }
 
-const FOREIGN: Flaw = {
+const FOREIGN: TokenRejection = {
   verdict: 'unissued',
   highest: undefined,
   detail:
     'The token belongs to another scope, or was never issued. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token whole.',
 }
 
-const UNAVAILABLE: Flaw = { verdict: 'unavailable' }
+const UNAVAILABLE: TokenRejection = { verdict: 'unavailable' }
 
 /** How many scopes have their seal in memory. */
 const REMEMBERED = 50_000
@@ -69,21 +69,21 @@ type ReplicaPurpose = 'relay' | 'question' | 'answer'
 
 /** Makes and checks seals, under the key that all replicas of the fence share. */
 export class Seals {
-  readonly #engine: Engine
+  readonly #store: Store
   readonly #clock: Clock
-  readonly #answerWithinMs: number
+  readonly #responseTimeoutMs: number
   /** A `KeyObject` shows nothing of the key when it is printed. */
   #key: KeyObject | undefined
   #fetching: Promise<KeyObject> | undefined
   readonly #unsealed: UnsealedLeases
   #recent = new RecentSeals(REMEMBERED)
 
-  /** A write waits for the store for `answerWithinMs`. */
-  constructor(engine: Engine, clock: Clock, answerWithinMs: number) {
-    this.#engine = engine
+  /** A write waits for the store for `responseTimeoutMs`. */
+  constructor(store: Store, clock: Clock, responseTimeoutMs: number) {
+    this.#store = store
     this.#clock = clock
-    this.#answerWithinMs = answerWithinMs
-    this.#unsealed = new UnsealedLeases(engine, clock, answerWithinMs)
+    this.#responseTimeoutMs = responseTimeoutMs
+    this.#unsealed = new UnsealedLeases(store, clock, responseTimeoutMs)
   }
 
   /**
@@ -107,7 +107,10 @@ export class Seals {
    * token was issued for this scope. Returns a promise only if the store has to be asked; it never
    * rejects.
    */
-  flawOf(scope: string, { token, seal }: Presented): Flaw | undefined | Promise<Flaw | undefined> {
+  flawOf(
+    scope: string,
+    { token, seal }: PresentedToken,
+  ): TokenRejection | undefined | Promise<TokenRejection | undefined> {
     if (seal === undefined) return this.#inTime(this.#flawOfBare(scope, token))
     const recent = this.#recent.get(scope)
     if (recent?.token === token) {
@@ -131,7 +134,7 @@ export class Seals {
     return isSame(proof, await this.prove(words, purpose))
   }
 
-  #compare(key: KeyObject, scope: string, token: Token, given: string): Flaw | undefined {
+  #compare(key: KeyObject, scope: string, token: Token, given: string): TokenRejection | undefined {
     const seal = sealOf(key, scope, token)
     if (!isSame(given, seal)) return this.#compareImported(scope, token, given)
     // Only what was issued is remembered. So invented tokens, however many, push no owner out.
@@ -139,21 +142,21 @@ export class Seals {
     return undefined
   }
 
-  #compareImported(scope: string, token: Token, given: string): Flaw | undefined {
-    const key = this.#engine.importedKey?.(scope, token)
+  #compareImported(scope: string, token: Token, given: string): TokenRejection | undefined {
+    const key = this.#store.importedKey?.(scope, token)
     if (key === undefined) return FOREIGN
     return isSame(given, sealOf(createSecretKey(key), scope, token)) ? undefined : FOREIGN
   }
 
   /** A lease from before there were seals goes on until it ends, and its holder knows only the number. */
-  async #flawOfBare(scope: string, token: Token): Promise<Flaw | undefined> {
+  async #flawOfBare(scope: string, token: Token): Promise<TokenRejection | undefined> {
     return (await this.#unsealed.tokenOf(scope)) === token ? undefined : BARE
   }
 
   /** The key, from the store if it is not known yet. */
   #fetchKey(): Promise<KeyObject> {
     if (this.#fetching !== undefined) return this.#fetching
-    const fetching: Promise<KeyObject> = this.#engine.sealingKey(randomBytes(32)).then((bytes) => {
+    const fetching: Promise<KeyObject> = this.#store.sealingKey(randomBytes(32)).then((bytes) => {
       // The key was forgotten meanwhile, so this may be the old one.
       if (this.#fetching !== fetching) return this.#fetchKey()
       return (this.#key = createSecretKey(bytes))
@@ -164,10 +167,10 @@ export class Seals {
     return (this.#fetching = fetching)
   }
 
-  async #inTime(looking: Promise<Flaw | undefined>): Promise<Flaw | undefined> {
-    let flaw: Flaw | undefined = UNAVAILABLE
+  async #inTime(looking: Promise<TokenRejection | undefined>): Promise<TokenRejection | undefined> {
+    let flaw: TokenRejection | undefined = UNAVAILABLE
     const found = looking.then((it) => void (flaw = it)).catch(ignoreFailure)
-    await within(this.#clock, this.#answerWithinMs, found)
+    await within(this.#clock, this.#responseTimeoutMs, found)
     return flaw
   }
 }

@@ -1,5 +1,5 @@
 import type { Clock } from '../base/clock.ts'
-import { StoreError, type Engine, type LeaseRow } from '../store/store.ts'
+import { StoreError, type Store, type LeaseRow } from '../store/store.ts'
 import type { Token } from '../base/token.ts'
 
 /** A batch of up to this many scopes is read scope by scope. A larger one lists all leases. */
@@ -20,7 +20,7 @@ interface Batch {
  * and all lookups that arrive meanwhile share the next one.
  */
 export class UnsealedLeases {
-  readonly #store: Engine
+  readonly #store: Store
   readonly #clock: Clock
   readonly #timeoutMs: number
   /** The batch that has not started yet. */
@@ -30,7 +30,7 @@ export class UnsealedLeases {
   #overdueAt = Infinity
 
   /** Once a batch has taken `timeoutMs`, new lookups fail at once, so that they do not pile up. */
-  constructor(store: Engine, clock: Clock, timeoutMs: number) {
+  constructor(store: Store, clock: Clock, timeoutMs: number) {
     this.#store = store
     this.#clock = clock
     this.#timeoutMs = timeoutMs

@@ -10,7 +10,7 @@ export const LINGER_MS = 2_000
  * the connection ends with this answer, and the listener lets the client go on sending for a
  * moment.
  */
-export function dismissBody(req: IncomingMessage, res: ServerResponse): void {
+export function discardBody(req: IncomingMessage, res: ServerResponse): void {
   const length = Number(req.headers['content-length'] ?? 0)
   const chunked = req.headers['transfer-encoding'] !== undefined
   if (req.complete || (length === 0 && !chunked)) return

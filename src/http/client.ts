@@ -164,11 +164,11 @@ const MAX_HOPS = 32
 
 /** Whom the proxies name in a field, from the last proxy on. `undefined` stands for one that names nobody. */
 function chainIn(
-  field: string | string[] = '',
+  header: string | string[] = '',
   read: (item: string) => string | undefined,
 ): (string | undefined)[] {
-  const items = field.toString().split(',').slice(-MAX_HOPS).reverse()
-  return field === '' ? [] : items.map((item) => read(item.trim()))
+  const items = header.toString().split(',').slice(-MAX_HOPS).reverse()
+  return header === '' ? [] : items.map((item) => read(item.trim()))
 }
 
 /** What an element of `Forwarded` says about the client. Undefined if anything in it is malformed. */

@@ -12,7 +12,7 @@ const HALF_CLOSE_MS = 2
  * only just arrived (`isNew`), an end within the first moments is a half-close and is ignored.
  * Returns a function that stops watching.
  */
-export function onDeparture(socket: Socket, then: () => void, isNew = true): () => void {
+export function onDisconnect(socket: Socket, then: () => void, isNew = true): () => void {
   let early = isNew
   const onEnd = () => {
     if (!early) then()

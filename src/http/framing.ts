@@ -3,7 +3,7 @@
  * a request ends, a client can smuggle a second, unfenced request past the proxy. So the head is
  * checked strictly against RFC 9112, and the forwarded message is framed anew.
  */
-import type { Fields } from './headers.ts'
+import type { RequestHeaders } from './headers.ts'
 import { authorityOf } from './target.ts'
 
 /** How the request's body is framed: there is none, by its length in bytes, or in chunks. */
@@ -23,7 +23,7 @@ export type HeadProblem = {
  * default Node 20 drops those beyond about 1000 and still frames by them (CVE-2026-58044). The limit
  * is well below what backends accept, and leaves room for the fields that the proxy adds.
  */
-export const MAX_FIELDS = 256
+export const MAX_HEADERS = 256
 
 const NO_BODY: Framing = { kind: 'none' }
 const CHUNKED: Framing = { kind: 'chunked' }
@@ -32,7 +32,7 @@ const CHUNKED: Framing = { kind: 'chunked' }
 export function checkHead(
   httpVersion: string,
   target: string,
-  fields: Fields,
+  headers: RequestHeaders,
 ): Framing | HeadProblem {
   if (httpVersion !== '1.1' && httpVersion !== '1.0') {
     return {
@@ -41,37 +41,41 @@ export function checkHead(
       detail: 'This port speaks HTTP/1.1 and HTTP/1.0.',
     }
   }
-  if (fields.raw.length / 2 > MAX_FIELDS) {
+  if (headers.raw.length / 2 > MAX_HEADERS) {
     return {
       kind: 'refused',
       problem: 'too-many-fields',
-      detail: `The request has more than ${MAX_FIELDS} header fields.`,
+      detail: `The request has more than ${MAX_HEADERS} header fields.`,
     }
   }
-  for (let i = 1; i < fields.raw.length; i += 2) {
+  for (let i = 1; i < headers.raw.length; i += 2) {
     // Obsolete line folding and stray control characters (RFC 9112, 5.2; RFC 9110, 5.5).
-    if (CONTROL.test(fields.raw[i] as string)) {
-      return bad(`The field ${fields.raw[i - 1]} contains a control character or a folded line.`)
+    if (CONTROL.test(headers.raw[i] as string)) {
+      return bad(`The field ${headers.raw[i - 1]} contains a control character or a folded line.`)
     }
   }
-  const twin = fields.framingTwin
+  const twin = headers.framingTwin
   if (twin !== undefined) {
     // Dropping it is not enough: a client that sends such a field either attacks or is misread.
     return bad(`Some servers read ${twin} as a field that frames the request. Leave it out.`)
   }
-  return checkHost(httpVersion, target, fields) ?? checkFraming(httpVersion, fields)
+  return checkHost(httpVersion, target, headers) ?? checkFraming(httpVersion, headers)
 }
 
 const CONTROL = /[\0-\x08\x0a-\x1f\x7f]/
 // A name or address, with an optional port (RFC 9110, 7.2). Lists, users and paths do not match.
 const HOST = /^(?:[A-Za-z0-9._~-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]{0,5})?$/
 
-function checkHost(httpVersion: string, target: string, fields: Fields): HeadProblem | undefined {
+function checkHost(
+  httpVersion: string,
+  target: string,
+  headers: RequestHeaders,
+): HeadProblem | undefined {
   const authority = authorityOf(target)
   if (authority !== undefined && !HOST.test(authority)) {
     return bad('The request target does not name a host and port.')
   }
-  const hosts = fields.all('host')
+  const hosts = headers.all('host')
   if (hosts.length === 0 && httpVersion === '1.0') return undefined
   if (hosts.length !== 1) return bad('A request must have exactly one Host field (RFC 9112, 3.2).')
   if (!HOST.test(hosts[0] as string)) return bad('The Host field is not a host name and port.')
@@ -79,13 +83,13 @@ function checkHost(httpVersion: string, target: string, fields: Fields): HeadPro
 }
 
 /** The host and port of a request. An absolute-form target overrides Host (RFC 9112, 3.2.2). */
-export function hostOf(target: string, fields: Fields): string | undefined {
-  return authorityOf(target) ?? fields.all('host')[0]
+export function hostOf(target: string, headers: RequestHeaders): string | undefined {
+  return authorityOf(target) ?? headers.all('host')[0]
 }
 
-function checkFraming(httpVersion: string, fields: Fields): Framing | HeadProblem {
-  const lengths = fields.all('content-length')
-  const codings = fields.all('transfer-encoding')
+function checkFraming(httpVersion: string, headers: RequestHeaders): Framing | HeadProblem {
+  const lengths = headers.all('content-length')
+  const codings = headers.all('transfer-encoding')
   if (codings.length > 0) {
     if (httpVersion === '1.0') return bad('HTTP/1.0 has no Transfer-Encoding (RFC 9112, 6.1).')
     if (lengths.length > 0) {

@@ -2,7 +2,7 @@
  * The header fields of one request, as they came. Node's own `headers` object joins, drops or
  * overwrites repeated fields, but a proxy has to see each of them.
  */
-export class Fields {
+export class RequestHeaders {
   /** Names and values in turn: the shape of `IncomingMessage.rawHeaders`. */
   readonly raw: readonly string[]
   /** The names in lower case, in order. A list, because searching a dozen is cheaper than building a map. */

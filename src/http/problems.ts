@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { STATUS_CODES } from 'node:http'
-import { dismissBody } from './body.ts'
+import { discardBody } from './body.ts'
 import { formatToken, type Token } from '../base/token.ts'
 
 /**
@@ -231,7 +231,7 @@ const PROBLEMS = {
   },
 } as const satisfies Record<string, Entry>
 
-export interface AnswerDetails {
+export interface ResponseDetails {
   readonly requestId: string
   /** Replaces the table's. */
   readonly detail?: string | undefined
@@ -249,9 +249,9 @@ export function refuse(
   req: IncomingMessage,
   res: ServerResponse,
   result: Refusal,
-  details: AnswerDetails,
+  details: ResponseDetails,
 ): void {
-  write(req, res, result, REFUSALS[result], details, fencingFields(result, details.scope))
+  write(req, res, result, REFUSALS[result], details, fencingHeaders(result, details.scope))
 }
 
 /** Answers a request that was not for the fence. Does nothing if an answer has already begun. */
@@ -259,7 +259,7 @@ export function fail(
   req: IncomingMessage,
   res: ServerResponse,
   problem: Problem,
-  details: AnswerDetails,
+  details: ResponseDetails,
 ): void {
   write(req, res, problem, PROBLEMS[problem], details, [])
 }
@@ -282,7 +282,7 @@ export function rawFailure(problem: Problem, detail: string): string {
  * The fields `Fencing-Result` and, if the scope is known, `Fencing-Scope`: names and values in
  * turn.
  */
-export function fencingFields(result: Result, scope: string | undefined): string[] {
+export function fencingHeaders(result: Result, scope: string | undefined): string[] {
   if (scope === undefined) return ['Fencing-Result', result]
   return ['Fencing-Result', result, 'Fencing-Scope', encodeScope(scope)]
 }
@@ -304,16 +304,16 @@ function typeOf(name: string): string {
 /** A problem as plain values, for parts that answer through a framework. */
 export function problemOf(
   problem: Problem,
-  details: AnswerDetails,
-): { status: number; fields: string[]; body: string } {
+  details: ResponseDetails,
+): { status: number; headers: string[]; body: string } {
   return document(problem, PROBLEMS[problem], details)
 }
 
 function document(
   name: string,
   entry: Entry,
-  { requestId, detail, status, scope, token, retryAfter }: AnswerDetails,
-): { status: number; fields: string[]; body: string } {
+  { requestId, detail, status, scope, token, retryAfter }: ResponseDetails,
+): { status: number; headers: string[]; body: string } {
   const body = asciiJson({
     type: typeOf(name),
     title: entry.title,
@@ -323,15 +323,15 @@ function document(
     scope,
     token: token === undefined ? undefined : formatToken(token),
   })
-  const fields = [
+  const headers = [
     'Content-Type', 'application/problem+json',
     'Cache-Control', 'no-store',
     'X-Request-Id', requestId,
   ] // prettier-ignore
   const seconds = retryAfter ?? entry.retryAfter
-  if (seconds !== undefined) fields.push('Retry-After', seconds.toString())
-  if (entry.allow !== undefined) fields.push('Allow', entry.allow)
-  return { status: status ?? entry.status, fields, body }
+  if (seconds !== undefined) headers.push('Retry-After', seconds.toString())
+  if (entry.allow !== undefined) headers.push('Allow', entry.allow)
+  return { status: status ?? entry.status, headers, body }
 }
 
 /**
@@ -354,14 +354,14 @@ function write(
   res: ServerResponse,
   name: string,
   entry: Entry,
-  details: AnswerDetails,
+  details: ResponseDetails,
   fencing: readonly string[],
 ): void {
   if (res.headersSent || res.destroyed) return
-  const { status, fields, body } = document(name, entry, details)
-  fields.push('Content-Length', body.length.toString(), ...fencing)
-  dismissBody(req, res)
-  res.writeHead(status, STATUS_CODES[status] ?? '', fields)
+  const { status, headers, body } = document(name, entry, details)
+  headers.push('Content-Length', body.length.toString(), ...fencing)
+  discardBody(req, res)
+  res.writeHead(status, STATUS_CODES[status] ?? '', headers)
   endWith(res, body)
 }
 

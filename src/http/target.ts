@@ -17,16 +17,16 @@
 import { foldName } from './headers.ts'
 
 /** Why a request has no scope, in words for its client: what is wrong, and what to do. */
-export interface Flaw {
+export interface TargetError {
   readonly result: 'ambiguous' | 'unscoped'
   readonly detail: string
 }
 
-export function ambiguous(detail: string): Flaw {
+export function ambiguous(detail: string): TargetError {
   return { result: 'ambiguous', detail }
 }
 
-export function unscoped(detail: string): Flaw {
+export function unscoped(detail: string): TargetError {
   return { result: 'unscoped', detail }
 }
 
@@ -82,11 +82,11 @@ export interface Path {
   /** Without the `?`; undefined if there is no `?`. */
   readonly query: string | undefined
   /** In the order of the segments. Nearly always empty. */
-  readonly disputes: readonly Dispute[]
+  readonly disputes: readonly Ambiguity[]
 }
 
 /** A segment that servers may read differently, because of characters that a route can allow. */
-export interface Dispute {
+export interface Ambiguity {
   /** Which segment of the path. */
   readonly index: number
   /** What the segment begins with in every reading, in compatibility form. */
@@ -96,13 +96,13 @@ export interface Dispute {
   readonly shifts: boolean
 }
 
-const NO_DISPUTES: readonly Dispute[] = []
+const NO_DISPUTES: readonly Ambiguity[] = []
 
 // Most paths have nothing to decode or dispute. No segment ends in a dot, so none is . or ..
 const PLAIN_PATH = /^(?:\/[\w.~!$&'()*+,=:@-]*[\w~!$&'()*+,=:@-])+\/?$/
 
 /** Reads an origin-form target. */
-export function readPath(target: string): Path | Flaw {
+export function readPath(target: string): Path | TargetError {
   if (target.includes('#')) return FRAGMENT
   const mark = target.indexOf('?')
   const path = mark === -1 ? target : target.slice(0, mark)
@@ -114,7 +114,7 @@ export function readPath(target: string): Path | Flaw {
   if (PLAIN_PATH.test(path)) return { segments: spelled, query, disputes: NO_DISPUTES }
 
   const segments: string[] = []
-  const disputes: Dispute[] = []
+  const disputes: Ambiguity[] = []
   for (const [index, text] of spelled.entries()) {
     const segment = readSegment(text)
     if (typeof segment === 'object') return segment
@@ -143,7 +143,7 @@ const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
 const ONLY_DOTS = /^[. ]+$/
 
 /** Decodes one segment. */
-function readSegment(text: string): string | Flaw {
+function readSegment(text: string): string | TargetError {
   if (text === '') return EMPTY
   if (NOT_VISIBLE_ASCII.test(text)) return RAW
   const segment = decode(text)
@@ -166,7 +166,11 @@ const NOT_PCHAR = /["<>[\]^`{|}]/g
 const SHIFTING = /[/\\?#%]/
 
 /** What servers may read differently in `segment`, which was sent as `text`. */
-function disputeIn(segment: string, text: string, index: number): Dispute | Flaw | undefined {
+function disputeIn(
+  segment: string,
+  text: string,
+  index: number,
+): Ambiguity | TargetError | undefined {
   const shape = compatibilityForm(segment)
   const characters = [...(shape.match(DISPUTED) ?? []), ...(text.match(NOT_PCHAR) ?? [])]
   if (characters.length === 0) return undefined
@@ -192,7 +196,7 @@ function disputeIn(segment: string, text: string, index: number): Dispute | Flaw
 }
 
 /** The refusal of a path because of characters that its route does not allow. */
-export function disputed(characters: readonly string[]): Flaw {
+export function disputed(characters: readonly string[]): TargetError {
   const list = [...new Set(characters)]
   const remedy = list.every((character) => character.match(NOT_PCHAR))
     ? 'Percent-encode it.'
@@ -233,7 +237,7 @@ const EVERY_CONTROL = new RegExp(CONTROL, 'g')
  * a server may read under this name: PHP reads `a.b` and `a[]` as `a_b` and `a`, and ASP.NET ignores
  * case.
  */
-export function queryValue(query: string | undefined, name: string): string | Flaw {
+export function queryValue(query: string | undefined, name: string): string | TargetError {
   if (query !== undefined && (NOT_VISIBLE_ASCII.test(query) || /[+;]/.test(query))) return QUERY_RAW
   let found: string | undefined
   for (const pair of query?.split('&') ?? []) {
@@ -275,7 +279,7 @@ function readingsOf(key: string): string[] {
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** The text of a field value that came as one character per byte; undefined if it is not plain text. */
-export function fieldText(value: string): string | undefined {
+export function headerText(value: string): string | undefined {
   if (/^[\x21-\x7e]*$/.test(value)) return value
   if (!/^[\x21-\x7e\x80-\xff]*$/.test(value)) return undefined
   try {

@@ -2,14 +2,21 @@
 import { Cluster, isFenced, labels, relate, type Relations, type Service } from './audit/cluster.ts'
 import { isDenied } from './inject/denial.ts'
 import type { Path } from './model/jsonpatch.ts'
-import { mendEgress, mendPolicy, mendService } from './audit/fixes.ts'
+import { fixEgress, fixPolicy, fixService } from './audit/fixes.ts'
 import { parseDocuments, printObject } from './model/objects.ts'
 import { decide } from './inject/patch.ts'
 import { isTcp, type Pod } from './model/pod.ts'
 import { patternWarnings } from './inject/patterns.ts'
 import type { Injector } from './inject/settings.ts'
 import { takesOverName } from './inject/sidecar.ts'
-import { isMapping, itemsOf, nameOf, readManifest, readTemplate, warningsOf } from './inject/workload.ts'
+import {
+  isMapping,
+  itemsOf,
+  nameOf,
+  readManifest,
+  readTemplate,
+  warningsOf,
+} from './inject/workload.ts'
 
 export type Result =
   | {
@@ -20,17 +27,17 @@ export type Result =
     }
   /** One refused object is enough to write nothing: the others must not be applied without it. */
   | { readonly kind: 'refused'; readonly reasons: readonly string[] }
-  | { readonly kind: 'unreadable'; readonly mistakes: readonly string[] }
+  | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
 
 export function injectManifests(text: string, injector: Injector): Result {
   const parsed = parseDocuments(text)
-  if ('mistakes' in parsed) return { kind: 'unreadable', mistakes: parsed.mistakes }
-  const report: Report = { warnings: [], reasons: [], mistakes: [], unsteered: new Map() }
+  if ('errors' in parsed) return { kind: 'unreadable', errors: parsed.errors }
+  const report: Report = { warnings: [], reasons: [], errors: [], unsteered: new Map() }
   const before = parsed.documents.map((document): unknown => document.toJS())
   const named = namePorts(before, injector, report)
   const injected = named.map((object) => injectObject(object, injector, report))
-  const after = report.mistakes.length > 0 ? before : mendObjects(injected, injector, report)
-  if (report.mistakes.length > 0) return { kind: 'unreadable', mistakes: report.mistakes }
+  const after = report.errors.length > 0 ? before : fixObjects(injected, injector, report)
+  if (report.errors.length > 0) return { kind: 'unreadable', errors: report.errors }
   if (report.reasons.length > 0) return { kind: 'refused', reasons: report.reasons }
   const texts = parsed.documents.map((document, index) => {
     if (after[index] !== before[index]) return printObject(after[index])
@@ -43,7 +50,7 @@ export function injectManifests(text: string, injector: Injector): Result {
 interface Report {
   readonly warnings: string[]
   readonly reasons: string[]
-  readonly mistakes: string[]
+  readonly errors: string[]
   /** What to choose from, by the name of each object that does not say how clients reach the fence. */
   readonly unsteered: Map<string, string>
 }
@@ -55,7 +62,7 @@ interface Change {
 
 /**
  * Names the port of an app that would be refused without a name, if a Service in the same file leads
- * there. `mendObjects` then lets the Service use the name.
+ * there. `fixObjects` then lets the Service use the name.
  */
 function namePorts(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
   const cluster = new Cluster(injector)
@@ -88,8 +95,8 @@ function namePorts(objects: readonly unknown[], injector: Injector, report: Repo
 /** Returns the object with its Pods fenced, or `value` itself if there is nothing to change. */
 function injectObject(value: unknown, injector: Injector, report: Report): unknown {
   const read = readManifest(value)
-  if ('mistake' in read) {
-    report.mistakes.push(read.mistake)
+  if ('error' in read) {
+    report.errors.push(read.error)
     return value
   }
   const { object } = read
@@ -110,7 +117,7 @@ function injectObject(value: unknown, injector: Injector, report: Report): unkno
     return value
   }
   if (template.kind === 'mistaken') {
-    report.mistakes.push(`${name}: ${template.mistake}`)
+    report.errors.push(`${name}: ${template.error}`)
     return value
   }
   const decision = decide(template.pod, injector, template.claimTemplates)
@@ -143,16 +150,16 @@ function displacesPullSecrets(before: Pod, after: Pod): boolean {
 }
 
 /** Mends the Services and NetworkPolicies that the fences in the same file have broken. */
-function mendObjects(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
+function fixObjects(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
   const cluster = new Cluster(injector)
   for (const object of objects) cluster.add(object)
-  report.mistakes.push(...cluster.mistakes)
+  report.errors.push(...cluster.errors)
   const relations = relate(cluster)
   const changes = new Map<unknown, Change[]>()
 
   for (const service of cluster.services) {
     reportHeadless(service, relations, report)
-    const found = mendService(service, relations)
+    const found = fixService(service, relations)
     const ours = found.filter(({ past }) => past.some(({ fence }) => takesOverName(fence)))
     for (const { target, value, past } of ours) {
       const now = `now has targetPort ${value ?? ''}: ${target} leads past the fence of ${labels(past)}` // prettier-ignore
@@ -166,7 +173,7 @@ function mendObjects(objects: readonly unknown[], injector: Injector, report: Re
   }
   for (const policy of cluster.policies) {
     const { label, source } = policy
-    const found = mendPolicy(policy, relations)
+    const found = fixPolicy(policy, relations)
     const ours = found.filter(({ cutOff }) => cutOff.some(({ fence }) => takesOverName(fence)))
     for (const { added, removed, kept, cutOff } of ours) {
       const instead = removed.length === 0 ? '' : ` instead of ${removed.join(', ')}`
@@ -175,7 +182,7 @@ function mendObjects(objects: readonly unknown[], injector: Injector, report: Re
         `${label}: now lets in port ${added.join(', ')}${instead}, ${why}${kept === undefined ? '' : `; ${kept}`}`,
       )
     }
-    const egress = mendEgress(policy, cluster.policies, relations)
+    const egress = fixEgress(policy, cluster.policies, relations)
     const lettingOut = egress.filter(({ cutOff }) =>
       cutOff.some(({ fence }) => takesOverName(fence)),
     )

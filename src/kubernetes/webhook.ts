@@ -10,7 +10,7 @@ import { CertificateError, expiryOf, readPem, watchPem } from '../http/net/certi
 import type { Log } from '../base/log.ts'
 import { addressOf, bindable } from '../http/net/sockets.ts'
 import { decide, refusalOf } from './inject/patch.ts'
-import { fits, mistakeIn, readPod } from './model/pod.ts'
+import { fits, errorIn, readPod } from './model/pod.ts'
 import { patternWarnings } from './inject/patterns.ts'
 import type { Injector } from './inject/settings.ts'
 import { findWarnings, readManifest } from './inject/workload.ts'
@@ -134,7 +134,7 @@ const Review = z.looseObject({
 })
 type AdmissionRequest = z.output<typeof Review>['request']
 
-interface Answer {
+interface AdmissionResult {
   readonly result: 'injected' | 'unchanged' | 'ignored' | 'denied' | 'warned' | 'failed'
   readonly patch?: readonly unknown[]
   readonly warnings?: readonly string[]
@@ -162,24 +162,24 @@ function addRoutes(app: FastifyInstance, injector: Injector, metrics: Metrics, l
 
   const review = (
     path: string,
-    answer: (request: AdmissionRequest, injector: Injector) => Answer,
+    respond: (request: AdmissionRequest, injector: Injector) => AdmissionResult,
   ) => {
     app.post(path, ({ body }, reply) => {
       if (!fits(Review, body)) {
-        return reply.code(400).send({ error: `not an AdmissionReview: ${mistakeIn(Review, body)}` })
+        return reply.code(400).send({ error: `not an AdmissionReview: ${errorIn(Review, body)}` })
       }
       const { request } = body
-      const answered = answerSafely(() => answer(request, injector), log)
-      metrics.reviews.inc({ path, result: answered.result })
-      logAnswer(log, request, answered)
-      return reply.send(reviewOf(request.uid, answered))
+      const responded = respondSafely(() => respond(request, injector), log)
+      metrics.reviews.inc({ path, result: responded.result })
+      logResponse(log, request, responded)
+      return reply.send(reviewOf(request.uid, responded))
     })
   }
   review('/mutate', mutate)
   review('/validate', validate)
 }
 
-function mutate(request: AdmissionRequest, injector: Injector): Answer {
+function mutate(request: AdmissionRequest, injector: Injector): AdmissionResult {
   const isNewPod =
     request.kind.kind === 'Pod' && request.operation === 'CREATE' && !request.subResource
   if (!isNewPod) {
@@ -191,7 +191,7 @@ function mutate(request: AdmissionRequest, injector: Injector): Answer {
     }
   }
   const read = readPod(request.object)
-  if ('mistake' in read) return refused(422, `the Pod cannot be read: ${read.mistake}`)
+  if ('error' in read) return refused(422, `the Pod cannot be read: ${read.error}`)
   const decision = decide(read.pod, injector)
   switch (decision.kind) {
     case 'ignored':
@@ -213,20 +213,20 @@ function mutate(request: AdmissionRequest, injector: Injector): Answer {
 }
 
 /** Only warns. A workload's Pods are refused when they are created. */
-function validate(request: AdmissionRequest, injector: Injector): Answer {
+function validate(request: AdmissionRequest, injector: Injector): AdmissionResult {
   const read = readManifest(request.object)
   const warnings = 'object' in read ? findWarnings(read.object, injector) : []
   if (warnings.length === 0) return { result: 'ignored' }
   return { result: 'warned', warnings }
 }
 
-function refused(code: number, message: string): Answer {
+function refused(code: number, message: string): AdmissionResult {
   return { result: 'denied', refusal: { code, message } }
 }
 
-function answerSafely(answer: () => Answer, log: Log): Answer {
+function respondSafely(respond: () => AdmissionResult, log: Log): AdmissionResult {
   try {
-    return answer()
+    return respond()
   } catch (error) {
     log.error({ event: 'injection_failed', err: error }, 'unexpected error: refused')
     const message = 'the injector failed, and refuses what it cannot fence; see its log'
@@ -234,7 +234,7 @@ function answerSafely(answer: () => Answer, log: Log): Answer {
   }
 }
 
-function reviewOf(uid: string, { patch, warnings = [], refusal }: Answer): object {
+function reviewOf(uid: string, { patch, warnings = [], refusal }: AdmissionResult): object {
   return {
     apiVersion: 'admission.k8s.io/v1',
     kind: 'AdmissionReview',
@@ -254,10 +254,10 @@ function reviewOf(uid: string, { patch, warnings = [], refusal }: Answer): objec
 }
 
 /** Does not log objects that ask for nothing. */
-function logAnswer(
+function logResponse(
   log: Log,
   request: AdmissionRequest,
-  { result, warnings, refusal }: Answer,
+  { result, warnings, refusal }: AdmissionResult,
 ): void {
   if (result === 'ignored' && (warnings ?? []).length === 0) return
   const read = readManifest(request.object)

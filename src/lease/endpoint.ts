@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Clients } from '../http/client.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import { withoutOrigin } from '../http/target.ts'
@@ -12,7 +12,7 @@ import type { Relay } from './relay.ts'
 import type { LeaseRoutes } from './routes.ts'
 
 /** The lease service on the data port. */
-export interface LeaseDoor {
+export interface LeaseEndpoint {
   /** Must have resolved before the first request. */
   ready(): Promise<void>
   /** Whether a request target is meant for the service and not for the backend. */
@@ -24,7 +24,7 @@ export interface LeaseDoor {
   close(): Promise<void>
 }
 
-export interface LeaseDoorSettings {
+export interface LeaseEndpointSettings {
   /** The path under which the service lies, such as `/_fencing`. */
   readonly prefix: string
   readonly minTtlMs: number
@@ -34,7 +34,7 @@ export interface LeaseDoorSettings {
   readonly clientTimeoutMs: number
 }
 
-export interface LeaseDoorParts {
+export interface LeaseEndpointDependencies {
   readonly leases: Leases
   readonly scopes: LeasableScopes
   /**
@@ -46,7 +46,7 @@ export interface LeaseDoorParts {
   readonly clients: Clients
   readonly metrics: Metrics
   readonly log: Log
-  readonly refusals: RefusalLog
+  readonly refusals: ThrottledLog
   readonly history: History
   /** For when another replica decides the leases. */
   readonly relay?: Relay | undefined
@@ -65,13 +65,16 @@ function isBelow(prefix: string, target: string): boolean {
 }
 
 /** The routes are loaded by `ready`, so that a proxy without leases does without them. */
-export function createLeaseDoor(parts: LeaseDoorParts, settings: LeaseDoorSettings): LeaseDoor {
-  const { leases, relay } = parts
+export function createLeaseEndpoint(
+  dependencies: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
+): LeaseEndpoint {
+  const { leases, relay } = dependencies
   let routes: LeaseRoutes | undefined
   return {
     async ready() {
       const { createLeaseRoutes } = await import('./routes.ts')
-      routes = await createLeaseRoutes(parts, settings)
+      routes = await createLeaseRoutes(dependencies, settings)
     },
     covers: (target) => isBelow(settings.prefix, target),
     async handle(req, res, requestId) {

@@ -106,10 +106,10 @@ export type Effect =
       /** How long it waited for older writes. */
       readonly clearedMs: number
     }
-  | { readonly do: 'answer'; readonly to: AcquireRequest; readonly answer: Answer }
+  | { readonly do: 'answer'; readonly to: AcquireRequest; readonly response: LeaseResult }
   | { readonly do: 'end'; readonly lease: Lease; readonly why: End }
 
-export type Answer =
+export type LeaseResult =
   | { readonly is: 'granted'; readonly lease: Lease }
   /** Another holds the scope. `lease` is undefined as long as nobody has learned of it. */
   | { readonly is: 'held'; readonly lease: Lease | undefined }
@@ -200,9 +200,13 @@ function apply(
         if (queue.length < Math.max(limits.maxWaiting, holding.is === 'free' ? 1 : 0)) {
           return { now: holding, queue: [...queue, request] }
         }
-        effects.push({ do: 'answer', to: request, answer: { is: 'full' } })
+        effects.push({ do: 'answer', to: request, response: { is: 'full' } })
       } else {
-        effects.push({ do: 'answer', to: request, answer: { is: 'held', lease: leaseOf(holding) } })
+        effects.push({
+          do: 'answer',
+          to: request,
+          response: { is: 'held', lease: leaseOf(holding) },
+        })
       }
       return state
     }
@@ -229,21 +233,21 @@ function apply(
       const clearedMs = now - waited.grantedAt
       effects.push(
         { do: 'begin', lease, request: to, from, clearedMs },
-        { do: 'answer', to, answer: { is: 'granted', lease } },
+        { do: 'answer', to, response: { is: 'granted', lease } },
       )
       return { now: { is: 'held', lease }, queue }
     }
     case 'dropped':
       if (holding.is !== 'clearing' || holding.lease.id !== event.id) return state
       effects.push(
-        { do: 'answer', to: holding.to, answer: { is: 'unavailable' } },
+        { do: 'answer', to: holding.to, response: { is: 'unavailable' } },
         { do: 'end', lease: holding.lease, why: 'abandoned' },
       )
       return { now: { is: 'free' }, queue }
     case 'failed':
       if (holding.is !== 'granting' || holding.to.id !== event.id) return state
       if (!holding.left) {
-        effects.push({ do: 'answer', to: holding.to, answer: { is: 'unavailable' } })
+        effects.push({ do: 'answer', to: holding.to, response: { is: 'unavailable' } })
       }
       return { now: { is: 'free' }, queue }
     case 'left':
@@ -281,12 +285,12 @@ function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[])
   }
   if (holding.is === 'granting' && !holding.left && holding.until <= now) {
     // The grant may still reach the disk. The lease is then ended at once.
-    effects.push({ do: 'answer', to: holding.to, answer: { is: 'unavailable' } })
+    effects.push({ do: 'answer', to: holding.to, response: { is: 'unavailable' } })
     holding = { ...holding, left: true }
   }
   if (holding.is === 'clearing' && holding.until <= now) {
     effects.push(
-      { do: 'answer', to: holding.to, answer: { is: 'busy' } },
+      { do: 'answer', to: holding.to, response: { is: 'busy' } },
       { do: 'end', lease: holding.lease, why: 'abandoned' },
     )
     holding = { is: 'free' }
@@ -304,7 +308,7 @@ function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[])
   }
   if (queue.some(({ waitsUntil }) => waitsUntil <= now)) {
     for (const to of queue.filter(({ waitsUntil }) => waitsUntil <= now)) {
-      effects.push({ do: 'answer', to, answer: { is: 'held', lease: leaseOf(holding) } })
+      effects.push({ do: 'answer', to, response: { is: 'held', lease: leaseOf(holding) } })
     }
     queue = queue.filter(({ waitsUntil }) => waitsUntil > now)
   }

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../base/clock.ts'
 import type { Fence, Granted } from '../fence/fence.ts'
-import { Write, type InFlight, type Turn } from '../fence/barrier.ts'
+import { Write, type Barrier, type WaitResult } from '../fence/barrier.ts'
 import type { Leader, Replica } from '../fence/replica/replica.ts'
 import { StoreError, type LeaseRow } from '../store/store.ts'
 import { nextToken, type Token } from '../base/token.ts'
@@ -11,7 +11,7 @@ import {
   dueAt,
   restored,
   step,
-  type Answer,
+  type LeaseResult,
   type AcquireRequest,
   type Effect,
   type End,
@@ -38,7 +38,7 @@ export interface LeaseEvents {
 
 export interface Acquiring {
   /** Never rejects. */
-  readonly answer: Promise<Answer>
+  readonly response: Promise<LeaseResult>
   /** The client has left. It loses its place in the queue, or the lease that it was being granted. */
   leave(): void
 }
@@ -76,7 +76,7 @@ interface Entry {
  */
 export class Leases implements Leader {
   readonly #fence: Fence
-  readonly #inflight: InFlight
+  readonly #barrier: Barrier
   readonly #replica: Replica
   readonly #limits: Limits
   readonly #clock: Clock
@@ -85,7 +85,7 @@ export class Leases implements Leader {
   /** The scopes that are held, by the id of their lease. */
   readonly #byId = new Map<string, string>()
   /** Requests that have no answer yet. */
-  readonly #answers = new Map<AcquireRequest, (answer: Answer) => void>()
+  readonly #responses = new Map<AcquireRequest, (response: LeaseResult) => void>()
   /** What waits at the barrier for each lease that nobody has learned of, by the id of the lease. */
   readonly #clearing = new Map<string, Write>()
   /** Defined once the leases are being read, or are known. */
@@ -94,14 +94,14 @@ export class Leases implements Leader {
 
   constructor(
     fence: Fence,
-    inflight: InFlight,
+    barrier: Barrier,
     replica: Replica,
     limits: Limits,
     clock: Clock,
     events: LeaseEvents,
   ) {
     this.#fence = fence
-    this.#inflight = inflight
+    this.#barrier = barrier
     this.#replica = replica
     this.#limits = limits
     this.#clock = clock
@@ -121,8 +121,8 @@ export class Leases implements Leader {
     for (const { cancelWake } of this.#scopes.values()) cancelWake?.()
     this.#scopes.clear()
     this.#byId.clear()
-    for (const write of this.#clearing.values()) this.#inflight.leave(write)
-    for (const to of [...this.#answers.keys()]) this.#answer(to, { is: 'unavailable' })
+    for (const write of this.#clearing.values()) this.#barrier.leave(write)
+    for (const to of [...this.#responses.keys()]) this.#respond(to, { is: 'unavailable' })
   }
 
   /**
@@ -174,14 +174,14 @@ export class Leases implements Leader {
     const id = randomBytes(18).toString('base64url')
     const waitsUntil = askedAt + waitMs
     const request: AcquireRequest = { id, holder, ttlMs, askedAt, waitsUntil, requestId, traceId }
-    const answer = new Promise<Answer>((resolve) => this.#answers.set(request, resolve))
-    if (this.#stopped) this.#answer(request, { is: 'unavailable' })
+    const response = new Promise<LeaseResult>((resolve) => this.#responses.set(request, resolve))
+    if (this.#stopped) this.#respond(request, { is: 'unavailable' })
     else this.#apply(scope, { is: 'asked', request })
     return {
-      answer,
+      response,
       leave: () => {
-        if (this.#answers.has(request)) this.#apply(scope, { is: 'left', request })
-        this.#answers.delete(request)
+        if (this.#responses.has(request)) this.#apply(scope, { is: 'left', request })
+        this.#responses.delete(request)
       },
     }
   }
@@ -305,9 +305,9 @@ export class Leases implements Leader {
       entry.cancelWake?.()
       const waiting = entry.state.queue
       entry.state = { ...entry.state, queue: [] }
-      for (const request of waiting) this.#answer(request, { is: 'unavailable' })
+      for (const request of waiting) this.#respond(request, { is: 'unavailable' })
     }
-    for (const write of this.#clearing.values()) this.#inflight.leave(write)
+    for (const write of this.#clearing.values()) this.#barrier.leave(write)
   }
 
   /** The scope of a lease, or undefined if the lease is over at `now`. */
@@ -355,13 +355,13 @@ export class Leases implements Leader {
         return
       }
       case 'answer':
-        this.#answer(effect.to, effect.answer)
+        this.#respond(effect.to, effect.response)
         return
       case 'end': {
         const { lease, why } = effect
         this.#byId.delete(lease.id)
         const write = this.#clearing.get(lease.id)
-        if (write !== undefined) this.#inflight.leave(write)
+        if (write !== undefined) this.#barrier.leave(write)
         this.#events.ended(scope, lease, why, this.#clock.now() - lease.grantedAt)
         // The store reports a failure itself. The next grant of the scope replaces the lease. A renewal
         // of a long lease may have been recorded after its release.
@@ -399,18 +399,18 @@ export class Leases implements Leader {
   /** Waits at the barrier as the first write of the new owner would, but sends nothing. */
   async #clear(scope: string, { id, token }: Lease): Promise<void> {
     let write: Write
-    let turn: Turn
+    let turn: WaitResult
     do {
       write = new Write(scope, token, 'lease', false)
       this.#clearing.set(id, write)
       const { verdict } = await this.#fence.decide(write)
-      if (this.#stopped) this.#inflight.leave(write)
-      if (verdict === 'admitted') turn = await this.#inflight.turn(write)
+      if (this.#stopped) this.#barrier.leave(write)
+      if (verdict === 'admitted') turn = await this.#barrier.turn(write)
       else turn = verdict === 'stale' || verdict === 'left' ? verdict : 'busy'
       // The barrier lets nobody wait for longer than `takeoverTimeout`. The client may want to.
       if (turn === 'busy') await this.#pause(ASK_AGAIN_MS)
     } while (turn === 'busy' && !write.left)
-    if (turn === 'go') this.#inflight.end(write, 0)
+    if (turn === 'go') this.#barrier.end(write, 0)
     this.#clearing.delete(id)
     // The process may have been paused, and then another replica decides.
     const isCleared = turn === 'go' && this.#replica.isLeading
@@ -421,9 +421,9 @@ export class Leases implements Leader {
     return new Promise((resolve) => this.#clock.after(ms, resolve))
   }
 
-  #answer(to: AcquireRequest, answer: Answer): void {
-    this.#answers.get(to)?.(answer)
-    this.#answers.delete(to)
+  #respond(to: AcquireRequest, response: LeaseResult): void {
+    this.#responses.get(to)?.(response)
+    this.#responses.delete(to)
   }
 
   #wakeInTime(scope: string, entry: Entry): void {

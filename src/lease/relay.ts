@@ -1,7 +1,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { ServerTls } from '../http/net/certificate.ts'
 import { ReplicaAgent } from '../http/net/replica-agent.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { Seals } from '../fence/seal.ts'
 
@@ -14,34 +14,34 @@ import type { Seals } from '../fence/seal.ts'
 export const RELAYED = 'fencing-relayed'
 
 /** How long an answer may take, unless the client asks for a lease and may have to wait. */
-const ANSWER_WITHIN_MS = 10_000
+const RESPONSE_TIMEOUT_MS = 10_000
 
 /** How often it looks whether another replica decides the leases now. */
 const LOOK_MS = 250
 
 /** What is copied from the other replica's answer. This one adds the rest. */
-const ANSWER_FIELDS = ['content-type', 'location', 'retry-after'] as const
+const RESPONSE_HEADERS = ['content-type', 'location', 'retry-after'] as const
 
 /** What a client asks for, and what to call it. */
-export interface Asked {
+export interface RelayRequest {
   readonly holder: string
   readonly body: object
 }
 
 export interface Relayed {
   readonly status: number
-  readonly fields: Readonly<Partial<Record<(typeof ANSWER_FIELDS)[number], string>>>
+  readonly headers: Readonly<Partial<Record<(typeof RESPONSE_HEADERS)[number], string>>>
   readonly body: Buffer
 }
 
 /** Passes requests for leases on to the replica that decides them. */
 export class Relay {
   readonly #replica: Replica
-  readonly #refusals: RefusalLog
+  readonly #refusals: ThrottledLog
   readonly #seals: Seals
   readonly #agent = new ReplicaAgent()
 
-  constructor(replica: Replica, refusals: RefusalLog, seals: Seals) {
+  constructor(replica: Replica, refusals: ThrottledLog, seals: Seals) {
     this.#replica = replica
     this.#refusals = refusals
     this.#seals = seals
@@ -71,7 +71,7 @@ export class Relay {
   async pass(
     request: FastifyRequest,
     reply: FastifyReply,
-    asked?: Asked,
+    asked?: RelayRequest,
   ): Promise<Relayed | undefined> {
     const { id, method, url, headers } = request
     if (headers[RELAYED] !== undefined) return undefined
@@ -85,7 +85,7 @@ export class Relay {
     }, LOOK_MS)
     reply.raw.once('close', giveUp)
     try {
-      const answer = await this.#agent.request(address, {
+      const response = await this.#agent.request(address, {
         path: url,
         method: method,
         headers: {
@@ -95,16 +95,16 @@ export class Relay {
           [RELAYED]: relayed,
         },
         body: asked === undefined ? null : JSON.stringify(asked.body),
-        headersTimeout: asked === undefined ? ANSWER_WITHIN_MS : 0,
+        headersTimeout: asked === undefined ? RESPONSE_TIMEOUT_MS : 0,
         signal: vain.signal,
       })
       // From here on there may be a lease, and it has to be given back if the client is gone.
       reply.raw.off('close', giveUp)
-      const fields = ANSWER_FIELDS.map((name) => [name, answer.headers[name]])
+      const headerList = RESPONSE_HEADERS.map((name) => [name, response.headers[name]])
       return {
-        status: answer.statusCode,
-        fields: Object.fromEntries(fields.filter(([, value]) => value !== undefined)) as Relayed['fields'], // prettier-ignore
-        body: Buffer.from(await answer.body.arrayBuffer()),
+        status: response.statusCode,
+        headers: Object.fromEntries(headerList.filter(([, value]) => value !== undefined)) as Relayed['headers'], // prettier-ignore
+        body: Buffer.from(await response.body.arrayBuffer()),
       }
     } catch (error) {
       if (!vain.signal.aborted) this.#report(address, error)
@@ -129,7 +129,7 @@ export class Relay {
   }
 
   /** Says who asks, and proves that a replica says so. */
-  async #vouch(request: FastifyRequest, { holder, body }: Asked): Promise<string> {
+  async #vouch(request: FastifyRequest, { holder, body }: RelayRequest): Promise<string> {
     const name = Buffer.from(holder).toString('base64url')
     return `${name}~${await this.#seals.prove(wordsOf(request, name, body))}`
   }

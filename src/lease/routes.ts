@@ -6,8 +6,8 @@ import fastify, {
   type FastifyRequest,
   type FastifySchemaValidationError,
 } from 'fastify'
-import { problemOf, type AnswerDetails, type Problem } from '../http/problems.ts'
-import { onDeparture } from '../http/disconnect.ts'
+import { problemOf, type ResponseDetails, type Problem } from '../http/problems.ts'
+import { onDisconnect } from '../http/disconnect.ts'
 import { formatDuration, parseDuration } from '../base/duration.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import type { Log } from '../base/log.ts'
@@ -20,7 +20,7 @@ import { traceIdOf } from '../http/trace.ts'
 import type { Seals } from '../fence/seal.ts'
 import { StoreError } from '../store/store.ts'
 import { formatToken, type Token } from '../base/token.ts'
-import type { LeaseDoor, LeaseDoorParts, LeaseDoorSettings } from './endpoint.ts'
+import type { LeaseEndpoint, LeaseEndpointDependencies, LeaseEndpointSettings } from './endpoint.ts'
 import type { Lease } from './lease.ts'
 import type { Leases } from './leases.ts'
 import { RELAYED, type Relay } from './relay.ts'
@@ -65,16 +65,16 @@ interface LookUpQuery {
 }
 
 export interface LeaseRoutes {
-  /** As in `LeaseDoor`. */
-  readonly handle: LeaseDoor['handle']
+  /** As in `LeaseEndpoint`. */
+  readonly handle: LeaseEndpoint['handle']
   close(): Promise<void>
 }
 
 export async function createLeaseRoutes(
-  parts: LeaseDoorParts,
-  settings: LeaseDoorSettings,
+  dependencies: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
 ): Promise<LeaseRoutes> {
-  const { leases, scopes, seals, clients, metrics, log, relay } = parts
+  const { leases, scopes, seals, clients, metrics, log, relay } = dependencies
   const { prefix } = settings
   const ids = new WeakMap<IncomingMessage, string>()
   let take: (req: IncomingMessage, res: ServerResponse) => void = () => undefined
@@ -106,7 +106,7 @@ export async function createLeaseRoutes(
     done()
   })
   app.addHook('onResponse', (request, reply, done) => {
-    if (reply.statusCode >= 400) reportRefusal(parts, request, reply.statusCode)
+    if (reply.statusCode >= 400) reportRefusal(dependencies, request, reply.statusCode)
     done()
   })
   takeJsonOnly(app)
@@ -116,7 +116,7 @@ export async function createLeaseRoutes(
   })
 
   app.post<{ Body: AcquireBody }>(`${prefix}/leases`, { schema: ACQUIRE }, (request, reply) =>
-    acquire(parts, settings, request, reply),
+    acquire(dependencies, settings, request, reply),
   )
   app.post<{ Params: LeaseParams }>(`${prefix}/leases/:lease/renew`, (request, reply) =>
     renew(leases, seals, request, reply, metrics),
@@ -156,16 +156,16 @@ async function passOn(
   const body = request.body as AcquireBody
   // The other replica does not see the client.
   const terms = isAcquire ? { holder: clients.holder(raw, body.holder), body } : undefined
-  const stopWatching = onDeparture(raw.socket, () => raw.socket.destroy())
-  const answer = await relay?.pass(request, reply, terms)
+  const stopWatching = onDisconnect(raw.socket, () => raw.socket.destroy())
+  const response = await relay?.pass(request, reply, terms)
   stopWatching()
-  if (answer === undefined) {
+  if (response === undefined) {
     await refuse(request, reply, 'lease-unavailable', { detail: NOBODY_DECIDES })
     return
   }
-  const { location } = answer.fields
+  const { location } = response.headers
   if (location !== undefined) ifUnsent(request, reply, () => void relay?.release(location))
-  await reply.code(answer.status).headers(answer.fields).send(answer.body)
+  await reply.code(response.status).headers(response.headers).send(response.body)
 }
 
 const NOBODY_DECIDES =
@@ -184,8 +184,8 @@ function ifUnsent({ raw }: FastifyRequest, reply: FastifyReply, then: () => void
 }
 
 async function acquire(
-  { leases, scopes, whenNamed, seals, clients, metrics, relay }: LeaseDoorParts,
-  settings: LeaseDoorSettings,
+  { leases, scopes, whenNamed, seals, clients, metrics, relay }: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
   request: FastifyRequest<{ Body: AcquireBody }>,
   reply: FastifyReply,
 ) {
@@ -194,7 +194,7 @@ async function acquire(
   const { body, raw } = request
   const holder = (await relay?.holderOf(request)) ?? clients.holder(raw, body.holder)
   const terms = termsOf(body, holder, settings)
-  if ('mistake' in terms) return refuse(request, reply, 'lease-request', { detail: terms.mistake })
+  if ('error' in terms) return refuse(request, reply, 'lease-request', { detail: terms.error })
   const refuseBusy = (scope: string) => {
     metrics.leaseTimeouts.inc()
     return refuse(request, reply, 'lease-busy', { scope })
@@ -210,18 +210,18 @@ async function acquire(
   reply.raw.once('close', () => acquiring.leave())
   const { socket } = request.raw
   // A client that has left gets no answer. If it only ended its side, it would stay connected.
-  const stopWatching = onDeparture(socket, () => socket.destroy())
-  const answer = await acquiring.answer
+  const stopWatching = onDisconnect(socket, () => socket.destroy())
+  const response = await acquiring.response
   stopWatching()
-  switch (answer.is) {
+  switch (response.is) {
     case 'granted': {
-      const { lease } = answer
+      const { lease } = response
       ifUnsent(request, reply, () => leases.abandon(lease.id))
       reply.code(201).header('Location', `${settings.prefix}/leases/${lease.id}`)
       return described(scope, lease, seal)
     }
     case 'held': {
-      const { lease } = answer
+      const { lease } = response
       const seconds = lease && Math.max(1, Math.ceil(leases.remainingMs(lease) / 1000))
       return refuse(request, reply, 'lease-held', {
         scope,
@@ -236,7 +236,7 @@ async function acquire(
     case 'unavailable':
       return refuse(request, reply, 'lease-unavailable', { scope })
     default:
-      return answer satisfies never
+      return response satisfies never
   }
 }
 
@@ -288,19 +288,19 @@ interface Terms {
 function termsOf(
   body: AcquireBody,
   holder: string,
-  { minTtlMs, maxTtlMs, defaultTtlMs }: LeaseDoorSettings,
-): Terms | { mistake: string } {
+  { minTtlMs, maxTtlMs, defaultTtlMs }: LeaseEndpointSettings,
+): Terms | { error: string } {
   const ttl = durationOf(body.ttl, defaultTtlMs, minTtlMs, maxTtlMs)
-  if ('mistake' in ttl) return { mistake: `ttl ${ttl.mistake}` }
+  if ('error' in ttl) return { error: `ttl ${ttl.error}` }
   const wait = durationOf(body.wait, 0, 0, maxTtlMs)
-  if ('mistake' in wait) return { mistake: `wait ${wait.mistake}` }
+  if ('error' in wait) return { error: `wait ${wait.error}` }
   if (![body.scope, body.holder ?? '', holder].every(isText)) {
-    return { mistake: 'scope and holder must be well-formed Unicode without control characters.' }
+    return { error: 'scope and holder must be well-formed Unicode without control characters.' }
   }
   const scope = body.scope.normalize('NFC')
   if (Buffer.byteLength(scope) > MAX_SCOPE_BYTES) {
-    const mistake = `scope must not be longer than ${MAX_SCOPE_BYTES} bytes: no route makes a longer one.`
-    return { mistake }
+    const error = `scope must not be longer than ${MAX_SCOPE_BYTES} bytes: no route makes a longer one.`
+    return { error }
   }
   return { scope, holder, ttlMs: ttl.ms, waitMs: wait.ms }
 }
@@ -310,11 +310,11 @@ function durationOf(
   fallbackMs: number,
   atLeastMs: number,
   atMostMs: number,
-): { ms: number } | { mistake: string } {
+): { ms: number } | { error: string } {
   const ms = text === undefined ? fallbackMs : parseDuration(text)
   if (ms !== undefined && ms >= atLeastMs && ms <= atMostMs) return { ms }
   const range = `from ${formatDuration(atLeastMs)} to ${formatDuration(atMostMs)}`
-  return { mistake: `must be a duration such as 15s, ${range}.` }
+  return { error: `must be a duration such as 15s, ${range}.` }
 }
 
 function isText(text: string): boolean {
@@ -340,18 +340,18 @@ function refuse(
   { id }: FastifyRequest,
   reply: FastifyReply,
   problem: Problem,
-  details: Omit<AnswerDetails, 'requestId'> = {},
+  details: Omit<ResponseDetails, 'requestId'> = {},
 ) {
-  const { status, fields, body } = problemOf(problem, { ...details, requestId: id })
+  const { status, headers, body } = problemOf(problem, { ...details, requestId: id })
   reply.code(status)
-  for (let i = 0; i < fields.length; i += 2) reply.header(fields[i] ?? '', fields[i + 1])
+  for (let i = 0; i < headers.length; i += 2) reply.header(headers[i] ?? '', headers[i + 1])
   // Sent as bytes, because fastify adds a charset to text, and JSON has none (RFC 8259, 11).
   return reply.send(Buffer.from(body))
 }
 
 /** Logs a refusal, but not its path, which holds the id of the lease: that is a secret. */
 function reportRefusal(
-  { refusals, history, clients }: LeaseDoorParts,
+  { refusals, history, clients }: LeaseEndpointDependencies,
   request: FastifyRequest,
   status: number,
 ): void {

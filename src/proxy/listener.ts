@@ -6,9 +6,9 @@ import { setImmediate as afterReading, setTimeout as sleep } from 'node:timers/p
 import type { SecureContextOptions } from 'node:tls'
 import { rawFailure } from '../http/problems.ts'
 import type { ServerTls } from '../http/net/certificate.ts'
-import { carrierOf, drop, isTls } from '../http/net/drop.ts'
+import { transportOf, drop, isTls } from '../http/net/drop.ts'
 import type { Proxy } from './proxy.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { REPLICA, contextForReplicas } from '../http/net/replica-tls.ts'
 import { LINGER_MS } from '../http/body.ts'
 
@@ -54,7 +54,7 @@ const DRAIN_LOOK_MS = 20
  */
 export function createListener(
   proxy: Pick<Proxy, 'handle'>,
-  refusals: RefusalLog,
+  refusals: ThrottledLog,
   { clientTimeoutMs, tls }: ListenerSettings,
 ): Listener {
   /** The open connections, without the upgraded ones that the proxy is handling. */
@@ -63,7 +63,7 @@ export function createListener(
     IncomingMessage: class extends UpgradableRequest {
       protected get isAlone(): boolean {
         const connection = connections.get(this.socket)
-        return connection !== undefined && connection.takesMore && !connection.owesAnswer
+        return connection !== undefined && connection.takesMore && !connection.owesResponse
       }
     },
     // A large upload may take as long as it needs. The proxy itself ends one that stalls.
@@ -175,7 +175,7 @@ export function createListener(
   }
   server.on('upgrade', (req, _socket, head) => {
     if (req instanceof UpgradableRequest && !req.asksForConnection)
-      readAgain(req, head, () => server.emit(opened, req.socket))
+      reloadConfig(req, head, () => server.emit(opened, req.socket))
     else void takeSocket(req, head)
   })
   server.on('connect', (req, _socket, head) => void takeSocket(req, head))
@@ -186,7 +186,7 @@ export function createListener(
     if (connection === undefined || error.code === 'ECONNRESET') socket.destroy()
     else if (connection.takesMore) {
       connection.takeNoMore()
-      if (connection.owesAnswer) connection.endAfterAnswers()
+      if (connection.owesResponse) connection.endAfterResponses()
       else socket.end(rawFailure(...reasonOf(error)))
     }
   })
@@ -244,7 +244,11 @@ const HANDSHAKES: Readonly<Record<string, string>> = {
  * Logs why a TLS connection did not come about. Health checks that only connect, and clients that
  * change their mind, look like a reset, and are left out.
  */
-function reportHandshake(refusals: RefusalLog, error: NodeJS.ErrnoException, socket: Duplex): void {
+function reportHandshake(
+  refusals: ThrottledLog,
+  error: NodeJS.ErrnoException,
+  socket: Duplex,
+): void {
   if (!isTls(socket)) return
   // What is wrong with the client's certificate: a code, which Node's types take for an error.
   const flaw = socket.authorizationError as Error | null
@@ -252,7 +256,7 @@ function reportHandshake(refusals: RefusalLog, error: NodeJS.ErrnoException, soc
   const result = String(flaw ?? error.code)
   refusals.warn(
     // Node has closed the connection already if the certificate is wrong. Then only its carrier still knows.
-    { event: 'handshake_failed', result, remote: carrierOf(socket).remoteAddress },
+    { event: 'handshake_failed', result, remote: transportOf(socket).remoteAddress },
     flaw === null
       ? (HANDSHAKES[result] ?? 'a client could not connect over TLS')
       : "a client's certificate was refused: it must be valid, and signed by tls.clientCa",
@@ -264,7 +268,7 @@ function reportHandshake(refusals: RefusalLog, error: NodeJS.ErrnoException, soc
  * such a field, and `head` is what came behind it. Otherwise Node would drop that, and take the rest
  * of a body for a request.
  */
-function readAgain(req: IncomingMessage, head: Buffer, open: () => void): void {
+function reloadConfig(req: IncomingMessage, head: Buffer, open: () => void): void {
   const { method, url, httpVersion, rawHeaders, socket } = req
   let text = `${method} ${url} HTTP/${httpVersion}\r\n`
   for (let i = 0; i + 1 < rawHeaders.length; i += 2) {
@@ -293,7 +297,7 @@ const STOP_AFTER_HEAD = 2
 
 /**
  * Makes every Node give up the connection right behind the head of an upgrade. Node 26 would consume the
- * body first, and `readAgain` needs its raw bytes. Declining the upgrade is no alternative: Node then drops
+ * body first, and `reloadConfig` needs its raw bytes. Declining the upgrade is no alternative: Node then drops
  * what it has read behind the request, so the connection could not be kept.
  */
 function stopParsingAtUpgrades(socket: Socket): void {
@@ -342,13 +346,13 @@ class Connection {
    * Whether an answer is not written yet, or Node has not finished with it. Answers are written in
    * order, so once the newest is closed, all are.
    */
-  get owesAnswer(): boolean {
+  get owesResponse(): boolean {
     return this.newest?.closed === false
   }
 
   /** Whether the client may send a request, and has sent none that is not answered. */
   get isIdle(): boolean {
-    return this.takesMore && !this.owesAnswer
+    return this.takesMore && !this.owesResponse
   }
 
   /**
@@ -370,7 +374,7 @@ class Connection {
    * Ends the connection after the answers that are due, because what follows cannot be parsed. If
    * the newest request itself is incomplete, it gets no answer.
    */
-  endAfterAnswers(): void {
+  endAfterResponses(): void {
     const { newest, socket } = this
     if (newest === undefined) return
     if (newest.req.complete) {

@@ -1,29 +1,34 @@
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { REFUSALS, encodeScope, fail, fencingFields, type Result } from '../http/problems.ts'
+import { REFUSALS, encodeScope, fail, fencingHeaders, type Result } from '../http/problems.ts'
 import { drop } from '../http/net/drop.ts'
-import type { Ending, Exchange, Forwarder, Outgoing } from './upstream/exchange.ts'
-import { backendFields } from './upstream/headers.ts'
+import type { Outcome, Exchange, Forwarder, Outgoing } from './upstream/exchange.ts'
+import { upstreamHeaders } from './upstream/headers.ts'
 import { ReadAhead, uploadOf } from './upstream/upload.ts'
-import { QUESTION_FIELD, type ReplicaDoor } from '../admin/peers/endpoint.ts'
+import { PEER_REQUEST_HEADER, type PeerEndpoint } from '../admin/peers/endpoint.ts'
 import { settleRuleOf, type SettleRule, type WaitSettings } from '../config/settle.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import type { Decision, Fence } from '../fence/fence.ts'
-import { Write, type InFlight, type Known } from '../fence/barrier.ts'
-import { asksForLease, type LeaseDoor } from '../lease/endpoint.ts'
+import { Write, type Barrier, type WriteInfo } from '../fence/barrier.ts'
+import { asksForLease, type LeaseEndpoint } from '../lease/endpoint.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
-import type { Names } from '../fence/scope-renames.ts'
-import { Report, UNROUTED, type Answerable } from './report.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
+import type { ScopeRenames } from '../fence/scope-renames.ts'
+import { Report, UNROUTED, type RequestContext } from './report.ts'
 import type { Clients } from '../http/client.ts'
-import { onDeparture } from '../http/disconnect.ts'
-import { Fields } from '../http/headers.ts'
+import { onDisconnect } from '../http/disconnect.ts'
+import { RequestHeaders } from '../http/headers.ts'
 import { checkHead, type Framing } from '../http/framing.ts'
 import type { Covered, Resolution, Routes } from '../routing/route.ts'
 import type { CompiledRoute } from '../routing/scope.ts'
-import { parsePresented, type Flaw, type Presented, type Seals } from '../fence/seal.ts'
+import {
+  parsePresented,
+  type TokenRejection,
+  type PresentedToken,
+  type Seals,
+} from '../fence/seal.ts'
 import { settleMsAfter } from './settle.ts'
 import { parseToken, type Token } from '../base/token.ts'
 import type { Tracing } from '../telemetry/tracing.ts'
@@ -34,41 +39,41 @@ import type { Tracing } from '../telemetry/tracing.ts'
  * the request.
  */
 
-export interface ProxyParts {
+export interface ProxyDependencies {
   readonly routes: Routes
   readonly unmatchedWrites: 'reject' | 'pass'
   /** The name of the field that carries the token, as configured. */
   readonly tokenHeader: string
   readonly waits: WaitSettings
   readonly fence: Fence
-  readonly inflight: InFlight
+  readonly barrier: Barrier
   /** Whether admitted writes may still be sent. Undefined if nobody shares the store. */
-  readonly mayGoOn: (() => boolean) | undefined
+  readonly mayContinue: (() => boolean) | undefined
   /** Whether another replica names the scopes of this route differently. */
   readonly isDisputed: (route: string) => boolean
-  readonly names: Names
+  readonly names: ScopeRenames
   readonly forwarder: Forwarder
   /** Carries upgraded connections. */
   readonly tunnel: Forwarder
   /** The lease service, if it is on. */
-  readonly leaseDoor: LeaseDoor | undefined
+  readonly leaseEndpoint: LeaseEndpoint | undefined
   /** Answers other replicas, if the store is shared. */
-  readonly replicaDoor: ReplicaDoor | undefined
+  readonly peerEndpoint: PeerEndpoint | undefined
   /** Checks the tokens that the lease service has issued. */
   readonly seals: Seals | undefined
   readonly clients: Clients
   readonly metrics: Metrics
   readonly log: Log
-  readonly refusals: RefusalLog
+  readonly refusals: ThrottledLog
   readonly history: History
   /** Makes spans, if there is a collector for them. */
   readonly tracing: Tracing | undefined
 }
 
 /** One request, with what every step needs to know about it. */
-interface Request extends Answerable {
+interface Request extends RequestContext {
   readonly method: string
-  readonly fields: Fields
+  readonly headers: RequestHeaders
   readonly framing: Framing
   readonly upgrade: Outgoing['upgrade']
   /** It has not waited for anything yet. */
@@ -76,7 +81,7 @@ interface Request extends Answerable {
 }
 
 export class Proxy {
-  readonly #parts: ProxyParts
+  readonly #dependencies: ProxyDependencies
   readonly #report: Report
   /** The name of the token field in lower case. */
   readonly #tokenName: string
@@ -90,18 +95,19 @@ export class Proxy {
   #onQuiet: (() => void) | undefined
   #quiet: Promise<void> | undefined
 
-  constructor(parts: ProxyParts) {
-    this.#parts = parts
-    this.#report = new Report(parts)
-    this.#tokenName = parts.tokenHeader.toLowerCase()
-    for (const { label, config } of parts.routes.all) parts.metrics.expect(label, config.mode)
+  constructor(dependencies: ProxyDependencies) {
+    this.#dependencies = dependencies
+    this.#report = new Report(dependencies)
+    this.#tokenName = dependencies.tokenHeader.toLowerCase()
+    for (const { label, config } of dependencies.routes.all)
+      dependencies.metrics.expect(label, config.mode)
   }
 
   /** Refuses every new request. Resolves when those under way have ended. */
   async stop(): Promise<void> {
     this.#stopping = true
     await this.whenQuiet()
-    this.#parts.refusals.flush()
+    this.#dependencies.refusals.flush()
   }
 
   /**
@@ -136,25 +142,25 @@ export class Proxy {
   async handle(req: IncomingMessage, res: ServerResponse, upgradeHead?: Buffer): Promise<void> {
     this.#active++
     try {
-      this.#parts.clients.meet(req.socket)
+      this.#dependencies.clients.meet(req.socket)
       // Pipelined requests are handled one after the other, because they may depend on each other.
       if (res.socket === null && !(await isNext(req, res))) return
       // The configuration may have been read again meanwhile.
       if (this.#successor !== undefined) await this.#successor().handle(req, res, upgradeHead)
       else {
-        this.#parts.tracing?.begin(req)
+        this.#dependencies.tracing?.begin(req)
         await this.#serve(req, res, upgradeHead)
       }
     } catch (error) {
       logFailure(
-        this.#parts.log,
+        this.#dependencies.log,
         'request_failed',
         error,
         'a request failed because of an unexpected error',
       )
       drop(req.socket)
     } finally {
-      this.#parts.tracing?.end(req, res)
+      this.#dependencies.tracing?.end(req, res)
       this.#leave()
     }
   }
@@ -183,12 +189,12 @@ export class Proxy {
     res: ServerResponse,
     upgradeHead?: Buffer,
   ): Promise<void> | undefined {
-    const { leaseDoor, replicaDoor } = this.#parts
-    const fields = new Fields(req.rawHeaders)
-    const id = requestId(fields)
+    const { leaseEndpoint, peerEndpoint } = this.#dependencies
+    const headers = new RequestHeaders(req.rawHeaders)
+    const id = requestId(headers)
     const method = req.method ?? ''
     const target = req.url ?? ''
-    const framing = checkHead(req.httpVersion, target, fields)
+    const framing = checkHead(req.httpVersion, target, headers)
     if (framing.kind === 'refused') {
       res.shouldKeepAlive = false
       const { problem, detail } = framing
@@ -203,13 +209,23 @@ export class Proxy {
       return undefined
     }
     const upload = uploadOf(req, framing, this.#ahead)
-    const request: Request = { req, res, method, fields, framing, upload, id, upgrade, isNew: true }
-    if (this.#answeredHere(request)) return undefined
-    if (replicaDoor !== undefined && fields.has(QUESTION_FIELD)) {
-      return this.#toReplica(request, replicaDoor)
+    const request: Request = {
+      req,
+      res,
+      method,
+      headers,
+      framing,
+      upload,
+      id,
+      upgrade,
+      isNew: true,
     }
-    if (leaseDoor?.covers(target) === true) return this.#toLeases(request, leaseDoor)
-    if (leaseDoor === undefined && asksForLease(method, target)) {
+    if (this.#respondedHere(request)) return undefined
+    if (peerEndpoint !== undefined && headers.has(PEER_REQUEST_HEADER)) {
+      return this.#toReplica(request, peerEndpoint)
+    }
+    if (leaseEndpoint?.covers(target) === true) return this.#toLeases(request, leaseEndpoint)
+    if (leaseEndpoint === undefined && asksForLease(method, target)) {
       this.#report.turnAway(req, res, 'leases-off', { requestId: id })
       return undefined
     }
@@ -217,30 +233,36 @@ export class Proxy {
   }
 
   /** Answers what only the proxy can answer. Returns whether it did. */
-  #answeredHere({ req, res, method, fields, id }: Request): boolean {
-    const expectation = fields.all('expect')
+  #respondedHere({ req, res, method, headers, id }: Request): boolean {
+    const expectation = headers.all('expect')
     if (expectation.length > 1 || (expectation[0] ?? CONTINUE).toLowerCase() !== CONTINUE) {
       this.#report.turnAway(req, res, 'expectation-failed', { requestId: id })
     } else if (method === 'CONNECT') {
       this.#report.turnAway(req, res, 'connect-refused', { requestId: id })
-    } else if (method === 'OPTIONS' && (req.url === '*' || fields.all('max-forwards')[0] === '0')) {
+    } else if (
+      method === 'OPTIONS' &&
+      (req.url === '*' || headers.all('max-forwards')[0] === '0')
+    ) {
       // The last recipient answers, for the server as a whole (RFC 9110, 7.6.2 and 9.3.7).
       res.writeHead(204, ['X-Request-Id', id])
       res.end()
       this.#report.count(req, UNROUTED, 'answered')
-    } else if (method === 'TRACE' && fields.all('max-forwards')[0] === '0') {
+    } else if (method === 'TRACE' && headers.all('max-forwards')[0] === '0') {
       this.#report.turnAway(req, res, 'trace-refused', { requestId: id })
     } else return false
     return true
   }
 
   /** Another replica asks what is under way here. Whoever cannot prove to be one is turned away. */
-  async #toReplica({ req, res, id }: Request, replicaDoor: ReplicaDoor): Promise<void> {
-    if (await replicaDoor.answer(req, res)) this.#report.count(req, UNROUTED, 'answered')
+  async #toReplica({ req, res, id }: Request, peerEndpoint: PeerEndpoint): Promise<void> {
+    if (await peerEndpoint.handle(req, res)) this.#report.count(req, UNROUTED, 'answered')
     else this.#report.turnAway(req, res, 'not-a-replica', { requestId: id })
   }
 
-  async #toLeases({ req, res, id, fields, upgrade }: Request, leaseDoor: LeaseDoor): Promise<void> {
+  async #toLeases(
+    { req, res, id, headers, upgrade }: Request,
+    leaseEndpoint: LeaseEndpoint,
+  ): Promise<void> {
     this.#report.count(req, UNROUTED, 'lease')
     if (this.#stopping) {
       res.shouldKeepAlive = false
@@ -249,14 +271,14 @@ export class Proxy {
       const detail = 'The lease service does not take upgrades.'
       fail(req, res, 'bad-request', { requestId: id, detail })
     } else {
-      if (fields.has('expect') && req.httpVersion === '1.1') res.writeContinue()
-      await leaseDoor.handle(req, res, id)
+      if (headers.has('expect') && req.httpVersion === '1.1') res.writeContinue()
+      await leaseEndpoint.handle(req, res, id)
     }
   }
 
   /** Finds the route and the scope, and so whether the request has to pass the fence. */
   #route(request: Request, target: string): Promise<void> | undefined {
-    const { unmatchedWrites } = this.#parts
+    const { unmatchedWrites } = this.#dependencies
     const { req, res, id } = request
     const named = this.#resolve(request, target)
     if (this.#stopping) {
@@ -291,11 +313,11 @@ export class Proxy {
     }
   }
 
-  #resolve({ method, fields, upgrade }: Request, target: string): Resolution {
-    const { routes } = this.#parts
+  #resolve({ method, headers, upgrade }: Request, target: string): Resolution {
+    const { routes } = this.#dependencies
     return upgrade === undefined
-      ? routes.resolve(method, target, fields)
-      : routes.resolveUpgrade(target, fields)
+      ? routes.resolve(method, target, headers)
+      : routes.resolveUpgrade(target, headers)
   }
 
   /** Whether the request would have to pass the fence here. */
@@ -303,18 +325,18 @@ export class Proxy {
     const named = this.#resolve(request, request.req.url ?? '')
     if (named.kind !== 'write') return false
     const { mode, missingToken } = named.route.config
-    const needsNone = missingToken === 'pass' && this.#readToken(request.fields) === 'missing'
+    const needsNone = missingToken === 'pass' && this.#readToken(request.headers) === 'missing'
     return mode === 'enforce' && !needsNone
   }
 
   /** One write, in order. */
   async #fenced(request: Request, { path, route, scope }: Covered): Promise<void> {
-    const { names, tokenHeader } = this.#parts
+    const { names, tokenHeader } = this.#dependencies
     const { label } = route
     const observes = route.config.mode === 'observe'
 
     // 1. The scope is known. 2. Read the token.
-    const presented = this.#readToken(request.fields)
+    const presented = this.#readToken(request.headers)
     if (typeof presented === 'string') {
       const passes = observes || (presented === 'missing' && route.config.missingToken === 'pass')
       const known = { route: label, scope }
@@ -329,7 +351,7 @@ export class Proxy {
     const write = new Write(scope, token, label, once, () => this.#report.senderOf(request))
     if (observes) {
       const deciding = this.#decide(write, presented, true)
-      if (deciding instanceof Promise) this.#parts.routes.lookForLooseNames(route, path)
+      if (deciding instanceof Promise) this.#dependencies.routes.lookForLooseNames(route, path)
       const result = this.#observe(request, write, deciding)
       return this.#forwardUnfenced(request, path, { route: label, scope, token }, result, write)
     }
@@ -346,7 +368,7 @@ export class Proxy {
       // The configuration was read once more, so the scope may have yet another name.
       if (this.#successor !== undefined) return this.#successor().#takeOver(request)
     }
-    if (this.#parts.isDisputed(label)) {
+    if (this.#dependencies.isDisputed(label)) {
       this.#report.refuse(request, 'unavailable', write, { detail: DISPUTED })
       return
     }
@@ -365,15 +387,15 @@ export class Proxy {
     path: string,
     route: CompiledRoute,
     write: Write,
-    presented: Presented,
+    presented: PresentedToken,
   ): Promise<number> {
-    const { fence, inflight, waits, mayGoOn } = this.#parts
+    const { fence, barrier, waits, mayContinue } = this.#dependencies
     const { label } = route
 
     // 3. Decide and record. A newer token is admitted only when its mark is on disk.
     const deciding = this.#decide(write, presented, false)
     // The first write of each scope waits for the disk, and hardly any other.
-    if (deciding instanceof Promise) this.#parts.routes.lookForLooseNames(route, path)
+    if (deciding instanceof Promise) this.#dependencies.routes.lookForLooseNames(route, path)
     const decision =
       deciding instanceof Promise ? await this.#wait(request, write, deciding, 'commit') : deciding
     if (decision.verdict !== 'admitted') {
@@ -382,7 +404,7 @@ export class Proxy {
     }
 
     // 4. Wait at the barrier until older writes have ended.
-    const turning = inflight.turn(write)
+    const turning = barrier.turn(write)
     const turn =
       turning instanceof Promise ? await this.#wait(request, write, turning, 'barrier') : turning
     if (turn !== 'go') {
@@ -392,9 +414,9 @@ export class Proxy {
     }
 
     // 5. Forward, once. 6. Leave the barrier when the exchange with the backend is over.
-    const meter = this.#parts.metrics.of(label)
+    const meter = this.#dependencies.metrics.of(label)
     meter.inFlight++
-    let ending: Ending = { kind: 'unknown', why: 'reset' }
+    let ending: Outcome = { kind: 'unknown', why: 'reset' }
     let lastSentAt: number | undefined
     let settleMs: number
     try {
@@ -406,7 +428,7 @@ export class Proxy {
           path,
           write,
           'accepted',
-          mayGoOn,
+          mayContinue,
           route.config.onTakeover,
         )
         write.exchange = exchange
@@ -422,7 +444,7 @@ export class Proxy {
       const rule = this.#settleRule(request, route)
       const sinceSentMs = lastSentAt === undefined ? 0 : performance.now() - lastSentAt
       settleMs = settleMsAfter(ending, rule, sinceSentMs)
-      inflight.end(write, settleMs)
+      barrier.end(write, settleMs)
       if (request.upgrade === undefined)
         this.#report.settle.observe(label, rule, ending, sinceSentMs)
       if (ending.kind === 'unsent') await fence.giveBack(write)
@@ -438,16 +460,16 @@ export class Proxy {
       const named = current.#resolve(request, request.req.url ?? '')
       if (named.kind === 'write') return current.#settleRule(request, named.route)
     }
-    return settleRuleOf(this.#parts.waits, route.config)
+    return settleRuleOf(this.#dependencies.waits, route.config)
   }
 
   /** The one token of the request, or why there is none. */
-  #readToken(fields: Fields): Presented | 'missing' | 'malformed' {
-    const values = fields.all(this.#tokenName)
+  #readToken(headers: RequestHeaders): PresentedToken | 'missing' | 'malformed' {
+    const values = headers.all(this.#tokenName)
     if (values.length === 0) return 'missing'
     if (values.length > 1) return 'malformed'
     const text = values[0] as string
-    if (this.#parts.seals !== undefined) return parsePresented(text) ?? 'malformed'
+    if (this.#dependencies.seals !== undefined) return parsePresented(text) ?? 'malformed'
     const token = parseToken(text)
     return token === undefined ? 'malformed' : { token, seal: undefined }
   }
@@ -456,8 +478,8 @@ export class Proxy {
    * Asks the fence about a write. With leases on, its token must have been issued for this very scope.
    * Otherwise a stale owner could read the newest number somewhere, and send that.
    */
-  #decide(write: Write, presented: Presented, observes: boolean): Decided | Promise<Decided> {
-    const { fence, seals } = this.#parts
+  #decide(write: Write, presented: PresentedToken, observes: boolean): Decided | Promise<Decided> {
+    const { fence, seals } = this.#dependencies
     const decide = () => (observes ? fence.observe(write) : fence.decide(write))
     const flaw = seals?.flawOf(write.scope, presented)
     if (flaw instanceof Promise) return flaw.then((found) => found ?? decide())
@@ -493,11 +515,11 @@ export class Proxy {
     outcome: Promise<T>,
     where: 'commit' | 'barrier',
   ): Promise<T> {
-    const { inflight, metrics, tracing } = this.#parts
+    const { barrier, metrics, tracing } = this.#dependencies
     const { req, res, upload } = request
-    const leave = () => inflight.leave(write)
+    const leave = () => barrier.leave(write)
     res.once('close', leave)
-    const stopWatching = onDeparture(req.socket, leave, request.isNew)
+    const stopWatching = onDisconnect(req.socket, leave, request.isNew)
     request.isNew = false
     if (upload !== undefined) upload.waits = true
     const meter = metrics.of(write.route)
@@ -532,7 +554,7 @@ export class Proxy {
   async #forwardUnfenced(
     request: Request,
     path: string,
-    known: Known,
+    known: WriteInfo,
     result: Result | Promise<Result>,
     write?: Write,
   ): Promise<void> {
@@ -540,18 +562,18 @@ export class Proxy {
     const resultNow = result instanceof Promise ? undefined : result
     const ending = await this.#endOfUnfenced(request, this.#send(request, path, known, resultNow))
     this.#report.exchanged(request, known.route, began, ending)
-    if (ending.kind !== 'answered') this.#report.answerEnding(request, ending, known)
+    if (ending.kind !== 'answered') this.#report.respondToOutcome(request, ending, known)
     const decided = await result
     if (ending.kind === 'answered') {
       if (decided === 'accepted' && write !== undefined) this.#report.accepted(request.req, write)
       else this.#report.count(request.req, known, decided)
     }
     if (ending.kind === 'unsent' && decided === 'accepted' && write !== undefined) {
-      await this.#parts.fence.giveBack(write)
+      await this.#dependencies.fence.giveBack(write)
     }
   }
 
-  async #endOfUnfenced(request: Request, exchange: Exchange): Promise<Ending> {
+  async #endOfUnfenced(request: Request, exchange: Exchange): Promise<Outcome> {
     this.#unfenced.set(exchange, request)
     const ending = await exchange.ended
     this.#unfenced.delete(exchange)
@@ -560,47 +582,47 @@ export class Proxy {
 
   /**
    * Sends a request to the backend, once. A read has no `write`; `result` is undefined until the
-   * fence has decided. `mayGoOn` is for writes that have passed the fence.
+   * fence has decided. `mayContinue` is for writes that have passed the fence.
    */
   #send(
     request: Request,
     path: string,
-    write?: Known,
+    write?: WriteInfo,
     result?: Result,
-    mayGoOn?: () => boolean,
+    mayContinue?: () => boolean,
     onTakeover?: Outgoing['onTakeover'],
   ): Exchange {
-    const { forwarder, tunnel, tokenHeader } = this.#parts
-    const { req, res, id, framing, upload, upgrade, fields } = request
+    const { forwarder, tunnel, tokenHeader } = this.#dependencies
+    const { req, res, id, framing, upload, upgrade, headers } = request
     // HTTP/1.0 has no 100 (RFC 9110, 10.1.1).
-    if (fields.has('expect') && req.httpVersion === '1.1') res.writeContinue()
+    if (headers.has('expect') && req.httpVersion === '1.1') res.writeContinue()
     const fencing =
-      result === undefined ? scopeField(write?.scope) : fencingFields(result, write?.scope)
+      result === undefined ? scopeHeader(write?.scope) : fencingHeaders(result, write?.scope)
     return (upgrade === undefined ? forwarder : tunnel).send({
       req,
       res,
       path,
       framing,
       upload,
-      fields: backendFields(req, fields, {
+      headers: upstreamHeaders(req, headers, {
         requestId: id,
         tokenHeader,
-        token: write?.scope === undefined ? this.#numberOf(fields) : write.token,
-        hasSeals: this.#parts.seals !== undefined,
+        token: write?.scope === undefined ? this.#numberOf(headers) : write.token,
+        hasSeals: this.#dependencies.seals !== undefined,
         scope: write?.scope,
       }),
-      answerFields: ['X-Request-Id', id, ...fencing],
+      responseHeaders: ['X-Request-Id', id, ...fencing],
       isWrite: write !== undefined,
       upgrade,
-      mayGoOn,
+      mayContinue,
       onTakeover,
     })
   }
 
   /** The number in the token of a request that needs none. Undefined if the field goes on as it came. */
-  #numberOf(fields: Fields): Token | undefined {
-    if (this.#parts.seals === undefined) return undefined
-    const presented = this.#readToken(fields)
+  #numberOf(headers: RequestHeaders): Token | undefined {
+    if (this.#dependencies.seals === undefined) return undefined
+    const presented = this.#readToken(headers)
     return typeof presented === 'string' ? undefined : presented.token
   }
 
@@ -610,11 +632,11 @@ export class Proxy {
   #onlyObserves(route: CompiledRoute | undefined): boolean {
     const mode = route?.config.mode ?? 'pass'
     if (mode !== 'pass') return mode === 'observe'
-    return this.#parts.routes.all.every(({ config }) => config.mode !== 'enforce')
+    return this.#dependencies.routes.all.every(({ config }) => config.mode !== 'enforce')
   }
 }
 
-type Decided = Decision | Flaw
+type Decided = Decision | TokenRejection
 
 const CONTINUE = '100-continue'
 
@@ -625,8 +647,8 @@ const DISPUTED =
   'Older replicas name the scopes of this route differently, or differ in who issues tokens. Try again when they have ended. If they belong to another API, its proxies need a schema or prefix of their own in the store.'
 
 /** The client's request id if it is a usable one, else a new one. */
-function requestId(fields: Fields): string {
-  const ids = fields.all('x-request-id')
+function requestId(headers: RequestHeaders): string {
+  const ids = headers.all('x-request-id')
   const [id = ''] = ids
   return ids.length === 1 && /^[\x21-\x7e]{1,128}$/.test(id) ? id : randomUUID()
 }
@@ -639,6 +661,6 @@ function isNext(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
   })
 }
 
-function scopeField(scope: string | undefined): string[] {
+function scopeHeader(scope: string | undefined): string[] {
   return scope === undefined ? [] : ['Fencing-Scope', encodeScope(scope)]
 }

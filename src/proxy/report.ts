@@ -4,28 +4,28 @@ import {
   UNKNOWN_ONCE,
   fail,
   refuse,
-  type AnswerDetails,
+  type ResponseDetails,
   type Problem,
   type Refusal,
   type Result,
 } from '../http/problems.ts'
-import type { Ending } from './upstream/exchange.ts'
+import type { Outcome } from './upstream/exchange.ts'
 import type { Upload } from './upstream/upload.ts'
 import type { Decision } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
-import type { Known, Sender, Turn, Write } from '../fence/barrier.ts'
+import type { WriteInfo, Sender, WaitResult, Write } from '../fence/barrier.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Clients } from '../http/client.ts'
 import { readablePath } from '../http/target.ts'
-import type { Flaw } from '../fence/seal.ts'
+import type { TokenRejection } from '../fence/seal.ts'
 import { SettleWarnings } from './settle-warnings.ts'
 import { formatToken, type Token } from '../base/token.ts'
 import type { Tracing } from '../telemetry/tracing.ts'
 
 /** A request, as far as its answer and its line in the log need it. */
-export interface Answerable {
+export interface RequestContext {
   readonly req: IncomingMessage
   readonly res: ServerResponse
   readonly id: string
@@ -47,10 +47,10 @@ type Counted =
   /** Answered by the proxy itself, such as `OPTIONS *`. */
   | 'answered'
 
-export interface ReportParts {
+export interface ReportDependencies {
   readonly metrics: Metrics
   readonly log: Log
-  readonly refusals: RefusalLog
+  readonly refusals: ThrottledLog
   readonly history: History
   readonly clients: Clients
   readonly tracing: Tracing | undefined
@@ -64,12 +64,12 @@ export class Report {
   readonly settle: SettleWarnings
   readonly #metrics: Metrics
   readonly #log: Log
-  readonly #refusals: RefusalLog
+  readonly #refusals: ThrottledLog
   readonly #history: History
   readonly #clients: Clients
   readonly #tracing: Tracing | undefined
 
-  constructor({ metrics, log, refusals, history, clients, tracing }: ReportParts) {
+  constructor({ metrics, log, refusals, history, clients, tracing }: ReportDependencies) {
     this.settle = new SettleWarnings({ metrics, log, history })
     this.#metrics = metrics
     this.#log = log
@@ -80,12 +80,12 @@ export class Report {
   }
 
   /** Who has sent a request, for people to read later. Takes time, as `Clients.of`. */
-  senderOf({ req, id }: Answerable): Sender {
+  senderOf({ req, id }: RequestContext): Sender {
     const { method = '', url = '' } = req
     return { requestId: id, method, path: readablePath(url), ...this.#clients.of(req) }
   }
 
-  count(req: IncomingMessage, known: Known, result: Counted): void {
+  count(req: IncomingMessage, known: WriteInfo, result: Counted): void {
     this.#metrics.of(known.route).count(result)
     this.#tracing?.tell(req, known, result)
   }
@@ -98,7 +98,7 @@ export class Report {
     req: IncomingMessage,
     res: ServerResponse,
     problem: Problem,
-    details: AnswerDetails,
+    details: ResponseDetails,
   ): void {
     this.count(req, UNROUTED, 'refused')
     this.#refusals.warn(
@@ -117,9 +117,9 @@ export class Report {
 
   /** Refuses a write. `event` names the line in the log if the cause has a name of its own. */
   refuse(
-    request: Answerable,
+    request: RequestContext,
     refusal: Refusal,
-    known: Known,
+    known: WriteInfo,
     {
       detail = refusal === 'unknown' && known.once === true ? UNKNOWN_ONCE : undefined,
       status,
@@ -158,7 +158,7 @@ export class Report {
   }
 
   /** The client has left and gets no answer. If it only ended its side, it would stay connected. */
-  letGo({ req, upload }: Answerable, known: Known): void {
+  letGo({ req, upload }: RequestContext, known: WriteInfo): void {
     this.count(req, known, 'left')
     upload?.destroy()
     req.socket.destroy()
@@ -166,7 +166,7 @@ export class Report {
 
   /** Logs a token that is not the scope's: an old owner's, or an invented one. */
   badToken(
-    request: Answerable,
+    request: RequestContext,
     mode: 'enforce' | 'observe',
     write: Write,
     {
@@ -200,9 +200,9 @@ export class Report {
 
   /** Answers a write that the fence did not admit. */
   notAdmitted(
-    request: Answerable,
+    request: RequestContext,
     write: Write,
-    decision: Exclude<Decision, { verdict: 'admitted' }> | Flaw,
+    decision: Exclude<Decision, { verdict: 'admitted' }> | TokenRejection,
   ): void {
     const { verdict } = decision
     if (verdict === 'left') {
@@ -216,7 +216,7 @@ export class Report {
   }
 
   /** Answers a write that was admitted and then not let through by the barrier. */
-  notLetThrough(request: Answerable, write: Write, turn: Exclude<Turn, 'go'>): void {
+  notLetThrough(request: RequestContext, write: Write, turn: Exclude<WaitResult, 'go'>): void {
     switch (turn) {
       case 'stale':
         this.badToken(request, 'enforce', write, { verdict: turn, highest: write.overtakenBy })
@@ -237,7 +237,7 @@ export class Report {
   }
 
   /** Measures an exchange with the backend that is over. It `began` by `performance.now()`. */
-  exchanged({ req, id }: Answerable, route: string, began: number, ending: Ending): void {
+  exchanged({ req, id }: RequestContext, route: string, began: number, ending: Outcome): void {
     if (ending.kind === 'unsent' && ending.why === 'unreachable') {
       this.#refusals.warn(
         { event: 'backend_unreachable', route, requestId: id, err: ending.cause },
@@ -250,7 +250,7 @@ export class Report {
   }
 
   /** Reports a read that is over, and answers it if the backend did not. */
-  readEnded(request: Answerable, route: string, ending: Ending): void {
+  readEnded(request: RequestContext, route: string, ending: Outcome): void {
     const { req, res, id } = request
     this.count(req, { route }, 'read')
     if (ending.kind === 'answered') return
@@ -268,7 +268,7 @@ export class Report {
   }
 
   /** Reports an admitted write that is over, and answers it if the backend did not. */
-  writeEnded(request: Answerable, write: Write, ending: Ending): void {
+  writeEnded(request: RequestContext, write: Write, ending: Outcome): void {
     if (ending.kind === 'answered') {
       this.accepted(request.req, write)
       return
@@ -306,14 +306,14 @@ export class Report {
         'a newer owner took over before this write was sent whole',
       )
     }
-    this.answerEnding(request, ending, write)
+    this.respondToOutcome(request, ending, write)
   }
 
   /** Answers a write that the backend did not answer. */
-  answerEnding(
-    request: Answerable,
-    ending: Exclude<Ending, { kind: 'answered' }>,
-    known: Known,
+  respondToOutcome(
+    request: RequestContext,
+    ending: Exclude<Outcome, { kind: 'answered' }>,
+    known: WriteInfo,
   ): void {
     switch (ending.why) {
       case 'left':
@@ -349,7 +349,7 @@ export class Report {
 }
 
 /** For what is answered before the fence. */
-export const UNROUTED: Known = { route: 'none' }
+export const UNROUTED: WriteInfo = { route: 'none' }
 
 /** Refusals that have an entry of their own in the history, which says more. */
 const NOTED_BEFORE: ReadonlySet<Refusal> = new Set(['stale', 'unissued', 'superseded', 'unknown'])
@@ -373,7 +373,7 @@ const READ_PROBLEMS = {
 } as const
 
 /** What was asked for, for the log. */
-function asked({ req, id }: Answerable) {
+function asked({ req, id }: RequestContext) {
   return { method: req.method, path: readablePath(req.url ?? ''), requestId: id }
 }
 

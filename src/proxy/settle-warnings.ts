@@ -1,4 +1,4 @@
-import type { Ending } from './upstream/exchange.ts'
+import type { Outcome } from './upstream/exchange.ts'
 import { formatDuration } from '../base/duration.ts'
 import type { SettleRule } from '../config/settle.ts'
 import type { History } from '../telemetry/history/history.ts'
@@ -29,7 +29,7 @@ export class SettleWarnings {
   }
 
   /** `durationMs` is the time from the last bytes of the request to the end of the exchange. */
-  observe(route: string, rule: SettleRule, ending: Ending, durationMs: number): void {
+  observe(route: string, rule: SettleRule, ending: Outcome, durationMs: number): void {
     if (!rule.isConfigured) {
       if (ending.kind === 'answered' && ending.status === 202) this.#warnOf202(route, rule)
     } else if (durationMs > rule.afterEndMs && waitedForUpstream(ending)) {
@@ -63,7 +63,7 @@ export class SettleWarnings {
 }
 
 /** In other endings, the time may have been spent waiting for the client's body. */
-function waitedForUpstream(ending: Ending): boolean {
+function waitedForUpstream(ending: Outcome): boolean {
   if (ending.kind !== 'unknown') return ending.kind === 'answered'
   return ending.why === 'timeout' || ending.why === 'unavailable'
 }

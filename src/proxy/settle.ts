@@ -1,5 +1,5 @@
 /** Decides whether the upstream may still be working on a write whose exchange is over. Pure. */
-import type { Ending } from './upstream/exchange.ts'
+import type { Outcome } from './upstream/exchange.ts'
 import type { SettleRule } from '../config/settle.ts'
 
 /**
@@ -7,7 +7,7 @@ import type { SettleRule } from '../config/settle.ts'
  *
  * @param sinceSentMs the time since the last bytes of the request were sent
  */
-export function settleMsAfter(ending: Ending, rule: SettleRule, sinceSentMs: number): number {
+export function settleMsAfter(ending: Outcome, rule: SettleRule, sinceSentMs: number): number {
   if (ending.kind === 'unsent') return 0
   if (ending.kind === 'answered' && ending.early !== true) {
     if (!rule.statuses.includes(ending.status)) return 0

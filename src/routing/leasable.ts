@@ -7,7 +7,7 @@
  * values is made up, and the route has to make the same text of that request.
  */
 import { RE2JS } from 're2js'
-import { Fields } from '../http/headers.ts'
+import { RequestHeaders } from '../http/headers.ts'
 import type { Routes } from './route.ts'
 import { scopeIn, type CompiledRoute, type ScopePart } from './scope.ts'
 import { fold } from './shape.ts'
@@ -62,7 +62,7 @@ export class LeasableScopes {
     const path = text.replace(/^[a-z]+:\/\/[^/]*/i, '').split('/').filter((segment) => segment !== '') // prettier-ignore
     const spellings = [path, path.map(encode)].map((segments) => `/${segments.join('/')}`)
     for (const target of spellings) {
-      const place = this.#routes.resolveUpgrade(target, new Fields([]))
+      const place = this.#routes.resolveUpgrade(target, new RequestHeaders([]))
       if (place.kind === 'write') return place.scope
     }
     return undefined
@@ -110,13 +110,13 @@ function madeBy(
   const { shape, allow } = route
   const segments = shape.wanted.map((wanted) => (typeof wanted === 'string' ? wanted : 'x'))
   let span = 1
-  const fields: string[] = []
+  const headers: string[] = []
   const query: string[] = []
   const values = route.scope.filter((part) => part.kind !== 'text')
   for (const [i, part] of values.entries()) {
     const value = found.group(i + 1) ?? ''
-    if (part.kind === 'host') fields.push('Host', value)
-    else if (part.kind === 'header') fields.push(part.name, Buffer.from(value).toString('latin1'))
+    if (part.kind === 'host') headers.push('Host', value)
+    else if (part.kind === 'header') headers.push(part.name, Buffer.from(value).toString('latin1'))
     else if (part.kind === 'query') query.push(`${encode(part.name)}=${encode(value)}`)
     else {
       const { index, around } = part.name
@@ -129,7 +129,7 @@ function madeBy(
   const path = readPath(target.path)
   if ('detail' in path) return undefined
   const isAllowed = path.disputes.every(({ characters }) => characters.every((c) => allow.has(c)))
-  const scope = isAllowed && scopeIn(route, span, path, target, new Fields(fields))
+  const scope = isAllowed && scopeIn(route, span, path, target, new RequestHeaders(headers))
   if (typeof scope !== 'string' || scope.normalize('NFC') !== text) return undefined
   return { path: target.path, scope }
 }

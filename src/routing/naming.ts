@@ -26,7 +26,7 @@ export function namingOf(routes: readonly Route[], leases: boolean): Record<stri
 /** Whether one path may fit both patterns. In doubt, true. */
 function mayMeet(one: string, other: string): boolean {
   const [a, b] = [parsePath(one), parsePath(other)]
-  if ('mistake' in a || 'mistake' in b) return true
+  if ('error' in a || 'error' in b) return true
   for (let i = 0; ; i++) {
     const [x, y] = [a.segments[i], b.segments[i]]
     if (x === undefined) return y === undefined || a.rest

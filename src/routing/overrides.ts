@@ -4,8 +4,15 @@
  * backend will see.
  */
 import { METHODS } from 'node:http'
-import { listItems, type Fields } from '../http/headers.ts'
-import { ambiguous, hostName, isReadAs, unscoped, type Flaw, type Target } from '../http/target.ts'
+import { listItems, type RequestHeaders } from '../http/headers.ts'
+import {
+  ambiguous,
+  hostName,
+  isReadAs,
+  unscoped,
+  type TargetError,
+  type Target,
+} from '../http/target.ts'
 
 const METHOD_OVERRIDES = ['x-http-method-override', 'x-http-method', 'x-method-override']
 const METHOD = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
@@ -19,12 +26,15 @@ const TWO_HOSTS = ambiguous('The scope uses the host, but Host, X-Forwarded-Host
  * The method, in upper case, that the request asks a backend to use instead of its own. `path` is the
  * target in origin-form.
  */
-export function methodOverride(path: string, fields: Fields): string | Flaw | undefined {
+export function methodOverride(
+  path: string,
+  headers: RequestHeaders,
+): string | TargetError | undefined {
   const queried = methodsInQuery(path)
   if (queried.length > 1) return TWO_OVERRIDES
   let [override] = queried
   for (const name of METHOD_OVERRIDES) {
-    const values = fields.allWithTwins(name)
+    const values = headers.allWithTwins(name)
     const [value] = values
     if (value === undefined) continue
     const method = value.toUpperCase()
@@ -55,36 +65,36 @@ const NONE: readonly string[] = []
 const PATH_OVERRIDES = ['x-original-url', 'x-rewrite-url', 'script-name']
 
 /** The flaw of a request that asks a backend to use another path. */
-export function pathOverride(fields: Fields): Flaw | undefined {
+export function pathOverride(headers: RequestHeaders): TargetError | undefined {
   const override = PATH_OVERRIDES.find(
-    (name) => fields.has(name) || fields.twinOf(name) !== undefined,
+    (name) => headers.has(name) || headers.twinOf(name) !== undefined,
   )
   if (override === undefined) return undefined
   return ambiguous(`The field ${override} names another path. Leave it out.`)
 }
 
 /** The name of the request's host, if every field that names one agrees. */
-export function agreedHost({ authority }: Target, fields: Fields): string | Flaw {
-  const hosts = authority === undefined ? fields.all('host') : [authority]
+export function agreedHost({ authority }: Target, headers: RequestHeaders): string | TargetError {
+  const hosts = authority === undefined ? headers.all('host') : [authority]
   const [host = ''] = hosts
   if (hosts.length > 1 || host === '') return unscoped('The scope uses the host. Name exactly one.')
   const name = hostName(host)
   // Backends that trust their proxy may take the host from these fields, as Rails does.
-  const claims = [...fields.all('x-forwarded-host')]
-  for (const forwarded of fields.all('forwarded')) {
+  const claims = [...headers.all('x-forwarded-host')]
+  for (const forwarded of headers.all('forwarded')) {
     for (const [, claim = ''] of forwarded.matchAll(/host\s*=\s*"?([^",;]*)/gi)) claims.push(claim)
   }
   const others = listItems(claims).filter((claim) => hostName(claim) !== name)
-  const twin = fields.twinOf('x-forwarded-host')
+  const twin = headers.twinOf('x-forwarded-host')
   return name === undefined || others.length > 0 || twin !== undefined ? TWO_HOSTS : name
 }
 
 /** The flaw of a request whose field `name` (lower case) the backend would not see, or would see twice. */
-export function hiddenField(fields: Fields, name: string): Flaw | undefined {
-  const twin = fields.twinOf(name)
+export function hiddenHeader(headers: RequestHeaders, name: string): TargetError | undefined {
+  const twin = headers.twinOf(name)
   if (twin !== undefined) {
     return ambiguous(`Some servers read the field ${twin} as ${name}. Leave it out.`)
   }
-  if (!fields.has('connection') || !fields.connectionOptions.has(name)) return undefined
+  if (!headers.has('connection') || !headers.connectionOptions.has(name)) return undefined
   return ambiguous(`Connection names ${name}, so it would not be forwarded. Remove it from there.`)
 }

@@ -7,8 +7,8 @@
  */
 import { READS, type Route } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
-import type { Fields } from '../http/headers.ts'
-import { hiddenField, methodOverride, pathOverride } from './overrides.ts'
+import type { RequestHeaders } from '../http/headers.ts'
+import { hiddenHeader, methodOverride, pathOverride } from './overrides.ts'
 import { compileRoute, scopeIn, type CompiledRoute } from './scope.ts'
 import { readingsIn, spanIn, valueIn, type Shape } from './shape.ts'
 import {
@@ -18,7 +18,7 @@ import {
   mostReadings,
   readPath,
   splitTarget,
-  type Flaw,
+  type TargetError,
   type Path,
   type Target,
 } from '../http/target.ts'
@@ -56,7 +56,7 @@ export interface Unmatched {
   readonly detail: string
 }
 
-export interface Refused extends Flaw {
+export interface Refused extends TargetError {
   readonly kind: 'refused'
   /** Undefined if the target names nothing that could be forwarded. */
   readonly path: string | undefined
@@ -98,19 +98,19 @@ export class Routes {
   }
 
   /** `target` is as it came, one character per byte. */
-  resolve(method: string, target: string, fields: Fields): Resolution {
+  resolve(method: string, target: string, headers: RequestHeaders): Resolution {
     const split = splitTarget(target)
-    const override = methodOverride(split?.path ?? '', fields)
+    const override = methodOverride(split?.path ?? '', headers)
     if (typeof override === 'object') return refused(override, split?.path)
     if (split === undefined) {
       const asksServer = method === 'OPTIONS' && target === '*'
       if (asksServer && READS.has(override ?? method)) return { kind: 'read', path: target }
       return refused(NO_PATH, undefined)
     }
-    const plain = this.#resolveAs(method, split, fields)
+    const plain = this.#resolveAs(method, split, headers)
     if (override === undefined) return plain
     // The backend may use either method. So both must lead to the same place, unless one only reads.
-    const other = this.#resolveAs(override, split, fields)
+    const other = this.#resolveAs(override, split, headers)
     if (other.kind === 'read') return plain
     if (plain.kind === 'read') return other
     if (samePlace(plain, other)) return plain
@@ -138,51 +138,53 @@ export class Routes {
     }
   }
 
-  #resolveAs(method: string, target: Target, fields: Fields): Resolution {
+  #resolveAs(method: string, target: Target, headers: RequestHeaders): Resolution {
     return READS.has(method)
-      ? this.#read(method, target, fields)
-      : this.#write(method, target, fields)
+      ? this.#read(method, target, headers)
+      : this.#write(method, target, headers)
   }
 
   /** A read is fenced if a route lists GET, and refused if some reading of its path leads to such a route. */
-  #read(method: string, target: Target, fields: Fields): Read | Place {
+  #read(method: string, target: Target, headers: RequestHeaders): Read | Place {
     const read = { kind: 'read', path: target.path } as const
     const fencing = this.#fencingReads
     if (fencing.length === 0 || method === 'OPTIONS' || method === 'TRACE') return read
-    const place = this.#write(method, target, fields)
+    const place = this.#write(method, target, headers)
     if (place.kind === 'unmatched') return read
-    if (place.kind !== 'refused' || flawOf(target, fields) !== undefined) return place
+    if (place.kind !== 'refused' || flawOf(target, headers) !== undefined) return place
     return fencing.some(({ shape }) => couldLeadTo(shape, target.path)) ? place : read
   }
 
   /** An upgrade is a write, whatever its method is. Any route that matches its path covers it. */
-  resolveUpgrade(target: string, fields: Fields): Place {
+  resolveUpgrade(target: string, headers: RequestHeaders): Place {
     const split = splitTarget(target)
-    return split === undefined ? refused(NO_PATH, undefined) : this.#write(undefined, split, fields)
+    return split === undefined
+      ? refused(NO_PATH, undefined)
+      : this.#write(undefined, split, headers)
   }
 
-  #write(method: string | undefined, target: Target, fields: Fields): Place {
-    const flaw = flawOf(target, fields)
+  #write(method: string | undefined, target: Target, headers: RequestHeaders): Place {
+    const flaw = flawOf(target, headers)
     if (flaw !== undefined) return refused(flaw, target.path)
-    const place = this.#locate(method, target, fields)
+    const place = this.#locate(method, target, headers)
     if (place.kind === 'refused') return place
-    const hidden = hiddenField(fields, this.#tokenHeader)
+    const hidden = hiddenHeader(headers, this.#tokenHeader)
     if (hidden !== undefined) {
       return refused(hidden, target.path, place.kind === 'unmatched' ? undefined : place.route)
     }
     const hasDestination = method === 'MOVE' || method === 'COPY'
-    return hasDestination ? this.#withDestination(method, place, target, fields) : place
+    return hasDestination ? this.#withDestination(method, place, target, headers) : place
   }
 
   /** Where a write leads by its target alone. Without a `method` it may have any. */
-  #locate(method: string | undefined, target: Target, fields: Fields): Place {
+  #locate(method: string | undefined, target: Target, headers: RequestHeaders): Place {
     const path = readPath(target.path)
     if ('detail' in path) return refused(path, target.path)
-    if (path.disputes.length > 0) return this.#locateDisputed(method, path, target, fields)
+    if (path.disputes.length > 0) return this.#locateDisputed(method, path, target, headers)
     for (const route of this.all) {
       if (!takes(route, method)) continue
       const span = spanIn(route.shape, path.segments)
-      if (span !== 0) return placeIn(route, span, path, target, fields)
+      if (span !== 0) return placeIn(route, span, path, target, headers)
     }
     const detail = `No configured route covers ${method ?? 'a write'} on this path. Nothing was forwarded.`
     return { kind: 'unmatched', path: target.path, detail }
@@ -193,7 +195,12 @@ export class Routes {
    * character may decide which route the path belongs to: if `;` begins a parameter, `/logs;x/17` is
    * `/logs/17`. So every route that some server might choose has to allow it.
    */
-  #locateDisputed(method: string | undefined, path: Path, target: Target, fields: Fields): Place {
+  #locateDisputed(
+    method: string | undefined,
+    path: Path,
+    target: Target,
+    headers: RequestHeaders,
+  ): Place {
     const firsts: CompiledRoute[] = []
     for (const route of this.all) {
       const readings = takes(route, method) ? readingsIn(route.shape, path) : 'none'
@@ -204,7 +211,7 @@ export class Routes {
     const allowed = firsts.every(({ allow }) => characters.every((c) => allow.has(c)))
     const route = firsts.find(({ shape }) => spanIn(shape, path.segments) !== 0)
     if (route !== undefined && allowed) {
-      return placeIn(route, spanIn(route.shape, path.segments), path, target, fields)
+      return placeIn(route, spanIn(route.shape, path.segments), path, target, headers)
     }
     return refused(disputed(characters), target.path, strictest(firsts))
   }
@@ -214,18 +221,18 @@ export class Routes {
     method: string,
     source: Exclude<Place, Refused>,
     target: Target,
-    fields: Fields,
+    headers: RequestHeaders,
   ): Place {
-    const values = fields.all('destination')
+    const values = headers.all('destination')
     const [value] = values
     // Without a Destination the backend refuses the request.
     if (value === undefined) return source
     const split = values.length === 1 ? splitTarget(value) : undefined
     if (split === undefined || !namesHost(split)) return refused(NO_DESTINATION, target.path)
     const there = { path: split.path, authority: split.authority ?? target.authority }
-    let destination = this.#locate(method, there, fields)
+    let destination = this.#locate(method, there, headers)
     // A resource that is fenced only for other methods must not be written by this one either.
-    if (destination.kind === 'unmatched') destination = this.#locate(undefined, there, fields)
+    if (destination.kind === 'unmatched') destination = this.#locate(undefined, there, headers)
     let flaw = ELSEWHERE
     if (destination.kind === 'refused') flaw = ambiguous(`Destination: ${destination.detail}`)
     else if (sameScope(source, destination)) return source
@@ -254,7 +261,7 @@ function placeIn(
   span: number | 'unclear',
   path: Path,
   target: Target,
-  fields: Fields,
+  headers: RequestHeaders,
 ): Place {
   if (span === 'unclear') return refused(TWO_CUTS, target.path, route)
   for (const name of route.others) {
@@ -262,7 +269,7 @@ function placeIn(
     if (typeof value === 'object') return refused(value, target.path, route)
   }
   if (route.config.mode === 'pass') return { kind: 'pass', path: target.path, route }
-  const scope = scopeIn(route, span, path, target, fields)
+  const scope = scopeIn(route, span, path, target, headers)
   if (typeof scope === 'object') return refused(scope, target.path, route)
   return { kind: 'write', path: target.path, route, scope }
 }
@@ -279,8 +286,8 @@ function couldLeadTo({ wanted }: Shape, path: string): boolean {
 }
 
 /** What keeps a write from having a scope under any route. */
-function flawOf(target: Target, fields: Fields): Flaw | undefined {
-  return namesHost(target) ? pathOverride(fields) : NO_HOST
+function flawOf(target: Target, headers: RequestHeaders): TargetError | undefined {
+  return namesHost(target) ? pathOverride(headers) : NO_HOST
 }
 
 function namesHost({ authority }: Target): boolean {
@@ -300,7 +307,7 @@ const ELSEWHERE = ambiguous('Destination is in another scope than the target, an
 // prettier-ignore
 const TWO_CUTS = ambiguous('The path fits its route in two ways, which may lead to two scopes. Choose other names.')
 
-function refused(flaw: Flaw, path: string | undefined, route?: CompiledRoute): Refused {
+function refused(flaw: TargetError, path: string | undefined, route?: CompiledRoute): Refused {
   return { kind: 'refused', result: flaw.result, detail: flaw.detail, path, route }
 }
 

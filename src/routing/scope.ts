@@ -1,15 +1,15 @@
 /** One route, ready for use: which writes it covers, and the scope that it makes of each. Pure. */
 import type { Route } from '../config/config.ts'
 import { parseScope, valuesOf, type Part, type Values } from '../config/pattern.ts'
-import type { Fields } from '../http/headers.ts'
-import { agreedHost, hiddenField } from './overrides.ts'
+import type { RequestHeaders } from '../http/headers.ts'
+import { agreedHost, hiddenHeader } from './overrides.ts'
 import { compileShape, fold, misspelt, valueIn, type Name, type Shape } from './shape.ts'
 import {
   ambiguous,
-  fieldText,
+  headerText,
   queryValue,
   unscoped,
-  type Flaw,
+  type TargetError,
   type Path,
   type Target,
 } from '../http/target.ts'
@@ -59,7 +59,7 @@ export function compileRoute(config: Route): CompiledRoute {
 
 function compileScope({ scope = '' }: Route, shape: Shape): ScopePart[] {
   const parts = parseScope(scope)
-  if ('mistake' in parts) throw new Error(`scope ${scope}: ${parts.mistake}`)
+  if ('error' in parts) throw new Error(`scope ${scope}: ${parts.error}`)
   return parts.map((part) => {
     if (part.kind === 'query') {
       return { kind: 'query', name: part.name, values: part.type && valuesOf(part.type) }
@@ -80,14 +80,14 @@ export function scopeIn(
   span: number,
   path: Path,
   target: Target,
-  fields: Fields,
-): string | Flaw {
+  headers: RequestHeaders,
+): string | TargetError {
   let scope = ''
   for (const part of route.scope) {
     const value =
       part.kind === 'name'
         ? valueIn(route.shape, part.name, path.segments, span)
-        : valueOf(part, path, target, fields)
+        : valueOf(part, path, target, headers)
     if (typeof value === 'object') return value
     scope += value
   }
@@ -100,36 +100,36 @@ function valueOf(
   part: Exclude<ScopePart, { kind: 'name' }>,
   path: Path,
   target: Target,
-  fields: Fields,
-): string | Flaw {
+  headers: RequestHeaders,
+): string | TargetError {
   switch (part.kind) {
     case 'text':
       return part.text
     case 'header':
-      return headerValue(part.name, fields)
+      return headerValue(part.name, headers)
     case 'query': {
       const value = queryValue(path.query, part.name.normalize('NFC'))
       if (typeof value === 'object' || part.values === undefined) return value
       return part.values.read(value) ?? misspelt(`The query parameter "${part.name}"`, part.values)
     }
     case 'host':
-      return agreedHost(target, fields)
+      return agreedHost(target, headers)
     default:
       return part satisfies never
   }
 }
 
-function headerValue(name: string, fields: Fields): string | Flaw {
-  const hidden = hiddenField(fields, name)
+function headerValue(name: string, headers: RequestHeaders): string | TargetError {
+  const hidden = hiddenHeader(headers, name)
   if (hidden !== undefined) return hidden
-  const values = fields.all(name)
+  const values = headers.all(name)
   const [value = ''] = values
   // A server that expects a list reads two values where there is a comma (RFC 9110, 5.3).
   if (values.length > 1 || value === '' || value.includes(',')) {
     return unscoped(`The scope uses the field ${name}. Send it once, with one value.`)
   }
   return (
-    fieldText(value) ??
+    headerText(value) ??
     ambiguous(`The scope uses the field ${name}. Its value must be visible ASCII or UTF-8.`)
   )
 }

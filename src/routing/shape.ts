@@ -7,7 +7,7 @@
  */
 import type { Route } from '../config/config.ts'
 import { parsePath, valuesLike, valuesOf, type Values } from '../config/pattern.ts'
-import { ambiguous, foldCase, type Flaw, type Path } from '../http/target.ts'
+import { ambiguous, foldCase, type TargetError, type Path } from '../http/target.ts'
 
 export interface Shape {
   /** What each segment must be; undefined if it may be anything. */
@@ -38,7 +38,7 @@ export interface Name {
 /** @throws if the pattern is invalid, which the configuration's schema has ruled out. */
 export function compileShape({ path, segments: expressions, caseInsensitive }: Route): Shape {
   const pattern = parsePath(path)
-  if ('mistake' in pattern) throw new Error(`path ${path}: ${pattern.mistake}`)
+  if ('error' in pattern) throw new Error(`path ${path}: ${pattern.error}`)
   const { segments, rest } = pattern
   const folded = (text: string) => fold({ caseInsensitive }, text.normalize('NFC'))
 
@@ -50,7 +50,7 @@ export function compileShape({ path, segments: expressions, caseInsensitive }: R
     const around = texts && { before: folded(texts.before), after: folded(texts.after) }
     const expression = expressions?.[name]
     const values = expression === undefined ? type && valuesOf(type) : valuesLike(expression, caseInsensitive) // prettier-ignore
-    if (values !== undefined && 'mistake' in values) throw new Error(`{${name}}: ${values.mistake}`)
+    if (values !== undefined && 'error' in values) throw new Error(`{${name}}: ${values.error}`)
     names.push({ name, index, around, values })
     return around
   })
@@ -105,7 +105,7 @@ export function valueIn(
   { name, index, around, values }: Name,
   segments: readonly string[],
   span: number,
-): string | Flaw {
+): string | TargetError {
   if (index === shape.long) {
     const texts = segments.slice(index, index + span)
     if (values === undefined) return texts.join('/')
@@ -123,7 +123,7 @@ export function valueIn(
 }
 
 /** The refusal of a value such as `17.json`, which the backend may read as 17, another scope. */
-export function misspelt(what: string, { words }: Values): Flaw {
+export function misspelt(what: string, { words }: Values): TargetError {
   const remedy = 'Other spellings are refused, because the backend may read them as the same value.'
   return ambiguous(`${what} must be ${words}. ${remedy}`)
 }

@@ -1,9 +1,9 @@
-import { ByHand } from '../admin/overrides.ts'
+import { Overrides } from '../admin/overrides.ts'
 import { LiveScopes } from '../admin/peers/live.ts'
 import { Local } from '../admin/peers/local.ts'
-import { Others } from '../admin/peers/client.ts'
-import { ReplicaDoor } from '../admin/peers/endpoint.ts'
-import type { BackendTls, Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
+import { PeerClient } from '../admin/peers/client.ts'
+import { PeerEndpoint } from '../admin/peers/endpoint.ts'
+import type { UpstreamTls, Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
 import { Pins } from '../proxy/upstream/http1/pins.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Config } from '../config/config.ts'
@@ -11,15 +11,15 @@ import { crashSettleMs } from '../config/settle.ts'
 import { Fence } from '../fence/fence.ts'
 import { reportTakeovers } from './events.ts'
 import type { History } from '../telemetry/history/history.ts'
-import type { BarrierSettings, InFlight } from '../fence/barrier.ts'
+import type { BarrierSettings, Barrier } from '../fence/barrier.ts'
 import { Leases } from '../lease/leases.ts'
 import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
-import { createLeaseDoor, type LeaseDoor } from '../lease/endpoint.ts'
+import { createLeaseEndpoint, type LeaseEndpoint } from '../lease/endpoint.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import { Names } from '../fence/scope-renames.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import { ScopeRenames } from '../fence/scope-renames.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import { Clients } from '../http/client.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
@@ -27,23 +27,23 @@ import { namingOf } from '../routing/naming.ts'
 import { Routes } from '../routing/route.ts'
 import { Revisions } from './revision.ts'
 import { Seals } from '../fence/seal.ts'
-import type { Engine } from '../store/store.ts'
+import type { Store } from '../store/store.ts'
 import type { Tracing } from '../telemetry/tracing.ts'
 
 /** Parts that tests replace. */
 export interface TrafficBuilders {
   clock: Clock
-  inflight(settings: BarrierSettings, clock: Clock): InFlight
+  barrier(settings: BarrierSettings, clock: Clock): Barrier
   forwarder(settings: ForwardSettings): Forwarder
 }
 
 /** What the fence stands on, and where it reports. */
 interface Ground {
-  readonly engine: Engine
+  readonly store: Store
   readonly replica: Replica
   readonly metrics: Metrics
   readonly log: Log
-  readonly refusals: RefusalLog
+  readonly refusals: ThrottledLog
   readonly history: History
   readonly tracing: Tracing | undefined
 }
@@ -67,31 +67,31 @@ const IDLE_MS = 10_000
  */
 export function createTraffic(
   config: Config,
-  tls: BackendTls | undefined,
+  tls: UpstreamTls | undefined,
   build: TrafficBuilders,
-  { engine, replica, metrics, log, refusals, history, tracing }: Ground,
+  { store, replica, metrics, log, refusals, history, tracing }: Ground,
 ) {
   const { clock } = build
   const settings = settingsOf(config)
   const routes = routesOf(config, log)
-  const inflight = build.inflight(settings.barrier, clock)
+  const barrier = build.barrier(settings.barrier, clock)
   const takeovers = reportTakeovers(metrics, log, history)
-  const fence = new Fence(replica, inflight, settings.fence, clock, takeovers)
-  const names = new Names(aboutOf(config).names, settings.barrier, clock, inflight)
+  const fence = new Fence(replica, barrier, settings.fence, clock, takeovers)
+  const names = new ScopeRenames(sessionInfoOf(config).names, settings.barrier, clock, barrier)
   const isDisputed = (route: string) => replica.disputes(route)
   const clients = new Clients(config.trustedProxies)
   const scopes = new LeasableScopes(routes)
 
   let leases: Leases | undefined
-  let leaseDoor: LeaseDoor | undefined
+  let leaseEndpoint: LeaseEndpoint | undefined
   let relay: Relay | undefined
   const isShared = config.store.type !== 'sqlite'
   // Replicas also use the key to know each other.
-  const seals = new Seals(engine, clock, settings.fence.commitTimeoutMs)
+  const seals = new Seals(store, clock, settings.fence.commitTimeoutMs)
   replica.onSessionOpened(() => seals.forgetKey())
-  if (settings.leaseDoor !== undefined) {
+  if (settings.leaseEndpoint !== undefined) {
     const events = reportLeases(metrics, log, history)
-    leases = new Leases(fence, inflight, replica, settings.leases, clock, events)
+    leases = new Leases(fence, barrier, replica, settings.leases, clock, events)
     relay = new Relay(replica, refusals, seals)
     const whenNamed = async (scope: string) => {
       for (;;) {
@@ -101,23 +101,23 @@ export function createTraffic(
       }
     }
     const about = { metrics, log, refusals, history }
-    const parts = { leases, scopes, whenNamed, seals, clients, relay, ...about }
-    leaseDoor = createLeaseDoor(parts, settings.leaseDoor)
+    const dependencies = { leases, scopes, whenNamed, seals, clients, relay, ...about }
+    leaseEndpoint = createLeaseEndpoint(dependencies, settings.leaseEndpoint)
   }
 
-  const byHand = new ByHand({ fence, leases, scopes, history, log, clock })
-  const local = new Local(new LiveScopes(inflight, leases, clock), history, byHand, clock)
-  const others = isShared ? new Others(replica, seals) : undefined
-  const replicaDoor = isShared ? new ReplicaDoor(seals, replica, local, clock) : undefined
+  const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
+  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, clock)
+  const others = isShared ? new PeerClient(replica, seals) : undefined
+  const peerEndpoint = isShared ? new PeerEndpoint(seals, replica, local, clock) : undefined
 
   const revisions = new Revisions(
     {
-      ...{ fence, inflight, names, isDisputed, leaseDoor, replicaDoor, clients },
+      ...{ fence, barrier, names, isDisputed, leaseEndpoint, peerEndpoint, clients },
       seals: leases && seals,
       ...{ metrics, log, refusals, history, tracing },
       pins: new Pins(),
       createForwarder: (forwarding) => build.forwarder(forwarding),
-      mayGoOn: isShared ? () => replica.isValid : undefined,
+      mayContinue: isShared ? () => replica.isValid : undefined,
     },
     config,
     routes,
@@ -125,12 +125,12 @@ export function createTraffic(
   )
 
   return {
-    ...{ fence, inflight, leases, leaseDoor, relay, revisions, scopes, seals, local, others },
+    ...{ fence, barrier, leases, leaseEndpoint, relay, revisions, scopes, seals, local, others },
     /**
      * Applies a configuration that was read again. Returns the routes whose writes wait, because their
      * scopes have new names. If this throws, everything stays as it was.
      */
-    follow(next: Config, renewed: BackendTls | undefined): readonly string[] {
+    follow(next: Config, renewed: UpstreamTls | undefined): readonly string[] {
       const nextRoutes = routesOf(next, log)
       revisions.follow(next, nextRoutes, renewed)
       scopes.follow(nextRoutes)
@@ -139,12 +139,13 @@ export function createTraffic(
       Object.assign(settings.barrier, changed.barrier)
       Object.assign(settings.fence, changed.fence)
       Object.assign(settings.leases, changed.leases)
-      if (settings.leaseDoor !== undefined) Object.assign(settings.leaseDoor, changed.leaseDoor)
-      const about = aboutOf(next)
+      if (settings.leaseEndpoint !== undefined)
+        Object.assign(settings.leaseEndpoint, changed.leaseEndpoint)
+      const about = sessionInfoOf(next)
       return names.follow(about.names, () => replica.tell(about))
     },
     /** Uses other certificates for the connections to the backend. */
-    renew(current: Config, renewed: BackendTls): void {
+    renew(current: Config, renewed: UpstreamTls): void {
       revisions.follow(current, routesOf(current, log), renewed)
     },
   }
@@ -171,7 +172,7 @@ function settingsOf(config: Config) {
       takeoverTimeoutMs,
       commitTimeoutMs: LEAST_COMMIT_MS,
     },
-    leaseDoor: leases && { ...leases, clientTimeoutMs },
+    leaseEndpoint: leases && { ...leases, clientTimeoutMs },
   }
 }
 
@@ -189,7 +190,7 @@ function routesOf({ routes, token }: Config, log: Log): Routes {
 }
 
 /** What the other replicas, and the next run, have to know. */
-export function aboutOf(config: Config) {
+export function sessionInfoOf(config: Config) {
   const { routes, leases } = config
   return { settleMs: crashSettleMs(config), names: namingOf(routes, leases !== undefined) }
 }

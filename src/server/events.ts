@@ -2,7 +2,7 @@ import type { FenceEvents } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { RefusalLog } from '../telemetry/throttled-log.ts'
+import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { ReplicaEvents } from '../fence/replica/replica.ts'
 import { formatToken } from '../base/token.ts'
 
@@ -29,7 +29,7 @@ export function reportTakeovers(metrics: Metrics, log: Log, history: History): F
   }
 }
 
-export function reportReplica(metrics: Metrics, log: Log, refusals: RefusalLog): ReplicaEvents {
+export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog): ReplicaEvents {
   return {
     committed(seconds, changes) {
       metrics.commitSeconds.observe(seconds)
@@ -51,7 +51,7 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: RefusalLog):
     recovered() {
       log.info({ event: 'session_renewed' }, 'the store answers again, and writes pass')
     },
-    buried(address) {
+    evicted(address) {
       log.warn(
         { event: 'replica_buried', address },
         'a replica, or an earlier run of this one, was silent for too long; newer owners no longer wait for its writes',

@@ -1,12 +1,12 @@
-import type { BackendTls, Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
+import type { UpstreamTls, Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
 import type { Pins } from '../proxy/upstream/http1/pins.ts'
 import { createTunnel } from '../proxy/upstream/http1/tunnel.ts'
 import type { Config } from '../config/config.ts'
-import { Proxy, type ProxyParts } from '../proxy/proxy.ts'
+import { Proxy, type ProxyDependencies } from '../proxy/proxy.ts'
 import type { Routes } from '../routing/route.ts'
 
 /** What every revision shares, because it lives as long as the process. */
-export interface Lasting extends Omit<ProxyParts, Changing> {
+export interface SharedDependencies extends Omit<ProxyDependencies, Changing> {
   readonly pins: Pins
   createForwarder(settings: ForwardSettings): Forwarder
 }
@@ -23,14 +23,19 @@ class Revision {
   /** Carries upgraded connections. */
   readonly tunnel: Forwarder
 
-  constructor(lasting: Lasting, config: Config, routes: Routes, tls: BackendTls | undefined) {
+  constructor(
+    lasting: SharedDependencies,
+    config: Config,
+    routes: Routes,
+    tls: UpstreamTls | undefined,
+  ) {
     const { upstream, clientTimeoutMs, unmatchedWrites, token } = config
     const forwarding = { ...upstream, tls, clientTimeoutMs, pins: lasting.pins }
     this.forwarder = lasting.createForwarder(forwarding)
     this.tunnel = createTunnel(forwarding)
     const { forwarder, tunnel } = this
-    const parts = { routes, unmatchedWrites, tokenHeader: token.header, forwarder, tunnel }
-    this.proxy = new Proxy({ ...lasting, ...parts, waits: config })
+    const dependencies = { routes, unmatchedWrites, tokenHeader: token.header, forwarder, tunnel }
+    this.proxy = new Proxy({ ...lasting, ...dependencies, waits: config })
   }
 
   async close(): Promise<void> {
@@ -38,17 +43,17 @@ class Revision {
   }
 }
 
-type FromConfig = [config: Config, routes: Routes, tls: BackendTls | undefined]
+type FromConfig = [config: Config, routes: Routes, tls: UpstreamTls | undefined]
 
 /** The revision that takes new requests, and earlier ones that still have some under way. */
 export class Revisions {
-  readonly #lasting: Lasting
+  readonly #lasting: SharedDependencies
   #current: Revision
   readonly #earlier = new Set<Revision>()
   /** For each reload whose timer still runs: its proxy and all later ones. */
   readonly #sinceReloads = new Set<Proxy[]>()
 
-  constructor(lasting: Lasting, ...config: FromConfig) {
+  constructor(lasting: SharedDependencies, ...config: FromConfig) {
     this.#lasting = lasting
     this.#current = new Revision(lasting, ...config)
   }

@@ -1,7 +1,7 @@
 import type { Server } from 'node:http'
 import { createAdmin } from '../admin/server.ts'
 import type { Reloaded } from '../admin/views.ts'
-import type { BackendTls } from '../proxy/upstream/exchange.ts'
+import type { UpstreamTls } from '../proxy/upstream/exchange.ts'
 import { createForwarder } from '../proxy/upstream/http1/forward.ts'
 import {
   CertificateError,
@@ -13,24 +13,24 @@ import {
 } from '../http/net/certificate.ts'
 import { monotonicClock, within, type Clock } from '../base/clock.ts'
 import type { Config } from '../config/config.ts'
-import { formatPlace } from '../config/values.ts'
+import { formatAddress } from '../config/values.ts'
 import { configWarnings } from '../config/warnings.ts'
 import { reportReplica } from './events.ts'
 import { openHistory } from '../telemetry/history/open.ts'
-import { InFlight } from '../fence/barrier.ts'
+import { Barrier } from '../fence/barrier.ts'
 import { reportLeader } from '../lease/report.ts'
 import { createListener } from '../proxy/listener.ts'
 import { stdoutLog, type Log } from '../base/log.ts'
 import { createMetrics, type Metrics } from '../telemetry/metrics.ts'
-import { RefusalLog } from '../telemetry/throttled-log.ts'
+import { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { logReload, needingRestart, withFixed } from './reload.ts'
 import { Replica } from '../fence/replica/replica.ts'
-import { SleepMeter } from '../fence/replica/suspend.ts'
-import { ListenError, addressOf, listen, type HandedOver } from '../http/net/sockets.ts'
+import { SuspendMeter } from '../fence/replica/suspend.ts'
+import { ListenError, addressOf, listen, type InheritedSocket } from '../http/net/sockets.ts'
 import { IS_NEW } from '../store/sqlite/deferred.ts'
 import { openStore, type OpenedStore } from '../store/open.ts'
-import { StoreError, type Engine, type StoreEvents } from '../store/store.ts'
-import { LEAST_COMMIT_MS, aboutOf, createTraffic, type TrafficBuilders } from './assemble.ts'
+import { StoreError, type Store, type StoreEvents } from '../store/store.ts'
+import { LEAST_COMMIT_MS, sessionInfoOf, createTraffic, type TrafficBuilders } from './assemble.ts'
 
 /** The proxy could not start. `message` tells an operator why, and what to do. */
 export class StartError extends Error {
@@ -85,7 +85,7 @@ const BUILDERS: Builders = {
   log: (level) => stdoutLog(level).log,
   clock: monotonicClock,
   store: openStore,
-  inflight: (settings, clock) => new InFlight(settings, clock),
+  barrier: (settings, clock) => new Barrier(settings, clock),
   forwarder: createForwarder,
   watchPem,
   history: openHistory,
@@ -101,22 +101,22 @@ const SHORT_SETTLE_MS = 2_000
 const COUNT_WITHIN_MS = 200
 
 /** Something that is started once, and stopped at once. `stop` is also called if it was not started. */
-interface Part {
+interface Component {
   start?(): Promise<unknown>
   stop(): Promise<unknown>
 }
 
 /**
  * Builds the proxy from its parts, starts them, and stops them in reverse order. Sockets from systemd are
- * used in place of `listen` and `admin`. `readAgain` reads the configuration again, for operators who ask for it.
+ * used in place of `listen` and `admin`. `reloadConfig` reads the configuration again, for operators who ask for it.
  */
 export async function serve(
   config: Config,
   replaced: Partial<Builders> = {},
-  handedOver: readonly HandedOver[] = [],
-  readAgain?: () => Promise<Reloaded>,
+  inheritedSockets: readonly InheritedSocket[] = [],
+  reloadConfig?: () => Promise<Reloaded>,
 ): Promise<Running> {
-  const doors = doorsOf(config, handedOver)
+  const listenAddresses = listenAddressesOf(config, inheritedSockets)
   const build = { ...BUILDERS, ...replaced }
   const certificates = await readCertificates(config)
   const log = build.log(config.log.level)
@@ -124,22 +124,22 @@ export async function serve(
   const died = new Promise<Error>((resolve) => (die = resolve))
   const metrics = createMetrics({
     ready: () => replica.hasBegun,
-    scopes: countScopes(() => engine, build.clock),
-    settlingScopes: () => inflight.settlingScopes,
+    scopes: countScopes(() => store, build.clock),
+    settlingScopes: () => barrier.settlingScopes,
     leases: config.leases && {
       active: () => leases?.active ?? 0,
       oldestMs: () => leases?.oldestMs ?? 0,
     },
   })
-  const refusals = new RefusalLog(log)
-  const { engine, isLate } = await openEngine(config, build, metrics, log, refusals, die)
+  const refusals = new ThrottledLog(log)
+  const { store, isLate } = await openConfiguredStore(config, build, metrics, log, refusals, die)
   const isShared = config.store.type !== 'sqlite'
-  const sleep = new SleepMeter()
+  const sleep = new SuspendMeter()
   const replica = new Replica(
-    engine,
+    store,
     {
       sessionTtlMs: config.store.type === 'sqlite' ? Infinity : config.store.sessionTtlMs,
-      ...aboutOf(config),
+      ...sessionInfoOf(config),
       sleptMs: isShared ? () => sleep.sleptMs() : undefined,
       leads: config.leases !== undefined,
     },
@@ -152,11 +152,11 @@ export async function serve(
     ...config.history,
     warned: (message) => log.warn({ event: 'history_warning' }, message),
   })
-  const ground = { engine, replica, metrics, log, refusals, history, tracing }
-  const traffic = createTraffic(config, certificates.backend, build, ground)
-  const { fence, inflight, leases, leaseDoor, relay, revisions } = traffic
+  const ground = { store, replica, metrics, log, refusals, history, tracing }
+  const traffic = createTraffic(config, certificates.upstream, build, ground)
+  const { fence, barrier, leases, leaseEndpoint, relay, revisions } = traffic
   const { clientTimeoutMs } = config
-  const listeners = doors.data.map((place) => ({
+  const listeners = listenAddresses.data.map((place) => ({
     ...createListener(revisions, refusals, { clientTimeoutMs, tls: certificates.port }),
     place,
   }))
@@ -164,16 +164,19 @@ export async function serve(
   let halted = false
   let current = config
   const admin = createAdmin({
-    ...{ engine, replica, metrics, log, clock: build.clock },
+    ...{ store, replica, metrics, log, clock: build.clock },
     ...{ local: traffic.local, others: traffic.others, leasable: traffic.scopes },
     config: () => current,
     stopping: () => stopping,
-    reload: readAgain,
+    reload: reloadConfig,
   })
 
   let stopWatching: () => void = () => undefined
   /** Shows `port` to clients and other replicas, and has all files read again when they change. */
-  const watchCertificates = ({ tls, upstream }: Config, { port, backend }: Certificates) => {
+  const watchCertificates = (
+    { tls, upstream }: Config,
+    { port, upstream: upstreamTls }: Certificates,
+  ) => {
     stopWatching()
     const usePort = (renewed: ServerTls) => {
       for (const listener of listeners) listener.renew(renewed)
@@ -181,7 +184,7 @@ export async function serve(
       traffic.others?.useTls(renewed)
       noteExpiry('tls.cert', renewed)
     }
-    const useBackend = (renewed: BackendTls) => {
+    const useUpstream = (renewed: UpstreamTls) => {
       noteExpiry('upstream.tls.cert', renewed)
       if (!stopping) traffic.renew(current, renewed)
     }
@@ -189,17 +192,17 @@ export async function serve(
       if (cert !== undefined) metrics.certificateExpires.set({ setting }, expiryOf(cert))
     }
     if (port !== undefined) usePort(port)
-    if (backend !== undefined) noteExpiry('upstream.tls.cert', backend)
+    if (upstreamTls !== undefined) noteExpiry('upstream.tls.cert', upstreamTls)
     const watches = [
       tls && port && build.watchPem(tls, port, log, usePort),
-      upstream.tls && backend && build.watchPem(upstream.tls, backend, log, useBackend),
+      upstream.tls && upstreamTls && build.watchPem(upstream.tls, upstreamTls, log, useUpstream),
     ]
     stopWatching = () => watches.forEach((stop) => stop?.())
   }
 
   /** Resolves when the store has answered. */
   let begun = Promise.resolve()
-  const parts: readonly Part[] = [
+  const components: readonly Component[] = [
     {
       async stop() {
         await within(build.clock, LAST_SPANS_MS, tracing?.stop() ?? Promise.resolve())
@@ -221,15 +224,15 @@ export async function serve(
       async start() {
         // A replica of several reads them once it comes to decide the leases, and so does one whose store is late.
         if (!isShared && !isLate) await leases?.restore()
-        await leaseDoor?.ready()
+        await leaseEndpoint?.ready()
       },
       async stop() {
-        await leaseDoor?.close()
+        await leaseEndpoint?.close()
       },
     },
     {
       async start() {
-        await listenAt('admin', admin.server, doors.admin)
+        await listenAt('admin', admin.server, listenAddresses.admin)
       },
       async stop() {
         await Promise.all([admin.close(), traffic.others?.close()])
@@ -258,12 +261,13 @@ export async function serve(
     { stop: () => revisions.close() },
   ]
   /** Every part has begun to stop when this returns. */
-  const stopParts = () => Promise.all(parts.toReversed().map((part) => part.stop()))
+  const stopComponents = () =>
+    Promise.all(components.toReversed().map((component) => component.stop()))
 
   try {
-    for (const part of parts) await part.start?.()
+    for (const component of components) await component.start?.()
   } catch (error) {
-    await stopParts()
+    await stopComponents()
     await Promise.all([replica.stop(true), history.close()])
     throw startErrorOf(error)
   }
@@ -287,7 +291,7 @@ export async function serve(
     const next = withFixed(wanted, config)
     const renewed = await readCertificates(next)
     if (stopping) return { needRestart: [], renamed: [] }
-    const renamed = traffic.follow(next, renewed.backend)
+    const renamed = traffic.follow(next, renewed.upstream)
     for (const listener of listeners) listener.setTimes(next.clientTimeoutMs)
     log.level = next.log.level
     watchCertificates(next, renewed)
@@ -310,23 +314,22 @@ export async function serve(
     replica.resign()
     const drained = Promise.all(listeners.map((listener) => listener.drain())).then(() => undefined)
     await within(build.clock, current.shutdownTimeoutMs, drained)
-    leaseDoor?.stop()
-    const cancel = build.clock.after(SHORT_SETTLE_MS, () => inflight.refuseLongWaits())
+    leaseEndpoint?.stop()
+    const cancel = build.clock.after(SHORT_SETTLE_MS, () => barrier.refuseLongWaits())
     await within(build.clock, until - build.clock.now(), revisions.stop())
     cancel()
-    inflight.refuseLongWaits()
-    if (inflight.settlingMs <= SHORT_SETTLE_MS) {
-      await within(build.clock, until - build.clock.now(), inflight.whenIdle())
+    barrier.refuseLongWaits()
+    if (barrier.settlingMs <= SHORT_SETTLE_MS) {
+      await within(build.clock, until - build.clock.now(), barrier.whenIdle())
     }
-    const { settlesBegun } = inflight
-    await stopParts()
+    const { settlesBegun } = barrier
+    await stopComponents()
     // Writes that were cut off before they were sent give their tokens back, as long as the store is open.
     const isQuiet = await within(build.clock, LEAST_COMMIT_MS, revisions.whenQuiet())
     // If only reads were cut off, or writes of which nothing was sent, the stop is still clean.
-    const allEnded =
-      !halted && (inflight.idle || (isQuiet && inflight.settlesBegun === settlesBegun))
-    inflight.close()
-    const stopped = await endSession(replica, allEnded, inflight.settlingMs, log)
+    const allEnded = !halted && (barrier.idle || (isQuiet && barrier.settlesBegun === settlesBegun))
+    barrier.close()
+    const stopped = await endSession(replica, allEnded, barrier.settlingMs, log)
     history.note({ event: 'stopped', result: stopped.clean ? 'clean' : 'unclean' })
     await history.close()
     return stopped
@@ -344,15 +347,15 @@ export async function serve(
     close: () => (stopped ??= stop()),
     halt() {
       halted = true
-      inflight.halt()
-      void stopParts()
+      barrier.halt()
+      void stopComponents()
       void history.close()
     },
   }
 }
 
 /** OpenTelemetry takes time and memory to load, so only those load it who use it. */
-async function createTracing({ telemetry }: Config, refusals: RefusalLog) {
+async function createTracing({ telemetry }: Config, refusals: ThrottledLog) {
   if (telemetry === undefined) return undefined
   const { Tracing } = await import('../telemetry/tracing.ts')
   return new Tracing(telemetry.otlp, refusals)
@@ -364,7 +367,7 @@ type Certificates = Awaited<ReturnType<typeof readCertificates>>
 async function readCertificates({ tls, upstream }: Config) {
   return {
     port: tls && (await readTls('tls', tls)),
-    backend: upstream.tls && (await readTls('upstream.tls', upstream.tls)),
+    upstream: upstream.tls && (await readTls('upstream.tls', upstream.tls)),
   }
 }
 
@@ -375,12 +378,12 @@ async function readTls<F extends Pem>(key: string, files: F): Promise<F> {
   })
 }
 
-async function openEngine(
+async function openConfiguredStore(
   config: Config,
   build: Builders,
   metrics: Metrics,
   log: Log,
-  refusals: RefusalLog,
+  refusals: ThrottledLog,
   died: (error: Error) => void,
 ): Promise<OpenedStore> {
   const opened = await build
@@ -410,10 +413,10 @@ function advertised({ advertise, tls }: Config, address: string): string | undef
  * How many scopes have a mark. If the store fails or is slow, it is the number of the last time: metrics
  * are needed most when the disk hangs.
  */
-function countScopes(engine: () => Engine, clock: Clock): () => Promise<number> {
+function countScopes(store: () => Store, clock: Clock): () => Promise<number> {
   let scopes = 0
   return async () => {
-    const counted = engine()
+    const counted = store()
       .count()
       .then((count) => void (scopes = count))
       .catch((error: unknown) => {
@@ -449,7 +452,7 @@ function logStart(log: Log, config: Config, addresses: Running['addresses']): vo
     {
       event: 'started',
       ...addresses,
-      upstream: socketPath === undefined ? url : formatPlace({ path: socketPath }),
+      upstream: socketPath === undefined ? url : formatAddress({ path: socketPath }),
       routes: config.routes.map(({ path, mode }) => `${path} (${mode})`),
       leases: config.leases?.prefix ?? 'off',
     },
@@ -489,9 +492,9 @@ const STOPPED_UNCLEANLY =
   'stopped uncleanly: after the next start, takeovers wait until what is in flight has settled'
 
 /** Where the two ports listen. A socket from systemd with the name `admin` is for the admin port. */
-function doorsOf(config: Config, handedOver: readonly HandedOver[]) {
-  const data = handedOver.filter(({ name }) => name !== 'admin')
-  const [admin = config.admin, another] = handedOver.filter(({ name }) => name === 'admin')
+function listenAddressesOf(config: Config, inheritedSockets: readonly InheritedSocket[]) {
+  const data = inheritedSockets.filter(({ name }) => name !== 'admin')
+  const [admin = config.admin, another] = inheritedSockets.filter(({ name }) => name === 'admin')
   if (another !== undefined) {
     throw new StartError('systemd hands over several sockets with the name admin; keep one')
   }

@@ -9,7 +9,7 @@ import {
   type Raise,
   type Raised,
   type Refused,
-  type SharedEngine,
+  type SharedStore,
 } from './store.ts'
 
 interface Presence {
@@ -33,13 +33,13 @@ interface Scope {
  * The contract in its plainest form, for tests and for readers. Any number of sessions may share one
  * of these. Nothing survives the process.
  */
-export class MemoryEngine implements SharedEngine {
+export class MemoryStore implements SharedStore {
   readonly maxRaises = 100
   readonly #scopes = new Map<string, Scope>()
   readonly #sessions = new Map<string, { number: bigint; about: string }>()
-  readonly #buried = new Set<string>()
-  readonly #bells: (() => void)[] = []
-  #master: string | undefined
+  readonly #evicted = new Set<string>()
+  readonly #listeners: (() => void)[] = []
+  #leader: string | undefined
   #key: Buffer | undefined
   #isHalted = false
   /** No mark counts as lower than this. */
@@ -50,35 +50,35 @@ export class MemoryEngine implements SharedEngine {
     await this.#open()
     const refused = this.#begin(commit)
     if (refused !== undefined) return { refused }
-    const { session, buries, leads, leaves, returns, raises, keeps, forgets } = commit
-    let rings = false
-    for (const each of buries) if (this.#bury(each)) rings = true
-    if (leads !== undefined && this.#isVacant(leads.over)) this.#master = session
-    const isMaster = this.#master === session
-    for (const scope of leaves) if (this.#leave(scope, session)) rings = true
+    const { session, evicts, leads, leaves, returns, raises, keeps, forgets } = commit
+    let listeners = false
+    for (const each of evicts) if (this.#evict(each)) listeners = true
+    if (leads !== undefined && this.#isVacant(leads.over)) this.#leader = session
+    const isLeader = this.#leader === session
+    for (const scope of leaves) if (this.#leave(scope, session)) listeners = true
     for (const { scope, by } of returns) {
       const found = this.#scopes.get(scope)
       if (found?.spentBy === by) found.spentBy = undefined
     }
     const raised = raises.map((raise) => {
-      const { answer, tells } = this.#raise(session, raise, isMaster)
-      if (tells) rings = true
-      return answer
+      const { response, tells } = this.#raise(session, raise, isLeader)
+      if (tells) listeners = true
+      return response
     })
-    for (const lease of isMaster ? keeps : []) {
+    for (const lease of isLeader ? keeps : []) {
       const found = this.#scopes.get(lease.scope)
       if (found?.mark === lease.token) found.lease = lease
     }
-    for (const { scope, token } of isMaster ? forgets : []) {
+    for (const { scope, token } of isLeader ? forgets : []) {
       const found = this.#scopes.get(scope)
       if (found?.lease?.token === token) found.lease = undefined
     }
-    if (rings) for (const ring of this.#bells) ring()
-    return { raised, wanted: this.#wanted(session), sessions: this.#others(session), master: this.#master } // prettier-ignore
+    if (listeners) for (const notify of this.#listeners) notify()
+    return { raised, wanted: this.#wanted(session), sessions: this.#others(session), leader: this.#leader } // prettier-ignore
   }
 
-  listen(ring: () => void): void {
-    this.#bells.push(ring)
+  listen(notify: () => void): void {
+    this.#listeners.push(notify)
   }
 
   /** The mark of a scope at this moment. */
@@ -151,7 +151,7 @@ export class MemoryEngine implements SharedEngine {
       return undefined
     }
     const known = this.#sessions.get(session)
-    if (known === undefined) return this.#buried.has(session) ? 'buried' : 'lost'
+    if (known === undefined) return this.#evicted.has(session) ? 'buried' : 'lost'
     if (known.number < answered) return 'lost'
     if (known.number >= number) throw new StoreError('a later commit of the session came first')
     known.number = number
@@ -159,19 +159,19 @@ export class MemoryEngine implements SharedEngine {
     return undefined
   }
 
-  #bury({ session, number }: Commit['buries'][number]): boolean {
+  #evict({ session, number }: Commit['evicts'][number]): boolean {
     if (this.#sessions.get(session)?.number !== number) return false
     this.#sessions.delete(session)
-    this.#buried.add(session)
-    if (this.#master === session) this.#master = undefined
+    this.#evicted.add(session)
+    if (this.#leader === session) this.#leader = undefined
     for (const { presences } of this.#scopes.values()) presences.delete(session)
     return true
   }
 
   #isVacant(over: { session: string; number: bigint } | undefined): boolean {
-    if (this.#master === undefined) return true
-    const number = this.#sessions.get(this.#master)?.number
-    return over?.session === this.#master && over.number === number
+    if (this.#leader === undefined) return true
+    const number = this.#sessions.get(this.#leader)?.number
+    return over?.session === this.#leader && over.number === number
   }
 
   /** Returns whether somebody waited for that. */
@@ -182,12 +182,12 @@ export class MemoryEngine implements SharedEngine {
     return wanted
   }
 
-  #raise(session: string, raise: Raise, isMaster: boolean): { answer: Raised; tells: boolean } {
+  #raise(session: string, raise: Raise, isLeader: boolean): { response: Raised; tells: boolean } {
     const { scope: name, to, oldest, rises, spentBy, by: raisedBy } = raise
     const scope = this.#scopes.get(name)
     const from = highest(scope?.mark, this.#floor)
     const lease = typeof to === 'bigint' ? undefined : to
-    const token = typeof to === 'bigint' ? to : isMaster ? issue(from, to, scope?.lease) : undefined
+    const token = typeof to === 'bigint' ? to : isLeader ? issue(from, to, scope?.lease) : undefined
     if (token === undefined) return unchanged(undefined)
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
       return unchanged(from)
@@ -213,7 +213,7 @@ export class MemoryEngine implements SharedEngine {
     const untold = older.filter(([, { wanted }]) => !wanted)
     for (const [, presence] of untold) presence.wanted = true
     return {
-      answer: { mark: token, from, older: older.length > 0, spent },
+      response: { mark: token, from, older: older.length > 0, spent },
       tells: becameNewer || untold.length > 0,
     }
   }
@@ -242,8 +242,8 @@ export class MemoryEngine implements SharedEngine {
   }
 }
 
-function unchanged(mark: Token | undefined): { answer: Raised; tells: boolean } {
-  return { answer: { mark, from: mark, older: false, spent: false }, tells: false }
+function unchanged(mark: Token | undefined): { response: Raised; tells: boolean } {
+  return { response: { mark, from: mark, older: false, spent: false }, tells: false }
 }
 
 /** The token of a new lease, or undefined if the scope has used up its tokens. */

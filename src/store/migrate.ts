@@ -5,7 +5,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type LeaseRow,
   type Refused,
 } from './store.ts'
@@ -34,15 +34,15 @@ export interface Migrated {
  * @param tell gets a word now and then about how far it is
  */
 export async function migrate(
-  from: Engine,
-  to: Engine,
+  from: Store,
+  to: Store,
   settleMs: number,
   tell: (words: string) => void,
 ): Promise<Migrated> {
   // What was left behind by a version that told nothing counts as if it had told this.
-  const { sessions: leftBehind } = await new Session(from).begin(aboutOf(settleMs))
+  const { sessions: leftBehind } = await new Session(from).begin(sessionInfoOf(settleMs))
   if (leftBehind.length > 0) {
-    const waitMs = Math.max(settleMs, ...leftBehind.map(({ about }) => silenceIn(about)))
+    const waitMs = Math.max(settleMs, ...leftBehind.map(({ about }) => maxSilenceMsOf(about)))
     tell(`the old proxy did not stop cleanly, so its writes get ${formatDuration(waitMs)} to end`)
     await sleep(waitMs)
   }
@@ -50,7 +50,7 @@ export async function migrate(
   const session = new Session(to)
   const { sessions } = await session.begin(ABOUT)
   // An earlier try that was interrupted. It never had a write under way.
-  await session.commit({ buries: sessions.filter(({ about }) => about === ABOUT) })
+  await session.commit({ evicts: sessions.filter(({ about }) => about === ABOUT) })
   // Comes first, because a replica that starts meanwhile makes a key if there is none.
   const key = await from.sealingKey(randomBytes(KEY_BYTES))
   const isSameKey = key.equals(await repeat(() => to.sealingKey(key)))
@@ -71,8 +71,8 @@ export async function migrate(
     if (marks % 10_000 < rows.length) tell(`${marks} marks so far`)
   }
 
-  const { master } = await session.commit({ leaves: present, leads: { over: undefined } })
-  const isTaken = master !== session.name
+  const { leader } = await session.commit({ leaves: present, leads: { over: undefined } })
+  const isTaken = leader !== session.name
   const { leases, sealed } = await carryLeases(from, to, ahead, async (keeps) => {
     if (!isTaken) await session.commit({ keeps })
   })
@@ -82,8 +82,8 @@ export async function migrate(
 
 /** Returns how many there were to carry, and how many have sealed tokens, also if they are there already. */
 async function carryLeases(
-  from: Engine,
-  to: Engine,
+  from: Store,
+  to: Store,
   ahead: ReadonlySet<string>,
   keep: (leases: LeaseRow[]) => Promise<void>,
 ): Promise<{ leases: number; sealed: number }> {
@@ -110,14 +110,14 @@ const KEY_BYTES = 32
 const SPENT_BY = 'store migrate'
 
 /** As a replica's session tells it. Replicas bury this one if it is silent for so long. */
-function aboutOf(silenceMs: number): string {
+function sessionInfoOf(silenceMs: number): string {
   return JSON.stringify({ silenceMs, address: SPENT_BY })
 }
 
-const ABOUT = aboutOf(30_000)
+const ABOUT = sessionInfoOf(30_000)
 
 /** For how long a session may be silent, by what it told about itself. */
-export function silenceIn(about: string): number {
+export function maxSilenceMsOf(about: string): number {
   try {
     return Number((JSON.parse(about) as { silenceMs?: unknown }).silenceMs) || 0
   } catch {
@@ -136,7 +136,7 @@ async function* pages<Row extends { readonly scope: string }>(
   }
 }
 
-const EMPTY = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+const EMPTY = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
 
 const REFUSALS: Readonly<Record<Refused['refused'], string>> = {
   buried: 'another "store migrate" has begun there, or this one was held up; run it again',
@@ -161,13 +161,13 @@ async function repeat<T>(ask: () => Promise<T>): Promise<T> {
 
 /** Numbers the commits of one session, and repeats those without an answer. So each must be repeatable. */
 class Session {
-  readonly #engine: Engine
+  readonly #store: Store
   #name = ''
   #number = 0n
-  #answered = 0n
+  #responded = 0n
 
-  constructor(engine: Engine) {
-    this.#engine = engine
+  constructor(store: Store) {
+    this.#store = store
   }
 
   get name(): string {
@@ -188,7 +188,7 @@ class Session {
 
   async end(): Promise<void> {
     try {
-      await this.#commit({ buries: [{ session: this.#name, number: this.#number + 1n }] })
+      await this.#commit({ evicts: [{ session: this.#name, number: this.#number + 1n }] })
     } catch (error) {
       // Then others bury it.
       if (!(error instanceof StoreError)) throw error
@@ -197,10 +197,10 @@ class Session {
 
   async #commit(changes: Partial<Commit>): Promise<Committed> {
     const number = ++this.#number
-    const answer = await this.#engine.commit({ ...EMPTY, ...changes, session: this.#name, number, answered: this.#answered }) // prettier-ignore
-    if (answer.refused !== undefined) throw new RefusedError(REFUSALS[answer.refused])
-    this.#answered = number
-    return answer
+    const response = await this.#store.commit({ ...EMPTY, ...changes, session: this.#name, number, answered: this.#responded }) // prettier-ignore
+    if (response.refused !== undefined) throw new RefusedError(REFUSALS[response.refused])
+    this.#responded = number
+    return response
   }
 }
 

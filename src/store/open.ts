@@ -1,14 +1,14 @@
 import { preloadSqliteDriver } from '../base/sqlite-driver.ts'
 import type { Config } from '../config/config.ts'
-import { LateEngine, openOrWait } from './sqlite/deferred.ts'
-import type { Engine, SharedEngine, StoreEvents } from './store.ts'
-import { SqliteEngine } from './sqlite/sqlite.ts'
+import { DeferredStore, openOrWait } from './sqlite/deferred.ts'
+import type { Store, SharedStore, StoreEvents } from './store.ts'
+import { SqliteStore } from './sqlite/sqlite.ts'
 import { dismissStoreThread } from './sqlite/thread.ts'
 
-export type SharedStore = Exclude<Config['store'], { type: 'sqlite' }>
+export type SharedStoreConfig = Exclude<Config['store'], { type: 'sqlite' }>
 
 export interface OpenedStore {
-  readonly engine: Engine | SharedEngine
+  readonly store: Store | SharedStore
   /** The store is new and has no marks. */
   readonly created: boolean
   /** The disk does not work. The engine opens the store once it does. */
@@ -22,19 +22,22 @@ export async function openStore(
 ): Promise<OpenedStore> {
   if (config.type !== 'sqlite') {
     dismissStoreThread()
-    return { engine: await openShared(config, events), created: false }
+    return { store: await openShared(config, events), created: false }
   }
-  const engine = await openOrWait(() => SqliteEngine.open(config, events), events)
-  if (engine instanceof LateEngine) {
+  const store = await openOrWait(() => SqliteStore.open(config, events), events)
+  if (store instanceof DeferredStore) {
     // The admin socket opens after the store, and needs the driver to replace a stale socket file.
     await preloadSqliteDriver()
-    return { engine, created: false, isLate: true }
+    return { store, created: false, isLate: true }
   }
-  return { engine, created: engine.created }
+  return { store, created: store.created }
 }
 
 /** Opens a store that replicas share. It connects when it is needed. Its client is loaded only here. */
-export async function openShared(config: SharedStore, events: StoreEvents): Promise<SharedEngine> {
+export async function openShared(
+  config: SharedStoreConfig,
+  events: StoreEvents,
+): Promise<SharedStore> {
   if (config.type === 'postgres') {
     const { openPostgres } = await import('./postgres/postgres.ts')
     return openPostgres(config, events)

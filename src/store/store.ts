@@ -20,7 +20,7 @@ import type { Token } from '../base/token.ts'
  * Scopes are well-formed Unicode. A lone surrogate has no form in UTF-8, so scopes that differ only
  * in lone surrogates may share a mark.
  */
-export interface Engine {
+export interface Store {
   /** How many changes one commit may have: raises and all others, except burials, together. */
   readonly maxRaises: number
 
@@ -37,11 +37,11 @@ export interface Engine {
   commit(commit: Commit): Promise<Committed | Refused>
 
   /**
-   * Calls `ring` when the next commit may tell something new: somebody waits for a presence of this
+   * Calls `notify` when the next commit may tell something new: somebody waits for a presence of this
    * session, or one that it waits for has changed. Bells may be late, doubled or lost. They save time,
    * and nothing depends on them.
    */
-  listen(ring: () => void): void
+  listen(notify: () => void): void
 
   /** The mark of one scope, or undefined if it has none. Rejects with a `StoreError`. */
   read(scope: string): Promise<MarkRow | undefined>
@@ -105,7 +105,7 @@ export interface Commit {
    * remembers that they were buried. A session may also bury itself: then its number is that of this
    * commit, which has nothing else, and it has no later one.
    */
-  readonly buries: readonly { readonly session: string; readonly number: bigint }[]
+  readonly evicts: readonly { readonly session: string; readonly number: bigint }[]
   /**
    * Makes this session the master, which is the only one that may change leases. Takes effect if there
    * is no master, or it was buried, or it is `over` and has that number still.
@@ -160,7 +160,7 @@ export interface Committed {
   /** All other sessions that live, as far as the engine knows. */
   readonly sessions: readonly Session[]
   /** The session that may change leases. Undefined if there is none, or if it was buried. */
-  readonly master: string | undefined
+  readonly leader: string | undefined
 }
 
 /** If `mark` is not the token of the raise, `older` and `spent` are false. */
@@ -199,7 +199,7 @@ export interface Refused {
 }
 
 /** An engine that only one process can use. */
-export interface EmbeddedEngine extends Engine {
+export interface EmbeddedStore extends Store {
   /**
    * Writes a whole, consistent copy to the new file `path`, which only this user may read. Commits go on
    * meanwhile. Rejects with a `StoreError`, and nothing is left of the copy then.
@@ -208,7 +208,7 @@ export interface EmbeddedEngine extends Engine {
 }
 
 /** An engine that several replicas share. */
-export interface SharedEngine extends Engine {
+export interface SharedStore extends Store {
   /** Refuses every commit from now on, because marks are missing. Rejects with a `StoreError`. */
   halt(why: string): Promise<void>
 

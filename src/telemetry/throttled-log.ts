@@ -28,7 +28,7 @@ interface Window {
  * times, and even when many owners change at once, that is every refusal. The metrics count all of
  * them.
  */
-export class RefusalLog {
+export class ThrottledLog {
   readonly #log: Log
   readonly #windows = new Map<string, Window>()
 

@@ -22,8 +22,8 @@ import {
 } from '@opentelemetry/resources'
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base'
 import { isTls } from '../http/net/drop.ts'
-import type { RefusalLog } from './throttled-log.ts'
-import type { Known } from '../fence/barrier.ts'
+import type { ThrottledLog } from './throttled-log.ts'
+import type { WriteInfo } from '../fence/barrier.ts'
 import { readablePath } from '../http/target.ts'
 import { parentOf, replaceTrace } from '../http/trace.ts'
 import { formatToken } from '../base/token.ts'
@@ -33,7 +33,7 @@ export class Tracing {
   readonly #spans = new WeakMap<IncomingMessage, Span>()
 
   /** `otlp` is the address of the collector, without the path. */
-  constructor(otlp: string, refusals: RefusalLog) {
+  constructor(otlp: string, refusals: ThrottledLog) {
     const exporter = new OTLPTraceExporter({ url: `${otlp}/v1/traces` })
     this.#provider = new BasicTracerProvider({
       resource: defaultResource()
@@ -80,12 +80,12 @@ export class Tracing {
     const { traceId, spanId, traceFlags } = span.spanContext()
     // Whether the trace id is random is for the one to say who made it.
     const flags = (traceFlags & TraceFlags.SAMPLED) | ((parent?.traceFlags ?? 0) & RANDOM)
-    const field = `00-${traceId}-${spanId}-${flags.toString(16).padStart(2, '0')}`
-    replaceTrace(req, field, parent !== undefined)
+    const header = `00-${traceId}-${spanId}-${flags.toString(16).padStart(2, '0')}`
+    replaceTrace(req, header, parent !== undefined)
   }
 
   /** Says what became of a request. */
-  tell(req: IncomingMessage, { route, scope, token }: Known, result: string): void {
+  tell(req: IncomingMessage, { route, scope, token }: WriteInfo, result: string): void {
     const span = this.#spans.get(req)
     if (span === undefined) return
     span.setAttribute('fencing.result', result)

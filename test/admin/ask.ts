@@ -2,24 +2,24 @@ import assert from 'node:assert/strict'
 import http from 'node:http'
 import path from 'node:path'
 import type { Problem } from '../../src/admin/views.ts'
-import { request, type Answer, type TestProxy } from '../support/harness.ts'
+import { request, type HttpResponse, type TestProxy } from '../support/harness.ts'
 
 /** Requests as an operator's tools send them. */
 
 /** Asks the admin port, and fails if it refuses. */
 export async function look<T>(proxy: Pick<TestProxy, 'adminPort'>, where: string): Promise<T> {
-  const answer = await request(proxy.adminPort, { path: where })
-  assert.equal(answer.status, 200, answer.body)
-  return JSON.parse(Buffer.from(answer.body, 'latin1').toString()) as T
+  const response = await request(proxy.adminPort, { path: where })
+  assert.equal(response.status, 200, response.body)
+  return JSON.parse(Buffer.from(response.body, 'latin1').toString()) as T
 }
 
 /** One request to the admin socket in the data folder of a proxy. */
-export function knock(
+export function requestSocket(
   proxy: Pick<TestProxy, 'config'>,
   target: string,
   body?: object,
   method = body === undefined ? 'GET' : 'POST',
-): Promise<Answer> {
+): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const req = http.request({
       socketPath: path.join(proxy.config.data, 'admin.sock'),
@@ -43,14 +43,14 @@ export function knock(
 }
 
 /** What was done, as JSON. Fails if it was refused. */
-export function told(answer: Answer): unknown {
-  assert.equal(answer.status, 200, answer.body)
-  return JSON.parse(answer.body)
+export function told(response: HttpResponse): unknown {
+  assert.equal(response.status, 200, response.body)
+  return JSON.parse(response.body)
 }
 
 /** Fails unless the answer is a refusal with this status. */
-export function refused(answer: Answer, status: number): Problem {
-  assert.equal(answer.status, status, answer.body)
-  assert.match(String(answer.headers['content-type']), /^application\/problem\+json/)
-  return JSON.parse(answer.body) as Problem
+export function refused(response: HttpResponse, status: number): Problem {
+  assert.equal(response.status, status, response.body)
+  assert.match(String(response.headers['content-type']), /^application\/problem\+json/)
+  return JSON.parse(response.body) as Problem
 }

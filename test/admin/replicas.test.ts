@@ -2,20 +2,20 @@ import assert from 'node:assert/strict'
 import { createServer } from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
 import {
-  QUESTION_FIELD,
-  QUESTION_PATH,
+  PEER_REQUEST_HEADER,
+  PEER_REQUEST_PATH,
   digestOf,
   newId,
-  questionWords,
+  signedValues,
 } from '../../src/admin/peers/endpoint.ts'
 import type { Overview, Raised, ScopeList, ScopeView } from '../../src/admin/views.ts'
 import { monotonicClock } from '../../src/base/clock.ts'
 import { Seals } from '../../src/fence/seal.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { withCalls } from '../support/store.ts'
-import { listenOn, request, startBackend, startProxy, until, write, type Overrides } from '../support/harness.ts' // prettier-ignore
+import { listenOn, request, startUpstream, startProxy, until, write, type Overrides } from '../support/harness.ts' // prettier-ignore
 import { leased, lookUp } from '../lease/asks.ts'
-import { knock, look, refused, told } from './ask.ts'
+import { requestSocket, look, refused, told } from './ask.ts'
 
 /** Several replicas: whichever an operator asks, it answers for all. */
 
@@ -27,17 +27,17 @@ const SHARED = {
 } as const
 
 async function startTwo(t: TestContext, overrides: Overrides = {}) {
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (!url.endsWith('/held')) res.end()
   })
-  const engine = new MemoryEngine()
+  const storage = new MemoryStore()
   const store = () =>
     Promise.resolve({
-      engine: withCalls(engine, { close: () => Promise.resolve() }),
+      store: withCalls(storage, { close: () => Promise.resolve() }),
       created: false,
     })
   const join = async () => {
-    const replica = await startProxy(t, backend.url, { ...SHARED, ...overrides }, { store })
+    const replica = await startProxy(t, upstream.url, { ...SHARED, ...overrides }, { store })
     await until(async () => (await request(replica.adminPort, { path: '/readyz' })).status === 200)
     return replica
   }
@@ -45,13 +45,13 @@ async function startTwo(t: TestContext, overrides: Overrides = {}) {
   const knows = async (replica: typeof first) =>
     (await look<Overview>(replica, '/overview')).replicas.length === 1
   await until(async () => (await knows(first)) && knows(second), 'they know each other')
-  return { backend, engine, first, second }
+  return { upstream, store: storage, first, second }
 }
 
 test('a write at one replica and the one that waits for it at another are seen at both', async (t) => {
-  const { backend, first, second } = await startTwo(t)
+  const { upstream, first, second } = await startTwo(t)
   void write(first.port, 41, { path: '/jobs/17/held' }).catch(() => undefined)
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   void write(second.port, 42).catch(() => undefined)
   for (const [replica, other] of [
     [first, second],
@@ -88,17 +88,17 @@ test('a lease is ended at whichever replica the operator asks', async (t) => {
     const { holder } = await look<ScopeView>(replica, '/scopes/jobs/17')
     assert.equal(holder, 'worker')
     const raised = told(
-      await knock(replica, '/release', { scope: '/jobs/17', by: 'alice' }),
+      await requestSocket(replica, '/release', { scope: '/jobs/17', by: 'alice' }),
     ) as Raised
     assert.deepEqual([raised.holder, raised.mark], ['worker', String(2 * i + 2)])
-    refused(await knock(replica, '/release', { scope: '/jobs/17', by: 'alice' }), 409)
+    refused(await requestSocket(replica, '/release', { scope: '/jobs/17', by: 'alice' }), 409)
   }
   assert.equal(first.events('released_by_hand').length, 2, 'the first decides the leases')
-  refused(await knock(second, '/backup'), 409)
+  refused(await requestSocket(second, '/backup'), 409)
 })
 
 test('a replica that does not answer is named, and the rest is shown', async (t) => {
-  const { engine, first } = await startTwo(t)
+  const { store, first } = await startTwo(t)
   const silent = createServer(() => undefined)
   const port = await listenOn(silent)
   t.after(() => {
@@ -107,21 +107,21 @@ test('a replica that does not answer is named, and the rest is shown', async (t)
   })
   const address = `127.0.0.1:${port}`
   const opens = JSON.stringify({ sessionTtlMs: 60_000, silenceMs: 60_000, names: {}, address })
-  const nothing = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
-  await engine.commit({ ...nothing, session: 'silent', number: 1n, answered: 0n, opens })
-  const troubles = async () => {
+  const nothing = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+  await store.commit({ ...nothing, session: 'silent', number: 1n, answered: 0n, opens })
+  const problems = async () => {
     const { replicas } = await look<Overview>(first, '/overview')
     return replicas.flatMap(({ address, trouble }) => (trouble === undefined ? [] : [address]))
   }
-  await until(async () => (await troubles()).join() === address)
+  await until(async () => (await problems()).join() === address)
   await look<ScopeList>(first, '/scopes')
 })
 
 describe('a question to a replica', () => {
   async function attack(t: TestContext) {
-    const { engine, first, second, backend } = await startTwo(t)
+    const { store, first, second, upstream } = await startTwo(t)
     await write(first.port, 1)
-    const seals = new Seals(engine, monotonicClock, 1_000)
+    const seals = new Seals(store, monotonicClock, 1_000)
     const address = first.running.addresses.data
     const body = JSON.stringify({ scope: '/jobs/17', token: '99', by: 'mallory' })
     const sealed = async ({
@@ -131,28 +131,32 @@ describe('a question to a replica', () => {
       question = 'override',
     } = {}) => {
       const digest = digestOf(body)
-      const words = questionWords(`${QUESTION_PATH}${question}`, id, to, digest)
+      const words = signedValues(`${PEER_REQUEST_PATH}${question}`, id, to, digest)
       return `${id}~${digest}~${await seals.prove(words, purpose)}`
     }
     const send = async (
-      field: string,
+      header: string,
       ask: { body?: string; path?: string; method?: string; port?: number } = {},
     ) => {
       // prettier-ignore
       const { port = first.port, ...rest } = ask
-      const headers = { 'Content-Type': 'application/json', [QUESTION_FIELD]: field }
-      const answer = await request(port, { method: 'POST', path: `${QUESTION_PATH}override`, headers, body, ...rest }) // prettier-ignore
-      return answer.status
+      const headers = { 'Content-Type': 'application/json', [PEER_REQUEST_HEADER]: header }
+      const response = await request(port, { method: 'POST', path: `${PEER_REQUEST_PATH}override`, headers, body, ...rest }) // prettier-ignore
+      return response.status
     }
     const mark = async () => (await look<ScopeView>(second, '/scopes/jobs/17')).mark
-    return { backend, first, second, seals, sealed, send, mark }
+    return { upstream, first, second, seals, sealed, send, mark }
   }
 
   test('counts once, at the replica that is asked, and for what it says', async (t) => {
-    const { second, sealed, send, mark, backend } = await attack(t)
+    const { second, sealed, send, mark, upstream } = await attack(t)
     const good = await sealed()
     assert.equal(await send(good, { port: second.port }), 403, 'at another replica')
-    assert.equal(await send(good, { path: `${QUESTION_PATH}read` }), 403, 'for another question')
+    assert.equal(
+      await send(good, { path: `${PEER_REQUEST_PATH}read` }),
+      403,
+      'for another question',
+    )
     assert.equal(await send(good, { method: 'PUT' }), 403)
     const old = `${(Date.now() - 600_000).toString(36)}.${'a'.repeat(16)}`
     assert.equal(await send(await sealed({ id: old })), 403, 'too old')
@@ -163,17 +167,17 @@ describe('a question to a replica', () => {
     // There may be thousands of these in a second, so none is remembered.
     const looks = await sealed({ question: 'find' })
     for (const time of ['once', 'again']) {
-      assert.equal(await send(looks, { path: `${QUESTION_PATH}find` }), 200, time)
+      assert.equal(await send(looks, { path: `${PEER_REQUEST_PATH}find` }), 200, time)
     }
     await assert.rejects(send(await sealed(), { body: '{"scope":"/jobs/18"}' }), 'another body')
-    assert.equal(backend.seen.length, 1, 'nothing of it reaches the backend')
+    assert.equal(upstream.seen.length, 1, 'nothing of it reaches the backend')
   })
 
   test('needs a proof, which nobody else can make', async (t) => {
-    const { first, sealed, send, mark, backend } = await attack(t)
+    const { first, sealed, send, mark, upstream } = await attack(t)
     const [id = '', digest = ''] = (await sealed()).split('~')
     const relayed = await sealed({ purpose: 'relay' as never })
-    for (const field of [
+    for (const header of [
       '',
       'yes',
       '~~',
@@ -182,11 +186,11 @@ describe('a question to a replica', () => {
       relayed,
     ]) {
       // prettier-ignore
-      assert.equal(await send(field), 403, field)
-      assert.equal(await send(field, { path: '/jobs/17/x', method: 'PUT' }), 403, field)
+      assert.equal(await send(header), 403, header)
+      assert.equal(await send(header, { path: '/jobs/17/x', method: 'PUT' }), 403, header)
     }
     assert.equal(await mark(), '1')
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
     assert.ok((await first.metric('fencing_requests_total', { result: 'refused' })) >= 12)
   })
 })

@@ -8,27 +8,27 @@ import {
   connect,
   head,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
   write,
-  type Answer,
+  type HttpResponse,
 } from '../support/harness.ts'
 
 /** The admin port, as an operator and a scraper see it. */
 
 async function setUp(t: TestContext) {
-  const backend = await startBackend(t, ({ url, req, res }) => {
+  const upstream = await startUpstream(t, ({ url, req, res }) => {
     if (url.endsWith('/reset')) req.socket.resetAndDestroy()
     else if (!url.endsWith('/held')) res.end('done')
   })
   const fence = { settleMs: 20_000 }
-  const proxy = await startProxy(t, backend.url, { fence, shutdownTimeoutMs: 100 })
+  const proxy = await startProxy(t, upstream.url, { fence, shutdownTimeoutMs: 100 })
   const admin = (path: string, method = 'GET') => request(proxy.adminPort, { method, path })
-  return { backend, proxy, admin }
+  return { upstream, proxy, admin }
 }
 
-const json = ({ body }: Answer) =>
+const json = ({ body }: HttpResponse) =>
   JSON.parse(Buffer.from(body, 'latin1').toString()) as Record<string, unknown>
 
 interface Page {
@@ -36,7 +36,7 @@ interface Page {
   readonly next: string | null
   readonly total: number
 }
-const page = ({ body }: Answer) => JSON.parse(body) as Page
+const page = ({ body }: HttpResponse) => JSON.parse(body) as Page
 
 test('the admin port is open to loopback only, unless configured otherwise', () => {
   const flags = { upstream: 'http://h', scope: ['/a'] }
@@ -60,10 +60,10 @@ test('a path that does not exist gets an answer that says what there is', async 
     ['/scopes', 'POST'],
     ['/metrics', 'DELETE'],
   ] as const) {
-    const answer = await admin(path, method)
-    assert.equal(answer.status, 404, `${method} ${path}`)
-    assert.match(String(answer.headers['content-type']), /^application\/problem\+json/)
-    assert.match(String(json(answer)['detail']), /\/healthz, \/readyz, \/metrics, \/scopes/)
+    const response = await admin(path, method)
+    assert.equal(response.status, 404, `${method} ${path}`)
+    assert.match(String(response.headers['content-type']), /^application\/problem\+json/)
+    assert.match(String(json(response)['detail']), /\/healthz, \/readyz, \/metrics, \/scopes/)
   }
   const unknown = await admin('/scopes/jobs/never')
   assert.equal(unknown.status, 404)
@@ -92,10 +92,10 @@ test('a wrong query gets an answer that says what is wrong', async (t) => {
     ['limit=many', /limit/],
     ['prefix=/a&prefix=/b', /prefix/],
   ] as const) {
-    const answer = await admin(`/scopes?${query}`)
-    assert.equal(answer.status, 400, query)
-    assert.match(String(answer.headers['content-type']), /^application\/problem\+json/)
-    assert.match(String(json(answer)['detail']), word)
+    const response = await admin(`/scopes?${query}`)
+    assert.equal(response.status, 400, query)
+    assert.match(String(response.headers['content-type']), /^application\/problem\+json/)
+    assert.match(String(json(response)['detail']), word)
   }
 })
 
@@ -137,9 +137,9 @@ test('a scope is found by its name, encoded or not', async (t) => {
     '/scopes//jobs/a%20%25%C3%A9',
     '/scopes/jobs/a%20%25%C3%A9',
   ]) {
-    const answer = await admin(path)
-    assert.equal(answer.status, 200, path)
-    const { raisedAt, raisedBy, history, ...rest } = json(answer)
+    const response = await admin(path)
+    assert.equal(response.status, 200, path)
+    const { raisedAt, raisedBy, history, ...rest } = json(response)
     const nothing = { asking: [], writes: [], waits: [], settling: [] }
     const idle = { inFlight: 0, waiting: 0, settlingUntil: null, ...nothing }
     assert.deepEqual(rest, { scope, mark: '3.42', ...idle })
@@ -150,16 +150,16 @@ test('a scope is found by its name, encoded or not', async (t) => {
 })
 
 test('a scope shows what is in flight, what waits, and until when it settles', async (t) => {
-  const { backend, proxy, admin } = await setUp(t)
+  const { upstream, proxy, admin } = await setUp(t)
   const shown = async () => json(await admin('/scopes/jobs/17'))
   const held = write(proxy.port, 41, { path: '/jobs/17/held' })
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   assert.equal((await shown())['inFlight'], 1)
   assert.equal((await shown())['waiting'], 0)
   const newer = write(proxy.port, 42)
   await until(async () => (await shown())['waiting'] === 1)
   assert.equal((await shown())['mark'], '42')
-  backend.seen[0]?.res.end()
+  upstream.seen[0]?.res.end()
   await Promise.all([held, newer])
   assert.equal((await shown())['inFlight'], 0)
 
@@ -177,14 +177,14 @@ const NAMES = [
 ]
 
 test('every metric exists after one request of each kind, and none shows a scope, a token or a path', async (t) => {
-  const { backend, proxy, admin } = await setUp(t)
+  const { upstream, proxy, admin } = await setUp(t)
   const to = (job: string, what: string) => ({ path: `/jobs/hidden-${job}/${what}` })
   const held = write(proxy.port, 7041, to('a', 'held'))
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   const newer = write(proxy.port, 7042, to('a', 'state'))
   // The metric also counts a write that still waits for its commit.
   await until(async () => json(await admin('/scopes/jobs/hidden-a'))['waiting'] === 1)
-  backend.seen[0]?.res.end()
+  upstream.seen[0]?.res.end()
   await Promise.all([held, newer])
   await write(proxy.port, 7041, to('a', 'state'))
   await write(proxy.port, 7041, to('b', 'reset'))
@@ -197,15 +197,15 @@ test('every metric exists after one request of each kind, and none shows a scope
   broken.send(head(1, 'Content-Length: 3', 'Content-Length: 3') + 'abc')
   await until(() => broken.received.includes('\r\n\r\n'))
 
-  const answer = await admin('/metrics')
-  assert.match(String(answer.headers['content-type']), /^text\/plain/)
-  const present = new Set(answer.body.match(/^[a-z_]+(?=[ {])/gm))
+  const response = await admin('/metrics')
+  assert.match(String(response.headers['content-type']), /^text\/plain/)
+  const present = new Set(response.body.match(/^[a-z_]+(?=[ {])/gm))
   assert.deepEqual(
     NAMES.filter((name) => !present.has(name)),
     [],
   )
-  assert.doesNotMatch(answer.body, /hidden|704[12]/)
-  const routes = new Set([...answer.body.matchAll(/route="([^"]*)"/g)].map(([, route]) => route))
+  assert.doesNotMatch(response.body, /hidden|704[12]/)
+  const routes = new Set([...response.body.matchAll(/route="([^"]*)"/g)].map(([, route]) => route))
   assert.deepEqual([...routes].sort(), ['/jobs/{job}/**', 'none'])
   const results = Object.entries({
     accepted: 2,
@@ -229,8 +229,8 @@ test('every metric exists after one request of each kind, and none shows a scope
 })
 
 test('the series of each route exist from the start, at 0', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { leases: {} })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { leases: {} })
   const { body } = await request(proxy.adminPort, { path: '/metrics' })
   const route = 'route="/jobs/{job}/**"'
   for (const series of [
@@ -300,8 +300,8 @@ describe('scopes are shown to this machine only', () => {
   })
 
   test('a request to an address that is not loopback: 403, whatever its Host; IPv4 loopback also counts on an IPv6 socket', async (t) => {
-    const backend = await startBackend(t)
-    const { adminPort } = await startProxy(t, backend.url, { admin: { host: '::' } })
+    const upstream = await startUpstream(t)
+    const { adminPort } = await startProxy(t, upstream.url, { admin: { host: '::' } })
     const statusAt = async (address: string) => {
       const url = `http://${address}:${adminPort}/scopes`
       return new Promise((resolve, reject) => {
@@ -323,8 +323,8 @@ describe('scopes are shown to this machine only', () => {
 })
 
 test('with leases on, a scope names its holder and when the lease ends', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { leases: {} })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { leases: {} })
   const scopeNow = async () => json(await request(proxy.adminPort, { path: '/scopes/jobs/17' }))
   const granted = await request(proxy.port, {
     method: 'POST',

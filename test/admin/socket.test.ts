@@ -4,11 +4,11 @@ import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import type { Raised, Reloaded, ScopeView } from '../../src/admin/views.ts'
-import { withEngine } from '../support/store.ts'
+import { withStore } from '../support/store.ts'
 import {
   connect,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -17,15 +17,15 @@ import {
 } from '../support/harness.ts'
 import { acquire, leased } from '../lease/asks.ts'
 import { startProgram } from '../support/program.ts'
-import { knock, look, refused, told } from './ask.ts'
+import { requestSocket, look, refused, told } from './ask.ts'
 
 /** The admin socket, and what only it can do. */
 
 async function start(t: TestContext, overrides: Overrides = {}, data?: string) {
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (!url.endsWith('/held')) res.end()
   })
-  return startProxy(t, backend.url, data === undefined ? overrides : { ...overrides, data })
+  return startProxy(t, upstream.url, data === undefined ? overrides : { ...overrides, data })
 }
 
 const BY = { by: 'alice' }
@@ -36,8 +36,8 @@ describe('the socket in the data folder', () => {
     const socket = path.join(proxy.config.data, 'admin.sock')
     const { mode } = await lstat(socket)
     assert.equal(mode & 0o777, 0o600)
-    assert.equal((await knock(proxy, '/healthz')).status, 200)
-    assert.equal((await knock(proxy, '/scopes')).status, 200)
+    assert.equal((await requestSocket(proxy, '/healthz')).status, 200)
+    assert.equal((await requestSocket(proxy, '/scopes')).status, 200)
     await proxy.close()
     await assert.rejects(lstat(socket), { code: 'ENOENT' })
   })
@@ -63,7 +63,7 @@ describe('the socket in the data folder', () => {
   test('a folder that is missing is made', async (t) => {
     const data = path.join(await temporaryFolder(t), 'a/b')
     const proxy = await start(t, {}, data)
-    assert.equal((await knock(proxy, '/healthz')).status, 200)
+    assert.equal((await requestSocket(proxy, '/healthz')).status, 200)
   })
 
   test('the path of a folder may be long, if it is short from where the proxy runs', async (t) => {
@@ -98,7 +98,7 @@ describe('the socket in the data folder', () => {
       await proxy.close()
       assert.ok(await lstat(path.join(data, 'admin.sock')), name)
     }
-    assert.equal((await knock(other, '/healthz')).status, 200)
+    assert.equal((await requestSocket(other, '/healthz')).status, 200)
   })
 
   test('the socket of another proxy that runs is left to it', async (t) => {
@@ -106,7 +106,7 @@ describe('the socket in the data folder', () => {
     const second = await start(t, {}, first.config.data)
     assert.match(JSON.stringify(second.events('admin_socket_missing')), /in use by another process/)
     await second.close()
-    assert.equal((await knock(first, '/healthz')).status, 200)
+    assert.equal((await requestSocket(first, '/healthz')).status, 200)
   })
 
   test('a folder that nobody can make costs the socket only', async (t) => {
@@ -140,8 +140,13 @@ test('nothing that comes over TCP can change anything, whatever it says of itsel
       '/%72aise',
       'http://unix/raise',
     ]) {
-      const answer = await request(proxy.adminPort, { method: 'POST', path: target, headers, body })
-      assert.ok(answer.status === 403 || answer.status === 404, `${target}: ${answer.status}`)
+      const response = await request(proxy.adminPort, {
+        method: 'POST',
+        path: target,
+        headers,
+        body,
+      })
+      assert.ok(response.status === 403 || response.status === 404, `${target}: ${response.status}`)
     }
     refused(await request(proxy.adminPort, { path: '/backup', headers }), 403)
   }
@@ -158,7 +163,9 @@ describe('by hand', () => {
     const dead = await leased(proxy.port, { scope: '/jobs/17', holder: 'dead', ttl: '1h' })
     const next = acquire(proxy.port, { scope: '/jobs/17', holder: 'next', wait: '1m' })
     await until(async () => (await look<ScopeView>(proxy, '/scopes/jobs/17')).asking.length === 1)
-    const raised = told(await knock(proxy, '/release', { scope: '/jobs/17', ...BY })) as Raised
+    const raised = told(
+      await requestSocket(proxy, '/release', { scope: '/jobs/17', ...BY }),
+    ) as Raised
     assert.deepEqual(raised, { scope: '/jobs/17', mark: '2', from: '1', holder: 'dead', asking: 1 })
     assert.equal((await next).status, 201)
     assert.equal((await write(proxy.port, dead.token)).status, 409)
@@ -172,7 +179,8 @@ describe('by hand', () => {
 
   test('a release that names a lease leaves every other one alone', async (t) => {
     const proxy = await start(t, { leases: {} })
-    const release = (lease: string) => knock(proxy, '/release', { scope: '/jobs/17', lease, ...BY })
+    const release = (lease: string) =>
+      requestSocket(proxy, '/release', { scope: '/jobs/17', lease, ...BY })
     refused(await release('1'), 409)
     await leased(proxy.port, { scope: '/jobs/17', holder: 'dead', ttl: '1s' })
     const next = { scope: '/jobs/17', holder: 'next', ttl: '1h', wait: '10s' }
@@ -186,7 +194,7 @@ describe('by hand', () => {
   test('a mark can be raised, but never lowered', async (t) => {
     const proxy = await start(t)
     const raise = (token: string, scope = '/jobs/17') =>
-      knock(proxy, '/raise', { scope, token, ...BY })
+      requestSocket(proxy, '/raise', { scope, token, ...BY })
     await write(proxy.port, 41)
     assert.deepEqual(told(await raise('43')), {
       scope: '/jobs/17',
@@ -205,7 +213,7 @@ describe('by hand', () => {
 
   test('what cannot be done is refused with what to do instead', async (t) => {
     const proxy = await start(t, { leases: {} })
-    const send = (target: string, body: object) => knock(proxy, target, { ...BY, ...body })
+    const send = (target: string, body: object) => requestSocket(proxy, target, { ...BY, ...body })
     const near = refused(await send('/raise', { scope: '/jobs/17/state', token: '1' }), 400)
     assert.match(near.detail, /\/jobs\/17\./)
     assert.match(refused(await send('/release', { scope: '/jobs/17' }), 409).detail, /raise/)
@@ -214,12 +222,12 @@ describe('by hand', () => {
     refused(await send('/raise', { scope: '/jobs/17', token: '9223372036854775807.9223372036854775807' }), 400) // prettier-ignore
     refused(await send('/release', { scope: '/jobs/17', by: 'a\u001b[2J' }), 400)
     refused(await send('/release', { scope: '/jobs/17', by: '' }), 400)
-    refused(await knock(proxy, '/reload', {}), 409)
+    refused(await requestSocket(proxy, '/reload', {}), 409)
   })
 })
 
 test('a backup is sent whole, and nothing is left of it, whoever reads it', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const content = Buffer.alloc(3_000_000, 'x')
   const copies: string[] = []
   const backup = async (file: string) => {
@@ -228,13 +236,13 @@ test('a backup is sent whole, and nothing is left of it, whoever reads it', asyn
   }
   const proxy = await startProxy(
     t,
-    backend.url,
+    upstream.url,
     {},
-    withEngine((engine) => Object.assign(engine, { backup })),
+    withStore((store) => Object.assign(store, { backup })),
   )
-  const answer = await knock(proxy, '/backup')
-  assert.equal(answer.headers['content-length'], String(content.length))
-  assert.equal(answer.body.length, content.length)
+  const response = await requestSocket(proxy, '/backup')
+  assert.equal(response.headers['content-length'], String(content.length))
+  assert.equal(response.body.length, content.length)
   const reader = net.connect(path.join(proxy.config.data, 'admin.sock'))
   t.after(() => reader.destroy())
   reader.write('GET /backup HTTP/1.1\r\nHost: x\r\n\r\n')
@@ -247,10 +255,13 @@ test('a backup is sent whole, and nothing is left of it, whoever reads it', asyn
 })
 
 test('the program reads its configuration again for whoever asks at the socket', async (t) => {
-  const backend = await startBackend(t)
-  const program = await startProgram(t, backend.url)
-  const proxy = { config: { data: path.dirname(program.file) } } as Parameters<typeof knock>[0]
-  const reload = async () => told(await knock(proxy, '/reload', undefined, 'POST')) as Reloaded
+  const upstream = await startUpstream(t)
+  const program = await startProgram(t, upstream.url)
+  const proxy = { config: { data: path.dirname(program.file) } } as Parameters<
+    typeof requestSocket
+  >[0]
+  const reload = async () =>
+    told(await requestSocket(proxy, '/reload', undefined, 'POST')) as Reloaded
   await program.configure({ routes: [{ path: '/tasks/{task}/**' }], admin: '127.0.0.1:1' })
   const { mistakes, needRestart } = await reload()
   assert.deepEqual([mistakes, needRestart], [[], ['admin']])

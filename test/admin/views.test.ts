@@ -4,10 +4,17 @@ import { compareScopes } from '../../src/admin/peers/live.ts'
 import type { Overview, ScopeList, ScopeView } from '../../src/admin/views.ts'
 import type { HistoryEntry } from '../../src/telemetry/history/history.ts'
 import { StoreError } from '../../src/store/store.ts'
-import { withCalls, withEngine } from '../support/store.ts'
-import { request, startBackend, startProxy, until, write, type Overrides } from '../support/harness.ts'
+import { withCalls, withStore } from '../support/store.ts'
+import {
+  request,
+  startUpstream,
+  startProxy,
+  until,
+  write,
+  type Overrides,
+} from '../support/harness.ts'
 import { acquire, leased } from '../lease/asks.ts'
-import { knock, look, refused } from './ask.ts'
+import { requestSocket, look, refused } from './ask.ts'
 
 /** What an operator sees of one proxy. */
 
@@ -15,20 +22,20 @@ import { knock, look, refused } from './ask.ts'
 const PATIENT = { shutdownTimeoutMs: 100, fence: { takeoverTimeoutMs: 60_000 } }
 
 async function start(t: TestContext, overrides: Overrides = {}) {
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (!url.endsWith('/held')) res.end()
   })
-  const proxy = await startProxy(t, backend.url, { ...PATIENT, ...overrides })
+  const proxy = await startProxy(t, upstream.url, { ...PATIENT, ...overrides })
   const list = (query: string) => look<ScopeList>(proxy, `/scopes?${query}`)
   const names = async (query: string) => (await list(query)).scopes.map(({ scope }) => scope)
-  return { backend, proxy, list, names }
+  return { upstream, proxy, list, names }
 }
 
 test('a scope shows the write that blocks it, who sent it, and who waits for it', async (t) => {
-  const { backend, proxy } = await start(t)
+  const { upstream, proxy } = await start(t)
   const path = '/jobs/17/held?secret=/held'
   void write(proxy.port, 41, { path, headers: { 'X-Request-Id': 'first' } }).catch(() => undefined)
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   void write(proxy.port, 42, { headers: { 'X-Request-Id': 'second' } }).catch(() => undefined)
   const view = () => look<ScopeView>(proxy, '/scopes/jobs/17')
   await until(async () => (await view()).waits.length === 1)
@@ -57,26 +64,26 @@ test('a scope shows the write that blocks it, who sent it, and who waits for it'
 })
 
 test('of a long path the beginning is shown, because thousands of clients may wait with one', async (t) => {
-  const { backend, proxy } = await start(t)
+  const { upstream, proxy } = await start(t)
   const path = `/jobs/17/${'x'.repeat(5_000)}/held`
   void write(proxy.port, 41, { path }).catch(() => undefined)
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   const { writes } = await look<ScopeView>(proxy, '/scopes/jobs/17')
   assert.equal(writes[0]?.path, path.slice(0, 300))
 })
 
 test('whoever floods the admin port with questions is refused, and the commands still get an answer', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const find = () => new Promise<never>(() => undefined)
   const history = () => ({ note: () => undefined, find, close: () => Promise.resolve() })
-  const proxy = await startProxy(t, backend.url, PATIENT, { history })
+  const proxy = await startProxy(t, upstream.url, PATIENT, { history })
   const flood = Array.from({ length: 30 }, () => request(proxy.adminPort, { path: '/history' }))
   const crowded = refused(await Promise.any(flood), 429)
   assert.match(crowded.detail, /Try again in a moment/)
-  assert.equal((await knock(proxy, '/scopes')).status, 200)
+  assert.equal((await requestSocket(proxy, '/scopes')).status, 200)
   assert.equal((await request(proxy.adminPort, { path: '/healthz' })).status, 200)
-  const answers = await Promise.all(flood)
-  assert.ok(answers.some(({ status }) => status === 503), 'some were answered, as far as possible') // prettier-ignore
+  const responses = await Promise.all(flood)
+  assert.ok(responses.some(({ status }) => status === 503), 'some were answered, as far as possible') // prettier-ignore
   await look<ScopeList>(proxy, '/scopes')
 })
 
@@ -120,8 +127,8 @@ describe('scopes are found', () => {
 
 test('whoever names a scope nearly right is told the right name', async (t) => {
   const { proxy } = await start(t)
-  const answer = await request(proxy.adminPort, { path: '/scopes/jobs/17/state' })
-  assert.match(refused(answer, 404).detail, /Perhaps \/jobs\/17 is meant/)
+  const response = await request(proxy.adminPort, { path: '/scopes/jobs/17/state' })
+  assert.match(refused(response, 404).detail, /Perhaps \/jobs\/17 is meant/)
 })
 
 test('a refused write is in sight, however many new owners there are', async (t) => {
@@ -156,40 +163,40 @@ test('while the disk is full, an operator learns that new owners are refused, an
   const full = () => Promise.reject(new StoreError('the disk is full'))
   const proxy = await startProxy(
     t,
-    (await startBackend(t)).url,
+    (await startUpstream(t)).url,
     PATIENT,
-    withEngine((engine) =>
-      withCalls(engine, { commit: (commit) => (isFull ? full() : engine.commit(commit)) }),
+    withStore((store) =>
+      withCalls(store, { commit: (commit) => (isFull ? full() : store.commit(commit)) }),
     ),
   )
-  const trouble = async () => (await look<Overview>(proxy, '/overview')).trouble
+  const problem = async () => (await look<Overview>(proxy, '/overview')).trouble
   await write(proxy.port, 1)
-  assert.equal(await trouble(), undefined)
+  assert.equal(await problem(), undefined)
   isFull = true
   assert.equal((await write(proxy.port, 2)).status, 503)
-  assert.match((await trouble()) ?? '', /^new owners are refused .* the disk is full$/)
+  assert.match((await problem()) ?? '', /^new owners are refused .* the disk is full$/)
   isFull = false
-  await until(async () => (await trouble()) === undefined)
+  await until(async () => (await problem()) === undefined)
 })
 
 test('while the disk hangs, an operator still sees what is stuck, and why', async (t) => {
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (!url.endsWith('/held')) res.end()
   })
   let hangs = false
   const never = new Promise<never>(() => undefined)
-  const proxy = await startProxy(t, backend.url, PATIENT, {
-    ...withEngine((engine) =>
-      withCalls(engine, {
-        read: (scope) => (hangs ? never : engine.read(scope)),
-        list: (...page) => (hangs ? never : engine.list(...page)),
-        count: () => (hangs ? never : engine.count()),
+  const proxy = await startProxy(t, upstream.url, PATIENT, {
+    ...withStore((store) =>
+      withCalls(store, {
+        read: (scope) => (hangs ? never : store.read(scope)),
+        list: (...page) => (hangs ? never : store.list(...page)),
+        count: () => (hangs ? never : store.count()),
       }),
     ),
     history: () => ({ note: () => undefined, find: () => never, close: () => Promise.resolve() }),
   })
   void write(proxy.port, 41, { path: '/jobs/17/held' }).catch(() => undefined)
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   void write(proxy.port, 42).catch(() => undefined)
   // Its mark is on disk, so it waits at the barrier now.
   await until(() => proxy.events('takeover').length === 1)
@@ -208,14 +215,14 @@ test('while the disk hangs, an operator still sees what is stuck, and why', asyn
 })
 
 test('what the store did not tell is never taken for missing, although it answers other questions', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   let fails = false
   const no = () => Promise.reject(new StoreError('the store said no'))
-  const proxy = await startProxy(t, backend.url, PATIENT, {
-    ...withEngine((engine) =>
-      withCalls(engine, {
-        read: (scope) => (fails ? no() : engine.read(scope)),
-        list: (...page) => (fails ? no() : engine.list(...page)),
+  const proxy = await startProxy(t, upstream.url, PATIENT, {
+    ...withStore((store) =>
+      withCalls(store, {
+        read: (scope) => (fails ? no() : store.read(scope)),
+        list: (...page) => (fails ? no() : store.list(...page)),
       }),
     ),
   })

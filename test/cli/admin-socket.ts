@@ -12,11 +12,11 @@ export interface Asked {
   readonly res: ServerResponse
 }
 
-/** A real server on `admin.sock` in `folder`. What `answer` returns is sent as JSON; with a `status`, as a refusal. */
+/** A real server on `admin.sock` in `folder`. What `respond` returns is sent as JSON; with a `status`, as a refusal. */
 export async function startAdminSocket(
   t: Lifetime,
   folder: string,
-  answer: (asked: Asked) => unknown,
+  respond: (asked: Asked) => unknown,
 ): Promise<Asked[]> {
   const all: Asked[] = []
   const server = http.createServer((req, res) => {
@@ -24,7 +24,7 @@ export async function startAdminSocket(
       const { method = '', url = '' } = req
       const asked = { method, url: new URL(url, 'http://socket'), req, res, body: body && (JSON.parse(body) as unknown) } // prettier-ignore
       all.push(asked)
-      const value = answer(asked)
+      const value = respond(asked)
       if (value === undefined) return
       const isProblem = typeof value === 'object' && value !== null && 'status' in value
       res.statusCode = isProblem ? Number(value.status) : 200

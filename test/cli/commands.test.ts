@@ -56,7 +56,7 @@ const NO_SUCH = {
   detail: 'No mark is recorded for this scope.',
 }
 
-function answer({ url }: Asked): unknown {
+function respond({ url }: Asked): unknown {
   const view = VIEWS.find(({ scope }) => url.pathname === `/scopes/${encodeURIComponent(scope)}`)
   if (view !== undefined) return asOfNow(view, NOW)
   if (url.pathname === '/scopes') return asOfNow({ scopes: VIEWS, next: null, total: VIEWS.length, settlingMs: 0 }, NOW) // prettier-ignore
@@ -66,14 +66,14 @@ function answer({ url }: Asked): unknown {
 }
 
 /** A data folder in which the proxy answers. */
-async function startAnswering(t: TestContext, replaced: (asked: Asked) => unknown = answer) {
+async function startResponding(t: TestContext, replaced: (asked: Asked) => unknown = respond) {
   const data = await temporaryFolder(t)
   const asked = await startAdminSocket(t, data, replaced)
   return { data, asked, run: (...args: string[]) => command([...args, '--data', data]) }
 }
 
 test('scopes lists marks and holders in aligned columns', async (t) => {
-  const { run } = await startAnswering(t)
+  const { run } = await startResponding(t)
   const { output, notes } = await run('scopes')
   const [head = '', ...lines] = output.trimEnd().split('\n')
   const row = lines.find((line) => line.startsWith('/jobs/204'))
@@ -86,7 +86,7 @@ test('scopes lists marks and holders in aligned columns', async (t) => {
 })
 
 test('scopes --waiting says who waits for whom, and leads to the story of the first', async (t) => {
-  const { data, run } = await startAnswering(t)
+  const { data, run } = await startResponding(t)
   const { output, notes } = await run('scopes', '--waiting')
   const lines = output.trimEnd().split('\n').slice(1)
   assert.match(lines[0] ?? '', /^\/jobs\/204 +worker-y +4\d min +worker-x +its lease ends in 21 h 5\d min$/) // prettier-ignore
@@ -97,7 +97,7 @@ test('scopes --waiting says who waits for whom, and leads to the story of the fi
 
 test('scopes prints 10,000 scopes page by page, and as one JSON document', async (t) => {
   const row = (i: number): ScopeRow => ({ scope: `/jobs/${i}`, mark: '1', raisedAt: new Date().toISOString(), inFlight: 0, waiting: 0, settlingUntil: null }) // prettier-ignore
-  const { run, asked } = await startAnswering(t, ({ url }) => {
+  const { run, asked } = await startResponding(t, ({ url }) => {
     const from = Number(url.searchParams.get('after') ?? 0)
     const scopes = Array.from({ length: 1000 }, (_, i) => row(from + i))
     return { scopes, next: from < 9000 ? String(from + 1000) : null, total: 10_000, settlingMs: 0 }
@@ -119,15 +119,15 @@ test('an empty list says so, and why that may be', async (t) => {
     busy: [],
     replicas: [],
   })
-  const none = await startAnswering(t, empty(0))
+  const none = await startResponding(t, empty(0))
   assert.match((await none.run('scopes')).notes, /no write with a token has come through/)
   assert.match((await none.run('scopes', '--waiting')).notes, /Nobody waits/)
-  const others = await startAnswering(t, empty(12))
+  const others = await startResponding(t, empty(12))
   assert.match((await others.run('scopes', '/jbos', '--held')).notes, /There are 12 scopes, but none that are leased and begin with \/jbos/) // prettier-ignore
 })
 
 test('show names the write that blocks a scope, its client, and who waits', async (t) => {
-  const { run } = await startAnswering(t)
+  const { run } = await startResponding(t)
   const { output } = await run('show', '/jobs/17')
   assert.match(output, /In flight\n.*\n +42 {2}PUT \/jobs\/17\/result {2}worker-b {2}\d min/)
   assert.match(output, /Waits for the lease\n.*\n +worker-c {2}\d min/)
@@ -135,16 +135,16 @@ test('show names the write that blocks a scope, its client, and who waits', asyn
 })
 
 test('what the proxy refuses is told in its words, with a way on', async (t) => {
-  const { run } = await startAnswering(t)
+  const { run } = await startResponding(t)
   const { failure, notes } = await run('show', '/jobs/18')
   assert.deepEqual(failure, { kind: 'failed', message: 'No such scope. No mark is recorded for this scope.' }) // prettier-ignore
   assert.match(notes, /^To see all scopes: fencing-proxy scopes --data /)
-  const wrong = await startAnswering(t, () => ({ title: 'No\x1b', status: 400, detail: 'Ask for /jobs/17.\n' })) // prettier-ignore
+  const wrong = await startResponding(t, () => ({ title: 'No\x1b', status: 400, detail: 'Ask for /jobs/17.\n' })) // prettier-ignore
   assert.deepEqual((await wrong.run('release', '/jobs/17/')).failure, { kind: 'usage', message: 'No\\u{1b}. Ask for /jobs/17.\\u{a}' }) // prettier-ignore
 })
 
 test('history folds what says the same, and passes its filters on', async (t) => {
-  const { run, asked } = await startAnswering(t)
+  const { run, asked } = await startResponding(t)
   const { output } = await run('history', '/jobs/88', '--since', '2h', '--event', 'stale_write,takeover') // prettier-ignore
   assert.match(output, /stale_write ×4 +41 +42 +10\.1\.4\.12 +PUT \/jobs\/88\/result/)
   const query = asked[0]?.url.searchParams
@@ -156,10 +156,10 @@ test('history folds what says the same, and passes its filters on', async (t) =>
 })
 
 test('release and raise say what has changed, and who did it', async (t) => {
-  const { run, asked } = await startAnswering(t, (request) =>
+  const { run, asked } = await startResponding(t, (request) =>
     request.method === 'POST'
       ? { scope: '/jobs/17', mark: '44', from: '43', holder: 'worker-b', asking: 1 }
-      : answer(request),
+      : respond(request),
   )
   const released = await run('release', '/jobs/17')
   assert.match(released.output, /mark 44 now, after 43\..*\nOne that was sent before may still take effect\.\nThe lease of worker-b has ended\.\nworker-c gets the lease as soon as/) // prettier-ignore
@@ -172,7 +172,7 @@ test('release and raise say what has changed, and who did it', async (t) => {
 
 test('reload prints mistakes, or what needs a restart', async (t) => {
   let result = { mistakes: ['listen: must be …'], needRestart: [''], renamed: [''] }
-  const { run } = await startAnswering(t, () => result)
+  const { run } = await startResponding(t, () => result)
   const wrong = await run('reload')
   assert.equal(wrong.failure?.kind, 'failed')
   assert.equal(wrong.notes, '  listen: must be …\n')
@@ -183,7 +183,7 @@ test('reload prints mistakes, or what needs a restart', async (t) => {
 test('a backup is whole, private and new, or it is not there', async (t) => {
   const copy = Buffer.alloc(300_000, 'marks')
   let sent = copy
-  const { data, run } = await startAnswering(t, ({ res }) => {
+  const { data, run } = await startResponding(t, ({ res }) => {
     res.writeHead(200, { 'Content-Length': copy.length })
     res.write(sent, () => {
       if (sent.length === copy.length) res.end()
@@ -208,7 +208,7 @@ test('a backup is whole, private and new, or it is not there', async (t) => {
 })
 
 test('the proxy is found as serve would choose its folder, whatever else is wrong there', async (t) => {
-  const { data } = await startAnswering(t)
+  const { data } = await startResponding(t)
   const other = await temporaryFolder(t)
   const file = path.join(other, 'config.yaml')
   const isFound = async (args: string[], env: NodeJS.ProcessEnv = {}) => {
@@ -235,7 +235,7 @@ test('whoever cannot reach the proxy learns why, and what to do', async (t) => {
   t.after(() => process.chdir(before))
   process.chdir(folder)
   assert.match(await why(), /data\/admin\.sock \(the default\), and no \/var\/lib\/fencing-proxy/)
-  const { run } = await startAnswering(t, ({ res }) => void res.destroy())
+  const { run } = await startResponding(t, ({ res }) => void res.destroy())
   assert.match((await run('scopes')).failure?.message ?? '', /it is stopping/)
 })
 

@@ -6,11 +6,11 @@ import stringWidth from 'string-width'
 import type { ScopeView } from '../../src/admin/views.ts'
 import { historyTable } from '../../src/cli/output/history.ts'
 import { cut, type Screen } from '../../src/cli/output/layout.ts'
-import { plainJson } from '../../src/cli/output/sanitize.ts'
+import { sanitizedJson } from '../../src/cli/output/sanitize.ts'
 import { scopeTable, stuckTable } from '../../src/cli/output/scopes.ts'
-import { showStory } from '../../src/cli/output/show.ts'
+import { showDiagnosis } from '../../src/cli/output/show.ts'
 import { situationOf } from '../../src/admin/diagnosis/situation.ts'
-import { storyOf } from '../../src/admin/diagnosis/diagnosis.ts'
+import { diagnosisOf } from '../../src/admin/diagnosis/diagnosis.ts'
 import { BLOCKED, LATE, NOW, SETTINGS } from '../admin/diagnosis/fixtures.ts'
 
 /** Clients choose names. Whatever is in them, a terminal shows them, and obeys none. */
@@ -47,7 +47,7 @@ function printed(view: ScopeView, screen: Screen): string[] {
     scopeTable(screen)([view, view], NOW),
     stuckTable([situation], screen),
     historyTable(screen, true)(view.history, NOW),
-    showStory(view, storyOf(view, SETTINGS, NOW), (command) => command, screen, NOW),
+    showDiagnosis(view, diagnosisOf(view, SETTINGS, NOW), (command) => command, screen, NOW),
   ]
 }
 
@@ -95,7 +95,7 @@ test('a long name loses its middle, since both ends of a path tell something', (
 test('JSON stays the same JSON, but a terminal obeys none of it', () => {
   fc.assert(
     fc.property(fc.array(name), (names) => {
-      const json = plainJson(names)
+      const json = sanitizedJson(names)
       assertHarmless(json)
       assert.deepEqual(JSON.parse(json), JSON.parse(JSON.stringify(names)))
     }),

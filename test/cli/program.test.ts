@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readdir } from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
-import { request, startBackend, temporaryFolder, until, write } from '../support/harness.ts'
+import { request, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
 import { startAdminSocket } from './admin-socket.ts'
 import { CLI } from '../support/built.ts'
@@ -23,14 +23,14 @@ async function shell(line: string, cwd: string) {
 }
 
 test('an operator finds out who blocks a scope, and ends the lease of a dead worker', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)
-  const proxy = await startProgram(t, backend.url, { folder, settings: { leases: {} } })
+  const proxy = await startProgram(t, upstream.url, { folder, settings: { leases: {} } })
   const acquire = async (holder: string, wait: string) => {
     const body = JSON.stringify({ scope: '/jobs/17', holder, ttl: '24h', wait })
     const headers = { 'Content-Type': 'application/json' }
-    const answer = await request(proxy.port, { method: 'POST', path: '/_fencing/leases', headers, body }) // prettier-ignore
-    return JSON.parse(answer.body) as { token: string }
+    const response = await request(proxy.port, { method: 'POST', path: '/_fencing/leases', headers, body }) // prettier-ignore
+    return JSON.parse(response.body) as { token: string }
   }
   const dead = await acquire('worker-a', '0s')
   const next = acquire('worker-b', '60s')
@@ -44,8 +44,8 @@ test('an operator finds out who blocks a scope, and ends the lease of a dead wor
   assert.match(stuck.stdout, /^\/jobs\/17 +worker-b +.* worker-a +its lease ends in 23 h 59 min$/m)
   // What each command says to do next is what the operator does.
   const [, show = ''] = /: (fencing-proxy show .*)$/m.exec(stuck.stderr) ?? []
-  const story = await shell(show, folder)
-  const [, release = ''] = /^ +(fencing-proxy release .*)$/m.exec(story.stdout) ?? []
+  const diagnosis = await shell(show, folder)
+  const [, release = ''] = /^ +(fencing-proxy release .*)$/m.exec(diagnosis.stdout) ?? []
   const released = await shell(release, folder)
   assert.equal(released.code, 0, released.stderr)
   assert.match(released.stdout, /The lease of worker-a has ended\.\nworker-b /)

@@ -20,11 +20,11 @@ import { freePort } from '../support/free-port.ts'
 import {
   gate,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
   write,
-  type Backend,
+  type Upstream,
   type Seen,
   type TestProxy,
 } from '../support/harness.ts'
@@ -39,7 +39,7 @@ setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc') as () => void
 
 interface Site {
-  readonly backend: Backend
+  readonly upstream: Upstream
   readonly proxy: TestProxy
   readonly relay: Relay
   /** Through the relay. */
@@ -50,16 +50,16 @@ interface Site {
 
 async function startSite(
   t: TestContext,
-  answer?: Parameters<typeof startBackend>[1],
+  response?: Parameters<typeof startUpstream>[1],
 ): Promise<Site> {
-  const backend = await startBackend(t, answer)
+  const upstreamServer = await startUpstream(t, response)
   // A backend that does not answer stays silent for longer than a test may take.
   const upstream = { responseTimeoutMs: 120_000 }
-  const proxy = await startProxy(t, backend.url, { leases: {}, upstream })
+  const proxy = await startProxy(t, upstreamServer.url, { leases: {}, upstream })
   const relay = await startRelay(t, proxy.port)
   const client = new FencingClient(relay.url)
   const other = new FencingClient(`http://127.0.0.1:${proxy.port}`)
-  return { backend, proxy, relay, client, other }
+  return { upstream: upstreamServer, proxy, relay, client, other }
 }
 
 async function isHeld(port: number): Promise<boolean> {
@@ -87,20 +87,20 @@ function grantOf(scope: string, ttl: string): string {
   return JSON.stringify(grant(scope, ttl))
 }
 
-/** A lease from a service that grants every request and leaves all others to `answer`. */
+/** A lease from a service that grants every request and leaves all others to `response`. */
 async function grantedBy(
   t: TestContext,
   scope: string,
-  answer: (seen: Seen) => void,
+  respond: (seen: Seen) => void,
 ): Promise<Lease> {
   let lease: Lease | undefined
   t.after(() => lease?.release())
-  const backend = await startBackend(t, (seen) => {
+  const upstream = await startUpstream(t, (seen) => {
     if (seen.method === 'DELETE') seen.res.writeHead(204).end()
     else if (seen.url.startsWith('/_fencing')) seen.res.writeHead(201).end(grantOf(scope, '1h'))
-    else answer(seen)
+    else respond(seen)
   })
-  return (lease = await new FencingClient(backend.url).acquire({ scope }))
+  return (lease = await new FencingClient(upstream.url).acquire({ scope }))
 }
 
 /** Endless spaces, which JSON allows. */
@@ -136,7 +136,7 @@ async function loss(lease: Lease): Promise<LeaseLostError> {
 
 describe('a lease that is held', { timeout: 60_000 }, () => {
   test('writes carry its token, relative targets go to the sidecar, and the end of the work releases it', async (t) => {
-    const { client, backend, proxy } = await startSite(t)
+    const { client, upstream, proxy } = await startSite(t)
     const token = await client.withLease({ scope: SCOPE, ttl: '5s' }, async (lease) => {
       assert.equal(lease.scope, SCOPE)
       const response = await lease.fetch('/jobs/17/state', { method: 'PUT', body: 'done' })
@@ -148,14 +148,14 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
     })
     assert.match(token, /^\d+~/)
     assert.deepEqual(
-      backend.seen.map(({ method, url, headers, body }) => [method, url, headers['fencing-token'], body]),
+      upstream.seen.map(({ method, url, headers, body }) => [method, url, headers['fencing-token'], body]),
       [['PUT', '/jobs/17/state', numberOf(token), 'done']],
     ) // prettier-ignore
     assert.equal(await isHeld(proxy.port), false)
   })
 
   test('it lives for many TTLs, by renewals at about a third of one', async (t) => {
-    const { client, proxy, relay, backend } = await startSite(t)
+    const { client, proxy, relay, upstream } = await startSite(t)
     const began = performance.now()
     const lease = await client.acquire({ scope: SCOPE, ttl: '2s' })
     await until(() => relay.requests.filter((line) => line.endsWith('/renew')).length >= 8)
@@ -164,22 +164,22 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
     assert.equal(lease.signal.aborted, false)
     assert.ok(await isHeld(proxy.port))
     await lease.fetch('/jobs/17', { method: 'POST' })
-    assert.equal(backend.seen[0]?.headers['fencing-token'], numberOf(lease.token))
+    assert.equal(upstream.seen[0]?.headers['fencing-token'], numberOf(lease.token))
     await lease.release()
   })
 
   test('release is idempotent, aborts requests under way, and nothing starts after it', async (t) => {
-    const { client, backend, proxy, relay } = await startSite(t, () => undefined)
+    const { client, upstream, proxy, relay } = await startSite(t, () => undefined)
     const lease = await client.acquire({ scope: SCOPE })
     const writing = lease.fetch('/jobs/17', { method: 'PUT', body: 'x' })
     const rejected = assert.rejects(writing, lost('released'))
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     await Promise.all([lease.release(), lease.release()])
     await lease.release()
     await rejected
     assert.equal((await loss(lease)).why, 'released')
     await assert.rejects(lease.fetch('/jobs/17', { method: 'PUT' }), lost('released'))
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
     assert.equal(relay.requests.filter((line) => line.startsWith('DELETE')).length, 1)
     assert.equal(await isHeld(proxy.port), false)
   })
@@ -244,7 +244,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     assert.ok(!inspect(error).includes('~'))
     await writing
     await assert.rejects(lease.fetch('/jobs/17', { method: 'PUT' }), lost('over'))
-    assert.equal(site.backend.seen.length, 1)
+    assert.equal(site.upstream.seen.length, 1)
   })
 
   test('a write that is refused as stale loses the lease, and the error has the explanation of the sidecar', async (t) => {
@@ -261,7 +261,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     assert.equal((await loss(lease)).why, 'stale')
     await assert.rejects(lease.fetch('/jobs/17', { method: 'PUT', body: 'again' }), lost('stale'))
     assert.equal(site.relay.requests.filter((line) => line.startsWith('PUT')).length, 1)
-    assert.equal(site.backend.seen.length, 0)
+    assert.equal(site.upstream.seen.length, 0)
     await next.release()
   })
 
@@ -271,7 +271,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const body = new ReadableStream({ start: (to) => to.enqueue(new TextEncoder().encode('part')) })
     const writing = lease.fetch('/jobs/17', { method: 'PUT', body, duplex: 'half' })
     const rejected = assert.rejects(writing, lost('superseded'))
-    await until(() => site.backend.seen.length === 1)
+    await until(() => site.upstream.seen.length === 1)
     await takeAway(site)
     const next = await site.other.acquire({ scope: SCOPE })
     const write = await next.fetch('/jobs/17', { method: 'PUT', body: 'new' })
@@ -309,18 +309,18 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
   })
 
   test('the scope of a refusal is compared decoded', async (t) => {
-    const fields = { 'Fencing-Result': 'stale', 'Fencing-Scope': '' }
+    const headers = { 'Fencing-Result': 'stale', 'Fencing-Scope': '' }
     const lease = await grantedBy(
       t,
       '/jobs/ä b',
-      ({ res }) => void res.writeHead(409, fields).end(),
+      ({ res }) => void res.writeHead(409, headers).end(),
     )
     for (const other of ['', '/jobs/%', '/jobs/%C3%A4', '/jobs/%25C3%25A4%2520b', '%ff']) {
-      fields['Fencing-Scope'] = other
+      headers['Fencing-Scope'] = other
       assert.equal((await lease.fetch('/', { method: 'PUT' })).status, 409)
       assert.equal(lease.signal.aborted, false, other)
     }
-    fields['Fencing-Scope'] = '/jobs/%C3%A4%20b'
+    headers['Fencing-Scope'] = '/jobs/%C3%A4%20b'
     await assert.rejects(lease.fetch('/', { method: 'PUT' }), lost('stale'))
   })
 
@@ -333,13 +333,13 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     'never ends': (res) => void endless().pipe(res),
     'is no JSON': (res) => void res.end('late'),
   }
-  for (const [name, answer] of Object.entries(BODIES)) {
+  for (const [name, response] of Object.entries(BODIES)) {
     test(`the head of a refusal is enough: the lease is lost even if the body ${name}`, async (t) => {
       const lease = await grantedBy(t, SCOPE, ({ url, res }) => {
         if (url === '/slow') return
         res.writeHead(409, { 'Fencing-Result': 'superseded', 'Fencing-Scope': SCOPE })
         res.flushHeaders()
-        answer(res)
+        response(res)
       })
       const slow = assert.rejects(lease.fetch('/slow', { method: 'PUT' }), lost('superseded'))
       const refused = assert.rejects(lease.fetch('/', { method: 'PUT' }), lost('superseded'))
@@ -381,8 +381,8 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
 
   test('an answer after the end does not bring the lease back', async (t) => {
     const held = gate()
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { leases: {} })
     let renewals = 0
     const slow: typeof fetch = async (...args) => {
       const response = await fetch(...args)
@@ -504,7 +504,7 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
       assert.equal(((error.cause as Error).cause as { code?: string }).code, 'ECONNREFUSED')
       return true
     })
-    const failing = await startBackend(t, ({ res, url }) => {
+    const failing = await startUpstream(t, ({ res, url }) => {
       res.writeHead(url.startsWith('/none') ? 200 : 503).end('{"detail":"Try again."}')
     })
     await assert.rejects(new FencingClient(failing.url).acquire({ scope: SCOPE }), (error) => {
@@ -518,11 +518,11 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
   })
 
   test('a wait of many minutes is split into several requests', async (t) => {
-    const backend = await startBackend(t, ({ res }) => void res.writeHead(409).end())
-    const client = new FencingClient(backend.url)
+    const upstream = await startUpstream(t, ({ res }) => void res.writeHead(409).end())
+    const client = new FencingClient(upstream.url)
     await assert.rejects(client.acquire({ scope: SCOPE, wait: '9m' }), LeaseHeldError)
     assert.deepEqual(
-      backend.seen.map(({ body }) => (JSON.parse(body) as { wait: string }).wait),
+      upstream.seen.map(({ body }) => (JSON.parse(body) as { wait: string }).wait),
       ['240000ms', '240000ms', '60000ms'],
     )
   })
@@ -530,31 +530,31 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
 
 describe('a lease that waits for older writes', { timeout: 60_000, concurrency: true }, () => {
   test('the client waits for the answer as long as the service does', async (t) => {
-    const answers: ServerResponse[] = []
-    const backend = await startBackend(t, ({ res }) => void answers.push(res))
+    const responses: ServerResponse[] = []
+    const upstream = await startUpstream(t, ({ res }) => void responses.push(res))
     const fence = { takeoverTimeoutMs: 30_000 }
-    const proxy = await startProxy(t, backend.url, { leases: {}, fence })
+    const proxy = await startProxy(t, upstream.url, { leases: {}, fence })
     const client = new FencingClient(`http://127.0.0.1:${proxy.port}`)
     const first = await client.acquire({ scope: SCOPE })
     const old = write(proxy.port, first.token)
-    await until(() => answers.length === 1)
+    await until(() => responses.length === 1)
     await first.release()
     const next = client.acquire({ scope: SCOPE })
     // Longer than the client waits for any other response.
     await Promise.race([next, delay(10_500)])
-    answers[0]?.end()
+    responses[0]?.end()
     await old
     await (await next).release()
   })
 
   test('in a wait of many minutes, a part that was too short for older writes is no end', async (t) => {
-    const backend = await startBackend(t, ({ method, res }) => {
+    const upstream = await startUpstream(t, ({ method, res }) => {
       if (method === 'DELETE') res.writeHead(204).end()
-      else if (backend.seen.length === 1) res.writeHead(503).end('{}')
+      else if (upstream.seen.length === 1) res.writeHead(503).end('{}')
       else res.writeHead(201).end(grantOf(SCOPE, '15s'))
     })
-    const lease = await new FencingClient(backend.url).acquire({ scope: SCOPE, wait: '9m' })
-    assert.equal(backend.seen.length, 2)
+    const lease = await new FencingClient(upstream.url).acquire({ scope: SCOPE, wait: '9m' })
+    assert.equal(upstream.seen.length, 2)
     await lease.release()
   })
 })
@@ -571,7 +571,7 @@ describe(
         res.on('close', () => clearInterval(drip))
       },
     }
-    for (const [name, answer] of Object.entries(BODIES)) {
+    for (const [name, response] of Object.entries(BODIES)) {
       test(`a body that ${name}: acquire, renewal and release end, and so does the connection`, async (t) => {
         // Collect weakly referenced objects, as happens within minutes in a real program.
         const collecting = setInterval(collectGarbage, 200)
@@ -579,14 +579,15 @@ describe(
         let isWell = false
         // Also on a busy machine, a renewal must have failed before the lease is over.
         const ttl = '6s'
-        const backend = await startBackend(t, ({ res }) => {
+        const upstream = await startUpstream(t, ({ res }) => {
           if (isWell) return void res.writeHead(201).end(grantOf(SCOPE, ttl))
           res.writeHead(200)
           res.flushHeaders()
-          answer(res)
+          response(res)
         })
-        const client = new FencingClient(backend.url, { takeoverTimeout: '0s' })
-        const areBroken = () => backend.seen.every(({ res, broken }) => res.writableEnded || broken)
+        const client = new FencingClient(upstream.url, { takeoverTimeout: '0s' })
+        const areBroken = () =>
+          upstream.seen.every(({ res, broken }) => res.writableEnded || broken)
         await assert.rejects(client.acquire({ scope: SCOPE }), unanswered)
         await until(areBroken, 'cut off', 2_000)
         isWell = true
@@ -605,29 +606,29 @@ describe(
 
 describe('odd answers', { timeout: 60_000 }, () => {
   test('a signal ends a request even while its body stalls', async (t) => {
-    const backend = await startBackend(t, ({ res }) => void res.writeHead(200).write(' '))
+    const upstream = await startUpstream(t, ({ res }) => void res.writeHead(200).write(' '))
     const leaving = new AbortController()
     const { signal } = leaving
     const rejected = assert.rejects(
-      new FencingClient(backend.url).acquire({ scope: SCOPE, signal }),
+      new FencingClient(upstream.url).acquire({ scope: SCOPE, signal }),
       { name: 'AbortError' },
     )
-    await until(() => backend.seen.length === 1 && backend.seen[0]?.res.headersSent === true)
+    await until(() => upstream.seen.length === 1 && upstream.seen[0]?.res.headersSent === true)
     leaving.abort()
     await rejected
   })
 
   test('a Retry-After that is not a number of seconds counts as one second', async (t) => {
-    let field = ''
-    const backend = await startBackend(t, ({ res }) => {
-      res.writeHead(409, { 'Retry-After': field }).end('{}')
+    let header = ''
+    const upstream = await startUpstream(t, ({ res }) => {
+      res.writeHead(409, { 'Retry-After': header }).end('{}')
     })
-    const client = new FencingClient(backend.url)
+    const client = new FencingClient(upstream.url)
     for (const [said, ms] of Object.entries({
       ...{ '7': 7_000, '0': 0, soon: 1_000, '-1': 1_000, '1e9': 1_000, '': 1_000 },
       'Wed, 21 Oct 2026 07:28:00 GMT': 1_000,
     })) {
-      field = said
+      header = said
       await assert.rejects(client.acquire({ scope: SCOPE }), (error) => {
         assert.ok(error instanceof LeaseHeldError, String(error))
         assert.equal(error.retryAfterMs, ms, said)
@@ -638,41 +639,41 @@ describe('odd answers', { timeout: 60_000 }, () => {
 
   test('a lease id stays one segment of the path, whatever it contains', async (t) => {
     const id = '../a?b#c/é'
-    const backend = await startBackend(t, ({ method, res }) => {
+    const upstream = await startUpstream(t, ({ method, res }) => {
       if (method === 'DELETE') res.writeHead(204).end()
       else res.writeHead(200).end(JSON.stringify({ ...grant(SCOPE, '300ms'), lease: id }))
     })
-    const lease = await new FencingClient(backend.url).acquire({ scope: SCOPE, ttl: '300ms' })
-    await until(() => backend.seen.length > 1, 'a renewal')
+    const lease = await new FencingClient(upstream.url).acquire({ scope: SCOPE, ttl: '300ms' })
+    await until(() => upstream.seen.length > 1, 'a renewal')
     await lease.release()
     const path = `/_fencing/leases/${encodeURIComponent(id)}`
-    assert.equal(backend.seen[1]?.url, `${path}/renew`)
-    assert.equal(backend.seen.at(-1)?.url, path)
+    assert.equal(upstream.seen[1]?.url, `${path}/renew`)
+    assert.equal(upstream.seen.at(-1)?.url, path)
   })
 
   test('a token is sent exactly as it was issued; without a token there is no lease', async (t) => {
     let token = ''
-    const backend = await startBackend(t, ({ method, res }) => {
+    const upstream = await startUpstream(t, ({ method, res }) => {
       if (method === 'PUT') res.end()
       else res.writeHead(201).end(JSON.stringify({ ...grant(SCOPE, '1s'), token }))
     })
-    const client = new FencingClient(backend.url)
+    const client = new FencingClient(upstream.url)
     await assert.rejects(client.acquire({ scope: SCOPE }), unanswered)
     for (token of ['7', '2.7', '43~mB0xT-_q9', '007']) {
       const lease = await client.acquire({ scope: SCOPE })
       assert.equal(lease.token, token)
       await lease.fetch('/jobs/17', { method: 'PUT' })
-      assert.equal(backend.seen.at(-1)?.headers['fencing-token'], token)
+      assert.equal(upstream.seen.at(-1)?.headers['fencing-token'], token)
       await lease.release().catch(() => undefined)
     }
   })
 
   test('a release that keeps failing is given up after some seconds, however long the TTL is', async (t) => {
-    const backend = await startBackend(t, ({ method, res }) => {
+    const upstream = await startUpstream(t, ({ method, res }) => {
       if (method === 'DELETE') res.writeHead(503).end()
       else res.writeHead(201).end(grantOf(SCOPE, '24h'))
     })
-    const lease = await new FencingClient(backend.url).acquire({ scope: SCOPE })
+    const lease = await new FencingClient(upstream.url).acquire({ scope: SCOPE })
     const began = performance.now()
     await assert.rejects(lease.release(), LeaseUnavailableError)
     const ms = performance.now() - began
@@ -682,7 +683,7 @@ describe('odd answers', { timeout: 60_000 }, () => {
 
 describe('lease.fetch', { timeout: 60_000 }, () => {
   test('takes whatever fetch takes: URL objects, requests, and the caller’s own fields and signals', async (t) => {
-    const { client, relay, backend } = await startSite(t, ({ url, res }) => {
+    const { client, relay, upstream } = await startSite(t, ({ url, res }) => {
       if (!url.endsWith('/slow')) res.end('done')
     })
     const lease = await client.acquire({ scope: SCOPE })
@@ -690,7 +691,7 @@ describe('lease.fetch', { timeout: 60_000 }, () => {
     await lease.fetch(url, { method: 'PUT', headers: { 'X-Own': 'a', 'Fencing-Token': '999' } })
     await lease.fetch(new Request(url, { method: 'POST', headers: { 'X-Own': 'b' }, body: 'b' }))
     assert.deepEqual(
-      backend.seen.map(({ method, url, headers, body }) => [
+      upstream.seen.map(({ method, url, headers, body }) => [
         ...[method, url, headers['x-own'], headers['fencing-token'], body],
       ]),
       [
@@ -714,7 +715,7 @@ describe('lease.fetch', { timeout: 60_000 }, () => {
   })
 
   test('the token is not sent to another origin, neither directly nor by a redirect', async (t) => {
-    const elsewhere = await startBackend(t)
+    const elsewhere = await startUpstream(t)
     const { client } = await startSite(t, ({ res }) => {
       res.writeHead(307, { Location: `${elsewhere.url}/jobs/17` }).end()
     })
@@ -749,8 +750,8 @@ describe('lease.fetch', { timeout: 60_000 }, () => {
   })
 
   test('the prefix, the token header and fetch can be replaced', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, {
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, {
       leases: { prefix: '/own/leases' },
       token: { header: 'X-Token' },
     })
@@ -766,7 +767,7 @@ describe('lease.fetch', { timeout: 60_000 }, () => {
     })
     const lease = await client.acquire({ scope: SCOPE })
     await lease.fetch('jobs/17', { method: 'PUT' })
-    assert.equal(backend.seen[0]?.headers['x-token'], numberOf(lease.token))
+    assert.equal(upstream.seen[0]?.headers['x-token'], numberOf(lease.token))
     await lease.release()
   })
 })

@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { FencingClient, LeaseLostError, LeaseUnavailableError } from '../../src/client/client.ts'
 import { freePort } from '../support/free-port.ts'
-import { startBackend, startProxy, temporaryFolder, until } from '../support/harness.ts'
+import { startUpstream, startProxy, temporaryFolder, until } from '../support/harness.ts'
 import { numberOf } from '../lease/asks.ts'
 import { pause } from '../support/pause.ts'
 import { startProgram } from '../support/program.ts'
@@ -36,8 +36,8 @@ async function inTurn(t: TestContext, url: string) {
 describe('a client', { timeout: 60_000 }, () => {
   for (const habit of ['looks', 'writes']) {
     test(`that was paused for longer than its TTL and ${habit} next finds its lease lost before any timer has run, and starts nothing`, async (t) => {
-      const backend = await startBackend(t)
-      const proxy = await startProxy(t, backend.url, { leases: {} })
+      const upstream = await startUpstream(t)
+      const proxy = await startProxy(t, upstream.url, { leases: {} })
       const url = `http://127.0.0.1:${proxy.port}`
       const file = path.join(await temporaryFolder(t), 'go')
       const worker = run(t, [
@@ -57,7 +57,7 @@ describe('a client', { timeout: 60_000 }, () => {
         outcome: 'lost: expired',
       })
       assert.deepEqual(
-        backend.seen.map(({ body }) => body),
+        upstream.seen.map(({ body }) => body),
         ['first', 'next'],
       )
       assert.equal(proxy.events('stale_write').length, 0, 'nothing even reached the sidecar')
@@ -68,8 +68,8 @@ describe('a client', { timeout: 60_000 }, () => {
   }
 
   test('whose sidecar is killed and started again keeps its lease', async (t) => {
-    const backend = await startBackend(t)
-    const { client, start } = await inTurn(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { client, start } = await inTurn(t, upstream.url)
     const first = await start()
     const lease = await client.acquire({ scope: '/jobs/17', ttl: '6s' })
     await lease.fetch('/jobs/17', { method: 'PUT', body: 'before' })
@@ -80,7 +80,7 @@ describe('a client', { timeout: 60_000 }, () => {
     assert.equal(lease.signal.aborted, false)
     await lease.fetch('/jobs/17', { method: 'PUT', body: 'after' })
     assert.deepEqual(
-      backend.seen.map(({ body, headers }) => [body, headers['fencing-token']]),
+      upstream.seen.map(({ body, headers }) => [body, headers['fencing-token']]),
       [
         ['before', numberOf(lease.token)],
         ['after', numberOf(lease.token)],
@@ -91,8 +91,8 @@ describe('a client', { timeout: 60_000 }, () => {
   })
 
   test('whose sidecar stays away for longer than the TTL learns of the loss', async (t) => {
-    const backend = await startBackend(t)
-    const { client, start } = await inTurn(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { client, start } = await inTurn(t, upstream.url)
     const sidecar = await start()
     const lease = await client.acquire({ scope: '/jobs/17', ttl: '2s' })
     await sidecar.kill()
@@ -103,8 +103,8 @@ describe('a client', { timeout: 60_000 }, () => {
   })
 
   test('does not keep Node alive by holding a lease', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { leases: {} })
     const module = new URL('../../src/client/client.js', import.meta.url).href
     const holder = run(t, [
       ...['--input-type=module', '--eval'],

@@ -7,7 +7,7 @@ import fc from 'fast-check'
 import { parse, stringify } from 'yaml'
 import { loadConfig, type Config, type Loaded } from '../../src/config/config.ts'
 import { formatDuration, MAX_DURATION_MS, parseDuration } from '../../src/base/duration.ts'
-import { formatMistake, type Mistake } from '../../src/config/errors.ts'
+import { formatConfigError, type ConfigError } from '../../src/config/errors.ts'
 import { parsePath, parseScope } from '../../src/config/pattern.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { STORES } from '../../src/config/store.ts'
@@ -34,21 +34,21 @@ function load(content: unknown, others: Partial<Sources> = {}): Loaded {
 }
 
 function configOf(loaded: Loaded): Config {
-  assert.ok(loaded.ok, loaded.ok ? '' : loaded.mistakes.map(formatMistake).join('\n'))
+  assert.ok(loaded.ok, loaded.ok ? '' : loaded.errors.map(formatConfigError).join('\n'))
   return loaded.config
 }
 
-function mistakesOf(loaded: Loaded): readonly Mistake[] {
+function errorsOf(loaded: Loaded): readonly ConfigError[] {
   assert.ok(!loaded.ok, 'no mistake was found')
-  return loaded.mistakes
+  return loaded.errors
 }
 
 /** The only mistake in these settings. */
-function mistakeOf(loaded: Loaded): Mistake {
-  const [mistake, ...others] = mistakesOf(loaded)
-  assert.ok(mistake !== undefined)
-  assert.deepEqual(others.map(formatMistake), [])
-  return mistake
+function errorOf(loaded: Loaded): ConfigError {
+  const [error, ...others] = errorsOf(loaded)
+  assert.ok(error !== undefined)
+  assert.deepEqual(others.map(formatConfigError), [])
+  return error
 }
 
 describe('settle', () => {
@@ -73,12 +73,9 @@ describe('settle', () => {
 
   test('wrong statuses, and keys that a route would ignore, are refused', () => {
     for (const status of [99, 101, 600, 202.5, '5xx']) {
-      assert.equal(
-        mistakeOf(withRoutes({ settleAfter: [status] })).path,
-        'routes[0].settleAfter[0]',
-      )
+      assert.equal(errorOf(withRoutes({ settleAfter: [status] })).path, 'routes[0].settleAfter[0]')
     }
-    assert.equal(mistakeOf(withRoutes({ mode: 'pass', settle: '1s' })).path, 'routes[0].settle')
+    assert.equal(errorOf(withRoutes({ mode: 'pass', settle: '1s' })).path, 'routes[0].settle')
   })
 
   test('a variable can list no status', () => {
@@ -299,7 +296,7 @@ describe('environment variables', () => {
   })
 
   test('an unknown one is a mistake that names the one that was meant', () => {
-    const meant = (name: string) => mistakeOf(load(NEEDED, { env: { [name]: '1' } })).allowed
+    const meant = (name: string) => errorOf(load(NEEDED, { env: { [name]: '1' } })).allowed
     assert.match(meant('FENCING_PROXY_LISTNE'), /did you mean FENCING_PROXY_LISTEN\?/)
     assert.match(meant('FENCING_PROXY_SETTLE'), /did you mean FENCING_PROXY_FENCE_SETTLE\?/)
     assert.match(meant('FENCING_PROXY_SCOPES'), /did you mean FENCING_PROXY_SCOPE\?/)
@@ -309,7 +306,7 @@ describe('environment variables', () => {
 
   test('a wrong value is a mistake that names the variable, an empty one included', () => {
     const env = { FENCING_PROXY_FENCE_SETTLE: 'soon', FENCING_PROXY_LISTEN: '' }
-    assert.deepEqual(mistakesOf(load(NEEDED, { env })).map(formatMistake), [
+    assert.deepEqual(errorsOf(load(NEEDED, { env })).map(formatConfigError), [
       'listen: must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0.0:8080 for every address; or a Unix socket, unix:/run/jobs/fence.sock, with a path of up to 107 bytes (found "", environment variable FENCING_PROXY_LISTEN)',
       'fence.settle: must be a duration such as 500ms, 5s, 2m or 1h, from 0s to 596h (found "soon", environment variable FENCING_PROXY_FENCE_SETTLE)',
     ])
@@ -333,9 +330,9 @@ describe('environment variables', () => {
 
   test('FENCING_PROXY_LEASES is true or false', () => {
     for (const text of ['yes', '1', '', 'TRUE']) {
-      const mistake = mistakeOf(load(NEEDED, { env: { FENCING_PROXY_LEASES: text } }))
+      const error = errorOf(load(NEEDED, { env: { FENCING_PROXY_LEASES: text } }))
       assert.equal(
-        formatMistake(mistake),
+        formatConfigError(error),
         `leases: must be true or false (found "${text}", environment variable FENCING_PROXY_LEASES)`,
       )
     }
@@ -381,8 +378,8 @@ routes:
 `
     const path = file(content)
     const env = { FENCING_PROXY_LOG_LEVEL: 'loud', FENCING_PROXY_X: '' }
-    const mistakes = mistakesOf(loadConfig({ file: path, env, flags: { admin: 'x' } }))
-    const summary = mistakes.map(({ path, from, found }) => [path, from, found].join('|'))
+    const errors = errorsOf(loadConfig({ file: path, env, flags: { admin: 'x' } }))
+    const summary = errors.map(({ path, from, found }) => [path, from, found].join('|'))
     assert.deepEqual(summary.sort(), [
       'FENCING_PROXY_X||',
       'admin|--admin|found "x"',
@@ -398,7 +395,7 @@ routes:
       `upstream.responseTimeout|${path}:7:20|found "0s"`,
       `upstream.url|${path}:6:8|found "http://127.0.0.1:9000/api"`,
     ])
-    const allowed = new Map(mistakes.map((mistake) => [mistake.path, mistake.allowed]))
+    const allowed = new Map(errors.map((error) => [error.path, error.allowed]))
     assert.match(
       allowed.get('fense') ?? '',
       /did you mean fence\? known here are listen, tls, admin, /,
@@ -410,7 +407,7 @@ routes:
 
   test('a missing required key is reported, however much else is given', () => {
     const missing = (content: unknown) =>
-      mistakesOf(load(content)).map(({ path, found }) => `${path} ${found}`)
+      errorsOf(load(content)).map(({ path, found }) => `${path} ${found}`)
     assert.deepEqual(missing(''), ['upstream.url missing', 'routes missing'])
     assert.deepEqual(missing({ upstream: {}, routes: [{}] }), [
       'upstream.url missing',
@@ -421,32 +418,29 @@ routes:
 
   test('a key with nothing after it is a mistake', () => {
     for (const key of ['listen', 'fence', 'token', 'leases', 'log', 'routes']) {
-      const mistake = mistakeOf(load({ ...NEEDED, [key]: null }))
-      assert.equal(`${mistake.path} ${mistake.found}`, `${key} found nothing`)
+      const error = errorOf(load({ ...NEEDED, [key]: null }))
+      assert.equal(`${error.path} ${error.found}`, `${key} found nothing`)
     }
-    assert.match(mistakeOf(load({ ...NEEDED, tenants: null })).allowed, /unknown key/)
+    assert.match(errorOf(load({ ...NEEDED, tenants: null })).allowed, /unknown key/)
   })
 
   test('another value in place of a mapping is reported, even if a flag sets a key in it', () => {
     const content = { ...NEEDED, upstream: 'http://127.0.0.1:9000' }
-    const mistake = mistakeOf(load(content, { flags: { upstream: 'http://h' } }))
-    assert.match(formatMistake(mistake), /^upstream: must have keys: url, .* \(found "http/)
-    assert.match(mistakeOf(load({ ...NEEDED, leases: true })).allowed, /^must be {}/)
-    assert.equal(mistakesOf(load('[1, 2]'))[0]?.found, 'found a list')
-    assert.equal(mistakesOf(load('just words'))[0]?.found, 'found "just words"')
+    const error = errorOf(load(content, { flags: { upstream: 'http://h' } }))
+    assert.match(formatConfigError(error), /^upstream: must have keys: url, .* \(found "http/)
+    assert.match(errorOf(load({ ...NEEDED, leases: true })).allowed, /^must be {}/)
+    assert.equal(errorsOf(load('[1, 2]'))[0]?.found, 'found a list')
+    assert.equal(errorsOf(load('just words'))[0]?.found, 'found "just words"')
   })
 
   test('a key at the wrong level is reported with the right one', () => {
-    assert.match(
-      mistakeOf(load({ ...NEEDED, settle: '5s' })).allowed,
-      /did you mean fence.settle\?/,
-    )
-    assert.match(mistakeOf(load(`${stringify(NEEDED)}__proto__: { listen: x }`)).allowed, /unknown key/) // prettier-ignore
+    assert.match(errorOf(load({ ...NEEDED, settle: '5s' })).allowed, /did you mean fence.settle\?/)
+    assert.match(errorOf(load(`${stringify(NEEDED)}__proto__: { listen: x }`)).allowed, /unknown key/) // prettier-ignore
   })
 
   test('a password in a URL is not repeated', () => {
     for (const url of ['http://user:secret@h:1', 'http://user:se/secret@h:1', 'h://u:secret@h']) {
-      const text = formatMistake(mistakeOf(load({ ...NEEDED, upstream: { url } })))
+      const text = formatConfigError(errorOf(load({ ...NEEDED, upstream: { url } })))
       assert.doesNotMatch(text, /secret/)
     }
   })
@@ -523,7 +517,7 @@ describe('a store that replicas share', () => {
 
   test('has no keys of another type, and each is told where it belongs', () => {
     const told = (store: object) =>
-      mistakesOf(load({ ...NEEDED, ...SETTLE, store }))
+      errorsOf(load({ ...NEEDED, ...SETTLE, store }))
         .map(({ path, allowed }) => `${path}: ${allowed}`)
         .join('\n')
     assert.match(
@@ -568,7 +562,7 @@ describe('a store that replicas share', () => {
       ...['postgres://db1 db2/x', 'postgres://db:65536', 'postgres://u:1/secret@db/x'],
       ...['postgres://db?port=5432,x', 'postgres://u:se#secret@db/x', 'postgres://db/a/b'],
     ]) {
-      const text = formatMistake(mistakeOf(postgres({ url })))
+      const text = formatConfigError(errorOf(postgres({ url })))
       assert.match(
         text,
         /^store\.url: must be a URL such as postgres:\/\/fence@db1,db2:5433\/fence/,
@@ -588,19 +582,19 @@ describe('a store that replicas share', () => {
       assert.equal(store.type === 'postgres' && store.url, url)
       assert.ok(loaded.ok && loaded.settings.store?.type === 'postgres')
       assert.equal(loaded.settings.store.url, printed)
-      const wrong = formatMistake(mistakeOf(postgres({ url: `${url}#` })))
+      const wrong = formatConfigError(errorOf(postgres({ url: `${url}#` })))
       assert.doesNotMatch(wrong, /secret/)
-      assert.match(formatMistake(mistakeOf(postgres({ url, passwordFile: '/p' }))), /^store\.passwordFile: .*keep one/) // prettier-ignore
+      assert.match(formatConfigError(errorOf(postgres({ url, passwordFile: '/p' }))), /^store\.passwordFile: .*keep one/) // prettier-ignore
     }
   })
 
   test('needs fence.settle, which is reported together with every other mistake', () => {
     const store = { type: 'postgres', schema: 'pg_x' }
-    const paths = mistakesOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(({ path }) => path) // prettier-ignore
+    const paths = errorsOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(({ path }) => path) // prettier-ignore
     assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'fence.settle', 'listen', 'store.schema'])
-    const mistake = mistakeOf(load({ ...NEEDED, store: { type: 'postgres' } }))
-    assert.match(formatMistake(mistake), /^fence\.settle: .*longest time that the API works on one request.* \(missing\)$/) // prettier-ignore
-    mistakeOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: 'soon' } }))
+    const error = errorOf(load({ ...NEEDED, store: { type: 'postgres' } }))
+    assert.match(formatConfigError(error), /^fence\.settle: .*longest time that the API works on one request.* \(missing\)$/) // prettier-ignore
+    errorOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: 'soon' } }))
     configOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: '0s' } }))
   })
 
@@ -617,10 +611,10 @@ describe('a store that replicas share', () => {
     const leasing = { ...ETCD, leases: {} }
     for (const listen of ['0.0.0.0:1', '[::]:1']) {
       assert.match(
-        formatMistake(mistakeOf(load({ ...leasing, listen }))),
+        formatConfigError(errorOf(load({ ...leasing, listen }))),
         /^advertise: must name one address .*10\.0\.0\.7:8080; .* \(missing\)$/,
       )
-      assert.equal(mistakeOf(load({ ...leasing, advertise: listen })).path, 'advertise')
+      assert.equal(errorOf(load({ ...leasing, advertise: listen })).path, 'advertise')
     }
     const advertised = (settings: object) => configOf(load({ ...leasing, ...settings })).advertise
     assert.deepEqual(advertised({ listen: '10.0.0.7:1' }), { host: '10.0.0.7', port: 1 })
@@ -630,13 +624,13 @@ describe('a store that replicas share', () => {
       assert.deepEqual(advertised({ advertise: host }), { host, port: 0 })
     }
     for (const advertise of ['::', '0.0.0.0', 'db']) {
-      assert.equal(mistakeOf(load({ ...leasing, advertise })).path, 'advertise')
+      assert.equal(errorOf(load({ ...leasing, advertise })).path, 'advertise')
     }
     assert.equal(configOf(load(ETCD)).advertise, undefined)
   })
 
   test('files and names that only make sense together are asked for together', () => {
-    const wrong = (loaded: Loaded) => mistakeOf(loaded).path
+    const wrong = (loaded: Loaded) => errorOf(loaded).path
     assert.equal(wrong(postgres({ tls: { cert: '/c' } })), 'store.tls.key')
     assert.equal(wrong(postgres({ tls: { key: '/k' } })), 'store.tls.cert')
     assert.equal(wrong(etcd({ username: 'u' })), 'store.passwordFile')
@@ -656,7 +650,7 @@ describe('a store that replicas share', () => {
 describe('files', () => {
   test('a syntax error is reported with line and column', () => {
     const name = file('listen: 127.0.0.1:1\nroutes: [\n  - a\n')
-    const [first] = mistakesOf(loadConfig({ file: name, env: {}, flags: {} }))
+    const [first] = errorsOf(loadConfig({ file: name, env: {}, flags: {} }))
     assert.match(first?.from ?? '', /\.yaml:[23]:\d+$/)
   })
 
@@ -675,8 +669,8 @@ describe('files', () => {
     ] // prettier-ignore
     for (const [text, words] of wrong) {
       const path = file(text)
-      const mistake = formatMistake(mistakeOf(loadConfig({ file: path, env: {}, flags: {} })))
-      assert.match(mistake.replace(path, ''), words, text)
+      const error = formatConfigError(errorOf(loadConfig({ file: path, env: {}, flags: {} })))
+      assert.match(error.replace(path, ''), words, text)
     }
   })
 
@@ -689,27 +683,27 @@ describe('files', () => {
       ['listen: a: b\n', /^line 1 has two colons; put quotes/],
       ['listen:1\nadmin: h:2\n', /^line 1 .*put a colon and a space/],
     ] // prettier-ignore
-    for (const [text, words] of wrong) assert.match(formatMistake(mistakeOf(load(text))), words, text) // prettier-ignore
+    for (const [text, words] of wrong) assert.match(formatConfigError(errorOf(load(text))), words, text) // prettier-ignore
   })
 
   test('a key given twice is a mistake', () => {
-    const mistake = mistakeOf(load(`${stringify(NEEDED)}upstream: { url: "http://other" }\n`))
-    assert.match(formatMistake(mistake), /unique .*:5:1\)/)
+    const error = errorOf(load(`${stringify(NEEDED)}upstream: { url: "http://other" }\n`))
+    assert.match(formatConfigError(error), /unique .*:5:1\)/)
   })
 
   test('a second document, an unknown tag, a merge key and an alias without anchor are mistakes', () => {
     const needed = stringify(NEEDED)
     for (const content of [`${needed}---\n${needed}`, `${needed}listen: !x 127.0.0.1:1\n`]) {
-      mistakeOf(load(content))
+      errorOf(load(content))
     }
-    assert.match(mistakeOf(load(`${needed}<<: { listen: a }`)).allowed, /unknown key/)
-    assert.match(mistakeOf(load(`${needed}listen: *a`)).allowed, /alias/)
+    assert.match(errorOf(load(`${needed}<<: { listen: a }`)).allowed, /unknown key/)
+    assert.match(errorOf(load(`${needed}listen: *a`)).allowed, /alias/)
   })
 
   test('aliases that expand to gigabytes, and endless nesting, are mistakes and are found quickly', () => {
     const levels = Array.from({ length: 30 }, (_, i) => `k${i + 1}: &k${i + 1} [*k${i}, *k${i}]`)
-    assert.match(mistakeOf(load(['k0: &k0 [x]', ...levels].join('\n'))).allowed, /alias/)
-    assert.notEqual(mistakesOf(load('['.repeat(20_000))).length, 0)
+    assert.match(errorOf(load(['k0: &k0 [x]', ...levels].join('\n'))).allowed, /alias/)
+    assert.notEqual(errorsOf(load('['.repeat(20_000))).length, 0)
   })
 
   test('a JSON file works', () => {
@@ -718,7 +712,7 @@ describe('files', () => {
   })
 
   test('a file that cannot be read is reported with the reason', () => {
-    const reason = (name: string) => mistakeOf(loadConfig({ file: name, env: {}, flags: {} })).allowed // prettier-ignore
+    const reason = (name: string) => errorOf(loadConfig({ file: name, env: {}, flags: {} })).allowed // prettier-ignore
     assert.match(reason(join(directory, 'none.yaml')), /none\.yaml does not exist$/)
     assert.match(reason(directory), /is a directory$/)
     const closed = file(NEEDED)
@@ -731,7 +725,7 @@ describe('files', () => {
 describe('values', () => {
   const accepts = (content: object) => {
     const loaded = load({ ...NEEDED, ...content })
-    if (!loaded.ok) mistakeOf(loaded)
+    if (!loaded.ok) errorOf(loaded)
     return loaded.ok
   }
 
@@ -771,7 +765,7 @@ describe('values', () => {
     for (const tls of [{}, { cert: 'c' }, { key: 'k' }, { cert: '', key: 'k' }]) assert.ok(!load({ ...NEEDED, tls }).ok) // prettier-ignore
     const upstream = (url: string) => ({ upstream: { url, tls: { ca: 'ca' } } })
     assert.ok(accepts(upstream('https://h')))
-    assert.match(formatMistake(mistakeOf(load({ ...NEEDED, ...upstream('unix:/s') }))), /^upstream\.tls: .* https:/) // prettier-ignore
+    assert.match(formatConfigError(errorOf(load({ ...NEEDED, ...upstream('unix:/s') }))), /^upstream\.tls: .* https:/) // prettier-ignore
     assert.ok(!accepts(upstream('http://h')))
   })
 
@@ -841,16 +835,16 @@ describe('values', () => {
   })
 
   test('the default TTL must be between the shortest and the longest', () => {
-    const mistaken = (leases: object) => formatMistake(mistakeOf(load({ ...NEEDED, leases })))
-    assert.match(mistaken({ minTtl: '1h', maxTtl: '1m' }), /^leases\.minTtl: must not be above maxTtl, which is 1m/) // prettier-ignore
+    const invalid = (leases: object) => formatConfigError(errorOf(load({ ...NEEDED, leases })))
+    assert.match(invalid({ minTtl: '1h', maxTtl: '1m' }), /^leases\.minTtl: must not be above maxTtl, which is 1m/) // prettier-ignore
     for (const leases of [{ minTtl: '16s' }, { maxTtl: '14s' }, { defaultTtl: '99ms' }]) {
-      assert.match(mistaken(leases), /^leases\.defaultTtl: must be from minTtl to maxTtl: /)
+      assert.match(invalid(leases), /^leases\.defaultTtl: must be from minTtl to maxTtl: /)
     }
     assert.ok(accepts({ leases: { minTtl: '15s', maxTtl: '15s' } }))
     for (const minTtl of ['0s', '-1s', 5, '', '597h']) {
-      assert.match(mistaken({ minTtl }), /^leases\.minTtl: must be a duration such as /)
+      assert.match(invalid({ minTtl }), /^leases\.minTtl: must be a duration such as /)
     }
-    assert.match(mistaken({ ttl: '5s' }), /^leases\.ttl: /)
+    assert.match(invalid({ ttl: '5s' }), /^leases\.ttl: /)
   })
 
   test('the prefix of leases must be a path that every server reads alike', () => {
@@ -859,8 +853,8 @@ describe('values', () => {
     }
     const wrong = ['', '/', 'x', '/x/', '//x', '/x//y', '/.', '/x/..', '/../x', '/a b', '/a%20b', '/a?b', '/a#b', '/é', '/:x', '/*', '/x\n'] // prettier-ignore
     for (const prefix of [...wrong, 5, null]) {
-      const mistake = formatMistake(mistakeOf(load({ ...NEEDED, leases: { prefix } })))
-      assert.match(mistake, /^leases\.prefix: must be a path such as \/_fencing/, String(prefix))
+      const error = formatConfigError(errorOf(load({ ...NEEDED, leases: { prefix } })))
+      assert.match(error, /^leases\.prefix: must be a path such as \/_fencing/, String(prefix))
     }
   })
 
@@ -904,9 +898,9 @@ describe('values', () => {
 })
 
 describe('routes', () => {
-  const mistaken = (route: object) => {
-    const mistake = mistakeOf(load({ ...NEEDED, routes: [route] }))
-    return `${mistake.path}: ${mistake.allowed}`
+  const invalid = (route: object) => {
+    const error = errorOf(load({ ...NEEDED, routes: [route] }))
+    return `${error.path}: ${error.allowed}`
   }
 
   test('an invalid path pattern is a mistake', () => {
@@ -944,7 +938,7 @@ describe('routes', () => {
       ['/a\\b', /never matches: a target with \\/],
     ]
     for (const [path, reason] of wrong) {
-      const text = mistaken({ path, scope: '/x' })
+      const text = invalid({ path, scope: '/x' })
       assert.match(text, /^routes\[0\]\.path: /)
       assert.match(text, reason)
     }
@@ -970,14 +964,14 @@ describe('routes', () => {
       ['/{header.fencing-token}', /must not use the token/],
     ]
     for (const [scope, reason] of wrong) {
-      const text = mistaken({ path: '/jobs/{job}', scope })
+      const text = invalid({ path: '/jobs/{job}', scope })
       assert.match(text, /^routes\[0\]\.scope: /)
       assert.match(text, reason)
     }
   })
 
   test('a path with a * needs a scope, because a * has no name', () => {
-    assert.match(mistaken({ path: '/a/*' }), /^routes\[0\]\.scope: must be given/)
+    assert.match(invalid({ path: '/a/*' }), /^routes\[0\]\.scope: must be given/)
     configOf(load({ ...NEEDED, routes: [{ path: '/a/*', scope: '/a' }] }))
   })
 
@@ -1016,9 +1010,9 @@ describe('routes', () => {
       [{ job: 5 }, /\.job: must be a regular expression, such as/],
     ]
     for (const [segments, reason] of wrong) {
-      assert.match(mistaken({ path: '/jobs/{job}/{part:int}', segments }), reason)
+      assert.match(invalid({ path: '/jobs/{job}/{part:int}', segments }), reason)
     }
-    assert.match(mistaken({ path: '/a', segments: 5 }), /^routes\[0\]\.segments: must have names/)
+    assert.match(invalid({ path: '/a', segments: 5 }), /^routes\[0\]\.segments: must have names/)
   })
 
   test('the default scope has the names of the path, without their types', () => {

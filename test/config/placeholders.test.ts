@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { checkWarnings } from '../../src/cli/output/check.ts'
 import { loadConfig } from '../../src/config/config.ts'
-import { formatMistake } from '../../src/config/errors.ts'
+import { formatConfigError } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { runInject, runInjectCheck } from '../../src/cli/commands/inject-run.ts'
-import { startBackend } from '../support/harness.ts'
+import { startUpstream } from '../support/harness.ts'
 import { INJECTOR, podOf } from '../kubernetes/inject/samples.ts'
 import { startProgram } from '../support/program.ts'
 
@@ -16,7 +16,7 @@ async function messagesOf({ env, flags = {}, ...file }: Partial<Sources>): Promi
     flags,
     env: { ...env, FENCING_PROXY_UPSTREAM_URL: 'http://api' },
   })
-  return loaded.ok ? checkWarnings(loaded.config) : loaded.mistakes.map(formatMistake)
+  return loaded.ok ? checkWarnings(loaded.config) : loaded.errors.map(formatConfigError)
 }
 
 const withRoute = (route: object) => ({ file: 'a.json', text: JSON.stringify({ routes: [route] }) })
@@ -83,7 +83,7 @@ test('inject and inject check warn, also about a sidecar without annotations', (
 })
 
 test('the proxy warns at its start and at a reload', async (t) => {
-  const proxy = await startProgram(t, (await startBackend(t)).url, {
+  const proxy = await startProgram(t, (await startUpstream(t)).url, {
     settings: { routes: [{ path: '/jobs/:id/**' }], unmatchedWrites: 'pass' },
   })
   await proxy.reload({ routes: [{ path: '/jobs/{id}/**', scope: '/jobs/:id' }] })

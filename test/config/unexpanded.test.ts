@@ -4,18 +4,18 @@ import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { test } from 'node:test'
 import { loadConfig } from '../../src/config/config.ts'
-import { formatMistake } from '../../src/config/errors.ts'
+import { formatConfigError } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { configWarnings } from '../../src/config/warnings.ts'
 import { CLI } from '../support/built.ts'
-import { startBackend, temporaryFolder, until, write } from '../support/harness.ts'
+import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
 
 const ENV = { FENCING_PROXY_UPSTREAM_URL: 'http://127.0.0.1:9', FENCING_PROXY_SCOPE: '/{job}' }
 
 function load({ env, flags = {}, ...file }: Partial<Sources>) {
   const loaded = loadConfig({ ...file, flags, env: { ...ENV, ...env } })
-  const messages = loaded.ok ? configWarnings(loaded.config) : loaded.mistakes.map(formatMistake)
+  const messages = loaded.ok ? configWarnings(loaded.config) : loaded.errors.map(formatConfigError)
   return { ok: loaded.ok, messages }
 }
 
@@ -88,7 +88,7 @@ test('every command names the cause, and creates nothing', async (t) => {
 })
 
 test('a store under such a name is used with a warning, but an empty folder is not', async (t) => {
-  const [root, { url }] = [await temporaryFolder(t), await startBackend(t)]
+  const [root, { url }] = [await temporaryFolder(t), await startUpstream(t)]
   const [plain, folder] = [join(root, 'plain'), join(root, '${STATE}')]
   for (const each of [plain, folder]) mkdirSync(each)
   for (const source of sourcesOf(folder)) assert.equal(load(source).ok, false)

@@ -19,14 +19,14 @@ export interface Injector {
   readonly serverName: string
   /** Its log so far. */
   readonly log: Record<string, unknown>[]
-  ask(method: 'GET' | 'POST', target: string, body?: unknown): Promise<Answer>
+  ask(method: 'GET' | 'POST', target: string, body?: unknown): Promise<HttpResponse>
   /** Keeps it from answering, until it is resumed. */
   pause(): void
   resume(): void
   stop(): Promise<number | null>
 }
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number
   readonly text: string
 }

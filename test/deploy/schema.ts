@@ -24,8 +24,8 @@ const FOREIGN: Readonly<Record<string, string>> = {
 export function assertValid(objects: readonly KubernetesObject[]): void {
   assert.ok(objects.length > 0, 'there are objects to check')
   const source = objects.map((object, i) => `const object${i}: ${typeOf(object)} = ${JSON.stringify(object, null, 2)}`) // prettier-ignore
-  const mistakes = compile(`${source.join('\n')}\n`)
-  assert.deepEqual(mistakes, [], JSON.stringify(objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`))) // prettier-ignore
+  const errors = compile(`${source.join('\n')}\n`)
+  assert.deepEqual(errors, [], JSON.stringify(objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`))) // prettier-ignore
 }
 
 function typeOf({ apiVersion, kind }: KubernetesObject): string {

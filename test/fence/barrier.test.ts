@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { monotonicClock } from '../../src/base/clock.ts'
-import { InFlight, Write } from '../../src/fence/barrier.ts'
+import { Barrier, Write } from '../../src/fence/barrier.ts'
 import { joinToken } from '../../src/base/token.ts'
 
 test('a scope is forgotten when a newer owner overtakes writes that waited for other replicas alone', async () => {
   const settings = { takeoverTimeoutMs: 60_000, maxWaiting: 10 }
-  const inflight = new InFlight(settings, monotonicClock)
+  const barrier = new Barrier(settings, monotonicClock)
   const write = new Write('/jobs/17', joinToken(0n, 41n), 'jobs', false)
-  assert.ok(inflight.enter(write, true))
-  const turn = inflight.turn(write)
-  assert.equal(inflight.idle, false)
-  inflight.overtake('/jobs/17', joinToken(0n, 42n))
+  assert.ok(barrier.enter(write, true))
+  const turn = barrier.turn(write)
+  assert.equal(barrier.idle, false)
+  barrier.overtake('/jobs/17', joinToken(0n, 42n))
   assert.equal(await turn, 'stale')
-  assert.equal(inflight.idle, true)
+  assert.equal(barrier.idle, true)
 })

@@ -15,7 +15,7 @@ import {
   head,
   problem,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
   write,
@@ -44,20 +44,20 @@ async function start(t: TestContext, overrides: Overrides = {}, builders: Partia
     const scope = String(headers['fencing-scope'])
     begun.push({ token: Number(headers['fencing-token']), scope, at: performance.now() })
   }
-  const answer = ({ url, res }: Seen) => {
+  const respond = ({ url, res }: Seen) => {
     if (url.endsWith('/held')) held.push(res)
     else res.end('done')
   }
-  const backend = await startBackend(t, answer, { onHead })
+  const upstream = await startUpstream(t, respond, { onHead })
   const settings = {
     routes: [USERS, ROUTE],
     ...overrides,
     fence: { settleMs: SETTLE_MS, ...overrides.fence },
   }
-  const proxy = await startProxy(t, backend.url, settings, builders)
+  const proxy = await startProxy(t, upstream.url, settings, builders)
   const { port, running, config } = proxy
   return {
-    backend,
+    upstream,
     begun,
     held,
     proxy,
@@ -65,9 +65,9 @@ async function start(t: TestContext, overrides: Overrides = {}, builders: Partia
     /** Sends a write that the backend holds. */
     async hold(token: number) {
       const before = held.length
-      const answer = write(port, token, HELD)
+      const response = write(port, token, HELD)
       await until(() => held.length > before, 'the backend holds the write')
-      return { answer }
+      return { response }
     },
     rename: (...routes: Route[]) => running.reload({ ...config, routes: [USERS, ...routes] }),
     /** A route that is called as before goes on at once. */
@@ -97,7 +97,7 @@ describe('a write under a new name waits until the older one, under its old name
     await othersGoOn()
     assert.deepEqual(jobs(begun), ['41 /jobs/17'])
     held[0]?.end('done')
-    assert.equal((await old.answer).status, 200)
+    assert.equal((await old.response).status, 200)
     assert.equal((await newer).status, 200)
     // The mark of the old name does not count. So 40 is as good as any, if it comes first.
     assert.ok([200, 409].includes((await older).status))
@@ -124,7 +124,7 @@ describe('a write under a new name waits until the older one, under its old name
     const old = await hold(41)
     const resetAt = performance.now()
     held[0]?.destroy()
-    assert.equal((await old.answer).status, 502)
+    assert.equal((await old.response).status, 502)
     await rename(RENAMED)
     assert.equal((await write(port, 42)).status, 200)
     const [, second] = begun
@@ -136,7 +136,7 @@ describe('a write under a new name waits until the older one, under its old name
     const { hold, rename, port, begun } = await start(t, { upstream })
     const old = await hold(41)
     await rename(RENAMED)
-    const [newer, { status }] = await Promise.all([write(port, 42), old.answer])
+    const [newer, { status }] = await Promise.all([write(port, 42), old.response])
     assert.deepEqual([newer.status, status], [200, 504])
     const [first, second] = begun
     assert.ok(first && second && second.at - first.at >= 300 + SETTLE_MS)
@@ -154,8 +154,8 @@ describe('a write under a new name waits until the older one, under its old name
     await until(() => held.length === 2)
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '42 /jobs/17'])
     held[1]?.end()
-    const answers = await Promise.all([first.answer, second, third])
-    assert.deepEqual(answers.map(({ status }) => status), [200, 200, 200]) // prettier-ignore
+    const responses = await Promise.all([first.response, second, third])
+    assert.deepEqual(responses.map(({ status }) => status), [200, 200, 200]) // prettier-ignore
     assert.deepEqual(jobs(begun).at(-1), '43 /17')
   })
 
@@ -197,12 +197,12 @@ describe('a write under a new name waits until the older one, under its old name
 /** Opens a WebSocket, and waits until the backend has it. */
 async function openSocket(
   t: TestContext,
-  { backend, port }: Awaited<ReturnType<typeof start>>,
+  { upstream, port }: Awaited<ReturnType<typeof start>>,
   path: string,
   token = '41',
 ) {
   const sockets = new WebSocketServer({ noServer: true })
-  backend.server.removeAllListeners('upgrade').on('upgrade', (req, socket, first) => {
+  upstream.server.removeAllListeners('upgrade').on('upgrade', (req, socket, first) => {
     sockets.handleUpgrade(req, socket, first, (peer) => {
       peer.on('message', (data) => peer.send(data as Buffer))
     })
@@ -272,7 +272,7 @@ describe('several changes', () => {
     const newer = write(port, 42)
     await waiting(1)
     held[0]?.end()
-    assert.deepEqual([(await old.answer).status, (await newer).status], [200, 200])
+    assert.deepEqual([(await old.response).status, (await newer).status], [200, 200])
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '41 /jobs/17', '42 /jobs/17'])
   })
 
@@ -286,7 +286,7 @@ describe('several changes', () => {
     await rename(RENAMED_AGAIN)
     assert.deepEqual(jobs(begun), ['41 /jobs/17'])
     held[0]?.end()
-    assert.deepEqual([(await old.answer).status, (await newer).status], [200, 200])
+    assert.deepEqual([(await old.response).status, (await newer).status], [200, 200])
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '42 /job-17'])
   })
 
@@ -301,7 +301,7 @@ describe('several changes', () => {
     client.socket.destroy()
     await afterHalfClose()
     held[0]?.end()
-    await old.answer
+    await old.response
     assert.equal((await write(port, 43)).status, 200)
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '43 /job-17'])
   })
@@ -325,15 +325,18 @@ test('a new owner has its lease only when writes under the old name have ended; 
     const headers = { 'Content-Type': 'application/json' }
     const body = JSON.stringify({ scope })
     const path = '/_fencing/leases'
-    const answer = await request(port, { method: 'POST', path, headers, body })
-    return { status: answer.status, token: (JSON.parse(answer.body) as { token: string }).token }
+    const response = await request(port, { method: 'POST', path, headers, body })
+    return {
+      status: response.status,
+      token: (JSON.parse(response.body) as { token: string }).token,
+    }
   }
   const first = await lease('/jobs/17')
   const old = write(port, first.token, HELD)
   await until(() => held.length === 1)
   await rename(RENAMED)
   let granted: Awaited<ReturnType<typeof lease>> | undefined
-  const second = lease('/17').then((answer) => (granted = answer))
+  const second = lease('/17').then((response) => (granted = response))
   assert.equal((await lease('/users/1')).status, 201)
   const late = write(port, first.token)
   assert.equal(granted, undefined)

@@ -3,9 +3,9 @@ import crypto from 'node:crypto'
 import { syncBuiltinESMExports } from 'node:module'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
-import { parsePresented, Seals, type Flaw } from '../../src/fence/seal.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
-import { StoreError, type Engine } from '../../src/store/store.ts'
+import { parsePresented, Seals, type TokenRejection } from '../../src/fence/seal.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
+import { StoreError, type Store } from '../../src/store/store.ts'
 import { formatToken, joinToken, MAX_PART } from '../../src/base/token.ts'
 import { withCalls } from '../support/store.ts'
 import { gate, until } from '../support/harness.ts'
@@ -14,8 +14,8 @@ import { ManualClock } from '../simulation/world.ts'
 
 const WITHIN_MS = 1_000
 
-function sealsOver(engine: Engine = new MemoryEngine(), clock = new ManualClock()): Seals {
-  return new Seals(engine, clock, WITHIN_MS)
+function sealsOver(store: Store = new MemoryStore(), clock = new ManualClock()): Seals {
+  return new Seals(store, clock, WITHIN_MS)
 }
 
 /** What becomes of `text` as the token of a write in `scope`. */
@@ -23,7 +23,7 @@ async function flawOf(
   seals: Seals,
   scope: string,
   text: string,
-): Promise<Flaw['verdict'] | 'none'> {
+): Promise<TokenRejection['verdict'] | 'none'> {
   const presented = parsePresented(text)
   assert.ok(presented !== undefined, `${text} begins with a token`)
   return (await seals.flawOf(scope, presented))?.verdict ?? 'none'
@@ -60,13 +60,13 @@ describe('a seal', () => {
   })
 
   test('is refused as soon as a character of it differs, is missing or is too many', async () => {
-    const engine = new MemoryEngine()
-    const seals = sealsOver(engine)
+    const store = new MemoryStore()
+    const seals = sealsOver(store)
     const text = (await seals.sealer())('/a', token('43'))
     const end = text.indexOf('~') + 1
     /** Both where the right seal is remembered, and where it has to be made. */
     const isRefused = async (changed: string) => {
-      for (const judge of [seals, sealsOver(engine)]) {
+      for (const judge of [seals, sealsOver(store)]) {
         assert.equal(await flawOf(judge, '/a', changed), 'unissued', changed)
       }
     }
@@ -84,7 +84,7 @@ describe('a seal', () => {
   })
 
   test('is worth nothing under the key of another fence, and everything at each replica of this one', async () => {
-    const shared = new MemoryEngine()
+    const shared = new MemoryStore()
     const [one, other, foreign] = [sealsOver(shared), sealsOver(shared), sealsOver()]
     const text = (await one.sealer())('/a', token('43'))
     assert.equal(await flawOf(other, '/a', text), 'none')
@@ -135,15 +135,15 @@ test('the next write of a token costs no HMAC, however many invented tokens come
 
 describe('a store that does not answer', () => {
   test('makes the token unavailable, not wrong; the key is asked for again, and then never more', async () => {
-    const engine = new MemoryEngine()
-    const text = (await sealsOver(engine).sealer())('/a', token('43'))
+    const store = new MemoryStore()
+    const text = (await sealsOver(store).sealer())('/a', token('43'))
     let asked = 0
     let fails = true
     const seals = sealsOver(
-      withCalls(engine, {
+      withCalls(store, {
         sealingKey(fresh) {
           asked++
-          return fails ? Promise.reject(new StoreError('no')) : engine.sealingKey(fresh)
+          return fails ? Promise.reject(new StoreError('no')) : store.sealingKey(fresh)
         },
       }),
     )
@@ -161,7 +161,7 @@ describe('a store that does not answer', () => {
   test('holds a write up for a limited time', async () => {
     const clock = new ManualClock()
     const never = () => new Promise<never>(() => undefined)
-    const hung = withCalls(new MemoryEngine(), { sealingKey: never, lease: never })
+    const hung = withCalls(new MemoryStore(), { sealingKey: never, lease: never })
     const seals = sealsOver(hung, clock)
     const flaws = ['43', `43~${'x'.repeat(22)}`].map((text) => flawOf(seals, '/a', text))
     clock.advance(WITHIN_MS)
@@ -172,15 +172,15 @@ describe('a store that does not answer', () => {
 describe('a bare number', () => {
   /** A scope with a lease that was granted before there were seals. */
   async function withOldLease() {
-    const engine = new MemoryEngine()
-    const replica = new Replica(engine)
+    const store = new MemoryStore()
+    const replica = new Replica(store)
     await replica.commit({ opens: '{}' })
     await replica.commit({ leads: { over: undefined } })
     await replica.raise('/a', terms('old'))
-    const lease = await engine.lease('/a')
+    const lease = await store.lease('/a')
     assert.ok(lease !== undefined)
     await replica.commit({ keeps: [{ ...lease, sealed: false }] })
-    return { engine, replica, seals: sealsOver(engine) }
+    return { store, replica, seals: sealsOver(store) }
   }
 
   test('passes for a lease from before there were seals, until that ends', async () => {
@@ -197,10 +197,10 @@ describe('a bare number', () => {
 
   for (const scopes of [1, 3, 1_000]) {
     test(`is refused 1,000 times at once in ${scopes} scopes with few reads, while an old lease passes`, async (t) => {
-      const { engine, replica, seals } = await withOldLease()
+      const { store, replica, seals } = await withOldLease()
       // The old lease is on the second page.
       for (let i = 0; i < 1_000; i++) await replica.raise(`/${i}`, terms(`${i}`))
-      const reads = [t.mock.method(engine, 'lease'), t.mock.method(engine, 'leases')]
+      const reads = [t.mock.method(store, 'lease'), t.mock.method(store, 'leases')]
       const flood = Array.from({ length: 1_000 }, (_, i) => flawOf(seals, `/${i % scopes}`, '1'))
       const old = [flawOf(seals, '/a', '1'), flawOf(seals, '/a', '2')]
       assert.deepEqual(await Promise.all(old), ['none', 'unissued'])
@@ -210,11 +210,11 @@ describe('a bare number', () => {
   }
 
   test('is not judged by a read that began before it arrived', async () => {
-    const { engine, replica } = await withOldLease()
+    const { store, replica } = await withOldLease()
     const [read, delivered] = [gate(), gate()]
-    const slow = withCalls(engine, {
+    const slow = withCalls(store, {
       async lease(scope) {
-        const lease = await engine.lease(scope)
+        const lease = await store.lease(scope)
         read.open()
         await delivered.promise
         return lease
@@ -230,16 +230,16 @@ describe('a bare number', () => {
   })
 
   test('does not queue behind a read that hangs, and passes again after that has failed', async (t) => {
-    const { engine } = await withOldLease()
+    const { store } = await withOldLease()
     const [read, failed] = [gate(), gate()]
     const hang = async () => {
       read.open()
       await failed.promise
       throw new StoreError('no')
     }
-    t.mock.method(engine, 'lease', hang, { times: 1 })
+    t.mock.method(store, 'lease', hang, { times: 1 })
     const clock = new ManualClock()
-    const seals = sealsOver(engine, clock)
+    const seals = sealsOver(store, clock)
     const first = flawOf(seals, '/a', '1')
     await read.promise
     clock.advance(WITHIN_MS)
@@ -251,14 +251,14 @@ describe('a bare number', () => {
 })
 
 test('a key that was forgotten seals nothing more, even if it was remembered or on its way', async () => {
-  let store = new MemoryEngine()
+  let store = new MemoryStore()
   const changing = withCalls(store, { sealingKey: (fresh) => store.sealingKey(fresh) })
   const [knowing, fetching] = [sealsOver(changing), sealsOver(changing)]
   const old = (await knowing.sealer())('/a', token('43'))
   assert.equal(await flawOf(knowing, '/a', old), 'none')
   const sealer = fetching.sealer()
 
-  store = new MemoryEngine()
+  store = new MemoryStore()
   knowing.forgetKey()
   fetching.forgetKey()
   const current = (await sealer)('/a', token('43'))

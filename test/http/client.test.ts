@@ -17,7 +17,7 @@ import {
   head,
   listenOn,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -27,10 +27,14 @@ import { acquire } from '../lease/asks.ts'
 
 /** Who the client is: by its connection, by what trusted proxies say, and by its certificate. */
 
-type Fields = http.OutgoingHttpHeaders
+type RequestHeaders = http.OutgoingHttpHeaders
 
 /** What is logged of a client at 127.0.0.1 that sends these fields. */
-async function remoteOf(t: TestContext, trusted: string[], headers: Fields): Promise<string> {
+async function remoteOf(
+  t: TestContext,
+  trusted: string[],
+  headers: RequestHeaders,
+): Promise<string> {
   const clients = new Clients(trusted)
   const server = http.createServer((req, res) => res.end(JSON.stringify(clients.of(req))))
   const port = await listenOn(server)
@@ -40,12 +44,12 @@ async function remoteOf(t: TestContext, trusted: string[], headers: Fields): Pro
 }
 
 const LOCAL = '127.0.0.1'
-const xff = (value: string | string[]): Fields => ({ 'X-Forwarded-For': value })
-const forwarded = (value: string | string[]): Fields => ({ Forwarded: value })
+const xff = (value: string | string[]): RequestHeaders => ({ 'X-Forwarded-For': value })
+const forwarded = (value: string | string[]): RequestHeaders => ({ Forwarded: value })
 
 const TRUSTING = [LOCAL, '10.0.0.0/8', '2001:db8:1::/48']
 
-const CASES: Record<string, [trusted: string[], fields: Fields, remote: string][]> = {
+const CASES: Record<string, [trusted: string[], headers: RequestHeaders, remote: string][]> = {
   'a client that is no trusted proxy is not believed': [
     [[], xff('192.0.2.1'), LOCAL],
     [['10.0.0.0/8', '127.0.0.2', 'unix:'], xff('192.0.2.1'), LOCAL],
@@ -134,9 +138,9 @@ const CASES: Record<string, [trusted: string[], fields: Fields, remote: string][
 describe('the address of a client', () => {
   for (const [sentence, cases] of Object.entries(CASES)) {
     test(sentence, async (t) => {
-      for (const [trusted, fields, remote] of cases) {
-        const said = JSON.stringify(fields).slice(0, 200)
-        assert.equal(await remoteOf(t, trusted, fields), remote, said)
+      for (const [trusted, headers, remote] of cases) {
+        const said = JSON.stringify(headers).slice(0, 200)
+        assert.equal(await remoteOf(t, trusted, headers), remote, said)
       }
     })
   }
@@ -153,8 +157,8 @@ describe('the address of a client', () => {
   })
 
   test('stands in the log and in the name of a lease holder; the backend gets the whole chain', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { trustedProxies: [LOCAL], leases: {} })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { trustedProxies: [LOCAL], leases: {} })
     const headers = xff('6.6.6.6, 192.0.2.1')
     await write(proxy.port, 99, { headers })
     await request(proxy.port, { method: 'PUT', path: '/jobs//17', headers })
@@ -170,11 +174,11 @@ describe('the address of a client', () => {
       assert.equal(proxy.events(event)[0]?.['remote'], '192.0.2.1', event)
     }
     assert.equal(proxy.events('lease_granted')[0]?.['holder'], '192.0.2.1')
-    assert.equal(backend.seen[0]?.headers['x-forwarded-for'], '6.6.6.6, 192.0.2.1, 127.0.0.1')
+    assert.equal(upstream.seen[0]?.headers['x-forwarded-for'], '6.6.6.6, 192.0.2.1, 127.0.0.1')
   })
 
   test('of a new owner is logged, even if it has left by then', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const disk = gate()
     let waiting = 0
     const waits = ({ raises }: Commit) => {
@@ -183,7 +187,7 @@ describe('the address of a client', () => {
       return disk.promise
     }
     const settings = { trustedProxies: [LOCAL], fence: { takeoverTimeoutMs: 100 } }
-    const proxy = await startProxy(t, backend.url, settings, beforeCommits(waits))
+    const proxy = await startProxy(t, upstream.url, settings, beforeCommits(waits))
     await write(proxy.port, 41)
     const client = await connect(t, proxy.port)
     client.send(head(42, 'Content-Length: 0', 'X-Forwarded-For: 192.0.2.1'))
@@ -196,10 +200,10 @@ describe('the address of a client', () => {
   })
 
   test('is unix: over a Unix socket, which can be trusted as a whole', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const socketPath = path.join(await temporaryFolder(t), 'fence.sock')
     const listen = { path: socketPath }
-    const send = (headers: Fields) =>
+    const send = (headers: RequestHeaders) =>
       new Promise<void>((resolve, reject) => {
         const target = {
           socketPath,
@@ -215,31 +219,31 @@ describe('the address of a client', () => {
       [[LOCAL, '0.0.0.0/0', '::/0'], 'unix:'],
       [['unix:'], '192.0.2.1'],
     ] as const) {
-      const proxy = await startProxy(t, backend.url, { listen, trustedProxies })
+      const proxy = await startProxy(t, upstream.url, { listen, trustedProxies })
       await send(xff('192.0.2.1'))
       assert.equal(proxy.events('write_refused')[0]?.['remote'], remote)
       await send({ ...xff('192.0.2.1'), 'Fencing-Token': '1' })
-      assert.equal(backend.seen.at(-1)?.headers['x-forwarded-for'], '192.0.2.1, unix:')
+      assert.equal(upstream.seen.at(-1)?.headers['x-forwarded-for'], '192.0.2.1, unix:')
       await proxy.close()
     }
   })
 
   test('is IPv4 in its plain spelling, also on a port that takes IPv6', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { listen: { host: '::', port: 0 } })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { listen: { host: '::', port: 0 } })
     for (const [host, address] of [['127.0.0.1', '127.0.0.1'], ['::1', '::1']] as const) {
       const headers = { 'Fencing-Token': '1' }
       await new Promise((resolve, reject) => {
         const target = { host, port: proxy.port, method: 'PUT', path: '/jobs/17', headers }
         http.request(target, (res) => res.resume().on('end', resolve)).on('error', reject).end()
       })
-      assert.equal(backend.seen.at(-1)?.headers['x-forwarded-for'], address)
+      assert.equal(upstream.seen.at(-1)?.headers['x-forwarded-for'], address)
     }
   }) // prettier-ignore
 
   test('is judged by the proxies that are trusted since the last reload', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { leases: {} })
     const remotes = async () => {
       const headers = xff('192.0.2.1')
       await request(proxy.port, { method: 'PUT', path: '/jobs/17', headers })
@@ -275,8 +279,8 @@ describe('the address of a client', () => {
   })
 
   test('is worked out only for lines that are written, and for ten writes a second of each owner', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const agent = new http.Agent({ keepAlive: true })
     t.after(() => agent.destroy())
     await write(proxy.port, 42, { agent })

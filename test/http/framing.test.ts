@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { Fields } from '../../src/http/headers.ts'
+import { RequestHeaders } from '../../src/http/headers.ts'
 import { checkHead } from '../../src/http/framing.ts'
 
 /** Fields that frame a message or control the connection. */
@@ -12,7 +12,8 @@ const FRAMING = [
 /** The characters that a field name can have besides letters, digits and hyphens (RFC 9110, 5.6.2). */
 const ODD = ['!', '#', '$', '%', '&', "'", '*', '+', '.', '^', '_', '`', '|', '~']
 
-const check = (...fields: string[]) => checkHead('1.1', '/', new Fields(['Host', 'api', ...fields]))
+const check = (...headers: string[]) =>
+  checkHead('1.1', '/', new RequestHeaders(['Host', 'api', ...headers]))
 
 test('a field that a server may read as a framing field is refused in every spelling', () => {
   const spelling = fc

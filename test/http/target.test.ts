@@ -3,12 +3,12 @@ import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import {
   compatibilityForm,
-  fieldText,
+  headerText,
   hostName,
   queryValue,
   readPath,
   splitTarget,
-  type Flaw,
+  type TargetError,
   type Path,
 } from '../../src/http/target.ts'
 
@@ -24,7 +24,7 @@ function segments(target: string): readonly string[] {
   return segments
 }
 
-function flaw(value: Path | string | Flaw): Flaw {
+function flaw(value: Path | string | TargetError): TargetError {
   assert.ok(typeof value === 'object' && 'result' in value, JSON.stringify(value))
   assert.match(value.detail, /^[A-Z].*\.$/)
   return value
@@ -270,13 +270,13 @@ describe('a value in a query', () => {
 
 describe('the text of a field', () => {
   test('is visible ASCII or UTF-8, in NFC', () => {
-    assert.equal(fieldText('a/b;c'), 'a/b;c')
-    assert.equal(fieldText('\xc3\xa9'), 'é')
-    assert.equal(fieldText('e\xcc\x81'), 'é')
+    assert.equal(headerText('a/b;c'), 'a/b;c')
+    assert.equal(headerText('\xc3\xa9'), 'é')
+    assert.equal(headerText('e\xcc\x81'), 'é')
   })
 
   for (const value of ['a b', 'a\tb', 'a\0', '\x7f', '\xe9', '\xc0\xaf', '\xed\xa0\x80', '\xc2\x85', 'é\u0100']) {
-    test(`is not ${JSON.stringify(value)}`, () => assert.equal(fieldText(value), undefined))
+    test(`is not ${JSON.stringify(value)}`, () => assert.equal(headerText(value), undefined))
   } // prettier-ignore
 })
 

@@ -1,6 +1,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connect, head, request, startBackend, startProxy, until, write } from '../support/harness.ts'
+import {
+  connect,
+  head,
+  request,
+  startUpstream,
+  startProxy,
+  until,
+  write,
+} from '../support/harness.ts'
 import { acquire } from '../lease/asks.ts'
 
 /** To which trace a request belongs, by W3C Trace Context. */
@@ -41,19 +49,19 @@ const MALFORMED = [
 ]
 
 test('a valid traceparent puts the trace into the log, and another one does not; the backend gets each as it came', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   let token = 1
   await write(proxy.port, token)
-  for (const [expected, fields] of [
+  for (const [expected, headers] of [
     [TRACE, VALID],
     [undefined, MALFORMED],
   ] as const) {
-    for (const field of fields) {
-      await write(proxy.port, ++token, { headers: { traceparent: field, tracestate: 'a=b' } })
-      assert.equal(proxy.events('takeover').at(-1)?.['traceId'], expected, String(field))
-      const got = backend.seen.at(-1)?.headers
-      assert.equal(got?.['traceparent'], [field].flat().join(', '))
+    for (const header of headers) {
+      await write(proxy.port, ++token, { headers: { traceparent: header, tracestate: 'a=b' } })
+      assert.equal(proxy.events('takeover').at(-1)?.['traceId'], expected, String(header))
+      const got = upstream.seen.at(-1)?.headers
+      assert.equal(got?.['traceparent'], [header].flat().join(', '))
       assert.equal(got?.['tracestate'], 'a=b')
     }
   }
@@ -62,15 +70,15 @@ test('a valid traceparent puts the trace into the log, and another one does not;
 
 test('every line about a request names its trace', async (t) => {
   const headers = { traceparent }
-  const backend = await startBackend(t, ({ req, res }) => {
+  const upstream = await startUpstream(t, ({ req, res }) => {
     if (req.url === '/jobs/17/reset') req.socket.resetAndDestroy()
     else res.end()
   })
-  const proxy = await startProxy(t, backend.url)
+  const proxy = await startProxy(t, upstream.url)
   await write(proxy.port, 41, { headers })
   const upload = await connect(t, proxy.port)
   upload.send(head(42, `traceparent: ${traceparent}`, 'Content-Length: 100000') + 'only this')
-  await until(() => backend.seen.length === 2)
+  await until(() => upstream.seen.length === 2)
   await write(proxy.port, 43, { headers })
   await write(proxy.port, 42, { headers })
   await write(proxy.port, 43, { headers, path: '/jobs/17/reset' })

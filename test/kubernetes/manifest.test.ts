@@ -73,7 +73,7 @@ metadata:
 `
     const { documents, yaml } = injected(text)
     assert.deepEqual(documents.map(({ kind }) => kind), ['ConfigMap', 'Deployment', 'Service']) // prettier-ignore
-    assert.deepEqual(documents[0]?.data, { answer: 'yes', mode: '0644', time: '12:30:00', day: '2026-12-01', octal: '0o17' }) // prettier-ignore
+    assert.deepEqual(documents[0]?.data, { response: 'yes', mode: '0644', time: '12:30:00', day: '2026-12-01', octal: '0o17' }) // prettier-ignore
     assert.match(yaml, /name: three # stays/)
   })
 
@@ -202,10 +202,10 @@ describe('messages', () => {
       [textOf(objectOf('Pod')).replace('"true"', 'true'), /inject: must be a string \(quote it\)/],
       [textOf({ kind: 'List', items: [null] }), /not a Kubernetes object/],
     ]
-    for (const [text, mistake] of cases) {
+    for (const [text, error] of cases) {
       const result = injectManifests(text, INJECTOR)
       assert.ok(result.kind === 'unreadable', text)
-      assert.match(result.mistakes.join('\n'), mistake)
+      assert.match(result.errors.join('\n'), error)
     }
   })
 })

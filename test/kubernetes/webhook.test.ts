@@ -11,7 +11,11 @@ import tls from 'node:tls'
 import { parse } from 'yaml'
 import { injectManifests } from '../../src/kubernetes/manifest.ts'
 import type { Pod } from '../../src/kubernetes/model/pod.ts'
-import { startWebhook, WebhookStartError, type WebhookSettings } from '../../src/kubernetes/webhook.ts'
+import {
+  startWebhook,
+  WebhookStartError,
+  type WebhookSettings,
+} from '../../src/kubernetes/webhook.ts'
 import { createLog } from '../../src/base/log.ts'
 import { selfSignedBy } from '../support/certificate.ts'
 import { temporaryFolder, until } from '../support/harness.ts'
@@ -58,7 +62,7 @@ function steeredPod(parts: Parts = {}): Pod {
   return podOf({ annotations: { steering: 'named-port' }, ...parts })
 }
 
-interface Answer {
+interface HttpResponse {
   readonly status: number
   readonly text: string
 }
@@ -69,8 +73,8 @@ interface Webhook {
   readonly folder: string
   readonly log: Record<string, unknown>[]
   readonly close: () => Promise<void>
-  ask(target: string, body: unknown, headers?: Record<string, string>): Promise<Answer>
-  get(target: string): Promise<Answer>
+  ask(target: string, body: unknown, headers?: Record<string, string>): Promise<HttpResponse>
+  get(target: string): Promise<HttpResponse>
 }
 
 async function startOne(t: TestContext, settings: Partial<WebhookSettings> = {}): Promise<Webhook> {
@@ -93,7 +97,7 @@ async function startOne(t: TestContext, settings: Partial<WebhookSettings> = {})
   const ca = readFileSync(files.cert)
 
   const send = (method: string, target: string, body: string, headers: Record<string, string>) =>
-    new Promise<Answer>((resolve, reject) => {
+    new Promise<HttpResponse>((resolve, reject) => {
       const options = { host: '127.0.0.1', port, method, path: target, headers, ca, agent: false }
       const request = https.request(options, (response) => {
         let text = ''
@@ -126,7 +130,7 @@ interface Response {
   readonly status?: { readonly code: number; readonly message: string }
 }
 
-function responseOf({ status, text }: Answer): Response {
+function responseOf({ status, text }: HttpResponse): Response {
   assert.equal(status, 200, text)
   const review = JSON.parse(text) as { apiVersion: string; kind: string; response: Response }
   assert.equal(review.apiVersion, 'admission.k8s.io/v1')
@@ -372,8 +376,8 @@ describe('an invalid request', () => {
       [200, fine, { 'content-type': 'application/json; charset=utf-8' }],
     ]
     for (const [status, body, headers] of cases) {
-      const answer = await webhook.ask('/mutate', body, headers)
-      assert.equal(answer.status, status, `${JSON.stringify(headers)} ${answer.text}`)
+      const response = await webhook.ask('/mutate', body, headers)
+      assert.equal(response.status, status, `${JSON.stringify(headers)} ${response.text}`)
     }
     assert.equal((await webhook.get('/mutate')).status, 404)
     assert.equal((await webhook.ask('/', {})).status, 404)

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { problem, request, type Answer, type Ask } from '../support/harness.ts'
+import { problem, request, type HttpResponse, type Ask } from '../support/harness.ts'
 
 /** The requests that workers send to the lease service. */
 
@@ -14,7 +14,7 @@ export interface Leased {
 
 const JSON_BODY = { 'Content-Type': 'application/json' }
 
-export function acquire(port: number, body: unknown, ask: Ask = {}): Promise<Answer> {
+export function acquire(port: number, body: unknown, ask: Ask = {}): Promise<HttpResponse> {
   const text = typeof body === 'string' ? body : JSON.stringify(body)
   return request(port, {
     method: 'POST',
@@ -27,9 +27,9 @@ export function acquire(port: number, body: unknown, ask: Ask = {}): Promise<Ans
 
 /** Acquires a lease, and fails if it is not granted. */
 export async function leased(port: number, body: Record<string, unknown>): Promise<Leased> {
-  const answer = await acquire(port, body)
-  assert.equal(answer.status, 201, answer.body)
-  return JSON.parse(answer.body) as Leased
+  const response = await acquire(port, body)
+  assert.equal(response.status, 201, response.body)
+  return JSON.parse(response.body) as Leased
 }
 
 /** A token without its seal, as the backend gets it. */
@@ -37,24 +37,28 @@ export function numberOf(token: string): string {
   return token.replace(/~.*/s, '')
 }
 
-export function renew(port: number, lease: string, ask: Ask = {}): Promise<Answer> {
+export function renew(port: number, lease: string, ask: Ask = {}): Promise<HttpResponse> {
   return request(port, { method: 'POST', path: `/_fencing/leases/${lease}/renew`, ...ask })
 }
 
-export function release(port: number, lease: string, ask: Ask = {}): Promise<Answer> {
+export function release(port: number, lease: string, ask: Ask = {}): Promise<HttpResponse> {
   return request(port, { method: 'DELETE', path: `/_fencing/leases/${lease}`, ...ask })
 }
 
-export function lookUp(port: number, scope: string): Promise<Answer> {
+export function lookUp(port: number, scope: string): Promise<HttpResponse> {
   return request(port, { path: `/_fencing/leases?scope=${encodeURIComponent(scope)}` })
 }
 
-export function isProblem(answer: Answer, status: number, name: string): Record<string, unknown> {
-  assert.equal(answer.status, status, answer.body)
-  const told = problem(answer)
+export function isProblem(
+  response: HttpResponse,
+  status: number,
+  name: string,
+): Record<string, unknown> {
+  assert.equal(response.status, status, response.body)
+  const told = problem(response)
   assert.equal(told['type'], `urn:fencing-proxy:problem:${name}`)
   assert.equal(told['status'], status)
-  assert.equal(told['requestId'], answer.headers['x-request-id'])
+  assert.equal(told['requestId'], response.headers['x-request-id'])
   return told
 }
 

@@ -13,7 +13,7 @@ import {
   readMetric,
   request,
   ROUTE,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -52,40 +52,40 @@ async function stateOf(adminPort: number): Promise<Record<string, unknown>> {
 }
 
 /** A backend that answers a write when the test says so, and records the tokens that began to arrive. */
-async function heldBackend(t: TestContext) {
+async function heldUpstream(t: TestContext) {
   const held: ServerResponse[] = []
   const begun: string[] = []
   const onHead = ({ headers }: Seen) => begun.push(String(headers['fencing-token']))
-  const backend = await startBackend(t, ({ res }) => held.push(res), { onHead })
-  return { url: backend.url, held, begun }
+  const upstream = await startUpstream(t, ({ res }) => held.push(res), { onHead })
+  return { url: upstream.url, held, begun }
 }
 
 describe('sharper than a mark that rises with writes', () => {
   test('the old holder is refused from the moment of the grant, before the new one has written', async (t) => {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url, { leases: {} })
     const first = await leased(port, { scope: SCOPE })
     assert.equal((await write(port, first.token)).status, 200)
     await release(port, first.lease)
     assert.equal((await write(port, first.token)).status, 200, 'nobody has taken over yet')
     await leased(port, { scope: SCOPE })
-    const answer = await write(port, first.token)
-    assert.equal(answer.headers['fencing-result'], 'stale')
-    assert.equal(backend.seen.length, 2)
+    const response = await write(port, first.token)
+    assert.equal(response.headers['fencing-result'], 'stale')
+    assert.equal(upstream.seen.length, 2)
   })
 
   test('an expired lease whose scope nobody took does not stop its writes: the mark decides, not time', async (t) => {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url, { leases: {} })
     const { token } = await leased(port, { scope: SCOPE, ttl: '100ms' })
     await until(async () => (await lookUp(port, SCOPE)).status === 404)
     assert.equal((await write(port, token)).status, 200)
   })
 
   test('an invented token is refused, locks nothing and leaves no trace on disk', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const proxy = await startProxy(t, backend.url, { leases: {} }, {}, folder)
+    const proxy = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     const { port, adminPort } = proxy
     const { token } = await leased(port, { scope: SCOPE })
     const seal = token.replace(/^1/, '')
@@ -103,18 +103,18 @@ describe('sharper than a mark that rises with writes', () => {
     assert.equal(await proxy.metric('fencing_scopes'), 1)
     assert.equal((await write(port, token)).status, 200, 'the holder goes on')
     assert.equal((await leased(port, { scope: '/jobs/18' })).number, '1', 'and it can be taken')
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
     await proxy.close()
 
-    const { engine } = await openStore(proxy.config.store, QUIET)
-    t.after(() => engine.close())
-    const marks = (await engine.list('', undefined, 10)).map(({ scope, mark }) => [scope, mark])
+    const { store } = await openStore(proxy.config.store, QUIET)
+    t.after(() => store.close())
+    const marks = (await store.list('', undefined, 10)).map(({ scope, mark }) => [scope, mark])
     assert.deepEqual(marks, [[SCOPE, 1n], ['/jobs/18', 1n]]) // prettier-ignore
   })
 
   /** The old holder has released its lease while its write is in flight, and the next one has asked. */
   async function contested(t: TestContext, overrides: Overrides = {}, body: object = {}) {
-    const { url, held, begun } = await heldBackend(t)
+    const { url, held, begun } = await heldUpstream(t)
     const folder = await temporaryFolder(t)
     const proxy = await startProxy(t, url, { leases: {}, ...overrides }, {}, folder)
     const { port, adminPort } = proxy
@@ -197,7 +197,7 @@ describe('sharper than a mark that rises with writes', () => {
   })
 
   test('an upload of the old holder is cut off by the grant alone', async (t) => {
-    const { url, begun } = await heldBackend(t)
+    const { url, begun } = await heldUpstream(t)
     const { port, events } = await startProxy(t, url, { leases: {} })
     const first = await leased(port, { scope: SCOPE })
     const upload = await connect(t, port)
@@ -213,30 +213,30 @@ describe('sharper than a mark that rises with writes', () => {
   test('a write of the old holder that comes while the grant is being committed waits, and is stale', async (t) => {
     const { promise, open } = gate()
     const granting = gate()
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     let grants = 0
     const slow = beforeCommits((commit) => {
       if (!isGrant(commit) || ++grants !== 2) return undefined
       granting.open()
       return promise
     })
-    const { port, metric } = await startProxy(t, backend.url, { leases: {} }, slow)
+    const { port, metric } = await startProxy(t, upstream.url, { leases: {} }, slow)
     const first = await leased(port, { scope: SCOPE })
     await release(port, first.lease)
     const second = leased(port, { scope: SCOPE })
     await granting.promise
     const old = write(port, first.token)
     await until(async () => (await metric('fencing_waiting')) === 1)
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
     open()
     assert.equal((await second).number, '2')
     assert.equal((await old).status, 409)
   })
 
   test('repeat: once takes the token of a lease once', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const routes = [{ ...ROUTE, repeat: 'once' } as const]
-    const { port } = await startProxy(t, backend.url, { leases: {}, routes })
+    const { port } = await startProxy(t, upstream.url, { leases: {}, routes })
     const first = await leased(port, { scope: SCOPE })
     assert.equal((await write(port, first.token)).status, 200)
     assert.equal((await write(port, first.token)).headers['fencing-result'], 'repeated')
@@ -246,10 +246,10 @@ describe('sharper than a mark that rises with writes', () => {
   })
 
   test('repeat: once: a lease that has not written yet may write after a restart, and then no more', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const overrides = { leases: {}, routes: [{ ...ROUTE, repeat: 'once' } as const] }
-    const first = await startProxy(t, backend.url, overrides, {}, folder)
+    const first = await startProxy(t, upstream.url, overrides, {}, folder)
     const [idle, busy] = [
       await leased(first.port, { scope: SCOPE }),
       await leased(first.port, { scope: '/jobs/18' }),
@@ -257,7 +257,7 @@ describe('sharper than a mark that rises with writes', () => {
     const at18 = { path: '/jobs/18/state' }
     assert.equal((await write(first.port, busy.token, at18)).status, 200)
     await first.close()
-    const second = await startProxy(t, backend.url, overrides, {}, folder)
+    const second = await startProxy(t, upstream.url, overrides, {}, folder)
     const results = [
       await write(second.port, idle.token),
       await write(second.port, idle.token),
@@ -267,23 +267,23 @@ describe('sharper than a mark that rises with writes', () => {
   })
 
   test('a route that only observes logs what the fence would have said, and forwards', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const routes = [{ ...ROUTE, mode: 'observe' } as const]
-    const { port, events, adminPort } = await startProxy(t, backend.url, { leases: {}, routes })
-    const answer = await write(port, 5)
-    assert.deepEqual([answer.status, answer.headers['fencing-result']], [200, undefined])
+    const { port, events, adminPort } = await startProxy(t, upstream.url, { leases: {}, routes })
+    const response = await write(port, 5)
+    assert.deepEqual([response.status, response.headers['fencing-result']], [200, undefined])
     await until(() => events('unissued_write').length === 1)
     assert.match(String(events('unissued_write')[0]?.['msg']), /was forwarded/)
     assert.deepEqual(await scopesOn(adminPort), [])
   })
 
   test('marks from before leases were on stay, but only a lease gives a token above them', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const without = await startProxy(t, backend.url, {}, {}, folder)
+    const without = await startProxy(t, upstream.url, {}, {}, folder)
     await write(without.port, 1000)
     await without.close()
-    const { port } = await startProxy(t, backend.url, { leases: {} }, {}, folder)
+    const { port } = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     for (const token of [999, 1000, 1001]) {
       assert.equal((await write(port, token)).headers['fencing-result'], 'unissued')
     }
@@ -295,11 +295,11 @@ describe('sharper than a mark that rises with writes', () => {
 
 /** What a program has left behind. */
 async function leasesOn(file: string): Promise<readonly LeaseRow[]> {
-  const { engine } = await openStore({ type: 'sqlite', path: file, create: false }, QUIET)
+  const { store } = await openStore({ type: 'sqlite', path: file, create: false }, QUIET)
   try {
-    return await engine.leases(undefined, 10_000)
+    return await store.leases(undefined, 10_000)
   } finally {
-    await engine.close()
+    await store.close()
   }
 }
 
@@ -311,7 +311,7 @@ function start(t: TestContext, url: string, folder: string, settings: object = {
 describe('leases over kill -9', () => {
   test('a lease after the crash is answered when what was in flight has settled', async (t) => {
     const settleMs = 4_000
-    const { url, held, begun } = await heldBackend(t)
+    const { url, held, begun } = await heldUpstream(t)
     const folder = await temporaryFolder(t)
     const settings = { fence: { settle: `${settleMs}ms` } }
     const first = await start(t, url, folder, settings)
@@ -335,23 +335,23 @@ describe('leases over kill -9', () => {
   })
 
   test('no token is issued twice, and tokens rise, over kill -9 in the midst of many grants', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const issued = new Map<string, bigint[]>()
     let left: readonly LeaseRow[] = []
     for (let round = 1; round <= 4; round++) {
-      const program = await start(t, backend.url, folder, { fence: { settle: '0s' } })
+      const program = await start(t, upstream.url, folder, { fence: { settle: '0s' } })
       for (const { id } of left) assert.equal((await release(program.port, id)).status, 204)
       /** Granted and not released, as far as their holders know. */
       const alive = new Map<string, Leased>()
-      let answers = 0
+      let responses = 0
       const worker = async (scope: string) => {
         for (;;) {
-          const answer = await acquire(program.port, { scope, ttl: '1h' })
-          const granted = JSON.parse(answer.body) as Leased
+          const response = await acquire(program.port, { scope, ttl: '1h' })
+          const granted = JSON.parse(response.body) as Leased
           issued.set(scope, [...(issued.get(scope) ?? []), BigInt(granted.number)])
           alive.set(scope, granted)
-          if (++answers === round * 20) void program.kill()
+          if (++responses === round * 20) void program.kill()
           await write(program.port, granted.token, { path: `${scope}/state` })
           alive.delete(scope)
           await release(program.port, granted.lease)
@@ -377,9 +377,9 @@ describe('leases over kill -9', () => {
   })
 
   test('every lease that lives is there again, with its whole time, and at once', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const first = await start(t, backend.url, folder)
+    const first = await start(t, upstream.url, folder)
     const COUNT = 2_000
     const leases: Leased[] = []
     const scopes = Array.from({ length: COUNT }, (_, i) => `/jobs/${i}`)
@@ -393,13 +393,13 @@ describe('leases over kill -9', () => {
     await release(first.port, released?.lease ?? '')
     await first.kill()
 
-    const second = await start(t, backend.url, folder)
+    const second = await start(t, upstream.url, folder)
     const active = () => readMetric(second.adminPort, 'fencing_leases_active')
     assert.equal(await active(), COUNT - 1)
     assert.equal((await renew(second.port, released?.lease ?? '')).status, 410)
     for (const { lease, scope, token, number } of living.slice(0, 5)) {
-      const answer = await renew(second.port, lease)
-      assert.deepEqual(JSON.parse(answer.body), { lease, scope, token, number, ttl: '1h' })
+      const response = await renew(second.port, lease)
+      assert.deepEqual(JSON.parse(response.body), { lease, scope, token, number, ttl: '1h' })
       assert.equal((await acquire(second.port, { scope })).status, 409)
     }
     assert.equal(await exitCodeOf(second), 0)

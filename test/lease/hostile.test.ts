@@ -4,10 +4,10 @@ import fc from 'fast-check'
 import {
   connect,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
-  type Answer,
+  type HttpResponse,
   type TestProxy,
 } from '../support/harness.ts'
 import { acquire, acquireBytes, isProblem, leased, lookUp, release, renew } from './asks.ts'
@@ -15,8 +15,8 @@ import { acquire, acquireBytes, isProblem, leased, lookUp, release, renew } from
 /** Anything may be sent to the lease service. It refuses what it does not understand, and then changes nothing. */
 
 async function start(t: TestContext, clientTimeoutMs = 5_000) {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { leases: {}, clientTimeoutMs })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { leases: {}, clientTimeoutMs })
   return { proxy, port: proxy.port }
 }
 
@@ -34,10 +34,10 @@ async function everything(proxy: TestProxy): Promise<unknown[]> {
 }
 
 /** Checks for a 4xx that explains itself. */
-function isRefusal(answer: Answer, what: string): Record<string, unknown> {
-  const { status } = answer
-  assert.ok(status >= 400 && status < 500, `${what}: ${status} ${answer.body}`)
-  const told = isProblem(answer, status, 'lease-request')
+function isRefusal(response: HttpResponse, what: string): Record<string, unknown> {
+  const { status } = response
+  assert.ok(status >= 400 && status < 500, `${what}: ${status} ${response.body}`)
+  const told = isProblem(response, status, 'lease-request')
   assert.match(String(told['detail']), /\S+ \S+ .*\.$/s, what)
   return told
 }
@@ -96,8 +96,8 @@ test('every body that is no acquire is a 4xx that says what is wrong, and change
   await leased(port, { scope: '/jobs/held' })
   const before = await everything(proxy)
   for (const [what, body, words] of BODIES) {
-    const answer = await acquire(port, '', { body })
-    const { detail } = isRefusal(answer, what)
+    const response = await acquire(port, '', { body })
+    const { detail } = isRefusal(response, what)
     assert.match(String(detail), words, what)
   }
   assert.deepEqual(await everything(proxy), before)
@@ -119,8 +119,8 @@ test('what is large, old or odd but right is taken', async (t) => {
     '{"scope":"/jobs/c","scope":"/jobs/d"}',
   ]
   for (const body of bodies) {
-    const answer = await acquire(port, body)
-    assert.equal(answer.status, 201, answer.body)
+    const response = await acquire(port, body)
+    assert.equal(response.status, 201, response.body)
     const { scope } = JSON.parse(body) as { scope: string }
     assert.equal((await lookUp(port, scope)).status, 200)
   }
@@ -133,9 +133,9 @@ test('a body of another type is a 415, with the type that is wanted', async (t) 
   const types = ['text/plain', 'application/x-www-form-urlencoded', 'application/xml', 'application/jsonx', 'x', ''] // prettier-ignore
   for (const type of types) {
     const headers = { 'Content-Type': type }
-    const answer = await acquire(port, { scope: '/jobs/a' }, { headers })
-    const { detail } = isRefusal(answer, type)
-    assert.equal(answer.status, 415, type)
+    const response = await acquire(port, { scope: '/jobs/a' }, { headers })
+    const { detail } = isRefusal(response, type)
+    assert.equal(response.status, 415, type)
     assert.match(String(detail), /application\/json/)
   }
   assert.equal((await acquire(port, { scope: '/jobs/a' }, { headers: {} })).status, 415)
@@ -204,9 +204,9 @@ test('a lease id that is none is over, or refused: never an error of ours', asyn
   const { lease } = await leased(port, { scope: '/jobs/a' })
   const ids = ['x', '__proto__', 'constructor', '..', '%2e%2e', '%00', '%2f', `${lease}%20`, `${lease}%00`, lease.slice(0, -1), lease.toLowerCase() + 'x', 'x'.repeat(99), 'x'.repeat(4_000), '%zz', '%', '%ff'] // prettier-ignore
   for (const id of ids) {
-    for (const answer of [await renew(port, id), await release(port, id)]) {
-      assert.ok(answer.status >= 400 && answer.status < 500, `${id}: ${answer.status}`)
-      assert.equal(answer.headers['content-type'], 'application/problem+json', id)
+    for (const response of [await renew(port, id), await release(port, id)]) {
+      assert.ok(response.status >= 400 && response.status < 500, `${id}: ${response.status}`)
+      assert.equal(response.headers['content-type'], 'application/problem+json', id)
     }
   }
   assert.equal((await renew(port, lease)).status, 200)
@@ -266,17 +266,17 @@ test('any text is either an acquire or a 4xx in words that changes nothing', asy
   await fc.assert(
     fc.asyncProperty(text, async (body) => {
       const issued = proxy.events('lease_granted').length
-      const answer = await acquire(port, body)
+      const response = await acquire(port, body)
       const right = rightScope(body)
       if (right === undefined) {
-        isRefusal(answer, body)
+        isRefusal(response, body)
         assert.equal(proxy.events('lease_granted').length, issued)
         seen.refused++
         return
       }
-      assert.equal(answer.status, 201, `${body} ${answer.body}`)
+      assert.equal(response.status, 201, `${body} ${response.body}`)
       assert.equal(proxy.events('lease_granted').at(-1)?.['scope'], right)
-      const { lease } = JSON.parse(answer.body) as { lease: string }
+      const { lease } = JSON.parse(response.body) as { lease: string }
       assert.equal((await release(port, lease)).status, 204)
       seen.taken++
     }),

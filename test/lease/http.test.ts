@@ -6,15 +6,15 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { monotonicClock } from '../../src/base/clock.ts'
 import type { Config } from '../../src/config/config.ts'
 import { Fence } from '../../src/fence/fence.ts'
-import { InFlight } from '../../src/fence/barrier.ts'
+import { Barrier } from '../../src/fence/barrier.ts'
 import type { End } from '../../src/lease/lease.ts'
 import { Leases, type LeaseEvents } from '../../src/lease/leases.ts'
-import { createLeaseDoor } from '../../src/lease/endpoint.ts'
+import { createLeaseEndpoint } from '../../src/lease/endpoint.ts'
 import { LeasableScopes } from '../../src/routing/leasable.ts'
 import { Routes } from '../../src/routing/route.ts'
 import { createLog } from '../../src/base/log.ts'
 import { createMetrics } from '../../src/telemetry/metrics.ts'
-import { RefusalLog } from '../../src/telemetry/throttled-log.ts'
+import { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
 import { Clients } from '../../src/http/client.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
 import { Seals } from '../../src/fence/seal.ts'
@@ -27,7 +27,7 @@ import {
   listenOn,
   request,
   ROUTE,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -50,9 +50,9 @@ import { SILENT } from '../simulation/world.ts'
 
 /** A proxy with leases, in front of a backend that answers at once. */
 async function start(t: TestContext, overrides: Overrides = {}, folder?: string) {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { leases: {}, ...overrides }, {}, folder)
-  return { backend, proxy, port: proxy.port }
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { leases: {}, ...overrides }, {}, folder)
+  return { upstream, proxy, port: proxy.port }
 }
 
 /** A proxy whose commits wait for what `first` returns. */
@@ -61,10 +61,10 @@ async function startOver(
   first: Parameters<typeof beforeCommits>[0],
   overrides: Overrides = {},
 ) {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const settings = { leases: {}, ...overrides }
-  const proxy = await startProxy(t, backend.url, settings, beforeCommits(first))
-  return { backend, proxy, port: proxy.port }
+  const proxy = await startProxy(t, upstream.url, settings, beforeCommits(first))
+  return { upstream, proxy, port: proxy.port }
 }
 
 function configured({ config }: TestProxy): NonNullable<Config['leases']> {
@@ -84,17 +84,17 @@ const SCOPE = '/jobs/17'
 describe('the interface of leases', () => {
   test('acquire: 201 with lease, scope, token and ttl, and where the lease is', async (t) => {
     const { port } = await start(t)
-    const answer = await acquire(port, { scope: SCOPE, ttl: '10s', holder: 'worker-1' })
-    assert.equal(answer.status, 201)
-    assert.match(String(answer.headers['content-type']), /^application\/json/)
-    assert.equal(answer.headers['cache-control'], 'no-store')
-    assert.equal(answer.headers['fencing-result'], undefined)
-    const body = JSON.parse(answer.body) as Leased
+    const response = await acquire(port, { scope: SCOPE, ttl: '10s', holder: 'worker-1' })
+    assert.equal(response.status, 201)
+    assert.match(String(response.headers['content-type']), /^application\/json/)
+    assert.equal(response.headers['cache-control'], 'no-store')
+    assert.equal(response.headers['fencing-result'], undefined)
+    const body = JSON.parse(response.body) as Leased
     assert.match(body.lease, /^[A-Za-z0-9_-]{24}$/)
     assert.match(body.token, /^1~[A-Za-z0-9_-]{22}$/)
     const { lease, token } = body
     assert.deepEqual(body, { lease, scope: SCOPE, token, number: '1', ttl: '10s' })
-    assert.equal(answer.headers['location'], `/_fencing/leases/${body.lease}`)
+    assert.equal(response.headers['location'], `/_fencing/leases/${body.lease}`)
   })
 
   test('acquire: the scope alone is enough', async (t) => {
@@ -108,11 +108,11 @@ describe('the interface of leases', () => {
   test('acquire: 409 with the time to try again while another holds the scope', async (t) => {
     const { port } = await start(t)
     await leased(port, { scope: SCOPE, ttl: '90s', holder: 'worker-1' })
-    const answer = await acquire(port, { scope: SCOPE, holder: 'worker-2' })
-    const { scope, token, detail } = isProblem(answer, 409, 'lease-held')
+    const response = await acquire(port, { scope: SCOPE, holder: 'worker-2' })
+    const { scope, token, detail } = isProblem(response, 409, 'lease-held')
     assert.deepEqual([scope, token], [SCOPE, undefined], 'its token is for the holder alone')
     assert.match(String(detail), /^Held by worker-1 for another \d+ s/)
-    const after = Number(answer.headers['retry-after'])
+    const after = Number(response.headers['retry-after'])
     assert.ok(after >= 85 && after <= 90, `Retry-After: ${after}`)
   })
 
@@ -129,9 +129,9 @@ describe('the interface of leases', () => {
     const { lease } = await leased(port, { scope: SCOPE })
     const waiting = acquire(port, { scope: SCOPE, wait: '1m' })
     await asked(proxy, 2)
-    const answer = await acquire(port, { scope: SCOPE, wait: '1m' })
-    isProblem(answer, 503, 'lease-full')
-    assert.ok(Number(answer.headers['retry-after']) >= 1)
+    const response = await acquire(port, { scope: SCOPE, wait: '1m' })
+    isProblem(response, 503, 'lease-full')
+    assert.ok(Number(response.headers['retry-after']) >= 1)
     await release(port, lease)
     assert.equal((await waiting).status, 201)
   })
@@ -141,9 +141,9 @@ describe('the interface of leases', () => {
     const lease = await leased(port, { scope: SCOPE, ttl: '300ms' })
     const until300 = performance.now() + 300
     while (performance.now() < until300 + 100) {
-      const answer = await renew(port, lease.lease)
-      assert.equal(answer.status, 200)
-      assert.deepEqual(JSON.parse(answer.body), lease)
+      const response = await renew(port, lease.lease)
+      assert.equal(response.status, 200)
+      assert.deepEqual(JSON.parse(response.body), lease)
     }
     await until(async () => (await lookUp(port, SCOPE)).status === 404, 'it expires')
     isProblem(await renew(port, lease.lease), 410, 'lease-over')
@@ -163,8 +163,8 @@ describe('the interface of leases', () => {
   test('release: 204 without a body; 410 when it was over; the next one has the scope at once', async (t) => {
     const { port } = await start(t)
     const { lease } = await leased(port, { scope: SCOPE })
-    const answer = await release(port, lease)
-    assert.deepEqual([answer.status, answer.body], [204, ''])
+    const response = await release(port, lease)
+    assert.deepEqual([response.status, response.body], [204, ''])
     isProblem(await release(port, lease), 410, 'lease-over')
     isProblem(await renew(port, lease), 410, 'lease-over')
     assert.equal((await leased(port, { scope: SCOPE })).number, '2')
@@ -174,13 +174,13 @@ describe('the interface of leases', () => {
     const { port } = await start(t)
     isProblem(await lookUp(port, SCOPE), 404, 'lease-none')
     const { lease } = await leased(port, { scope: SCOPE, ttl: '1h', holder: 'worker-1' })
-    const answer = await lookUp(port, SCOPE)
-    assert.equal(answer.status, 200)
-    const { remaining, ...found } = JSON.parse(answer.body) as Record<string, unknown>
+    const response = await lookUp(port, SCOPE)
+    assert.equal(response.status, 200)
+    const { remaining, ...found } = JSON.parse(response.body) as Record<string, unknown>
     assert.deepEqual(found, { scope: SCOPE, holder: 'worker-1', token: '1' })
     assert.match(String(remaining), /^(1h|\d+(ms|s|m))$/)
     const others = [
-      answer,
+      response,
       await acquire(port, { scope: SCOPE }),
       await lookUp(port, '/jobs/18'),
       await write(port, 2),
@@ -210,18 +210,18 @@ describe('the interface of leases', () => {
   })
 
   test('a lease of exactly the scope of the route opens it, and the token does not open its neighbour', async (t) => {
-    const { port, backend } = await start(t)
+    const { port, upstream } = await start(t)
     const { token } = await leased(port, { scope: SCOPE })
     assert.equal((await write(port, token)).status, 200)
     assert.equal((await write(port, token, { path: '/jobs/18/state' })).status, 403)
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
   })
 
   test('an X-Request-Id is kept, or made, on every answer', async (t) => {
     const { port } = await start(t)
     const headers = { 'Content-Type': 'application/json', 'X-Request-Id': 'mine' }
-    const answer = await acquire(port, { scope: SCOPE }, { headers })
-    assert.equal(answer.headers['x-request-id'], 'mine')
+    const response = await acquire(port, { scope: SCOPE }, { headers })
+    assert.equal(response.headers['x-request-id'], 'mine')
     const { requestId } = isProblem(await acquire(port, {}, { headers }), 400, 'lease-request')
     assert.equal(requestId, 'mine')
     assert.match(String((await lookUp(port, SCOPE)).headers['x-request-id']), /^[0-9a-f-]{36}$/)
@@ -230,7 +230,7 @@ describe('the interface of leases', () => {
 
 describe('where the service lies', () => {
   test('what is not there is a 404 in words, whatever the method, and nothing of it reaches the backend', async (t) => {
-    const { port, backend } = await start(t)
+    const { port, upstream } = await start(t)
     const { lease } = await leased(port, { scope: SCOPE })
     const asks = [
       ['GET', '/_fencing'],
@@ -261,7 +261,7 @@ describe('where the service lies', () => {
     }
     const head = await request(port, { method: 'HEAD', path: '/_fencing/nowhere' })
     assert.deepEqual([head.status, head.body], [404, ''])
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
     assert.equal((await renew(port, lease)).status, 200, 'and the lease lives')
   })
 
@@ -275,11 +275,11 @@ describe('where the service lies', () => {
   })
 
   test('paths that only resemble the prefix belong to the backend, as any other', async (t) => {
-    const { port, backend } = await start(t)
+    const { port, upstream } = await start(t)
     for (const path of ['/_fencingx', '/_fencin', '/_Fencing/leases', '/x/_fencing/leases']) {
-      const answer = await request(port, { path })
-      assert.equal(answer.status, 200, path)
-      assert.equal(backend.seen.at(-1)?.url, path)
+      const response = await request(port, { path })
+      assert.equal(response.status, 200, path)
+      assert.equal(upstream.seen.at(-1)?.url, path)
     }
     for (const path of ['/%5ffencing/leases', '/x/../_fencing/leases', '//_fencing/leases']) {
       const { status, headers } = await request(port, { method: 'POST', path, token: 1 })
@@ -290,22 +290,22 @@ describe('where the service lies', () => {
   })
 
   test('the prefix is configurable; then /_fencing is the backend’s', async (t) => {
-    const { port, backend } = await start(t, { leases: { prefix: '/locks/v1' } })
-    const answer = await acquire(port, { scope: SCOPE }, { path: '/locks/v1/leases' })
-    assert.equal(answer.status, 201)
-    const { lease } = JSON.parse(answer.body) as Leased
-    assert.equal(answer.headers['location'], `/locks/v1/leases/${lease}`)
+    const { port, upstream } = await start(t, { leases: { prefix: '/locks/v1' } })
+    const response = await acquire(port, { scope: SCOPE }, { path: '/locks/v1/leases' })
+    assert.equal(response.status, 201)
+    const { lease } = JSON.parse(response.body) as Leased
+    assert.equal(response.headers['location'], `/locks/v1/leases/${lease}`)
     const renewed = await renew(port, lease, { path: `/locks/v1/leases/${lease}/renew` })
     assert.equal(renewed.status, 200)
     assert.equal((await request(port, { path: '/_fencing/leases?scope=x' })).body, 'done')
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
     const { detail } = isProblem(await request(port, { path: '/locks/v1/x' }), 404, 'lease-request')
     assert.match(String(detail), /POST and GET \/locks\/v1\/leases/)
   })
 
   test('without leases the prefix is the backend’s and tokens come from elsewhere', async (t) => {
-    const backend = await startBackend(t)
-    const { port, metric } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port, metric } = await startProxy(t, upstream.url)
     assert.equal((await request(port, { path: '/_fencing/leases?scope=x' })).body, 'done')
     assert.equal((await write(port, 1000)).status, 200)
     assert.equal(await metric('fencing_leases_active'), 0)
@@ -335,8 +335,8 @@ describe('on the wire', () => {
   })
 
   test('an absolute-form target is the service’s, whatever host it names, and reaches no backend', async (t) => {
-    const { port, backend } = await start(t)
-    const origins = [backend.url, 'http://example.org', 'HTTPS://[::1]:9']
+    const { port, upstream } = await start(t)
+    const origins = [upstream.url, 'http://example.org', 'HTTPS://[::1]:9']
     const ask = async (line: string, body = ''): Promise<[string, string]> => {
       const client = await connect(t, port)
       const type = body === '' ? '' : 'Content-Type: application/json\r\n'
@@ -344,13 +344,13 @@ describe('on the wire', () => {
         `${line} HTTP/1.1\r\nHost: api\r\nConnection: close\r\n${type}Content-Length: ${body.length}\r\n\r\n${body}`,
       )
       await until(() => client.ended)
-      const [head = '', answer = ''] = client.received.split('\r\n\r\n')
-      return [head.split(' ')[1] ?? '', answer]
+      const [head = '', response = ''] = client.received.split('\r\n\r\n')
+      return [head.split(' ')[1] ?? '', response]
     }
     for (const [i, origin] of origins.entries()) {
-      const [status, answer] = await ask(`POST ${origin}/_fencing/leases`, `{"scope":"${SCOPE}"}`)
-      assert.equal(status, '201', `${origin}: ${answer}`)
-      const { lease, number } = JSON.parse(answer) as Leased
+      const [status, response] = await ask(`POST ${origin}/_fencing/leases`, `{"scope":"${SCOPE}"}`)
+      assert.equal(status, '201', `${origin}: ${response}`)
+      const { lease, number } = JSON.parse(response) as Leased
       assert.equal(number, String(i + 1))
       const at = `${origin}/_fencing/leases`
       const [looked, found] = await ask(`GET ${at}?scope=${SCOPE}`)
@@ -359,7 +359,7 @@ describe('on the wire', () => {
       assert.equal((await ask(`DELETE ${at}/${lease}`))[0], '204')
       assert.equal((await ask(`PUT ${at}`))[0], '404')
     }
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
   })
 
   test('pipelined requests are answered in their order', async (t) => {
@@ -484,15 +484,15 @@ describe('the queue', () => {
     const next = acquire(port, { scope: SCOPE, wait: '1m', holder: 'next' })
     await asked(proxy, 2)
     open()
-    const answer = await next
-    assert.equal((JSON.parse(answer.body) as Leased).number, '2')
+    const response = await next
+    assert.equal((JSON.parse(response.body) as Leased).number, '2')
     const [abandoned] = proxy.events('lease_abandoned')
     assert.deepEqual([abandoned?.['token'], abandoned?.['holder']], ['1', 'gone'])
     await until(async () => (await proxy.metric('fencing_leases_active')) === 1)
   })
 
   test('a client that has left before the service looks at it holds up nothing, and takes nothing', async (t) => {
-    const { service, engine } = await startService(t, {})
+    const { service, store } = await startService(t, {})
     const handled = gate()
     const server = createServer((req, res) => {
       res.once('close', () => void service.handle(req, res, 'id').then(handled.open))
@@ -502,7 +502,7 @@ describe('the queue', () => {
     const client = await connect(t, await listenOn(server))
     client.send(acquireBytes({ scope: SCOPE }))
     await handled.promise
-    assert.equal(await engine.count(), 0)
+    assert.equal(await store.count(), 0)
   })
 
   test('a client that leaves between the grant and the answer holds nothing: the lease is given back', async (t) => {
@@ -546,28 +546,28 @@ describe('the queue', () => {
 /** The service without a proxy before it. */
 async function startService(t: TestContext, events: Partial<LeaseEvents>) {
   const { proxy } = await start(t)
-  const engine = embeddedMemory()
+  const store = embeddedMemory()
   const limits = { takeoverTimeoutMs: 1_000, commitTimeoutMs: 1_000, maxWaiting: 100 }
   const barrier = { ...limits, settleMs: 0 }
-  const inflight = new InFlight(barrier, monotonicClock)
+  const writeBarrier = new Barrier(barrier, monotonicClock)
   const ignore = () => undefined
   const session = { sessionTtlMs: Infinity, settleMs: 0 }
-  const replica = new Replica(engine, session, monotonicClock, SILENT)
+  const replica = new Replica(store, session, monotonicClock, SILENT)
   const fencing = { ...barrier, leases: true, cachedMarks: 2, idleMs: 60_000 }
-  const fence = new Fence(replica, inflight, fencing, monotonicClock, { takeover: ignore })
+  const fence = new Fence(replica, writeBarrier, fencing, monotonicClock, { takeover: ignore })
   const ignored = { granted: ignore, ended: ignore }
-  const leases = new Leases(fence, inflight, replica, limits, monotonicClock, {
+  const leases = new Leases(fence, writeBarrier, replica, limits, monotonicClock, {
     ...ignored,
     ...events,
   })
-  const gauges = { ready: () => true, settlingScopes: () => 0, scopes: () => engine.count() }
+  const gauges = { ready: () => true, settlingScopes: () => 0, scopes: () => store.count() }
   const log = createLog('silent', { write: ignore })
   const routes = new Routes({ routes: [ROUTE], tokenHeader: 'fencing-token' })
   const scopes = new LeasableScopes(routes)
-  const seals = new Seals(engine, monotonicClock, 1_000)
+  const seals = new Seals(store, monotonicClock, 1_000)
   const metrics = createMetrics({ ...gauges, leases: undefined })
   const whenNamed = () => Promise.resolve(true)
-  const service = createLeaseDoor(
+  const service = createLeaseEndpoint(
     {
       leases,
       scopes,
@@ -576,7 +576,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
       clients: new Clients([]),
       metrics,
       log,
-      refusals: new RefusalLog(log),
+      refusals: new ThrottledLog(log),
       history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
     },
     { ...configured(proxy), clientTimeoutMs: 1_000 },
@@ -586,7 +586,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
   t.after(() => service.close())
   t.after(() => fence.close())
   t.after(() => leases.stop())
-  return { service, leases, engine }
+  return { service, leases, store }
 }
 
 describe('a disk that is slow or fails', () => {
@@ -597,9 +597,12 @@ describe('a disk that is slow or fails', () => {
     })
     const { lease, token } = await leased(port, { scope: SCOPE })
     fails = true
-    for (const answer of [await release(port, lease), await acquire(port, { scope: '/jobs/b' })]) {
-      isProblem(answer, 503, 'lease-unavailable')
-      assert.ok(Number(answer.headers['retry-after']) >= 1)
+    for (const response of [
+      await release(port, lease),
+      await acquire(port, { scope: '/jobs/b' }),
+    ]) {
+      isProblem(response, 503, 'lease-unavailable')
+      assert.ok(Number(response.headers['retry-after']) >= 1)
     }
     assert.equal((await renew(port, lease)).status, 200)
     assert.equal((await write(port, token)).status, 200)
@@ -622,12 +625,12 @@ describe('a disk that is slow or fails', () => {
       { clientTimeoutMs: 50 },
     )
     const { lease } = await leased(port, { scope: SCOPE })
-    const answer = release(port, lease)
+    const response = release(port, lease)
     await forgetting.promise
     await delay(150)
     assert.equal((await lookUp(port, SCOPE)).status, 200, 'held until its end is on disk')
     open()
-    assert.equal((await answer).status, 204)
+    assert.equal((await response).status, 204)
   })
 
   test('a grant that does not reach the disk in time is a 503', async (t) => {
@@ -652,7 +655,7 @@ describe('a stop', () => {
     const waiting = [1, 2].map(() => acquire(port, { scope: SCOPE, wait: '1h' }))
     await asked(proxy, 3)
     const closing = proxy.close()
-    for (const answer of await Promise.all(waiting)) isProblem(answer, 503, 'lease-unavailable')
+    for (const response of await Promise.all(waiting)) isProblem(response, 503, 'lease-unavailable')
     assert.equal((await closing).clean, true)
 
     const again = await start(t, {}, folder)
@@ -663,13 +666,16 @@ describe('a stop', () => {
 
   test('a request that comes on a kept connection while it stops is answered, and closes it', async (t) => {
     const held = gate()
-    const backend = await startBackend(t, (seen) => void held.promise.then(() => seen.res.end('x')))
-    const proxy = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(
+      t,
+      (seen) => void held.promise.then(() => seen.res.end('x')),
+    )
+    const proxy = await startProxy(t, upstream.url, { leases: {} })
     const { token } = await leased(proxy.port, { scope: SCOPE })
     const idle = await connect(t, proxy.port)
     idle.send(`GET /_fencing/leases?scope=${SCOPE} HTTP/1.1\r\nHost: api\r\n`)
     const writing = write(proxy.port, token)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     const closing = proxy.close()
     idle.send('\r\n')
     await until(() => idle.ended)
@@ -726,11 +732,11 @@ describe('what is told of leases', () => {
   test('the log says who held what, when, and which token was refused by which mark', async (t) => {
     const { port, proxy } = await start(t)
     const headers = { 'Content-Type': 'application/json', 'X-Request-Id': 'first' }
-    const answer = await acquire(port, { scope: SCOPE, ttl: '100ms', holder: 'a' }, { headers })
-    assert.equal(answer.status, 201)
+    const response = await acquire(port, { scope: SCOPE, ttl: '100ms', holder: 'a' }, { headers })
+    assert.equal(response.status, 201)
     await until(() => proxy.events('lease_expired').length === 1)
     const second = await leased(port, { scope: SCOPE, ttl: '1h', holder: 'b' })
-    await write(port, (JSON.parse(answer.body) as Leased).token)
+    await write(port, (JSON.parse(response.body) as Leased).token)
     await write(port, 7)
     await write(port, second.token, { path: '/jobs/18/state?secret=1' })
     await release(port, second.lease)
@@ -739,8 +745,8 @@ describe('what is told of leases', () => {
       proxy.events(name).map((line) => {
         const { level, time, msg, requestId, ...rest } = line
         assert.ok(typeof time === 'string' && typeof msg === 'string' && msg !== '')
-        const fields: Record<string, unknown> = rest
-        return [level, fields, requestId] as const
+        const headers: Record<string, unknown> = rest
+        return [level, headers, requestId] as const
       })
     const [[level, granted, requestId] = [], [, next] = []] = told('lease_granted')
     assert.deepEqual([level, requestId], ['info', 'first'])

@@ -6,7 +6,7 @@ import {
   dueAt,
   restored,
   step,
-  type Answer,
+  type LeaseResult,
   type AcquireRequest,
   type Effect,
   type Event,
@@ -94,9 +94,9 @@ class Scope {
   }
 }
 
-function answersIn(effects: readonly Effect[]): [AcquireRequest, Answer][] {
+function responsesIn(effects: readonly Effect[]): [AcquireRequest, LeaseResult][] {
   return effects.flatMap((effect) =>
-    effect.do === 'answer' ? [[effect.to, effect.answer] as [AcquireRequest, Answer]] : [],
+    effect.do === 'answer' ? [[effect.to, effect.response] as [AcquireRequest, LeaseResult]] : [],
   )
 }
 
@@ -115,7 +115,7 @@ describe('the rules of leases', () => {
     }
     assert.deepEqual(scope.cleared(), [
       { do: 'begin', lease, request: a, from: undefined, clearedMs: 10 },
-      { do: 'answer', to: a, answer: { is: 'granted', lease } },
+      { do: 'answer', to: a, response: { is: 'granted', lease } },
     ])
     assert.deepEqual(scope.state, { now: { is: 'held', lease }, queue: [] })
   })
@@ -124,7 +124,7 @@ describe('the rules of leases', () => {
     const scope = new Scope()
     const lease = scope.held(scope.request('a'))
     const b = scope.request('b')
-    assert.deepEqual(answersIn(scope.asks(b)), [[b, { is: 'held', lease }]])
+    assert.deepEqual(responsesIn(scope.asks(b)), [[b, { is: 'held', lease }]])
     assert.deepEqual(scope.state.queue, [])
   })
 
@@ -132,18 +132,18 @@ describe('the rules of leases', () => {
     const scope = new Scope()
     scope.asks(scope.request('a'))
     const b = scope.request('b')
-    assert.deepEqual(answersIn(scope.asks(b)), [[b, { is: 'held', lease: undefined }]])
+    assert.deepEqual(responsesIn(scope.asks(b)), [[b, { is: 'held', lease: undefined }]])
   })
 
   test('nobody hears of a lease while older writes are under way', () => {
     const scope = new Scope()
     const a = scope.request('a')
     scope.asks(a)
-    assert.deepEqual(answersIn(scope.recorded()), [])
+    assert.deepEqual(responsesIn(scope.recorded()), [])
     const b = scope.request('b')
-    assert.deepEqual(answersIn(scope.asks(b)), [[b, { is: 'held', lease: undefined }]])
-    assert.deepEqual(answersIn(scope.passes(39)), [])
-    assert.equal(answersIn(scope.cleared())[0]?.[1].is, 'granted')
+    assert.deepEqual(responsesIn(scope.asks(b)), [[b, { is: 'held', lease: undefined }]])
+    assert.deepEqual(responsesIn(scope.passes(39)), [])
+    assert.equal(responsesIn(scope.cleared())[0]?.[1].is, 'granted')
   })
 
   test('a lease waits for older writes for takeoverTimeout, or for as long as its client wants if that is longer', () => {
@@ -161,7 +161,7 @@ describe('the rules of leases', () => {
       assert.equal(dueAt(scope.state), scope.now + ms)
       assert.deepEqual(scope.passes(ms - 1), [])
       const effects = scope.passes(1)
-      assert.deepEqual(answersIn(effects), [[a, { is: 'busy' }]])
+      assert.deepEqual(responsesIn(effects), [[a, { is: 'busy' }]])
       assert.deepEqual(effects.at(-1), { do: 'grant', to: b })
     }
   })
@@ -199,7 +199,7 @@ describe('the rules of leases', () => {
     scope.asks(a)
     scope.recorded()
     const effects = scope.happens({ is: 'dropped', id: a.id })
-    assert.deepEqual(answersIn(effects), [[a, { is: 'unavailable' }]])
+    assert.deepEqual(responsesIn(effects), [[a, { is: 'unavailable' }]])
     assert.deepEqual(scope.state, NOBODY)
   })
 
@@ -294,7 +294,7 @@ describe('the rules of leases', () => {
     const c = scope.request('c')
     const effects = scope.asks(c)
     assert.deepEqual(effects.slice(1, 2), [{ do: 'grant', to: b }])
-    assert.deepEqual(answersIn(effects), [[c, { is: 'held', lease: undefined }]])
+    assert.deepEqual(responsesIn(effects), [[c, { is: 'held', lease: undefined }]])
   })
 
   test('who has waited long enough is told who holds the scope', () => {
@@ -305,9 +305,9 @@ describe('the rules of leases', () => {
     scope.asks(b)
     scope.asks(c)
     assert.equal(dueAt(scope.state), scope.now + 30)
-    assert.deepEqual(answersIn(scope.passes(30)), [[c, { is: 'held', lease }]])
+    assert.deepEqual(responsesIn(scope.passes(30)), [[c, { is: 'held', lease }]])
     assert.equal(dueAt(scope.state), scope.now + 20)
-    assert.deepEqual(answersIn(scope.passes(20)), [[b, { is: 'held', lease }]])
+    assert.deepEqual(responsesIn(scope.passes(20)), [[b, { is: 'held', lease }]])
   })
 
   test('no more than maxWaiting wait; nobody is turned away from a free scope, even with 0', () => {
@@ -315,12 +315,12 @@ describe('the rules of leases', () => {
     scope.held(scope.request('a'))
     for (const name of ['b', 'c', 'd']) scope.asks(scope.request(name, { waitMs: 50 }))
     const e = scope.request('e', { waitMs: 50 })
-    assert.deepEqual(answersIn(scope.asks(e)), [[e, { is: 'full' }]])
+    assert.deepEqual(responsesIn(scope.asks(e)), [[e, { is: 'full' }]])
 
     const narrow = new Scope({ ...LIMITS, maxWaiting: 0 })
     narrow.held(narrow.request('a', { waitMs: 50 }))
     const b = narrow.request('b', { waitMs: 50 })
-    assert.deepEqual(answersIn(narrow.asks(b)), [[b, { is: 'full' }]])
+    assert.deepEqual(responsesIn(narrow.asks(b)), [[b, { is: 'full' }]])
   })
 
   test('a grant that fails is told to who asked for it, and the next one is tried', () => {
@@ -331,7 +331,7 @@ describe('the rules of leases', () => {
     scope.asks(b)
     const effects = scope.fails()
     assert.deepEqual(effects, [
-      { do: 'answer', to: a, answer: { is: 'unavailable' } },
+      { do: 'answer', to: a, response: { is: 'unavailable' } },
       { do: 'grant', to: b },
     ])
   })
@@ -341,7 +341,7 @@ describe('the rules of leases', () => {
     const a = scope.request('a')
     scope.asks(a)
     assert.equal(dueAt(scope.state), scope.now + LIMITS.takeoverTimeoutMs)
-    assert.deepEqual(answersIn(scope.passes(40)), [[a, { is: 'unavailable' }]])
+    assert.deepEqual(responsesIn(scope.passes(40)), [[a, { is: 'unavailable' }]])
     assert.equal(dueAt(scope.state), undefined)
     const b = scope.request('b', { waitMs: 1_000 })
     assert.deepEqual(scope.asks(b), [], 'two grants are never under way')
@@ -350,7 +350,7 @@ describe('the rules of leases', () => {
       effects.map((effect) => (effect.do === 'end' ? `end ${effect.why}` : effect.do)),
       ['end abandoned', 'grant'],
     )
-    assert.deepEqual(answersIn(effects), [], 'a was answered already')
+    assert.deepEqual(responsesIn(effects), [], 'a was answered already')
   })
 
   const MINUTE = 60_000
@@ -435,7 +435,7 @@ class Witness {
   readonly scope = new Scope()
   /** Those without an answer who have not left, in the order of their arrival. */
   readonly unanswered: AcquireRequest[] = []
-  readonly #answered = new Set<AcquireRequest>()
+  readonly #responded = new Set<AcquireRequest>()
   readonly #gone = new Set<AcquireRequest>()
   /** `lease` is there once the grant is on disk. */
   granting: { to: AcquireRequest; since: number; lease?: Lease } | undefined
@@ -458,7 +458,7 @@ class Witness {
           const { to } = this.granting
           this.granting = undefined
           this.#see(scope.fails(), 'failed')
-          assert.ok(this.#answered.has(to) || this.#gone.has(to), 'a failure is told')
+          assert.ok(this.#responded.has(to) || this.#gone.has(to), 'a failure is told')
         }
         break
       case 'clear': {
@@ -531,18 +531,18 @@ class Witness {
           this.live = { lease: effect.lease, until: effect.lease.until }
           break
         case 'answer': {
-          const { to, answer } = effect
-          assert.ok(!this.#answered.has(to), 'answered once')
+          const { to, response } = effect
+          assert.ok(!this.#responded.has(to), 'answered once')
           assert.ok(!this.#gone.has(to), 'who has left is not answered')
-          this.#answered.add(to)
+          this.#responded.add(to)
           this.unanswered.splice(this.unanswered.indexOf(to), 1)
-          if (answer.is === 'granted') assert.deepEqual(this.live?.lease, answer.lease)
-          if (answer.is === 'held') {
+          if (response.is === 'granted') assert.deepEqual(this.live?.lease, response.lease)
+          if (response.is === 'held') {
             assert.ok(to.waitsUntil <= now, 'nobody is turned away before its time')
-            assert.equal(answer.lease?.id, this.live?.lease.id, 'the holder is named')
-            assert.equal(answer.lease?.until, this.live?.until, 'with what it has left')
+            assert.equal(response.lease?.id, this.live?.lease.id, 'the holder is named')
+            assert.equal(response.lease?.until, this.live?.until, 'with what it has left')
           }
-          if (answer.is === 'full') assert.ok(this.#waiting >= LIMITS.maxWaiting)
+          if (response.is === 'full') assert.ok(this.#waiting >= LIMITS.maxWaiting)
           break
         }
         case 'end':

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { Fence } from '../../src/fence/fence.ts'
-import { InFlight, Write } from '../../src/fence/barrier.ts'
-import type { Answer, End, Lease } from '../../src/lease/lease.ts'
+import { Barrier, Write } from '../../src/fence/barrier.ts'
+import type { LeaseResult, End, Lease } from '../../src/lease/lease.ts'
 import { Leases, type Acquiring } from '../../src/lease/leases.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
-import { StoreError, type Engine } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { StoreError, type Store } from '../../src/store/store.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { openStore } from '../../src/store/open.ts'
 import { MAX_PART, formatToken, joinToken, type Token } from '../../src/base/token.ts'
 import { embeddedMemory, withCalls } from '../support/store.ts'
@@ -24,26 +24,26 @@ class Service {
   readonly clock: ManualClock
   readonly replica: Replica
   readonly fence: Fence
-  readonly inflight: InFlight
+  readonly barrier: Barrier
   readonly leases: Leases
   readonly granted: { scope: string; lease: Lease; from: Token | undefined; clearedMs: number }[] =
     []
   readonly ended: { scope: string; lease: Lease; why: End; heldMs: number }[] = []
 
-  constructor(engine: Engine, limits = LIMITS, clock = new ManualClock(), fence = FENCE) {
+  constructor(store: Store, limits = LIMITS, clock = new ManualClock(), fence = FENCE) {
     this.clock = clock
     const session = { sessionTtlMs: Infinity, settleMs: fence.settleMs }
-    this.replica = new Replica(engine, session, clock, SILENT)
-    this.inflight = new InFlight(fence, clock)
+    this.replica = new Replica(store, session, clock, SILENT)
+    this.barrier = new Barrier(fence, clock)
     const takeover = () => undefined
     this.fence = new Fence(
       this.replica,
-      this.inflight,
+      this.barrier,
       { ...fence, commitTimeoutMs: 1_000, leases: true, cachedMarks: 100, idleMs: 60_000 },
       clock,
       { takeover },
     )
-    this.leases = new Leases(this.fence, this.inflight, this.replica, limits, clock, {
+    this.leases = new Leases(this.fence, this.barrier, this.replica, limits, clock, {
       granted: (scope, lease, _request, from, clearedMs) =>
         this.granted.push({ scope, lease, from, clearedMs }),
       ended: (scope, lease, why, heldMs) => this.ended.push({ scope, lease, why, heldMs }),
@@ -67,51 +67,51 @@ class Service {
   }
 
   async acquire(scope: string, terms: { ttlMs?: number } = {}): Promise<Lease> {
-    const answer = await this.ask(scope, terms).answer
-    assert.ok(answer.is === 'granted', answer.is)
-    return answer.lease
+    const response = await this.ask(scope, terms).response
+    assert.ok(response.is === 'granted', response.is)
+    return response.lease
   }
 }
 
-const started = (engine: Engine) => new Service(engine).start()
+const started = (store: Store) => new Service(store).start()
 
-function tokenOf(answer: Answer): string | undefined {
-  return answer.is === 'granted' ? formatToken(answer.lease.token) : undefined
+function tokenOf(response: LeaseResult): string | undefined {
+  return response.is === 'granted' ? formatToken(response.lease.token) : undefined
 }
 
 /** The answer, if it is there already. */
-async function soon(answer: Promise<Answer>): Promise<Answer | undefined> {
+async function soon(response: Promise<LeaseResult>): Promise<LeaseResult | undefined> {
   await calm()
-  return Promise.race([answer, Promise.resolve(undefined)])
+  return Promise.race([response, Promise.resolve(undefined)])
 }
 
-async function sqlite(t: TestContext): Promise<{ open(): Promise<Engine> }> {
+async function sqlite(t: TestContext): Promise<{ open(): Promise<Store> }> {
   const folder = await temporaryFolder(t)
-  const opened: Engine[] = []
-  t.after(() => Promise.all(opened.map((engine) => engine.close())))
+  const opened: Store[] = []
+  t.after(() => Promise.all(opened.map((store) => store.close())))
   return {
     async open() {
       const file = { type: 'sqlite', path: path.join(folder, 'fence.db'), create: true } as const
-      const { engine } = await openStore(file, QUIET)
-      opened.push(engine)
-      return engine
+      const { store } = await openStore(file, QUIET)
+      opened.push(store)
+      return store
     },
   }
 }
 
-const ENGINES: Record<string, (t: TestContext) => Promise<Engine>> = {
+const STORES: Record<string, (t: TestContext) => Promise<Store>> = {
   memory: () => Promise.resolve(embeddedMemory()),
   SQLite: async (t) => (await sqlite(t)).open(),
 }
 
-for (const [engine, open] of Object.entries(ENGINES)) {
-  describe(`leases over an engine: ${engine}`, () => {
+for (const [store, open] of Object.entries(STORES)) {
+  describe(`leases over an engine: ${store}`, () => {
     test('a scope is granted, held, renewed and released, each time by a higher token', async (t) => {
       const service = await started(await open(t))
       const first = await service.acquire('/jobs/17')
       assert.equal(formatToken(first.token), '1')
       assert.equal(service.leases.find('/jobs/17'), service.granted[0]?.lease)
-      const held = await service.ask('/jobs/17').answer
+      const held = await service.ask('/jobs/17').response
       assert.ok(held.is === 'held' && held.lease?.id === first.id)
       service.clock.advance(900)
       assert.equal(service.leases.remainingMs(first), 100)
@@ -165,10 +165,10 @@ for (const [engine, open] of Object.entries(ENGINES)) {
       await service.acquire('/a', { ttlMs: 100 })
       const waiting = service.ask('/a', { holder: 'next', waitMs: 500 })
       service.clock.advance(99)
-      assert.equal(await soon(waiting.answer), undefined)
+      assert.equal(await soon(waiting.response), undefined)
       service.clock.advance(1)
-      const answer = await waiting.answer
-      assert.equal(tokenOf(answer), '2')
+      const response = await waiting.response
+      assert.equal(tokenOf(response), '2')
       assert.deepEqual(
         service.ended.map(({ why, heldMs }) => [why, heldMs]),
         [['expired', 100]],
@@ -176,8 +176,8 @@ for (const [engine, open] of Object.entries(ENGINES)) {
     })
 
     test('a token is never issued twice: not after release, expiry, or when a client left', async (t) => {
-      const engine = await open(t)
-      const service = await started(engine)
+      const store = await open(t)
+      const service = await started(store)
       const tokens: string[] = []
       for (let round = 0; round < 4; round++) {
         const lease = await service.acquire('/a', { ttlMs: 100 })
@@ -190,20 +190,24 @@ for (const [engine, open] of Object.entries(ENGINES)) {
       }
       assert.deepEqual(tokens, ['1', '3', '5', '7'])
       assert.equal(service.ended.filter(({ why }) => why === 'abandoned').length, 4)
-      const isKept = async () => (await allLeases(engine)).length > 0
+      const isKept = async () => (await allLeases(store)).length > 0
       await until(async () => !(await isKept()), 'nothing that is over is kept')
       assert.equal(service.leases.active, 0)
     })
 
     test('the sequence goes on above a mark from elsewhere, into the next generation if need be', async (t) => {
-      const engine = await open(t)
-      const service = await started(engine)
+      const store = await open(t)
+      const service = await started(store)
       const marks = { '/a': 1000n as Token, '/b': joinToken(0n, MAX_PART), '/c': joinToken(7n, 41n), '/d': LAST } // prettier-ignore
       for (const [scope, mark] of Object.entries(marks)) await service.replica.raise(raise(scope, mark)) // prettier-ignore
-      const tokens = ['/a', '/b', '/c'].map((scope) => service.ask(scope).answer)
+      const tokens = ['/a', '/b', '/c'].map((scope) => service.ask(scope).response)
       assert.deepEqual((await Promise.all(tokens)).map(tokenOf), ['1001', '1.0', '7.42'])
-      assert.equal((await service.ask('/d').answer).is, 'unavailable', 'nothing is above the last')
-      assert.equal((await engine.read('/d'))?.mark, LAST)
+      assert.equal(
+        (await service.ask('/d').response).is,
+        'unavailable',
+        'nothing is above the last',
+      )
+      assert.equal((await store.read('/d'))?.mark, LAST)
     })
 
     test('the fence knows the new owner before its client does', async (t) => {
@@ -211,7 +215,7 @@ for (const [engine, open] of Object.entries(ENGINES)) {
       const lease = await service.acquire('/a')
       const next = service.ask('/a', { waitMs: 500 })
       await service.leases.release(lease.id)
-      await next.answer
+      await next.response
       const decision = service.fence.decide(new Write('/a', lease.token, 'r', false))
       assert.deepEqual(decision, { verdict: 'stale', highest: 2n })
     })
@@ -244,7 +248,7 @@ describe('leases over several runs', () => {
     assert.equal(also && second.leases.remainingMs(also), 500)
 
     assert.ok(second.leases.renew(kept.id), 'its holder goes on')
-    assert.equal((await second.ask('/renewed').answer).is, 'held')
+    assert.equal((await second.ask('/renewed').response).is, 'held')
     second.clock.advance(999)
     assert.equal(second.leases.find('/renewed'), undefined, 'expired without any question')
     assert.ok(second.leases.find('/kept'))
@@ -257,15 +261,15 @@ describe('leases over several runs', () => {
   })
 
   test('the age of the oldest lease survives a restart, and no clock that was set back makes it negative', async () => {
-    const engine = embeddedMemory()
-    await (await started(engine)).acquire('/a')
+    const store = embeddedMemory()
+    await (await started(store)).acquire('/a')
     for (const [agoMs, age] of [
       [60_000, 60],
       [-60_000, 0],
     ] as const) {
-      const leases: Engine['leases'] = async (...page) =>
-        (await engine.leases(...page)).map((row) => ({ ...row, grantedAt: Date.now() - agoMs }))
-      const again = await started(withCalls(engine, { leases }))
+      const leases: Store['leases'] = async (...page) =>
+        (await store.leases(...page)).map((row) => ({ ...row, grantedAt: Date.now() - agoMs }))
+      const again = await started(withCalls(store, { leases }))
       assert.equal(Math.floor(again.leases.oldestMs / 1000), age)
       assert.equal(again.leases.find('/a')?.ttlMs, 1_000)
     }
@@ -303,8 +307,8 @@ describe('leases over several runs', () => {
 
 /** A lease service over a disk that commits when the test says so. */
 async function slow(limits = LIMITS) {
-  const engine = new MemoryEngine()
-  const link = linkTo(engine)
+  const store = new MemoryStore()
+  const link = linkTo(store)
   const service = await new Service(link, limits).start()
   /** Decides the commits that come next. */
   const decide = async (...fates: Fate[]) => {
@@ -324,14 +328,14 @@ async function slow(limits = LIMITS) {
     }
   }
   const granted = async (ttlMs = 1_000) => {
-    const { answer } = service.ask('/a', { ttlMs })
+    const { response } = service.ask('/a', { ttlMs })
     await work()
-    const given = await answer
+    const given = await response
     assert.ok(given.is === 'granted')
     return given.lease
   }
-  const tokens = async () => (await allLeases(engine)).map(({ token }) => formatToken(token))
-  return { service, decide, work, granted, tokens, markOf: () => engine.markOf('/a') }
+  const tokens = async () => (await allLeases(store)).map(({ token }) => formatToken(token))
+  return { service, decide, work, granted, tokens, markOf: () => store.markOf('/a') }
 }
 
 /** Lets everything happen that needs neither time nor the disk. */
@@ -347,7 +351,7 @@ describe('a lease that is ended by hand', () => {
     const ended = await service.leases.override('/a', undefined, '{"by":"alice"}')
     assert.equal(ended?.lease?.token, token)
     assert.deepEqual(ended.granted, { token: token + 1n, from: token })
-    assert.equal(tokenOf(await waiting.answer), formatToken((token + 2n) as Token))
+    assert.equal(tokenOf(await waiting.response), formatToken((token + 2n) as Token))
     const late = new Write('/a', token, 'r', false)
     assert.deepEqual(service.fence.decide(late), { verdict: 'stale', highest: token + 2n })
     assert.equal((await service.replica.leases(undefined, 9)).length, 1)
@@ -372,13 +376,13 @@ describe('a lease that is ended by hand', () => {
 
   test('whoever is about to get the lease asks for it, too', async () => {
     const { service, work } = await slow()
-    const { answer } = service.ask('/a', { holder: 'first' })
+    const { response } = service.ask('/a', { holder: 'first' })
     service.ask('/a', { holder: 'second', waitMs: 60_000 })
     const asking = () => service.leases.asking('/a').map(({ holder }) => holder)
     assert.deepEqual(asking(), ['first', 'second'])
     assert.deepEqual([...service.leases.wantedScopes()], ['/a'])
     await work()
-    await answer
+    await response
     assert.deepEqual(asking(), ['second'])
   })
 })
@@ -391,21 +395,21 @@ describe('leases while older writes are under way', () => {
     const old = new Write('/a', token, 'r', false)
     assert.deepEqual(service.fence.decide(old), { verdict: 'admitted' })
     await service.leases.release(id)
-    const { answer } = service.ask('/a', { waitMs })
-    assert.equal(await soon(answer), undefined)
-    return { service, old, answer }
+    const { response } = service.ask('/a', { waitMs })
+    assert.equal(await soon(response), undefined)
+    return { service, old, response }
   }
 
   test('after an unknown outcome a lease waits until that has settled', async () => {
-    const { service, old, answer } = await contested(FENCE, 0)
-    service.inflight.end(old, FENCE.settleMs)
+    const { service, old, response } = await contested(FENCE, 0)
+    service.barrier.end(old, FENCE.settleMs)
     service.clock.advance(49)
-    assert.equal(await soon(answer), undefined)
+    assert.equal(await soon(response), undefined)
     service.clock.advance(1)
-    assert.equal(tokenOf(await answer), '2')
+    assert.equal(tokenOf(await response), '2')
     assert.equal(service.granted[1]?.clearedMs, 50)
     assert.equal(service.leases.oldestMs, 0, 'its time begins with the answer')
-    assert.ok(service.inflight.idle)
+    assert.ok(service.barrier.idle)
   })
 
   test('a lease outlasts a barrier that lets nobody wait for so long, or nobody at all', async () => {
@@ -414,29 +418,29 @@ describe('leases while older writes are under way', () => {
       { takeoverTimeoutMs: 5_000 },
       { maxWaiting: 0 },
     ]) {
-      const { service, old, answer } = await contested({ ...FENCE, ...limits }, 120_000)
+      const { service, old, response } = await contested({ ...FENCE, ...limits }, 120_000)
       for (let i = 0; i < 600; i++) {
         service.clock.advance(100)
-        assert.equal(await soon(answer), undefined)
+        assert.equal(await soon(response), undefined)
       }
-      service.inflight.end(old, 0)
+      service.barrier.end(old, 0)
       // It may wait at the barrier, or for its next try.
       for (let i = 0; i < 2; i++) {
         service.clock.advance(100)
         await calm()
       }
-      assert.equal(tokenOf(await answer), '2', JSON.stringify(limits))
-      assert.ok(service.inflight.idle)
+      assert.equal(tokenOf(await response), '2', JSON.stringify(limits))
+      assert.ok(service.barrier.idle)
     }
   })
 
   test('a lease that was refused leaves nothing at the barrier', async () => {
-    const { service, old, answer } = await contested(FENCE, 0)
+    const { service, old, response } = await contested(FENCE, 0)
     service.clock.advance(60_000)
-    assert.deepEqual(await answer, { is: 'busy' })
-    assert.equal(service.inflight.state('/a').waits.length, 0)
-    service.inflight.end(old, 0)
-    assert.ok(service.inflight.idle)
+    assert.deepEqual(await response, { is: 'busy' })
+    assert.equal(service.barrier.state('/a').waits.length, 0)
+    service.barrier.end(old, 0)
+    assert.ok(service.barrier.idle)
     assert.equal(formatToken((await service.acquire('/a')).token), '3')
   })
 })
@@ -444,19 +448,19 @@ describe('leases while older writes are under way', () => {
 describe('leases while the disk is slow or fails', () => {
   test('nobody hears of a grant before it is on disk', async () => {
     const { service, work } = await slow()
-    const { answer } = service.ask('/a')
-    assert.equal(await soon(answer), undefined)
+    const { response } = service.ask('/a')
+    assert.equal(await soon(response), undefined)
     assert.equal(service.leases.find('/a'), undefined)
     assert.equal(service.leases.active, 0)
     await work()
-    assert.equal(tokenOf(await answer), '1')
+    assert.equal(tokenOf(await response), '1')
   })
 
   test('a grant costs one commit', async () => {
     const { service, decide } = await slow()
-    const { answer } = service.ask('/a')
+    const { response } = service.ask('/a')
     await decide('answered')
-    assert.deepEqual(tokenOf((await soon(answer)) ?? { is: 'busy' }), '1')
+    assert.deepEqual(tokenOf((await soon(response)) ?? { is: 'busy' }), '1')
   })
 
   test('a grant that fails is told, changes nothing, and the next one goes on', async () => {
@@ -464,30 +468,30 @@ describe('leases while the disk is slow or fails', () => {
     const first = service.ask('/a')
     const second = service.ask('/a', { waitMs: 500 })
     await decide('failed', 'failed')
-    assert.deepEqual(await soon(first.answer), { is: 'unavailable' })
+    assert.deepEqual(await soon(first.response), { is: 'unavailable' })
     assert.equal(service.granted.length, 0)
     await work()
-    assert.equal(tokenOf(await second.answer), '1')
+    assert.equal(tokenOf(await second.response), '1')
   })
 
   test('a grant whose commit was lost is asked for again, and its token is not skipped', async () => {
     const { service, decide, work } = await slow()
-    const { answer } = service.ask('/a')
+    const { response } = service.ask('/a')
     await decide('lost')
-    assert.equal(await soon(answer), undefined)
+    assert.equal(await soon(response), undefined)
     await work()
-    assert.equal(tokenOf(await answer), '1')
+    assert.equal(tokenOf(await response), '1')
   })
 
   test('a grant that takes too long is told, and ended when it comes after all', async () => {
     const { service, work, tokens } = await slow({ ...LIMITS, takeoverTimeoutMs: 100, commitTimeoutMs: 100 }) // prettier-ignore
     const first = service.ask('/a')
     service.clock.advance(100)
-    assert.deepEqual(await soon(first.answer), { is: 'unavailable' })
+    assert.deepEqual(await soon(first.response), { is: 'unavailable' })
     const second = service.ask('/a', { waitMs: 500 })
     await work()
     assert.deepEqual(service.ended.map(({ why }) => why), ['abandoned']) // prettier-ignore
-    assert.equal(tokenOf(await second.answer), '2')
+    assert.equal(tokenOf(await second.response), '2')
     assert.deepEqual(await tokens(), ['2'])
   })
 
@@ -504,12 +508,12 @@ describe('leases while the disk is slow or fails', () => {
 
     let released: boolean | undefined
     const releasing = service.leases.release(id).then((was) => (released = was))
-    assert.equal(await soon(waiting.answer), undefined)
+    assert.equal(await soon(waiting.response), undefined)
     assert.equal(released, undefined)
     assert.equal(markOf(), token, 'the next grant waits for the release')
     await work()
     assert.equal(await releasing, true)
-    assert.equal(tokenOf(await waiting.answer), '2')
+    assert.equal(tokenOf(await waiting.response), '2')
   })
 
   test('two releases at once: one ends the lease, the other finds it ended', async () => {
@@ -530,7 +534,7 @@ describe('leases while the disk is slow or fails', () => {
     service.clock.advance(100)
     await work()
     assert.equal(await releasing, false)
-    assert.equal(tokenOf(await next.answer), '2')
+    assert.equal(tokenOf(await next.response), '2')
     assert.equal(service.leases.find('/a')?.token, 2n)
     assert.deepEqual(await tokens(), ['2'])
   })
@@ -542,7 +546,7 @@ describe('leases while the disk is slow or fails', () => {
     await decide('failed', 'failed')
     const second = service.ask('/a')
     await work()
-    assert.equal(tokenOf(await second.answer), '2')
+    assert.equal(tokenOf(await second.response), '2')
   })
 
   test('a client that leaves during the commit leaves nothing behind', async () => {
@@ -552,12 +556,12 @@ describe('leases while the disk is slow or fails', () => {
     first.leave()
     first.leave()
     await decide('answered')
-    assert.equal(await soon(second.answer), undefined)
+    assert.equal(await soon(second.response), undefined)
     await work()
-    assert.equal(tokenOf(await second.answer), '2')
+    assert.equal(tokenOf(await second.response), '2')
     assert.deepEqual(service.ended.map(({ why }) => why), ['abandoned']) // prettier-ignore
     assert.deepEqual(await tokens(), ['2'])
-    assert.equal(await soon(first.answer), undefined)
+    assert.equal(await soon(first.response), undefined)
   })
 
   test('a stop refuses those who wait and those who come, lets a grant under way end, and keeps every lease', async () => {
@@ -566,10 +570,10 @@ describe('leases while the disk is slow or fails', () => {
     const waiting = service.ask('/a', { waitMs: 500 })
     const granting = service.ask('/b')
     service.leases.stop()
-    assert.deepEqual(await soon(waiting.answer), { is: 'unavailable' })
-    assert.deepEqual(await soon(service.ask('/c').answer), { is: 'unavailable' })
+    assert.deepEqual(await soon(waiting.response), { is: 'unavailable' })
+    assert.deepEqual(await soon(service.ask('/c').response), { is: 'unavailable' })
     await work()
-    assert.equal(tokenOf(await granting.answer), '1')
+    assert.equal(tokenOf(await granting.response), '1')
     service.clock.advance(1_000_000)
     assert.deepEqual(service.ended, [], 'no time is watched any longer')
     await work()

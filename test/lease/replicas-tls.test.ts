@@ -1,10 +1,16 @@
 import assert from 'node:assert/strict'
 
 import { test, type TestContext } from 'node:test'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { selfSigned, selfSignedBy, signedBy, type Certificate } from '../support/certificate.ts'
 import { withCalls } from '../support/store.ts'
-import { startBackend, startProxy, temporaryFolder, until, type TestProxy } from '../support/harness.ts'
+import {
+  startUpstream,
+  startProxy,
+  temporaryFolder,
+  until,
+  type TestProxy,
+} from '../support/harness.ts'
 import { acquire, isProblem, release } from './asks.ts'
 
 /** Replicas that pass requests for leases on to each other over TLS, by an IP that no certificate names. */
@@ -13,13 +19,13 @@ const SCOPE = '/jobs/17'
 
 /** Two replicas with these certificates. The first one decides the leases. */
 async function startTwo(t: TestContext, authority: Certificate, ...certificates: Certificate[]) {
-  const engine = new MemoryEngine()
+  const storage = new MemoryStore()
   const store = () =>
     Promise.resolve({
-      engine: withCalls(engine, { close: () => Promise.resolve() }),
+      store: withCalls(storage, { close: () => Promise.resolve() }),
       created: false,
     })
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const proxies: TestProxy[] = []
   for (const { file } of certificates) {
     const overrides = {
@@ -27,7 +33,7 @@ async function startTwo(t: TestContext, authority: Certificate, ...certificates:
       store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 5_000 },
       tls: { cert: file, key: file.replace(/crt$/, 'key'), clientCa: authority.file },
     } as const
-    const proxy = await startProxy(t, backend.url, overrides, { store })
+    const proxy = await startProxy(t, upstream.url, overrides, { store })
     proxies.push(proxy)
     await until(() => proxies[0]?.events('leads').length === 1)
   }
@@ -42,27 +48,27 @@ async function ask(
 ) {
   const { cert, key } = await signedBy(authority, await temporaryFolder(t), ['DNS:worker'])
   const tls = { cert, key, rejectUnauthorized: false }
-  let answer = await acquire(other.port, { scope: SCOPE }, { tls })
+  let response = await acquire(other.port, { scope: SCOPE }, { tls })
   // At first the second replica does not know the first one.
   await until(async () => {
-    if (answer.status === 201 || other.events('leader_unreachable').length > 0) return true
-    answer = await acquire(other.port, { scope: SCOPE }, { tls })
+    if (response.status === 201 || other.events('leader_unreachable').length > 0) return true
+    response = await acquire(other.port, { scope: SCOPE }, { tls })
     return false
   })
-  if (answer.status === 201) {
+  if (response.status === 201) {
     assert.equal(leader.events('lease_granted').length, 1)
-    const { lease } = JSON.parse(answer.body) as { lease: string }
+    const { lease } = JSON.parse(response.body) as { lease: string }
     assert.equal((await release(other.port, lease, { tls })).status, 204)
   }
-  return answer
+  return response
 }
 
 test('replicas that share a certificate accept each other, whoever has signed it and for what purpose', async (t) => {
   const authority = await selfSigned(await temporaryFolder(t), 'DNS:authority')
   const another = await selfSignedBy('/CN=another', await temporaryFolder(t))
   const shared = await signedBy(another, await temporaryFolder(t), ['DNS:fence.test'], 'serverAuth')
-  const answer = await ask(t, authority, await startTwo(t, authority, shared, shared))
-  assert.equal(answer.status, 201, answer.body)
+  const response = await ask(t, authority, await startTwo(t, authority, shared, shared))
+  assert.equal(response.status, 201, response.body)
 })
 
 test('replicas with certificates of their own accept each other if both name the same host', async (t) => {
@@ -72,7 +78,7 @@ test('replicas with certificates of their own accept each other if both name the
   const one = await certificateFor('DNS:one.test', 'DNS:*.fence.test', 'DNS:localhost')
   const two = await certificateFor('DNS:two.test', 'DNS:*.fence.test', 'DNS:localhost')
   const worker = await certificateFor('DNS:worker', 'DNS:localhost')
-  const answer = await ask(t, authority, await startTwo(t, authority, one, two))
-  assert.equal(answer.status, 201, answer.body)
+  const response = await ask(t, authority, await startTwo(t, authority, one, two))
+  assert.equal(response.status, 201, response.body)
   isProblem(await ask(t, authority, await startTwo(t, authority, worker, two)), 503, 'lease-unavailable') // prettier-ignore
 })

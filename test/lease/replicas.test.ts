@@ -7,19 +7,19 @@ import { Replica } from '../../src/fence/replica/replica.ts'
 import { namingOf } from '../../src/routing/naming.ts'
 import type { Builders } from '../../src/server/serve.ts'
 import { Seals } from '../../src/fence/seal.ts'
-import { StoreError, type Engine } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { StoreError, type Store } from '../../src/store/store.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import {
   ROUTE,
   connect,
   gate,
   listenOn,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
   write,
-  type Backend,
+  type Upstream,
   type TestProxy,
 } from '../support/harness.ts'
 import { withCalls } from '../support/store.ts'
@@ -47,34 +47,34 @@ class Link {
   delay: Promise<void> | undefined
   /** Time that passed without any timer firing. */
   skippedMs = 0
-  readonly #engine: MemoryEngine
+  readonly #store: MemoryStore
 
-  constructor(engine: MemoryEngine) {
-    this.#engine = engine
+  constructor(store: MemoryStore) {
+    this.#store = store
   }
 
   get builders(): Partial<Builders> {
-    const engine = this.#engine
+    const store = this.#store
     const reach = <T>(call: () => Promise<T>): Promise<T> =>
       this.isCut ? Promise.reject(new StoreError('the engine is out of reach')) : call()
-    const link: Engine = {
-      maxRaises: engine.maxRaises,
+    const link: Store = {
+      maxRaises: store.maxRaises,
       commit: (commit) =>
         reach(async () => {
           await this.delay
-          return engine.commit(commit)
+          return store.commit(commit)
         }),
-      listen: (ring) => engine.listen(ring),
-      read: (scope) => reach(() => engine.read(scope)),
-      list: (...page) => reach(() => engine.list(...page)),
-      leases: (...page) => reach(() => engine.leases(...page)),
-      lease: (scope) => reach(() => engine.lease(scope)),
-      sealingKey: (fresh) => reach(() => engine.sealingKey(fresh)),
-      count: () => reach(() => engine.count()),
+      listen: (notify) => store.listen(notify),
+      read: (scope) => reach(() => store.read(scope)),
+      list: (...page) => reach(() => store.list(...page)),
+      leases: (...page) => reach(() => store.leases(...page)),
+      lease: (scope) => reach(() => store.lease(scope)),
+      sealingKey: (fresh) => reach(() => store.sealingKey(fresh)),
+      count: () => reach(() => store.count()),
       close: () => Promise.resolve(),
     }
     const clock = { ...monotonicClock, now: () => monotonicClock.now() + this.skippedMs }
-    return { store: () => Promise.resolve({ engine: link, created: false }), clock }
+    return { store: () => Promise.resolve({ store: link, created: false }), clock }
   }
 }
 
@@ -91,21 +91,21 @@ const SHARED = {
   store: { type: 'postgres', schema: 'fencing', sessionTtlMs: SESSION_TTL_MS },
 } as const
 
-async function startNode(t: TestContext, engine: MemoryEngine, backend: Backend): Promise<Node> {
-  const link = new Link(engine)
-  const proxy = await startProxy(t, backend.url, SHARED, link.builders)
+async function startNode(t: TestContext, store: MemoryStore, upstream: Upstream): Promise<Node> {
+  const link = new Link(store)
+  const proxy = await startProxy(t, upstream.url, SHARED, link.builders)
   return Object.assign(proxy, { link })
 }
 
 /** Two replicas in this process. The first one decides the leases. */
-async function startTwo(t: TestContext, backend?: Backend) {
-  const engine = new MemoryEngine()
-  const api = backend ?? (await startBackend(t))
-  const leader = await startNode(t, engine, api)
+async function startTwo(t: TestContext, upstream?: Upstream) {
+  const store = new MemoryStore()
+  const api = upstream ?? (await startUpstream(t))
+  const leader = await startNode(t, store, api)
   await until(() => leads(leader))
-  const other = await startNode(t, engine, api)
+  const other = await startNode(t, store, api)
   await until(async () => (await lookUp(other.port, SCOPE)).status === 404, 'they have met')
-  return { engine, leader, other }
+  return { store, leader, other }
 }
 
 describe('requests for leases at a replica that does not decide them', () => {
@@ -117,12 +117,12 @@ describe('requests for leases at a replica that does not decide them', () => {
       'Content-Type': 'application/json',
       traceparent: `00-${traceId}-${'b'.repeat(16)}-01`,
     }
-    const answer = await acquire(other.port, { scope: SCOPE, ttl: '15s' }, { agent, headers })
-    assert.equal(answer.status, 201, answer.body)
+    const response = await acquire(other.port, { scope: SCOPE, ttl: '15s' }, { agent, headers })
+    assert.equal(response.status, 201, response.body)
     assert.equal(leader.events('lease_granted')[0]?.['traceId'], traceId)
-    const { lease, token, number, ttl } = JSON.parse(answer.body) as Record<string, string>
+    const { lease, token, number, ttl } = JSON.parse(response.body) as Record<string, string>
     assert.deepEqual([number, ttl], ['1', '15s'])
-    assert.equal(answer.headers.location, `/_fencing/leases/${lease}`)
+    assert.equal(response.headers.location, `/_fencing/leases/${lease}`)
     const ask = { headers: { 'X-Request-Id': 'mine' } }
     for (const { port } of [leader, other]) {
       const renewed = await renew(port, lease ?? '', ask)
@@ -178,17 +178,17 @@ describe('requests for leases at a replica that does not decide them', () => {
   })
 
   test('what is said of the client counts only if a replica says it, and of this very request', async (t) => {
-    const { engine, leader } = await startTwo(t)
-    const seals = new Seals(engine, monotonicClock, 1_000)
+    const { store, leader } = await startTwo(t)
+    const seals = new Seals(store, monotonicClock, 1_000)
     const path = '/_fencing/leases'
     const boss = Buffer.from('boss').toString('base64url')
     const said = ['POST', path, 'mine', boss, JSON.stringify({ scope: SCOPE })]
     const proof = await seals.prove(said)
     const holderFor = async (value: string, id = 'mine', more: object = {}) => {
       const headers = { 'Content-Type': 'application/json', 'X-Request-Id': id, 'Fencing-Relayed': value } // prettier-ignore
-      const answer = await acquire(leader.port, { scope: SCOPE, ...more }, { headers })
-      assert.equal(answer.status, 201, answer.body)
-      await release(leader.port, (JSON.parse(answer.body) as Leased).lease)
+      const response = await acquire(leader.port, { scope: SCOPE, ...more }, { headers })
+      assert.equal(response.status, 201, response.body)
+      await release(leader.port, (JSON.parse(response.body) as Leased).lease)
       return leader.events('lease_granted').at(-1)?.['holder']
     }
     assert.equal(await holderFor(`${boss}~${proof}`), 'boss')
@@ -209,7 +209,7 @@ describe('requests for leases at a replica that does not decide them', () => {
 })
 
 /** A session that decides the leases and then says nothing more to the engine. */
-async function leadFrom(engine: MemoryEngine, port: number, sessionTtlMs: number): Promise<void> {
+async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number): Promise<void> {
   const address = `127.0.0.1:${port}`
   const opens = JSON.stringify({
     sessionTtlMs,
@@ -217,10 +217,10 @@ async function leadFrom(engine: MemoryEngine, port: number, sessionTtlMs: number
     names: namingOf([ROUTE], true),
     address,
   })
-  const nothing = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+  const nothing = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
   const session = { ...nothing, session: 'silent', answered: 0n }
-  await engine.commit({ ...session, number: 1n, opens })
-  await engine.commit({ ...session, number: 2n, leads: { over: undefined } })
+  await store.commit({ ...session, number: 1n, opens })
+  await store.commit({ ...session, number: 2n, leads: { over: undefined } })
 }
 
 describe('a replica that decides the leases, but does not answer as it should', () => {
@@ -232,9 +232,9 @@ describe('a replica that decides the leases, but does not answer as it should', 
       server.closeAllConnections()
       server.close()
     })
-    const engine = new MemoryEngine()
-    await leadFrom(engine, port, sessionTtlMs)
-    const node = await startNode(t, engine, await startBackend(t))
+    const store = new MemoryStore()
+    await leadFrom(store, port, sessionTtlMs)
+    const node = await startNode(t, store, await startUpstream(t))
     await until(() => node.events('started').length === 1)
     return { asked, node, server }
   }
@@ -311,14 +311,14 @@ describe('when another replica comes to decide the leases', () => {
 
   test('one whose time is over tells nobody of a lease, however late its timers are', async (t) => {
     const { promise, open } = gate()
-    const backend = await startBackend(t, (seen) => void promise.then(() => seen.res.end()))
-    const { engine, leader } = await startTwo(t, backend)
+    const upstream = await startUpstream(t, (seen) => void promise.then(() => seen.res.end()))
+    const { store, leader } = await startTwo(t, upstream)
     const { lease, token } = await leased(leader.port, { scope: SCOPE })
     const writing = write(leader.port, token)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     await release(leader.port, lease)
     const waiting = acquire(leader.port, { scope: SCOPE, wait: '1m' })
-    await until(() => engine.markOf(SCOPE) === 2n)
+    await until(() => store.markOf(SCOPE) === 2n)
     leader.link.isCut = true
     leader.link.skippedMs = SESSION_TTL_MS
     open()
@@ -328,11 +328,11 @@ describe('when another replica comes to decide the leases', () => {
 
   test('one that stops lets another decide at once, however long its own requests take', async (t) => {
     const { promise, open } = gate()
-    const backend = await startBackend(t, (seen) => void promise.then(() => seen.res.end()))
-    const { leader, other } = await startTwo(t, backend)
+    const upstream = await startUpstream(t, (seen) => void promise.then(() => seen.res.end()))
+    const { leader, other } = await startTwo(t, upstream)
     const { lease, token } = await leased(other.port, { scope: SCOPE, ttl: '1m' })
     const writing = write(leader.port, token)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     const closing = leader.close()
     const since = performance.now()
     await until(async () => (await renew(other.port, lease)).status === 200)
@@ -357,18 +357,18 @@ describe('when another replica comes to decide the leases', () => {
 
 test('a long lease has what was left of it at the next replica, and a minute while nobody knows of it', async (t) => {
   const { promise, open } = gate()
-  const backend = await startBackend(t, (seen) => void promise.then(() => seen.res.end()))
-  const { engine, leader, other } = await startTwo(t, backend)
+  const upstream = await startUpstream(t, (seen) => void promise.then(() => seen.res.end()))
+  const { store, leader, other } = await startTwo(t, upstream)
   const HOUR = 3_600_000
   const isStored = (token: bigint, ttlMs: number) =>
     until(async () => {
-      const [row] = await engine.leases(undefined, 10)
+      const [row] = await store.leases(undefined, 10)
       return row?.token === token && row.ttlMs === ttlMs
     }, `lease ${token} is stored with ${ttlMs} ms`)
   const first = await leased(leader.port, { scope: SCOPE, ttl: '1h' })
   await isStored(1n, HOUR)
   const writing = write(leader.port, first.token)
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   await release(leader.port, first.lease)
   const next = leased(leader.port, { scope: SCOPE, ttl: '1h' })
   await isStored(2n, 60_000)
@@ -385,11 +385,11 @@ test('a long lease has what was left of it at the next replica, and a minute whi
 })
 
 test('a replica whose commits are always full comes to decide the leases all the same', async () => {
-  const engine = new MemoryEngine()
+  const store = new MemoryStore()
   const ignore = () => undefined
   let changes = 0
   const replica: Replica = new Replica(
-    engine,
+    store,
     { sessionTtlMs: SESSION_TTL_MS, settleMs: 0, leads: true },
     monotonicClock,
     {
@@ -401,7 +401,7 @@ test('a replica whose commits are always full comes to decide the leases all the
     },
   )
   const leader = { lead: ignore, resign: ignore }
-  await replica.start({ wanted: ignore, rang: ignore, cutOff: ignore, buried: ignore }, leader)
+  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore }, leader)
   await replica.giveBack('/a', 'x')
   await until(() => replica.isLeading)
   assert.ok(changes > 0)
@@ -409,14 +409,14 @@ test('a replica whose commits are always full comes to decide the leases all the
 })
 
 test('a lease that was asked for in a session that is over is not asked for again', async () => {
-  const engine = new MemoryEngine()
+  const store = new MemoryStore()
   const clock = new ManualClock()
   const asked = gate()
   let times = 0
   const { promise, open } = gate()
-  const slow = withCalls(engine, {
+  const slow = withCalls(store, {
     async commit(commit) {
-      if (commit.raises.length === 0) return engine.commit(commit)
+      if (commit.raises.length === 0) return store.commit(commit)
       times++
       asked.open()
       await promise
@@ -426,7 +426,7 @@ test('a lease that was asked for in a session that is over is not asked for agai
   const session = { sessionTtlMs: SESSION_TTL_MS, settleMs: 0, leads: true }
   const replica = new Replica(slow, session, clock, SILENT)
   const ignore = () => undefined
-  await replica.start({ wanted: ignore, rang: ignore, cutOff: ignore, buried: ignore })
+  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
   const pass = async (ms: number) => {
     for (let i = 0; i < ms; i += 100) {
       clock.advance(100)

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { openStore } from '../../src/store/open.ts'
-import { withCalls, withEngine } from '../support/store.ts'
+import { withCalls, withStore } from '../support/store.ts'
 import {
   afterHalfClose,
   connect,
   gate,
   request,
   ROUTE,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -25,26 +25,26 @@ import { acquire, leased, lookUp, release, renew, type Leased } from './asks.ts'
 const SCOPE = '/jobs/17'
 
 async function start(t: TestContext, overrides: Overrides = {}, folder?: string) {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { leases: {}, ...overrides }, {}, folder)
-  return { backend, proxy, port: proxy.port }
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { leases: {}, ...overrides }, {}, folder)
+  return { upstream, proxy, port: proxy.port }
 }
 
 /** All that the proxy shows of its scopes to people and programs. */
 async function everythingShown({ port, adminPort, log }: TestProxy): Promise<string> {
-  const answers = await Promise.all([
+  const responses = await Promise.all([
     lookUp(port, SCOPE),
     acquire(port, { scope: SCOPE }),
     request(adminPort, { path: '/scopes' }),
     request(adminPort, { path: `/scopes${SCOPE}` }),
     request(adminPort, { path: '/metrics' }),
   ])
-  const texts = answers.map(({ rawHeaders, body }) => `${rawHeaders.join('\n')}\n${body}`)
+  const texts = responses.map(({ rawHeaders, body }) => `${rawHeaders.join('\n')}\n${body}`)
   return [...texts, JSON.stringify(log)].join('\n')
 }
 
 test('a stale worker that sends the number of its successor, wherever it has read it, writes nothing', async (t) => {
-  const { backend, proxy, port } = await start(t)
+  const { upstream, proxy, port } = await start(t)
   const old = await leased(port, { scope: SCOPE, ttl: '100ms' })
   await until(async () => (await lookUp(port, SCOPE)).status === 404, 'the lease is over')
   const next = await leased(port, { scope: SCOPE })
@@ -63,7 +63,7 @@ test('a stale worker that sends the number of its successor, wherever it has rea
     const { status, headers } = await write(port, token)
     assert.deepEqual([status, headers['fencing-result']], [403, 'unissued'], token)
   }
-  assert.equal(backend.seen.length, 0)
+  assert.equal(upstream.seen.length, 0)
   assert.equal((await write(port, next.token)).status, 200)
 })
 
@@ -90,46 +90,46 @@ test('nobody but its holder is shown the seal: no log, metric, page, refusal or 
     { ...at('/passed'), mode: 'pass' as const },
   ]
   const overrides = { routes, unmatchedWrites: 'pass', log: { level: 'trace' } } as const
-  const { backend, proxy, port } = await start(t, overrides)
+  const { upstream, proxy, port } = await start(t, overrides)
   const { token, lease } = await leased(port, { scope: SCOPE })
   const paths = ['/jobs/17/state', '/jobs/18/state', '/observed/1/x', '/passed/1/x', '/elsewhere']
-  let answers = ''
+  let responses = ''
   for (const path of [...paths, '/jobs//17']) {
     for (const method of ['PUT', 'GET', 'TRACE']) {
-      const answer = await request(port, { method, path, token })
-      answers += answer.rawHeaders.join('\n') + answer.body
+      const response = await request(port, { method, path, token })
+      responses += response.rawHeaders.join('\n') + response.body
     }
     const twice = await request(port, { path, headers: { 'Fencing-Token': [token, token] } })
-    answers += twice.body
+    responses += twice.body
   }
   const client = await connect(t, port)
   client.send(`GET /socket HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: x\r\nFencing-Token: ${token}\r\n\r\n`) // prettier-ignore
-  await until(() => backend.seen.at(-1)?.url === '/socket')
-  const given = backend.seen.map(({ method, url, headers }) => [method, url, headers['fencing-token']]) // prettier-ignore
+  await until(() => upstream.seen.at(-1)?.url === '/socket')
+  const given = upstream.seen.map(({ method, url, headers }) => [method, url, headers['fencing-token']]) // prettier-ignore
   for (const [method, url, number] of given.slice(0, 2))
     assert.equal(number, '1', `${String(method)} ${String(url)}`)
   assert.equal(given.at(-1)?.[2], '1')
-  const seen = backend.seen.map(({ rawHeaders }) => rawHeaders.join('\n')).join('\n')
+  const seen = upstream.seen.map(({ rawHeaders }) => rawHeaders.join('\n')).join('\n')
   const before = await everythingShown(proxy)
   await release(port, lease)
-  const shown = [answers, seen, before, JSON.stringify(proxy.log)].join('\n')
+  const shown = [responses, seen, before, JSON.stringify(proxy.log)].join('\n')
   assert.deepEqual(shown.match(/.*\d~.*/g), null)
   assert.ok(!shown.includes(token.replace(/.*~/, '')))
 })
 
 test('a route that only observes logs a token without its seal, and forwards', async (t) => {
-  const { backend, proxy, port } = await start(t, { routes: [{ ...ROUTE, mode: 'observe' }] })
+  const { upstream, proxy, port } = await start(t, { routes: [{ ...ROUTE, mode: 'observe' }] })
   const { token } = await leased(port, { scope: SCOPE })
   assert.equal((await write(port, 1)).status, 200)
   assert.equal((await write(port, token)).status, 200)
   await until(async () => (await proxy.metric('fencing_requests_total', { result: 'unissued' })) === 1) // prettier-ignore
   assert.equal(proxy.events('unissued_write').length, 1)
-  assert.equal(backend.seen.length, 2)
+  assert.equal(upstream.seen.length, 2)
 })
 
 test('without leases nothing is sealed, and a token with more than a number is malformed', async (t) => {
-  const backend = await startBackend(t)
-  const { port } = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const { port } = await startProxy(t, upstream.url)
   assert.equal((await write(port, '43~x')).headers['fencing-result'], 'malformed')
   assert.equal((await write(port, '43')).status, 200)
 })
@@ -148,15 +148,15 @@ describe('a lease from before there were seals', () => {
   async function leaveLease(t: TestContext): Promise<string> {
     const folder = await temporaryFolder(t)
     const path = `${folder}/fence.db`
-    const { engine } = await openStore({ type: 'sqlite', path, create: true }, QUIET)
-    const replica = new Replica(engine)
+    const { store } = await openStore({ type: 'sqlite', path, create: true }, QUIET)
+    const replica = new Replica(store)
     await replica.commit({ opens: '{}' })
     await replica.raise(SCOPE, { ...terms('old'), ttlMs: 3_600_000 })
-    const lease = await engine.lease(SCOPE)
+    const lease = await store.lease(SCOPE)
     assert.ok(lease !== undefined)
     await replica.commit({ keeps: [{ ...lease, sealed: false }] })
     await replica.end()
-    await engine.close()
+    await store.close()
     return folder
   }
 
@@ -183,17 +183,17 @@ describe('a lease from before there were seals', () => {
     const folder = await leaveLease(t)
     const asked = gate()
     const { promise, open } = gate()
-    const slow = withEngine((engine) =>
-      withCalls(engine, {
+    const slow = withStore((store) =>
+      withCalls(store, {
         async lease(scope) {
           asked.open()
           await promise
-          return engine.lease(scope)
+          return store.lease(scope)
         },
       }),
     )
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { leases: {} }, slow, folder)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { leases: {} }, slow, folder)
     const client = await connect(t, proxy.port)
     client.send('PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: 0\r\n\r\n') // prettier-ignore
     await asked.promise
@@ -205,6 +205,6 @@ describe('a lease from before there were seals', () => {
     for (let i = 0; i < 5; i++) await request(proxy.port, { path: '/' })
     open()
     await until(left)
-    assert.ok(backend.seen.every(({ method }) => method === 'GET'))
+    assert.ok(upstream.seen.every(({ method }) => method === 'GET'))
   })
 })

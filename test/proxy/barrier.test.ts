@@ -22,9 +22,9 @@ import {
   gate,
   head,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   until,
   write,
 } from '../support/harness.ts'
@@ -59,18 +59,18 @@ test('a newer write begins only after the older one was answered', async (t) => 
 })
 
 test('takeoverTimeout: 0s does not limit commits: first writes and takeovers of free scopes pass', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { fence: { takeoverTimeoutMs: 0 } })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { fence: { takeoverTimeoutMs: 0 } })
   for (const token of [41, 42]) {
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       Array.from({ length: 100 }, (_, i) => write(proxy.port, token, { path: `/jobs/${i}/x` })),
     )
-    assert.deepEqual(new Set(answers.map(({ status }) => status)), new Set([200]))
+    assert.deepEqual(new Set(responses.map(({ status }) => status)), new Set([200]))
   }
 })
 
 test('after an unexpected error the outcome of a write is unknown: it settles, and then a newer one passes', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const forwarder: Builders['forwarder'] = (settings) => {
     const real = createForwarder(settings)
     let failed = false
@@ -83,7 +83,7 @@ test('after an unexpected error the outcome of a write is unknown: it settles, a
       },
     }
   }
-  const proxy = await startProxy(t, backend.url, {}, { forwarder })
+  const proxy = await startProxy(t, upstream.url, {}, { forwarder })
   const sentAt = performance.now()
   await assert.rejects(write(proxy.port, 41))
   assert.equal(proxy.events('request_failed').length, 1)
@@ -108,23 +108,23 @@ test('writes of the same token run together, other scopes do not wait, reads pas
 })
 
 test('after a client left in mid-body the outcome is unknown: newer owners wait until it has settled', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
   client.send(head(41, LARGE) + 'only this')
-  await until(() => backend.seen[0]?.body === 'only this')
+  await until(() => upstream.seen[0]?.body === 'only this')
   const endedAt = performance.now()
   client.socket.destroy()
   await until(inFlight(proxy, 0))
-  await until(() => backend.seen[0]?.broken === true)
-  assert.equal(backend.seen[0]?.complete, false)
-  await settlesBefore42(proxy, endedAt, () => backend.seen)
+  await until(() => upstream.seen[0]?.broken === true)
+  assert.equal(upstream.seen[0]?.complete, false)
+  await settlesBefore42(proxy, endedAt, () => upstream.seen)
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'left' }), 1)
 })
 
 test('a client that leaves before its small body is whole: never sent, the next owner does not wait', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { fence: { settleMs: 60_000 } })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { fence: { settleMs: 60_000 } })
   const client = await connect(t, proxy.port)
   client.send(head(41, SMALL) + 'only this')
   await until(inFlight(proxy, 1))
@@ -132,7 +132,7 @@ test('a client that leaves before its small body is whole: never sent, the next 
   await until(inFlight(proxy, 0))
   assert.equal((await write(proxy.port, 42)).status, 200)
   assert.deepEqual(
-    backend.seen.map(({ headers }) => headers['fencing-token']),
+    upstream.seen.map(({ headers }) => headers['fencing-token']),
     ['42'],
   )
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
@@ -140,8 +140,8 @@ test('a client that leaves before its small body is whole: never sent, the next 
 })
 
 test('a newer owner overtakes a write whose small body is not whole: 409 superseded, nothing settles', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { fence: { settleMs: 60_000 } })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { fence: { settleMs: 60_000 } })
   const client = await connect(t, proxy.port)
   client.send(head(41, SMALL) + 'only this')
   await until(inFlight(proxy, 1))
@@ -152,16 +152,16 @@ test('a newer owner overtakes a write whose small body is not whole: 409 superse
   client.send('x'.repeat(91) + head(42, 'Content-Length: 0'))
   await until(() => client.received.includes('HTTP/1.1 200'))
   assert.deepEqual(
-    backend.seen.map(({ headers }) => headers['fencing-token']),
+    upstream.seen.map(({ headers }) => headers['fencing-token']),
     ['42', '42'],
   )
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
 })
 
 test('a client that stops sending before its small body is whole: 408 after clientTimeout, nothing settles', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const overrides = { clientTimeoutMs: 2_000, fence: { settleMs: 60_000 } }
-  const proxy = await startProxy(t, backend.url, overrides)
+  const proxy = await startProxy(t, upstream.url, overrides)
   const client = await connect(t, proxy.port)
   const started = performance.now()
   client.send(head(41, SMALL) + 'only')
@@ -175,13 +175,13 @@ test('a client that stops sending before its small body is whole: 408 after clie
     /^HTTP\/1\.1 408 [^]*Fencing-Result: incomplete\r[^]*Nothing was forwarded/,
   )
   assert.equal((await write(proxy.port, 42)).status, 200)
-  assert.equal(backend.seen.length, 1)
+  assert.equal(upstream.seen.length, 1)
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
 })
 
 test('a small body that arrives in parts reaches the backend once, in one piece with its head', async (t) => {
   const received: string[] = []
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', (bytes: Buffer) => {
       received.push(bytes.toString())
       socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok')
@@ -200,9 +200,9 @@ test('a small body that arrives in parts reaches the backend once, in one piece 
 })
 
 test('a small body that is cut off on a route with repeat: once: nothing was sent, so the token can be used again', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const routes = [{ ...ROUTE, repeat: 'once' as const }]
-  const proxy = await startProxy(t, backend.url, { routes })
+  const proxy = await startProxy(t, upstream.url, { routes })
   const client = await connect(t, proxy.port)
   client.send(head(41, SMALL) + 'only this')
   await until(inFlight(proxy, 1))
@@ -212,8 +212,8 @@ test('a small body that is cut off on a route with repeat: once: nothing was sen
 })
 
 test('a stop waits for small bodies that are not whole: they arrive or time out, and the stop is clean', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { clientTimeoutMs: 400 })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { clientTimeoutMs: 400 })
   const [whole, stalled] = [await connect(t, proxy.port), await connect(t, proxy.port)]
   whole.send(head(41, SMALL) + 'only this')
   stalled.send(head(41, SMALL) + 'only this')
@@ -223,19 +223,19 @@ test('a stop waits for small bodies that are not whole: they arrive or time out,
   await until(() => whole.received.includes('HTTP/1.1 200'))
   assert.deepEqual(await stopped, { clean: true })
   assert.match(stalled.received, /^HTTP\/1\.1 408 /)
-  assert.equal(backend.seen.length, 1)
+  assert.equal(upstream.seen.length, 1)
 })
 
 test('a client that leaves in the middle of a chunked body, however small: unknown, settles', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Transfer-Encoding: chunked') + '9\r\nonly this\r\n')
-  await until(() => backend.seen[0]?.body === 'only this')
+  await until(() => upstream.seen[0]?.body === 'only this')
   const endedAt = performance.now()
   client.socket.destroy()
   await until(inFlight(proxy, 0))
-  await settlesBefore42(proxy, endedAt, () => backend.seen)
+  await settlesBefore42(proxy, endedAt, () => upstream.seen)
 })
 
 test('a client that leaves while its write waits at the barrier: never sent', async (t) => {
@@ -320,13 +320,13 @@ test('a client that ends its side while its write waits, and never closes: the p
 })
 
 test('an endless answer whose client has left does not keep its connection to the backend', async (t) => {
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstreamServer = await startUpstream(t, ({ url, res }) => {
     if (url !== '/jobs/17/state') return void res.end('done')
     const drip = setInterval(() => res.write('.'), 20)
     res.on('close', () => clearInterval(drip))
   })
   const upstream = { maxConnections: 1, responseTimeoutMs: 1_500 }
-  const proxy = await startProxy(t, backend.url, { upstream })
+  const proxy = await startProxy(t, upstreamServer.url, { upstream })
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Content-Length: 0'))
   await until(() => client.received.includes('\r\n.\r\n'))
@@ -336,7 +336,7 @@ test('an endless answer whose client has left does not keep its connection to th
 })
 
 test('a large body that was read while its write waited arrives whole, as it was framed', async (t) => {
-  const { proxy, backend, begun, release } = await holding(t)
+  const { proxy, upstream, begun, release } = await holding(t)
   const old = write(proxy.port, 41)
   await until(() => begun.length === 1)
   const body = Buffer.alloc(3 * 1024 * 1024, 'abc')
@@ -345,8 +345,8 @@ test('a large body that was read while its write waited arrives whole, as it was
   release()
   await old
   assert.equal((await newer).status, 200)
-  assert.equal(backend.seen[1]?.body, body.toString())
-  assert.equal(backend.seen[1]?.headers['content-length'], String(body.length))
+  assert.equal(upstream.seen[1]?.body, body.toString())
+  assert.equal(upstream.seen[1]?.headers['content-length'], String(body.length))
 })
 
 test('a client that half-closes after its request still gets its answer', async (t) => {
@@ -361,12 +361,12 @@ test('a client that half-closes after its request still gets its answer', async 
 })
 
 test('a backend that refuses the connection: 502 unreachable, nothing unknown, no settling', async (t) => {
-  const { url } = await startRawBackend(t, () => undefined)
-  const dead = await startBackend(t)
+  const { url } = await startRawUpstream(t, () => undefined)
+  const dead = await startUpstream(t)
   const proxy = await startProxy(t, url.replace(/\d+$/, '1'), { fence: { settleMs: 60_000 } })
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.status, 502)
-  assert.equal(answer.headers['fencing-result'], 'unreachable')
+  const response = await write(proxy.port, 41)
+  assert.equal(response.status, 502)
+  assert.equal(response.headers['fencing-result'], 'unreachable')
   assert.equal((await write(proxy.port, 42)).headers['fencing-result'], 'unreachable')
   assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
   assert.equal(dead.seen.length, 0)
@@ -374,39 +374,39 @@ test('a backend that refuses the connection: 502 unreachable, nothing unknown, n
 
 test('a backend that resets before it answers: 502 unknown, one attempt, settles', async (t) => {
   let endedAt = 0
-  const backend = await startBackend(t, ({ headers, url, req, res }) => {
+  const upstream = await startUpstream(t, ({ headers, url, req, res }) => {
     if (headers['fencing-token'] !== '41' || !url.endsWith('state')) return void res.end('done')
     endedAt = performance.now()
     req.socket.resetAndDestroy()
   })
-  const proxy = await startProxy(t, backend.url)
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.status, 502)
-  assert.equal(answer.headers['fencing-result'], 'unknown')
-  assert.equal(backend.seen.length, 1)
-  await settlesBefore42(proxy, endedAt, () => backend.seen)
+  const proxy = await startProxy(t, upstream.url)
+  const response = await write(proxy.port, 41)
+  assert.equal(response.status, 502)
+  assert.equal(response.headers['fencing-result'], 'unknown')
+  assert.equal(upstream.seen.length, 1)
+  await settlesBefore42(proxy, endedAt, () => upstream.seen)
 })
 
 test('a backend that resets a kept-alive connection: also exactly one attempt', async (t) => {
-  const backend = await startBackend(t, ({ url, req, res }) => {
+  const upstream = await startUpstream(t, ({ url, req, res }) => {
     if (url.endsWith('reset')) req.socket.resetAndDestroy()
     else res.end('done')
   })
-  const proxy = await startProxy(t, backend.url, { upstream: { maxConnections: 1 } })
+  const proxy = await startProxy(t, upstream.url, { upstream: { maxConnections: 1 } })
   assert.equal((await write(proxy.port, 41)).status, 200)
-  const answer = await write(proxy.port, 41, { path: '/jobs/17/reset' })
-  assert.equal(backend.connections, 1, 'the connection was reused')
-  assert.equal(answer.headers['fencing-result'], 'unknown')
+  const response = await write(proxy.port, 41, { path: '/jobs/17/reset' })
+  assert.equal(upstream.connections, 1, 'the connection was reused')
+  assert.equal(response.headers['fencing-result'], 'unknown')
   assert.equal((await write(proxy.port, 41, { path: '/jobs/17/after' })).status, 200)
   assert.deepEqual(
-    backend.seen.map(({ url }) => url),
+    upstream.seen.map(({ url }) => url),
     ['/jobs/17/state', '/jobs/17/reset', '/jobs/17/after'],
   )
 })
 
 test('a backend that closes a kept-alive connection just as a request arrives: one attempt', async (t) => {
   let requests = 0
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () => {
       requests++
       if (requests === 1) socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok')
@@ -415,13 +415,13 @@ test('a backend that closes a kept-alive connection just as a request arrives: o
   )
   const proxy = await startProxy(t, url)
   assert.equal((await write(proxy.port, 41)).status, 200)
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.headers['fencing-result'], 'unknown')
+  const response = await write(proxy.port, 41)
+  assert.equal(response.headers['fencing-result'], 'unknown')
   assert.equal(requests, 2)
 })
 
 test('a 103 before the 200: the 200 arrives intact', async (t) => {
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () =>
       socket.write(
         'HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
@@ -429,28 +429,28 @@ test('a 103 before the 200: the 200 arrives intact', async (t) => {
     ),
   )
   const proxy = await startProxy(t, url)
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.status, 200)
-  assert.equal(answer.body, 'ok')
+  const response = await write(proxy.port, 41)
+  assert.equal(response.status, 200)
+  assert.equal(response.body, 'ok')
 })
 
 test('a silent backend: 504 unknown at responseTimeout, settles', async (t) => {
-  const { backend, proxy } = await holding(t, { upstream: { responseTimeoutMs: 200 } })
+  const { upstream, proxy } = await holding(t, { upstream: { responseTimeoutMs: 200 } })
   const endedAt = performance.now() + 200
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.status, 504)
-  assert.equal(answer.headers['fencing-result'], 'unknown')
+  const response = await write(proxy.port, 41)
+  assert.equal(response.status, 504)
+  assert.equal(response.headers['fencing-result'], 'unknown')
   const newer = await write(proxy.port, 42)
   assert.equal(newer.status, 200)
   assert.ok(performance.now() - endedAt >= SETTLE_MS)
-  assert.equal(backend.seen.length, 2)
+  assert.equal(upstream.seen.length, 2)
 })
 
 for (const [name, length] of Object.entries({ small: SMALL, large: LARGE })) {
   test(`a silent backend: 504 at responseTimeout, however long a ${name} body was waited for`, async (t) => {
-    const backend = await startBackend(t, () => undefined)
+    const upstream = await startUpstream(t, () => undefined)
     const responseTimeoutMs = 200
-    const proxy = await startProxy(t, backend.url, {
+    const proxy = await startProxy(t, upstream.url, {
       clientTimeoutMs: 60_000,
       upstream: { responseTimeoutMs },
     })
@@ -462,21 +462,21 @@ for (const [name, length] of Object.entries({ small: SMALL, large: LARGE })) {
     client.send('x'.repeat(Number(/\d+/.exec(length))))
     await until(() => client.received.includes('\r\n\r\n'))
     assert.match(client.received, /^HTTP\/1\.1 504 [^]*Fencing-Result: unknown/)
-    assert.equal(backend.seen[0]?.complete, true)
+    assert.equal(upstream.seen[0]?.complete, true)
   })
 }
 
 test('a newer owner cuts off an upload that is not sent whole: 409 superseded, then settles', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
   client.send(head(41, LARGE) + 'only this')
-  await until(() => backend.seen[0]?.body === 'only this')
+  await until(() => upstream.seen[0]?.body === 'only this')
   const started = performance.now()
   const newer = write(proxy.port, 42)
   await until(() => client.received.includes('\r\n\r\n'))
   assert.match(client.received, /^HTTP\/1\.1 409 [^]*Fencing-Result: superseded/)
-  await until(() => backend.seen[0]?.broken === true)
+  await until(() => upstream.seen[0]?.broken === true)
   assert.equal((await newer).status, 200)
   assert.ok(performance.now() - started >= SETTLE_MS, 'what the backend had of it could still land')
   assert.equal(proxy.events('superseded').length, 1)
@@ -486,10 +486,10 @@ test('a barrier that takes too long: 503 busy with Retry-After; the mark stays',
   const { proxy, begun, release } = await holding(t, { fence: { takeoverTimeoutMs: 150 } })
   const old = write(proxy.port, 41)
   await until(() => begun.length === 1)
-  const answer = await write(proxy.port, 42)
-  assert.equal(answer.status, 503)
-  assert.equal(answer.headers['fencing-result'], 'busy')
-  assert.equal(answer.headers['retry-after'], '1')
+  const response = await write(proxy.port, 42)
+  assert.equal(response.status, 503)
+  assert.equal(response.headers['fencing-result'], 'busy')
+  assert.equal(response.headers['retry-after'], '1')
   assert.equal((await write(proxy.port, 41)).headers['fencing-result'], 'stale')
   release()
   await old
@@ -513,10 +513,10 @@ test('at most maxWaiting wait per scope, the next is busy', async (t) => {
 })
 
 test('if too many wait for the disk, the next is unavailable: its token is not recorded', async (t) => {
-  const { promise: answering, open } = gate()
-  const slow = beforeCommits(({ raises }) => (raises.length > 0 ? answering : undefined))
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { fence: { maxWaiting: 1 } }, slow)
+  const { promise: responding, open } = gate()
+  const slow = beforeCommits(({ raises }) => (raises.length > 0 ? responding : undefined))
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { fence: { maxWaiting: 1 } }, slow)
   const first = write(proxy.port, 41)
   await until(waiting(proxy, 1))
   assert.equal((await write(proxy.port, 42)).headers['fencing-result'], 'unavailable')
@@ -532,9 +532,9 @@ test('a write that waits and is overtaken: 409 stale, never sent', async (t) => 
   const overtaken = write(proxy.port, 42)
   await until(waiting(proxy, 1))
   const newest = write(proxy.port, 43)
-  const answer = await overtaken
-  assert.equal(answer.status, 409)
-  assert.equal(answer.headers['fencing-result'], 'stale')
+  const response = await overtaken
+  assert.equal(response.status, 409)
+  assert.equal(response.headers['fencing-result'], 'stale')
   const [{ token, highest } = {}] = proxy.events('stale_write')
   assert.deepEqual([token, highest], ['42', '43'])
   assert.equal(await proxy.metric('fencing_stale_writes_total'), 1)
@@ -547,28 +547,28 @@ test('a write that waits and is overtaken: 409 stale, never sent', async (t) => 
 })
 
 test('a backend that is killed during many writes: each is counted once, in flight returns to 0', async (t) => {
-  const backend = await startBackend(t, () => undefined)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t, () => undefined)
+  const proxy = await startProxy(t, upstream.url)
   const many = Array.from({ length: 40 }, (_, i) => write(proxy.port, 41, { path: `/jobs/${i}` }))
-  await until(() => backend.seen.length === 40)
-  for (const { req } of backend.seen) req.socket.destroy()
-  const answers = await Promise.all(many)
-  assert.ok(answers.every(({ headers }) => headers['fencing-result'] === 'unknown'))
+  await until(() => upstream.seen.length === 40)
+  for (const { req } of upstream.seen) req.socket.destroy()
+  const responses = await Promise.all(many)
+  assert.ok(responses.every(({ headers }) => headers['fencing-result'] === 'unknown'))
   assert.equal(await proxy.metric('fencing_in_flight'), 0)
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 40)
   assert.equal(await proxy.metric('fencing_requests_total', { result: 'unknown' }), 40)
 })
 
 test('a route that takes each token once: the second is repeated, unless nothing of the first was sent', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const routes = [{ ...ROUTE, repeat: 'once' as const }]
-  const proxy = await startProxy(t, backend.url, { routes })
+  const proxy = await startProxy(t, upstream.url, { routes })
   const both = await Promise.all([write(proxy.port, 41), write(proxy.port, 41)])
   assert.deepEqual(both.map(({ headers }) => headers['fencing-result']).sort(), [
     'accepted',
     'repeated',
   ])
-  assert.equal(backend.seen.length, 1)
+  assert.equal(upstream.seen.length, 1)
 
   const dead = await startProxy(t, 'http://127.0.0.1:1', { routes })
   assert.equal((await write(dead.port, 41)).headers['fencing-result'], 'unreachable')
@@ -620,8 +620,8 @@ test('pipelined writes are handled one after the other and answered in order', a
 })
 
 test('a kept-alive client connection can still be used after refused requests with a body', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const agent = new http.Agent({ keepAlive: true, maxSockets: 1 })
   t.after(() => agent.destroy())
   await write(proxy.port, 42, { agent })
@@ -629,5 +629,5 @@ test('a kept-alive client connection can still be used after refused requests wi
     assert.equal((await write(proxy.port, 41, { agent, body: 'x'.repeat(1000) })).status, 409)
   }
   assert.equal((await write(proxy.port, 42, { agent })).status, 200)
-  assert.equal(backend.seen.length, 2)
+  assert.equal(upstream.seen.length, 2)
 })

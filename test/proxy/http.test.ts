@@ -8,12 +8,12 @@ import {
   head,
   problem,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   until,
   write,
-  type Backend,
+  type Upstream,
 } from '../support/harness.ts'
 
 /**
@@ -25,9 +25,9 @@ async function refusedWithout(
   t: TestContext,
   bytes: string | Buffer,
   status: string | RegExp,
-): Promise<Backend> {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+): Promise<Upstream> {
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
   client.send(bytes)
   await until(() => client.closed || client.ended)
@@ -40,8 +40,8 @@ async function refusedWithout(
     1,
     'one answer, then the connection closes',
   )
-  assert.equal(backend.seen.length, 0, 'the backend saw nothing')
-  return backend
+  assert.equal(upstream.seen.length, 0, 'the backend saw nothing')
+  return upstream
 }
 
 const UPGRADE = [
@@ -61,8 +61,8 @@ describe('smuggling', () => {
 
   for (const method of ['DELETE', 'OPTIONS', 'GET', 'POST']) {
     test(`a ${method} with a Content-Length and a body that is a request arrives as one request`, async (t) => {
-      const backend = await startBackend(t)
-      const proxy = await startProxy(t, backend.url, { upstream: { maxConnections: 1 } })
+      const upstream = await startUpstream(t)
+      const proxy = await startProxy(t, upstream.url, { upstream: { maxConnections: 1 } })
       const client = await connect(t, proxy.port)
       client.send(
         `${method} /jobs/17/x HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`,
@@ -70,17 +70,17 @@ describe('smuggling', () => {
       await until(() => client.received.includes('done'))
       assert.equal((await request(proxy.port, { path: '/after' })).status, 200)
       assert.deepEqual(
-        backend.seen.map(({ method, url }) => `${method} ${url}`),
+        upstream.seen.map(({ method, url }) => `${method} ${url}`),
         [`${method} /jobs/17/x`, 'GET /after'],
       )
-      assert.equal(backend.seen[0]?.body, SMUGGLED)
-      assert.equal(backend.seen[0].headers['content-length'], SMUGGLED.length.toString())
+      assert.equal(upstream.seen[0]?.body, SMUGGLED)
+      assert.equal(upstream.seen[0].headers['content-length'], SMUGGLED.length.toString())
     })
   }
 
   test('a GET with 1500 small fields, then a length and a body that is a request: 431 (CVE-2026-58044)', async (t) => {
-    const fields = Array.from({ length: 1500 }, (_, i) => `a${i}:b\r\n`).join('')
-    const bytes = `GET /x HTTP/1.1\r\nHost: api\r\n${fields}Content-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`
+    const headers = Array.from({ length: 1500 }, (_, i) => `a${i}:b\r\n`).join('')
+    const bytes = `GET /x HTTP/1.1\r\nHost: api\r\n${headers}Content-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`
     await refusedWithout(t, bytes, '431')
   })
 
@@ -134,9 +134,9 @@ describe('smuggling', () => {
   }
 
   test('a twin of Content-Length is refused on reads, writes and upgrades, even if routes only observe', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const routes = [{ ...ROUTE, mode: 'observe' as const }]
-    const proxy = await startProxy(t, backend.url, { routes })
+    const proxy = await startProxy(t, upstream.url, { routes })
     const given = [
       'GET /x HTTP/1.1\r\nHost: api\r\nContent_Length: 5\r\n\r\n',
       head(1, 'Content-Length: 2', 'Content_Length: 0') + 'ab',
@@ -148,7 +148,7 @@ describe('smuggling', () => {
       await until(() => client.ended || client.closed)
       assert.match(client.received, /^HTTP\/1\.1 400 [^]*content_length/)
     }
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
   })
 
   test('Transfer-Encoding in HTTP/1.0: 400', async (t) => {
@@ -160,14 +160,14 @@ describe('smuggling', () => {
   })
 
   test('a chunk size that breaks in mid-body: the backend never sees a complete request', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.send(head(1, 'Transfer-Encoding: chunked') + '3\r\nabc\r\n')
-    await until(() => backend.seen[0]?.body === 'abc')
+    await until(() => upstream.seen[0]?.body === 'abc')
     client.send('zz\r\n')
-    await until(() => backend.seen[0]?.broken === true)
-    assert.equal(backend.seen[0]?.complete, false)
+    await until(() => upstream.seen[0]?.broken === true)
+    assert.equal(upstream.seen[0]?.complete, false)
     await until(() => client.closed || client.ended)
   })
 
@@ -197,8 +197,8 @@ describe('smuggling', () => {
   })
 
   test('a request behind a refused one with a body is parsed correctly', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 42)
     const client = await connect(t, proxy.port)
     client.send(
@@ -207,48 +207,48 @@ describe('smuggling', () => {
     await until(() => client.received.match(/HTTP\/1\.1/g)?.length === 2)
     assert.match(client.received, /^HTTP\/1\.1 409 [^]*HTTP\/1\.1 200 /)
     assert.deepEqual(
-      backend.seen.map(({ body }) => body),
+      upstream.seen.map(({ body }) => body),
       ['by 42', 'ok'],
     )
   })
 
   test('behind a refused upload that is too large to read, the connection closes', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 42)
     const client = await connect(t, proxy.port)
     const body = 'x'.repeat(200_000)
     client.send(`${head(41, `Content-Length: ${body.length}`)}${body}${SMUGGLED}`)
     await until(() => client.ended || client.closed)
     assert.equal(client.received.match(/HTTP\/1\.1/g)?.length, 1)
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
   })
 
-  for (const [name, fields, body] of [
+  for (const [name, headers, body] of [
     ['chunked body', 'Transfer-Encoding: chunked', '3\r\nabc\r\n0\r\n\r\n'],
     ['large body', 'Content-Length: 200000', 'x'.repeat(200_000)],
     ['body that was to wait for 100 (Continue)', 'Content-Length: 2\r\nExpect: 100-continue', 'ab'],
   ] as const) {
     test(`a ${name} is refused, and its connection closes: requests behind it are not carried out (RFC 9112, 9.6)`, async (t) => {
-      const backend = await startBackend(t)
-      const proxy = await startProxy(t, backend.url)
+      const upstream = await startUpstream(t)
+      const proxy = await startProxy(t, upstream.url)
       await write(proxy.port, 42)
       for (const next of [head(43, 'Content-Length: 2') + 'ok', UPGRADE]) {
         const client = await connect(t, proxy.port)
-        client.send(head(41, fields) + body + next)
+        client.send(head(41, headers) + body + next)
         await until(() => client.ended || client.closed)
         assert.match(client.received, /^HTTP\/1\.1 409 [^]*\r\nConnection: close\r\n/i)
         assert.equal(client.received.match(/HTTP\/1\.1/g)?.length, 1)
       }
       // The request behind it has not raised the mark either.
       assert.equal((await write(proxy.port, 42)).status, 200)
-      assert.equal(backend.seen.length, 2)
+      assert.equal(upstream.seen.length, 2)
     })
   }
 
   test('a client that stops in the middle of a refused body gets its answer, and two seconds to send the rest', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 42)
     const [small, large] = await Promise.all([connect(t, proxy.port), connect(t, proxy.port)])
     const began = performance.now()
@@ -265,22 +265,22 @@ describe('smuggling', () => {
       return large.closed && small.ended
     })
     assert.ok(performance.now() - began > 1_900)
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
   })
 
   test('a framing error behind a request that is under way does not cost its answer, and ends the connection after it', async (t) => {
-    const answered = gate()
-    const backend = await startBackend(t, ({ res }) => {
-      void answered.promise.then(() => res.end('done'))
+    const responded = gate()
+    const upstream = await startUpstream(t, ({ res }) => {
+      void responded.promise.then(() => res.end('done'))
     })
-    const proxy = await startProxy(t, backend.url)
+    const proxy = await startProxy(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.send(head(1, 'Content-Length: 0'))
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     client.send('garbage\r\n\r\n')
     // When another connection has its answer, the proxy has read the garbage.
     await request(proxy.port, { method: 'OPTIONS', path: '*' })
-    answered.open()
+    responded.open()
     await until(() => client.closed || client.ended)
     assert.match(client.received, /^HTTP\/1\.1 200 [^]*\r\nConnection: close\r\n[^]*done/)
     assert.equal(client.received.match(/HTTP\/1\.1/g)?.length, 1)
@@ -289,15 +289,15 @@ describe('smuggling', () => {
 
 describe('fields', () => {
   test('hop-by-hop fields and those that Connection names end here, in both directions (node-http-proxy #446, #1488)', async (t) => {
-    const backend = await startBackend(t, ({ res }) => {
+    const upstream = await startUpstream(t, ({ res }) => {
       res.writeHead(200, [
         'Connection', 'X-Hop-Back', 'X-Hop-Back', '1', 'Proxy-Authenticate', 'Basic', 'Keep-Alive', 'timeout=9',
         'X-End', '1', 'Set-Cookie', 'a=1', 'Set-Cookie', 'b=2', 'Fencing-Result', 'forged', 'Fencing-Other', 'x',
       ]) // prettier-ignore
       res.end('x')
     })
-    const proxy = await startProxy(t, backend.url)
-    const answer = await request(proxy.port, {
+    const proxy = await startProxy(t, upstream.url)
+    const response = await request(proxy.port, {
       method: 'PUT',
       path: '/jobs/17',
       token: 1,
@@ -306,7 +306,7 @@ describe('fields', () => {
         'Proxy-Connection': 'keep-alive', 'Proxy-Authorization': 'Basic x', 'X-End': '1', Upgrade: 'h2c',
       },
     }) // prettier-ignore
-    const seen = backend.seen[0]?.headers ?? {}
+    const seen = upstream.seen[0]?.headers ?? {}
     for (const gone of [
       'x-hop',
       'keep-alive',
@@ -318,21 +318,21 @@ describe('fields', () => {
       assert.equal(seen[gone], undefined, gone)
     }
     assert.equal(seen['x-end'], '1')
-    assert.equal(answer.headers['x-hop-back'], undefined)
-    assert.equal(answer.headers['proxy-authenticate'], undefined)
-    assert.equal(answer.headers['x-end'], '1')
+    assert.equal(response.headers['x-hop-back'], undefined)
+    assert.equal(response.headers['proxy-authenticate'], undefined)
+    assert.equal(response.headers['x-end'], '1')
     assert.deepEqual(
-      answer.headers['set-cookie'],
+      response.headers['set-cookie'],
       ['a=1', 'b=2'],
       'repeated fields stay apart (node-http-proxy #1151)',
     )
-    assert.equal(answer.headers['fencing-result'], 'accepted')
-    assert.equal(answer.headers['fencing-other'], undefined)
+    assert.equal(response.headers['fencing-result'], 'accepted')
+    assert.equal(response.headers['fencing-other'], undefined)
   })
 
   test('the backend gets the token and the scope that the proxy decided on, and learns where the request came from', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, '0.7', {
       path: '/jobs/a%20b/x?q=1',
       headers: {
@@ -340,7 +340,7 @@ describe('fields', () => {
         'Fencing-Scope': '/forged', 'Fencing-Result': 'forged',
       },
     }) // prettier-ignore
-    const seen = backend.seen[0]
+    const seen = upstream.seen[0]
     assert.equal(seen?.url, '/jobs/a%20b/x?q=1')
     assert.equal(seen.headers.host, 'api.example:8080')
     assert.equal(seen.headers['fencing-token'], '7')
@@ -354,41 +354,41 @@ describe('fields', () => {
   })
 
   test('a request id is kept or created, and is in the answer', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const kept = await request(proxy.port, { headers: { 'X-Request-Id': 'mine' } })
     assert.equal(kept.headers['x-request-id'], 'mine')
     const made = await request(proxy.port, {})
     assert.match(String(made.headers['x-request-id']), /^[0-9a-f-]{36}$/)
-    assert.equal(backend.seen[1]?.headers['x-request-id'], made.headers['x-request-id'])
+    assert.equal(upstream.seen[1]?.headers['x-request-id'], made.headers['x-request-id'])
     const odd = await request(proxy.port, { headers: { 'X-Request-Id': 'x'.repeat(500) } })
     assert.match(String(odd.headers['x-request-id']), /^[0-9a-f-]{36}$/)
   })
 
   test('two token fields, equal or not: 400 malformed (node-v0.x-archive #1604)', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     for (const second of ['7', '8']) {
-      const answer = await request(proxy.port, {
+      const response = await request(proxy.port, {
         method: 'PUT',
         path: '/jobs/17',
         headers: { 'Fencing-Token': ['7', second] },
       })
-      assert.equal(answer.status, 400)
-      assert.equal(answer.headers['fencing-result'], 'malformed')
+      assert.equal(response.status, 400)
+      assert.equal(response.headers['fencing-result'], 'malformed')
     }
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
   })
 
   test('Expect: 100-continue is answered once the write is admitted; a stale upload never sends its body (node-http-proxy #1219)', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const current = await connect(t, proxy.port)
     current.send(head(42, 'Content-Length: 4', 'Expect: 100-continue'))
     await until(() => current.received.includes('100 Continue'))
     current.send('body')
     await until(() => current.received.includes('done'))
-    assert.equal(backend.seen[0]?.body, 'body')
+    assert.equal(upstream.seen[0]?.body, 'body')
     const stale = await connect(t, proxy.port)
     stale.send(head(41, 'Content-Length: 4', 'Expect: 100-continue'))
     await until(() => stale.ended)
@@ -398,8 +398,8 @@ describe('fields', () => {
   })
 
   test('OPTIONS with Max-Forwards 0 and OPTIONS * are answered by the proxy, CONNECT is refused', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     assert.equal(
       (await request(proxy.port, { method: 'OPTIONS', headers: { 'Max-Forwards': '0' } })).status,
       204,
@@ -410,13 +410,13 @@ describe('fields', () => {
     assert.deepEqual(await statuses(t, proxy.port, 'CONNECT a:1 HTTP/1.1\r\nHost: a:1\r\n\r\n'), [
       '405',
     ])
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
     await request(proxy.port, { method: 'OPTIONS', headers: { 'Max-Forwards': '3' } })
-    assert.equal(backend.seen[0]?.headers['max-forwards'], '2')
+    assert.equal(upstream.seen[0]?.headers['max-forwards'], '2')
   })
 
   test('after an answer without a body, the next answer on the connection is readable', async (t) => {
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.on('data', (data) => {
         const text = data.toString()
         if (text.startsWith('HEAD')) socket.write('HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n')
@@ -447,7 +447,7 @@ describe('fields', () => {
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   })
 
-  for (const [name, phrase, passedOn] of [
+  for (const [name, phrase, forwardedHeaders] of [
     ['ASCII', 'Not: "this"', 'Not: "this"'],
     ['Latin-1', 'Ung\xfcltig', 'Ung\xfcltig'],
     ['UTF-8', 'Ung\xc3\xbcltig \xe2\x82\xac', 'Ung\xc3\xbcltig \xe2\x82\xac'],
@@ -455,7 +455,7 @@ describe('fields', () => {
     ['nothing', '', ''],
   ] as const) {
     test(`a reason phrase with ${name} does not cost the answer; fields pass byte for byte`, async (t) => {
-      const { url } = await startRawBackend(t, (socket) =>
+      const { url } = await startRawUpstream(t, (socket) =>
         socket.once('data', () =>
           socket.write(
             `HTTP/1.1 400 ${phrase}\r\nX-A: \xfc \xc3\xbc \xff\r\nContent-Length: 2\r\n\r\nok`,
@@ -467,7 +467,7 @@ describe('fields', () => {
       const client = await connect(t, proxy.port)
       client.send(head(1, 'Content-Length: 0'))
       await until(() => client.received.endsWith('ok'))
-      assert.ok(client.received.startsWith(`HTTP/1.1 400 ${passedOn}\r\n`))
+      assert.ok(client.received.startsWith(`HTTP/1.1 400 ${forwardedHeaders}\r\n`))
       assert.match(client.received, /\r\nFencing-Result: accepted\r\n/)
       assert.ok(client.received.includes('\r\nX-A: \xfc \xc3\xbc \xff\r\n'))
       assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
@@ -475,41 +475,41 @@ describe('fields', () => {
   }
 
   test('an answer that ends with its connection is passed on whole', async (t) => {
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end('HTTP/1.0 200 OK\r\n\r\nto the end')),
     )
     const proxy = await startProxy(t, url)
-    const answer = await write(proxy.port, 1)
-    assert.equal(answer.body, 'to the end')
+    const response = await write(proxy.port, 1)
+    assert.equal(response.body, 'to the end')
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   })
 
   test('a request in HTTP/1.0 without Host gets one, even if another field has this word as its value', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.send('GET /x HTTP/1.0\r\nX-Vary: Host\r\n\r\n')
     await until(() => client.received.endsWith('done'))
-    assert.equal(backend.seen[0]?.headers.host, `127.0.0.1:${backend.port}`)
+    assert.equal(upstream.seen[0]?.headers.host, `127.0.0.1:${upstream.port}`)
   })
 
   test('problem details have what the client needs, and nothing else from the request', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 42)
-    const answer = await write(proxy.port, 41, {
+    const response = await write(proxy.port, 41, {
       path: '/jobs/17/state?secret=1',
       headers: { Authorization: 'Bearer secret', Cookie: 'secret' },
       body: 'secret',
     })
-    assert.equal(answer.status, 409)
-    assert.equal(answer.headers['fencing-scope'], '/jobs/17')
-    const details = problem(answer)
+    assert.equal(response.status, 409)
+    assert.equal(response.headers['fencing-scope'], '/jobs/17')
+    const details = problem(response)
     assert.deepEqual(
       { ...details, detail: undefined, requestId: undefined },
       { type: 'urn:fencing-proxy:problem:stale', title: 'A newer owner has taken this scope over', status: 409, scope: '/jobs/17', token: '41', detail: undefined, requestId: undefined },
     ) // prettier-ignore
-    assert.equal(details['requestId'], answer.headers['x-request-id'])
+    assert.equal(details['requestId'], response.headers['x-request-id'])
     const [line] = proxy.events('stale_write')
     assert.deepEqual(
       { ...line, time: undefined, msg: undefined, requestId: undefined },
@@ -520,14 +520,14 @@ describe('fields', () => {
   })
 
   test('problem details are ASCII and have the right length, even if the scope is not ASCII', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const path = '/jobs/caf%C3%A9-%E2%82%AC-%F0%9F%98%80/state'
     await write(proxy.port, 42, { path })
-    const answer = await write(proxy.port, 41, { path })
-    assert.equal(answer.status, 409)
-    assert.match(answer.body, /^[ -~]*\n$/)
-    assert.equal(answer.headers['content-length'], answer.body.length.toString())
-    assert.equal(problem(answer)['scope'], '/jobs/café-€-😀')
+    const response = await write(proxy.port, 41, { path })
+    assert.equal(response.status, 409)
+    assert.match(response.body, /^[ -~]*\n$/)
+    assert.equal(response.headers['content-length'], response.body.length.toString())
+    assert.equal(problem(response)['scope'], '/jobs/café-€-😀')
   })
 })

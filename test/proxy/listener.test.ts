@@ -4,11 +4,11 @@ import {
   connect,
   head,
   request,
-  startBackend,
-  startRawBackend,
+  startUpstream,
+  startRawUpstream,
   until,
   write,
-  type Backend,
+  type Upstream,
   type RawClient,
 } from '../support/harness.ts'
 import { descriptors, descriptorsAtRest, startProgram, type Started } from '../support/program.ts'
@@ -38,32 +38,32 @@ interface Received {
 }
 
 /** The answers in `bytes`. Each of them has to be whole. */
-function answersIn(bytes: string): Received[] {
-  const answers: Received[] = []
+function responsesIn(bytes: string): Received[] {
+  const responses: Received[] = []
   for (let at = 0; at < bytes.length;) {
     const headEnd = bytes.indexOf('\r\n\r\n', at)
     assert.notEqual(headEnd, -1, 'a head is whole')
-    const answer = bytes.slice(at, headEnd + 2)
-    const field = (name: string) => new RegExp(`\r\n${name}: (.*)\r\n`, 'i').exec(answer)?.[1]
+    const response = bytes.slice(at, headEnd + 2)
+    const header = (name: string) => new RegExp(`\r\n${name}: (.*)\r\n`, 'i').exec(response)?.[1]
     at = headEnd + 4
-    const length = field('Content-Length')
-    if (field('Transfer-Encoding') === 'chunked') {
+    const length = header('Content-Length')
+    if (header('Transfer-Encoding') === 'chunked') {
       const end = bytes.indexOf('0\r\n\r\n', at)
       assert.notEqual(end, -1, 'a chunked body is whole')
       at = end + 5
     } else at += Number(length ?? 0)
     assert.ok(at <= bytes.length, 'a body is whole')
-    answers.push({ id: field('X-Request-Id') ?? '', status: Number(answer.slice(9, 12)) })
+    responses.push({ id: header('X-Request-Id') ?? '', status: Number(response.slice(9, 12)) })
   }
-  return answers
+  return responses
 }
 
 type Kind = readonly [status: number, request: (id: string) => string]
 
 const get = (path: string) => (id: string) =>
   `GET ${path} HTTP/1.1\r\nHost: a\r\nX-Request-Id: ${id}\r\n\r\n`
-const put = (fields: string, body: string) => (id: string) =>
-  `PUT /jobs/17/x HTTP/1.1\r\nHost: a\r\nX-Request-Id: ${id}\r\n${fields}\r\n\r\n${body}`
+const put = (headers: string, body: string) => (id: string) =>
+  `PUT /jobs/17/x HTTP/1.1\r\nHost: a\r\nX-Request-Id: ${id}\r\n${headers}\r\n\r\n${body}`
 
 const KINDS: readonly [Kind, ...Kind[]] = [
   [204, (id) => `OPTIONS * HTTP/1.1\r\nHost: a\r\nX-Request-Id: ${id}\r\n\r\n`],
@@ -84,8 +84,8 @@ const TAKING = [
 ] as const
 const BEHIND = ['', 'x', '\x16\x03\x01\0\xa5'.repeat(50), get('/behind')('behind')] as const
 
-function startPaced(t: TestContext): Promise<Backend> {
-  return startBackend(t, ({ url, res }) => {
+function startPaced(t: TestContext): Promise<Upstream> {
+  return startUpstream(t, ({ url, res }) => {
     if (url === '/slow') setTimeout(() => res.end('done'), 5)
     else res.end(url === '/large' ? 'x'.repeat(300_000) : 'done')
   })
@@ -107,23 +107,23 @@ async function pipeline(t: TestContext, port: number, chance: Random): Promise<v
   }
   await until(() => client.ended || client.closed, `an end of: ${bytes}`)
   const owed = kinds.map(([status], i) => ({ id: i.toString(), status }))
-  const answers = answersIn(client.received)
-  assert.deepEqual(answers.slice(0, owed.length), owed, bytes)
-  const [last, ...more] = answers.slice(owed.length)
+  const responses = responsesIn(client.received)
+  assert.deepEqual(responses.slice(0, owed.length), owed, bytes)
+  const [last, ...more] = responses.slice(owed.length)
   assert.ok(last === undefined || last.id === 'last', bytes)
   assert.deepEqual(more, [], bytes)
   client.socket.destroy()
 }
 
 test('an upgrade or CONNECT behind other requests costs none of their answers, and no descriptor', async (t) => {
-  const backend = await startPaced(t)
-  const program = await startProgram(t, backend.url)
+  const upstream = await startPaced(t)
+  const program = await startProgram(t, upstream.url)
   const before = await descriptorsAtRest(program)
   const chance = new Random(13)
   for (let round = 0; round < 20; round++) {
     await Promise.all(Array.from({ length: 20 }, () => pipeline(t, program.port, chance)))
   }
-  assert.ok(!backend.seen.some(({ url }) => url === '/behind'))
+  assert.ok(!upstream.seen.some(({ url }) => url === '/behind'))
   await isAsBefore(program, before)
 })
 
@@ -131,51 +131,51 @@ describe('a connection is closed in time, whatever its client does:', () => {
   const clientTimeout = '500ms'
   const refused = `GET /jobs/17/x HTTP/1.1\r\nHost: a\r\n${UPGRADE}\r\n\r\n`
   const upgraded = `GET /jobs/17/x HTTP/1.1\r\nHost: a\r\nFencing-Token: 42\r\n${UPGRADE}\r\n\r\n`
-  const answered = (client: RawClient) => until(() => client.received.includes('\r\n\r\n'))
+  const responded = (client: RawClient) => until(() => client.received.includes('\r\n\r\n'))
 
   const WAYS: Readonly<Record<string, (client: RawClient) => Promise<void>>> = {
     'a refused upgrade, one more byte, its end': async (client) => {
       client.send(refused)
-      await answered(client)
+      await responded(client)
       client.send('x')
       client.socket.end()
     },
     'a refused CONNECT, and no end': async (client) => {
       client.send('CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n')
-      await answered(client)
+      await responded(client)
     },
     'an upgrade that the backend refuses, one more byte, its end': async (client) => {
       client.send(upgraded)
-      await answered(client)
+      await responded(client)
       client.send('x')
       client.socket.end()
     },
     'half a head, 408, and no end': async (client) => {
       client.send('GET / HT')
-      await answered(client)
+      await responded(client)
       assert.match(client.received, /^HTTP\/1\.1 408 /)
     },
     'no HTTP at all, and more of it': async (client) => {
       client.send('garbage\r\n\r\n')
-      await answered(client)
+      await responded(client)
       const more = setInterval(() => client.send('garbage\r\n\r\n'), 50)
       client.socket.once('close', () => clearInterval(more))
     },
     'a last answer, and no end': async (client) => {
       client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n')
-      await answered(client)
+      await responded(client)
     },
     'a refused upload that never ends': async (client) => {
       client.send(head('none', 'Content-Length: 1000000'))
-      await answered(client)
+      await responded(client)
       const more = setInterval(() => client.send('x'), 50)
       client.socket.once('close', () => clearInterval(more))
     },
   }
 
   test(Object.keys(WAYS).join('; '), async (t) => {
-    const backend = await startBackend(t)
-    const program = await startProgram(t, backend.url, { settings: { clientTimeout } })
+    const upstream = await startUpstream(t)
+    const program = await startProgram(t, upstream.url, { settings: { clientTimeout } })
     const before = await descriptorsAtRest(program)
     for (const behave of Object.values(WAYS)) {
       const clients = await Promise.all(Array.from({ length: 20 }, () => connect(t, program.port)))
@@ -185,8 +185,8 @@ describe('a connection is closed in time, whatever its client does:', () => {
   })
 
   test('many requests whose answers the client does not read', async (t) => {
-    const backend = await startBackend(t)
-    const program = await startProgram(t, backend.url, { settings: { clientTimeout } })
+    const upstream = await startUpstream(t)
+    const program = await startProgram(t, upstream.url, { settings: { clientTimeout } })
     const before = await descriptorsAtRest(program)
     const client = await connect(t, program.port)
     client.socket.pause()
@@ -202,7 +202,7 @@ describe('a connection is closed in time, whatever its client does:', () => {
 
   test('a slow but steady reader gets all of a long answer', async (t) => {
     const body = 'x'.repeat(12_000_000)
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write(`HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`),
       ),

@@ -11,12 +11,12 @@ import {
   listenOn,
   problem,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
   write,
-  type Answer,
+  type HttpResponse,
   type Ask,
   type Overrides,
   type Seen,
@@ -24,7 +24,7 @@ import {
 
 /** The settings of a route, each tested through the whole proxy. */
 
-const result = ({ headers }: Answer) => headers['fencing-result']
+const result = ({ headers }: HttpResponse) => headers['fencing-result']
 
 const put = (path: string, ask: Ask = {}): Ask => ({ method: 'PUT', path, ...ask })
 
@@ -33,14 +33,14 @@ const put = (path: string, ask: Ask = {}): Ask => ({ method: 'PUT', path, ...ask
  * /jobs/{job}/**.
  */
 async function setUp(t: TestContext, routes: Partial<Route>[], overrides: Overrides = {}) {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const complete = routes.map((route) => ({ ...ROUTE, ...route }))
-  const proxy = await startProxy(t, backend.url, { routes: complete, ...overrides })
+  const proxy = await startProxy(t, upstream.url, { routes: complete, ...overrides })
   return {
-    backend,
+    upstream,
     proxy,
     ask: (given: Ask) => request(proxy.port, given),
-    forwarded: () => backend.seen.map(({ method, url }) => `${method} ${url}`),
+    forwarded: () => upstream.seen.map(({ method, url }) => `${method} ${url}`),
   }
 }
 
@@ -50,8 +50,8 @@ describe('mode: pass', () => {
     const { proxy, ask, forwarded } = await setUp(t, [fetches, {}])
     assert.equal((await write(proxy.port, 42)).status, 200)
     for (const given of [{ token: 41 }, {}]) {
-      const answer = await ask({ method: 'POST', path: '/jobs/17/fetch', body: 'want', ...given })
-      assert.deepEqual([answer.status, result(answer)], [200, undefined])
+      const response = await ask({ method: 'POST', path: '/jobs/17/fetch', body: 'want', ...given })
+      assert.deepEqual([response.status, result(response)], [200, undefined])
     }
     assert.equal((await ask(put('/jobs/17/fetch', { token: 41 }))).status, 409)
     assert.equal(forwarded().length, 3)
@@ -79,8 +79,8 @@ describe('names', () => {
     const routes = [{ path: '/jobs/{job:int}/**' }]
     const { ask, forwarded } = await setUp(t, routes, { unmatchedWrites: 'pass' })
     for (const path of ['/jobs/017', '/jobs/17.json', '/jobs/17-title']) {
-      const answer = await ask(put(path, { token: 41 }))
-      assert.deepEqual([answer.status, result(answer)], [400, 'ambiguous'])
+      const response = await ask(put(path, { token: 41 }))
+      assert.deepEqual([response.status, result(response)], [400, 'ambiguous'])
     }
     assert.equal((await ask(put('/else'))).status, 200)
     assert.deepEqual(forwarded(), ['PUT /else'])
@@ -115,7 +115,7 @@ describe('mode: observe', () => {
   const routes = [{ mode: 'observe' as const }]
 
   test('a stale write is forwarded, marked in Fencing-Result, logged, and counted as observed', async (t) => {
-    const { backend, proxy } = await setUp(t, routes)
+    const { upstream, proxy } = await setUp(t, routes)
     const first = await write(proxy.port, 42)
     assert.equal(result(first), undefined, 'not known yet when it was forwarded')
     assert.equal(first.headers['fencing-scope'], '/jobs/17')
@@ -124,7 +124,7 @@ describe('mode: observe', () => {
     const stale = await write(proxy.port, 41, { path: '/jobs/17/state?secret=1' })
     assert.deepEqual([stale.status, result(stale), stale.body], [200, 'stale', 'done'])
     assert.equal(stale.headers['fencing-scope'], '/jobs/17')
-    assert.equal(backend.seen[2]?.headers['fencing-token'], '41')
+    assert.equal(upstream.seen[2]?.headers['fencing-token'], '41')
     const [event] = proxy.events('stale_write')
     assert.equal(event?.['mode'], 'observe')
     assert.deepEqual(
@@ -140,14 +140,14 @@ describe('mode: observe', () => {
   })
 
   test('a slow disk delays no write: the decision is recorded, logged and counted later', async (t) => {
-    const { promise: answering, open } = gate()
-    const slow = beforeCommits(({ raises }) => (raises.length > 0 ? answering : undefined))
-    const backend = await startBackend(t)
+    const { promise: responding, open } = gate()
+    const slow = beforeCommits(({ raises }) => (raises.length > 0 ? responding : undefined))
+    const upstream = await startUpstream(t)
     const overrides = { routes: [{ ...ROUTE, mode: 'observe' as const }] }
-    const proxy = await startProxy(t, backend.url, overrides, slow)
+    const proxy = await startProxy(t, upstream.url, overrides, slow)
     for (const token of [42, 41]) {
-      const answer = await write(proxy.port, token)
-      assert.deepEqual([answer.status, answer.body, result(answer)], [200, 'done', undefined])
+      const response = await write(proxy.port, token)
+      assert.deepEqual([response.status, response.body, result(response)], [200, 'done', undefined])
     }
     assert.deepEqual(proxy.events('stale_write'), [])
     open()
@@ -166,8 +166,8 @@ describe('mode: observe', () => {
       ['ambiguous', put('/jobs//17/d', { token: 1 })],
     ]
     for (const [expected, given] of cases) {
-      const answer = await ask(given)
-      assert.deepEqual([answer.status, result(answer)], [200, expected])
+      const response = await ask(given)
+      assert.deepEqual([response.status, result(response)], [200, expected])
       assert.equal((await proxy.metric('fencing_requests_total', { result: expected })) > 0, true)
     }
     assert.deepEqual(
@@ -177,17 +177,17 @@ describe('mode: observe', () => {
   })
 
   test('there is no barrier: a newer write passes while an older one is in flight, and an older one while a newer one is', async (t) => {
-    const backend = await startBackend(t, ({ url, res }) => {
+    const upstream = await startUpstream(t, ({ url, res }) => {
       if (!url.endsWith('held')) res.end('done')
     })
-    const proxy = await startProxy(t, backend.url, { routes: [{ ...ROUTE, mode: 'observe' }] })
+    const proxy = await startProxy(t, upstream.url, { routes: [{ ...ROUTE, mode: 'observe' }] })
     const held = write(proxy.port, 41, { path: '/jobs/17/held' })
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     assert.equal((await write(proxy.port, 42)).status, 200)
     await until(async () => (await proxy.metric('fencing_takeovers_total')) === 1)
     assert.equal(result(await write(proxy.port, 41)), 'stale')
     assert.equal(await proxy.metric('fencing_waiting'), 0)
-    backend.seen[0]?.res.end('done at last')
+    upstream.seen[0]?.res.end('done at last')
     assert.equal((await held).body, 'done at last')
     assert.deepEqual(await proxy.close(), { clean: true }, 'nothing is left in flight')
   })
@@ -206,15 +206,15 @@ describe('mode: observe', () => {
 
 describe('missingToken: pass', () => {
   test('a write without a token passes, and its answer says so; one with a token is checked', async (t) => {
-    const { backend, proxy, ask } = await setUp(t, [{ missingToken: 'pass' }])
+    const { upstream, proxy, ask } = await setUp(t, [{ missingToken: 'pass' }])
     assert.equal(result(await write(proxy.port, 42)), 'accepted')
     const without = await ask(put('/jobs/17/state'))
     assert.deepEqual([without.status, result(without)], [200, 'missing'])
-    assert.equal(backend.seen[1]?.headers['fencing-token'], undefined)
+    assert.equal(upstream.seen[1]?.headers['fencing-token'], undefined)
     assert.equal((await write(proxy.port, 41)).status, 409)
     assert.equal((await write(proxy.port, '041')).status, 400)
     assert.equal((await write(proxy.port, '')).status, 400, 'an empty token is not a missing one')
-    assert.equal(backend.seen.length, 2)
+    assert.equal(upstream.seen.length, 2)
   })
 })
 
@@ -222,9 +222,9 @@ describe('unmatchedWrites', () => {
   test('reject: a write that no route covers is 403, reads pass', async (t) => {
     const { ask, forwarded } = await setUp(t, [{ methods: ['PUT'] }])
     for (const given of [put('/other'), { method: 'POST', path: '/jobs/17/x', token: 1 }]) {
-      const answer = await ask(given)
-      assert.deepEqual([answer.status, result(answer)], [403, 'unmatched'])
-      assert.equal(problem(answer)['status'], 403)
+      const response = await ask(given)
+      assert.deepEqual([response.status, result(response)], [403, 'unmatched'])
+      assert.equal(problem(response)['status'], 403)
     }
     assert.equal((await ask({ path: '/other' })).status, 200)
     assert.deepEqual(forwarded(), ['GET /other'])
@@ -232,8 +232,8 @@ describe('unmatchedWrites', () => {
 
   test('pass: it is forwarded, and its answer says so; a write of the route is still fenced', async (t) => {
     const { proxy, ask, forwarded } = await setUp(t, [{}], { unmatchedWrites: 'pass' })
-    const answer = await ask(put('/other'))
-    assert.deepEqual([answer.status, result(answer)], [200, 'unmatched'])
+    const response = await ask(put('/other'))
+    assert.deepEqual([response.status, result(response)], [200, 'unmatched'])
     assert.equal((await ask(put('/jobs/17/x'))).status, 428)
     assert.equal((await ask(put('/jobs//17'))).status, 400, 'its spelling is in doubt')
     assert.deepEqual(forwarded(), ['PUT /other'])
@@ -245,19 +245,19 @@ describe('repeat: once', () => {
   const routes = [{ repeat: 'once' as const }]
 
   test('a token can be used once, also across a restart; then the next one can', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const overrides = { routes: [{ ...ROUTE, repeat: 'once' as const }] }
-    const first = await startProxy(t, backend.url, overrides, {}, folder)
+    const first = await startProxy(t, upstream.url, overrides, {}, folder)
     assert.equal(result(await write(first.port, 41)), 'accepted')
     const again = await write(first.port, 41)
     assert.deepEqual([again.status, result(again)], [409, 'repeated'])
     assert.equal(result(await write(first.port, 42)), 'accepted')
     await first.close()
-    const second = await startProxy(t, backend.url, overrides, {}, folder)
+    const second = await startProxy(t, upstream.url, overrides, {}, folder)
     assert.equal(result(await write(second.port, 42)), 'repeated')
     assert.equal(result(await write(second.port, 43)), 'accepted')
-    assert.equal(backend.seen.length, 3)
+    assert.equal(upstream.seen.length, 3)
   })
 
   test('a token that was used only on other routes of the scope is not spent', async (t) => {
@@ -280,50 +280,50 @@ describe('repeat: once', () => {
       const first = await startProxy(t, `http://127.0.0.1:${port}`, overrides, {}, folder)
       for (let i = 0; i < 2; i++) assert.equal(result(await write(first.port, 41)), 'unreachable')
       await first.close()
-      const backend = await startBackend(t)
-      const second = await startProxy(t, backend.url, { routes: [route] }, {}, folder)
+      const upstream = await startUpstream(t)
+      const second = await startProxy(t, upstream.url, { routes: [route] }, {}, folder)
       assert.equal(result(await write(second.port, 41)), 'accepted')
       assert.equal(result(await write(second.port, 41)), 'repeated')
     })
   }
 
   test('a stop that cuts off a write while it waits gives its token back', async (t) => {
-    const backend = await startBackend(t, ({ headers, res }) => {
+    const upstream = await startUpstream(t, ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') res.end('done')
     })
     const folder = await temporaryFolder(t)
     const overrides = { routes: [{ ...ROUTE, ...routes[0] }], shutdownTimeoutMs: 50 }
-    const first = await startProxy(t, backend.url, overrides, {}, folder)
+    const first = await startProxy(t, upstream.url, overrides, {}, folder)
     const cutOff = [assert.rejects(write(first.port, 41))]
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     cutOff.push(assert.rejects(write(first.port, 42)))
     await until(() => first.events('takeover').length === 1)
     assert.equal((await first.close()).clean, false)
     await Promise.all(cutOff)
-    const second = await startProxy(t, backend.url, overrides, {}, folder)
+    const second = await startProxy(t, upstream.url, overrides, {}, folder)
     assert.equal(result(await write(second.port, 42)), 'accepted')
   })
 
   test('a disk that hangs while a token is given back does not hold up the answer', async (t) => {
-    const { promise: answering, open } = gate()
-    const slow = beforeCommits(({ returns }) => (returns.length > 0 ? answering : undefined))
+    const { promise: responding, open } = gate()
+    const slow = beforeCommits(({ returns }) => (returns.length > 0 ? responding : undefined))
     t.after(() => open())
     const overrides = { routes: [{ ...ROUTE, ...routes[0] }], fence: { takeoverTimeoutMs: 100 } }
     const proxy = await startProxy(t, 'http://127.0.0.1:1', overrides, slow)
-    let answer: Answer | undefined
-    void write(proxy.port, 41).then((given) => (answer = given))
-    await until(() => answer !== undefined)
-    assert.equal(answer && result(answer), 'unreachable')
+    let response: HttpResponse | undefined
+    void write(proxy.port, 41).then((given) => (response = given))
+    await until(() => response !== undefined)
+    assert.equal(response && result(response), 'unreachable')
   })
 
   test('a token whose outcome is unknown is spent, and the answer says so', async (t) => {
-    const backend = await startBackend(t, ({ req }) => req.socket.resetAndDestroy())
-    const proxy = await startProxy(t, backend.url, { routes: [{ ...ROUTE, ...routes[0] }] })
+    const upstream = await startUpstream(t, ({ req }) => req.socket.resetAndDestroy())
+    const proxy = await startProxy(t, upstream.url, { routes: [{ ...ROUTE, ...routes[0] }] })
     const unknown = await write(proxy.port, 41)
     assert.equal(result(unknown), 'unknown')
     assert.match(String(problem(unknown)['detail']), /this one is spent: find out whether/)
     assert.equal(result(await write(proxy.port, 41)), 'repeated')
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
   })
 })
 
@@ -369,8 +369,8 @@ describe('scopes that do not come from the path', () => {
     assert.equal(problem(stale)['scope'], 'tenant-a')
     assert.equal(result(await ask(put('/api/x', { token: 41, ...as('b') }))), 'accepted')
     for (const headers of [{}, as('').headers, as('a', 'b').headers, as('a, b').headers]) {
-      const answer = await ask(put('/api/x', { token: 43, headers }))
-      assert.deepEqual([answer.status, result(answer)], [400, 'unscoped'])
+      const response = await ask(put('/api/x', { token: 43, headers }))
+      assert.deepEqual([response.status, result(response)], [400, 'unscoped'])
     }
     assert.equal(forwarded().length, 2)
   })
@@ -421,21 +421,21 @@ describe('methods', () => {
       assert.equal(result(await to('/jobs/17/b', 42)), 'accepted')
       assert.equal(result(await to('http://127.0.0.1/jobs/17/b', 41)), 'stale')
       for (const other of ['/jobs/18/b', '/elsewhere', '/jobs//17/b', 'http://h/jobs/18/b']) {
-        const answer = await to(other, 43)
-        assert.deepEqual([answer.status, result(answer)], [400, 'ambiguous'], other)
+        const response = await to(other, 43)
+        assert.deepEqual([response.status, result(response)], [400, 'ambiguous'], other)
       }
       assert.deepEqual(forwarded(), [`${method} /jobs/17/a`])
     })
   }
 
   test('Expect: 100-continue is answered once the write is admitted, and never before', async (t) => {
-    const { backend, proxy } = await setUp(t, [{}])
+    const { upstream, proxy } = await setUp(t, [{}])
     const current = await connect(t, proxy.port)
     current.send(head(42, 'Content-Length: 4', 'Expect: 100-continue'))
     await until(() => current.received === 'HTTP/1.1 100 Continue\r\n\r\n')
     current.send('body')
     await until(() => current.received.includes('done'))
-    const [seen] = backend.seen
+    const [seen] = upstream.seen
     assert.equal(seen?.body, 'body')
     assert.equal(seen.headers.expect, undefined)
 
@@ -448,7 +448,7 @@ describe('methods', () => {
     other.send(head(43, 'Content-Length: 4', 'Expect: a miracle'))
     await until(() => other.received.includes('\r\n\r\n'))
     assert.match(other.received, /^HTTP\/1\.1 417 /)
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
   })
 })
 
@@ -456,28 +456,28 @@ test('1000 writes with mixed tokens at once, while marks are evicted: tokens nev
   const begun: { scope: string; token: number }[] = []
   const onHead = ({ headers }: Seen) =>
     begun.push({ scope: String(headers['fencing-scope']), token: Number(headers['fencing-token']) })
-  const backend = await startBackend(t, undefined, { onHead })
+  const upstream = await startUpstream(t, undefined, { onHead })
   const fence = { takeoverTimeoutMs: 20_000, maxWaiting: 2_000, cachedMarks: 2 }
-  const proxy = await startProxy(t, backend.url, { fence })
+  const proxy = await startProxy(t, upstream.url, { fence })
   const highest = new Map<string, number>()
   const refused: { scope: string; token: number }[] = []
   let random = 17
   const next = (below: number) => (random = (random * 16_807) % 2_147_483_647) % below
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     Array.from({ length: 1_000 }, async (_, i) => {
       // Most writes are in one scope. The others push its mark out of memory.
       const scope = i % 4 === 0 ? `/jobs/${1 + (i % 12)}` : '/jobs/0'
       const token = 1 + next(60)
-      const answer = await write(proxy.port, token, { path: `${scope}/state`, body: 'x' })
-      return { scope, token, answer }
+      const response = await write(proxy.port, token, { path: `${scope}/state`, body: 'x' })
+      return { scope, token, response }
     }),
   )
-  for (const { scope, token, answer } of answers) {
-    if (answer.status === 200) {
+  for (const { scope, token, response } of responses) {
+    if (response.status === 200) {
       highest.set(scope, Math.max(token, highest.get(scope) ?? 0))
       continue
     }
-    assert.equal(answer.status, 409)
+    assert.equal(response.status, 409)
     refused.push({ scope, token })
   }
   for (const { scope, token } of refused) assert.ok(token < (highest.get(scope) ?? 0))
@@ -488,9 +488,9 @@ test('1000 writes with mixed tokens at once, while marks are evicted: tokens nev
       tokens.toSorted((a, b) => a - b),
       `${scope} never went backwards`,
     )
-    const sent = answers.filter((one) => one.scope === scope).map(({ token }) => token)
+    const sent = responses.filter((one) => one.scope === scope).map(({ token }) => token)
     assert.equal(mark, Math.max(...sent), 'the highest token got through')
   }
-  assert.equal(begun.length, answers.filter(({ answer }) => answer.status === 200).length)
+  assert.equal(begun.length, responses.filter(({ response }) => response.status === 200).length)
   assert.ok(new Set(begun.map(({ token }) => token)).size > 1, 'more than one owner was seen')
 })

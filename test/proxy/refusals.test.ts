@@ -1,12 +1,21 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { createLog } from '../../src/base/log.ts'
-import { RefusalLog } from '../../src/telemetry/throttled-log.ts'
+import { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
 import type { Builders } from '../../src/server/serve.ts'
 import { openStore } from '../../src/store/open.ts'
 import { StoreError } from '../../src/store/store.ts'
 import { acquire, leased, renew } from '../lease/asks.ts'
-import { ROUTE, connect, head, request, startBackend, startProxy, until, write } from '../support/harness.ts'
+import {
+  ROUTE,
+  connect,
+  head,
+  request,
+  startUpstream,
+  startProxy,
+  until,
+  write,
+} from '../support/harness.ts'
 
 /**
  * What is said about a refusal: the client learns little, and the operator everything, at a limited
@@ -19,7 +28,7 @@ function startLog(t: TestContext) {
   const log = createLog('info', {
     write: (line) => void lines.push(JSON.parse(line) as Record<string, unknown>),
   })
-  return { refusals: new RefusalLog(log), lines }
+  return { refusals: new ThrottledLog(log), lines }
 }
 
 describe('the log of refusals', () => {
@@ -54,14 +63,14 @@ describe('the log of refusals', () => {
   })
 
   test('is not flooded by an owner that ignores its refusals; the metrics count each write', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 42)
     const client = await connect(t, proxy.port)
-    const answers = () => client.received.match(/Fencing-Result: stale/g)?.length ?? 0
+    const responses = () => client.received.match(/Fencing-Result: stale/g)?.length ?? 0
     for (let sent = 100; sent <= 1_000; sent += 100) {
       client.send(head(41, 'Content-Length: 0').repeat(100))
-      await until(() => answers() === sent)
+      await until(() => responses() === sent)
     }
     assert.equal(proxy.events('stale_write').length, 100)
     assert.equal(await proxy.metric('fencing_stale_writes_total'), 1_000)
@@ -87,13 +96,13 @@ const REFUSED = {
 } as const
 
 test('a store that fails again and again does not flood the log; the metrics count each failure', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const store: Builders['store'] = async (config, events) => {
     const opened = await openStore(config, events)
     for (let i = 0; i < 150; i++) events.failed(new StoreError('the disk said no'))
     return opened
   }
-  const proxy = await startProxy(t, backend.url, {}, { store })
+  const proxy = await startProxy(t, upstream.url, {}, { store })
   assert.equal(proxy.events('store_error').length, 100)
   assert.equal(await proxy.metric('fencing_store_errors_total'), 150)
   await proxy.close()
@@ -101,15 +110,15 @@ test('a store that fails again and again does not flood the log; the metrics cou
 })
 
 test('every refusal is logged with its reason and its client, and nothing of query, body or credentials', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { routes: ROUTES })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { routes: ROUTES })
   await write(proxy.port, 1, { path: '/once/1' })
   for (const [result, { path, ...ask }] of Object.entries(REFUSED)) {
-    const answer = await request(proxy.port, {
+    const response = await request(proxy.port, {
       ...{ method: 'PUT', path: `${path}?key=hidden`, body: 'hidden', ...ask },
       headers: { Authorization: 'hidden', Cookie: 'hidden', 'X-Request-Id': result },
     })
-    assert.equal(answer.headers['fencing-result'], result)
+    assert.equal(response.headers['fencing-result'], result)
     const [line, ...more] = proxy.log.filter(({ requestId }) => requestId === result)
     assert.deepEqual(more, [], 'one line each')
     const { event, method, remote, level } = line ?? {}
@@ -125,8 +134,8 @@ test('every refusal is logged with its reason and its client, and nothing of que
 })
 
 test('refused lease requests are logged without the key of a lease and without the body', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { leases: {} })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { leases: {} })
   const { lease } = await leased(proxy.port, { scope: '/jobs/17', holder: 'a' })
   assert.equal((await acquire(proxy.port, { scope: '/jobs/17' })).status, 409)
   assert.equal((await acquire(proxy.port, { scope: '/jobs/17', hidden: 'hidden' })).status, 400)
@@ -144,8 +153,8 @@ test('refused lease requests are logged without the key of a lease and without t
 })
 
 test('the log of a takeover names the client and the request', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   await write(proxy.port, 41)
   await write(proxy.port, 42, { headers: { 'X-Request-Id': 'the-new-owner' } })
   const [{ from, to, requestId, remote } = {}] = proxy.events('takeover')
@@ -153,13 +162,13 @@ test('the log of a takeover names the client and the request', async (t) => {
 })
 
 test('no refusal reveals a mark, or the token of somebody else', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const routes = ROUTES
-  const plain = await startProxy(t, backend.url, { routes, fence: { takeoverTimeoutMs: 100 } })
-  const withLeases = await startProxy(t, backend.url, { routes, leases: {} })
+  const plain = await startProxy(t, upstream.url, { routes, fence: { takeoverTimeoutMs: 100 } })
+  const withLeases = await startProxy(t, upstream.url, { routes, leases: {} })
   await write(plain.port, 7_654_321)
   const { token } = await leased(withLeases.port, { scope: '/jobs/17', holder: 'a' })
-  const answers = [
+  const responses = [
     await write(plain.port, 7_654_320),
     await write(plain.port, 'x'),
     await request(plain.port, { method: 'PUT', path: '/jobs/17/state' }),
@@ -167,10 +176,10 @@ test('no refusal reveals a mark, or the token of somebody else', async (t) => {
     await acquire(withLeases.port, { scope: '/jobs/17' }),
   ]
   assert.deepEqual(
-    answers.map(({ status }) => status),
+    responses.map(({ status }) => status),
     [409, 400, 428, 403, 409],
   )
-  for (const { body, headers } of answers) {
+  for (const { body, headers } of responses) {
     const said = JSON.parse(body) as Record<string, unknown>
     assert.ok(!('highest' in said))
     assert.notEqual(said['token'], token)
@@ -179,8 +188,8 @@ test('no refusal reveals a mark, or the token of somebody else', async (t) => {
 })
 
 test('on a route that takes each token once, an unknown outcome does not say that the token may try again', async (t) => {
-  const backend = await startBackend(t, ({ req }) => void req.socket.resetAndDestroy())
-  const { port } = await startProxy(t, backend.url, { routes: ROUTES })
+  const upstream = await startUpstream(t, ({ req }) => void req.socket.resetAndDestroy())
+  const { port } = await startProxy(t, upstream.url, { routes: ROUTES })
   const once = await write(port, 1, { path: '/once/1' })
   const many = await write(port, 1)
   assert.deepEqual([once.status, many.status], [502, 502])
@@ -189,21 +198,21 @@ test('on a route that takes each token once, an unknown outcome does not say tha
 })
 
 test('if leases are off, a request for one is told so, and how to turn them on', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const routes = [{ ...ROUTE, path: '/**', scope: '/' }]
-  const proxy = await startProxy(t, backend.url, { routes, unmatchedWrites: 'pass' })
-  for (const answer of [
+  const proxy = await startProxy(t, upstream.url, { routes, unmatchedWrites: 'pass' })
+  for (const response of [
     await acquire(proxy.port, { scope: '/jobs/17' }),
     await renew(proxy.port, 'some'),
     await request(proxy.port, { method: 'POST', path: '/_fencing' }),
   ]) {
-    assert.equal(answer.status, 404)
-    assert.match(answer.body, /Leases are off[^]*leases: \{\}/)
+    assert.equal(response.status, 404)
+    assert.match(response.body, /Leases are off[^]*leases: \{\}/)
   }
   // A path that only begins with the same letters belongs to the backend.
   await request(proxy.port, { method: 'POST', path: '/_fencing-x', token: 1 })
   assert.deepEqual(
-    backend.seen.map(({ url }) => url),
+    upstream.seen.map(({ url }) => url),
     ['/_fencing-x'],
   )
 })

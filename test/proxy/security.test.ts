@@ -11,13 +11,13 @@ import {
   head,
   listenOn,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   temporaryFolder,
   until,
   write,
-  type Answer,
+  type HttpResponse,
 } from '../support/harness.ts'
 import { acquire, leased, release, renew } from '../lease/asks.ts'
 import { SILENT } from '../simulation/world.ts'
@@ -33,7 +33,7 @@ import type { Token } from '../../src/base/token.ts'
 
 const LOCAL = '127.0.0.1'
 
-const resultOf = ({ status, headers }: Answer) => [status, headers['fencing-result']]
+const resultOf = ({ status, headers }: HttpResponse) => [status, headers['fencing-result']]
 const PASSED = [200, 'accepted']
 const STALE = [409, 'stale']
 
@@ -49,12 +49,12 @@ async function startWithCertificates(t: TestContext) {
   const b = await selfSignedBy('/CN=worker-b', folderOfB)
   const clientCa = path.join(folder, 'clients.crt')
   await writeFile(clientCa, a.cert + b.cert)
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const tls = { cert: server.file, key: path.join(folder, 'tls.key'), clientCa }
-  const proxy = await startProxy(t, backend.url, { tls, leases: {} })
+  const proxy = await startProxy(t, upstream.url, { tls, leases: {} })
   const trusting = { ca: server.cert, servername: 'localhost' }
   const shows = ({ cert, key }: { cert: string; key: string }) => ({ ...trusting, cert, key })
-  return { proxy, backend, nobody: trusting, a: shows(a), b: shows(b) }
+  return { proxy, upstream, nobody: trusting, a: shows(a), b: shows(b) }
 }
 
 /** Somebody on the path to `port`, who writes down what they see and may change it. */
@@ -89,12 +89,12 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   ) {
     const { promise: works, open } = gate()
     let isWorking = false
-    const backend = await startBackend(t, ({ res }) => {
+    const upstream = await startUpstream(t, ({ res }) => {
       res.writeHead(200).end()
       isWorking = true
       void works.then(() => (isWorking = false))
     })
-    const { port } = await startProxy(t, backend.url)
+    const { port } = await startProxy(t, upstream.url)
     await write(port, 41)
     assert.deepEqual(resultOf(await write(port, 42)), [200, 'accepted'])
     assert.ok(isWorking)
@@ -102,14 +102,14 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'Whoever can replace the store can bring old tokens back.'(t) {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const [store, old] = [path.join(folder, 'fence.db'), path.join(folder, 'old.db')]
     const run = async (token: number) => {
-      const proxy = await startProxy(t, backend.url, {}, {}, folder)
-      const answer = await write(proxy.port, token)
+      const proxy = await startProxy(t, upstream.url, {}, {}, folder)
+      const response = await write(proxy.port, token)
       await proxy.close()
-      return resultOf(answer)
+      return resultOf(response)
     }
     assert.deepEqual(await run(41), PASSED)
     await copyFile(store, old)
@@ -120,27 +120,27 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'Whoever can read the store can make tokens, because it holds the key for their seals.'(t) {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const proxy = await startProxy(t, backend.url, { leases: {} }, {}, folder)
+    const proxy = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     await leased(proxy.port, { scope: '/jobs/17' })
     await proxy.close()
-    const { engine } = await openStore(proxy.config.store, {
+    const { store } = await openStore(proxy.config.store, {
       ...SILENT,
       warned: () => undefined,
       died: () => undefined,
     })
-    const seal = await new Seals(engine, monotonicClock, 1_000).sealer()
-    await engine.close()
-    const again = await startProxy(t, backend.url, { leases: {} }, {}, folder)
+    const seal = await new Seals(store, monotonicClock, 1_000).sealer()
+    await store.close()
+    const again = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     assert.deepEqual(resultOf(await write(again.port, seal('/jobs/17', 1n as Token))), PASSED)
   },
 
   async 'The proxies in `trustedProxies` are trusted about the addresses of their clients, and about nothing else.'(
     t,
   ) {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { trustedProxies: [LOCAL] })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { trustedProxies: [LOCAL] })
     await write(proxy.port, 42)
     const headers = { 'X-Forwarded-For': '192.0.2.1' }
     assert.deepEqual(resultOf(await write(proxy.port, 41, { headers })), STALE)
@@ -158,8 +158,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   // A client on the network
 
   async 'It cannot write with a token below the mark, however it spells or frames its request.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     await write(port, 42)
     const put = (target: string, ...lines: string[]) =>
       `${['PUT', target, 'HTTP/1.1\r\nHost: api\r\n'].join(' ')}${lines.join('\r\n')}\r\n\r\n`
@@ -185,12 +185,12 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       await until(() => client.received !== '' || client.closed, attempt)
       assert.match(client.received, /^HTTP\/1.1 4/, attempt)
     }
-    assert.deepEqual(backend.seen.map(({ body }) => body), ['by 42']) // prettier-ignore
+    assert.deepEqual(upstream.seen.map(({ body }) => body), ['by 42']) // prettier-ignore
   },
 
   async "It cannot learn the mark, or another worker's token, from a refusal."(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     await write(port, 7_654_321)
     for (const token of [7_654_320, 1, 'x']) {
       const { status, body, rawHeaders } = await write(port, token)
@@ -200,9 +200,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'It cannot choose the address under which it is logged.'(t) {
-    const backend = await startBackend(t)
-    const direct = await startProxy(t, backend.url)
-    const behind = await startProxy(t, backend.url, { trustedProxies: [LOCAL] })
+    const upstream = await startUpstream(t)
+    const direct = await startProxy(t, upstream.url)
+    const behind = await startProxy(t, upstream.url, { trustedProxies: [LOCAL] })
     const claims = { 'X-Forwarded-For': '6.6.6.6', Forwarded: 'for=6.6.6.6' }
     await request(direct.port, { method: 'PUT', path: '/jobs/17', headers: claims })
     // As the trusted proxy passes it on, which has appended to one of the fields.
@@ -221,8 +221,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'It cannot keep others from being served by being slow.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url, { upstream: { maxConnections: 8 } })
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url, { upstream: { maxConnections: 8 } })
     for (let i = 0; i < 100; i++) {
       const client = await connect(t, port)
       client.send(i % 2 === 0 ? 'PUT /jobs/18/st' : head(1, 'Content-Length: 100') + 'slow')
@@ -231,8 +231,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'It can read whatever the API shows to it, because reads are not fenced.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     await write(port, 42)
     const { status, body } = await request(port, { path: '/jobs/17/state' })
     assert.deepEqual([status, body], [200, 'done'])
@@ -241,15 +241,15 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   async 'If your tokens come from elsewhere, it can lock a scope for everybody else with a very high token.'(
     t,
   ) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     assert.deepEqual(resultOf(await write(port, 2n ** 63n - 1n)), PASSED)
     assert.deepEqual(resultOf(await write(port, 42)), STALE)
   },
 
   async 'With leases on, it can take the lease of any scope that is free.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url, { leases: {} })
     const { lease } = await leased(port, { scope: '/jobs/17' })
     assert.equal((await acquire(port, { scope: '/jobs/17' })).status, 409)
     assert.equal((await renew(port, lease)).status, 200)
@@ -258,8 +258,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   // A worker with a stale lease
 
   async 'It cannot write any more once its successor has written.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     assert.deepEqual(resultOf(await write(port, 41)), PASSED)
     assert.deepEqual(resultOf(await write(port, 42)), PASSED)
     assert.deepEqual(resultOf(await write(port, 41)), STALE)
@@ -267,27 +267,27 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
 
   async "It cannot have an earlier write land on top of its successor's."(t) {
     const { promise: isSlow, open } = gate()
-    const backend = await startBackend(t, ({ res, body }) => {
+    const upstream = await startUpstream(t, ({ res, body }) => {
       if (body === 'by 41') void isSlow.then(() => res.end())
       else res.end()
     })
-    const proxy = await startProxy(t, backend.url)
+    const proxy = await startProxy(t, upstream.url)
     const earlier = write(proxy.port, 41)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     const successor = write(proxy.port, 42)
     await until(async () => (await proxy.metric('fencing_waiting')) === 1)
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
     open()
     await earlier
     assert.deepEqual(resultOf(await successor), PASSED)
-    assert.deepEqual(backend.seen.map(({ body }) => body), ['by 41', 'by 42']) // prettier-ignore
+    assert.deepEqual(upstream.seen.map(({ body }) => body), ['by 41', 'by 42']) // prettier-ignore
   },
 
   async "If your tokens come from elsewhere, it can write with its successor's token, if it learns that."(
     t,
   ) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     await write(port, 41)
     await write(port, 42)
     assert.deepEqual(resultOf(await write(port, 42, { body: 'by the worker with 41' })), PASSED)
@@ -296,8 +296,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   async "With leases on, it cannot write with its successor's number, because a token has a seal that only the fence makes."(
     t,
   ) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url, { leases: {} })
     const old = await leased(port, { scope: '/jobs/17' })
     await release(port, old.lease)
     const { token } = await leased(port, { scope: '/jobs/17' })
@@ -344,42 +344,42 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'Without a certificate, nobody can send a request if `tls.clientCa` is set.'(t) {
-    const { proxy, backend, nobody } = await startWithCertificates(t)
+    const { proxy, upstream, nobody } = await startWithCertificates(t)
     await assert.rejects(request(proxy.port, { tls: nobody }))
     await assert.rejects(request(proxy.port, {}))
     const own = await selfSignedBy('/CN=worker-a', await temporaryFolder(t))
     await assert.rejects(request(proxy.port, { tls: { ...nobody, cert: own.cert, key: own.key } }))
-    assert.equal(backend.seen.length, 0)
+    assert.equal(upstream.seen.length, 0)
   },
 
   // A backend
 
   async 'It cannot end the proxy with a malformed response, or have a write sent twice.'(t) {
-    const answers = [
+    const responses = [
       ...['', 'x', 'HTTP/1.1 200\r\n\r\n', 'HTTP/1.1 999 \r\n\r\n', 'HTTP/9.9 200 OK\r\n\r\n'],
       ...['HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n', 'HTTP/1.1 101 Switching\r\n\r\n'],
       ...['HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n', '\0'.repeat(100_000)],
       `HTTP/1.1 200 OK\r\nA: ${'a'.repeat(200_000)}\r\n\r\n`,
     ]
     let received = 0
-    const backend = await startRawBackend(t, (socket) => {
-      socket.once('data', () => socket.end(answers[received++] ?? ''))
+    const upstream = await startRawUpstream(t, (socket) => {
+      socket.once('data', () => socket.end(responses[received++] ?? ''))
     })
-    const { port, adminPort } = await startProxy(t, backend.url)
-    for (const i of answers.keys()) {
+    const { port, adminPort } = await startProxy(t, upstream.url)
+    for (const i of responses.keys()) {
       await write(port, 1, { path: `/jobs/${i}` }).catch(() => undefined)
     }
-    assert.equal(received, answers.length)
+    assert.equal(received, responses.length)
     assert.equal((await request(adminPort, { path: '/healthz' })).status, 200)
   },
 
   async 'It cannot speak for the fence, because its own `Fencing-Result` does not reach the client.'(
     t,
   ) {
-    const backend = await startBackend(t, ({ res }) => {
+    const upstream = await startUpstream(t, ({ res }) => {
       res.writeHead(200, { 'Fencing-Result': 'stale' }).end()
     })
-    const { port } = await startProxy(t, backend.url)
+    const { port } = await startProxy(t, upstream.url)
     assert.deepEqual(resultOf(await write(port, 1)), PASSED)
     assert.deepEqual(resultOf(await request(port, {})), [200, undefined])
   },
@@ -387,13 +387,13 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   async "It can hold up a scope's next owner by its silence, for `upstream.responseTimeout` and `fence.settle`."(
     t,
   ) {
-    const backend = await startBackend(t, ({ res, body }) => {
+    const upstream = await startUpstream(t, ({ res, body }) => {
       if (body === 'by 42') res.end()
     })
     const settings = { upstream: { responseTimeoutMs: 500 }, fence: { settleMs: 500 } }
-    const { port } = await startProxy(t, backend.url, settings)
+    const { port } = await startProxy(t, upstream.url, settings)
     const silent = write(port, 41)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     const since = performance.now()
     assert.deepEqual(resultOf(await write(port, 42)), PASSED)
     assert.ok(performance.now() - since > 900)
@@ -403,9 +403,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   // Somebody on the same machine
 
   async 'Another user cannot read the store or the history.'(t) {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const { port } = await startProxy(t, backend.url, { leases: {} }, {}, folder)
+    const { port } = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     await leased(port, { scope: '/jobs/17' })
     const filesOf = async (what: string) =>
       (await readdir(folder)).filter((name) => name.startsWith(what))
@@ -422,9 +422,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   async 'Another user cannot end a lease or raise a mark, because the admin port only shows things.'(
     t,
   ) {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const { port, adminPort } = await startProxy(t, backend.url, { leases: {} }, {}, folder)
+    const { port, adminPort } = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     const { token } = await leased(port, { scope: '/jobs/17' })
     const headers = { 'Content-Type': 'application/json' }
     for (const [at, order] of [
@@ -440,8 +440,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'Everybody can see scopes, lease holders and what happened to them on the admin port.'(t) {
-    const backend = await startBackend(t)
-    const { port, adminPort } = await startProxy(t, backend.url, { leases: {} })
+    const upstream = await startUpstream(t)
+    const { port, adminPort } = await startProxy(t, upstream.url, { leases: {} })
     await leased(port, { scope: '/jobs/17', holder: 'worker-a' })
     for (const at of ['/scopes', '/history']) {
       const shows = async () => (await request(adminPort, { path: at })).body
@@ -450,17 +450,17 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'Everybody can write around the fence if the API listens on loopback.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     await write(port, 42)
-    assert.equal((await write(backend.port, 41)).status, 200)
+    assert.equal((await write(upstream.port, 41)).status, 200)
   },
 
   // Somebody who reads the log, the metrics or the admin port
 
   async 'They cannot find a credential, a query, a body or the secrets of a lease there.'(t) {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { leases: {}, log: { level: 'trace' } })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { leases: {}, log: { level: 'trace' } })
     const { lease, token } = await leased(proxy.port, { scope: '/jobs/17' })
     const headers = { Authorization: 'hidden', Cookie: 'hidden' }
     for (const one of [token, 99, 'x']) {
@@ -485,8 +485,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async 'They can find scopes, the numbers of tokens and the addresses of clients in the log.'(t) {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 41)
     await write(proxy.port, 42)
     const { scope, to, remote } = proxy.events('takeover')[0] ?? {}
@@ -494,8 +494,8 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   },
 
   async "A web page cannot read the admin port's scopes through a browser on the machine."(t) {
-    const backend = await startBackend(t)
-    const { adminPort } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { adminPort } = await startProxy(t, upstream.url)
     // The page's own name leads to 127.0.0.1 (DNS rebinding).
     const headers = { Host: `evil.example:${adminPort}` }
     assert.equal((await request(adminPort, { path: '/scopes', headers })).status, 403)
@@ -504,16 +504,16 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   // Somebody on the path to the data port
 
   async 'They can read and change everything if the data port has no `tls`.'(t) {
-    const backend = await startBackend(t)
-    const { port } = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const { port } = await startProxy(t, upstream.url)
     const tap = await startTap(t, port, (text) => text.replace('by 42', 'by me'))
     assert.deepEqual(resultOf(await write(tap.port, 42)), PASSED)
     assert.match(tap.seen, /Fencing-Token: 42/)
-    assert.equal(backend.seen[0]?.body, 'by me')
+    assert.equal(upstream.seen[0]?.body, 'by me')
   },
 
   async 'They can only break the connection if it has.'(t) {
-    const { proxy, backend, a } = await startWithCertificates(t)
+    const { proxy, upstream, a } = await startWithCertificates(t)
     const reader = await startTap(t, proxy.port)
     assert.equal((await request(reader.port, { path: '/jobs/secret', tls: a })).status, 200)
     assert.doesNotMatch(reader.seen, /secret/)
@@ -527,7 +527,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     }
     const writer = await startTap(t, proxy.port, change)
     await assert.rejects(request(writer.port, { path: '/jobs/other', tls: a }))
-    assert.deepEqual(backend.seen.map(({ url }) => url), ['/jobs/secret']) // prettier-ignore
+    assert.deepEqual(upstream.seen.map(({ url }) => url), ['/jobs/secret']) // prettier-ignore
   },
 }
 

@@ -5,7 +5,7 @@ import { summaryOf } from '../../src/admin/diagnosis/summary.ts'
 import {
   ROUTE,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -22,7 +22,7 @@ const LONG = { settleMs: HOUR_MS, takeoverTimeoutMs: 50 }
 
 /** The upstream responds with the status at the end of the path, or with 200. */
 async function start(t: TestContext, overrides: Overrides, folder?: string) {
-  const upstream = await startBackend(t, ({ url, res }) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (url.endsWith('/reset')) res.destroy()
     else if (!url.endsWith('/held'))
       res.writeHead(Number(/\d{3}$/.exec(url)?.[0] ?? 200)).end('text')

@@ -10,9 +10,9 @@ import { selfSigned, signedBy } from '../support/certificate.ts'
 import {
   connect,
   listenOn,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   temporaryFolder,
   until,
   write,
@@ -30,8 +30,8 @@ async function certificateFor(t: TestContext, ...names: string[]) {
 
 test('clients speak TLS 1.2 or 1.3 and HTTP/1.1, or are refused', async (t) => {
   const { files, trusted } = await certificateFor(t)
-  const backend = await startBackend(t)
-  const { port } = await startProxy(t, backend.url, { tls: files })
+  const upstream = await startUpstream(t)
+  const { port } = await startProxy(t, upstream.url, { tls: files })
   for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
     const secure = { ...trusted, minVersion: version, maxVersion: version }
     assert.equal((await write(port, 42, { tls: secure })).status, 200, version)
@@ -43,7 +43,7 @@ test('clients speak TLS 1.2 or 1.3 and HTTP/1.1, or are refused', async (t) => {
     write(port, 42, { tls: { ...trusted, ALPNProtocols: ['h2'] } }),
     /no application protocol/,
   )
-  assert.equal(backend.seen.length, 2)
+  assert.equal(upstream.seen.length, 2)
 })
 
 test('with clientCa, a client without a certificate that it has signed is refused at the handshake', async (t) => {
@@ -51,13 +51,13 @@ test('with clientCa, a client without a certificate that it has signed is refuse
   const authority = await selfSigned(await temporaryFolder(t), 'DNS:authority')
   const stranger = await selfSigned(await temporaryFolder(t), 'DNS:worker')
   const worker = await signedBy(authority, await temporaryFolder(t), ['DNS:worker'])
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url, { tls: { ...files, clientCa: authority.file } })
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url, { tls: { ...files, clientCa: authority.file } })
   const as = ({ cert, key }: { cert: string; key: string }) => ({ ...trusted, cert, key })
   assert.equal((await write(proxy.port, 42, { tls: as(worker) })).status, 200)
   await assert.rejects(write(proxy.port, 42, { tls: trusted }), /alert certificate required/)
   await assert.rejects(write(proxy.port, 42, { tls: as(stranger) }))
-  assert.equal(backend.seen.length, 1)
+  assert.equal(upstream.seen.length, 1)
   const reasons = proxy.events('handshake_failed').map(({ result, remote }) => [result, remote])
   assert.deepEqual(reasons, [
     ['ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE', '127.0.0.1'],
@@ -68,8 +68,8 @@ test('with clientCa, a client without a certificate that it has signed is refuse
 
 test('who speaks plain HTTP, only connects, or stalls in the handshake is disconnected, and cannot flood the log', async (t) => {
   const { files, trusted } = await certificateFor(t)
-  const backend = await startBackend(t)
-  const program = await startProgram(t, backend.url, {
+  const upstream = await startUpstream(t)
+  const program = await startProgram(t, upstream.url, {
     settings: { tls: files, clientTimeout: '500ms' },
   })
   const before = await descriptorsAtRest(program)
@@ -98,7 +98,7 @@ test('who speaks plain HTTP, only connects, or stalls in the handshake is discon
 
 test('an answer that is cut short does not look complete, even if it would end with its connection', async (t) => {
   const { files, trusted } = await certificateFor(t)
-  const { url, sockets } = await startRawBackend(t, (socket) =>
+  const { url, sockets } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf')),
   )
   const { port } = await startProxy(t, url, { tls: files })
@@ -113,7 +113,7 @@ test('an answer that is cut short does not look complete, even if it would end w
 test('the files are read before anything else, and a wrong one is named with its setting', async (t) => {
   const { files, folder } = await certificateFor(t)
   const missing = path.join(folder, 'missing')
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   for (const [settings, words] of [
     [{ tls: { ...files, key: missing } }, /tls\.key: \S*missing does not exist/],
     [{ tls: { ...files, clientCa: files.key } }, /tls\.clientCa: \S* holds no certificate/],
@@ -122,7 +122,7 @@ test('the files are read before anything else, and a wrong one is named with its
       /upstream\.tls\.ca: \S*missing does not exist/,
     ],
   ] as const) {
-    const program = await runProgram(t, backend.url, { settings })
+    const program = await runProgram(t, upstream.url, { settings })
     assert.deepEqual(await program.ended, { code: 1, signal: null })
     assert.match(program.stderr, words)
     assert.deepEqual(program.lines, [])
@@ -143,10 +143,10 @@ describe('while the certificate is renewed again and again', () => {
       await Promise.all([writeFile(files.cert, cert), writeFile(files.key, key)])
     }
     await put(0)
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const proxy = await startProxy(
       t,
-      backend.url,
+      upstream.url,
       { tls: files },
       { watchPem: (of, current, log, changed) => watchPem(of, current, log, changed, 20) },
     )
@@ -156,8 +156,8 @@ describe('while the certificate is renewed again and again', () => {
     const send = async (agent?: https.Agent) => {
       while (running) {
         const secure = { ca, checkServerIdentity(_: string, { subjectaltname = '' }: tls.PeerCertificate) { shown.add(subjectaltname); return undefined } } // prettier-ignore
-        const answer = await write(proxy.port, 42, { tls: secure, ...(agent && { agent }) })
-        assert.equal(answer.status, 200)
+        const response = await write(proxy.port, 42, { tls: secure, ...(agent && { agent }) })
+        assert.equal(response.status, 200)
         sent++
       }
     }
@@ -189,8 +189,8 @@ test('a collector of spans may speak TLS', async (t) => {
     collector.close()
     collector.closeAllConnections()
   })
-  const backend = await startBackend(t)
-  const program = await startProgram(t, backend.url, {
+  const upstream = await startUpstream(t)
+  const program = await startProgram(t, upstream.url, {
     settings: { telemetry: { otlp: `https://localhost:${port}` } },
     env: { NODE_EXTRA_CA_CERTS: path.join(folder, 'tls.crt') },
   })

@@ -7,16 +7,22 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { watchPem } from '../../src/http/net/certificate.ts'
-import { DOORS } from './upstream/transports.ts'
+import { TRANSPORTS } from './upstream/transports.ts'
 import { selfSigned } from '../support/certificate.ts'
-import { startBackend, startProxy, temporaryFolder, until, type Overrides } from '../support/harness.ts'
+import {
+  startUpstream,
+  startProxy,
+  temporaryFolder,
+  until,
+  type Overrides,
+} from '../support/harness.ts'
 
 /**
  * Every way in and out, while the certificates are renewed and the configuration is read again, many times
  * a second. Not one request may be refused.
  */
 
-interface Doors {
+interface AdminListeners {
   readonly overrides: Overrides
   /** How clients reach the proxy. */
   readonly to: (port: number) => https.RequestOptions
@@ -24,24 +30,24 @@ interface Doors {
   readonly renew: () => Promise<unknown>
 }
 
-const tcp = (): Promise<Doors> =>
+const tcp = (): Promise<AdminListeners> =>
   Promise.resolve({ overrides: {}, to: (port) => ({ port }), renew: () => Promise.resolve() })
 
-async function unix(t: TestContext, backend: string): Promise<Doors> {
+async function unix(t: TestContext, upstreamServer: string): Promise<AdminListeners> {
   const socketPath = path.join(await temporaryFolder(t), 'fence.sock')
-  const upstream = await DOORS['a Unix socket'](t, backend)
+  const upstream = await TRANSPORTS['a Unix socket'](t, upstreamServer)
   const overrides = { listen: { path: socketPath }, upstream }
   return { overrides, to: () => ({ socketPath }), renew: () => Promise.resolve() }
 }
 
 /** Both sides show certificates, and those of the proxy are renewed. */
-async function tls(t: TestContext, backend: string): Promise<Doors> {
+async function tls(t: TestContext, upstreamServer: string): Promise<AdminListeners> {
   const folders = await Promise.all([0, 1, 2].map(() => temporaryFolder(t)))
   const [used = '', ...spare] = folders
   const versions = await Promise.all(spare.map((folder) => selfSigned(folder, 'DNS:localhost')))
   const client = await selfSigned(await temporaryFolder(t), 'DNS:worker')
   const [cert, key] = [path.join(used, 'tls.crt'), path.join(used, 'tls.key')]
-  const upstream = await DOORS.TLS(t, backend)
+  const upstream = await TRANSPORTS.TLS(t, upstreamServer)
   let turn = 0
   const renew = async () => {
     const folder = spare[turn++ % spare.length] ?? ''
@@ -63,9 +69,9 @@ async function tls(t: TestContext, backend: string): Promise<Doors> {
 
 for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': unix })) {
   test(`${name}: no request is refused`, async (t) => {
-    const backend = await startBackend(t)
-    const { overrides, to, renew } = await open(t, backend.url)
-    const proxy = await startProxy(t, backend.url, overrides, {
+    const upstream = await startUpstream(t)
+    const { overrides, to, renew } = await open(t, upstream.url)
+    const proxy = await startProxy(t, upstream.url, overrides, {
       watchPem: (files, current, log, changed) => watchPem(files, current, log, changed, 20),
     })
     const options = to(proxy.port)
@@ -73,7 +79,7 @@ for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': 
     const agents = [false, true].map((keepAlive) => new Agent({ keepAlive, maxSockets: 4 }))
     t.after(() => agents.forEach((agent) => agent.destroy()))
 
-    const answers = new Map<string, number>()
+    const responses = new Map<string, number>()
     let isOver = false
     t.after(() => (isOver = true))
     const send = async (agent: http.Agent, method: string, token: number) => {
@@ -86,8 +92,8 @@ for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': 
     }
     const client = async (agent: http.Agent, method: string) => {
       while (!isOver) {
-        const answer = await send(agent, method, 1).catch(String)
-        answers.set(answer, (answers.get(answer) ?? 0) + 1)
+        const response = await send(agent, method, 1).catch(String)
+        responses.set(response, (responses.get(response) ?? 0) + 1)
       }
     }
     const clients = agents.flatMap((agent) =>
@@ -102,7 +108,7 @@ for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': 
     if (name === 'TLS') await until(() => proxy.events('certificate_read').length > 10)
     isOver = true
     await Promise.all(clients)
-    t.diagnostic(`${name}: ${JSON.stringify([...answers])}, ${proxy.events('reloaded').length} reloads, ${proxy.events('certificate_read').length} renewals`) // prettier-ignore
-    assert.deepEqual([...answers.keys()], ['200'])
+    t.diagnostic(`${name}: ${JSON.stringify([...responses])}, ${proxy.events('reloaded').length} reloads, ${proxy.events('certificate_read').length} renewals`) // prettier-ignore
+    assert.deepEqual([...responses.keys()], ['200'])
   })
 }

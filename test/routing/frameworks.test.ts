@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { hiddenRoutes } from '../../src/cli/output/check.ts'
 import { loadConfig } from '../../src/config/config.ts'
-import { Fields } from '../../src/http/headers.ts'
+import { RequestHeaders } from '../../src/http/headers.ts'
 import { Routes } from '../../src/routing/route.ts'
 
 /** How each configuration in config/frameworks treats the requests that clients send. */
@@ -57,7 +57,7 @@ for (const [name, requests] of Object.entries(RECIPES)) {
     const all = new Routes({ routes, tokenHeader: 'fencing-token' })
     const became = Object.keys(requests).map((request) => {
       const [method = '', target = ''] = request.split(' ')
-      const place = all.resolve(method, target, new Fields(['Host', 'api']))
+      const place = all.resolve(method, target, new RequestHeaders(['Host', 'api']))
       if (place.kind === 'write') return [request, place.scope]
       return [request, place.kind === 'refused' ? REFUSED : PASSES]
     })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import type { Route } from '../../src/config/config.ts'
-import { Fields } from '../../src/http/headers.ts'
+import { RequestHeaders } from '../../src/http/headers.ts'
 import { LeasableScopes } from '../../src/routing/leasable.ts'
 import { Routes } from '../../src/routing/route.ts'
 import { ROUTE } from '../support/harness.ts'
@@ -56,7 +56,7 @@ test('every scope that a write has can be leased', () => {
   fc.assert(
     fc.property(config, target, (config, target) => {
       const all = routes(config)
-      const place = all.resolve('PUT', target, new Fields(['T', 't']))
+      const place = all.resolve('PUT', target, new RequestHeaders(['T', 't']))
       if (place.kind !== 'write') return
       leased++
       assert.equal(new LeasableScopes(all).find(place.scope), place.scope)

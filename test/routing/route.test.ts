@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import type { Route } from '../../src/config/config.ts'
-import { Fields } from '../../src/http/headers.ts'
+import { RequestHeaders } from '../../src/http/headers.ts'
 import { Routes, type Covered, type Refused, type Resolution } from '../../src/routing/route.ts'
 import { foldCase } from '../../src/http/target.ts'
 
@@ -23,12 +23,12 @@ function routes(...configs: Partial<Route>[]): Routes {
   return new Routes({ routes: completed, tokenHeader: 'fencing-token' })
 }
 
-type Field = readonly [name: string, value: string]
+type Header = readonly [name: string, value: string]
 
 interface Asked {
   method?: string
   target?: string
-  fields?: readonly Field[]
+  headers?: readonly Header[]
   routes?: Routes
 }
 
@@ -37,10 +37,10 @@ const ONE_ROUTE = routes({})
 function resolve({
   method = 'PUT',
   target = '/jobs/17',
-  fields = [],
+  headers = [],
   ...asked
 }: Asked): Resolution {
-  return (asked.routes ?? ONE_ROUTE).resolve(method, target, new Fields(fields.flat()))
+  return (asked.routes ?? ONE_ROUTE).resolve(method, target, new RequestHeaders(headers.flat()))
 }
 
 function covered(asked: Asked): Covered {
@@ -89,7 +89,7 @@ describe('reads and writes', () => {
 
 describe('an upgrade', () => {
   const upgrade = (target: string, ...configs: Partial<Route>[]) =>
-    routes(...configs).resolveUpgrade(target, new Fields([]))
+    routes(...configs).resolveUpgrade(target, new RequestHeaders([]))
 
   test('is covered by any route that matches its path, whatever the methods', () => {
     const place = upgrade('/jobs/17', { methods: ['PUT'] })
@@ -152,7 +152,7 @@ describe('targets', () => {
   })
 
   test('OPTIONS * that names a write is ambiguous', () => {
-    ambiguous({ method: 'OPTIONS', target: '*', fields: [['X-HTTP-Method', 'PUT']] })
+    ambiguous({ method: 'OPTIONS', target: '*', headers: [['X-HTTP-Method', 'PUT']] })
   })
 
   test('an absolute target without a path is /', () => {
@@ -292,7 +292,7 @@ describe('the values of a name', () => {
 
   test('a MOVE between two routes with the same scope stays in its scope', () => {
     const both = routes({ path: '/jobs/{job:int}.json' }, { path: '/jobs/{job:int}/**' })
-    const move = (to: string) => ({ method: 'MOVE', target: '/jobs/17.json', fields: [['Destination', to]] as Field[], routes: both }) // prettier-ignore
+    const move = (to: string) => ({ method: 'MOVE', target: '/jobs/17.json', headers: [['Destination', to]] as Header[], routes: both }) // prettier-ignore
     assert.equal(scope(move('/jobs/17/a')), '/jobs/17')
     for (const to of ['/jobs/18', '/jobs/017', '/jobs/18.json']) ambiguous(move(to))
   })
@@ -327,7 +327,7 @@ describe('a route that passes everything', () => {
     const passed = resolve({ method: 'POST', target: '/a/fetch', routes: both })
     assert.deepEqual(passed, { kind: 'pass', path: '/a/fetch', route: both.all[0] })
     assert.equal(scope({ method: 'PUT', target: '/a/fetch', routes: both }), '/a')
-    const upgrade = both.resolveUpgrade('/a/fetch', new Fields([]))
+    const upgrade = both.resolveUpgrade('/a/fetch', new RequestHeaders([]))
     assert.equal(upgrade.kind, 'write', 'an upgrade can carry any write')
   })
 
@@ -335,13 +335,13 @@ describe('a route that passes everything', () => {
     for (const target of ['/a/x/../fetch', '/a/fetch;x', '/a%2ffetch']) {
       ambiguous({ method: 'POST', target, routes: both })
     }
-    const fields: Field[] = [['X-HTTP-Method-Override', 'PUT']]
-    ambiguous({ method: 'POST', target: '/a/fetch', fields, routes: both })
+    const headers: Header[] = [['X-HTTP-Method-Override', 'PUT']]
+    ambiguous({ method: 'POST', target: '/a/fetch', headers, routes: both })
     const all = routes({ path: '/tmp/{x}', mode: 'pass' }, {})
-    const to = (value: string): Field[] => [['Destination', value]]
-    ambiguous({ method: 'MOVE', target: '/tmp/a', fields: to('/jobs/17'), routes: all })
-    ambiguous({ method: 'COPY', target: '/jobs/17', fields: to('/tmp/a'), routes: all })
-    const within = resolve({ method: 'MOVE', target: '/tmp/a', fields: to('/tmp/b'), routes: all })
+    const to = (value: string): Header[] => [['Destination', value]]
+    ambiguous({ method: 'MOVE', target: '/tmp/a', headers: to('/jobs/17'), routes: all })
+    ambiguous({ method: 'COPY', target: '/jobs/17', headers: to('/tmp/a'), routes: all })
+    const within = resolve({ method: 'MOVE', target: '/tmp/a', headers: to('/tmp/b'), routes: all })
     assert.equal(within.kind, 'pass')
   })
 
@@ -383,20 +383,20 @@ describe('a GET that writes', () => {
     for (const target of ['/a//b', '/r%E9sum%E9.pdf', '/a/../b', '/a;b', '/a%2fb', '/a%', '/job.phq?id=1', '/a?x=/../job.php']) {
       assert.deepEqual(resolve({ ...asked, target }), { kind: 'read', path: target })
     }
-    const fields: Field[] = [['Fencing_Token', '1']]
-    assert.equal(resolve({ ...asked, target: '/a', fields }).kind, 'read')
+    const headers: Header[] = [['Fencing_Token', '1']]
+    assert.equal(resolve({ ...asked, target: '/a', headers }).kind, 'read')
     const below = routes({ path: '/{x}/job.php', methods: ['GET'], scope: '/{x}' })
     assert.equal(resolve({ ...asked, target: '/a%2fb/c.css', routes: below }).kind, 'read')
     ambiguous({ ...asked, target: '/a%2fjob.php', routes: below })
   }) // prettier-ignore
 
   test('is fenced even if only one of two methods is GET, or a field names another path', () => {
-    const get: Field[] = [['X-HTTP-Method-Override', 'GET']]
+    const get: Header[] = [['X-HTTP-Method-Override', 'GET']]
     const only = routes({ path: '/job.php', methods: ['GET'], scope: '/jobs/{query.id}' })
-    ambiguous({ ...asked, method: 'POST', fields: get, routes: only })
-    assert.equal(scope({ ...asked, method: 'POST', fields: get }), '/jobs/17')
-    ambiguous({ ...asked, fields: [['X-HTTP-Method-Override', 'PUT']] })
-    ambiguous({ ...asked, target: '/a', fields: [['X-Original-URL', '/job.php?id=17']] })
+    ambiguous({ ...asked, method: 'POST', headers: get, routes: only })
+    assert.equal(scope({ ...asked, method: 'POST', headers: get }), '/jobs/17')
+    ambiguous({ ...asked, headers: [['X-HTTP-Method-Override', 'PUT']] })
+    ambiguous({ ...asked, target: '/a', headers: [['X-Original-URL', '/job.php?id=17']] })
   })
 
   test('is not taken by a route without methods', () => {
@@ -497,15 +497,15 @@ describe('allow', () => {
 })
 
 describe('scopes', () => {
-  const HOST: Field = ['Host', 'h']
+  const HOST: Header = ['Host', 'h']
   const byHeader = routes({ scope: '{header.Tenant}/{job}' })
   const byQuery = routes({ scope: '{job}?{query.part}' })
   const byHost = routes({ scope: '{host}/{job}' })
 
   test('are built from the values that the template names', () => {
     const all = routes({ path: '/{a}/x/{b}', scope: '{b}-{a}:{header.T}.{query.q}@{host}' })
-    const fields: Field[] = [['T', 't'], HOST]
-    assert.equal(scope({ target: '/1/x/2?q=3', fields, routes: all }), '2-1:t.3@h')
+    const headers: Header[] = [['T', 't'], HOST]
+    assert.equal(scope({ target: '/1/x/2?q=3', headers, routes: all }), '2-1:t.3@h')
   })
 
   test('may have 1024 bytes of UTF-8', () => {
@@ -516,22 +516,22 @@ describe('scopes', () => {
   })
 
   test('with a field require it exactly once, with one value', () => {
-    assert.equal(scope({ fields: [['tenant', 'T1']], routes: byHeader }), 'T1/17')
-    assert.equal(scope({ fields: [['Tenant', 'caf\xc3\xa9']], routes: byHeader }), 'café/17')
-    for (const fields of [[], [['Tenant', '']], [['Tenant', 'a'], ['tenant', 'a']], [['Tenant', 'a, b']]] as Field[][]) {
-      unscoped({ fields, routes: byHeader })
+    assert.equal(scope({ headers: [['tenant', 'T1']], routes: byHeader }), 'T1/17')
+    assert.equal(scope({ headers: [['Tenant', 'caf\xc3\xa9']], routes: byHeader }), 'café/17')
+    for (const headers of [[], [['Tenant', '']], [['Tenant', 'a'], ['tenant', 'a']], [['Tenant', 'a, b']]] as Header[][]) {
+      unscoped({ headers, routes: byHeader })
     }
   }) // prettier-ignore
 
   test('with a field refuse one that the backend may see differently', () => {
-    const tenant: Field = ['X-Tenant', 'a']
+    const tenant: Header = ['X-Tenant', 'a']
     const twinned = routes({ scope: '{header.X-Tenant}' })
-    assert.equal(scope({ fields: [tenant], routes: twinned }), 'a')
-    ambiguous({ fields: [tenant, ['X_Tenant', 'b']], routes: twinned })
-    ambiguous({ fields: [['X_Tenant', 'b']], routes: twinned })
-    ambiguous({ fields: [tenant, ['Connection', 'close, x-tenant']], routes: twinned })
+    assert.equal(scope({ headers: [tenant], routes: twinned }), 'a')
+    ambiguous({ headers: [tenant, ['X_Tenant', 'b']], routes: twinned })
+    ambiguous({ headers: [['X_Tenant', 'b']], routes: twinned })
+    ambiguous({ headers: [tenant, ['Connection', 'close, x-tenant']], routes: twinned })
     for (const value of ['a b', '\xe9', '\xc2\x85', 'a\tb']) {
-      ambiguous({ fields: [['X-Tenant', value]], routes: twinned })
+      ambiguous({ headers: [['X-Tenant', value]], routes: twinned })
     }
   })
 
@@ -547,21 +547,21 @@ describe('scopes', () => {
 
   test('with a host use that of Host or of an absolute target', () => {
     for (const host of ['example.org', 'Example.ORG:80', 'example.org.', 'example.org.:8080']) {
-      assert.equal(scope({ fields: [['Host', host]], routes: byHost }), 'example.org/17')
+      assert.equal(scope({ headers: [['Host', host]], routes: byHost }), 'example.org/17')
     }
-    assert.equal(scope({ target: 'http://A:1/jobs/17', fields: [HOST], routes: byHost }), 'a/17')
+    assert.equal(scope({ target: 'http://A:1/jobs/17', headers: [HOST], routes: byHost }), 'a/17')
     unscoped({ routes: byHost })
-    unscoped({ fields: [['Host', '']], routes: byHost })
-    unscoped({ fields: [HOST, HOST], routes: byHost })
-    ambiguous({ fields: [['Host', 'u@h']], routes: byHost })
+    unscoped({ headers: [['Host', '']], routes: byHost })
+    unscoped({ headers: [HOST, HOST], routes: byHost })
+    ambiguous({ headers: [['Host', 'u@h']], routes: byHost })
   })
 
   test('with a host refuse another one that a backend may believe', () => {
-    const agreeing: Field[] = [HOST, ['X-Forwarded-Host', 'H:80'], ['Forwarded', 'for=x;host="h"']]
-    assert.equal(scope({ fields: agreeing, routes: byHost }), 'h/17')
-    for (const field of [['X-Forwarded-Host', 'other'], ['X-Forwarded-Host', 'h, other'], ['X_Forwarded_Host', 'other'], ['Forwarded', 'for=x;Host=other']] as Field[]) {
-      ambiguous({ fields: [HOST, field], routes: byHost })
-      assert.equal(scope({ fields: [HOST, field] }), '/jobs/17', 'where the scope has no host')
+    const agreeing: Header[] = [HOST, ['X-Forwarded-Host', 'H:80'], ['Forwarded', 'for=x;host="h"']]
+    assert.equal(scope({ headers: agreeing, routes: byHost }), 'h/17')
+    for (const header of [['X-Forwarded-Host', 'other'], ['X-Forwarded-Host', 'h, other'], ['X_Forwarded_Host', 'other'], ['Forwarded', 'for=x;Host=other']] as Header[]) {
+      ambiguous({ headers: [HOST, header], routes: byHost })
+      assert.equal(scope({ headers: [HOST, header] }), '/jobs/17', 'where the scope has no host')
     }
   }) // prettier-ignore
 
@@ -577,36 +577,36 @@ describe('fields that change what a request is', () => {
     test(`a read whose ${name} names a write is that write`, () => {
       const methods = routes({ methods: ['PUT'] })
       for (const method of ['GET', 'HEAD', 'OPTIONS']) {
-        assert.equal(scope({ method, fields: [[name, 'put']], routes: methods }), '/jobs/17')
-        ambiguous({ method, target: '/jobs/17/../18', fields: [[name, 'PUT']], routes: methods })
+        assert.equal(scope({ method, headers: [[name, 'put']], routes: methods }), '/jobs/17')
+        ambiguous({ method, target: '/jobs/17/../18', headers: [[name, 'PUT']], routes: methods })
       }
-      const deleting = resolve({ method: 'GET', fields: [[name, 'DELETE']], routes: methods })
+      const deleting = resolve({ method: 'GET', headers: [[name, 'DELETE']], routes: methods })
       assert.equal(deleting.kind, 'unmatched')
     })
 
     test(`a ${name} that names no method, or two, is ambiguous`, () => {
       for (const method of ['GET', 'PUT']) {
         for (const value of ['', 'PUT, GET', 'P@T', 'PUT DELETE', '\xe9']) {
-          ambiguous({ method, fields: [[name, value]] })
+          ambiguous({ method, headers: [[name, value]] })
         }
-        ambiguous({ method, fields: [[name, 'PUT'], [name, 'PUT']] })
-        ambiguous({ method, fields: [[name, 'GET'], [name.toLowerCase().replaceAll(/[-.]/g, '_'), 'PUT']] })
+        ambiguous({ method, headers: [[name, 'PUT'], [name, 'PUT']] })
+        ambiguous({ method, headers: [[name, 'GET'], [name.toLowerCase().replaceAll(/[-.]/g, '_'), 'PUT']] })
       }
     })
 
     test(`a ${name} that names a read does not change the request`, () => {
-      assert.equal(resolve({ method: 'GET', fields: [[name, 'head']] }).kind, 'read')
-      assert.equal(scope({ fields: [[name, 'GET']] }), '/jobs/17')
+      assert.equal(resolve({ method: 'GET', headers: [[name, 'head']] }).kind, 'read')
+      assert.equal(scope({ headers: [[name, 'GET']] }), '/jobs/17')
     })
   } // prettier-ignore
 
   test('several overrides must agree', () => {
-    const agreeing: Field[] = [['X-HTTP-Method', 'PUT'], ['X-Method-Override', 'put']] // prettier-ignore
-    assert.equal(scope({ method: 'GET', fields: agreeing }), '/jobs/17')
+    const agreeing: Header[] = [['X-HTTP-Method', 'PUT'], ['X-Method-Override', 'put']] // prettier-ignore
+    assert.equal(scope({ method: 'GET', headers: agreeing }), '/jobs/17')
     for (const other of ['DELETE', 'GET']) {
       ambiguous({
         method: 'GET',
-        fields: [
+        headers: [
           ['X-HTTP-Method', 'PUT'],
           ['X-Method-Override', other],
         ],
@@ -619,114 +619,114 @@ describe('fields that change what a request is', () => {
       assert.equal(scope({ method: 'GET', target: `/jobs/17?${query}` }), '/jobs/17', query)
     }
     ambiguous({ method: 'GET', target: '/jobs/17?_method=PUT&_method=GET' })
-    const fields: Field[] = [['X-HTTP-Method', 'PUT']]
-    ambiguous({ method: 'GET', target: '/jobs/17?_method=GET', fields })
+    const headers: Header[] = [['X-HTTP-Method', 'PUT']]
+    ambiguous({ method: 'GET', target: '/jobs/17?_method=GET', headers })
     for (const query of ['_method=GET', '_method=fast', 'method=PUT', '_methods=PUT', 'a=_method=PUT']) {
       assert.equal(resolve({ method: 'GET', target: `/jobs/17?${query}` }).kind, 'read', query)
     }
   }) // prettier-ignore
 
   test('three fields that CGI reads as one are all seen', () => {
-    const fields: Field[] = [['X_HTTP_Method', 'GET'], ['X.HTTP.Method', 'PUT']] // prettier-ignore
-    ambiguous({ method: 'GET', fields })
+    const headers: Header[] = [['X_HTTP_Method', 'GET'], ['X.HTTP.Method', 'PUT']] // prettier-ignore
+    ambiguous({ method: 'GET', headers })
   })
 
   test('a write must have the same route and scope under the method that its override names', () => {
-    const fields: Field[] = [['X-HTTP-Method-Override', 'PATCH']]
-    assert.equal(scope({ method: 'POST', fields }), '/jobs/17')
+    const headers: Header[] = [['X-HTTP-Method-Override', 'PATCH']]
+    assert.equal(scope({ method: 'POST', headers }), '/jobs/17')
     const one = { methods: ['POST'] }
     const other = { methods: ['PATCH'] }
-    ambiguous({ method: 'POST', fields, routes: routes(one) })
-    ambiguous({ method: 'POST', fields, routes: routes(other) })
-    ambiguous({ method: 'POST', fields, routes: routes(one, other) })
-    ambiguous({ method: 'POST', fields, routes: routes({ ...one, scope: 's' }, other) })
+    ambiguous({ method: 'POST', headers, routes: routes(one) })
+    ambiguous({ method: 'POST', headers, routes: routes(other) })
+    ambiguous({ method: 'POST', headers, routes: routes(one, other) })
+    ambiguous({ method: 'POST', headers, routes: routes({ ...one, scope: 's' }, other) })
     assert.equal(
-      resolve({ method: 'POST', fields, routes: routes({ methods: ['PUT'] }) }).kind,
+      resolve({ method: 'POST', headers, routes: routes({ methods: ['PUT'] }) }).kind,
       'unmatched',
     )
   })
 
   test('a write with a flaw under both methods is refused for that flaw', () => {
     const byHeader = routes({ scope: '{header.Tenant}' })
-    unscoped({ method: 'POST', fields: [['X-HTTP-Method', 'PATCH']], routes: byHeader })
+    unscoped({ method: 'POST', headers: [['X-HTTP-Method', 'PATCH']], routes: byHeader })
   })
 
   test('a refusal because of two methods names a route that enforces, if there is one', () => {
-    const fields: Field[] = [['X-HTTP-Method-Override', 'PATCH']]
+    const headers: Header[] = [['X-HTTP-Method-Override', 'PATCH']]
     const observed = { methods: ['POST'], mode: 'observe' } as const
-    const asked = { method: 'POST', fields, routes: routes(observed, { methods: ['PATCH'] }) }
+    const asked = { method: 'POST', headers, routes: routes(observed, { methods: ['PATCH'] }) }
     assert.equal(refused(asked).route?.config.mode, 'enforce')
     assert.equal(refused({ ...asked, routes: routes(observed) }).route?.config.mode, 'observe')
   })
 
   for (const name of ['X-Original-URL', 'X-Rewrite-URL', 'x_original_url', 'X.Rewrite.URL', 'SCRIPT_NAME', 'Script-Name']) {
     test(`a write with ${name} is ambiguous, a read passes`, () => {
-      const fields: Field[] = [[name, '/jobs/18']]
-      ambiguous({ fields })
-      ambiguous({ target: '/else', fields })
-      assert.equal(refused({ fields }).route, undefined)
-      assert.equal(resolve({ method: 'GET', fields }).kind, 'read')
+      const headers: Header[] = [[name, '/jobs/18']]
+      ambiguous({ headers })
+      ambiguous({ target: '/else', headers })
+      assert.equal(refused({ headers }).route, undefined)
+      assert.equal(resolve({ method: 'GET', headers }).kind, 'read')
     })
   } // prettier-ignore
 
-  for (const field of [['Connection', 'Fencing-Token'], ['Connection', 'close, fencing-token'], ['Fencing_Token', '7'], ['fencing.token', '7']] as Field[]) {
-    test(`a write with ${field.join(': ')} is ambiguous, a read passes`, () => {
-      ambiguous({ fields: [['Fencing-Token', '7'], field] })
-      assert.equal(refused({ fields: [field] }).route?.label, '/jobs/{job}/**')
-      assert.equal(resolve({ method: 'GET', fields: [field] }).kind, 'read')
+  for (const header of [['Connection', 'Fencing-Token'], ['Connection', 'close, fencing-token'], ['Fencing_Token', '7'], ['fencing.token', '7']] as Header[]) {
+    test(`a write with ${header.join(': ')} is ambiguous, a read passes`, () => {
+      ambiguous({ headers: [['Fencing-Token', '7'], header] })
+      assert.equal(refused({ headers: [header] }).route?.label, '/jobs/{job}/**')
+      assert.equal(resolve({ method: 'GET', headers: [header] }).kind, 'read')
     })
   } // prettier-ignore
 
   test('an ordinary request has no such fields', () => {
-    const fields: Field[] = [['Fencing-Token', '7'], ['Connection', 'keep-alive'], ['X_Other', 'x'], ['Host', 'h']] // prettier-ignore
-    assert.equal(scope({ fields }), '/jobs/17')
+    const headers: Header[] = [['Fencing-Token', '7'], ['Connection', 'keep-alive'], ['X_Other', 'x'], ['Host', 'h']] // prettier-ignore
+    assert.equal(scope({ headers }), '/jobs/17')
   })
 })
 
 describe('MOVE and COPY', () => {
-  const to = (value: string): Field => ['Destination', value]
+  const to = (value: string): Header => ['Destination', value]
 
   for (const method of ['MOVE', 'COPY']) {
     for (const value of ['/jobs/17/b', 'http://h/jobs/17/b', '/jobs/%31%37/', 'https://other/jobs/17?x']) {
       test(`${method} to ${value} stays in its scope`, () => {
-        assert.equal(scope({ method, target: '/jobs/17/a', fields: [to(value)] }), '/jobs/17')
+        assert.equal(scope({ method, target: '/jobs/17/a', headers: [to(value)] }), '/jobs/17')
       })
     } // prettier-ignore
 
     for (const value of ['/jobs/18/b', '/jobs/17/../18', '/else', '', 'jobs/17', 'ftp://h/jobs/17', '//jobs/17', 'http://u@h/jobs/17', '/jobs/17;x', '/jobs/17#x', '/jobs/17 b', '*']) {
       test(`${method} to ${JSON.stringify(value)} is ambiguous`, () => {
-        ambiguous({ method, target: '/jobs/17/a', fields: [to(value)] })
+        ambiguous({ method, target: '/jobs/17/a', headers: [to(value)] })
       })
     } // prettier-ignore
 
     test(`${method} from outside into a scope is ambiguous`, () => {
-      ambiguous({ method, target: '/else', fields: [to('/jobs/17')] })
+      ambiguous({ method, target: '/else', headers: [to('/jobs/17')] })
       const other = routes({ methods: ['PUT'] })
-      ambiguous({ method, target: '/else', fields: [to('/jobs/17')], routes: other })
-      assert.equal(resolve({ method, target: '/else', fields: [to('/other')] }).kind, 'unmatched')
+      ambiguous({ method, target: '/else', headers: [to('/jobs/17')], routes: other })
+      assert.equal(resolve({ method, target: '/else', headers: [to('/other')] }).kind, 'unmatched')
     })
 
     test(`${method} with two Destinations is ambiguous, with none it is the backend's to refuse`, () => {
-      ambiguous({ method, fields: [to('/jobs/17/b'), to('/jobs/17/b')] })
+      ambiguous({ method, headers: [to('/jobs/17/b'), to('/jobs/17/b')] })
       assert.equal(scope({ method }), '/jobs/17')
     })
 
     test(`${method} through an override is treated in the same way`, () => {
-      const override: Field = ['X-HTTP-Method-Override', method]
+      const override: Header = ['X-HTTP-Method-Override', method]
       for (const plain of ['GET', 'POST']) {
-        ambiguous({ method: plain, fields: [override, to('/jobs/18')] })
-        assert.equal(scope({ method: plain, fields: [override, to('/jobs/17')] }), '/jobs/17')
+        ambiguous({ method: plain, headers: [override, to('/jobs/18')] })
+        assert.equal(scope({ method: plain, headers: [override, to('/jobs/17')] }), '/jobs/17')
       }
     })
   }
 
   test('the host of a Destination counts if the scope uses the host', () => {
     const byHost = routes({ scope: '{host}/{job}' })
-    const fields = (value: string): Field[] => [['Host', 'h'], to(value)]
+    const headers = (value: string): Header[] => [['Host', 'h'], to(value)]
     const asked = { method: 'MOVE', routes: byHost }
-    assert.equal(scope({ ...asked, fields: fields('/jobs/17/b') }), 'h/17')
-    assert.equal(scope({ ...asked, fields: fields('http://h:80/jobs/17/b') }), 'h/17')
-    ambiguous({ ...asked, fields: fields('http://other/jobs/17/b') })
+    assert.equal(scope({ ...asked, headers: headers('/jobs/17/b') }), 'h/17')
+    assert.equal(scope({ ...asked, headers: headers('http://h:80/jobs/17/b') }), 'h/17')
+    ambiguous({ ...asked, headers: headers('http://other/jobs/17/b') })
   })
 
   test('a refusal names a route that enforces, on either side', () => {
@@ -736,16 +736,16 @@ describe('MOVE and COPY', () => {
       ['/jobs/17', '/drafts/1'],
       ['/drafts/1', '/jobs/17'],
     ] as const) {
-      const { route } = refused({ method: 'MOVE', target, fields: [to(value)], routes: both })
+      const { route } = refused({ method: 'MOVE', target, headers: [to(value)], routes: both })
       assert.equal(route?.config.mode, 'enforce')
     }
     const away = { method: 'MOVE', target: '/drafts/1', routes: both }
-    assert.equal(refused({ ...away, fields: [to('/else')] }).route?.config.mode, 'observe')
-    assert.equal(refused({ ...away, fields: [to('/jobs/../x')] }).route, undefined)
+    assert.equal(refused({ ...away, headers: [to('/else')] }).route?.config.mode, 'observe')
+    assert.equal(refused({ ...away, headers: [to('/jobs/../x')] }).route, undefined)
   })
 
   test('Destination is ignored for other methods', () => {
-    assert.equal(scope({ method: 'PUT', fields: [to('/jobs/18')] }), '/jobs/17')
+    assert.equal(scope({ method: 'PUT', headers: [to('/jobs/18')] }), '/jobs/17')
   })
 })
 

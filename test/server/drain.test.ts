@@ -7,12 +7,12 @@ import { selfSigned } from '../support/certificate.ts'
 import {
   connect,
   head,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
   write,
-  type Answer,
+  type HttpResponse,
 } from '../support/harness.ts'
 
 /** A stop refuses nobody: requests on open connections are answered, and each answer closes its own. */
@@ -23,10 +23,10 @@ describe('a proxy that stops while another takes over', () => {
       const folder = await temporaryFolder(t)
       const { file, cert } = await selfSigned(folder, 'IP:127.0.0.1')
       const tls = scheme === 'https' ? { cert: file, key: path.join(folder, 'tls.key') } : undefined
-      const backend = await startBackend(t, ({ res }) => setTimeout(() => res.end('done'), 2))
+      const upstream = await startUpstream(t, ({ res }) => setTimeout(() => res.end('done'), 2))
       const [old, next] = [
-        await startProxy(t, backend.url, { tls }),
-        await startProxy(t, backend.url, { tls }),
+        await startProxy(t, upstream.url, { tls }),
+        await startProxy(t, upstream.url, { tls }),
       ]
       const counts = { old: 0, late: 0, next: 0 }
       let stopping = false
@@ -39,11 +39,11 @@ describe('a proxy that stops while another takes over', () => {
         let to = old
         while (running) {
           const isLate = stopping
-          const answer: Answer = await write(to.port, 42, ask)
-          assert.equal(answer.status, 200, answer.body)
+          const response: HttpResponse = await write(to.port, 42, ask)
+          assert.equal(response.status, 200, response.body)
           if (to === next) counts.next++
           else counts[isLate ? 'late' : 'old']++
-          if (answer.headers.connection === 'close') to = next
+          if (response.headers.connection === 'close') to = next
           // So that some connections are idle when the stop begins.
           await new Promise((resolve) => setTimeout(resolve, 100))
         }
@@ -62,8 +62,8 @@ describe('a proxy that stops while another takes over', () => {
   }
 
   test('closes silent connections after a moment, and waits for nobody else', async (t) => {
-    const backend = await startBackend(t)
-    const [busy, idle] = [await startProxy(t, backend.url), await startProxy(t, backend.url)]
+    const upstream = await startUpstream(t)
+    const [busy, idle] = [await startProxy(t, upstream.url), await startProxy(t, upstream.url)]
     const client = await connect(t, idle.port)
     client.send(head(42, 'Content-Length: 0'))
     await until(() => client.received.endsWith('done'))

@@ -16,12 +16,12 @@ import {
   connect,
   head,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
   write,
-  type Backend,
+  type Upstream,
 } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
 import { CLI } from '../support/built.ts'
@@ -37,8 +37,8 @@ function handlesHangUp(pid: number | undefined): boolean {
 }
 
 /** The backend also takes WebSockets, and has a stream of events at /events. */
-async function liveBackend(t: TestContext): Promise<Backend> {
-  const backend = await startBackend(t, ({ url, res }) => {
+async function liveUpstream(t: TestContext): Promise<Upstream> {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (url !== '/events') {
       res.end('done')
       return
@@ -47,17 +47,17 @@ async function liveBackend(t: TestContext): Promise<Backend> {
     res.once('close', () => clearInterval(timer))
   })
   const sockets = new WebSocketServer({ noServer: true })
-  backend.server.on('upgrade', (req, socket, first) => {
+  upstream.server.on('upgrade', (req, socket, first) => {
     sockets.handleUpgrade(req, socket, first, (peer) => {
       peer.on('message', (data) => peer.send(data as Buffer))
     })
   })
-  return backend
+  return upstream
 }
 
 test('routes, times and the log level change under load, and no request is refused or cut', async (t) => {
-  const backend = await liveBackend(t)
-  const { port, reload, child, events } = await startProgram(t, backend.url)
+  const upstream = await liveUpstream(t)
+  const { port, reload, child, events } = await startProgram(t, upstream.url)
   const agent = new http.Agent({ keepAlive: true, maxSockets: 4 })
   t.after(() => agent.destroy())
 
@@ -74,8 +74,8 @@ test('routes, times and the log level change under load, and no request is refus
   await once(socket, 'open')
 
   let isOver = false
-  const answers = new Map<string, number>()
-  const count = (what: string) => answers.set(what, (answers.get(what) ?? 0) + 1)
+  const responses = new Map<string, number>()
+  const count = (what: string) => responses.set(what, (responses.get(what) ?? 0) + 1)
   const again = async (send: (turn: number) => Promise<string>) => {
     for (let turn = 0; !isOver; turn++) count(await send(turn).catch(String))
   }
@@ -98,7 +98,7 @@ test('routes, times and the log level change under load, and no request is refus
     client.socket.destroy()
     return client.closed ? client.received : '200'
   }
-  const status = async (answer: Promise<{ status: number }>) => String((await answer).status)
+  const status = async (response: Promise<{ status: number }>) => String((await response).status)
   t.after(() => (isOver = true))
   const load = [
     again((turn) => status(write(port, 1 + turn, { path: '/jobs/new/x' }))),
@@ -114,7 +114,7 @@ test('routes, times and the log level change under load, and no request is refus
       routes: isOdd ? ROUTES : [...ROUTES, { path: '/users/{user}/**' }],
       clientTimeout: isOdd ? '30s' : '20s',
       fence: isOdd ? {} : { settle: '1s', takeoverTimeout: '20s' },
-      upstream: { url: backend.url, responseTimeout: isOdd ? '60s' : '30s' },
+      upstream: { url: upstream.url, responseTimeout: isOdd ? '60s' : '30s' },
       log: { level: isOdd ? 'debug' : 'info' },
     })
     const { status } = await write(port, turn + 1, { path: '/users/1/name' })
@@ -127,25 +127,25 @@ test('routes, times and the log level change under load, and no request is refus
   }
   isOver = true
   await Promise.all(load)
-  t.diagnostic(JSON.stringify([...answers]))
-  assert.deepEqual([...answers.keys()], ['200'])
+  t.diagnostic(JSON.stringify([...responses]))
+  assert.deepEqual([...responses.keys()], ['200'])
   assert.equal(child.exitCode, null)
   assert.equal(events('scopes_renamed').length, 0, 'a new route renames nothing')
 })
 
 describe('times count from the reload on', { concurrency: 2 }, () => {
   test('responseTimeout, for the requests that come after it', async (t) => {
-    const backend = await startBackend(t, ({ url, res }) => {
+    const upstream = await startUpstream(t, ({ url, res }) => {
       if (!url.endsWith('/held')) res.end()
     })
-    const { port, reload } = await startProgram(t, backend.url)
-    await reload({ upstream: { url: backend.url, responseTimeout: '200ms' } })
+    const { port, reload } = await startProgram(t, upstream.url)
+    await reload({ upstream: { url: upstream.url, responseTimeout: '200ms' } })
     assert.equal((await write(port, 41, { path: '/jobs/17/held' })).status, 504)
   })
 
   test('clientTimeout, for heads and for bodies', async (t) => {
-    const backend = await startBackend(t)
-    const { port, reload } = await startProgram(t, backend.url, {
+    const upstream = await startUpstream(t)
+    const { port, reload } = await startProgram(t, upstream.url, {
       settings: { clientTimeout: '4s' },
     })
     await reload({ clientTimeout: '300ms' })
@@ -158,14 +158,14 @@ describe('times count from the reload on', { concurrency: 2 }, () => {
   })
 
   test('takeoverTimeout and settle, for scopes that are in use', async (t) => {
-    const backend = await startBackend(t, ({ url, res }) => {
+    const upstream = await startUpstream(t, ({ url, res }) => {
       if (url.endsWith('/reset')) res.destroy()
       else if (!url.endsWith('/held')) res.end()
     })
-    const { port, adminPort, reload } = await startProgram(t, backend.url)
+    const { port, adminPort, reload } = await startProgram(t, upstream.url)
     const held = write(port, 41, { path: '/jobs/17/held' })
     held.catch(() => undefined)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     await reload({ fence: { takeoverTimeout: '200ms', settle: '50s' } })
     assert.equal((await write(port, 42)).status, 503)
     assert.equal((await write(port, 1, { path: '/jobs/2/reset' })).status, 502)
@@ -175,9 +175,9 @@ describe('times count from the reload on', { concurrency: 2 }, () => {
   })
 
   test('the limits of leases', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const leases = { maxTtl: '1m' }
-    const { port, reload } = await startProgram(t, backend.url, { settings: { leases } })
+    const { port, reload } = await startProgram(t, upstream.url, { settings: { leases } })
     const ask = async (ttl: string) => {
       const headers = { 'Content-Type': 'application/json' }
       const body = JSON.stringify({ scope: '/jobs/17', ttl })
@@ -192,11 +192,11 @@ describe('times count from the reload on', { concurrency: 2 }, () => {
 
 test('another upstream.url: new requests go there, and the connections to the old one close with the last answer', async (t) => {
   const held: http.ServerResponse[] = []
-  const old = await startBackend(t, ({ url, res }) => {
+  const old = await startUpstream(t, ({ url, res }) => {
     if (url.endsWith('/held')) held.push(res)
     else res.end('old')
   })
-  const next = await startBackend(t, ({ res }) => void res.end('next'))
+  const next = await startUpstream(t, ({ res }) => void res.end('next'))
   const upstream = { url: old.url, keepAlive: '60s' }
   const { port, reload } = await startProgram(t, old.url, { settings: { upstream } })
   const last = write(port, 41, { path: '/jobs/17/held' })
@@ -214,11 +214,11 @@ test('another upstream.url: new requests go there, and the connections to the ol
 })
 
 test('a mistake changes nothing, and the log names it', async (t) => {
-  const backend = await startBackend(t)
-  const program = await startProgram(t, backend.url)
+  const upstream = await startUpstream(t)
+  const program = await startProgram(t, upstream.url)
   const { port, configure, file, child } = program
   const failed = () => program.events('reload_failed')
-  const mistakes: [() => Promise<void>, RegExp][] = [
+  const errors: [() => Promise<void>, RegExp][] = [
     [() => writeFile(file, '{ "routes": ['), /config\.json:1/],
     [() => configure({ routes: [] }), /routes/],
     [
@@ -227,7 +227,7 @@ test('a mistake changes nothing, and the log names it', async (t) => {
     ],
     [() => configure({ upstream: { url: 'https://api', tls: { ca: file } } }), /upstream\.tls/],
   ]
-  for (const [i, [make, words]] of mistakes.entries()) {
+  for (const [i, [make, words]] of errors.entries()) {
     await make()
     child.kill('SIGHUP')
     await until(() => failed().length === i + 1)
@@ -239,8 +239,8 @@ test('a mistake changes nothing, and the log names it', async (t) => {
 })
 
 test('a pipe in place of the file holds nothing up: not the requests, nor the next reload, nor the stop', async (t) => {
-  const backend = await startBackend(t)
-  const program = await startProgram(t, backend.url)
+  const upstream = await startUpstream(t)
+  const program = await startProgram(t, upstream.url)
   const { port, file, child, ended } = program
   await rm(file)
   await promisify(execFile)('mkfifo', [file])
@@ -254,8 +254,8 @@ test('a pipe in place of the file holds nothing up: not the requests, nor the ne
 })
 
 test('what needs a restart is named, and everything else counts', async (t) => {
-  const backend = await startBackend(t)
-  const { port, reload, events } = await startProgram(t, backend.url)
+  const upstream = await startUpstream(t)
+  const { port, reload, events } = await startProgram(t, upstream.url)
   await reload({
     listen: '127.0.0.1:1',
     admin: '127.0.0.1:2',
@@ -278,8 +278,8 @@ test('what needs a restart is named, and everything else counts', async (t) => {
 })
 
 test('of several SIGHUPs in a row, the last file counts', async (t) => {
-  const backend = await startBackend(t)
-  const { port, configure, child, events } = await startProgram(t, backend.url)
+  const upstream = await startUpstream(t)
+  const { port, configure, child, events } = await startProgram(t, upstream.url)
   const path = '/users/1/name'
   for (let i = 0; i < 20; i++) {
     await configure({ routes: i === 19 ? [...ROUTES, { path: '/users/{user}/**' }] : ROUTES })
@@ -291,12 +291,12 @@ test('of several SIGHUPs in a row, the last file counts', async (t) => {
 
 describe('SIGHUP', { concurrency: 2 }, () => {
   test('while the program starts does not stop it', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const file = path.join(folder, 'config.json')
     const store = { path: path.join(folder, 'fence.db') }
     const anywhere = { listen: '127.0.0.1:0', admin: '127.0.0.1:0' }
-    await writeFile(file, JSON.stringify({ ...anywhere, upstream: { url: backend.url }, store, routes: ROUTES })) // prettier-ignore
+    await writeFile(file, JSON.stringify({ ...anywhere, upstream: { url: upstream.url }, store, routes: ROUTES })) // prettier-ignore
     const child = spawn(process.execPath, [CLI, 'serve', '--config', file], {
       stdio: ['ignore', 'pipe', 'inherit'],
     })
@@ -317,8 +317,8 @@ describe('SIGHUP', { concurrency: 2 }, () => {
 
   test('while it stops changes nothing', async (t) => {
     const held: http.ServerResponse[] = []
-    const backend = await startBackend(t, ({ res }) => void held.push(res))
-    const program = await startProgram(t, backend.url)
+    const upstream = await startUpstream(t, ({ res }) => void held.push(res))
+    const program = await startProgram(t, upstream.url)
     const { port, child } = program
     const last = write(port, 41)
     await until(() => held.length === 1)
@@ -339,9 +339,9 @@ describe('SIGHUP', { concurrency: 2 }, () => {
 test('200 reloads leave nothing behind, although a request from before them goes on', async (t) => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
-  const backend = await liveBackend(t)
+  const upstream = await liveUpstream(t)
   const forwarders: WeakRef<object>[] = []
-  const proxy = await startProxy(t, backend.url, {}, {
+  const proxy = await startProxy(t, upstream.url, {}, {
     forwarder(settings) {
       const forwarder = createForwarder(settings)
       forwarders.push(new WeakRef(forwarder))
@@ -365,18 +365,18 @@ test('200 reloads leave nothing behind, although a request from before them goes
 })
 
 test('after kill -9 right behind a reload, the next start knows the names and `settle` that were told last', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)
   const routes = [{ path: '/jobs/{job}/**', scope: '/{job}' }]
   const short = { settle: '20ms' }
-  const first = await startProgram(t, backend.url, { folder, settings: { fence: short } })
+  const first = await startProgram(t, upstream.url, { folder, settings: { fence: short } })
   assert.equal((await write(first.port, 41)).status, 200)
   await first.reload({ routes, fence: { settle: '3s' } })
   // It is admitted only when the store has the new names.
   assert.equal((await write(first.port, 41)).status, 200)
   await first.kill()
 
-  const second = await startProgram(t, backend.url, { folder, settings: { routes, fence: short } })
+  const second = await startProgram(t, upstream.url, { folder, settings: { routes, fence: short } })
   const since = performance.now()
   assert.equal((await write(second.port, 41)).status, 200, 'its names are those of the last run')
   assert.equal((await write(second.port, 42)).status, 200)

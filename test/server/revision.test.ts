@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ROUTE, startBackend, startProxy, until, write } from '../support/harness.ts'
+import { ROUTE, startUpstream, startProxy, until, write } from '../support/harness.ts'
 
 test('an earlier reload’s timer leaves alone the writes that only a later reload fences', async (t) => {
-  const upstream = await startBackend(t, () => undefined)
+  const upstream = await startUpstream(t, () => undefined)
   const routesOf = (jobs: 'observe' | 'enforce', tasks: 'observe' | 'enforce') => [
     { ...ROUTE, mode: jobs },
     { ...ROUTE, path: '/tasks/{job}', mode: tasks },

@@ -12,7 +12,7 @@ import {
   listenOn,
   readMetric,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -23,13 +23,13 @@ import { runProgram, startProgram, type Program } from '../support/program.ts'
 /** The program as an operator meets it: start, stop, signals, exit codes, and what it says of them. */
 
 /** A backend that answers `/held` only when told. */
-async function holdingBackend(t: TestContext) {
+async function holdingUpstream(t: TestContext) {
   const held: ServerResponse[] = []
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
     if (url.endsWith('/held')) held.push(res)
     else res.end('done')
   })
-  return { url: backend.url, seen: backend.seen, held }
+  return { url: upstream.url, seen: upstream.seen, held }
 }
 
 const noProc = !existsSync('/proc/self')
@@ -46,14 +46,14 @@ async function failsInWords(program: Program, words: RegExp): Promise<void> {
 
 describe('start', { concurrency: 2 }, () => {
   test('says on stdout where it listens, once it does; a fresh store is a warning, a known one is not', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const first = await startProgram(t, backend.url, { folder })
+    const first = await startProgram(t, upstream.url, { folder })
     assert.equal((await write(first.port, 41)).status, 200)
     const [started] = first.events('started')
     assert.equal(started?.['level'], 'info')
     assert.equal(started['data'], `127.0.0.1:${first.port}`)
-    assert.equal(started['upstream'], backend.url)
+    assert.equal(started['upstream'], upstream.url)
     const [created] = first.events('store_created')
     assert.equal(created?.['level'], 'warn')
     assert.equal(created['path'], path.join(folder, 'fence.db'))
@@ -61,7 +61,7 @@ describe('start', { concurrency: 2 }, () => {
     first.child.kill('SIGTERM')
     assert.equal((await first.ended).code, 0)
 
-    const second = await startProgram(t, backend.url, { folder })
+    const second = await startProgram(t, upstream.url, { folder })
     assert.deepEqual(second.events('store_created'), [])
     assert.deepEqual(second.events('unclean_start'), [])
     assert.equal((await write(second.port, 40)).status, 409)
@@ -75,59 +75,59 @@ describe('start', { concurrency: 2 }, () => {
 
   test('a busy data port is told in words, and the store stays clean', async (t) => {
     const busy = await busyPort(t)
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const failed = await runProgram(t, backend.url, { folder, settings: { listen: busy } })
+    const failed = await runProgram(t, upstream.url, { folder, settings: { listen: busy } })
     await failsInWords(failed, new RegExp(`listen: ${busy} is in use by another process`))
     assert.deepEqual(failed.events('started'), [])
-    const next = await startProgram(t, backend.url, { folder })
+    const next = await startProgram(t, upstream.url, { folder })
     assert.deepEqual(next.events('unclean_start'), [])
   })
 
   test('a busy admin port is told in words, and does not hide that the run before was killed', async (t) => {
     const busy = await busyPort(t)
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const first = await startProgram(t, backend.url, { folder })
+    const first = await startProgram(t, upstream.url, { folder })
     assert.equal((await write(first.port, 41)).status, 200)
     await first.kill()
-    const failed = await runProgram(t, backend.url, { folder, settings: { admin: busy } })
+    const failed = await runProgram(t, upstream.url, { folder, settings: { admin: busy } })
     await failsInWords(failed, new RegExp(`admin: ${busy} is in use by another process`))
-    const next = await startProgram(t, backend.url, { folder })
+    const next = await startProgram(t, upstream.url, { folder })
     assert.equal(next.events('unclean_start')[0]?.['level'], 'warn')
   })
 
   test('the admin port comes first and the data port last: of two that are busy, the admin port is told', async (t) => {
     const [data, admin] = [await busyPort(t), await busyPort(t)]
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const settings = { listen: data, admin }
-    const failed = await runProgram(t, backend.url, { settings })
+    const failed = await runProgram(t, upstream.url, { settings })
     await failsInWords(failed, new RegExp(`admin: ${admin} is in use by another process`))
   })
 
   test('a busy data port serves nothing, records nothing, and does not hide that the run before was killed', async (t) => {
     const busy = await busyPort(t)
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const first = await startProgram(t, backend.url, { folder })
+    const first = await startProgram(t, upstream.url, { folder })
     assert.equal((await write(first.port, 41)).status, 200)
     await first.kill()
-    const failed = await runProgram(t, backend.url, { folder, settings: { listen: busy } })
+    const failed = await runProgram(t, upstream.url, { folder, settings: { listen: busy } })
     await failsInWords(failed, new RegExp(`listen: ${busy} is in use by another process`))
     assert.deepEqual(
       failed.log().map(({ event }) => event),
       ['unclean_start'],
     )
-    const next = await startProgram(t, backend.url, { folder })
+    const next = await startProgram(t, upstream.url, { folder })
     assert.equal(next.events('unclean_start').length, 1)
     assert.equal((await write(next.port, 40)).status, 409)
   })
 
   test('a store that another process uses is told in words, naming that process', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
-    const first = await startProgram(t, backend.url, { folder })
-    const second = await runProgram(t, backend.url, { folder })
+    const first = await startProgram(t, upstream.url, { folder })
+    const second = await runProgram(t, upstream.url, { folder })
     await failsInWords(second, /store .*fence\.db is in use by another process/)
     assert.match(second.stderr, new RegExp(`process ${first.child.pid}`))
     assert.deepEqual(second.lines, [])
@@ -135,26 +135,26 @@ describe('start', { concurrency: 2 }, () => {
   })
 
   test('a missing store with create: false is told in words, and none is made', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const store = { path: path.join(folder, 'fence.db'), create: false }
-    const program = await runProgram(t, backend.url, { folder, settings: { store } })
+    const program = await runProgram(t, upstream.url, { folder, settings: { store } })
     await failsInWords(program, /there is no store .*fence\.db; .*store\.create/)
     assert.equal(existsSync(store.path), false)
   })
 
   test('a data folder that cannot be made is told in words', { skip: noProc }, async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const settings = { store: { path: '/proc/fencing/fence.db' } }
-    const program = await runProgram(t, backend.url, { settings })
+    const program = await runProgram(t, upstream.url, { settings })
     await failsInWords(program, /no folder can be made there; choose another folder/)
   })
 
   test('a damaged store is told in words and left as it is', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     writeFileSync(path.join(folder, 'fence.db'), 'this is no database at all'.repeat(100))
-    const program = await runProgram(t, backend.url, { folder })
+    const program = await runProgram(t, upstream.url, { folder })
     await failsInWords(
       program,
       /store .*fence\.db is damaged, or is not a store, and is left as it is/,
@@ -165,8 +165,8 @@ describe('start', { concurrency: 2 }, () => {
 describe('stop', { concurrency: 2 }, () => {
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
     test(`${signal}: exit code 0; the last events are stopping and stopped; stdout is JSON lines only`, async (t) => {
-      const backend = await startBackend(t)
-      const program = await startProgram(t, backend.url)
+      const upstream = await startUpstream(t)
+      const program = await startProgram(t, upstream.url)
       await write(program.port, 42)
       await write(program.port, 41)
       program.child.kill(signal)
@@ -184,12 +184,12 @@ describe('stop', { concurrency: 2 }, () => {
   }
 
   test('a write in flight is finished first; meanwhile it is not ready, and a request on an open connection is answered and closes it', async (t) => {
-    const backend = await holdingBackend(t)
-    const program = await startProgram(t, backend.url)
+    const upstream = await holdingUpstream(t)
+    const program = await startProgram(t, upstream.url)
     assert.equal((await request(program.adminPort, { path: '/readyz' })).status, 200)
     const early = await connect(t, program.port)
     const writing = write(program.port, 41, HELD)
-    await until(() => backend.held.length === 1)
+    await until(() => upstream.held.length === 1)
     program.child.kill('SIGTERM')
     await until(() => program.events('stopping').length === 1)
 
@@ -204,21 +204,21 @@ describe('stop', { concurrency: 2 }, () => {
     assert.equal((await request(program.adminPort, { path: '/healthz' })).status, 200)
     assert.equal(program.child.exitCode, null)
 
-    backend.held[0]?.end('done at last')
-    const answer = await writing
-    assert.equal(answer.body, 'done at last')
-    assert.equal(answer.headers['fencing-result'], 'accepted')
+    upstream.held[0]?.end('done at last')
+    const response = await writing
+    assert.equal(response.body, 'done at last')
+    assert.equal(response.headers['fencing-result'], 'accepted')
     assert.deepEqual(await program.ended, { code: 0, signal: null })
   })
 
   test('a slow client gets its whole response before the end', async (t) => {
     const size = 24 * 1024 * 1024 + 9_000
-    const backend = await startBackend(t, ({ res }) => res.end(Buffer.alloc(size, 'x')))
-    const program = await startProgram(t, backend.url)
+    const upstream = await startUpstream(t, ({ res }) => res.end(Buffer.alloc(size, 'x')))
+    const program = await startProgram(t, upstream.url)
     const client = await connect(t, program.port)
     client.socket.pause()
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     program.child.kill('SIGTERM')
     await until(() => program.events('stopping').length === 1)
     client.socket.resume()
@@ -233,9 +233,9 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('what settles is waited for, and then the stop is clean', async (t) => {
-    const backend = await startBackend(t, ({ req }) => req.socket.resetAndDestroy())
+    const upstream = await startUpstream(t, ({ req }) => req.socket.resetAndDestroy())
     const settings = { fence: { settle: '700ms' } }
-    const program = await startProgram(t, backend.url, { settings })
+    const program = await startProgram(t, upstream.url, { settings })
     const sentAt = performance.now()
     assert.equal((await write(program.port, 41)).headers['fencing-result'], 'unknown')
     program.child.kill('SIGTERM')
@@ -245,10 +245,10 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('a second signal ends the process at once, with 1 and in words', async (t) => {
-    const backend = await holdingBackend(t)
-    const program = await startProgram(t, backend.url)
+    const upstream = await holdingUpstream(t)
+    const program = await startProgram(t, upstream.url)
     const writing = assert.rejects(write(program.port, 41, HELD))
-    await until(() => backend.held.length === 1)
+    await until(() => upstream.held.length === 1)
     program.child.kill('SIGTERM')
     await until(() => program.events('stopping').length === 1)
     program.child.kill('SIGINT')
@@ -258,42 +258,42 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('a signal that comes twice at once, as Ctrl-C does under npm, is one: writes still end', async (t) => {
-    const backend = await holdingBackend(t)
+    const upstream = await holdingUpstream(t)
     // The program repeats the signal itself: this process might not be scheduled in time.
     const code = encodeURIComponent(
       `process.once('SIGINT', () => process.kill(process.pid, 'SIGINT'))`,
     )
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-    const program = await startProgram(t, backend.url, { env })
+    const program = await startProgram(t, upstream.url, { env })
     const writing = write(program.port, 41, HELD)
-    await until(() => backend.held.length === 1)
+    await until(() => upstream.held.length === 1)
     program.child.kill('SIGINT')
     await until(() => program.events('stopping').length === 1)
-    backend.held[0]?.end()
+    upstream.held[0]?.end()
     assert.equal((await writing).status, 200)
     assert.deepEqual(await program.ended, { code: 0, signal: null })
   })
 
   test('a write that outlasts shutdownTimeout is cut off: exit code 1 in words, and the next start is unclean', async (t) => {
-    const backend = await holdingBackend(t)
+    const upstream = await holdingUpstream(t)
     const folder = await temporaryFolder(t)
     const settings = { shutdownTimeout: '300ms' }
-    const program = await startProgram(t, backend.url, { folder, settings })
+    const program = await startProgram(t, upstream.url, { folder, settings })
     const writing = assert.rejects(write(program.port, 41, HELD))
-    await until(() => backend.held.length === 1)
+    await until(() => upstream.held.length === 1)
     program.child.kill('SIGTERM')
     await failsInWords(program, /before every write had ended \(shutdownTimeout\)/)
     await writing
     assert.equal(program.events('stopped')[0]?.['clean'], false)
-    const next = await startProgram(t, backend.url, { folder })
+    const next = await startProgram(t, upstream.url, { folder })
     assert.equal(next.events('unclean_start').length, 1)
   })
 
   test('a stream that is read and a body that never began outlast shutdownTimeout: a clean stop all the same', async (t) => {
-    const backend = await startBackend(t, ({ res }) => res.write('data: first\n\n'))
+    const upstream = await startUpstream(t, ({ res }) => res.write('data: first\n\n'))
     const folder = await temporaryFolder(t)
     const settings = { shutdownTimeout: '300ms' }
-    const program = await startProgram(t, backend.url, { folder, settings })
+    const program = await startProgram(t, upstream.url, { folder, settings })
     const [reader, writer] = [await connect(t, program.port), await connect(t, program.port)]
     reader.send('GET /events HTTP/1.1\r\nHost: api\r\n\r\n')
     writer.send(
@@ -304,12 +304,12 @@ describe('stop', { concurrency: 2 }, () => {
     program.child.kill('SIGTERM')
     assert.deepEqual(await program.ended, { code: 0, signal: null })
     assert.equal(program.events('stopped')[0]?.['clean'], true)
-    const next = await startProgram(t, backend.url, { folder })
+    const next = await startProgram(t, upstream.url, { folder })
     assert.deepEqual(next.events('unclean_start'), [])
   })
 
   test('a signal while its modules are loaded stops it as well, and none opens a debugger', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     for (const signal of ['SIGTERM', 'SIGINT'] as const) {
       const code = encodeURIComponent(`
         import Module from 'node:module'
@@ -322,7 +322,7 @@ describe('stop', { concurrency: 2 }, () => {
           return load(name, ...rest)
         }`)
       const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-      const program = await runProgram(t, backend.url, { env })
+      const program = await runProgram(t, upstream.url, { env })
       assert.deepEqual(await program.ended, { code: 0, signal: null }, signal)
       assert.equal(program.stderr, '')
       assert.equal(program.log().at(-1)?.['event'], 'stopped')
@@ -330,8 +330,8 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('SIGUSR1, SIGUSR2 and SIGPIPE change nothing, and open no debugger', async (t) => {
-    const backend = await startBackend(t)
-    const program = await startProgram(t, backend.url)
+    const upstream = await startUpstream(t)
+    const program = await startProgram(t, upstream.url)
     for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGPIPE'] as const) {
       program.child.kill(signal)
       assert.equal((await write(program.port, 41)).status, 200, signal)
@@ -342,8 +342,8 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('a signal while it starts stops it as well', async (t) => {
-    const backend = await startBackend(t)
-    const program = await runProgram(t, backend.url)
+    const upstream = await startUpstream(t)
+    const program = await runProgram(t, upstream.url)
     await until(() => program.lines.length > 0)
     program.child.kill('SIGTERM')
     assert.deepEqual(await program.ended, { code: 0, signal: null })
@@ -357,21 +357,21 @@ describe('accidents', { concurrency: 2 }, () => {
     'an unhandled rejection': `Promise.reject(new Error('boom\\n    at once'))`,
   })) {
     test(`${name}: exit code 1 and one line of words`, async (t) => {
-      const backend = await startBackend(t)
+      const upstream = await startUpstream(t)
       const code = encodeURIComponent(`process.on('SIGUSR2', () => { ${mishap} })`)
       const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-      const program = await startProgram(t, backend.url, { env })
+      const program = await startProgram(t, upstream.url, { env })
       program.child.kill('SIGUSR2')
       await failsInWords(program, /stopped by an unexpected error: boom at once/)
     })
   }
 
   test('an unexpected error is logged with its line in the sources', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const code = encodeURIComponent(`import { ServerResponse } from 'node:http'
 process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw new Error('boom') } })`)
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-    const program = await startProgram(t, backend.url, { env })
+    const program = await startProgram(t, upstream.url, { env })
     program.child.kill('SIGUSR2')
     await until(async () => {
       await request(program.port, { method: 'PUT', path: '/jobs/17/state' }).catch(() => undefined)
@@ -383,10 +383,10 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
   })
 
   test('after an unexpected error while it stops, the stop is not clean, even if nothing is in flight', async (t) => {
-    const backend = await holdingBackend(t)
-    const proxy = await startProxy(t, backend.url, { fence: { settleMs: 0 } })
+    const upstream = await holdingUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { fence: { settleMs: 0 } })
     const broken = assert.rejects(write(proxy.port, 41, HELD))
-    await until(() => backend.held.length === 1)
+    await until(() => upstream.held.length === 1)
     const closing = proxy.close()
     proxy.running.halt()
     assert.equal((await closing).clean, false)
@@ -394,7 +394,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
   })
 
   test('after an unexpected error nothing more is admitted or forwarded while the rest of the log is written', async (t) => {
-    const backend = await holdingBackend(t)
+    const upstream = await holdingUpstream(t)
     // Long timers no longer fire after the error, so the program waits for its log until the test reads it.
     const code = encodeURIComponent(`process.on('SIGUSR2', () => {
       const original = setTimeout
@@ -404,34 +404,34 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
     // What is cut off holds nobody back: only that it has halted does.
     const settings = { fence: { settle: '0s' } }
-    const program = await startProgram(t, backend.url, { env, settings })
+    const program = await startProgram(t, upstream.url, { env, settings })
     // Nobody reads the log, and a line for each takeover makes it longer than a pipe holds.
     program.child.stdout.pause()
     for (let token = 1; token <= 1000; token++) {
       assert.equal((await write(program.port, token, { path: '/jobs/18/x' })).status, 200)
     }
     const broken = [assert.rejects(write(program.port, 41, HELD))]
-    await until(() => backend.held.length === 1)
+    await until(() => upstream.held.length === 1)
     broken.push(assert.rejects(write(program.port, 42, { path: '/jobs/17/behind' })))
     const upgrade = { Connection: 'Upgrade', Upgrade: 'websocket' }
     const socket = { method: 'GET', path: '/jobs/17/socket', headers: upgrade, body: '' }
     broken.push(assert.rejects(write(program.port, 42, socket)))
     await until(async () => (await readMetric(program.adminPort, 'fencing_waiting')) === 2)
-    const forwarded = backend.seen.length
+    const forwarded = upstream.seen.length
 
     program.child.kill('SIGUSR2')
     await until(() => program.stderr.includes('boom'))
-    backend.held[0]?.end('its end would let the next one through')
+    upstream.held[0]?.end('its end would let the next one through')
     await assert.rejects(write(program.port, 1, { path: '/jobs/late/x' }))
     await Promise.all(broken)
     assert.equal(program.child.exitCode, null, 'it still waits for its log')
     program.child.stdout.resume()
     assert.deepEqual(await program.ended, { code: 1, signal: null })
-    assert.equal(backend.seen.length, forwarded)
+    assert.equal(upstream.seen.length, forwarded)
   })
 
   test('the thread of the store dies: exit code 1 in words, and what was logged last is on stdout', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     // The stop comes with the death, so that its line is logged at the very end.
     const code = encodeURIComponent(`
       import threads from 'node:worker_threads'
@@ -446,7 +446,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
       }
       syncBuiltinESMExports()`)
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-    const program = await startProgram(t, backend.url, { env })
+    const program = await startProgram(t, upstream.url, { env })
     await write(program.port, 42)
     assert.equal((await write(program.port, 41)).status, 409)
     program.child.kill('SIGUSR2')
@@ -458,8 +458,8 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
   })
 
   test('it goes on when nobody reads its log any more', async (t) => {
-    const backend = await startBackend(t)
-    const program = await startProgram(t, backend.url)
+    const upstream = await startUpstream(t)
+    const program = await startProgram(t, upstream.url)
     program.child.stdout.destroy()
     await write(program.port, 42)
     for (let i = 0; i < 50; i++) assert.equal((await write(program.port, 41)).status, 409)
@@ -470,8 +470,8 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
   })
 
   test('it stops where the reader of its log has gone unnoticed, or is there and reads no more', async (t) => {
-    const backend = await startBackend(t)
-    const [gone, stuck] = [await startProgram(t, backend.url), await startProgram(t, backend.url)]
+    const upstream = await startUpstream(t)
+    const [gone, stuck] = [await startProgram(t, upstream.url), await startProgram(t, upstream.url)]
     gone.child.stdout.destroy()
     gone.child.kill('SIGTERM') // the first that it writes to nobody is that it stops
     assert.deepEqual(await gone.ended, { code: 0, signal: null })

@@ -4,7 +4,7 @@ import { describe, test, type TestContext } from 'node:test'
 import {
   readMetric,
   request,
-  startBackend,
+  startUpstream,
   temporaryFolder,
   until,
   write,
@@ -31,20 +31,20 @@ interface Begun {
 }
 
 /** A backend that answers `/held` only when told to. It records which writes began to arrive, and when. */
-async function outlivingBackend(t: TestContext) {
+async function outlivingUpstream(t: TestContext) {
   const held: ServerResponse[] = []
   const begun: Begun[] = []
   const onHead = ({ headers, url }: Seen) =>
     begun.push({ token: String(headers['fencing-token']), path: url, at: performance.now() })
-  const answer = ({ url, res }: Seen) => {
+  const respond = ({ url, res }: Seen) => {
     if (url.endsWith('/held')) held.push(res)
     else res.end('done')
   }
-  const backend = await startBackend(t, answer, { onHead })
+  const upstream = await startUpstream(t, respond, { onHead })
   const folder = await temporaryFolder(t)
   const start = (settleMs = SHORT_MS) => {
     const settings = { fence: { settle: `${settleMs}ms` } }
-    return startProgram(t, backend.url, { folder, settings })
+    return startProgram(t, upstream.url, { folder, settings })
   }
   return { held, begun, start }
 }
@@ -56,8 +56,8 @@ const isSettling = async (program: Started) => (await program.scopes()).settling
 
 /** Checks that a write of `token` passes while the scope still settles. */
 async function passesAtOnce(program: Started, job: number, token: number): Promise<void> {
-  const answer = await write(program.port, token, at(job))
-  assert.equal(answer.headers['fencing-result'], 'accepted')
+  const response = await write(program.port, token, at(job))
+  assert.equal(response.headers['fencing-result'], 'accepted')
   assert.ok(await isSettling(program), 'it did not wait until all had settled')
 }
 
@@ -70,8 +70,8 @@ async function passesSettled(
   settleMs: number,
 ): Promise<void> {
   const before = begun.length
-  const answer = await write(program.port, token, at(job))
-  assert.equal(answer.headers['fencing-result'], 'accepted')
+  const response = await write(program.port, token, at(job))
+  assert.equal(response.headers['fencing-result'], 'accepted')
   const mine = begun.slice(before).find(({ path }) => path === at(job).path)
   assert.ok(mine !== undefined)
   assert.equal(program.events('unclean_start').length, 1)
@@ -82,7 +82,7 @@ async function passesSettled(
 
 describe('after kill -9', { concurrency: 2 }, () => {
   test('the same token, and any token of a scope that was not in use, pass at once', async (t) => {
-    const { begun, start } = await outlivingBackend(t)
+    const { begun, start } = await outlivingUpstream(t)
     const before = await start()
     await write(before.port, 41, at(21))
     before.child.kill('SIGTERM')
@@ -106,7 +106,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
   })
 
   test('a takeover of a scope that was in use waits until all has settled', async (t) => {
-    const { begun, start } = await outlivingBackend(t)
+    const { begun, start } = await outlivingUpstream(t)
     const first = await start()
     const lost = assert.rejects(write(first.port, 41, held(17)))
     await until(() => begun.length === 1)
@@ -122,7 +122,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
   })
 
   test('a token that was waiting behind an older write is kept from passing at once, although it is the mark', async (t) => {
-    const { begun, start } = await outlivingBackend(t)
+    const { begun, start } = await outlivingUpstream(t)
     const first = await start()
     const lost = [assert.rejects(write(first.port, 41, held(17)))]
     await until(() => begun.length === 1)
@@ -156,7 +156,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
   })
 
   test('a clean stop while it settles does not wait: the next start lets it settle', async (t) => {
-    const { begun, start } = await outlivingBackend(t)
+    const { begun, start } = await outlivingUpstream(t)
     const first = await start()
     const lost = assert.rejects(write(first.port, 41, held(17)))
     await until(() => begun.length === 1)
@@ -184,10 +184,10 @@ describe('after kill -9', { concurrency: 2 }, () => {
 
 test('every mark that an answer named is there after kill -9 in the middle of takeovers', async (t) => {
   const SCOPES = 20
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)
   const start = () =>
-    startProgram(t, backend.url, { folder, settings: { fence: { settle: '0ms' } } })
+    startProgram(t, upstream.url, { folder, settings: { fence: { settle: '0ms' } } })
   const acknowledged = new Map<number, bigint>()
   let token = 0n
   for (let round = 0; round < 4; round++) {
@@ -197,23 +197,23 @@ test('every mark that an answer named is there after kill -9 in the middle of ta
       const found = BigInt((JSON.parse(body) as { mark: string }).mark)
       assert.ok(found >= mark, `/jobs/${job} was at ${mark} and is at ${found}`)
     }
-    let answers = 0
+    let responses = 0
     let alive = true
     const hammer = async (job: number) => {
       while (alive) {
         const mine = ++token
         // The connection breaks when the process is killed.
-        const answer = await write(program.port, mine, at(job)).catch(() => undefined)
-        if (answer === undefined) return
-        assert.ok(answer.status === 200 || answer.status === 409)
+        const response = await write(program.port, mine, at(job)).catch(() => undefined)
+        if (response === undefined) return
+        assert.ok(response.status === 200 || response.status === 409)
         // A 409 means that the mark is higher.
-        const atLeast = answer.status === 200 ? mine : mine + 1n
+        const atLeast = response.status === 200 ? mine : mine + 1n
         if (atLeast > (acknowledged.get(job) ?? 0n)) acknowledged.set(job, atLeast)
-        answers++
+        responses++
       }
     }
     const hammers = Array.from({ length: 2 * SCOPES }, (_, i) => hammer(i % SCOPES))
-    await until(() => answers > 150 + 37 * round && acknowledged.size === SCOPES)
+    await until(() => responses > 150 + 37 * round && acknowledged.size === SCOPES)
     await program.kill()
     alive = false
     await Promise.all(hammers)
@@ -221,7 +221,7 @@ test('every mark that an answer named is there after kill -9 in the middle of ta
 })
 
 test('a process that is paused in the middle of traffic admits nothing meanwhile, and goes on in order', async (t) => {
-  const { begun, held: answers, start } = await outlivingBackend(t)
+  const { begun, held: responses, start } = await outlivingUpstream(t)
   const program = await start()
   const old = write(program.port, 41, held(17))
   await until(() => begun.length === 1)
@@ -232,7 +232,7 @@ test('a process that is paused in the middle of traffic admits nothing meanwhile
     write(program.port, 7, at(18)),
     write(program.port, 8, at(18)),
   ]
-  answers[0]?.end('done at last')
+  responses[0]?.end('done at last')
   // Many times as long as a takeover takes.
   await new Promise((resolve) => setTimeout(resolve, 500))
   assert.equal(begun.length, 1, 'nothing is sent while it is paused')

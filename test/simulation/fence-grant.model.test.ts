@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { Fence, type Decision, type Granted } from '../../src/fence/fence.ts'
-import type { InFlight, Write } from '../../src/fence/barrier.ts'
-import type { Engine, LeaseTerms } from '../../src/store/store.ts'
+import type { Barrier, Write } from '../../src/fence/barrier.ts'
+import type { Store, LeaseTerms } from '../../src/store/store.ts'
 import type { Token } from '../../src/base/token.ts'
 import { withCalls } from '../support/store.ts'
 import { play, search, searchAll, searchBroken, type Broken, type Step } from './steps.ts'
@@ -32,7 +32,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('restart' as const) }) },
 ) // prettier-ignore
 
-const byHand: fc.Arbitrary<Step> = fc.record({ do: fc.constant('raise' as const), scope: fc.constantFrom(...SCOPES), token: fc.bigInt(0n, 5n) }) // prettier-ignore
+const overrides: fc.Arbitrary<Step> = fc.record({ do: fc.constant('raise' as const), scope: fc.constantFrom(...SCOPES), token: fc.bigInt(0n, 5n) }) // prettier-ignore
 
 /** The scope has an owner, whose token is 1. */
 const OWNED: readonly Step[] = [
@@ -58,13 +58,13 @@ const LEASES: Parts = { leases: true }
 
 /** Lets writes of the owner pass while the grant to the next one is on its way to the disk. */
 class WithoutWaiting extends Fence {
-  readonly #inflight: InFlight
+  readonly #barrier: Barrier
   readonly #owners = new Map<string, Token>()
   readonly #granting = new Set<string>()
 
   constructor(...parts: ConstructorParameters<typeof Fence>) {
     super(...parts)
-    this.#inflight = parts[1]
+    this.#barrier = parts[1]
   }
 
   override async grant(scope: string, lease: LeaseTerms, by: string): Promise<Granted> {
@@ -82,21 +82,21 @@ class WithoutWaiting extends Fence {
     const { scope, token } = write
     const passes = this.#granting.has(scope) && this.#owners.get(scope) === token
     if (!passes) return super.decide(write)
-    return this.#inflight.enter(write) ? { verdict: 'admitted' } : { verdict: 'busy' }
+    return this.#barrier.enter(write) ? { verdict: 'admitted' } : { verdict: 'busy' }
   }
 }
 
 /** Answers a grant before it is on disk. */
-function grantingEarly(engine: Engine): Engine {
+function grantingEarly(store: Store): Store {
   let last = 0n
-  return withCalls(engine, {
+  return withCalls(store, {
     commit(commit) {
-      const done = engine.commit(commit)
+      const done = store.commit(commit)
       if (!commit.raises.some(({ to }) => typeof to !== 'bigint')) return done
       done.catch(() => undefined)
       const mark = ++last as Token
       const raised = commit.raises.map(() => ({ mark, from: undefined, older: false, spent: false })) // prettier-ignore
-      return Promise.resolve({ raised, wanted: [], sessions: [], master: commit.session })
+      return Promise.resolve({ raised, wanted: [], sessions: [], leader: commit.session })
     },
   })
 }
@@ -109,15 +109,15 @@ const WITHOUT_WAITING: Broken = {
 
 const BROKEN: Record<string, Broken> = {
   'writes of the owner that do not wait for a grant under way': WITHOUT_WAITING,
-  'grants told before they are on disk': { seed: 1, engine: grantingEarly },
-  'overlapping grants forgotten by a crash': { seed: 17, engine: forgettingOlder },
+  'grants told before they are on disk': { seed: 1, store: grantingEarly },
+  'overlapping grants forgotten by a crash': { seed: 17, store: forgettingOlder },
   'the barrier off': {
     seed: 2,
-    inflight: (settings, clock) => new WithoutBarrier(settings, clock),
+    barrier: (settings, clock) => new WithoutBarrier(settings, clock),
   },
   'settling off': {
     seed: 15,
-    inflight: (settings, clock) => new WithoutSettling(settings, clock),
+    barrier: (settings, clock) => new WithoutSettling(settings, clock),
   },
 }
 
@@ -128,7 +128,7 @@ const sound: Record<string, string | undefined> = {
   'no history of grants, writes, commits, ends, leavings, crashes and restarts breaks the promise':
     await search(step, SCOPES, LEASES, { numRuns: 2_000 }),
   'no history with marks that are raised by hand breaks the promise': await search(
-    fc.oneof({ weight: 6, arbitrary: step }, { weight: 1, arbitrary: byHand }),
+    fc.oneof({ weight: 6, arbitrary: step }, { weight: 1, arbitrary: overrides }),
     SCOPES,
     LEASES,
     { numRuns: 2_000 },
@@ -163,6 +163,6 @@ test('an invented token does not let the owner pass before what a crash has left
     { do: 'arrive', scope: '/a', token: 9n },
     { do: 'commit', fate: 'answered' },
   ])
-  assert.equal(world.node(0).inflight.state('/a').waits.length, 1)
+  assert.equal(world.node(0).barrier.state('/a').waits.length, 1)
   await world.checkProgress(['/a'])
 })

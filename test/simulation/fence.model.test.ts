@@ -5,7 +5,7 @@ import type { Token } from '../../src/base/token.ts'
 import { play, search, searchAll, searchBroken, type Broken, type Step } from './steps.ts'
 import { WithoutBarrier, WithoutSettling } from './torture/broken/variants.ts'
 import {
-  answeringEarly,
+  respondingEarly,
   forgettingOlder,
   forgettingSpent,
   keepingFloats,
@@ -47,7 +47,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('restart' as const) }) },
 ) // prettier-ignore
 
-const byHand: fc.Arbitrary<Step> = fc.record({ do: fc.constant('raise' as const), scope: fc.constantFrom(...SCOPES), token: fc.bigInt(0n, 5n).map(beyondFloats) }) // prettier-ignore
+const overrides: fc.Arbitrary<Step> = fc.record({ do: fc.constant('raise' as const), scope: fc.constantFrom(...SCOPES), token: fc.bigInt(0n, 5n).map(beyondFloats) }) // prettier-ignore
 
 /**
  * The smallest steps that can interact in one scope: two owners, a disk that commits or fails, an
@@ -87,25 +87,25 @@ const FAILED_TAKEOVER: readonly Step[] = [
 
 /** Only routes that take each token once can tell; the short histories have none. */
 const BROKEN_ONCE: Record<string, Broken> = {
-  'spent tokens forgotten by a crash': { seed: 14, engine: forgettingSpent },
-  'tokens that were given back spent after a crash': { seed: 19, engine: keepingSpent },
+  'spent tokens forgotten by a crash': { seed: 14, store: forgettingSpent },
+  'tokens that were given back spent after a crash': { seed: 19, store: keepingSpent },
 }
 
 const BROKEN: Record<string, Broken> = {
   'the barrier off': {
     seed: 2,
-    inflight: (settings, clock) => new WithoutBarrier(settings, clock),
+    barrier: (settings, clock) => new WithoutBarrier(settings, clock),
   },
   'settling off': {
     seed: 5,
-    inflight: (settings, clock) => new WithoutSettling(settings, clock),
+    barrier: (settings, clock) => new WithoutSettling(settings, clock),
   },
-  'the commit after the decision': { seed: 1, engine: answeringEarly },
-  'tokens kept as floats': { seed: 1, engine: keepingFloats },
-  'overlapping takeovers forgotten by a crash': { seed: 17, engine: forgettingOlder },
+  'the commit after the decision': { seed: 1, store: respondingEarly },
+  'tokens kept as floats': { seed: 1, store: keepingFloats },
+  'overlapping takeovers forgotten by a crash': { seed: 17, store: forgettingOlder },
   'the place given up when the client leaves': {
     seed: 1,
-    onLeave: (inflight, write) => inflight.end(write, 0),
+    onLeave: (barrier, write) => barrier.end(write, 0),
   },
 }
 
@@ -120,7 +120,7 @@ const sound: Record<string, string | undefined> = {
   'no history of arrivals, commits, ends, leavings, crashes and restarts breaks the promise':
     await search(step, SCOPES, {}, { numRuns: 3_000 }),
   'no history with marks that are raised by hand breaks the promise': await search(
-    fc.oneof({ weight: 6, arbitrary: step }, { weight: 1, arbitrary: byHand }),
+    fc.oneof({ weight: 6, arbitrary: step }, { weight: 1, arbitrary: overrides }),
     SCOPES,
     {},
     { numRuns: 2_000 },

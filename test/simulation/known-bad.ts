@@ -6,7 +6,7 @@ import {
 } from 'node:http'
 import httpProxy from 'http-proxy-original'
 import type {
-  Ending,
+  Outcome,
   Exchange,
   Forwarder,
   ForwardSettings,
@@ -37,13 +37,13 @@ export function createKnownBad(settings: ForwardSettings): Forwarder {
   proxy.on('error', (cause, req) => open.get(req)?.onError(cause))
   return {
     send(outgoing) {
-      const { req, res, path, fields, upload } = outgoing
+      const { req, res, path, headers, upload } = outgoing
       const exchange = new EventExchange(outgoing)
       open.set(req, exchange)
       void exchange.ended.then(() => open.delete(req))
       req.url = path
       // http-proxy itself takes the client's fields, framing included, and adds these.
-      proxy.web(req, res, { headers: toObject(fields), buffer: upload })
+      proxy.web(req, res, { headers: toObject(headers), buffer: upload })
       return exchange
     },
     close() {
@@ -54,9 +54,9 @@ export function createKnownBad(settings: ForwardSettings): Forwarder {
 }
 
 class EventExchange implements Exchange {
-  readonly ended: Promise<Ending>
+  readonly ended: Promise<Outcome>
   readonly #outgoing: Outgoing
-  #resolve: (ending: Ending) => void = () => undefined
+  #resolve: (ending: Outcome) => void = () => undefined
   #proxyReq: ClientRequest | undefined
 
   constructor(outgoing: Outgoing) {
@@ -73,7 +73,7 @@ class EventExchange implements Exchange {
     for (const name of Object.keys(headers)) {
       if (name.startsWith('fencing-')) Reflect.deleteProperty(headers, name)
     }
-    Object.assign(headers, toObject(this.#outgoing.answerFields))
+    Object.assign(headers, toObject(this.#outgoing.responseHeaders))
   }
 
   onError(cause: NodeJS.ErrnoException): void {
@@ -94,17 +94,17 @@ class EventExchange implements Exchange {
     this.#proxyReq?.destroy()
   }
 
-  finish(ending: Ending): void {
+  finish(ending: Outcome): void {
     this.#resolve(ending)
   }
 }
 
 /** Turns a list of names and values into an object, as http-proxy needs it. */
-function toObject(fields: readonly string[]): OutgoingHttpHeaders {
+function toObject(headers: readonly string[]): OutgoingHttpHeaders {
   const object: Record<string, string | string[]> = {}
-  for (let i = 0; i + 1 < fields.length; i += 2) {
-    const name = (fields[i] as string).toLowerCase()
-    const value = fields[i + 1] as string
+  for (let i = 0; i + 1 < headers.length; i += 2) {
+    const name = (headers[i] as string).toLowerCase()
+    const value = headers[i + 1] as string
     const before = object[name]
     object[name] = before === undefined ? value : [before, value].flat()
   }

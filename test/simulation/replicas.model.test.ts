@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { play, search, searchAll, searchBroken, type Broken, type Step } from './steps.ts'
-import { buriedUnsettled, forgettingOlder, landingLate } from './torture/broken/stores.ts'
+import { evictedUnsettled, forgettingOlder, landingLate } from './torture/broken/stores.ts'
 import { WithoutCut, WithoutSettling, WithoutYielding } from './torture/broken/variants.ts'
 import { World } from './world.ts'
 
@@ -42,7 +42,7 @@ const more: fc.Arbitrary<Step> = fc.oneof(
 ) // prettier-ignore
 
 /** An operator raises marks by hand. */
-const byHand: fc.Arbitrary<Step> = fc.oneof(
+const overrides: fc.Arbitrary<Step> = fc.oneof(
   { weight: 16, arbitrary: more },
   { weight: 2, arbitrary: fc.record({ do: always('raise'), scope: anyScope, token: fc.bigInt(0n, 5n), at: third }) },
 ) // prettier-ignore
@@ -66,20 +66,20 @@ const PAUSED: readonly Step[] = [
 ]
 
 const BROKEN: Record<string, Broken> = {
-  'a presence that names the newest token': { seed: 12, engine: forgettingOlder },
-  'commits that take effect after they were given up': { seed: 1, engine: landingLate },
-  'sessions that are buried before they have settled': { seed: 3, engine: buriedUnsettled },
+  'a presence that names the newest token': { seed: 12, store: forgettingOlder },
+  'commits that take effect after they were given up': { seed: 1, store: landingLate },
+  'sessions that are buried before they have settled': { seed: 3, store: evictedUnsettled },
   'no cut at the end of a session': {
     seed: 39,
-    inflight: (...args) => new WithoutCut(...args),
+    barrier: (...args) => new WithoutCut(...args),
   },
   'no settling after a cut': {
     seed: 7,
-    inflight: (...args) => new WithoutSettling(...args),
+    barrier: (...args) => new WithoutSettling(...args),
   },
   'older writes that end untold': {
     seed: 1,
-    inflight: (...args) => new WithoutYielding(...args),
+    barrier: (...args) => new WithoutYielding(...args),
   },
 }
 
@@ -98,10 +98,10 @@ const sound: Record<string, string | undefined> = {
     { numRuns: 300 },
   ),
   'no history of replicas with marks that are raised by hand breaks the promise':
-    (await search(byHand, [...SCOPES, '/c'], { replicas: 2 }, { numRuns: 500 })) ??
-    (await search(byHand, [...SCOPES, '/c'], { replicas: 3, leases: true }, { numRuns: 200 })),
+    (await search(overrides, [...SCOPES, '/c'], { replicas: 2 }, { numRuns: 500 })) ??
+    (await search(overrides, [...SCOPES, '/c'], { replicas: 3, leases: true }, { numRuns: 200 })),
   'no history of 3 steps after a pause of a replica with two owners breaks the promise':
-    await searchAll(SMALL, '/a', { replicas: 2, answers: true }, 3, PAUSED),
+    await searchAll(SMALL, '/a', { replicas: 2, responses: true }, 3, PAUSED),
 }
 const broken: Record<string, string | undefined> = {}
 for (const [name, parts] of Object.entries(BROKEN)) {

@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/base/clock.ts'
 import { Fence, type Decision } from '../../src/fence/fence.ts'
-import { InFlight, Write, type BarrierSettings } from '../../src/fence/barrier.ts'
+import { Barrier, Write, type BarrierSettings } from '../../src/fence/barrier.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
 import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type Refused,
 } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { formatToken, type Token } from '../../src/base/token.ts'
 
 /**
@@ -100,14 +100,14 @@ export type Fate = 'answered' | 'failed' | 'lost'
 
 interface Sent {
   readonly commit: Commit
-  readonly answer: (answer: Committed | Refused) => void
+  readonly response: (response: Committed | Refused) => void
   readonly fail: () => void
 }
 
 /** The way to the engine. Commits take effect, fail or come late when the test says so. */
-export class Link implements Engine {
+export class Link implements Store {
   readonly maxRaises = 100
-  readonly #engine: MemoryEngine
+  readonly #store: MemoryStore
   readonly #process: Process
   readonly #clock: Clock
   readonly #limitMs: number
@@ -119,8 +119,8 @@ export class Link implements Engine {
   /** How many commits had no answer. */
   failures = 0
 
-  constructor(engine: MemoryEngine, process: Process, clock: Clock, limitMs: number) {
-    this.#engine = engine
+  constructor(store: MemoryStore, process: Process, clock: Clock, limitMs: number) {
+    this.#store = store
     this.#process = process
     this.#clock = clock
     this.#limitMs = limitMs
@@ -135,7 +135,7 @@ export class Link implements Engine {
     return new Promise((resolve, reject) => {
       const sent: Sent = {
         commit,
-        answer: (answer) => this.#process.do(() => resolve(answer)),
+        response: (response) => this.#process.do(() => resolve(response)),
         fail: () => {
           this.failures++
           this.#process.do(() => reject(NO))
@@ -154,16 +154,16 @@ export class Link implements Engine {
 
   /** Whoever has opened a file that nobody shares has a session. */
   async #open(commit: Commit): Promise<Committed | Refused> {
-    const answer = await this.#engine.commit(commit)
-    if (answer.refused !== undefined) return answer
-    this.#leads = { over: answer.sessions.find(({ session }) => session === answer.master) }
-    return answer
+    const response = await this.#store.commit(commit)
+    if (response.refused !== undefined) return response
+    this.#leads = { over: response.sessions.find(({ session }) => session === response.leader) }
+    return response
   }
 
   #take(commit: Commit): Promise<Committed | Refused> {
-    const isLast = commit.buries.some(({ session }) => session === commit.session)
-    if (this.#leads === undefined || isLast) return this.#engine.commit(commit)
-    return this.#engine.commit({ ...commit, leads: this.#leads })
+    const isLast = commit.evicts.some(({ session }) => session === commit.session)
+    if (this.#leads === undefined || isLast) return this.#store.commit(commit)
+    return this.#store.commit({ ...commit, leads: this.#leads })
   }
 
   async decide(fate: Fate): Promise<void> {
@@ -171,8 +171,8 @@ export class Link implements Engine {
     if (sent === undefined) return
     this.#late = fate === 'failed' ? sent.commit : undefined
     if (fate !== 'failed') {
-      const answer = await this.#take(sent.commit).catch(() => undefined)
-      if (fate === 'answered' && answer !== undefined) sent.answer(answer)
+      const response = await this.#take(sent.commit).catch(() => undefined)
+      if (fate === 'answered' && response !== undefined) sent.response(response)
       else sent.fail()
     } else sent.fail()
   }
@@ -191,23 +191,23 @@ export class Link implements Engine {
     if (arrives && sent !== undefined) await this.#take(sent.commit).catch(() => undefined)
   }
 
-  listen(ring: () => void): void {
+  listen(notify: () => void): void {
     // Nobody rings where nobody else is.
-    if (this.#limitMs !== Infinity) this.#engine.listen(() => this.#process.do(ring))
+    if (this.#limitMs !== Infinity) this.#store.listen(() => this.#process.do(notify))
   }
-  read = (scope: string) => this.#engine.read(scope)
+  read = (scope: string) => this.#store.read(scope)
   list = (prefix: string, after: string | undefined, limit: number) =>
-    this.#engine.list(prefix, after, limit)
-  leases = (after: string | undefined, limit: number) => this.#engine.leases(after, limit)
-  lease = (scope: string) => this.#engine.lease(scope)
-  sealingKey = (fresh: Buffer) => this.#engine.sealingKey(fresh)
-  count = () => this.#engine.count()
+    this.#store.list(prefix, after, limit)
+  leases = (after: string | undefined, limit: number) => this.#store.leases(after, limit)
+  lease = (scope: string) => this.#store.lease(scope)
+  sealingKey = (fresh: Buffer) => this.#store.sealingKey(fresh)
+  count = () => this.#store.count()
   close = () => Promise.resolve()
 }
 
 /** An engine that nobody else uses, and whose commits the test decides. */
-export function linkTo(engine: MemoryEngine): Link {
-  return new Link(engine, new Process(), new ManualClock(), Infinity)
+export function linkTo(store: MemoryStore): Link {
+  return new Link(store, new Process(), new ManualClock(), Infinity)
 }
 
 const NO = new StoreError('the engine said no')
@@ -221,18 +221,18 @@ export const SETTINGS = { takeoverTimeoutMs: 100, settleMs: 50, maxWaiting: 100 
 const SESSION_TTL_MS = 100
 
 export interface Parts {
-  inflight?: (settings: BarrierSettings, clock: Clock) => InFlight
-  engine?: (inner: Link) => Engine
+  barrier?: (settings: BarrierSettings, clock: Clock) => Barrier
+  store?: (inner: Link) => Store
   fence?: (...parts: ConstructorParameters<typeof Fence>) => Fence
   replica?: (...parts: ConstructorParameters<typeof Replica>) => Replica
   /** How many replicas share the engine. One alone has an engine that nobody shares. */
   replicas?: number
   /** Whether the engine answers every commit at once. If not, the test has to do it. */
-  answers?: boolean
+  responses?: boolean
   /** Whether only `grant` issues tokens. */
   leases?: boolean
   /** Called if a client leaves during the exchange. The right thing is to do nothing: the exchange goes on. */
-  onLeave?: (inflight: InFlight, write: Write) => void
+  onLeave?: (barrier: Barrier, write: Write) => void
 }
 
 /** One replica. */
@@ -240,7 +240,7 @@ interface Node {
   readonly process: Process
   readonly link: Link
   readonly replica: Replica
-  readonly inflight: InFlight
+  readonly barrier: Barrier
   readonly fence: Fence
   /** Writes that were sent, and have not ended. */
   readonly sending: Write[]
@@ -250,7 +250,7 @@ interface Node {
 }
 
 /** A write that began to arrive at the backend. */
-interface AtBackend {
+interface AtUpstream {
   readonly write: Write
   /** Until when it may still be applied. Undefined while its exchange goes on. */
   until: number | undefined
@@ -258,10 +258,10 @@ interface AtBackend {
 
 export class World {
   readonly clock = new ManualClock()
-  readonly engine = new MemoryEngine()
+  readonly store = new MemoryStore()
   readonly #parts: Parts
   readonly #nodes: Node[]
-  readonly #begun: AtBackend[] = []
+  readonly #begun: AtUpstream[] = []
   /** The highest token that a holder received, by scope. */
   readonly issued = new Map<string, Token>()
   /** Writes that may have spent their token on a route that takes each once. */
@@ -277,7 +277,7 @@ export class World {
 
   constructor(parts: Parts = {}) {
     this.#parts = parts
-    this.#isSmooth = parts.answers === true
+    this.#isSmooth = parts.responses === true
     this.#nodes = Array.from({ length: parts.replicas ?? 1 }, () => this.#boot())
   }
 
@@ -286,18 +286,13 @@ export class World {
     const isShared = replicas > 1
     const process = new Process()
     const clock = process.clock(this.clock)
-    const build = this.#parts.inflight ?? ((settings, clock) => new InFlight(settings, clock))
+    const build = this.#parts.barrier ?? ((settings, clock) => new Barrier(settings, clock))
     // A write has to be able to wait until a dead replica is buried.
     const takeoverTimeoutMs = isShared ? 4 * SESSION_TTL_MS : SETTINGS.takeoverTimeoutMs
-    const inflight = build({ ...SETTINGS, takeoverTimeoutMs }, clock)
-    const link = new Link(
-      this.engine,
-      process,
-      this.clock,
-      isShared ? SESSION_TTL_MS / 5 : Infinity,
-    )
+    const barrier = build({ ...SETTINGS, takeoverTimeoutMs }, clock)
+    const link = new Link(this.store, process, this.clock, isShared ? SESSION_TTL_MS / 5 : Infinity)
     const replica = (this.#parts.replica ?? ((...args) => new Replica(...args)))(
-      this.#parts.engine?.(link) ?? link,
+      this.#parts.store?.(link) ?? link,
       {
         sessionTtlMs: isShared ? SESSION_TTL_MS : Infinity,
         settleMs: SETTINGS.settleMs,
@@ -311,11 +306,11 @@ export class World {
       ...{ commitTimeoutMs: takeoverTimeoutMs, leases, cachedMarks: 2, idleMs: 70 },
     }
     const fence = (this.#parts.fence ?? ((...args) => new Fence(...args)))(
-      ...([replica, inflight, settings, clock, { takeover: () => undefined }] as const),
+      ...([replica, barrier, settings, clock, { takeover: () => undefined }] as const),
     )
     void replica.start(fence)
     const lists = { sending: [], waiting: new Set<Write>(), granting: new Set<string>() }
-    return { process, link, replica, inflight, fence, ...lists }
+    return { process, link, replica, barrier, fence, ...lists }
   }
 
   node(index: number): Node {
@@ -364,7 +359,7 @@ export class World {
       .raise(scope, to, '{}')
       .then(
         ({ token }) => {
-          const durable = this.engine.markOf(scope)
+          const durable = this.store.markOf(scope)
           assert.ok(token >= to, 'a raise left a lower mark')
           assert.ok(
             durable !== undefined && durable >= token,
@@ -380,7 +375,7 @@ export class World {
   #issue(scope: string, token: Token): void {
     const said = `${formatToken(token)} was issued for ${scope}`
     const before = this.issued.get(scope)
-    const durable = this.engine.markOf(scope)
+    const durable = this.store.markOf(scope)
     assert.ok(durable !== undefined && token <= durable, `${said}, but is not durable`)
     if (this.#nodes.length === 1) {
       assert.ok(before === undefined || token > before, `${said} after a token as high`)
@@ -393,13 +388,13 @@ export class World {
   }
 
   async #live(write: Write, node: Node): Promise<void> {
-    const { fence, inflight, process, link, replica } = node
+    const { fence, barrier, process, link, replica } = node
     const isDead = () => process.state === 'dead'
     const decision = await fence.decide(write)
     if (isDead()) return
     this.#check(write, decision)
     if (decision.verdict !== 'admitted') return
-    const turn = await inflight.turn(write)
+    const turn = await barrier.turn(write)
     if (isDead()) return
     // Like the proxy, which looks again right before it sends.
     const mayBegin = turn === 'go' && write.overtakenBy === undefined && replica.isValid
@@ -407,7 +402,7 @@ export class World {
       this.#begin(write, node)
       return
     }
-    if (turn === 'go') inflight.end(write, 0)
+    if (turn === 'go') barrier.end(write, 0)
     const { failures } = link
     const { isValid } = replica
     const late = this.clock.now() + SETTINGS.takeoverTimeoutMs
@@ -418,7 +413,7 @@ export class World {
 
   /** Checks that a 409 is due to a durable mark, and that a 403 refuses no issued token. */
   #check(write: Write, decision: Decision): void {
-    const durable = this.engine.markOf(write.scope)
+    const durable = this.store.markOf(write.scope)
     if (decision.verdict === 'unissued') {
       assert.ok(this.#parts.leases, 'a token was unissued although anybody may issue')
       const issued = this.#issuedBefore.get(write)
@@ -442,12 +437,12 @@ export class World {
   #begin(write: Write, node: Node): void {
     const { scope, token } = write
     const said = `${formatToken(token)} began in ${scope}`
-    const durable = this.engine.markOf(scope)
+    const durable = this.store.markOf(scope)
     assert.ok(durable !== undefined && durable >= token, `${said}, but was never its durable mark`)
     if (this.#nodes.length === 1) assert.equal(durable, token, `${said}, but is not its mark`)
     assert.equal(write.left, false, `${said}, but its client had left before`)
     if (write.once) {
-      const isSame = ({ write: other }: AtBackend) =>
+      const isSame = ({ write: other }: AtUpstream) =>
         other.once && other.scope === scope && other.token === token
       assert.ok(!this.#begun.some(isSame), `${said} a second time, on a route that takes it once`)
     }
@@ -475,7 +470,7 @@ export class World {
   }
 
   #checkNewest({ scope, token }: Write, said: string): void {
-    const isNewer = ({ write }: AtBackend) => write.scope === scope && write.token > token
+    const isNewer = ({ write }: AtUpstream) => write.scope === scope && write.token > token
     assert.ok(!this.#begun.some(isNewer), `${said} after a newer token`)
   }
 
@@ -486,14 +481,14 @@ export class World {
     if (write !== undefined && node.process.state === 'running') this.#finish(node, write, outcome)
   }
 
-  #finish({ sending, inflight }: Node, write: Write, outcome: Outcome): void {
+  #finish({ sending, barrier }: Node, write: Write, outcome: Outcome): void {
     const index = sending.indexOf(write)
     if (index === -1) return
     sending.splice(index, 1)
     const settleMs = outcome === 'known' ? 0 : SETTINGS.settleMs
     this.#landsUntil(write, this.clock.now() + settleMs)
     write.exchange = undefined
-    inflight.end(write, settleMs)
+    barrier.end(write, settleMs)
   }
 
   /** What was sent may take effect until then, unless more of it is sent. */
@@ -503,12 +498,12 @@ export class World {
 
   /** The client of the `index`th write that has not ended leaves. */
   leave(index: number, at = 0): void {
-    const { waiting, sending, inflight, process } = this.node(at)
+    const { waiting, sending, barrier, process } = this.node(at)
     const writes = [...waiting, ...sending]
     const write = writes[index % Math.max(1, writes.length)]
     if (write === undefined || process.state !== 'running') return
-    if (sending.includes(write)) this.#parts.onLeave?.(inflight, write)
-    else inflight.leave(write)
+    if (sending.includes(write)) this.#parts.onLeave?.(barrier, write)
+    else barrier.leave(write)
   }
 
   /** SIGSTOP. What is under way goes no further. */
@@ -544,10 +539,10 @@ export class World {
 
   /** A stop with nothing in flight, and a new start. Writes may still settle. */
   async restartCleanly(at = 0): Promise<void> {
-    const { process, inflight, replica, fence, link, sending, waiting } = this.node(at)
+    const { process, barrier, replica, fence, link, sending, waiting } = this.node(at)
     if (process.state !== 'running' || sending.length + waiting.size > 0 || link.pending > 0) return
     fence.close()
-    const stopped = replica.stop(true, inflight.settlingMs).catch(() => undefined)
+    const stopped = replica.stop(true, barrier.settlingMs).catch(() => undefined)
     await this.#smoothly(() => stopped)
     process.state = 'dead'
     this.#nodes[at % this.#nodes.length] = this.#boot()
@@ -581,7 +576,7 @@ export class World {
     do await this.calm()
     while (this.clock.step(end))
     await this.calm()
-    this.#isSmooth = this.#parts.answers === true
+    this.#isSmooth = this.#parts.responses === true
   }
 
   /** Checks that, without further faults, nothing is left behind and a new owner gets through. */
@@ -605,16 +600,16 @@ export class World {
         this.end(sending.indexOf(write), 'known', at)
       }
     }
-    for (const { granting, inflight } of this.#nodes) {
+    for (const { granting, barrier } of this.#nodes) {
       assert.equal(granting.size, 0, 'a grant waits for ever')
-      assert.ok(inflight.idle, 'something was left in flight')
-      assert.equal(inflight.settlingScopes, 0)
+      assert.ok(barrier.idle, 'something was left in flight')
+      assert.equal(barrier.settlingScopes, 0)
     }
   }
 
   /** The token of a new owner of the scope. */
   async #nextToken(scope: string, at: number): Promise<Token> {
-    if (!this.#parts.leases) return ((this.engine.markOf(scope) ?? 0n) + 1n) as Token
+    if (!this.#parts.leases) return ((this.store.markOf(scope) ?? 0n) + 1n) as Token
     const before = this.issued.get(scope)
     // Only the replica that leads can grant it.
     for (const index of this.#nodes.keys()) this.grant(scope, at + index)
@@ -630,6 +625,6 @@ export const SILENT = {
   failed: () => undefined,
   lapsed: () => undefined,
   recovered: () => undefined,
-  buried: () => undefined,
+  evicted: () => undefined,
   halted: () => undefined,
 }

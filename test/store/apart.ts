@@ -13,7 +13,7 @@ export interface Circumstances {
 }
 
 interface Waiting {
-  readonly resolve: (answer: unknown) => void
+  readonly resolve: (response: unknown) => void
   readonly reject: (error: Error) => void
 }
 
@@ -77,7 +77,7 @@ export class StoreApart {
     this.scopes = scopes
     this.#child = child
     this.#exit = exit
-    child.on('message', (message: Say) => this.#hear(message))
+    child.on('message', (message: Say) => this.#onMessage(message))
     // Messages sent before the end are still delivered before 'disconnect'.
     child.once('disconnect', () => {
       for (const { reject } of this.#waiting.values()) reject(new Error('the process has ended'))
@@ -139,10 +139,10 @@ export class StoreApart {
     })
   }
 
-  #hear(message: Say): void {
+  #onMessage(message: Say): void {
     switch (message.say) {
       case 'answered':
-        this.#waiting.get(message.id)?.resolve(message.answer)
+        this.#waiting.get(message.id)?.resolve(message.response)
         this.#waiting.delete(message.id)
         return
       case 'rejected':

@@ -1,7 +1,7 @@
 import { monotonicClock } from '../../src/base/clock.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
 import type { Raise } from '../../src/store/store.ts'
-import { SqliteEngine } from '../../src/store/sqlite/sqlite.ts'
+import { SqliteStore } from '../../src/store/sqlite/sqlite.ts'
 import type { Token } from '../../src/base/token.ts'
 import { raise } from './session.ts'
 
@@ -30,7 +30,7 @@ export type Say =
   | { readonly say: 'refused'; readonly why: string }
   | { readonly say: 'committed'; readonly changes: number }
   | { readonly say: 'failed'; readonly why: string }
-  | { readonly say: 'answered'; readonly id: number; readonly answer: unknown }
+  | { readonly say: 'answered'; readonly id: number; readonly response: unknown }
   | { readonly say: 'rejected'; readonly id: number; readonly why: string }
 
 /** Longer than any test, so that what earlier runs have left behind stays. */
@@ -39,7 +39,7 @@ const SETTLE_MS = 3_600_000
 const tell = (message: Say) => process.send?.(message)
 const ignore = () => undefined
 
-function answer(engine: SqliteEngine, replica: Replica, ask: Ask): Promise<unknown> {
+function respond(store: SqliteStore, replica: Replica, ask: Ask): Promise<unknown> {
   switch (ask[0]) {
     case 'raise':
       return replica.raise(raise(ask[1], ask[2]))
@@ -48,11 +48,11 @@ function answer(engine: SqliteEngine, replica: Replica, ask: Ask): Promise<unkno
     case 'forget':
       return replica.forget(ask[1], ask[2])
     case 'leases':
-      return engine.leases(undefined, 10_000)
+      return store.leases(undefined, 10_000)
     case 'read':
-      return engine.read(ask[1])
+      return store.read(ask[1])
     case 'backup':
-      return engine.backup(ask[1])
+      return store.backup(ask[1])
     case 'close':
       return replica.stop(ask[1]).finally(() => setImmediate(() => process.disconnect()))
     case 'exit':
@@ -76,28 +76,28 @@ async function countTicks(act: () => Promise<unknown>): Promise<{ ticks: number;
 try {
   const [path = '', create] = process.argv.slice(2)
   const failed = ({ message }: Error) => void tell({ say: 'failed', why: message })
-  const engine = await SqliteEngine.open(
+  const store = await SqliteStore.open(
     { path, create: create === 'true' },
     { failed, warned: ignore, died: failed },
   )
   const replica = new Replica(
-    engine,
+    store,
     { sessionTtlMs: Infinity, settleMs: SETTLE_MS },
     monotonicClock,
     {
-      ...{ lapsed: ignore, recovered: ignore, buried: ignore, halted: ignore, failed },
+      ...{ lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore, failed },
       committed: (_seconds, changes) => tell({ say: 'committed', changes }),
     },
   )
-  await replica.start({ wanted: ignore, rang: ignore, cutOff: ignore, buried: ignore })
+  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
   process.on('message', ({ id, ask }: { id: number; ask: Ask }) => {
-    answer(engine, replica, ask).then(
-      (value) => tell({ say: 'answered', id, answer: value }),
+    respond(store, replica, ask).then(
+      (value) => tell({ say: 'answered', id, response: value }),
       (error: unknown) => tell({ say: 'rejected', id, why: String(error) }),
     )
   })
-  const [leftBehind, scopes] = [replica.settlingMs > 0, await engine.count()]
-  tell({ say: 'opened', created: engine.created, leftBehind, scopes })
+  const [leftBehind, scopes] = [replica.settlingMs > 0, await store.count()]
+  tell({ say: 'opened', created: store.created, leftBehind, scopes })
 } catch (error) {
   tell({ say: 'refused', why: String(error) })
   process.disconnect()

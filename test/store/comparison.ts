@@ -5,23 +5,23 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type LeaseRow,
   type Refused,
 } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { joinToken, MAX_PART, type Token } from '../../src/base/token.ts'
 import { allLeases, compareBytes, LIMITS, Replica, terms } from './session.ts'
 
 /**
- * Gives an engine and `MemoryEngine` the same random commits, one after the other, and compares each
- * answer, and the marks and leases in the end. There is a session on each of `engines`, and these share
+ * Gives an engine and `MemoryStore` the same random commits, one after the other, and compares each
+ * answer, and the marks and leases in the end. There is a session on each of `stores`, and these share
  * a record. An embedded engine has `only` one session, which is open already.
  */
-export function agreesWithMemory(engines: readonly Engine[], only?: Replica): Promise<void> {
+export function agreesWithMemory(stores: readonly Store[], only?: Replica): Promise<void> {
   return fc.assert(
     fc.asyncProperty(anyToken, anySteps, async (base, steps) => {
-      const comparison = new Comparison(engines, base, only)
+      const comparison = new Comparison(stores, base, only)
       try {
         for (const step of steps) await comparison.take(step)
         await comparison.finish()
@@ -64,7 +64,7 @@ const anyStep = fc.record({
     { weight: 20, arbitrary: fc.constant('next' as const) },
     { weight: 1, arbitrary: fc.constantFrom('late' as const, 'ahead' as const, 'last' as const) },
   ),
-  buries: fc.oneof(
+  evicts: fc.oneof(
     { weight: 9, arbitrary: fc.constant<{ who: number; isRight: boolean }[]>([]) },
     { weight: 1, arbitrary: fc.array(anySession, { maxLength: 2 }) },
   ),
@@ -89,10 +89,10 @@ const anyStep = fc.record({
 const anySteps = fc.array(anyStep, { minLength: 1, maxLength: 30, size: 'max' })
 type Step = typeof anyStep extends fc.Arbitrary<infer T> ? T : never
 
-/** Gives an engine and `MemoryEngine` the same commits, and compares what they answer. */
+/** Gives an engine and `MemoryStore` the same commits, and compares what they answer. */
 class Comparison {
-  readonly #engines: readonly Engine[]
-  readonly #model = new MemoryEngine()
+  readonly #stores: readonly Store[]
+  readonly #model = new MemoryStore()
   readonly #prefix = randomUUID()
   /** The first token of a scope is near this one. */
   readonly #base: Token
@@ -101,28 +101,28 @@ class Comparison {
   /** Those that live, or do not know yet that they were buried. */
   readonly #sessions: (Replica | undefined)[]
 
-  constructor(engines: readonly Engine[], base: Token, only: Replica | undefined) {
-    this.#engines = engines
+  constructor(stores: readonly Store[], base: Token, only: Replica | undefined) {
+    this.#stores = stores
     this.#base = base
     this.#only = only
-    this.#sessions = engines.map(() => undefined)
+    this.#sessions = stores.map(() => undefined)
   }
 
   async take(step: Step): Promise<void> {
-    const at = step.who % this.#engines.length
+    const at = step.who % this.#stores.length
     const session = this.#sessions[at] ?? (await this.#open(at))
     const commit = await this.#commitOf(step, session)
-    const answer = await this.#both(session.engine, commit)
-    if (answer === 'rejected') return
-    if (answer.refused === undefined) session.answered = commit.number
-    if (answer.refused === 'buried') this.#sessions[at] = undefined
+    const response = await this.#both(session.store, commit)
+    if (response === 'rejected') return
+    if (response.refused === undefined) session.answered = commit.number
+    if (response.refused === 'buried') this.#sessions[at] = undefined
   }
 
   /** Compares what is kept in the end. */
   async finish(): Promise<void> {
-    const engine = this.#engines[0]
-    assert.ok(engine !== undefined)
-    const kept = async (of: Engine) => ({
+    const store = this.#stores[0]
+    assert.ok(store !== undefined)
+    const kept = async (of: Store) => ({
       marks: (await of.list(this.#prefix, undefined, 100)).map((row) => [
         row.scope,
         row.mark,
@@ -135,7 +135,7 @@ class Comparison {
         NAMES.map((name) => of.lease(this.#prefix + name).then(withoutTimes)),
       ),
     })
-    assert.deepEqual(await kept(engine), await kept(this.#model))
+    assert.deepEqual(await kept(store), await kept(this.#model))
   }
 
   /** Ends what the run has begun. */
@@ -145,20 +145,20 @@ class Comparison {
   }
 
   async #open(at: number): Promise<Replica> {
-    const session = this.#only ?? new Replica(this.#engines[at] as Engine)
+    const session = this.#only ?? new Replica(this.#stores[at] as Store)
     this.#sessions[at] = session
     if (this.#only === undefined) {
-      await this.#both(session.engine, session.draft({ opens: `about ${session.session}` }))
+      await this.#both(session.store, session.draft({ opens: `about ${session.session}` }))
     } else {
       await this.#model.commit(session.draft({ opens: 'about' }))
-      await this.#both(session.engine, session.draft({ leads: { over: undefined } }))
+      await this.#both(session.store, session.draft({ leads: { over: undefined } }))
     }
     return session
   }
 
-  async #both(engine: Engine, commit: Commit): Promise<Answer> {
-    const expected = await answerOf(this.#model, commit)
-    assert.deepEqual(await answerOf(engine, commit), expected, `the answer to ${show(commit)}`)
+  async #both(store: Store, commit: Commit): Promise<HttpResponse> {
+    const expected = await responseOf(this.#model, commit)
+    assert.deepEqual(await responseOf(store, commit), expected, `the answer to ${show(commit)}`)
     return expected
   }
 
@@ -178,10 +178,10 @@ class Comparison {
     }
     const { kind, leads } = this.#only === undefined ? step : { ...step, kind: 'next' as const }
     if (kind === 'last') {
-      return session.draft({ buries: [{ session: session.session, number: session.number + 1n }] })
+      return session.draft({ evicts: [{ session: session.session, number: session.number + 1n }] })
     }
     const commit = session.draft({
-      buries: step.buries.flatMap(sessionOf),
+      evicts: step.evicts.flatMap(sessionOf),
       leaves: step.leaves.map((scope) => this.#prefix + scope),
       raises: named(step.raises).map(({ scope, to, oldest, ...rest }) => {
         const isLease = typeof to === 'string'
@@ -213,17 +213,17 @@ function withoutTimes(lease: LeaseRow | undefined): Partial<LeaseRow> | undefine
   return { scope, token, id, holder, ttlMs, sealed }
 }
 
-type Answer = Committed | Refused | 'rejected'
+type HttpResponse = Committed | Refused | 'rejected'
 
 /** The answer without what the contract leaves open: the order of scopes and sessions. */
-async function answerOf(engine: Engine, commit: Commit): Promise<Answer> {
+async function responseOf(store: Store, commit: Commit): Promise<HttpResponse> {
   try {
-    const answer = await engine.commit(commit)
-    if (answer.refused !== undefined) return answer
+    const response = await store.commit(commit)
+    if (response.refused !== undefined) return response
     return {
-      ...answer,
-      wanted: [...answer.wanted].sort((a, b) => compareBytes(a.scope, b.scope)),
-      sessions: [...answer.sessions].sort((a, b) => compareBytes(a.session, b.session)),
+      ...response,
+      wanted: [...response.wanted].sort((a, b) => compareBytes(a.scope, b.scope)),
+      sessions: [...response.sessions].sort((a, b) => compareBytes(a.session, b.session)),
     }
   } catch (error) {
     if (error instanceof StoreError) return 'rejected'

@@ -5,11 +5,11 @@ import fc from 'fast-check'
 import {
   StoreError,
   type Commit,
-  type Engine,
+  type Store,
   type LeaseRow,
   type MarkRow,
   type Raised,
-  type SharedEngine,
+  type SharedStore,
 } from '../../src/store/store.ts'
 import { formatToken, joinToken, MAX_PART } from '../../src/base/token.ts'
 import { until } from '../support/harness.ts'
@@ -21,7 +21,7 @@ import { allLeases, compareBytes, LIMITS, raise, terms, Replica, token } from '.
 export { raise, Replica, terms, token }
 
 /** Connects a replica to a record. The suite closes what it gets. */
-export type Connect = () => Engine | Promise<Engine>
+export type Connect = () => Store | Promise<Store>
 
 export interface Traits {
   /**
@@ -37,8 +37,8 @@ export interface Traits {
  * The tests that every engine has to pass. `open` makes a record for one test. Give each its own
  * schema, prefix or file. Tests can share one, except the last: it halts the record, and then all marks are high.
  */
-export function engineContract(
-  engine: string,
+export function storeContract(
+  store: string,
   open: () => Connect | Promise<Connect>,
   { embedded = false, estimates = false }: Traits = {},
 ): void {
@@ -48,12 +48,12 @@ export function engineContract(
     const sessions: Replica[] = []
     t.after(async () => {
       await Promise.allSettled(sessions.map((session) => session.end()))
-      for (const { engine } of sessions) await engine.close()
+      for (const { store } of sessions) await store.close()
     })
     const join = async () => {
-      const engine = await connect()
+      const store = await connect()
       for (let tries = 1; ; tries++) {
-        const session = new Replica(engine)
+        const session = new Replica(store)
         sessions.push(session)
         try {
           await session.commit({ opens: 'about' })
@@ -71,18 +71,18 @@ export function engineContract(
   async function lead(t: TestContext) {
     const { scope, join } = await begin(t)
     const a = await join()
-    assert.equal((await a.commit({ leads: { over: undefined } })).master, a.session)
+    assert.equal((await a.commit({ leads: { over: undefined } })).leader, a.session)
     return { scope, join, a }
   }
 
-  describe(`an engine: ${engine}`, () => {
+  describe(`an engine: ${store}`, () => {
     test('a scope without a mark takes any token, 0 too, and has it as its mark', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      assert.equal(await a.engine.read(scope), undefined)
+      assert.equal(await a.store.read(scope), undefined)
       const before = Date.now()
       assert.deepEqual(await a.raise(scope, token('0')), raised('0', undefined))
-      const row = await a.engine.read(scope)
+      const row = await a.store.read(scope)
       assert.deepEqual(row, {
         scope,
         mark: token('0'),
@@ -97,11 +97,11 @@ export function engineContract(
       const a = await join()
       await a.raise(scope, token('41'))
       assert.deepEqual(await a.raise(scope, token('42')), raised('42', '41'))
-      const row = await a.engine.read(scope)
+      const row = await a.store.read(scope)
       for (const low of ['42', '41', '0']) {
         assert.deepEqual(await a.raise(scope, token(low)), raised('42', '42'))
       }
-      assert.deepEqual(await a.engine.read(scope), row)
+      assert.deepEqual(await a.store.read(scope), row)
     })
 
     test('a raise that only joins leaves a lower mark, or none, as it is', async (t) => {
@@ -109,20 +109,20 @@ export function engineContract(
       const a = await join()
       const joins = { rises: false }
       assert.deepEqual(await a.raise(scope, token('5'), joins), raised(undefined, undefined))
-      assert.equal(await a.engine.read(scope), undefined)
+      assert.equal(await a.store.read(scope), undefined)
       await a.raise(scope, token('5'))
       assert.deepEqual(await a.raise(scope, token('6'), joins), raised('5', '5'))
       assert.deepEqual(await a.raise(scope, token('5'), joins), raised('5', '5'))
       assert.deepEqual(await a.raise(scope, token('4'), joins), raised('5', '5'))
-      assert.equal((await a.engine.read(scope))?.mark, token('5'))
+      assert.equal((await a.store.read(scope))?.mark, token('5'))
     })
 
     test('a mark says who has raised it: not who joined it, and nobody if the last raise did not say it', async (t) => {
       const { scope, a } = await lead(t)
       const other = `${scope}/2`
       const raisers = async () => {
-        const read = [await a.engine.read(scope), await a.engine.read(other)]
-        assert.deepEqual(await a.engine.list(scope, undefined, 9), read)
+        const read = [await a.store.read(scope), await a.store.read(other)]
+        assert.deepEqual(await a.store.list(scope, undefined, 9), read)
         return read.map((row) => row?.raisedBy)
       }
       const by = JSON.stringify({ holder: "\u{1f512}%'\0\x01 ".padEnd(900, '.') })
@@ -147,8 +147,8 @@ export function engineContract(
       for (const [i, text] of ASCENDING.entries()) {
         const earlier = ASCENDING[i - 1]
         assert.deepEqual(await a.raise(scope, token(text)), raised(text, earlier))
-        assert.equal((await a.engine.read(scope))?.mark, token(text))
-        assert.deepEqual((await a.engine.list(scope, undefined, 9)).map(markOf), [text])
+        assert.equal((await a.store.read(scope))?.mark, token(text))
+        assert.deepEqual((await a.store.list(scope, undefined, 9)).map(markOf), [text])
         if (earlier === undefined) continue
         assert.deepEqual(await a.raise(scope, token(earlier)), raised(text, text))
       }
@@ -157,7 +157,7 @@ export function engineContract(
     test('one commit takes as many raises as the engine says, and answers in their order', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      const scopes = Array.from({ length: a.engine.maxRaises }, (_, i) => `${scope}/${(i * 7919) % 10007}`) // prettier-ignore
+      const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `${scope}/${(i * 7919) % 10007}`) // prettier-ignore
       const raises = (rise: number) =>
         scopes.map((name, i) => raise(name, joinToken(0n, BigInt(i + rise))))
       const first = await a.commit({ raises: raises(0) })
@@ -165,21 +165,21 @@ export function engineContract(
       const second = await a.commit({ raises: raises(1).reverse() })
       assert.deepEqual(second.raised, scopes.map((_, i) => raised(`${i + 1}`, `${i}`)).reverse()) // prettier-ignore
       await a.commit({ leaves: scopes })
-      assert.equal((await a.engine.list(`${scope}/`, undefined, 1000)).length, scopes.length)
+      assert.equal((await a.store.list(`${scope}/`, undefined, 1000)).length, scopes.length)
     })
 
     test('what a session has left behind stays until the next one buries it', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
-      if (embedded) await a.engine.close()
+      if (embedded) await a.store.close()
       const b = await join()
       const found = await b.commit({
         raises: [raise(scope, token('5')), raise(`${scope}/2`, token('6'))],
       })
       assert.deepEqual(found.raised, [raised('5', '5'), raised('6', '5', { older: true })])
       assert.equal(found.sessions.length, 1)
-      assert.deepEqual((await b.commit({ buries: found.sessions })).sessions, [])
+      assert.deepEqual((await b.commit({ evicts: found.sessions })).sessions, [])
       assert.deepEqual(await b.raise(`${scope}/2`, token('6')), raised('6', '6'))
     })
 
@@ -201,11 +201,11 @@ export function engineContract(
     test('no lease is issued in a scope that has used up its tokens; what shares the commit is done', async (t) => {
       const { scope, a } = await lead(t)
       await a.raise(scope, LAST)
-      const { raised: answers } = await a.commit({
+      const { raised: responses } = await a.commit({
         raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))],
       })
-      assert.deepEqual(answers, [raised(undefined, undefined), raised('1', undefined)])
-      assert.equal((await a.engine.read(scope))?.mark, LAST)
+      assert.deepEqual(responses, [raised(undefined, undefined), raised('1', undefined)])
+      assert.equal((await a.store.read(scope))?.mark, LAST)
       assert.deepEqual(await leasesOf(a, scope), [['two', '1']])
     })
 
@@ -225,7 +225,7 @@ export function engineContract(
       const { scope, a } = await lead(t)
       const before = Date.now()
       await a.commit({ raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))] })
-      const [row, ...others] = (await allLeases(a.engine)).filter((lease) => lease.scope === scope)
+      const [row, ...others] = (await allLeases(a.store)).filter((lease) => lease.scope === scope)
       assert.deepEqual(others, [])
       assert.ok(row !== undefined)
       const { grantedAt, renewedAt } = row
@@ -241,30 +241,30 @@ export function engineContract(
 
     test('the lease of one scope is found by its name, until it is forgotten or a higher mark ends it', async (t) => {
       const { scope, a } = await lead(t)
-      assert.equal(await a.engine.lease(scope), undefined)
+      assert.equal(await a.store.lease(scope), undefined)
       await a.commit({ raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))] })
-      const rows = await allLeases(a.engine)
+      const rows = await allLeases(a.store)
       for (const name of [scope, `${scope}/2`]) {
-        const lease = await a.engine.lease(name)
+        const lease = await a.store.lease(name)
         assert.equal(lease?.scope, name)
         assert.deepEqual([lease], rows.filter((row) => row.scope === name)) // prettier-ignore
       }
       await a.raise(scope, token('2'))
       await a.commit({ forgets: [{ scope: `${scope}/2`, token: token('1') }] })
-      assert.equal(await a.engine.lease(scope), undefined)
-      assert.equal(await a.engine.lease(`${scope}/2`), undefined)
+      assert.equal(await a.store.lease(scope), undefined)
+      assert.equal(await a.store.lease(`${scope}/2`), undefined)
     })
 
     test('a new lease has a sealed token, and one that is written as it is stays without a seal', async (t) => {
       const { scope, a } = await lead(t)
-      const isSealed = async () => (await a.engine.lease(scope))?.sealed
+      const isSealed = async () => (await a.store.lease(scope))?.sealed
       await a.raise(scope, terms('one'))
       assert.equal(await isSealed(), true)
-      const lease = await a.engine.lease(scope)
+      const lease = await a.store.lease(scope)
       assert.ok(lease !== undefined)
       await a.commit({ keeps: [{ ...lease, sealed: false }] })
       assert.equal(await isSealed(), false)
-      assert.deepEqual((await allLeases(a.engine)).find((row) => row.scope === scope), { ...lease, sealed: false }) // prettier-ignore
+      assert.deepEqual((await allLeases(a.store)).find((row) => row.scope === scope), { ...lease, sealed: false }) // prettier-ignore
       await a.raise(scope, terms('one'))
       assert.equal(await isSealed(), true, 'issued again')
     })
@@ -274,14 +274,14 @@ export function engineContract(
       const a = await join()
       const sessions = embedded ? [a, a, a] : [a, await join(), await join()]
       const offers = await Promise.all(
-        sessions.map(({ engine }) => engine.sealingKey(randomBytes(32))),
+        sessions.map(({ store }) => store.sealingKey(randomBytes(32))),
       )
       const [key] = offers
       assert.ok(Buffer.isBuffer(key) && key.length === 32)
       for (const each of offers) assert.deepEqual(each, key)
-      if (embedded) await a.engine.close()
+      if (embedded) await a.store.close()
       const b = await join()
-      assert.deepEqual(await b.engine.sealingKey(randomBytes(32)), key)
+      assert.deepEqual(await b.store.sealingKey(randomBytes(32)), key)
     })
 
     test('whoever opens a session sees what an earlier one told last', async (t) => {
@@ -291,7 +291,7 @@ export function engineContract(
       await a.commit({ tells: 'first' })
       await a.commit({ tells: "second '\u{1f512}", leaves: [`${scope}/2`] })
       await a.commit()
-      if (embedded) await a.engine.close()
+      if (embedded) await a.store.close()
       const b = await join()
       const abouts = (await b.commit()).sessions.map(({ about }) => about)
       assert.deepEqual(abouts, ["second '\u{1f512}"])
@@ -309,7 +309,7 @@ export function engineContract(
       await forget('2')
       await forget('2')
       assert.deepEqual(await leasesOf(a, scope), [])
-      assert.equal((await a.engine.read(scope))?.mark, token('2'))
+      assert.equal((await a.store.read(scope))?.mark, token('2'))
     })
 
     test('a lease is written as it is, if its token is the mark', async (t) => {
@@ -317,9 +317,9 @@ export function engineContract(
       const lease = (text: string, renewedAt: number): LeaseRow =>
         ({ ...terms('one'), scope, token: token(text), grantedAt: 1_000, renewedAt, sealed: true }) // prettier-ignore
       await a.commit({ keeps: [lease('1', 2_000)] })
-      assert.equal(await a.engine.read(scope), undefined, 'it makes no mark')
+      assert.equal(await a.store.read(scope), undefined, 'it makes no mark')
       await a.commit({ raises: [raise(scope, token('5'))], keeps: [lease('5', 2_000)] })
-      const kept = async () => (await allLeases(a.engine)).filter((row) => row.scope === scope)
+      const kept = async () => (await allLeases(a.store)).filter((row) => row.scope === scope)
       assert.deepEqual(await kept(), [lease('5', 2_000)])
       await a.commit({ keeps: [lease('4', 3_000), lease('6', 3_000)] })
       assert.deepEqual(await kept(), [lease('5', 2_000)])
@@ -368,17 +368,17 @@ export function engineContract(
           const odd = `${scope}${run++}/${name}`
           const lease = { id, holder, ttlMs }
           const other = `${odd}/`
-          const { raised: answers } = await a.commit({
+          const { raised: responses } = await a.commit({
             raises: [raise(odd, lease), raise(other, token('1'), { spentBy: id })],
           })
-          assert.deepEqual(answers, [raised('1', undefined), raised('1', undefined)])
+          assert.deepEqual(responses, [raised('1', undefined), raised('1', undefined)])
           assert.deepEqual(await a.raise(other, token('1'), { spentBy: id }), raised('1', '1'))
-          assert.equal((await a.engine.read(odd))?.scope, odd)
-          const [row] = await a.engine.leases(odd.slice(0, -name.length - 1), 1)
+          assert.equal((await a.store.read(odd))?.scope, odd)
+          const [row] = await a.store.leases(odd.slice(0, -name.length - 1), 1)
           const { grantedAt, renewedAt } = row ?? {}
           const times = { grantedAt, renewedAt }
           assert.deepEqual(row, { ...lease, scope: odd, token: token('1'), ...times, sealed: true })
-          assert.deepEqual(await a.engine.lease(odd), row)
+          assert.deepEqual(await a.store.lease(odd), row)
           await a.commit({ leaves: [odd, other], forgets: [{ scope: odd, token: token('1') }] })
           assert.deepEqual(await leasesOf(a, odd), [])
         }),
@@ -390,11 +390,11 @@ export function engineContract(
       const { scope, a } = await lead(t)
       const long = `${scope}/${'\u{1f512}%/'.repeat(250)}`
       const half = { id: 'id', holder: 'half \ud83d', ttlMs: 1 }
-      const { raised: answers } = await a.commit({
+      const { raised: responses } = await a.commit({
         raises: [raise(long, token('1')), raise(`${long}x`, token('2')), raise(`${scope}\ud83d`, half)], // prettier-ignore
       })
-      assert.deepEqual(answers, [raised('1', undefined), raised('2', undefined), raised('1', undefined)]) // prettier-ignore
-      assert.deepEqual((await a.engine.list(long, undefined, 9)).map(markOf), ['1', '2'])
+      assert.deepEqual(responses, [raised('1', undefined), raised('2', undefined), raised('1', undefined)]) // prettier-ignore
+      assert.deepEqual((await a.store.list(long, undefined, 9)).map(markOf), ['1', '2'])
     })
 
     test('the list agrees with sorting and filtering, for any prefix, start and limit', async (t) => {
@@ -418,7 +418,7 @@ export function engineContract(
               .filter((scope) => start === undefined || compareBytes(scope, start) > 0)
               .sort(compareBytes)
               .slice(0, limit)
-            const listed = await a.engine.list(root + prefix, start, limit)
+            const listed = await a.store.list(root + prefix, start, limit)
             assert.deepEqual(listed.map(scopeOf), expected)
           },
         ),
@@ -432,7 +432,7 @@ export function engineContract(
       await a.commit({ raises: names.map((name) => raise(name, terms(name))) })
       const pages: string[][] = []
       for (let after: string | undefined = scope; ;) {
-        const rows: LeaseRow[] = await a.engine.leases(after, 2)
+        const rows: LeaseRow[] = await a.store.leases(after, 2)
         const page = rows.map(scopeOf).filter((name) => name.startsWith(scope))
         pages.push(page.map((name) => name.slice(scope.length + 1)))
         if (page.length < 2) break
@@ -444,10 +444,10 @@ export function engineContract(
     test('it knows how many scopes have a mark', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      const before = await a.engine.count()
+      const before = await a.store.count()
       await a.commit({ raises: ['a', 'b', 'c'].map((end) => raise(scope + end, token('1'))) })
       await a.commit({ raises: [raise(`${scope}a`, token('2')), raise(`${scope}d`, token('1'), { rises: false })] }) // prettier-ignore
-      const after = await a.engine.count()
+      const after = await a.store.count()
       if (estimates) assert.ok(Number.isInteger(after) && after >= 0, `${after}`)
       else assert.equal(after - before, 3)
     })
@@ -455,17 +455,17 @@ export function engineContract(
     test('a closed engine rejects, and can be closed again', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      await a.engine.close()
-      await a.engine.close()
+      await a.store.close()
+      await a.store.close()
       const refused = [
-        a.engine.commit(a.draft({ raises: [raise(scope, token('1'))] })),
-        a.engine.read(scope),
-        a.engine.list('', undefined, 1),
-        a.engine.leases(undefined, 1),
-        a.engine.lease(scope),
-        a.engine.sealingKey(randomBytes(32)),
-        a.engine.count(),
-        ...(embedded ? [] : [shared(a.engine).halt('for a test'), shared(a.engine).resume(1n)]),
+        a.store.commit(a.draft({ raises: [raise(scope, token('1'))] })),
+        a.store.read(scope),
+        a.store.list('', undefined, 1),
+        a.store.leases(undefined, 1),
+        a.store.lease(scope),
+        a.store.sealingKey(randomBytes(32)),
+        a.store.count(),
+        ...(embedded ? [] : [shared(a.store).halt('for a test'), shared(a.store).resume(1n)]),
       ]
       for (const call of refused) await assert.rejects(call, StoreError)
     })
@@ -474,9 +474,9 @@ export function engineContract(
       const { join } = await begin(t)
       const connected = [await join(), ...(embedded ? [] : [await join(), await join()])]
       // Only their engines are needed. The sessions would be in the way.
-      const engines = connected.map((session) => session.engine)
+      const stores = connected.map((session) => session.store)
       if (!embedded) for (const session of connected) await session.end()
-      await agreesWithMemory(engines, embedded ? connected[0] : undefined)
+      await agreesWithMemory(stores, embedded ? connected[0] : undefined)
     })
 
     if (!embedded) sharedContract()
@@ -489,10 +489,10 @@ export function engineContract(
       const a = await join()
       const late = a.draft({ raises: [raise(scope, token('9'))] })
       const next = a.draft({ raises: [raise(scope, token('5'))] })
-      await a.engine.commit(next)
-      await assert.rejects(a.engine.commit(late), StoreError)
+      await a.store.commit(next)
+      await assert.rejects(a.store.commit(late), StoreError)
       await assert.rejects(
-        a.engine.commit({ ...late, number: next.number, leaves: [scope] }),
+        a.store.commit({ ...late, number: next.number, leaves: [scope] }),
         StoreError,
       )
       assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5'))
@@ -501,10 +501,10 @@ export function engineContract(
     test('a session that the engine does not know is lost', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      const stranger = new Replica(a.engine)
+      const stranger = new Replica(a.store)
       const raises = [raise(scope, token('5'))]
       assert.deepEqual(await stranger.ask({ raises }), { refused: 'lost' })
-      assert.equal(await a.engine.read(scope), undefined)
+      assert.equal(await a.store.read(scope), undefined)
     })
 
     test('an engine that has forgotten commits which it answered refuses the session as lost', async (t) => {
@@ -513,8 +513,8 @@ export function engineContract(
       const { number } = await a.commit().then(() => a)
       const raises = [raise(scope, token('5'))]
       const ahead = { ...a.draft({ raises }), answered: number + 1n, number: number + 2n }
-      assert.deepEqual(await a.engine.commit(ahead), { refused: 'lost' })
-      assert.equal(await a.engine.read(scope), undefined)
+      assert.deepEqual(await a.store.commit(ahead), { refused: 'lost' })
+      assert.equal(await a.store.read(scope), undefined)
       assert.deepEqual(await a.raise(scope, token('5')), raised('5', undefined), 'nothing was done')
     })
 
@@ -525,7 +525,7 @@ export function engineContract(
       assert.equal((await a.end()).refused, undefined)
       const raises = [raise(scope, token('6'))]
       assert.deepEqual(await a.ask({ raises }), { refused: 'buried' })
-      assert.equal((await a.engine.read(scope))?.mark, token('5'))
+      assert.equal((await a.store.read(scope))?.mark, token('5'))
     })
 
     test('sessions learn of one another: what each tells, and the number of its last commit', async (t) => {
@@ -546,12 +546,12 @@ export function engineContract(
       assert.deepEqual(await abouts(), ['about'])
       await a.commit({ tells: 'news', raises: [raise(scope, token('5'))] })
       assert.deepEqual(await abouts(), ['news'])
-      assert.equal((await b.engine.read(scope))?.mark, token('5'))
+      assert.equal((await b.store.read(scope))?.mark, token('5'))
       await a.commit()
       assert.deepEqual(await abouts(), ['news'])
       const late = a.draft({ tells: 'too late' })
       await a.commit()
-      await assert.rejects(a.engine.commit(late), StoreError)
+      await assert.rejects(a.store.commit(late), StoreError)
       assert.deepEqual(await abouts(), ['news'])
       await a.commit({ tells: '' })
       assert.deepEqual(await abouts(), [''])
@@ -644,16 +644,16 @@ export function engineContract(
       const raises = [raise(scope, token('6'))]
       const { session, number } = a
       for (const wrong of [number - 1n, number + 1n]) {
-        const answer = await b.commit({ buries: [{ session, number: wrong }], raises })
-        assert.equal(answer.raised[0]?.older, true)
-        assert.equal(answer.sessions.length, 1)
+        const response = await b.commit({ evicts: [{ session, number: wrong }], raises })
+        assert.equal(response.raised[0]?.older, true)
+        assert.equal(response.sessions.length, 1)
       }
       await a.commit()
-      await b.commit({ buries: [{ session, number }] })
+      await b.commit({ evicts: [{ session, number }] })
       assert.equal((await a.commit()).wanted.length, 1, 'it has spoken again, and lives')
 
-      const answer = await b.commit({ buries: [a, a], raises })
-      assert.deepEqual([answer.raised, answer.sessions], [[raised('6', '6')], []])
+      const response = await b.commit({ evicts: [a, a], raises })
+      assert.deepEqual([response.raised, response.sessions], [[raised('6', '6')], []])
       assert.deepEqual(await b.raise(`${scope}/2`, token('6')), raised('6', '5'))
       assert.deepEqual(await a.ask({ raises: [raise(scope, token('7'))] }), { refused: 'buried' })
       assert.deepEqual(await a.ask({}), { refused: 'buried' }, 'from then on')
@@ -664,8 +664,8 @@ export function engineContract(
       const { scope, join } = await begin(t)
       const [a, b, c] = [await join(), await join(), await join()]
       const heard = { a: 0, b: 0 }
-      a.engine.listen(() => heard.a++)
-      b.engine.listen(() => heard.b++)
+      a.store.listen(() => heard.a++)
+      b.store.listen(() => heard.b++)
       // Bells may be lost, above all before the engine listens. So the takeovers are repeated.
       let mark = 0n
       const takeOver = async (from: Replica, by: Replica) => {
@@ -683,7 +683,7 @@ export function engineContract(
       const letGo = [
         () => a.raise(scope, joinToken(0n, mark)),
         () => a.commit({ leaves: [scope] }),
-        () => c.commit({ buries: [a] }),
+        () => c.commit({ evicts: [a] }),
       ]
       for (const end of letGo) {
         await takeOver(a, b)
@@ -698,17 +698,20 @@ export function engineContract(
       const { scope, join, a } = await lead(t)
       const b = await join()
       await a.raise(scope, terms('one'))
-      const [lease] = (await allLeases(a.engine)).filter((row) => row.scope === scope)
+      const [lease] = (await allLeases(a.store)).filter((row) => row.scope === scope)
       assert.ok(lease !== undefined)
-      const answer = await b.commit({
+      const response = await b.commit({
         raises: [raise(scope, terms('two')), raise(`${scope}/2`, terms('three'))],
         keeps: [{ ...lease, id: 'four' }],
         forgets: [lease],
       })
-      assert.deepEqual(answer.raised, [raised(undefined, undefined), raised(undefined, undefined)])
-      assert.equal(answer.master, a.session)
+      assert.deepEqual(response.raised, [
+        raised(undefined, undefined),
+        raised(undefined, undefined),
+      ])
+      assert.equal(response.leader, a.session)
       assert.deepEqual(await leasesOf(a, scope), [['one', '1']])
-      assert.equal(await a.engine.read(`${scope}/2`), undefined)
+      assert.equal(await a.store.read(`${scope}/2`), undefined)
       assert.deepEqual(await a.raise(scope, token('2')), raised('2', '1'), 'b is not present')
     })
 
@@ -716,7 +719,7 @@ export function engineContract(
       const { scope, join, a } = await lead(t)
       const [b, c] = [await join(), await join()]
       const leads = async (session: Replica, over?: { session: string; number: bigint }) =>
-        (await session.commit({ leads: { over } })).master
+        (await session.commit({ leads: { over } })).leader
       const { session, number } = a
       assert.equal(await leads(b), session)
       assert.equal(await leads(b, { session, number: number + 1n }), session)
@@ -724,23 +727,23 @@ export function engineContract(
       await a.commit()
       assert.equal(await leads(b, { session, number }), session, 'it has spoken again')
       assert.equal(await leads(b, a), b.session)
-      const answer = await a.commit({ raises: [raise(scope, terms('one'))] })
-      assert.equal(answer.master, b.session)
-      assert.deepEqual(answer.raised, [raised(undefined, undefined)], 'it leads no more')
+      const response = await a.commit({ raises: [raise(scope, terms('one'))] })
+      assert.equal(response.leader, b.session)
+      assert.deepEqual(response.raised, [raised(undefined, undefined)], 'it leads no more')
 
-      assert.equal((await c.commit({ buries: [b] })).master, undefined)
+      assert.equal((await c.commit({ evicts: [b] })).leader, undefined)
       const first = await c.commit({ leads: { over: b }, raises: [raise(scope, terms('two'))] })
-      assert.equal(first.master, c.session)
+      assert.equal(first.leader, c.session)
       assert.deepEqual(first.raised, [raised('1', undefined)], 'from this commit on')
-      assert.equal((await a.commit({ buries: [c], leads: { over: undefined } })).master, a.session)
+      assert.equal((await a.commit({ evicts: [c], leads: { over: undefined } })).leader, a.session)
     })
 
     test('sessions that commit at the same time agree on one order', async (t) => {
       const { join } = await begin(t)
       const sessions = [await join(), await join(), await join(), await join()]
-      const engines = sessions.map((session) => session.engine)
+      const stores = sessions.map((session) => session.store)
       for (const session of sessions) await session.end()
-      await holdsInRaces(engines)
+      await holdsInRaces(stores)
     })
 
     // The last test, because marks stay high.
@@ -748,22 +751,22 @@ export function engineContract(
       const { scope, join, a } = await lead(t)
       const b = await join()
       await a.raise(`${scope}/0`, token('5'), { by: 'before' })
-      const raisedBy = async () => (await a.engine.read(`${scope}/0`))?.raisedBy
+      const raisedBy = async () => (await a.store.read(`${scope}/0`))?.raisedBy
       const [risen, other, fresh] = [`${scope}/1`, `${scope}/2`, `${scope}/3`]
       await a.commit({ raises: [raise(scope, terms('one')), raise(risen, token('9.5'))] })
-      const [lease] = (await allLeases(a.engine)).filter((row) => row.scope === scope)
+      const [lease] = (await allLeases(a.store)).filter((row) => row.scope === scope)
       assert.ok(lease !== undefined)
-      const engine = shared(a.engine)
-      await engine.halt('for a test')
-      for (const session of [a, b, new Replica(b.engine)]) {
+      const store = shared(a.store)
+      await store.halt('for a test')
+      for (const session of [a, b, new Replica(b.store)]) {
         const raises = [raise(other, token('1'))]
         assert.deepEqual(await session.ask({ raises }), { refused: 'halted' })
       }
-      assert.deepEqual(await new Replica(b.engine).ask({ opens: '' }), { refused: 'halted' })
-      assert.equal((await a.engine.read(scope))?.mark, token('1'), 'people can still look')
-      assert.equal(await a.engine.read(other), undefined)
+      assert.deepEqual(await new Replica(b.store).ask({ opens: '' }), { refused: 'halted' })
+      assert.equal((await a.store.read(scope))?.mark, token('1'), 'people can still look')
+      assert.equal(await a.store.read(other), undefined)
 
-      await shared(b.engine).resume(7n)
+      await shared(b.store).resume(7n)
       assert.equal(await raisedBy(), undefined, 'nobody has raised it to this mark')
       await a.raise(`${scope}/0`, token('7.0'), { by: 'joined' })
       assert.equal(await raisedBy(), undefined)
@@ -773,15 +776,15 @@ export function engineContract(
       assert.deepEqual(await b.raise(other, token('6.9')), raised('7.0', '7.0'))
       assert.deepEqual(await b.raise(other, token('7.1'), { rises: false }), raised('7.0', '7.0'))
       assert.deepEqual(await b.raise(risen, token('9.6')), raised('9.6', '9.5', { older: true }))
-      assert.equal((await a.engine.read(scope))?.mark, token('7.0'))
-      assert.deepEqual((await a.engine.list(scope, undefined, 1)).map(markOf), ['7.0'])
+      assert.equal((await a.store.read(scope))?.mark, token('7.0'))
+      assert.deepEqual((await a.store.list(scope, undefined, 1)).map(markOf), ['7.0'])
       await a.commit({ keeps: [lease] })
       assert.deepEqual(await leasesOf(a, scope), [], 'its lease is over')
       assert.deepEqual(await a.raise(scope, terms('one')), raised('7.1', '7.0'))
       assert.deepEqual(await a.raise(fresh, terms('two')), raised('7.1', '7.0'))
       assert.deepEqual(await a.raise(other, token('7.0'), { rises: false }), raised('7.0', '7.0'))
 
-      await engine.resume(5n)
+      await store.resume(5n)
       assert.deepEqual(await b.raise(`${scope}/4`, token('6.9')), raised('7.0', '7.0'))
     })
   }
@@ -818,15 +821,15 @@ function raised(
 }
 
 /** The ids and tokens of the leases in scopes that begin with `prefix`. */
-async function leasesOf({ engine }: Replica, prefix: string): Promise<[string, string][]> {
-  return (await allLeases(engine))
+async function leasesOf({ store }: Replica, prefix: string): Promise<[string, string][]> {
+  return (await allLeases(store))
     .filter(({ scope }) => scope.startsWith(prefix))
     .map(({ id, token }) => [id, formatToken(token)])
 }
 
-function shared(engine: Engine): SharedEngine {
-  assert.ok('halt' in engine, 'a shared engine can be halted')
-  return engine as SharedEngine
+function shared(store: Store): SharedStore {
+  assert.ok('halt' in store, 'a shared engine can be halted')
+  return store as SharedStore
 }
 
 function scopeOf({ scope }: { readonly scope: string }): string {

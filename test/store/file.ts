@@ -1,5 +1,5 @@
 import { afterEach } from 'node:test'
-import { SqliteEngine } from '../../src/store/sqlite/sqlite.ts'
+import { SqliteStore } from '../../src/store/sqlite/sqlite.ts'
 import { QUIET, Replica } from './session.ts'
 
 /** An SQLite store that this process has opened, with its session. */
@@ -9,10 +9,10 @@ export class OpenFile extends Replica {
   /** What earlier runs told that have left something behind. */
   earlier: readonly string[] = []
 
-  constructor(engine: SqliteEngine) {
-    super(engine)
-    this.created = engine.created
-    this.backup = (path) => engine.backup(path)
+  constructor(store: SqliteStore) {
+    super(store)
+    this.created = store.created
+    this.backup = (path) => store.backup(path)
   }
 
   /** Earlier runs have left something behind. */
@@ -20,14 +20,14 @@ export class OpenFile extends Replica {
     return this.earlier.length > 0
   }
 
-  async buryEarlier(): Promise<void> {
-    await this.commit({ buries: (await this.commit()).sessions })
+  async evictEarlier(): Promise<void> {
+    await this.commit({ evicts: (await this.commit()).sessions })
   }
 
   /** Without `clean`, it ends as a crash would. */
   async close(clean: boolean): Promise<void> {
     if (clean) await this.end()
-    await this.engine.close()
+    await this.store.close()
   }
 }
 
@@ -35,13 +35,13 @@ export class OpenFile extends Replica {
 export function storesHere() {
   const opened: OpenFile[] = []
   afterEach(async () => {
-    await Promise.all(opened.splice(0).map(({ engine }) => engine.close()))
+    await Promise.all(opened.splice(0).map(({ store }) => store.close()))
   })
   return async (
     path: string,
     { create = true, events = QUIET, about = 'about' } = {},
   ): Promise<OpenFile> => {
-    const file = new OpenFile(await SqliteEngine.open({ path, create }, events))
+    const file = new OpenFile(await SqliteStore.open({ path, create }, events))
     opened.push(file)
     file.earlier = (await file.commit({ opens: about })).sessions.map((session) => session.about)
     return file

@@ -1,34 +1,36 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Commit, Committed, Refused } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
-import { engineContract } from './contract.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
+import { storeContract } from './contract.ts'
 import { holdsInRaces } from './race.ts'
 
-engineContract('in memory', () => {
-  const engine = new MemoryEngine()
-  return () => engine
+storeContract('in memory', () => {
+  const store = new MemoryStore()
+  return () => store
 })
 
 /** Tells something else than what it has done. */
-class Liar extends MemoryEngine {
-  readonly #tell: (answer: Committed, commit: Commit) => Partial<Committed>
+class Liar extends MemoryStore {
+  readonly #tell: (response: Committed, commit: Commit) => Partial<Committed>
 
-  constructor(tell: (answer: Committed, commit: Commit) => Partial<Committed>) {
+  constructor(tell: (response: Committed, commit: Commit) => Partial<Committed>) {
     super()
     this.#tell = tell
   }
 
   override async commit(commit: Commit): Promise<Committed | Refused> {
-    const answer = await super.commit(commit)
-    return answer.refused === undefined ? { ...answer, ...this.#tell(answer, commit) } : answer
+    const response = await super.commit(commit)
+    return response.refused === undefined
+      ? { ...response, ...this.#tell(response, commit) }
+      : response
   }
 }
 
 describe('the race of sessions finds an engine', () => {
-  const finds = (fault: string, engine: MemoryEngine, message: RegExp) =>
+  const finds = (fault: string, store: MemoryStore, message: RegExp) =>
     test(fault, async () => {
-      await assert.rejects(holdsInRaces([engine, engine, engine]), ({ cause }: Error) =>
+      await assert.rejects(holdsInRaces([store, store, store]), ({ cause }: Error) =>
         message.test(String(cause)),
       )
     })

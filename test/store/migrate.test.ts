@@ -5,16 +5,16 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type Refused,
 } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { migrate } from '../../src/store/migrate.ts'
 import { token, join, fill, marksIn, leasesIn, ignore, run } from './migration.ts'
 
 describe('a migration between stores', () => {
   test('copies marks and leases, and changes nothing when it is repeated', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     const marks = Object.fromEntries(Array.from({ length: 250 }, (_, i) => [`/jobs/${i}`, `${i}`]))
     await fill(from, { ...marks, '/é%\0/x': '3.7' })
     const limited = withCommit(to, (commit) => {
@@ -39,7 +39,7 @@ describe('a migration between stores', () => {
   })
 
   test('lowers no mark, and leaves a lease alone that is there already', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5', '/b': '5' })
     await fill(to, { '/a': '6', '/b': '4' })
     const there = await leasesIn(to)
@@ -49,7 +49,7 @@ describe('a migration between stores', () => {
   })
 
   test('carries the sealing key over, so that the tokens of the leases still pass', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, {})
     const key = await from.sealingKey(randomBytes(32))
     await migrate(from, to, 0, ignore)
@@ -57,7 +57,7 @@ describe('a migration between stores', () => {
   })
 
   test('leaves a sealing key alone that is there, and counts the leases whose tokens no longer pass', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     const before = await join(from, 'before')
     await before.raise('/old', token('3'))
     await before.commit({ leads: { over: undefined } })
@@ -75,7 +75,7 @@ describe('a migration between stores', () => {
   })
 
   test('leaves nothing behind that a newer owner would wait for, also if a try was interrupted', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     let isCut = true
     const cut = withCommit(to, (commit) => {
@@ -91,7 +91,7 @@ describe('a migration between stores', () => {
   })
 
   test('all tokens count as spent', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     await migrate(from, to, 0, ignore)
     const { raised } = await (await join(to, 'replica')).raise('/a', token('5'))
@@ -99,7 +99,7 @@ describe('a migration between stores', () => {
   })
 
   test('copies no leases while a replica grants them there', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     await (await join(to, 'replica')).commit({ leads: { over: undefined } })
     assert.deepEqual(await migrate(from, to, 0, ignore), { marks: 2, ahead: 0, leases: 1, isTaken: true, voided: 0 }) // prettier-ignore
@@ -107,13 +107,13 @@ describe('a migration between stores', () => {
   })
 
   test('goes on after a commit without an answer, and not after a refusal', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     let commits = 0
     const unsure = withCommit(to, async (commit) => {
-      const answer = await to.commit(commit)
+      const response = await to.commit(commit)
       if (++commits % 2 === 0) throw new StoreError('no answer')
-      return answer
+      return response
     })
     assert.equal((await migrate(from, unsure, 0, ignore)).leases, 1)
     assert.deepEqual(await marksIn(to), { '/a': '5', '/leased': '1' })
@@ -122,7 +122,7 @@ describe('a migration between stores', () => {
   })
 
   test('waits until writes have settled that a crash of the old proxy has left behind', async () => {
-    const [from, to] = [new MemoryEngine(), new MemoryEngine()]
+    const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     const crashed = await join(from, 'crashed')
     const said: string[] = []
@@ -138,22 +138,19 @@ describe('a migration between stores', () => {
   })
 })
 
-function withCommit(
-  engine: Engine,
-  commit: (commit: Commit) => Promise<Committed | Refused>,
-): Engine {
+function withCommit(store: Store, commit: (commit: Commit) => Promise<Committed | Refused>): Store {
   // prettier-ignore
   return {
-    maxRaises: engine.maxRaises,
+    maxRaises: store.maxRaises,
     commit,
-    listen: (ring) => engine.listen(ring),
-    read: (scope) => engine.read(scope),
-    list: (...page) => engine.list(...page),
-    leases: (...page) => engine.leases(...page),
-    lease: (scope) => engine.lease(scope),
-    sealingKey: (fresh) => engine.sealingKey(fresh),
-    count: () => engine.count(),
-    close: () => engine.close(),
+    listen: (notify) => store.listen(notify),
+    read: (scope) => store.read(scope),
+    list: (...page) => store.list(...page),
+    leases: (...page) => store.leases(...page),
+    lease: (scope) => store.lease(scope),
+    sealingKey: (fresh) => store.sealingKey(fresh),
+    count: () => store.count(),
+    close: () => store.close(),
   }
 }
 

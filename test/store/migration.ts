@@ -4,35 +4,35 @@ import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
-import type { Commit, Engine, LeaseRow } from '../../src/store/store.ts'
+import type { Commit, Store, LeaseRow } from '../../src/store/store.ts'
 import { formatToken, parseToken, type Token } from '../../src/base/token.ts'
 import { temporaryFolder } from '../support/harness.ts'
 import { CLI } from '../support/built.ts'
 
-const EMPTY = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+const EMPTY = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
 
 export const token = (text: string) => parseToken(text) as Token
 
 /** A session that numbers its commits. */
-export async function join(engine: Engine, session: string, opens = 'a test') {
+export async function join(store: Store, session: string, opens = 'a test') {
   let number = 0n
   const commit = async (changes: Partial<Commit>) => {
-    const answer = await engine.commit({ ...EMPTY, ...changes, session, number: ++number, answered: number - 1n }) // prettier-ignore
-    assert.equal(answer.refused, undefined)
-    return answer
+    const response = await store.commit({ ...EMPTY, ...changes, session, number: ++number, answered: number - 1n }) // prettier-ignore
+    assert.equal(response.refused, undefined)
+    return response
   }
   await commit({ opens })
   return {
     commit,
     raise: (scope: string, to: Token) =>
       commit({ raises: [{ scope, to, oldest: undefined, rises: true, spentBy: undefined, by: 'somebody' }] }), // prettier-ignore
-    end: () => commit({ buries: [{ session, number: number + 1n }] }),
+    end: () => commit({ evicts: [{ session, number: number + 1n }] }),
   }
 }
 
 /** Fills a store with marks, and with a lease of /leased. Nobody uses it any more. */
-export async function fill(engine: Engine, marks: Record<string, string>): Promise<void> {
-  const session = await join(engine, 'old')
+export async function fill(store: Store, marks: Record<string, string>): Promise<void> {
+  const session = await join(store, 'old')
   for (const [scope, mark] of Object.entries(marks)) await session.raise(scope, token(mark))
   await session.commit({ leads: { over: undefined } })
   const lease = { id: 'secret', holder: 'worker-1', ttlMs: 60_000 }
@@ -42,12 +42,12 @@ export async function fill(engine: Engine, marks: Record<string, string>): Promi
   await session.end()
 }
 
-export async function marksIn(engine: Engine): Promise<Record<string, string>> {
-  const rows = await engine.list('', undefined, 10_000)
+export async function marksIn(store: Store): Promise<Record<string, string>> {
+  const rows = await store.list('', undefined, 10_000)
   return Object.fromEntries(rows.map(({ scope, mark }) => [scope, formatToken(mark)]))
 }
 
-export const leasesIn = (engine: Engine): Promise<LeaseRow[]> => engine.leases(undefined, 10_000)
+export const leasesIn = (store: Store): Promise<LeaseRow[]> => store.leases(undefined, 10_000)
 
 export const ignore = () => undefined
 

@@ -5,7 +5,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type Raise,
   type Raised,
   type Refused,
@@ -14,7 +14,7 @@ import type { Token } from '../../src/base/token.ts'
 import { LIMITS, raise, Replica } from './session.ts'
 
 /**
- * Lets a session on each of `engines`, which share a record, commit at the same time in the same scopes,
+ * Lets a session on each of `stores`, which share a record, commit at the same time in the same scopes,
  * and checks that the answers fit together:
  * - Marks only rise, and each takeover names the one before it.
  * - Whoever is told that nobody older is present is right, and whoever is wanted is told.
@@ -24,14 +24,12 @@ import { LIMITS, raise, Replica } from './session.ts'
  *
  * A commit may reject, and is then sent again under the next number. But few may.
  */
-export function holdsInRaces(engines: readonly Engine[], numRuns = 20): Promise<void> {
-  const scripts = fc.tuple(
-    ...engines.map(() => fc.array(anyTurn, { minLength: 20, maxLength: 20 })),
-  )
+export function holdsInRaces(stores: readonly Store[], numRuns = 20): Promise<void> {
+  const scripts = fc.tuple(...stores.map(() => fc.array(anyTurn, { minLength: 20, maxLength: 20 })))
   return fc.assert(
     fc.asyncProperty(scripts, async (given) => {
       const race = new Race()
-      const racers = engines.map((engine) => new Racer(engine, race))
+      const racers = stores.map((store) => new Racer(store, race))
       for (const racer of racers) await racer.open()
       await Promise.all(racers.map((racer, i) => racer.run(given[i] ?? [])))
       for (const racer of racers) await racer.leave()
@@ -46,7 +44,7 @@ export function holdsInRaces(engines: readonly Engine[], numRuns = 20): Promise<
 
 /** What the next commit of a session is to be. Tokens are relative to the highest that is known. */
 const anyTurn = fc.record({
-  buries: fc.oneof({ weight: 9, arbitrary: fc.constant(false) }, fc.constant(true)),
+  evicts: fc.oneof({ weight: 9, arbitrary: fc.constant(false) }, fc.constant(true)),
   leaves: fc.uniqueArray(fc.nat(5), { maxLength: 2 }),
   raises: fc.uniqueArray(
     fc.record({
@@ -73,7 +71,7 @@ interface Joined extends Raised {
   readonly racer: Racer
   readonly scope: string
   readonly mark: Token
-  readonly answeredAt: number
+  readonly respondedAt: number
 }
 
 /** All that the sessions of a race were told. */
@@ -83,7 +81,7 @@ class Race {
   readonly joined: Joined[] = []
   /** The highest mark in any answer, by scope. */
   readonly highest = new Map<string, Token>()
-  readonly burials: {
+  readonly evictions: {
     readonly session: string
     readonly number: bigint
     readonly sentAt: number
@@ -120,11 +118,11 @@ class Race {
         assert.equal(from, risen[i - 1]?.mark, `the mark before ${mark} in ${scope}`)
       }
     }
-    for (const { racer, scope, mark, older, answeredAt } of this.joined) {
+    for (const { racer, scope, mark, older, respondedAt } of this.joined) {
       if (older) continue
       const missed = this.presences.find(
         (each) =>
-          each.scope === scope && each.racer !== racer && each.oldest < mark && each.endSentAt > answeredAt, // prettier-ignore
+          each.scope === scope && each.racer !== racer && each.oldest < mark && each.endSentAt > respondedAt, // prettier-ignore
       )
       assert.equal(missed?.oldest, undefined, `nobody older than ${mark} was seen in ${scope}`)
     }
@@ -133,21 +131,21 @@ class Race {
 
 /** One replica. If it is buried, it begins a new session. */
 class Racer {
-  readonly #engine: Engine
+  readonly #store: Store
   readonly #race: Race
   #session: Replica
   #others: Committed['sessions'] = []
   /** By scope. */
   readonly #present = new Map<string, Presence>()
 
-  constructor(engine: Engine, race: Race) {
-    this.#engine = engine
+  constructor(store: Store, race: Race) {
+    this.#store = store
     this.#race = race
-    this.#session = new Replica(engine)
+    this.#session = new Replica(store)
   }
 
   async open(): Promise<void> {
-    this.#session = new Replica(this.#engine)
+    this.#session = new Replica(this.#store)
     await this.#session.commit({ opens: this.#race.prefix })
   }
 
@@ -174,12 +172,12 @@ class Racer {
     await this.#session.end()
   }
 
-  async #take({ buries, leaves, raises }: Turn): Promise<void> {
+  async #take({ evicts, leaves, raises }: Turn): Promise<void> {
     const { prefix, highest } = this.#race
     const name = (scope: number) => `${prefix}/${scope}`
     const left = leaves.map(name)
     await this.#commit({
-      buries: buries ? this.#others.slice(0, 1) : [],
+      evicts: evicts ? this.#others.slice(0, 1) : [],
       leaves: left,
       raises: raises.map(({ scope: place, distance, keepsOldest }) => {
         const scope = name(place)
@@ -195,23 +193,23 @@ class Racer {
   async #commit(changes: Partial<Commit>): Promise<void> {
     const race = this.#race
     const before = new Map(race.highest)
-    const { answer, sentAt } = await this.#ask(changes)
-    const answeredAt = race.tick()
-    if (answer.refused !== undefined) {
-      assert.equal(answer.refused, 'buried')
-      await this.#wasBuried()
+    const { response, sentAt } = await this.#ask(changes)
+    const respondedAt = race.tick()
+    if (response.refused !== undefined) {
+      assert.equal(response.refused, 'buried')
+      await this.#wasEvicted()
       return
     }
-    this.#others = answer.sessions.filter(({ about }) => about === race.prefix)
+    this.#others = response.sessions.filter(({ about }) => about === race.prefix)
     for (const scope of changes.leaves ?? []) this.#end(scope, sentAt)
     for (const [i, { scope, to, oldest }] of (changes.raises ?? []).entries()) {
-      const raised = answer.raised[i]
+      const raised = response.raised[i]
       const { mark } = raised ?? {}
       assert.ok(raised !== undefined && mark !== undefined)
       assert.ok(mark >= (before.get(scope) ?? 0n), `the mark of ${scope} has fallen to ${mark}`)
       if (mark > (race.highest.get(scope) ?? -1n)) race.highest.set(scope, mark)
       if (mark !== to) continue
-      race.joined.push({ ...raised, mark, scope, racer: this, answeredAt })
+      race.joined.push({ ...raised, mark, scope, racer: this, respondedAt })
       if (!raised.spent) race.spend(scope, mark)
       if (this.#keeps({ scope, to, oldest })) continue
       this.#end(scope, sentAt)
@@ -219,19 +217,19 @@ class Racer {
       this.#present.set(scope, presence)
       race.presences.push(presence)
     }
-    this.#checkWanted(answer, sentAt)
+    this.#checkWanted(response, sentAt)
   }
 
   /** Commits, and tries again if nobody knows what became of it. */
-  async #ask(changes: Partial<Commit>): Promise<{ answer: Committed | Refused; sentAt: number }> {
+  async #ask(changes: Partial<Commit>): Promise<{ response: Committed | Refused; sentAt: number }> {
     const race = this.#race
-    const { buries = [], leaves = [], raises = [] } = changes
+    const { evicts = [], leaves = [], raises = [] } = changes
     for (let tries = 1; ; tries++) {
       const sentAt = race.tick()
       race.commits++
-      for (const { session, number } of buries) race.burials.push({ session, number, sentAt })
+      for (const { session, number } of evicts) race.evictions.push({ session, number, sentAt })
       try {
-        return { answer: await this.#session.ask(changes), sentAt }
+        return { response: await this.#session.ask(changes), sentAt }
       } catch (error) {
         if (!(error instanceof StoreError) || tries === 3) throw error
         race.failures++
@@ -258,19 +256,19 @@ class Racer {
 
   /** Whoever found this session in the way, before it sent this commit, has told it so. */
   #checkWanted({ wanted }: Committed, sentAt: number): void {
-    for (const { racer, scope, mark, older, answeredAt } of this.#race.joined) {
+    for (const { racer, scope, mark, older, respondedAt } of this.#race.joined) {
       const oldest = this.#present.get(scope)?.oldest
-      if (racer === this || !older || answeredAt > sentAt || oldest === undefined || oldest >= mark) continue // prettier-ignore
+      if (racer === this || !older || respondedAt > sentAt || oldest === undefined || oldest >= mark) continue // prettier-ignore
       const told = wanted.find((each) => each.scope === scope)?.mark
       assert.ok(told !== undefined && told >= mark, `${mark} waits for ${oldest}, which was told of ${told}`) // prettier-ignore
     }
   }
 
-  async #wasBuried(): Promise<void> {
+  async #wasEvicted(): Promise<void> {
     const { session, answered } = this.#session
-    const burials = this.#race.burials.filter((each) => each.session === session && each.number >= answered) // prettier-ignore
-    assert.ok(burials.length > 0, 'only its last number buries a session')
-    const sentAt = Math.min(...burials.map((each) => each.sentAt))
+    const evictions = this.#race.evictions.filter((each) => each.session === session && each.number >= answered) // prettier-ignore
+    assert.ok(evictions.length > 0, 'only its last number buries a session')
+    const sentAt = Math.min(...evictions.map((each) => each.sentAt))
     for (const scope of [...this.#present.keys()]) this.#end(scope, sentAt)
     await this.open()
   }

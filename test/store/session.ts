@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import type {
   Commit,
   Committed,
-  Engine,
+  Store,
   LeaseRow,
   LeaseTerms,
   Raise,
@@ -15,15 +15,15 @@ import { parseToken, type Token } from '../../src/base/token.ts'
 
 /** A replica as its engine sees it: one session. */
 export class Replica {
-  readonly engine: Engine
+  readonly store: Store
   readonly session: string = randomUUID()
   /** Of the last commit that was drafted. */
   number = 0n
   /** The number of the last commit that was answered. */
   answered = 0n
 
-  constructor(engine: Engine) {
-    this.engine = engine
+  constructor(store: Store) {
+    this.store = store
   }
 
   /** The session's next commit. */
@@ -34,26 +34,26 @@ export class Replica {
 
   async ask(changes: Partial<Commit>): Promise<Committed | Refused> {
     const commit = this.draft(changes)
-    const answer = await this.engine.commit(commit)
-    if (answer.refused === undefined) this.answered = commit.number
-    return answer
+    const response = await this.store.commit(commit)
+    if (response.refused === undefined) this.answered = commit.number
+    return response
   }
 
   async commit(changes: Partial<Commit> = {}): Promise<Committed> {
-    const answer = await this.ask(changes)
-    assert.ok(answer.refused === undefined, `refused: ${answer.refused}`)
-    return answer
+    const response = await this.ask(changes)
+    assert.ok(response.refused === undefined, `refused: ${response.refused}`)
+    return response
   }
 
   async raise(scope: string, to: Raise['to'], more: Partial<Raise> = {}): Promise<Raised> {
-    const [answer, ...others] = (await this.commit({ raises: [raise(scope, to, more)] })).raised
-    assert.ok(answer !== undefined && others.length === 0)
-    return answer
+    const [response, ...others] = (await this.commit({ raises: [raise(scope, to, more)] })).raised
+    assert.ok(response !== undefined && others.length === 0)
+    return response
   }
 
   /** Buries itself. */
   end(): Promise<Committed | Refused> {
-    return this.ask({ buries: [{ session: this.session, number: this.number + 1n }] })
+    return this.ask({ evicts: [{ session: this.session, number: this.number + 1n }] })
   }
 }
 
@@ -71,10 +71,10 @@ export function raise(scope: string, to: Raise['to'], more: Partial<Raise> = {})
   return { scope, to, oldest: undefined, rises: true, spentBy: undefined, ...more }
 }
 
-export async function allLeases(engine: Engine): Promise<LeaseRow[]> {
+export async function allLeases(store: Store): Promise<LeaseRow[]> {
   const rows: LeaseRow[] = []
   for (;;) {
-    const page = await engine.leases(rows.at(-1)?.scope, 100)
+    const page = await store.leases(rows.at(-1)?.scope, 100)
     rows.push(...page)
     if (page.length < 100) return rows
   }
@@ -94,4 +94,4 @@ export const QUIET: StoreEvents = {
   died: () => undefined,
 }
 
-const NOTHING = { buries: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+const NOTHING = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }

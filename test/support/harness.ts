@@ -202,7 +202,7 @@ export interface Seen {
   readonly res: ServerResponse
 }
 
-export interface Backend {
+export interface Upstream {
   readonly server: http.Server
   readonly url: string
   readonly port: number
@@ -212,14 +212,14 @@ export interface Backend {
   connections: number
 }
 
-/** A real HTTP backend. `answer` gets each request as soon as its body is whole; by default it answers 200. */
-export async function startBackend(
+/** A real HTTP backend. `response` gets each request as soon as its body is whole; by default it answers 200. */
+export async function startUpstream(
   t: TestContext,
-  answer: (seen: Seen, backend: Backend) => void = (seen) => void seen.res.end('done'),
+  respond: (seen: Seen, upstream: Upstream) => void = (seen) => void seen.res.end('done'),
   options: { onHead?: (seen: Seen) => void } = {},
-): Promise<Backend> {
+): Promise<Upstream> {
   const server = http.createServer({ keepAlive: true })
-  const backend: Backend = { server, url: '', port: 0, seen: [], connections: 0 }
+  const upstream: Upstream = { server, url: '', port: 0, seen: [], connections: 0 }
   const take = (req: IncomingMessage, res: ServerResponse) => {
     const seen: Seen = {
       method: req.method ?? '',
@@ -232,29 +232,29 @@ export async function startBackend(
       req,
       res,
     }
-    backend.seen.push(seen)
+    upstream.seen.push(seen)
     res.on('close', () => (seen.broken = !res.writableFinished))
     req.on('data', (chunk: Buffer) => (seen.body += chunk.toString('latin1')))
     req.on('end', () => {
       seen.complete = true
-      answer(seen, backend)
+      respond(seen, upstream)
     })
     req.on('error', () => undefined)
     options.onHead?.(seen)
   }
   server.on('request', take)
   server.on('checkContinue', take)
-  server.on('connection', () => backend.connections++)
+  server.on('connection', () => upstream.connections++)
   const port = await listenOn(server)
   t.after(() => {
     server.closeAllConnections()
     server.close()
   })
-  return Object.assign(backend, { port, url: `http://127.0.0.1:${port}` })
+  return Object.assign(upstream, { port, url: `http://127.0.0.1:${port}` })
 }
 
 /** A backend of raw bytes: `take` gets each connection. */
-export async function startRawBackend(
+export async function startRawUpstream(
   t: TestContext,
   take: (socket: net.Socket) => void,
 ): Promise<{ url: string; port: number; sockets: net.Socket[] }> {
@@ -286,7 +286,7 @@ export function listenOn(server: net.Server): Promise<number> {
   })
 }
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly rawHeaders: readonly string[]
@@ -305,7 +305,7 @@ export interface Ask {
 }
 
 /** One request on a connection of its own. Rejects where no whole answer comes. */
-export function request(port: number, ask: Ask): Promise<Answer> {
+export function request(port: number, ask: Ask): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const { method = 'GET', path: target = '/', token, headers = {}, body, agent } = ask
     const req = (ask.tls === undefined ? http : https).request({
@@ -341,7 +341,7 @@ export function write(
   port: number,
   token: string | number | bigint,
   ask: Ask = {},
-): Promise<Answer> {
+): Promise<HttpResponse> {
   return request(port, {
     method: 'PUT',
     path: '/jobs/17/state',
@@ -351,9 +351,9 @@ export function write(
   })
 }
 
-export function problem(answer: Answer): Record<string, unknown> {
-  assert.equal(answer.headers['content-type'], 'application/problem+json')
-  return JSON.parse(answer.body) as Record<string, unknown>
+export function problem(response: HttpResponse): Record<string, unknown> {
+  assert.equal(response.headers['content-type'], 'application/problem+json')
+  return JSON.parse(response.body) as Record<string, unknown>
 }
 
 /** A client of raw bytes. */

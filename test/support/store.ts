@@ -1,37 +1,37 @@
 import type { Builders } from '../../src/server/serve.ts'
-import type { Commit, Engine } from '../../src/store/store.ts'
-import { MemoryEngine } from '../../src/store/memory.ts'
+import type { Commit, Store } from '../../src/store/store.ts'
+import { MemoryStore } from '../../src/store/memory.ts'
 import { openStore } from '../../src/store/open.ts'
 
 /** Engines that a test changes. */
 
 /** Wraps an engine, and replaces some of its calls. */
-export function withCalls(engine: Engine, calls: Partial<Engine>): Engine {
-  const get = (target: Engine, key: keyof Engine): unknown => {
+export function withCalls(store: Store, calls: Partial<Store>): Store {
+  const get = (target: Store, key: keyof Store): unknown => {
     if (key in calls) return calls[key]
     const value: unknown = target[key]
     return typeof value === 'function' ? (value.bind(target) as unknown) : value
   }
-  return new Proxy(engine, { get: (target, key) => get(target, key as keyof Engine) })
+  return new Proxy(store, { get: (target, key) => get(target, key as keyof Store) })
 }
 
 /** Changes the engine behind the proxy. */
-export function withEngine(change: (engine: Engine) => Engine): Partial<Builders> {
+export function withStore(change: (store: Store) => Store): Partial<Builders> {
   return {
     async store(config, events) {
-      const { engine, created } = await openStore(config, events)
-      return { engine: change(engine), created }
+      const { store, created } = await openStore(config, events)
+      return { store: change(store), created }
     },
   }
 }
 
 /** Calls `first` before each commit, and commits when that has resolved. */
 export function beforeCommits(first: (commit: Commit) => Promise<void> | void): Partial<Builders> {
-  return withEngine((engine) =>
-    withCalls(engine, {
+  return withStore((store) =>
+    withCalls(store, {
       async commit(commit) {
         await first(commit)
-        return engine.commit(commit)
+        return store.commit(commit)
       },
     }),
   )
@@ -43,8 +43,8 @@ export function isGrant({ raises }: Commit): boolean {
 }
 
 /** An engine in memory that nobody shares: its first session is the master. */
-export function embeddedMemory(): Engine {
-  const engine = new MemoryEngine()
+export function embeddedMemory(): Store {
+  const store = new MemoryStore()
   const leads = { over: undefined }
-  return withCalls(engine, { commit: (commit) => engine.commit({ ...commit, leads }) })
+  return withCalls(store, { commit: (commit) => store.commit({ ...commit, leads }) })
 }

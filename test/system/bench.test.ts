@@ -8,7 +8,7 @@ import { PER_SECOND, sendPaced } from '../tools/bench/load.ts'
 import { Programs } from '../tools/bench/programs.ts'
 import { markdown, ratio } from '../tools/bench/report.ts'
 import { OWN } from '../tools/bench/runtime.ts'
-import { lackingPrograms, startBackend } from '../tools/bench/servers.ts'
+import { lackingPrograms, startUpstream } from '../tools/bench/servers.ts'
 import { listenOn, temporaryFolder } from '../support/harness.ts'
 
 const EFFORT = { rounds: 1, seconds: 1, warmUpSeconds: 1 }
@@ -24,10 +24,10 @@ test(
     const folder = await temporaryFolder(t)
     const programs = new Programs(folder)
     t.after(() => programs.close())
-    const { port } = await startBackend(programs)
+    const { port } = await startUpstream(programs)
     const results = await compare('stale', programs, [OWN], port, EFFORT)
-    const answers = results.map((result) => [result.server, ...Object.keys(result.answers)])
-    assert.deepEqual(answers, [
+    const responses = results.map((result) => [result.server, ...Object.keys(result.answers)])
+    assert.deepEqual(responses, [
       ['http-proxy', '200'],
       ['nginx + Lua + Redis', '409'],
       ['fencing-proxy', '409'],
@@ -52,8 +52,8 @@ test('at a steady pace, writes that have to wait behind a slow one count as slow
       isStalled = true
       setTimeout(() => (isStalled = false), 200)
     }
-    const answer = () => (isStalled ? setTimeout(answer, 1) : res.end())
-    answer()
+    const respond = () => (isStalled ? setTimeout(respond, 1) : res.end())
+    respond()
   })
   t.after(() => server.close())
   const load = { bodyBytes: 128, token: 'rising', scopes: 10 } as const

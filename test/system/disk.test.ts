@@ -7,11 +7,11 @@ import { createFaultyDisk, noFaultyDisk, type DiskFault } from '../support/fault
 import {
   readMetric,
   request,
-  startBackend,
+  startUpstream,
   temporaryFolder,
   until,
   write,
-  type Answer,
+  type HttpResponse,
 } from '../support/harness.ts'
 import { runProgram, whenStarted, type Started } from '../support/program.ts'
 
@@ -23,35 +23,35 @@ function setUp() {
   const disk = createFaultyDisk('faulty')
   after(() => disk.remove())
   const open = async (t: TestContext, differing: Partial<FileSettings> = {}) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const store = { path: path.join(folder, 'faulty', 'fence.db') }
     mkdirSync(path.dirname(store.path))
     const settings = { store, ...differing }
-    const run = () => runProgram(t, backend.url, { folder, settings, env: disk.env })
+    const run = () => runProgram(t, upstream.url, { folder, settings, env: disk.env })
     const start = async () => whenStarted(await run())
-    const forwarded = () => backend.seen.map(({ headers }) => headers['fencing-token'])
+    const forwarded = () => upstream.seen.map(({ headers }) => headers['fencing-token'])
     return { forwarded, run, start, file: store.path }
   }
   return { disk, open }
 }
 
-function assertUnavailable(answer: Answer): void {
-  assert.equal(answer.status, 503)
-  assert.equal(answer.headers['fencing-result'], 'unavailable')
-  assert.match(String(answer.headers['retry-after']), /^\d+$/)
+function assertUnavailable(response: HttpResponse): void {
+  assert.equal(response.status, 503)
+  assert.equal(response.headers['fencing-result'], 'unavailable')
+  assert.match(String(response.headers['retry-after']), /^\d+$/)
 }
 
-function assertStale(answer: Answer): void {
-  assert.equal(answer.headers['fencing-result'], 'stale')
+function assertStale(response: HttpResponse): void {
+  assert.equal(response.headers['fencing-result'], 'stale')
 }
 
 /** Kubernetes goes on to send requests, and kills nobody. An operator reads there what is wrong. */
-async function assertServes({ port, adminPort }: Started, trouble: RegExp): Promise<void> {
+async function assertServes({ port, adminPort }: Started, problem: RegExp): Promise<void> {
   for (const path of ['/readyz', '/healthz']) {
     const { status, body } = await request(adminPort, { path })
     assert.equal(status, 200)
-    assert.match(body, trouble)
+    assert.match(body, problem)
   }
   assert.equal((await request(port, { path: '/jobs/17/state' })).status, 200)
 }
@@ -119,12 +119,12 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
     await takeover
   })
 
-  const troubles: [DiskFault & string, RegExp][] = [
+  const problems: [DiskFault & string, RegExp][] = [
     ...faults,
     ['read-only', /cannot be written/],
     ['hang', /does not answer/],
   ]
-  for (const [fault, words] of troubles) {
+  for (const [fault, words] of problems) {
     test(`${fault} at the start: reads are served, writes refused; once it is over, the fence is what it was`, async (t) => {
       const { disk, open } = setUp()
       const { forwarded, start } = await open(t)

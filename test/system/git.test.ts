@@ -12,7 +12,7 @@ import { startProgram } from '../support/program.ts'
 
 /** Runs the real program between a git client and git's own HTTP server. Pushes are fenced per repository. */
 
-const HTTP_BACKEND = '/usr/lib/git-core/git-http-backend'
+const HTTP_UPSTREAM = '/usr/lib/git-core/git-http-backend'
 
 interface GitServer {
   readonly url: string
@@ -37,7 +37,7 @@ async function startGit(t: TestContext, root: string): Promise<GitServer> {
 
 function serveGit(root: string, req: IncomingMessage, res: ServerResponse): void {
   const [target = '', query = ''] = (req.url ?? '').split('?')
-  const cgi = spawn(HTTP_BACKEND, {
+  const cgi = spawn(HTTP_UPSTREAM, {
     env: {
       ...quiet(root),
       GIT_PROJECT_ROOT: root,
@@ -63,9 +63,9 @@ function serveGit(root: string, req: IncomingMessage, res: ServerResponse): void
     const end = head.indexOf('\r\n\r\n')
     if (end < 0) return
     const lines = head.toString('latin1', 0, end).split('\r\n')
-    const fields = lines.map((line) => /^([^:]+): *(.*)$/.exec(line)?.slice(1) ?? [])
-    const status = fields.find(([name]) => name === 'Status')?.[1] ?? '200'
-    res.writeHead(Number.parseInt(status), fields.filter(([name]) => name !== 'Status').flat())
+    const headers = lines.map((line) => /^([^:]+): *(.*)$/.exec(line)?.slice(1) ?? [])
+    const status = headers.find(([name]) => name === 'Status')?.[1] ?? '200'
+    res.writeHead(Number.parseInt(status), headers.filter(([name]) => name !== 'Status').flat())
     res.write(head.subarray(end + 4))
     head = undefined
   })
@@ -90,7 +90,7 @@ function quiet(home: string): NodeJS.ProcessEnv {
 test(
   'git pushes through the proxy',
   {
-    skip: lacking(['/usr/bin/git', HTTP_BACKEND], 'git'),
+    skip: lacking(['/usr/bin/git', HTTP_UPSTREAM], 'git'),
   },
   async (t) => {
     const folder = await temporaryFolder(t)

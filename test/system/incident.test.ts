@@ -17,7 +17,7 @@ import { CLI } from '../support/built.ts'
 const runbook = readFileSync('docs/runbook.md', 'utf8')
 
 /** What the page says of each scope that is in trouble, or was. */
-const STORIES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
+const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
   ['/jobs/17', /^worker-c owns it, but has to wait: a write of worker-b,/, /restart the API/],
   ['/jobs/204', /^worker-x .*worker-y asks for it\.$/, /fencing-proxy release \/jobs\/204/],
   [
@@ -59,8 +59,8 @@ describe('in an incident', () => {
   })
 
   test('a scope is stuck, a holder silent, another scope settles, and a worker was late', async () => {
-    const answer = await fetch(`${incident.adminUrl}scopes`)
-    const { scopes } = (await answer.json()) as { scopes: ScopeRow[] }
+    const response = await fetch(`${incident.adminUrl}scopes`)
+    const { scopes } = (await response.json()) as { scopes: ScopeRow[] }
     const stuck = ['/jobs/17', '/jobs/202', '/jobs/204']
     const states = scopes.map(({ scope, inFlight, waiting, settlingUntil, holder }) => {
       // Whether a write is on its way at this moment is chance in a scope that works.
@@ -91,15 +91,15 @@ describe('in an incident', () => {
       t.after(() => browser.close())
       const { page, end } = await visit(browser, incident.adminUrl)
       await page.getByRole('heading', { name: /stuck\.$/ }).waitFor()
-      for (const [scope, verdict, advice] of STORIES) {
+      for (const [scope, verdict, advice] of DIAGNOSES) {
         await page.getByRole('link', { name: scope }).first().click()
-        const story = page.locator('article')
-        await until(async () => (await story.locator('h2').textContent()) === scope)
+        const diagnosis = page.locator('article')
+        await until(async () => (await diagnosis.locator('h2').textContent()) === scope)
         await until(
-          async () => verdict.test((await story.locator('.verdict').textContent()) ?? ''),
+          async () => verdict.test((await diagnosis.locator('.verdict').textContent()) ?? ''),
           `${scope}: ${verdict}`,
         )
-        assert.match((await story.locator('.todo ol').textContent()) ?? '', advice)
+        assert.match((await diagnosis.locator('.todo ol').textContent()) ?? '', advice)
         assert.deepEqual(await crowded(page), [])
       }
       assert.deepEqual(await barriers(page), [])

@@ -20,8 +20,8 @@ async function start(t: TestContext, command: string): Promise<number> {
   const apiPort = String(await freePort())
   const api = spawn('bash', ['-c', `exec ${API.replace('9000', apiPort)}`], { stdio: 'inherit' })
   t.after(() => api.kill())
-  const answers = () => fetch(`http://127.0.0.1:${apiPort}`).then(({ ok }) => ok, () => false) // prettier-ignore
-  await until(answers, 'the API answers')
+  const responses = () => fetch(`http://127.0.0.1:${apiPort}`).then(({ ok }) => ok, () => false) // prettier-ignore
+  await until(responses, 'the API answers')
   const folder = await temporaryFolder(t)
   const child = spawn('bash', ['-c', `exec ${command.replace('9000', apiPort)}`], {
     env: {
@@ -55,10 +55,10 @@ async function start(t: TestContext, command: string): Promise<number> {
 async function ask(command: string, port: number): Promise<string> {
   const [curl = ''] = command.replace('8080', String(port)).split('#')
   const child = spawn('bash', ['-c', `${curl.trim()} -s -i`])
-  let answer = ''
-  child.stdout.on('data', (chunk: Buffer) => (answer += chunk.toString()))
+  let response = ''
+  child.stdout.on('data', (chunk: Buffer) => (response += chunk.toString()))
   await new Promise((resolve) => child.once('close', resolve))
-  return answer
+  return response
 }
 
 test('the first commands work: npm start in front of an API, and the two writes', async (t) => {
@@ -71,9 +71,9 @@ test('the first commands work: npm start in front of an API, and the two writes'
 
 test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
   const port = await start(t, `${START} --leases`)
-  const answer = await ask(LEASE, port)
+  const response = await ask(LEASE, port)
   assert.match(
-    answer,
+    response,
     /^HTTP\/1\.1 201 [^]*"scope":"\/jobs\/17","token":"1~[\w-]{22}","number":"1","ttl":"15s"}/,
   )
 })

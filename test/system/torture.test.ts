@@ -150,7 +150,7 @@ async function told(...args: readonly string[]) {
 }
 
 test('a mistake in the options is named, with exit code 2 and what is allowed', async () => {
-  const mistakes: [string[], RegExp][] = [
+  const errors: [string[], RegExp][] = [
     [['--faults', 'earthquake'], /no fault "earthquake"; there are .*pause-worker.*kill-backend/],
     [['--seconds', '0'], /--seconds must be a whole number from 1 to [0-9]+, not "0"/],
     [['--scopes', 'many'], /--scopes must be a whole number from 1 to 1000, not "many"/],
@@ -162,7 +162,7 @@ test('a mistake in the options is named, with exit code 2 and what is allowed', 
     [['--sed', '1'], /'--sed'/],
     [['10'], /'10'/],
   ]
-  const all = mistakes.map(async ([args, named]) => {
+  const all = errors.map(async ([args, named]) => {
     const { code, said } = await told(...args)
     assert.equal(code, 2, args.join(' '))
     assert.match(said, /^torture: /)

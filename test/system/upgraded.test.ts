@@ -4,14 +4,14 @@ import { connect } from 'node:net'
 import path from 'node:path'
 import { test } from 'node:test'
 import { createFaultyDisk, noFaultyDisk } from '../support/faults/disk.ts'
-import { startBackend, temporaryFolder, until, write } from '../support/harness.ts'
+import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
 import { startAndUninstall } from '../support/installation.ts'
 import { startProgram } from '../support/program.ts'
 
 const skip = noFaultyDisk
 
 test('a store whose disk recovers opens after the program was deleted', { skip }, async (t) => {
-  const { url } = await startBackend(t)
+  const { url } = await startUpstream(t)
   const folder = await temporaryFolder(t)
   const before = await startProgram(t, url, { folder })
   await write(before.port, 41)

@@ -13,7 +13,7 @@ import {
   connect,
   head,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   temporaryFolder,
   until,
@@ -116,7 +116,7 @@ test(
 )
 
 test('curl --http2 sends its body', needs('curl'), async (t) => {
-  const api = await startBackend(t, ({ res, body }) => void res.end(body))
+  const api = await startUpstream(t, ({ res, body }) => void res.end(body))
   const { port } = await startProxy(t, api.url)
   assert.equal(await curl(port, '--http2', '-d', 'hello'), 'hello')
 })
@@ -126,7 +126,7 @@ test('curl --ntlm logs in, and the next client stays anonymous', needs('curl'), 
   const challenge = Buffer.alloc(32)
   challenge.write('NTLMSSP\0\x02')
   const states = new WeakMap<Socket, 'challenged' | 'authenticated'>()
-  const api = await startBackend(t, ({ req: { socket }, res, headers, body }) => {
+  const api = await startUpstream(t, ({ req: { socket }, res, headers, body }) => {
     const type = Buffer.from(headers.authorization?.slice(5) ?? '', 'base64')[8]
     if (type === 1) states.set(socket, 'challenged')
     else if (type === 3 && states.has(socket)) states.set(socket, 'authenticated')

@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
-import { gate, listenOn, request, startBackend, startProxy, until, write } from '../support/harness.ts'
+import {
+  gate,
+  listenOn,
+  request,
+  startUpstream,
+  startProxy,
+  until,
+  write,
+} from '../support/harness.ts'
 import { leased, renew } from '../lease/asks.ts'
 
 /** The proxy's own spans, at a collector that takes OTLP as JSON. */
@@ -30,8 +38,8 @@ interface Sent {
   }[]
 }
 
-/** A collector that takes whatever comes, if it `answers`. */
-async function startCollector(t: TestContext, answers = true) {
+/** A collector that takes whatever comes, if it `responses`. */
+async function startCollector(t: TestContext, responses = true) {
   const bodies: string[] = []
   const server = http.createServer((req, res) => {
     assert.deepEqual([req.method, req.url], ['POST', '/v1/traces'])
@@ -39,7 +47,7 @@ async function startCollector(t: TestContext, answers = true) {
     req.setEncoding('utf8').on('data', (part: string) => (body += part))
     req.on('end', () => {
       bodies.push(body)
-      if (answers) res.setHeader('Content-Type', 'application/json').end('{}')
+      if (responses) res.setHeader('Content-Type', 'application/json').end('{}')
     })
   })
   const port = await listenOn(server)
@@ -60,8 +68,8 @@ function attributesOf({ attributes }: Pick<SentSpan, 'attributes'>): Record<stri
 describe('with a collector', () => {
   test('the span of the proxy stands between those of the client and of the backend', async (t) => {
     const { telemetry, resources, spans } = await startCollector(t)
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { telemetry })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { telemetry })
     const headers = { traceparent: `00-${TRACE}-${PARENT}-03`, tracestate: 'a=b', Cookie: 'hidden' }
     await write(proxy.port, 41, { headers, path: '/jobs/17/state?hidden', body: 'hidden' })
     await until(() => spans().length === 2)
@@ -81,7 +89,7 @@ describe('with a collector', () => {
       'fencing.token': '41',
     })
     assert.deepEqual([commit.name, commit.parentSpanId], ['commit', span.spanId])
-    const got = backend.seen[0]?.headers
+    const got = upstream.seen[0]?.headers
     assert.equal(got?.['traceparent'], `00-${TRACE}-${span.spanId}-03`)
     assert.equal(got?.['tracestate'], 'a=b')
     assert.doesNotMatch(JSON.stringify(spans()), /hidden/)
@@ -91,8 +99,8 @@ describe('with a collector', () => {
 
   test('a trace begins at the proxy if the client sends none, or a malformed one', async (t) => {
     const { telemetry, spans } = await startCollector(t)
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { telemetry })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { telemetry })
     await write(proxy.port, 42)
     const traceparent = `00-${TRACE}-${PARENT}`
     await write(proxy.port, 41, { headers: { traceparent, tracestate: 'a=b' } })
@@ -103,7 +111,7 @@ describe('with a collector', () => {
     const [, stale, read] = servers
     assert.equal(attributesOf(stale ?? { attributes: [] })['fencing.result'], 'stale')
     assert.equal(proxy.events('stale_write')[0]?.['traceId'], stale?.traceId, 'as in the log')
-    const got = backend.seen.at(-1)?.headers
+    const got = upstream.seen.at(-1)?.headers
     assert.equal(got?.['traceparent'], `00-${read?.traceId}-${read?.spanId}-01`)
     assert.equal(got?.['tracestate'], undefined, 'it belongs to the trace of the client')
   })
@@ -111,13 +119,13 @@ describe('with a collector', () => {
   test('the wait at the barrier is a span, and an answer of 5xx an error', async (t) => {
     const { telemetry, spans } = await startCollector(t)
     const held = gate()
-    const backend = await startBackend(t, ({ req, res }) => {
+    const upstream = await startUpstream(t, ({ req, res }) => {
       const isOlder = req.headers['fencing-token'] === '41'
       void (isOlder ? held.promise : Promise.resolve()).then(() => res.writeHead(500).end())
     })
-    const proxy = await startProxy(t, backend.url, { telemetry })
+    const proxy = await startProxy(t, upstream.url, { telemetry })
     const older = write(proxy.port, 41)
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     const newer = write(proxy.port, 42)
     // Its mark is on disk, so it waits at the barrier now.
     await until(() => proxy.events('takeover').length === 1)
@@ -134,18 +142,18 @@ describe('with a collector', () => {
 
   test('a client that does not want its trace recorded is obeyed, and its trace goes on', async (t) => {
     const { telemetry, bodies } = await startCollector(t)
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { telemetry })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { telemetry })
     await write(proxy.port, 41, { headers: { traceparent: `00-${TRACE}-${PARENT}-00` } })
-    assert.match(String(backend.seen[0]?.headers['traceparent']), RegExp(`^00-${TRACE}-.*-00$`))
+    assert.match(String(upstream.seen[0]?.headers['traceparent']), RegExp(`^00-${TRACE}-.*-00$`))
     await proxy.close()
     assert.deepEqual(bodies, [])
   })
 
   test('no span has the key of a lease', async (t) => {
     const { telemetry, bodies } = await startCollector(t)
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { telemetry, leases: {} })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { telemetry, leases: {} })
     const { lease, token } = await leased(proxy.port, { scope: '/jobs/17' })
     assert.equal((await renew(proxy.port, lease)).status, 200)
     await renew(proxy.port, lease, { headers: { Expect: 'wonders' } })
@@ -163,8 +171,8 @@ for (const [name, start] of Object.entries({
 })) {
   test(`a collector that ${name} delays nobody, and the log says that spans are lost`, async (t) => {
     const { telemetry } = await start(t)
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url, { telemetry })
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url, { telemetry })
     assert.equal((await write(proxy.port, 41)).status, 200)
     await until(() => proxy.events('telemetry_failed').length > 0)
     assert.equal((await write(proxy.port, 42)).status, 200)

@@ -1,4 +1,4 @@
-import { called, isNobodys, mistakesIn, settleMsOf, urgencyOf, type Hindrance, type Late, type Mistake, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import { ownerName, isUnowned, clientErrorsIn, settleMsOf, urgencyOf, type Blocker, type Late, type ClientError, type Situation, type Waiting } from './situation.ts' // prettier-ignore
 import { MINUTE, clockTime, command, duration, readable } from './words.ts'
 
 export interface Advice {
@@ -10,50 +10,50 @@ export interface Advice {
 
 /** What an operator can do about a scope. At least one piece of advice, even if it is "Nothing." */
 export function adviceOn(situation: Situation): Advice[] {
-  const { waiting, hindrance, late, view } = situation
+  const { waiting, blocker, late, view } = situation
   const [first] = waiting
   if (first !== undefined) {
-    if (hindrance === undefined) {
+    if (blocker === undefined) {
       const when = first.queues ? 'in a moment' : 'when it asks again'
       return [{ what: 'Nothing.', why: `${first.who} gets the scope ${when}.` }]
     }
-    return onWaiting(situation, first, hindrance)
+    return onWaiting(situation, first, blocker)
   }
-  if (hindrance?.is === 'lease' && hindrance.isSilent) {
-    const holder = readable(hindrance.lease.holder, 40)
+  if (blocker?.is === 'lease' && blocker.isSilent) {
+    const holder = readable(blocker.lease.holder, 40)
     return [
       { what: 'Nothing.', why: 'Nobody else asks for the scope.' },
       {
         what: `If ${holder} is dead and others need the scope, end its lease.`,
         why: `Should ${holder} wake up, its writes are refused.`,
-        command: command('release', view.scope, hindrance.lease.token),
+        command: command('release', view.scope, blocker.lease.token),
       },
     ]
   }
   const latest = late.at(-1)
   if (latest !== undefined) return onLateWrites(situation, latest)
-  const [mistake] = mistakesIn(situation)
-  if (mistake !== undefined) return [onMistake(mistake)] // prettier-ignore
+  const [error] = clientErrorsIn(situation)
+  if (error !== undefined) return [onError(error)] // prettier-ignore
   if (urgencyOf(situation) === 'slow') {
     return [{ what: 'Nothing, if the API needs this long.', why: 'If it hangs, restart it.' }]
   }
-  if (isNobodys(situation, view.mark)) {
+  if (isUnowned(situation, view.mark)) {
     return [{ what: 'Nothing.', why: `Whoever owns the scope next needs the token ${readable(view.mark)} or a higher one.` }] // prettier-ignore
   }
   return [{ what: 'Nothing.', why: 'Nobody waits, and nothing was refused in the last hour.' }]
 }
 
-function onWaiting(situation: Situation, first: Waiting, hindrance: Hindrance): Advice[] {
+function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
   const { settings, now, view } = situation
-  const { goesOnBy } = hindrance
-  switch (hindrance.is) {
+  const { goesOnBy } = blocker
+  switch (blocker.is) {
     case 'writes':
-      return onOpenWrites(situation, first, goesOnBy, settleMsOf(hindrance.writes, settings))
+      return onOpenWrites(situation, first, goesOnBy, settleMsOf(blocker.writes, settings))
     case 'settling':
       return [
         {
           what: 'Nothing.',
-          why: `The API gets another ${duration(hindrance.goesOnBy - now)} to finish what it may have received. Then ${first.who} writes.`,
+          why: `The API gets another ${duration(blocker.goesOnBy - now)} to finish what it may have received. Then ${first.who} writes.`,
         },
       ]
     case 'unseen':
@@ -65,15 +65,15 @@ function onWaiting(situation: Situation, first: Waiting, hindrance: Hindrance): 
         { what: 'Do not restart this proxy.', why: 'New owners would have to wait even longer.' },
       ]
     case 'lease': {
-      const holder = readable(hindrance.lease.holder, 40)
+      const holder = readable(blocker.lease.holder, 40)
       const gets = first.queues ? 'gets the scope at once' : 'gets the scope when it asks again'
-      const until = clockTime(hindrance.goesOnBy, now)
-      const release = command('release', view.scope, hindrance.lease.token)
+      const until = clockTime(blocker.goesOnBy, now)
+      const release = command('release', view.scope, blocker.lease.token)
       if (urgencyOf(situation) === 'soon') {
-        const left = duration(hindrance.goesOnBy - now)
+        const left = duration(blocker.goesOnBy - now)
         return [{ what: 'Nothing.', why: `If ${holder} stays silent, its lease runs out in ${left}, and ${first.who} ${gets}.` }] // prettier-ignore
       }
-      if (!hindrance.isSilent) {
+      if (!blocker.isSilent) {
         return [
           { what: 'Nothing.', why: `${first.who} gets the scope when ${holder} is done.` },
           {
@@ -93,7 +93,7 @@ function onWaiting(situation: Situation, first: Waiting, hindrance: Hindrance): 
       ]
     }
     default:
-      return hindrance satisfies never
+      return blocker satisfies never
   }
 }
 
@@ -126,11 +126,11 @@ function onOpenWrites(
 
 function onLateWrites(situation: Situation, { owner, count, until, passed }: Late): Advice[] {
   const { view, now } = situation
-  const name = called(situation, owner.token)
+  const name = ownerName(situation, owner.token)
   if (passed) {
     return [{ what: 'Let the route enforce.', why: `Until then, ${name} can overwrite what newer owners have written.` }] // prettier-ignore
   }
-  if (isNobodys(situation, view.mark)) {
+  if (isUnowned(situation, view.mark)) {
     return [
       {
         what: `Give ${name} a newer token.`,
@@ -168,7 +168,7 @@ function onLateWrites(situation: Situation, { owner, count, until, passed }: Lat
 /** So many refusals in an hour are no accident. */
 const MANY = 20
 
-function onMistake({ who, result }: Mistake): Advice {
+function onError({ who, result }: ClientError): Advice {
   const again = 'Nothing was sent, and clients can try again.'
   switch (result) {
     case 'missing':

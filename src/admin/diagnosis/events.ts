@@ -1,12 +1,19 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
-import { LONG, OBSERVED, called, isNobodys, mistakeOf, type Situation } from './situation.ts'
-import { HOUR, MINUTE, clockTime, duration, readable, strong, thousands, type Tone, type Words } from './words.ts' // prettier-ignore
+import {
+  LONG,
+  OBSERVED,
+  ownerName,
+  isUnowned,
+  describeClientError,
+  type Situation,
+} from './situation.ts'
+import { HOUR, MINUTE, clockTime, duration, readable, strong, thousands, type Tone, type RichText } from './words.ts' // prettier-ignore
 
-export interface StoryEvent {
+export interface DiagnosisEvent {
   readonly at: number
   readonly tone?: Tone | undefined
-  readonly words: Words
+  readonly words: RichText
   /** Method, path, client, request. */
   readonly detail?: string | undefined
 }
@@ -15,7 +22,7 @@ export interface StoryEvent {
 const MOST = 100
 
 /** What happened in a scope, the newest first. */
-export function eventsOf(situation: Situation): StoryEvent[] {
+export function eventsOf(situation: Situation): DiagnosisEvent[] {
   const { view, now } = situation
   const history = gathered(view.history)
   return [
@@ -50,11 +57,11 @@ function gathered(history: readonly HistoryEntry[]): HistoryEntry[] {
 }
 
 /** Who has waited for more than some seconds, and still does. */
-function waits(situation: Situation): StoryEvent[] {
-  const { view, waiting, hindrance, owner } = situation
+function waits(situation: Situation): DiagnosisEvent[] {
+  const { view, waiting, blocker, owner } = situation
   const refused = view.history.filter(({ event }) => event === 'lease_refused')
   const wereRefused = new Set(refused.map(({ holder = '' }) => readable(holder, 40)))
-  return waiting.slice(0, 3).flatMap(({ who, since, owns, queues }): StoryEvent[] => {
+  return waiting.slice(0, 3).flatMap(({ who, since, owns, queues }): DiagnosisEvent[] => {
     const name = strong(who)
     if (!owns) {
       // `tell` has those who were refused before.
@@ -62,9 +69,9 @@ function waits(situation: Situation): StoryEvent[] {
         ? [{ at: since, tone: 'wait', words: [name, ' asks for the lease'] }]
         : []
     }
-    if (hindrance?.is === 'settling') return []
-    const [oldest] = hindrance?.is === 'writes' ? hindrance.writes : []
-    const before = oldest && called(situation, oldest.token)
+    if (blocker?.is === 'settling') return []
+    const [oldest] = blocker?.is === 'writes' ? blocker.writes : []
+    const before = oldest && ownerName(situation, oldest.token)
     const what = before === undefined ? 'older writes' : `the write of ${before}`
     const told = owner.entries.filter(({ event }) => event === 'barrier_timeout')
     const tries = told.reduce((sum, { count }) => sum + count, view.waits.length)
@@ -74,7 +81,7 @@ function waits(situation: Situation): StoryEvent[] {
   })
 }
 
-function openWrites(situation: Situation): StoryEvent[] {
+function openWrites(situation: Situation): DiagnosisEvent[] {
   return situation.view.writes
     .map((write) => ({ write, at: Date.parse(write.since) }))
     .filter(({ at }) => situation.now - at > LONG)
@@ -87,17 +94,17 @@ function openWrites(situation: Situation): StoryEvent[] {
 }
 
 /** Each owner's beginning. */
-function takeovers(situation: Situation): StoryEvent[] {
-  const { owners, owner, view, waiting, hindrance } = situation
-  const known = owners.filter(({ token }) => !isNobodys(situation, token)).filter(hasOwned)
-  return known.flatMap((each, i): StoryEvent[] => {
+function takeovers(situation: Situation): DiagnosisEvent[] {
+  const { owners, owner, view, waiting, blocker } = situation
+  const known = owners.filter(({ token }) => !isUnowned(situation, token)).filter(hasOwned)
+  return known.flatMap((each, i): DiagnosisEvent[] => {
     const { token, tookOver, entries } = each
     if (tookOver === undefined) return []
     const before = known[i - 1]
     const first = entries.find(({ event }) => event === 'takeover' || event === 'lease_granted')
     const isFirst = before === undefined && first !== undefined && first.mark === undefined
     const ttlMs = view.lease?.token === token ? view.lease.ttlMs : 0
-    const isSettling = each === owner && waiting[0]?.owns === true && hindrance?.is === 'settling'
+    const isSettling = each === owner && waiting[0]?.owns === true && blocker?.is === 'settling'
     const words = [
       nameOf(situation, token),
       ` ${isFirst ? 'is the first owner,' : 'takes over'} with ${readable(token)}`,
@@ -105,7 +112,7 @@ function takeovers(situation: Situation): StoryEvent[] {
       isSettling ? ', and waits' : '',
       before?.ended === undefined
         ? ''
-        : HAD_ENDED[before.ended.how](called(situation, before.token)),
+        : HAD_ENDED[before.ended.how](ownerName(situation, before.token)),
     ]
     // An operator may want to find the program that has the scope now.
     const detail = each === owner ? detailOf({ ...view.raisedBy, ...first }) : undefined
@@ -125,7 +132,7 @@ const HAD_ENDED: Readonly<Record<LeaseEnd, (name: string) => string>> = {
 }
 
 /** An entry in words. Undefined if others tell it, or if nobody has to know. */
-function tell(situation: Situation, entry: HistoryEntry): StoryEvent | undefined {
+function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undefined {
   const { event, token, count, result = '' } = entry
   const who = token === undefined ? strong(senderOf(entry)) : nameOf(situation, token)
   const holder = readable(entry.holder ?? 'somebody', 40)
@@ -144,7 +151,7 @@ function tell(situation: Situation, entry: HistoryEntry): StoryEvent | undefined
     }
     case 'unissued_write':
     case 'write_refused': {
-      const { who, how, end } = mistakeOf(entry) ?? { who: '', how: '', end: '' }
+      const { who, how, end } = describeClientError(entry) ?? { who: '', how: '', end: '' }
       return { ...last, tone: 'refused', words: [strong(who), ` writes ${how}, and ${end}${times}`] } // prettier-ignore
     }
     case 'outcome_unknown':
@@ -199,16 +206,16 @@ const BROKEN_OFF: ReadonlyMap<string, string> = new Map([
 ])
 
 /** Whether a silent holder was never heard from after these writes. */
-function isLastSign({ hindrance }: Situation, { token, until }: HistoryEntry): boolean {
-  if (hindrance?.is !== 'lease' || !hindrance.isSilent) return false
-  return token === hindrance.lease.token && Date.parse(until) === hindrance.heardAt
+function isLastSign({ blocker }: Situation, { token, until }: HistoryEntry): boolean {
+  if (blocker?.is !== 'lease' || !blocker.isSilent) return false
+  return token === blocker.lease.token && Date.parse(until) === blocker.heardAt
 }
 
 /** Since when a write was late. */
 function since(situation: Situation, mark: string | undefined): string {
   const { owners, now } = situation
   if (mark === undefined) return ''
-  if (isNobodys(situation, mark)) return `; the mark had been raised to ${readable(mark)}`
+  if (isUnowned(situation, mark)) return `; the mark had been raised to ${readable(mark)}`
   const at = owners.find(({ token }) => token === mark)?.tookOver
   return `; ${readable(mark)} had taken over${at === undefined ? '' : ` at ${clockTime(at, now)}`}`
 }
@@ -220,8 +227,8 @@ function isSoonFollowed({ owners }: Situation, { token, at }: HistoryEntry): boo
   return owners[index]?.ended?.how === 'by hand' || (next !== undefined && next - Date.parse(at) < MINUTE) // prettier-ignore
 }
 
-function nameOf(situation: Situation, token: string): Words[number] {
-  return strong(called(situation, token))
+function nameOf(situation: Situation, token: string): RichText[number] {
+  return strong(ownerName(situation, token))
 }
 
 type Asked = Partial<Pick<HistoryEntry, 'method' | 'path' | 'remote' | 'requestId' | 'replica'>>

@@ -1,6 +1,6 @@
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
 import type { Owner } from './owners.ts'
-import { LONG, OBSERVED, isNobodys, urgencyOf, type Situation } from './situation.ts'
+import { LONG, OBSERVED, isUnowned, urgencyOf, type Situation } from './situation.ts'
 import { MINUTE, clockTime, duration, readable, thousands, type Tone } from './words.ts'
 
 export interface Lane {
@@ -45,18 +45,18 @@ const BRIEF = 1_000
 
 /** One for each owner, and then one for each who wants to be. The oldest comes first. */
 export function lanesOf(situation: Situation): Lane[] {
-  const owners = situation.owners.filter(({ token }) => !isNobodys(situation, token))
+  const owners = situation.owners.filter(({ token }) => !isUnowned(situation, token))
   const shown = owners.filter((owner, i) => i >= owners.length - MOST || isInTheWay(situation, owner)) // prettier-ignore
   return [...shown.map((owner) => laneOf(situation, owner)), ...askers(situation).slice(0, MOST)]
 }
 
-function isInTheWay({ hindrance }: Situation, { token }: Owner): boolean {
-  if (hindrance?.is === 'writes') return hindrance.writes.some((write) => write.token === token)
-  return hindrance?.is === 'settling' && hindrance.token === token
+function isInTheWay({ blocker }: Situation, { token }: Owner): boolean {
+  if (blocker?.is === 'writes') return blocker.writes.some((write) => write.token === token)
+  return blocker?.is === 'settling' && blocker.token === token
 }
 
 function laneOf(situation: Situation, owner: Owner): Lane {
-  const { now, hindrance } = situation
+  const { now, blocker } = situation
   return {
     name: owner.name ?? 'unknown',
     token: readable(owner.token),
@@ -64,7 +64,7 @@ function laneOf(situation: Situation, owner: Owner): Lane {
     tookOver: owner.tookOver,
     spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
     marks: owner.entries.flatMap(marksOf).filter(({ at }) => at <= now),
-    goesOnBy: waitsSince(situation, owner) === undefined ? undefined : hindrance?.goesOnBy,
+    goesOnBy: waitsSince(situation, owner) === undefined ? undefined : blocker?.goesOnBy,
   }
 }
 
@@ -74,7 +74,7 @@ function waitsSince({ waiting, owner }: Situation, { token }: Owner): number | u
 }
 
 function spansOf(situation: Situation, owner: Owner): Span[] {
-  const { now, view, owners, hindrance } = situation
+  const { now, view, owners, blocker } = situation
   const sentAt = view.writes
     .filter(({ token }) => token === owner.token)
     .map(({ since }) => Date.parse(since))
@@ -90,8 +90,8 @@ function spansOf(situation: Situation, owner: Owner): Span[] {
   const ended = Math.max(start, owner.ended?.at ?? end)
   const held = end - ended > SILENCE ? ended : end
   const heard = [...signs.map(({ until }) => Date.parse(until)), ...sentAt]
-  if (owner === situation.owner && hindrance?.is === 'lease') {
-    heard.push(hindrance.isSilent ? hindrance.heardAt : now)
+  if (owner === situation.owner && blocker?.is === 'lease') {
+    heard.push(blocker.isSilent ? blocker.heardAt : now)
   }
   const last = Math.max(start, ...heard.filter((at) => at <= held))
   const quiet = held - last > SILENCE ? last : held
@@ -137,10 +137,10 @@ const MARKS: Partial<Record<HistoryEvent, Mark['is']>> = {
 }
 
 function noteOn(situation: Situation, owner: Owner): Lane['note'] {
-  const { now, view, waiting, hindrance, late } = situation
+  const { now, view, waiting, blocker, late } = situation
   const openFor = now - Math.min(...view.writes.filter(({ token }) => token === owner.token).map(({ since }) => Date.parse(since))) // prettier-ignore
   if (openFor > LONG) return { text: `no answer for ${duration(openFor)}`, tone: 'wait' }
-  if (hindrance?.is === 'settling' && hindrance.token === owner.token) {
+  if (blocker?.is === 'settling' && blocker.token === owner.token) {
     const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
     return { text: isUnknown ? 'write broke off' : 'write settles', tone: 'wait' }
   }
@@ -152,13 +152,13 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   }
   if (owner !== situation.owner) return pastNote(situation, owner)
   const own = waiting.find(({ owns }) => owns)
-  if (own !== undefined && hindrance !== undefined) {
-    return hindrance.is === 'settling'
-      ? { text: `owner, goes on in ${duration(hindrance.goesOnBy - now)}` }
+  if (own !== undefined && blocker !== undefined) {
+    return blocker.is === 'settling'
+      ? { text: `owner, goes on in ${duration(blocker.goesOnBy - now)}` }
       : { text: `owner, has waited for ${duration(now - own.since)}` }
   }
-  if (hindrance?.is === 'lease' && hindrance.isSilent) {
-    return { text: `silent for ${duration(now - hindrance.heardAt)}`, tone: 'wait' }
+  if (blocker?.is === 'lease' && blocker.isSilent) {
+    return { text: `silent for ${duration(now - blocker.heardAt)}`, tone: 'wait' }
   }
   if (view.lease === undefined && owner.ended !== undefined) {
     return { text: `owner until ${clockTime(owner.ended.at, now)}` }
@@ -173,7 +173,7 @@ function pastNote({ now, owners }: Situation, owner: Owner): Lane['note'] {
 
 /** Those who ask for the lease. */
 function askers(situation: Situation): Lane[] {
-  const { now, waiting, hindrance } = situation
+  const { now, waiting, blocker } = situation
   const isSoon = urgencyOf(situation) === 'soon'
   return waiting
     .filter(({ owns }) => !owns)
@@ -182,6 +182,6 @@ function askers(situation: Situation): Lane[] {
       note: { text: `asking for the lease since ${clockTime(since, now)}` },
       spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
       marks: [],
-      goesOnBy: isSoon ? hindrance?.goesOnBy : undefined,
+      goesOnBy: isSoon ? blocker?.goesOnBy : undefined,
     }))
 }

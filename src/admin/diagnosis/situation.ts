@@ -14,7 +14,7 @@ export interface Situation {
   /** Who waits: first the newest owner, and then who asks for the lease, the longest first. */
   readonly waiting: readonly Waiting[]
   /** What they wait for, or would have to wait for. */
-  readonly hindrance: Hindrance | undefined
+  readonly blocker: Blocker | undefined
   /** Owners whose writes came too late in the last hour. The latest comes last. */
   readonly late: readonly Late[]
 }
@@ -29,7 +29,7 @@ export interface Waiting {
 }
 
 /** `goesOnBy`: when the scope is free at the latest, if that is known. */
-export type Hindrance =
+export type Blocker =
   /** Older writes have no answer yet, the oldest first. */
   | {
       readonly is: 'writes'
@@ -87,7 +87,7 @@ export function situationOf(view: ScopeView, settings: Settings, now: number): S
   const isHeldUp = waiting.some(({ owns }) => owns)
   return {
     ...{ view, settings, now, owners, owner, waiting },
-    hindrance: hindranceOf(view, settings, owner, isHeldUp, now),
+    blocker: blockerOf(view, settings, owner, isHeldUp, now),
     late: owners
       .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
       .toSorted((a, b) => a.until - b.until),
@@ -109,16 +109,16 @@ export type Urgency =
   | 'none'
 
 export function urgencyOf(situation: Situation): Urgency {
-  const { view, waiting, hindrance, late, now } = situation
+  const { view, waiting, blocker, late, now } = situation
   const [first] = waiting
-  if (first === undefined || hindrance === undefined) {
+  if (first === undefined || blocker === undefined) {
     const isRefused = late.some(({ until, passed }) => !passed && now - until < MINUTE)
-    if (isRefused && isNobodys(situation, view.mark)) return 'shut out'
+    if (isRefused && isUnowned(situation, view.mark)) return 'shut out'
     return view.writes.some(({ since }) => now - Date.parse(since) > SOON) ? 'slow' : 'none'
   }
-  if (hindrance.is === 'lease' && !hindrance.isSilent) return 'in line'
-  const isNew = hindrance.is !== 'lease' && now - first.since < LONG
-  const isSoonOver = hindrance.goesOnBy !== undefined && hindrance.goesOnBy - now <= SOON
+  if (blocker.is === 'lease' && !blocker.isSilent) return 'in line'
+  const isNew = blocker.is !== 'lease' && now - first.since < LONG
+  const isSoonOver = blocker.goesOnBy !== undefined && blocker.goesOnBy - now <= SOON
   return isNew || isSoonOver ? 'soon' : 'stuck'
 }
 
@@ -126,7 +126,7 @@ export function urgencyOf(situation: Situation): Urgency {
  * The owner of a token, as sentences name it. An earlier one may have the name or the address of the newest.
  * Then the token tells them apart.
  */
-export function called({ owners, owner }: Situation, token: string): string {
+export function ownerName({ owners, owner }: Situation, token: string): string {
   const name = owners.find((each) => each.token === token)?.name
   if (name === undefined) return `token ${readable(token)}`
   return name === owner.name && token !== owner.token ? `${name} (token ${readable(token)})` : name
@@ -196,13 +196,13 @@ export function settleMsOf(writes: readonly WriteView[], settings: Settings): nu
   return Math.max(...writes.map(({ settleMs }) => settleMs ?? settings.settleMs))
 }
 
-function hindranceOf(
+function blockerOf(
   view: ScopeView,
   settings: Settings,
   owner: Owner,
   isHeldUp: boolean,
   now: number,
-): Hindrance | undefined {
+): Blocker | undefined {
   const older = view.writes.filter(({ token }) => isOlder(token, view.mark))
   const [oldest, ...others] = older.toSorted((a, b) => Date.parse(a.since) - Date.parse(b.since))
   if (oldest !== undefined) {
@@ -252,7 +252,7 @@ function lateOf(owner: Owner, passed: boolean, now: number): Late[] {
 }
 
 /** Whether nobody has this token, because it comes from an operator who raised the mark by hand. */
-export function isNobodys({ view, owner }: Situation, token: string): boolean {
+export function isUnowned({ view, owner }: Situation, token: string): boolean {
   return (
     token === view.mark &&
     view.raisedBy?.by !== undefined &&
@@ -262,7 +262,7 @@ export function isNobodys({ view, owner }: Situation, token: string): boolean {
 }
 
 /** A client that did something wrong, other than to come too late. */
-export interface Mistake {
+export interface ClientError {
   readonly who: string
   /** It goes on after "writes". */
   readonly how: string
@@ -272,13 +272,13 @@ export interface Mistake {
 }
 
 /** The mistakes of the last hour. The newest comes first. */
-export function mistakesIn({ view, now }: Situation): Mistake[] {
+export function clientErrorsIn({ view, now }: Situation): ClientError[] {
   return view.history
     .filter(({ until }) => now - Date.parse(until) < HOUR)
-    .flatMap((entry) => mistakeOf(entry) ?? [])
+    .flatMap((entry) => describeClientError(entry) ?? [])
 }
 
-export function mistakeOf(entry: HistoryEntry): Mistake | undefined {
+export function describeClientError(entry: HistoryEntry): ClientError | undefined {
   const { event, result: reason = 'refused' } = entry
   if (event !== 'unissued_write' && event !== 'write_refused') return undefined
   const result = event === 'unissued_write' ? 'unissued' : reason

@@ -4,8 +4,8 @@ import { senderOf } from './owners.ts'
 import {
   OBSERVED,
   SOON,
-  called,
-  mistakeOf,
+  ownerName,
+  describeClientError,
   situationOf,
   urgencyOf,
   type Situation,
@@ -58,7 +58,7 @@ export function summaryOf(overview: Overview): Summary {
     { title: 'In line for a lease', scopes: lines(those('in line')) },
     { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
     { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) }, // prettier-ignore
-    { title: 'Other writes refused', tone: 'refused', scopes: mistakes(recent) },
+    { title: 'Other writes refused', tone: 'refused', scopes: errors(recent) },
     // Whoever looks for a fault has no use for these.
     { title: 'New owners', scopes: stuck.length > 0 ? [] : newOwners(recent, now) },
   ] as const
@@ -164,27 +164,27 @@ function openFor({ view, now }: Situation): number {
   return now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
 }
 
-function rank({ hindrance }: Situation): number {
-  return hindrance?.is === 'lease' ? 1 : 0
+function rank({ blocker }: Situation): number {
+  return blocker?.is === 'lease' ? 1 : 0
 }
 
 /** What a busy scope comes to, in a few words. */
 function stateOf(situation: Situation): string {
-  const { now, waiting, hindrance, owner, late } = situation
+  const { now, waiting, blocker, owner, late } = situation
   const [first] = waiting
   if (urgencyOf(situation) === 'shut out') {
-    return `${called(situation, late.at(-1)?.owner.token ?? '')} goes on with an old token`
+    return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} goes on with an old token`
   }
-  if (first === undefined || hindrance === undefined) {
-    return `${called(situation, owner.token)}, for ${duration(openFor(situation))}`
+  if (first === undefined || blocker === undefined) {
+    return `${ownerName(situation, owner.token)}, for ${duration(openFor(situation))}`
   }
-  if (hindrance.is === 'lease') {
-    const holder = readable(hindrance.lease.holder, 40)
-    return hindrance.isSilent
-      ? `${holder} has been silent for ${duration(now - hindrance.heardAt)}`
+  if (blocker.is === 'lease') {
+    const holder = readable(blocker.lease.holder, 40)
+    return blocker.isSilent
+      ? `${holder} has been silent for ${duration(now - blocker.heardAt)}`
       : `${first.who}, when ${holder} is done`
   }
-  const { goesOnBy } = hindrance
+  const { goesOnBy } = blocker
   if (goesOnBy !== undefined && goesOnBy - now <= SOON) {
     return `${first.who}, in ${duration(goesOnBy - now)}`
   }
@@ -209,12 +209,12 @@ function isLetThrough({ event, result }: HistoryEntry): boolean {
 }
 
 /** What clients did wrong, other than to come too late. */
-function mistakes(recent: readonly HistoryEntry[]): Line[] {
+function errors(recent: readonly HistoryEntry[]): Line[] {
   return recent
     .flatMap((entry) => {
-      const mistake = mistakeOf(entry)
+      const error = describeClientError(entry)
       const { scope } = entry
-      return mistake && scope !== undefined ? [line(scope, `${mistake.who}, ${mistake.how}`)] : []
+      return error && scope !== undefined ? [line(scope, `${error.who}, ${error.how}`)] : []
     })
     .slice(0, MOST)
 }

@@ -1,34 +1,34 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import type { LeaseEnd } from './owners.ts'
-import { LONG, called, isNobodys, mistakesIn, type Hindrance, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
-import { MINUTE, clockTime, counted, duration, readable, strong, type Words } from './words.ts'
+import { LONG, ownerName, isUnowned, clientErrorsIn, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import { MINUTE, clockTime, counted, duration, readable, strong, type RichText } from './words.ts'
 
 /** Who owns a scope, and whether that works, in one or two sentences. */
-export function verdictOf(situation: Situation): Words {
-  const { waiting, hindrance } = situation
+export function verdictOf(situation: Situation): RichText {
+  const { waiting, blocker } = situation
   const [first] = waiting
-  if (first !== undefined && hindrance !== undefined) return heldUp(situation, first, hindrance)
+  if (first !== undefined && blocker !== undefined) return heldUp(situation, first, blocker)
   return [...ownership(situation), ...aside(situation)]
 }
 
-function heldUp(situation: Situation, first: Waiting, hindrance: Hindrance): Words {
+function heldUp(situation: Situation, first: Waiting, blocker: Blocker): RichText {
   const { now, owner, owners, waiting } = situation
-  const name = strong(called(situation, owner.token))
-  switch (hindrance.is) {
+  const name = strong(ownerName(situation, owner.token))
+  switch (blocker.is) {
     case 'writes': {
-      const [oldest, ...others] = hindrance.writes
-      const before = strong(called(situation, oldest.token))
-      const time = duration(now - hindrance.since)
+      const [oldest, ...others] = blocker.writes
+      const before = strong(ownerName(situation, oldest.token))
+      const time = duration(now - blocker.since)
       const waits = first.owns ? [name, ' owns it, but has to wait: '] : [strong(first.who), ' has to wait: '] // prettier-ignore
       return others.length === 0
         ? [...waits, 'a write of ', before, ', the owner before, went to the API and ', { text: `has had no answer for ${time}`, is: 'wait' }, '.'] // prettier-ignore
         : [...waits, `${counted(others.length + 1, 'older write')}, the first of `, before, ', went to the API and ', { text: `have had no answer for up to ${time}`, is: 'wait' }, '.'] // prettier-ignore
     }
     case 'settling': {
-      const { token, goesOnBy } = hindrance
+      const { token, goesOnBy } = blocker
       const entries = owners.find((each) => each.token === token)?.entries ?? []
       const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
-      const who = strong(called(situation, token))
+      const who = strong(ownerName(situation, token))
       const goesOn = { text: `goes on in ${duration(goesOnBy - now)}`, is: 'wait' } as const
       return [
         ...(unknown === undefined
@@ -43,14 +43,14 @@ function heldUp(situation: Situation, first: Waiting, hindrance: Hindrance): Wor
     }
     case 'lease': {
       const asks = [strong(first.who), waiting.length === 1 ? ' asks for it.' : ` and ${counted(waiting.length - 1, 'other')} ask for it.`] // prettier-ignore
-      const holder = strong(readable(hindrance.lease.holder, 40))
-      const silentFor = duration(now - hindrance.heardAt)
-      if (!hindrance.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks] // prettier-ignore
+      const holder = strong(readable(blocker.lease.holder, 40))
+      const silentFor = duration(now - blocker.heardAt)
+      if (!blocker.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks] // prettier-ignore
       const silence = { text: `has not been heard from for ${silentFor}`, is: 'wait' } as const
-      return [holder, ` holds it ${until(hindrance.goesOnBy, now)}, but `, silence, '. ', ...asks]
+      return [holder, ` holds it ${until(blocker.goesOnBy, now)}, but `, silence, '. ', ...asks]
     }
     default:
-      return hindrance satisfies never
+      return blocker satisfies never
   }
 }
 
@@ -58,26 +58,26 @@ function until(at: number, now: number): string {
   return at - now < MINUTE ? `for another ${duration(at - now)}` : `until ${clockTime(at, now)}`
 }
 
-function whatBroke(who: Words[number], unknown: HistoryEntry): Words {
+function whatBroke(who: RichText[number], unknown: HistoryEntry): RichText {
   if (unknown.result === 'reset') return ['The API broke off a write of ', who]
   if (unknown.result === 'timeout') return ['The API did not answer a write of ', who]
   return ['A write of ', who, ' was broken off']
 }
 
 /** Who owns a scope in which nobody has to wait. */
-function ownership(situation: Situation): Words {
-  const { view, now, owner, hindrance, waiting } = situation
-  const name = strong(called(situation, owner.token))
+function ownership(situation: Situation): RichText {
+  const { view, now, owner, blocker, waiting } = situation
+  const name = strong(ownerName(situation, owner.token))
   const [asking] = waiting
   if (asking !== undefined) return ['Nobody holds it, and ', strong(asking.who), ' asks for it.']
-  if (isNobodys(situation, owner.token)) return raisedByHand(situation)
+  if (isUnowned(situation, owner.token)) return raisedByHand(situation)
   if (view.lease === undefined && owner.ended !== undefined) {
     const ended = `${ENDED[owner.ended.how]} ${clockTime(owner.ended.at, now)}`
     return ['Nobody holds it. The last owner was ', name, `; ${ended}.`]
   }
-  if (hindrance?.is === 'lease' && hindrance.isSilent) {
-    const silence = duration(now - hindrance.heardAt)
-    return [name, ` holds it ${until(hindrance.goesOnBy, now)}, but has not been heard from for ${silence}. Nobody else asks for it.`] // prettier-ignore
+  if (blocker?.is === 'lease' && blocker.isSilent) {
+    const silence = duration(now - blocker.heardAt)
+    return [name, ` holds it ${until(blocker.goesOnBy, now)}, but has not been heard from for ${silence}. Nobody else asks for it.`] // prettier-ignore
   }
   const writes = owner.entries.filter(({ event }) => event === 'write')
   const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
@@ -93,7 +93,7 @@ const ENDED: Readonly<Record<LeaseEnd, string>> = {
   'by hand': 'its lease was ended by hand at',
 }
 
-function raisedByHand({ view, now }: Situation): Words {
+function raisedByHand({ view, now }: Situation): RichText {
   const { by = '' } = view.raisedBy ?? {}
   const at = clockTime(Date.parse(view.raisedAt), now)
   const lately = view.history.find(({ event }) => event === 'released_by_hand' || event === 'raised_by_hand') // prettier-ignore
@@ -105,21 +105,21 @@ function raisedByHand({ view, now }: Situation): Words {
 }
 
 /** What else is worth a word: an API that is slow, or what went wrong in the last hour. */
-function aside(situation: Situation): Words {
+function aside(situation: Situation): RichText {
   const { view, now } = situation
   const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
   if (openFor > LONG) {
-    const noAnswer = { text: `has had no answer for ${duration(openFor)}`, is: 'wait' } as const
-    return [' One write ', noAnswer, ', but nobody has to wait for that.']
+    const noResponse = { text: `has had no answer for ${duration(openFor)}`, is: 'wait' } as const
+    return [' One write ', noResponse, ', but nobody has to wait for that.']
   }
   const late = situation.late.at(-1)
   if (late !== undefined) return tooLate(situation, late)
-  const [mistake] = mistakesIn(situation)
-  return mistake === undefined ? [] : [' ', strong(mistake.who), ` writes ${mistake.how}, and ${mistake.end}.`] // prettier-ignore
+  const [error] = clientErrorsIn(situation)
+  return error === undefined ? [] : [' ', strong(error.who), ` writes ${error.how}, and ${error.end}.`] // prettier-ignore
 }
 
-function tooLate(situation: Situation, { owner, count, passed }: Late): Words {
+function tooLate(situation: Situation, { owner, count, passed }: Late): RichText {
   const writes = count === 1 ? 'its late write was' : `its ${counted(count, 'late write')} were`
   const what = passed ? 'let through, because the route only observes' : 'refused'
-  return [' ', strong(called(situation, owner.token)), ` did not notice that it had lost the scope; ${writes} ${what}.`] // prettier-ignore
+  return [' ', strong(ownerName(situation, owner.token)), ` did not notice that it had lost the scope; ${writes} ${what}.`] // prettier-ignore
 }

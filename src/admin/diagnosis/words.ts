@@ -1,12 +1,12 @@
 /** Words for names, times and numbers, as people read them. Names are whatever hostile clients have sent. */
 
 /** A text in parts. `strong` is for names, and for what matters most. */
-export type Words = readonly (string | { readonly text: string; readonly is: 'strong' | Tone })[]
+export type RichText = readonly (string | { readonly text: string; readonly is: 'strong' | Tone })[]
 
 /** `wait`: somebody waits. `refused`: something was refused. */
 export type Tone = 'wait' | 'refused'
 
-export function strong(text: string): Words[number] {
+export function strong(text: string): RichText[number] {
   return { text, is: 'strong' }
 }
 

@@ -4,14 +4,20 @@ import type { Replica } from '../../fence/replica/replica.ts'
 import type { Seals } from '../../fence/seal.ts'
 import { StoreError } from '../../store/store.ts'
 import type { Replies } from './local.ts'
-import { QUESTION_FIELD, QUESTION_PATH, digestOf, newId, questionWords } from './endpoint.ts'
+import {
+  PEER_REQUEST_HEADER,
+  PEER_REQUEST_PATH,
+  digestOf,
+  newId,
+  signedValues,
+} from './endpoint.ts'
 import type { ReplicaView } from '../views.ts'
 
 /** What one replica has answered. */
 export interface Reply<T> {
   /** Undefined for this replica. */
   readonly replica: string | undefined
-  readonly answer: T
+  readonly response: T
 }
 
 export interface Asked<T> {
@@ -22,10 +28,10 @@ export interface Asked<T> {
 
 type Addresses = Pick<Replica, 'otherAddresses' | 'leaderAddress'>
 type About<Q extends keyof Replies> = Parameters<Replies[Q]>[0]
-type Answer<Q extends keyof Replies> = Awaited<ReturnType<Replies[Q]>>
+type PeerResponse<Q extends keyof Replies> = Awaited<ReturnType<Replies[Q]>>
 
 /** So long a view waits for the others. */
-const ANSWER_WITHIN_MS = 900
+const RESPONSE_TIMEOUT_MS = 900
 
 /** One that was silent is not asked again for so long: a view asks several questions, one after the other. */
 const LEFT_ALONE_MS = 1_000
@@ -36,18 +42,20 @@ const DONE_WITHIN_MS = 7_000
 /** Asks this replica and all others, if the store is shared. Rejects only if this one cannot answer. */
 export async function askAll<Q extends keyof Replies>(
   local: Replies,
-  others: Others | undefined,
+  others: PeerClient | undefined,
   question: Q,
   about: About<Q>,
-): Promise<Asked<Answer<Q>>> {
-  const ask = local[question].bind(local) as (about: About<Q>) => Answer<Q> | Promise<Answer<Q>>
-  const [answer, asked] = await Promise.all([ask(about), others?.ask(question, about)])
-  const own = { replica: undefined, answer }
+): Promise<Asked<PeerResponse<Q>>> {
+  const ask = local[question].bind(local) as (
+    about: About<Q>,
+  ) => PeerResponse<Q> | Promise<PeerResponse<Q>>
+  const [response, asked] = await Promise.all([ask(about), others?.ask(question, about)])
+  const own = { replica: undefined, response }
   return { replies: [own, ...(asked?.replies ?? [])], others: asked?.others ?? [] }
 }
 
 /** Asks the other replicas that share the fence. */
-export class Others {
+export class PeerClient {
   readonly #replica: Addresses
   readonly #seals: Seals
   readonly #agent = new ReplicaAgent()
@@ -65,16 +73,22 @@ export class Others {
   }
 
   /** Asks all others at the same time. Never rejects. */
-  async ask<Q extends keyof Replies>(question: Q, about: About<Q>): Promise<Asked<Answer<Q>>> {
+  async ask<Q extends keyof Replies>(
+    question: Q,
+    about: About<Q>,
+  ): Promise<Asked<PeerResponse<Q>>> {
     const all = await Promise.all(
       this.#replica.otherAddresses.map(async (address) => {
         if (address === undefined) return { view: { address: 'unknown', trouble: NO_ADDRESS } }
         const isSilent = (this.#silent.get(address) ?? 0) > performance.now()
         const { answer, trouble } = isSilent
           ? { trouble: SILENT }
-          : await this.#ask(address, question, about, ANSWER_WITHIN_MS)
+          : await this.#ask(address, question, about, RESPONSE_TIMEOUT_MS)
         if (trouble !== undefined) return { view: { address, trouble } }
-        return { view: { address }, reply: { replica: address, answer: answer as Answer<Q> } }
+        return {
+          view: { address },
+          reply: { replica: address, response: answer as PeerResponse<Q> },
+        }
       }),
     )
     return {
@@ -87,11 +101,11 @@ export class Others {
   async askLeader<Q extends keyof Replies>(
     question: Q,
     about: About<Q>,
-  ): Promise<Answer<Q> | undefined> {
+  ): Promise<PeerResponse<Q> | undefined> {
     const address = this.#replica.leaderAddress
     if (address === undefined) return undefined
     const { answer } = await this.#ask(address, question, about, DONE_WITHIN_MS)
-    return answer as Answer<Q> | undefined
+    return answer as PeerResponse<Q> | undefined
   }
 
   async close(): Promise<void> {
@@ -131,21 +145,24 @@ export class Others {
     about: unknown,
     signal: AbortSignal,
   ): Promise<{ answer?: unknown; trouble?: string }> {
-    const path = `${QUESTION_PATH}${question}`
+    const path = `${PEER_REQUEST_PATH}${question}`
     const body = JSON.stringify(about)
     const [id, digest] = [newId(), digestOf(body)]
-    const proof = await this.#seals.prove(questionWords(path, id, address, digest), 'question')
-    const answer = await this.#agent.request(address, {
+    const proof = await this.#seals.prove(signedValues(path, id, address, digest), 'question')
+    const response = await this.#agent.request(address, {
       method: 'POST',
       path,
-      headers: { 'Content-Type': 'application/json', [QUESTION_FIELD]: `${id}~${digest}~${proof}` },
+      headers: {
+        'Content-Type': 'application/json',
+        [PEER_REQUEST_HEADER]: `${id}~${digest}~${proof}`,
+      },
       body,
       signal,
     })
-    const text = await answer.body.text()
-    const sealed = String(answer.headers[QUESTION_FIELD])
+    const text = await response.body.text()
+    const sealed = String(response.headers[PEER_REQUEST_HEADER])
     const isProven = await this.#seals.isProven(sealed, [id, digestOf(text)], 'answer')
-    if (answer.statusCode !== 200 || !isProven) return { trouble: STRANGER }
+    if (response.statusCode !== 200 || !isProven) return { trouble: STRANGER }
     return JSON.parse(text) as { answer?: unknown; trouble?: string }
   }
 }

@@ -16,9 +16,9 @@ import type { Replies } from './local.ts'
  * asked, so that it is worth nothing elsewhere. The id begins with the time, and an order counts once. The answer
  * has a proof, too: the address may belong to somebody else by now.
  */
-export const QUESTION_FIELD = 'fencing-replica'
+export const PEER_REQUEST_HEADER = 'fencing-replica'
 
-export const QUESTION_PATH = '/_fencing/replicas/'
+export const PEER_REQUEST_PATH = '/_fencing/replicas/'
 
 /** Clocks of replicas may differ by this. */
 const VALID_MS = 5 * 60_000
@@ -28,7 +28,7 @@ const WITHIN_MS = 1_000
 
 const QUESTIONS: readonly (keyof Replies)[] = ['find', 'read', 'history', 'recall', 'override']
 
-export class ReplicaDoor {
+export class PeerEndpoint {
   readonly #seals: Seals
   readonly #replica: Pick<Replica, 'address'>
   readonly #replies: Replies
@@ -44,12 +44,13 @@ export class ReplicaDoor {
   }
 
   /** Answers a request that has the field. Returns false if no replica has sent it, and it has no answer yet. */
-  async answer(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
+  async handle(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
     const { method, url = '', headers } = req
-    const [, id = '', digest = '', proof = ''] = FIELD.exec(String(headers[QUESTION_FIELD])) ?? []
-    const question = QUESTIONS.find((one) => url === `${QUESTION_PATH}${one}`)
+    const [, id = '', digest = '', proof = ''] =
+      HEADER.exec(String(headers[PEER_REQUEST_HEADER])) ?? []
+    const question = QUESTIONS.find((one) => url === `${PEER_REQUEST_PATH}${one}`)
     if (method !== 'POST' || question === undefined || !isRecent(id)) return false
-    const words = questionWords(url, id, this.#replica.address, digest)
+    const words = signedValues(url, id, this.#replica.address, digest)
     if (!(await this.#isProven(proof, words))) return false
     // Whoever can repeat any other question has seen it and its answer pass by. There may be thousands in a second.
     if (question === 'override' && !this.#seen.add(id)) return false
@@ -59,10 +60,10 @@ export class ReplicaDoor {
       drop(req.socket)
       return true
     }
-    const answer = await this.#reply(question, JSON.parse(body))
-    const sealed = await this.#seals.prove([id, digestOf(answer)], 'answer')
-    res.writeHead(200, { 'Content-Type': 'application/json', [QUESTION_FIELD]: sealed })
-    res.end(answer)
+    const response = await this.#reply(question, JSON.parse(body))
+    const sealed = await this.#seals.prove([id, digestOf(response)], 'answer')
+    res.writeHead(200, { 'Content-Type': 'application/json', [PEER_REQUEST_HEADER]: sealed })
+    res.end(response)
     return true
   }
 
@@ -105,7 +106,7 @@ export class ReplicaDoor {
   }
 }
 
-const FIELD = /^([0-9a-z]+\.[\w-]+)~([\w-]+)~([\w-]+)$/
+const HEADER = /^([0-9a-z]+\.[\w-]+)~([\w-]+)~([\w-]+)$/
 
 export function newId(): string {
   return `${Date.now().toString(36)}.${randomBytes(12).toString('base64url')}`
@@ -119,7 +120,7 @@ export function digestOf(body: string): string {
   return createHash('sha256').update(body).digest('base64url')
 }
 
-export function questionWords(
+export function signedValues(
   url: string,
   id: string,
   address: string | undefined,

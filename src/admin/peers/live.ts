@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import type { InFlight, Write } from '../../fence/barrier.ts'
+import type { Barrier, Write } from '../../fence/barrier.ts'
 import type { Leases } from '../../lease/leases.ts'
 import { formatToken, type Token } from '../../base/token.ts'
 import type { LeaseView, ScopeView, WriteView } from '../views.ts'
@@ -37,12 +37,12 @@ const MAX_PATH = 300
 
 /** Reads what is under way out of the barrier and the leases. It changes nothing. */
 export class LiveScopes {
-  readonly #inflight: InFlight
+  readonly #barrier: Barrier
   readonly #leases: Leases | undefined
   readonly #clock: Clock
 
-  constructor(inflight: InFlight, leases: Leases | undefined, clock: Clock) {
-    this.#inflight = inflight
+  constructor(barrier: Barrier, leases: Leases | undefined, clock: Clock) {
+    this.#barrier = barrier
     this.#leases = leases
     this.#clock = clock
   }
@@ -73,8 +73,8 @@ export class LiveScopes {
     else {
       yield* this.#leases?.wantedScopes() ?? []
       const sentBefore = which === 'busy' ? this.#clock.now() - LONG_MS : -Infinity
-      for (const scope of this.#inflight.busyScopes(sentBefore)) {
-        if (which === 'busy' || this.#inflight.state(scope).waits.length > 0) yield scope
+      for (const scope of this.#barrier.busyScopes(sentBefore)) {
+        if (which === 'busy' || this.#barrier.state(scope).waits.length > 0) yield scope
       }
     }
   }
@@ -90,7 +90,7 @@ export class LiveScopes {
   }
 
   #read(scope: string): Live | undefined {
-    const { writes, waits, settling } = this.#inflight.state(scope)
+    const { writes, waits, settling } = this.#barrier.state(scope)
     const lease = this.#leases?.find(scope)
     const asking = this.#leases?.asking(scope) ?? []
     const all = [...writes, ...waits.map(({ write }) => write), ...settling]

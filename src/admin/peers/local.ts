@@ -5,7 +5,7 @@ import {
   type HistoryEntry,
   type HistoryQuery,
 } from '../../telemetry/history/history.ts'
-import type { ByHand, Order } from '../overrides.ts'
+import type { Overrides, OverrideRequest } from '../overrides.ts'
 import type { Live, LiveScopes, Search } from './live.ts'
 import type { Problem, Raised } from '../views.ts'
 
@@ -24,7 +24,7 @@ export interface Replies {
     readonly limit: number
   }): Promise<HistoryEntry[]>
   /** Does not pass it on if another replica decides. */
-  override(order: Order): Promise<Raised | Problem>
+  override(order: OverrideRequest): Promise<Raised | Problem>
 }
 
 /** Nobody waits longer for the history, whose disk may hang. Other replicas would take more for silence. */
@@ -34,13 +34,13 @@ const RECALL_WITHIN_MS = 500
 export class Local implements Replies {
   readonly #scopes: LiveScopes
   readonly #history: History
-  readonly #byHand: ByHand
+  readonly #overrides: Overrides
   readonly #clock: Clock
 
-  constructor(scopes: LiveScopes, history: History, byHand: ByHand, clock: Clock) {
+  constructor(scopes: LiveScopes, history: History, overrides: Overrides, clock: Clock) {
     this.#scopes = scopes
     this.#history = history
-    this.#byHand = byHand
+    this.#overrides = overrides
     this.#clock = clock
   }
 
@@ -73,8 +73,8 @@ export class Local implements Replies {
     return [...found]
   }
 
-  override(order: Order): Promise<Raised | Problem> {
-    return this.#byHand.override(order)
+  override(order: OverrideRequest): Promise<Raised | Problem> {
+    return this.#overrides.override(order)
   }
 }
 

@@ -17,8 +17,8 @@ export function viewsOf(
   history: readonly HistoryEntry[],
 ): ScopeView[] {
   const live = new Map<string, Live[]>()
-  for (const { replica, answer } of replies) {
-    for (const one of answer) add(live, one.scope, replica === undefined ? one : at(replica, one))
+  for (const { replica, response } of replies) {
+    for (const one of response) add(live, one.scope, replica === undefined ? one : at(replica, one))
   }
   const entries = new Map<string, HistoryEntry[]>()
   for (const entry of history) if (entry.scope !== undefined) add(entries, entry.scope, entry)
@@ -85,8 +85,8 @@ export function rowOf(view: ScopeView): ScopeRow {
 export function historyOf(replies: readonly Reply<readonly HistoryEntry[]>[]): HistoryEntry[] {
   // Replicas with the same data folder have the same history.
   const entries = new Map<string, HistoryEntry>()
-  for (const { replica, answer } of replies) {
-    for (const entry of answer) {
+  for (const { replica, response } of replies) {
+    for (const entry of response) {
       const text = JSON.stringify(entry)
       if (entries.has(text)) continue
       entries.set(text, replica === undefined ? entry : { ...entry, replica })

@@ -1,18 +1,25 @@
 import type { Config } from '../../config/config.ts'
-import { formatPlace } from '../../config/values.ts'
-import { HistoryError, type HistoryEntry, type HistoryQuery } from '../../telemetry/history/history.ts'
+import { formatAddress } from '../../config/values.ts'
+import {
+  HistoryError,
+  type HistoryEntry,
+  type HistoryQuery,
+} from '../../telemetry/history/history.ts'
 import { version } from '../../base/version.ts'
 import { withHolders } from './compose.ts'
 import type { Replies } from '../peers/local.ts'
-import { askAll, type Others } from '../peers/client.ts'
-import { troubleOf, type ProbeParts } from '../probes.ts'
+import { askAll, type PeerClient } from '../peers/client.ts'
+import { problemOf, type ProbeDependencies } from '../probes.ts'
 import type { Scopes } from './scopes.ts'
 import { MOST_BUSY, type Overview } from '../views.ts'
 
-export interface OverviewParts extends Pick<ProbeParts, 'marks' | 'replica' | 'stopping'> {
+export interface OverviewDependencies extends Pick<
+  ProbeDependencies,
+  'marks' | 'replica' | 'stopping'
+> {
   readonly scopes: Scopes
   readonly local: Replies
-  readonly others: Others | undefined
+  readonly others: PeerClient | undefined
   /** As it is in use now. */
   readonly config: () => Config
 }
@@ -36,8 +43,8 @@ const TAKEOVERS = ['takeover', 'lease_granted'] as const
 const LEASE_ENDS = ['lease_expired', 'lease_released', 'lease_abandoned'] as const
 
 /** Tells whether all is well, and if not, where to look. Answers within two seconds, whatever hangs. */
-export async function overviewOf(parts: OverviewParts): Promise<Overview> {
-  const { scopes, marks, local, others } = parts
+export async function overviewOf(dependencies: OverviewDependencies): Promise<Overview> {
+  const { scopes, marks, local, others } = dependencies
   const now = Date.now()
   const find = (query: HistoryQuery) =>
     scopes.history(query).catch((error: unknown) => {
@@ -52,11 +59,11 @@ export async function overviewOf(parts: OverviewParts): Promise<Overview> {
     find({ events: [...TAKEOVERS, ...LEASE_ENDS], since: now - RECENT_MS, limit: 10 * MOST }),
     find({ events: ['settle_too_short'], since: now - RECENT_MS, limit: MOST }),
   ])
-  const names = new Set(busy.replies.flatMap(({ answer }) => answer))
+  const names = new Set(busy.replies.flatMap(({ response }) => response))
   const live = await askAll(local, others, 'read', [...names])
   const since = new Map(told.map(({ scope = '', at }) => [scope, at]))
   since.delete('')
-  for (const { scope, waits, asking, writes } of live.replies.flatMap(({ answer }) => answer)) {
+  for (const { scope, waits, asking, writes } of live.replies.flatMap(({ response }) => response)) {
     const first = [...waits, ...asking, ...writes].map((one) => one.since)
     const known = since.get(scope) ?? NEVER
     since.set(
@@ -76,12 +83,12 @@ export async function overviewOf(parts: OverviewParts): Promise<Overview> {
   const recent = inShort(withHolders([...refusals, ...takeovers]))
   // A busy proxy has so many new owners that nothing else would be left.
   const isTakeover = ({ event }: HistoryEntry) => TAKEOVERS.some((one) => one === event)
-  const { upstream, fence, leases } = parts.config()
-  const trouble = troubleOf(parts)
+  const { upstream, fence, leases } = dependencies.config()
+  const trouble = problemOf(dependencies)
   return {
     now: new Date().toISOString(),
     version: version(),
-    upstream: upstream.socketPath === undefined ? upstream.url : formatPlace({ path: upstream.socketPath }), // prettier-ignore
+    upstream: upstream.socketPath === undefined ? upstream.url : formatAddress({ path: upstream.socketPath }), // prettier-ignore
     ...(trouble !== undefined && { trouble }),
     total,
     leases: leases !== undefined,

@@ -3,15 +3,15 @@ import type { MarkRow } from '../../store/store.ts'
 import { historyOf, rowOf, viewsOf } from './compose.ts'
 import { compareScopes } from '../peers/live.ts'
 import type { Replies } from '../peers/local.ts'
-import type { Marks, Told } from './marks.ts'
-import { askAll, type Others } from '../peers/client.ts'
+import type { Marks, StoreResult } from './marks.ts'
+import { askAll, type PeerClient } from '../peers/client.ts'
 import type { ScopeList, ScopeRow, ScopeView } from '../views.ts'
 
-export interface ScopesParts {
+export interface ScopesDependencies {
   readonly marks: Marks
   readonly local: Replies
   /** The other replicas, if the store is shared. */
-  readonly others: Others | undefined
+  readonly others: PeerClient | undefined
   /** See `ScopeList`. */
   readonly settlingMs: () => number
 }
@@ -44,18 +44,18 @@ interface Page {
 
 /** Puts together what the store, this replica and the others know about scopes. */
 export class Scopes {
-  readonly #parts: ScopesParts
+  readonly #dependencies: ScopesDependencies
 
-  constructor(parts: ScopesParts) {
-    this.#parts = parts
+  constructor(dependencies: ScopesDependencies) {
+    this.#dependencies = dependencies
   }
 
   async list(query: ListQuery): Promise<ScopeList> {
-    const { marks, settlingMs } = this.#parts
+    const { marks, settlingMs } = this.#dependencies
     const counting = marks.count()
     const startsInMemory = query.waiting || query.held
     const stored = startsInMemory ? undefined : await this.#inStore(query)
-    const page = stored?.answer ?? (await this.#inMemory(query))
+    const page = stored?.response ?? (await this.#inMemory(query))
     const trouble = stored?.trouble ?? page.trouble
     const { replies } = await this.#ask('read', page.scopes)
     const text = query.q?.toLowerCase() ?? ''
@@ -73,30 +73,30 @@ export class Scopes {
   }
 
   /** A page of all scopes. */
-  async #inStore({ prefix, q = '', after, limit }: ListQuery): Promise<Told<Page>> {
-    const { marks } = this.#parts
+  async #inStore({ prefix, q = '', after, limit }: ListQuery): Promise<StoreResult<Page>> {
+    const { marks } = this.#dependencies
     if (q === '') {
-      const { answer: rows, trouble } = await marks.list(prefix, after, limit)
-      return rows === undefined ? { trouble } : { answer: pageOf(rows, rows.length === limit) }
+      const { response: rows, trouble } = await marks.list(prefix, after, limit)
+      return rows === undefined ? { trouble } : { response: pageOf(rows, rows.length === limit) }
     }
     const until = performance.now() + SEARCH_MS
     const text = q.toLowerCase()
     const { replies } = await this.#ask('find', { which: 'held', prefix, after, text, limit })
-    const held = new Set(replies.flatMap(({ answer }) => answer))
+    const held = new Set(replies.flatMap(({ response }) => response))
     const found: MarkRow[] = []
     let last = after
     for (;;) {
-      const { answer: rows, trouble } = await marks.list(prefix, last, SEARCHED_AT_ONCE)
+      const { response: rows, trouble } = await marks.list(prefix, last, SEARCHED_AT_ONCE)
       if (rows === undefined) return { trouble }
       for (const row of rows) {
         if (!row.scope.toLowerCase().includes(text) && !held.has(row.scope)) continue
         found.push(row)
-        if (found.length === limit) return { answer: pageOf(found, true) }
+        if (found.length === limit) return { response: pageOf(found, true) }
       }
       last = rows.at(-1)?.scope
-      if (rows.length < SEARCHED_AT_ONCE) return { answer: pageOf(found, false) }
+      if (rows.length < SEARCHED_AT_ONCE) return { response: pageOf(found, false) }
       if (performance.now() > until)
-        return { answer: { ...pageOf(found, false), next: last ?? null } }
+        return { response: { ...pageOf(found, false), next: last ?? null } }
     }
   }
 
@@ -108,10 +108,10 @@ export class Scopes {
       // Who holds a scope is known at one replica only, and so not searched for where others wait.
       ...(waiting ? [] : [{ ...where, which: 'held', text: q?.toLowerCase() } as const]),
     ]
-    const answers = await Promise.all(searches.map((search) => this.#ask('find', search)))
-    const names = answers.flatMap(({ replies }) => replies.flatMap(({ answer }) => answer))
+    const responses = await Promise.all(searches.map((search) => this.#ask('find', search)))
+    const names = responses.flatMap(({ replies }) => replies.flatMap(({ response }) => response))
     const scopes = [...new Set(names)].sort(compareScopes).slice(0, limit)
-    const { answer: rows, trouble } = await this.#parts.marks.read(scopes)
+    const { response: rows, trouble } = await this.#dependencies.marks.read(scopes)
     const next = scopes.length === limit ? (scopes.at(-1) ?? null) : null
     return { scopes, rows, next, trouble }
   }
@@ -125,12 +125,12 @@ export class Scopes {
     entries: number,
   ): Promise<{ readonly views: readonly ScopeView[]; readonly trouble: string | undefined }> {
     const [marks, live, recalled] = await Promise.all([
-      this.#parts.marks.read(scopes),
+      this.#dependencies.marks.read(scopes),
       this.#ask('read', scopes),
       this.#ask('recall', { scopes, limit: entries }),
     ])
     const history = historyOf(recalled.replies)
-    const views = viewsOf(scopes, marks.answer, live.replies, history).map((view) => ({
+    const views = viewsOf(scopes, marks.response, live.replies, history).map((view) => ({
       ...view,
       history: view.history.slice(0, entries),
     }))
@@ -144,7 +144,7 @@ export class Scopes {
   }
 
   #ask<Q extends keyof Replies>(question: Q, about: Parameters<Replies[Q]>[0]) {
-    return askAll(this.#parts.local, this.#parts.others, question, about)
+    return askAll(this.#dependencies.local, this.#dependencies.others, question, about)
   }
 }
 

@@ -4,7 +4,7 @@ import type { Overview, Problem, ScopeView } from '../views.ts'
 const PAUSE_MS = 1_000
 const TIMEOUT_MS = 10_000
 
-export interface Answers {
+export interface Responses {
   readonly overview: Overview
   /** The name of the scope that was read. */
   readonly name?: string
@@ -39,7 +39,7 @@ export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
  */
 export function follow(
   choose: (overview: Overview) => string | undefined,
-  take: (answers: Answers) => void,
+  take: (responses: Responses) => void,
   fail: (why: string) => void,
 ): () => void {
   let turn = new AbortController()
@@ -56,10 +56,10 @@ export function follow(
     try {
       const overview = await get<Overview>('overview', signal)
       const name = choose(overview)
-      const answers =
+      const responses =
         name === undefined ? { overview } : { overview, name, scope: await readScope(name, signal) }
       if (signal.aborted) return
-      take(answers)
+      take(responses)
     } catch (error) {
       if (signal.aborted) return
       fail(error instanceof Refusal ? error.message : '')

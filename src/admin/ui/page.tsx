@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Overview } from '../views.ts'
 import { summaryOf, type Summary } from '../diagnosis/diagnosis.ts'
 import { readable } from '../diagnosis/words.ts'
-import { follow, type Answers } from './live.ts'
+import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
 import { second } from './time.ts'
@@ -31,7 +31,7 @@ function firstScope({ groups }: Summary, before: string | undefined): string | u
 }
 
 function Page() {
-  const [answers, setAnswers] = useState<Answers>()
+  const [responses, setResponses] = useState<Responses>()
   /** Why the proxy does not answer. */
   const [lost, setLost] = useState<string>()
   const [chosen, setChosen] = useState(chosenScope)
@@ -41,8 +41,8 @@ function Page() {
     let shown: string | undefined
     const choose = (overview: Overview) =>
       (shown = chosenScope() ?? firstScope(summaryOf(overview), shown))
-    const take = (latest: Answers) => {
-      setAnswers(latest)
+    const take = (latest: Responses) => {
+      setResponses(latest)
       setLost(undefined)
     }
     const readNow = follow(choose, take, setLost)
@@ -59,20 +59,20 @@ function Page() {
     isOpen.current = true
   }, [chosen])
 
-  const summary = answers && summaryOf(answers.overview)
-  const now = answers && Date.parse(answers.overview.now)
-  const title = lost === undefined ? summary?.title : noAnswer(now)
+  const summary = responses && summaryOf(responses.overview)
+  const now = responses && Date.parse(responses.overview.now)
+  const title = lost === undefined ? summary?.title : noResponse(now)
   useEffect(() => {
     document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
   }, [title])
-  const name = chosen ?? answers?.name
+  const name = chosen ?? responses?.name
 
   return (
     <>
       <header class="top">
         <p>
           <b>fencing-proxy</b>
-          {answers && <span> in front of {readable(answers.overview.upstream)}</span>}
+          {responses && <span> in front of {readable(responses.overview.upstream)}</span>}
         </p>
         <Search choose={(scope) => (location.hash = linkTo(scope))} />
       </header>
@@ -104,11 +104,11 @@ function Page() {
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
           </h2>
-          {answers?.scope !== undefined && answers.name === name && now !== undefined && (
+          {responses?.scope !== undefined && responses.name === name && now !== undefined && (
             <Scope
               key={name}
-              found={answers.scope}
-              settings={answers.overview.settings}
+              found={responses.scope}
+              settings={responses.overview.settings}
               now={now}
             />
           )}
@@ -118,7 +118,7 @@ function Page() {
   )
 }
 
-function noAnswer(since: number | undefined): string {
+function noResponse(since: number | undefined): string {
   return since === undefined ? 'No answer from the proxy.' : `No answer since ${second(since)}.`
 }
 

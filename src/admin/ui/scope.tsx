@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks'
 import type { Problem, ScopeView, Settings } from '../views.ts'
-import { storyOf, type StoryEvent, type Words } from '../diagnosis/diagnosis.ts'
+import { diagnosisOf, type DiagnosisEvent, type RichText } from '../diagnosis/diagnosis.ts'
 import { command } from '../diagnosis/words.ts'
 import { day, second } from './time.ts'
 import { Timeline } from './timeline.tsx'
@@ -17,7 +17,7 @@ interface ScopeProps {
 /** What has become of a scope, and what to do about it. */
 export function Scope({ found, settings, now }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
-  const { verdict, lanes, advice, events } = storyOf(found, settings, now)
+  const { verdict, lanes, advice, events } = diagnosisOf(found, settings, now)
   return (
     <>
       <p class="verdict">
@@ -43,7 +43,7 @@ export function Scope({ found, settings, now }: ScopeProps) {
   )
 }
 
-function Events({ events, now }: { events: readonly StoryEvent[]; now: number }) {
+function Events({ events, now }: { events: readonly DiagnosisEvent[]; now: number }) {
   const [all, setAll] = useState(false)
   const shown = all ? events : events.slice(0, NEWEST)
   if (events.length === 0) return null
@@ -74,7 +74,7 @@ function Events({ events, now }: { events: readonly StoryEvent[]; now: number })
   )
 }
 
-function Text({ words }: { words: Words }) {
+function Text({ words }: { words: RichText }) {
   return words.map((part) =>
     typeof part === 'string' ? (
       part

@@ -14,23 +14,23 @@ import {
   type ScopeList,
   type ScopeView,
 } from '../../admin/views.ts'
-import type { Order } from '../../admin/overrides.ts'
+import type { OverrideRequest } from '../../admin/overrides.ts'
 import { nearest } from '../../config/errors.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { situationOf } from '../../admin/diagnosis/situation.ts'
-import { storyOf } from '../../admin/diagnosis/diagnosis.ts'
+import { diagnosisOf } from '../../admin/diagnosis/diagnosis.ts'
 import { capitalized, command, duration, quoted } from '../../admin/diagnosis/words.ts'
 import { explainRaised, explainReloaded } from '../output/results.ts'
 import { saveBackup } from './backup.ts'
 import { addCompletionCommand } from './completion.ts'
-import { foldersOf, type Place } from '../data-dir.ts'
+import { foldersOf, type DataDirFlags } from '../data-dir.ts'
 import { EVENTS, historyTable } from '../output/history.ts'
 import { paragraph, type Screen } from '../output/layout.ts'
 import { addManualCommand } from './manual.ts'
-import { plain, plainJson } from '../output/sanitize.ts'
-import { CommandError, RefusedError, RunningProxy } from '../admin-client.ts'
+import { sanitize, sanitizedJson } from '../output/sanitize.ts'
+import { CommandError, RefusedError, AdminClient } from '../admin-client.ts'
 import { scopeTable, stuckTable } from '../output/scopes.ts'
-import { showStory } from '../output/show.ts'
+import { showDiagnosis } from '../output/show.ts'
 import { parseSpan } from '../output/time.ts'
 
 export interface Host {
@@ -50,14 +50,14 @@ export interface Host {
   fail(kind: 'usage' | 'failed', message: string): void
 }
 
-interface Flags extends Place {
+interface Flags extends DataDirFlags {
   readonly json?: true
 }
 
 /** One run of a command. */
 interface Run {
   readonly host: Host
-  readonly proxy: RunningProxy
+  readonly proxy: AdminClient
   /** Completes a command that a person may type next, so that it reaches the same proxy. */
   readonly again: (command: string) => string
 }
@@ -116,7 +116,11 @@ export function addConsoleCommands(program: Command, host: Host): void {
   addManualCommand(program, (text) => host.print(text))
 }
 
-async function run(host: Host, flags: Place, use: (run: Run) => Promise<void>): Promise<void> {
+async function run(
+  host: Host,
+  flags: DataDirFlags,
+  use: (run: Run) => Promise<void>,
+): Promise<void> {
   host.begin()
   const place = (['data', 'config'] as const).flatMap((flag) => {
     const value = flags[flag]
@@ -125,10 +129,10 @@ async function run(host: Host, flags: Place, use: (run: Run) => Promise<void>): 
   const again = (command: string) =>
     command.replace(/^fencing-proxy [a-z]+/, (start) => start + place.join(''))
   try {
-    await use({ host, proxy: new RunningProxy(foldersOf(flags, host.env)), again })
+    await use({ host, proxy: new AdminClient(foldersOf(flags, host.env)), again })
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
-    host.fail(error.isUsage ? 'usage' : 'failed', plain(error.message))
+    host.fail(error.isUsage ? 'usage' : 'failed', sanitize(error.message))
     if (!(error instanceof RefusedError) || error.status !== 404) return
     host.note(`To see all scopes: ${again('fencing-proxy scopes')}`)
   }
@@ -164,7 +168,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
     query.set('after', next ?? '')
   } while (list.next !== null)
   if (json) return host.print('\n]}\n')
-  if (list.trouble !== undefined) host.note(plain(list.trouble))
+  if (list.trouble !== undefined) host.note(sanitize(list.trouble))
   if (list.settlingMs > 0) {
     host.note(`Writes of an earlier run may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`) // prettier-ignore
   }
@@ -173,7 +177,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
     host.note('There are no scopes yet: no write with a token has come through this proxy.')
     suggest(it, 'If there should have been one, see what was refused', 'fencing-proxy history')
   } else {
-    const what = [held && 'are leased', prefix !== '' && `begin with ${plain(prefix)}`]
+    const what = [held && 'are leased', prefix !== '' && `begin with ${sanitize(prefix)}`]
     host.note(`There are ${list.total} scopes, but none that ${what.filter(Boolean).join(' and ')}.`) // prettier-ignore
     suggest(it, 'To see all', 'fencing-proxy scopes')
   }
@@ -181,7 +185,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
 
 /** The next items of a list that is printed bit by bit. */
 function jsonItems(items: readonly object[], listed: number): string {
-  const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${plainJson(item)}`) // prettier-ignore
+  const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${sanitizedJson(item)}`) // prettier-ignore
   return lines.join('')
 }
 
@@ -193,9 +197,9 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
   const stuck = busy
     .filter(({ scope, holder }) => scope.startsWith(prefix) && !(held && holder === undefined))
     .map((view) => situationOf(view, settings, Date.parse(overview.now)))
-    .filter(({ waiting, hindrance }) => waiting.length > 0 && hindrance !== undefined)
+    .filter(({ waiting, blocker }) => waiting.length > 0 && blocker !== undefined)
   const scopes = stuck.map(({ view }) => view)
-  if (json) return host.print(`${plainJson({ total, next: null, trouble, scopes })}\n`)
+  if (json) return host.print(`${sanitizedJson({ total, next: null, trouble, scopes })}\n`)
   warn(host, overview)
   const [first] = scopes
   if (first !== undefined) {
@@ -210,21 +214,21 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
 
 /** Says what is wrong with the fence itself, and what is missing because of that. */
 function warn(host: Host, { trouble, replicas }: Overview): void {
-  if (trouble !== undefined) host.note(`${capitalized(plain(trouble))}.`)
+  if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
   for (const { address, trouble } of replicas) {
-    if (trouble !== undefined) host.note(`The replica ${plain(address)} ${plain(trouble)}. What is under way there is missing here.`) // prettier-ignore
+    if (trouble !== undefined) host.note(`The replica ${sanitize(address)} ${sanitize(trouble)}. What is under way there is missing here.`) // prettier-ignore
   }
 }
 
 async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
   const { host, proxy } = it
   const view = (await proxy.ask({ path: pathOf(scope) })) as ScopeView
-  if (json) return host.print(`${plainJson(view)}\n`)
+  if (json) return host.print(`${sanitizedJson(view)}\n`)
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   const now = Date.now()
-  const story = storyOf(view, overview.settings, now)
+  const diagnosis = diagnosisOf(view, overview.settings, now)
   warn(host, overview)
-  await host.print(showStory(view, story, it.again, host.screen, now))
+  await host.print(showDiagnosis(view, diagnosis, it.again, host.screen, now))
 }
 
 const pathOf = (scope: string) => `/scopes/${encodeURIComponent(scope)}`
@@ -273,7 +277,7 @@ function historyQuery(scope: string | undefined, { since, event }: HistoryFlags)
 const NEWEST = 200
 
 /** The newest entries, or all. */
-async function* historyPages(proxy: RunningProxy, query: URLSearchParams, all: boolean) {
+async function* historyPages(proxy: AdminClient, query: URLSearchParams, all: boolean) {
   query.set('limit', String(all ? PAGE : NEWEST))
   let earlier = new Set<string>()
   for (;;) {
@@ -298,13 +302,13 @@ function unknownEvent(event: string): string {
 async function change(
   it: Run,
   path: '/release' | '/raise',
-  what: Pick<Order, 'scope' | 'token' | 'lease'>,
+  what: Pick<OverrideRequest, 'scope' | 'token' | 'lease'>,
   { json }: Flags,
 ): Promise<void> {
   const { host, proxy } = it
   const body = { ...what, by: userOf(host.env) }
   const raised = (await proxy.ask({ method: 'POST', path, body })) as Raised
-  if (json) return host.print(`${plainJson(raised)}\n`)
+  if (json) return host.print(`${sanitizedJson(raised)}\n`)
   const { scope } = raised
   const view = await proxy.ask({ path: pathOf(scope) }).catch((error: unknown) => {
     if (!(error instanceof CommandError)) throw error
@@ -341,7 +345,7 @@ async function backup(it: Run, file: string, force: boolean): Promise<void> {
     return
   }
   const size = await saveBackup(copy, file, force, host)
-  host.note(`${plain(file)} is a whole copy of the store, of ${size} bytes. Keep it as safe: it has the key that seals tokens.`) // prettier-ignore
+  host.note(`${sanitize(file)} is a whole copy of the store, of ${size} bytes. Keep it as safe: it has the key that seals tokens.`) // prettier-ignore
   host.note(`To put it in place once the proxy has stopped: ${it.again(`fencing-proxy restore ${quoted(file)}`)}`) // prettier-ignore
 }
 
@@ -355,11 +359,11 @@ async function reload(it: Run, { json }: Flags): Promise<void> {
   const { host, proxy } = it
   const order = { method: 'POST', path: '/reload', timeoutMs: RELOAD_MS } as const
   const reloaded = (await proxy.ask(order)) as Reloaded
-  if (json) await host.print(`${plainJson(reloaded)}\n`)
+  if (json) await host.print(`${sanitizedJson(reloaded)}\n`)
   const { mistakes } = reloaded
   if (mistakes.length > 0) {
     host.fail('failed', 'the configuration has mistakes, and everything stays as it was')
-    for (const mistake of mistakes) host.note(`  ${plain(mistake)}`)
+    for (const error of mistakes) host.note(`  ${sanitize(error)}`)
   } else if (!json) await host.print(inLines(explainReloaded(reloaded), host.screen))
 }
 

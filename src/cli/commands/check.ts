@@ -11,7 +11,7 @@ export async function runCheck(
   host.exitOnSignal()
   const loaded = loadSettings(flags)
   if (!loaded.ok) {
-    reportConfigErrors(host, loaded.mistakes)
+    reportConfigErrors(host, loaded.errors)
     return
   }
   for (const warning of await checkWarnings(loaded.config)) host.say(warning)

@@ -2,7 +2,11 @@
 import type { Log } from '../../base/log.ts'
 import { checkManifests } from '../../kubernetes/audit/check.ts'
 import { injectManifests } from '../../kubernetes/manifest.ts'
-import { DEFAULT_PREFIX, mistakesInDefaults, type Injector } from '../../kubernetes/inject/settings.ts'
+import {
+  DEFAULT_PREFIX,
+  errorsInDefaults,
+  type Injector,
+} from '../../kubernetes/inject/settings.ts'
 import { startWebhook, WebhookStartError, type RunningWebhook } from '../../kubernetes/webhook.ts'
 
 export interface InjectorFlags {
@@ -37,7 +41,7 @@ export interface Outcome {
 /** Runs until it is closed. Rejects with a WebhookStartError if a flag or a file is wrong. */
 export async function runInjectServe(flags: ServeFlags, log: Log): Promise<RunningWebhook> {
   const injector = readFlags(flags)
-  if ('mistakes' in injector) throw new WebhookStartError(injector.mistakes.join('; '))
+  if ('errors' in injector) throw new WebhookStartError(injector.errors.join('; '))
   const [, host, digits] = /^(.+):([0-9]{1,5})$/.exec(flags.listen) ?? []
   const port = Number(digits)
   if (host === undefined || port > 65535) {
@@ -54,7 +58,7 @@ export async function runInjectServe(flags: ServeFlags, log: Log): Promise<Runni
  */
 export function runInject(text: string, flags: InjectorFlags, file = '-'): Outcome {
   const injector = readFlags(flags)
-  if ('mistakes' in injector) return { code: 2, output: '', messages: injector.mistakes }
+  if ('errors' in injector) return { code: 2, output: '', messages: injector.errors }
   const result = injectManifests(text, injector)
   switch (result.kind) {
     case 'injected': {
@@ -65,16 +69,16 @@ export function runInject(text: string, flags: InjectorFlags, file = '-'): Outco
     case 'refused':
       return { code: 1, output: '', messages: result.reasons }
     case 'unreadable':
-      return unreadable(file, result.mistakes)
+      return unreadable(file, result.errors)
   }
 }
 
 /** Code 1: there is a way around the fence. Code 2: the flags or the text are wrong. */
 export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): Outcome {
   const injector = readFlags(flags)
-  if ('mistakes' in injector) return { code: 2, output: '', messages: injector.mistakes }
+  if ('errors' in injector) return { code: 2, output: '', messages: injector.errors }
   const checked = checkManifests(text, injector)
-  if (checked.kind === 'unreadable') return unreadable(file, checked.mistakes)
+  if (checked.kind === 'unreadable') return unreadable(file, checked.errors)
   const { findings, fenced, asking, warnings } = checked
   const output = findings
     .map(({ way, object, message }) => `${way}: ${object}: ${message}\n`)
@@ -95,28 +99,28 @@ export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): 
 const nothingAsks = ({ prefix }: Injector) =>
   `nothing here asks for a fence; a Pod template does so with the annotation ${prefix}/inject: "true"`
 
-function unreadable(file: string, mistakes: readonly string[]): Outcome {
+function unreadable(file: string, errors: readonly string[]): Outcome {
   const name = file === '-' ? 'standard input' : file
-  return { code: 2, output: '', messages: mistakes.map((mistake) => `${name}: ${mistake}`) }
+  return { code: 2, output: '', messages: errors.map((error) => `${name}: ${error}`) }
 }
 
-function readFlags(flags: InjectorFlags): Injector | { readonly mistakes: readonly string[] } {
+function readFlags(flags: InjectorFlags): Injector | { readonly errors: readonly string[] } {
   const { image, prefix = DEFAULT_PREFIX, kubernetesVersion, openshift } = flags
   const { imagePullSecret: pullSecrets = [] } = flags
-  const mistakes: string[] = []
+  const errors: string[] = []
   const minor = /^v?1\.([0-9]{1,3})(?![0-9])/.exec(kubernetesVersion ?? '')?.[1]
   if (kubernetesVersion !== undefined && minor === undefined) {
-    mistakes.push(`--kubernetes-version ${kubernetesVersion}: must be a version such as 1.33`)
+    errors.push(`--kubernetes-version ${kubernetesVersion}: must be a version such as 1.33`)
   }
   if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(prefix)) {
-    mistakes.push(`--prefix ${prefix}: must be a domain name such as ${DEFAULT_PREFIX}`)
+    errors.push(`--prefix ${prefix}: must be a domain name such as ${DEFAULT_PREFIX}`)
   }
   if (!/^[a-z0-9]\S*$/i.test(image)) {
-    mistakes.push(`--image ${JSON.stringify(image)}: must be an image reference`)
+    errors.push(`--image ${JSON.stringify(image)}: must be an image reference`)
   }
   for (const name of pullSecrets) {
     if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(name)) {
-      mistakes.push(`--image-pull-secret ${JSON.stringify(name)}: must be the name of a Secret`)
+      errors.push(`--image-pull-secret ${JSON.stringify(name)}: must be the name of a Secret`)
     }
   }
   const resources = {
@@ -130,8 +134,8 @@ function readFlags(flags: InjectorFlags): Injector | { readonly mistakes: readon
       value === undefined ? [] : [[key, value]],
     ),
   )
-  mistakes.push(...mistakesInDefaults(defaults).map((mistake) => `--${mistake}`))
-  if (mistakes.length > 0) return { mistakes }
+  errors.push(...errorsInDefaults(defaults).map((error) => `--${error}`))
+  if (errors.length > 0) return { errors }
   const kubernetesMinor = minor === undefined ? undefined : Number(minor)
   return { image, prefix, kubernetesMinor, defaults, pullSecrets, assignsUsers: openshift }
 }

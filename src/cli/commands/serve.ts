@@ -1,10 +1,10 @@
 /** `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration on request. */
 import type { Reloaded } from '../../admin/views.ts'
 import { asError } from '../../proxy/upstream/exchange.ts'
-import { formatMistake } from '../../config/errors.ts'
+import { formatConfigError } from '../../config/errors.ts'
 import { fileOf } from '../../config/sources.ts'
-import { readOrdinary } from '../../base/regular-file.ts'
-import { ListenError, takeHandedOver } from '../../http/net/sockets.ts'
+import { readRegularFile } from '../../base/regular-file.ts'
+import { ListenError, takeInheritedSockets } from '../../http/net/sockets.ts'
 import { serve, StartError, type Running } from '../../server/serve.ts'
 import type { Host } from '../host.ts'
 import { openLog } from '../log.ts'
@@ -16,7 +16,7 @@ export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
   hooks.reload = () => (isReloadDue = true)
   const loaded = loadSettings(flags)
   if (!loaded.ok) {
-    reportConfigErrors(host, loaded.mistakes)
+    reportConfigErrors(host, loaded.errors)
     return
   }
 
@@ -26,7 +26,7 @@ export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
     const starting: Promise<Running> = serve(
       loaded.config,
       { log: (level) => openLog(host, level) },
-      takeHandedOver(process.env, process.pid),
+      takeInheritedSockets(process.env, process.pid),
       async () => reload(await starting),
     )
     proxy = await starting
@@ -58,9 +58,9 @@ function createReloader(flags: SettingFlags): (proxy: Running) => Promise<Reload
 /** An invalid configuration changes nothing. */
 async function reloadNow(flags: SettingFlags, proxy: Running): Promise<Reloaded> {
   const name = fileOf({ file: flags.config, env: process.env })
-  const text = name === undefined ? undefined : await readOrdinary(name).catch(asError)
+  const text = name === undefined ? undefined : await readRegularFile(name).catch(asError)
   const loaded = loadSettings(flags, text)
-  const mistakes = loaded.ok ? [] : loaded.mistakes.map(formatMistake)
+  const mistakes = loaded.ok ? [] : loaded.errors.map(formatConfigError)
   try {
     if (loaded.ok) return { mistakes, ...(await proxy.reload(loaded.config)) }
   } catch (error) {

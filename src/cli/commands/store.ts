@@ -8,7 +8,7 @@ import { formatDuration } from '../../base/duration.ts'
 import { crashSettleMs } from '../../config/settle.ts'
 import { StoreError, type StoreEvents } from '../../store/store.ts'
 import { migrate, type Migrated } from '../../store/migrate.ts'
-import { openShared, openStore, type SharedStore } from '../../store/open.ts'
+import { openShared, openStore, type SharedStoreConfig } from '../../store/open.ts'
 import { restore, type Restored } from '../../store/sqlite/restore.ts'
 
 export interface Host {
@@ -125,13 +125,13 @@ function tellRestored(restored: Restored, file: string, path: string): string[] 
 }
 
 /** How to back up a store that replicas share. */
-export function backupOf(store: SharedStore): string {
+export function backupOf(store: SharedStoreConfig): string {
   return store.type === 'postgres'
     ? `the marks are in PostgreSQL; back them up with its own tools, as the owner of the schema: pg_dump --format=custom --schema=${store.schema}`
     : 'the marks are in etcd; back them up with its own tool: etcdctl snapshot save FILE'
 }
 
-function restoreOf(store: SharedStore): string {
+function restoreOf(store: SharedStoreConfig): string {
   const tool =
     store.type === 'postgres'
       ? 'PostgreSQL; restore them with its own tools: pg_restore --clean'
@@ -158,7 +158,7 @@ async function runMigrate(host: Host, file: string | undefined, path: string) {
     if (!existsSync(path)) {
       throw new StoreError(`there is no store ${path}; --from must name the file of the old proxy`)
     }
-    const { engine: from } = await openStore({ type: 'sqlite', path, create: false }, events)
+    const { store: from } = await openStore({ type: 'sqlite', path, create: false }, events)
     try {
       const migrated = await migrate(from, to, crashSettleMs(config), (words) => host.say(words))
       for (const words of resultOf(migrated, store)) host.say(words)
@@ -170,7 +170,7 @@ async function runMigrate(host: Host, file: string | undefined, path: string) {
 
 function resultOf(
   { marks, ahead, leases, isTaken, voided }: Migrated,
-  { type }: SharedStore,
+  { type }: SharedStoreConfig,
 ): string[] {
   const already =
     ahead === 0 ? '' : `; of their scopes, ${ahead} had a higher mark there, which stays`
@@ -202,13 +202,13 @@ async function runResume(host: Host, file: string | undefined, text: string) {
   }
   const config = host.load(file)
   if (config === undefined) return
-  await withShared(host, config, async (engine, store) => {
+  await withShared(host, config, async (storage, store) => {
     // The replicas have stopped, but what they had sent may still be applied, and the store may have
     // forgotten it.
     const waitMs = store.sessionTtlMs + crashSettleMs(config)
     host.say(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
     await new Promise((resolve) => setTimeout(resolve, waitMs))
-    await engine.resume(generation)
+    await storage.resume(generation)
     host.say(`replicas go on. Tokens that do not come from their leases must now be of generation ${generation} or higher: ${generation}.42`) // prettier-ignore
   })
 }
@@ -218,8 +218,8 @@ async function withShared(
   host: Host,
   { store }: Config,
   use: (
-    engine: Awaited<ReturnType<typeof openShared>>,
-    store: SharedStore,
+    storage: Awaited<ReturnType<typeof openShared>>,
+    store: SharedStoreConfig,
     events: StoreEvents,
   ) => Promise<void>,
 ): Promise<void> {
@@ -236,13 +236,13 @@ async function withShared(
     warned: (message) => host.say(message),
     died: () => undefined,
   }
-  const engine = await openShared(store, events)
+  const storage = await openShared(store, events)
   try {
-    await use(engine, store, events)
+    await use(storage, store, events)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
     host.fail('failed', error.message)
   } finally {
-    await engine.close()
+    await storage.close()
   }
 }

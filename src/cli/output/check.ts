@@ -5,7 +5,7 @@ import { CertificateError, readPem } from '../../http/net/certificate.ts'
 import { coversMethods, type Config } from '../../config/config.ts'
 import { withoutPassword } from '../../config/postgres-url.ts'
 import { configWarnings } from '../../config/warnings.ts'
-import { Fields } from '../../http/headers.ts'
+import { RequestHeaders } from '../../http/headers.ts'
 import { Routes, type Resolution } from '../../routing/route.ts'
 import { hides } from '../../routing/shape.ts'
 
@@ -61,7 +61,7 @@ export function hasPassword({ store }: Config): boolean {
 /** One line for each path in `words`. A method may stand before it, in the same word or in its own. */
 export function explainPaths(config: Config, words: readonly string[]): string[] {
   const routes = routesOf(config)
-  const fields = new Fields(fieldsFor(routes))
+  const headers = new RequestHeaders(headersFor(routes))
   const lines: string[] = []
   let method: string | undefined
   for (const word of words.flatMap((text) => text.trim().split(/\s+/))) {
@@ -73,8 +73,8 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
     const target = word.replace(/[^\x21-\x7e]+/g, encodeURIComponent)
     const resolution =
       method === undefined
-        ? routes.resolveUpgrade(target, fields)
-        : routes.resolve(method, target, fields)
+        ? routes.resolveUpgrade(target, headers)
+        : routes.resolve(method, target, headers)
     const asked = method === undefined ? word : `${method} ${word}`
     lines.push(`${asked}: ${explain(resolution, config)}`)
     method = undefined
@@ -83,7 +83,7 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
 }
 
 /** Request fields for every header that a scope uses. Their values show the name of the header. */
-function fieldsFor({ all }: Routes): string[] {
+function headersFor({ all }: Routes): string[] {
   const names = all.flatMap(({ scope }) => scope.flatMap((part) => (part.kind === 'header' ? part.name : []))) // prettier-ignore
   return ['Host', 'host', ...[...new Set(names)].flatMap((name) => [name, `{header.${name}}`])]
 }

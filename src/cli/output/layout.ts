@@ -2,7 +2,7 @@
 import { styleText } from 'node:util'
 import stringWidth from 'string-width'
 import wrapAnsi from 'wrap-ansi'
-import { plain } from './sanitize.ts'
+import { sanitize } from './sanitize.ts'
 
 /** Where the text goes. */
 export interface Screen {
@@ -22,7 +22,7 @@ function paint(text: string, piece: Piece, { colours }: Screen): string {
   return styleText(STYLES[piece.is], text, { validateStream: false })
 }
 
-const textOf = (piece: Piece) => plain(typeof piece === 'string' ? piece : piece.text)
+const textOf = (piece: Piece) => sanitize(typeof piece === 'string' ? piece : piece.text)
 
 /** One paragraph, each line of which begins with `indent`. Names that are very long lose their middle. */
 export function paragraph(words: readonly Piece[], screen: Screen, indent = ''): string {

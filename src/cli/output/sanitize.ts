@@ -20,7 +20,7 @@ const RIGHT_TO_LEFT =
 const LEFT_TO_RIGHT_MARK = '\u200e'
 
 /** `text` on one line, with `\u{1b}` for an escape character. */
-export function plain(text: string): string {
+export function sanitize(text: string): string {
   if (/^[ -~]*$/.test(text)) return text
   const visible = text.replace(PILE, '$1…').replace(UNPLAIN, escaped)
   return RIGHT_TO_LEFT.test(visible) ? visible + LEFT_TO_RIGHT_MARK : visible
@@ -31,7 +31,7 @@ function escaped(character: string): string {
 }
 
 /** JSON without a character that a terminal obeys. By itself it escapes only those below U+0020. */
-export function plainJson(value: unknown): string {
+export function sanitizedJson(value: unknown): string {
   return JSON.stringify(value).replace(UNPLAIN, (character) =>
     Array.from(
       { length: character.length },

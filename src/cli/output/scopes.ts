@@ -1,6 +1,6 @@
 /** `fencing-proxy scopes`. Pure. */
 import type { ScopeRow } from '../../admin/views.ts'
-import { called, type Situation } from '../../admin/diagnosis/situation.ts'
+import { ownerName, type Situation } from '../../admin/diagnosis/situation.ts'
 import { duration } from '../../admin/diagnosis/words.ts'
 import { table, type Screen } from './layout.ts'
 import { ago, ahead } from './time.ts'
@@ -66,23 +66,23 @@ export function stuckTable(scopes: readonly Situation[], screen: Screen): string
 
 /** Who is in the way, and with what. */
 function obstacleOf(situation: Situation): [string, string] {
-  const { hindrance, now } = situation
-  switch (hindrance?.is) {
+  const { blocker, now } = situation
+  switch (blocker?.is) {
     case 'writes': {
-      const [{ token, method, path }] = hindrance.writes
-      return [called(situation, token), `${method} ${path}, no answer yet`]
+      const [{ token, method, path }] = blocker.writes
+      return [ownerName(situation, token), `${method} ${path}, no answer yet`]
     }
     case 'settling': {
-      const { token, goesOnBy } = hindrance
-      return [called(situation, token), `may still take effect, for ${duration(goesOnBy - now)}`]
+      const { token, goesOnBy } = blocker
+      return [ownerName(situation, token), `may still take effect, for ${duration(goesOnBy - now)}`]
     }
     case 'unseen':
       return [NOBODY, 'older writes, at another replica or from before a restart']
     case 'lease':
-      return [hindrance.lease.holder, `its lease ends ${ahead(hindrance.lease.until, now)}`]
+      return [blocker.lease.holder, `its lease ends ${ahead(blocker.lease.until, now)}`]
     case undefined:
       return [NOBODY, '']
     default:
-      return hindrance satisfies never
+      return blocker satisfies never
   }
 }

@@ -1,6 +1,6 @@
 /** `fencing-proxy show`: the story of a scope. Pure. */
 import type { Raiser, ScopeView, WriteView } from '../../admin/views.ts'
-import type { Story } from '../../admin/diagnosis/diagnosis.ts'
+import type { Diagnosis } from '../../admin/diagnosis/diagnosis.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { ago, ahead } from './time.ts'
 import { duration } from '../../admin/diagnosis/words.ts'
@@ -9,9 +9,9 @@ const RECENT = 10
 const INDENT = '  '
 
 /** `commandOf` completes a command of the story, so that it reaches the same proxy. */
-export function showStory(
+export function showDiagnosis(
   view: ScopeView,
-  story: Story,
+  diagnosis: Diagnosis,
   commandOf: (command: string) => string,
   screen: Screen,
   now: number,
@@ -20,7 +20,7 @@ export function showStory(
   const parts = [
     paragraph([{ text: view.scope, is: 'strong' }, `  mark ${view.mark}, raised ${ago(view.raisedAt, now)}${raiserOf(view)}`], screen), // prettier-ignore
     '\n',
-    paragraph(story.verdict, screen),
+    paragraph(diagnosis.verdict, screen),
   ]
   const { lease, writes, waits, asking, settling } = view
   if (lease !== undefined) {
@@ -39,9 +39,9 @@ export function showStory(
     const lines = settling.map(({ token, until }) => [token, ahead(until, now)])
     parts.push(title('May still take effect'), table([{ title: 'TOKEN' }, { title: 'IS OVER' }], screen, INDENT)(lines)) // prettier-ignore
   }
-  if (story.events.length > 0) {
+  if (diagnosis.events.length > 0) {
     parts.push(title('What happened'))
-    const recent = story.events.slice(0, RECENT)
+    const recent = diagnosis.events.slice(0, RECENT)
     const times = recent.map(({ at }) => `${duration(now - at)} ago`)
     const widest = Math.max(...times.map(({ length }) => length))
     for (const [i, { words, detail }] of recent.entries()) {
@@ -51,7 +51,7 @@ export function showStory(
     }
   }
   parts.push(title('What to do'))
-  for (const { what, why, command } of story.advice) {
+  for (const { what, why, command } of diagnosis.advice) {
     parts.push(item('- ', [{ text: what, is: 'strong' }, ` ${why}`], screen))
     // Never wrapped, so that it can be copied.
     if (command !== undefined) parts.push(`${INDENT}${INDENT}${commandOf(command)}\n`)

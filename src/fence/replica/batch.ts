@@ -102,7 +102,7 @@ export class Changes {
 }
 
 /** The changes in the form of a commit. */
-export function partsOf({ changes, leaves }: Batch) {
+export function toCommit({ changes, leaves }: Batch) {
   const raises: Raise[] = []
   const forgets: Commit['forgets'][number][] = []
   const keeps: LeaseRow[] = []

@@ -2,7 +2,7 @@ import type { Clock } from '../../base/clock.ts'
 import type { Session } from '../../store/store.ts'
 
 /** What a session tells the others about itself. */
-export interface About {
+export interface SessionInfo {
   readonly sessionTtlMs: number
   /** How long it may be silent before the others bury it. */
   readonly silenceMs: number
@@ -19,7 +19,7 @@ export interface Peer {
   readonly number: bigint
   /** When this number was first seen. */
   readonly since: number
-  readonly about: About
+  readonly about: SessionInfo
 }
 
 /**
@@ -27,7 +27,7 @@ export interface Peer {
  * a number has stood still is measured here, by this replica's own clock, and no other clock counts.
  */
 export class Peers {
-  #me: About
+  #me: SessionInfo
   readonly #clock: Clock
   #all = new Map<string, Peer>()
   /** Routes whose scopes an elder names differently. */
@@ -40,7 +40,7 @@ export class Peers {
   /** The next answer is the first since this session has told its names. */
   #isNews = true
 
-  constructor(me: About, clock: Clock) {
+  constructor(me: SessionInfo, clock: Clock) {
     this.#me = me
     this.#clock = clock
   }
@@ -74,7 +74,7 @@ export class Peers {
   }
 
   /** The engine has what this session tells now. Comes before the answer to that is noted by `meet`. */
-  told(about: About): void {
+  told(about: SessionInfo): void {
     for (const [route, name] of Object.entries(this.#me.names)) {
       if (about.names[route] !== name) this.#elders.delete(route)
     }
@@ -123,19 +123,19 @@ export class Peers {
   /** Sessions that have been silent for so long that they may be buried. */
   silentAt(now: number): readonly Peer[] {
     if (this.#all.size === 0) return []
-    return [...this.#all.values()].filter((peer) => burialOf(peer) <= now)
+    return [...this.#all.values()].filter((peer) => evictionOf(peer) <= now)
   }
 
   /** When the next session may be buried, if it stays silent. */
-  get nextBurial(): number {
-    return Math.min(Infinity, ...[...this.#all.values()].map(burialOf))
+  get nextEviction(): number {
+    return Math.min(Infinity, ...[...this.#all.values()].map(evictionOf))
   }
 
   /** How long it takes until every session can be buried that has been silent for `silentMs` already. */
   settlingMs(silentMs: number): number {
     const now = this.#clock.now()
     const silent = [...this.#all.values()].filter(({ since }) => now - since >= silentMs)
-    return Math.max(0, ...silent.map((peer) => burialOf(peer) - now))
+    return Math.max(0, ...silent.map((peer) => evictionOf(peer) - now))
   }
 
   /**
@@ -157,10 +157,10 @@ export class Peers {
   }
 
   /** Reads what a session tells about itself. Its version may be another one. */
-  #read(text: string): About {
+  #read(text: string): SessionInfo {
     const unknown = { ...this.#me, address: undefined, names: {} }
     try {
-      const about = { ...unknown, ...(JSON.parse(text) as Partial<About>) }
+      const about = { ...unknown, ...(JSON.parse(text) as Partial<SessionInfo>) }
       if (!isWellFormed(about)) return unknown
       // An earlier run over the same file. If its settings were replaced by longer times, these count.
       const isReplaced = this.#me.sessionTtlMs === 0 && about.stopped !== true
@@ -173,12 +173,12 @@ export class Peers {
   }
 }
 
-function isWellFormed(about: Partial<Record<keyof About, unknown>>): boolean {
+function isWellFormed(about: Partial<Record<keyof SessionInfo, unknown>>): boolean {
   const { sessionTtlMs, silenceMs, address = '', names } = about
   const hasTimes = typeof sessionTtlMs === 'number' && typeof silenceMs === 'number'
   return hasTimes && typeof address === 'string' && names instanceof Object
 }
 
-function burialOf({ since, about }: Peer): number {
+function evictionOf({ since, about }: Peer): number {
   return since + about.silenceMs
 }

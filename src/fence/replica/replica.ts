@@ -1,17 +1,17 @@
 import { randomUUID } from 'node:crypto'
-import { Changes, NO_CHANGES, partsOf, type Batch, type Change, type Small } from './batch.ts'
+import { Changes, NO_CHANGES, toCommit, type Batch, type Change, type Small } from './batch.ts'
 import type { Clock } from '../../base/clock.ts'
-import { Peers, type About, type Peer } from './peers.ts'
+import { Peers, type SessionInfo, type Peer } from './peers.ts'
 import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type LeaseRow,
   type Raise,
   type Raised,
   type Refused,
-  type SharedEngine,
+  type SharedStore,
 } from '../../store/store.ts'
 import type { Token } from '../../base/token.ts'
 
@@ -53,18 +53,18 @@ export interface ReplicaSettings {
 }
 
 /** What the fence does for other replicas. */
-export interface Neighbour {
+export interface PeerHooks {
   /**
    * Another replica waits for the writes of `scope` that are older than `mark`. Called again and again,
    * until these have ended and the engine was told so.
    */
   wanted(scope: string, mark: Token): void
   /** Writes at other replicas may have ended. Whoever waits for them asks again. */
-  rang(): void
+  notified(): void
   /** The session is over: nothing that is under way may go on. */
   cutOff(): void
   /** The session was buried, with all its presences. */
-  buried(): void
+  evicted(): void
 }
 
 /** Decides the leases of all replicas, while it leads. */
@@ -85,7 +85,7 @@ export interface ReplicaEvents {
   /** Commits succeed again after that. */
   readonly recovered: () => void
   /** A session has been silent for too long, and was ended. */
-  readonly buried: (address: string | undefined) => void
+  readonly evicted: (address: string | undefined) => void
   /** The engine has lost marks. No replica may go on until an operator has decided. */
   readonly halted: () => void
 }
@@ -116,18 +116,18 @@ const SLOW_MS = 2_000
 const BUSY_TURNS = 4
 
 export class Replica {
-  readonly #engine: Engine | SharedEngine
+  readonly #store: Store | SharedStore
   readonly #settings: ReplicaSettings
   readonly #clock: Clock
   readonly #events: ReplicaEvents
   readonly #isShared: boolean
-  #about: About
+  #about: SessionInfo
   /** What the others know: the same, or what it was before. */
-  #known: About | undefined
+  #known: SessionInfo | undefined
   /** Wait until the engine has all of it. */
   readonly #onTold: (() => void)[] = []
   readonly #onOpened: (() => void)[] = []
-  #neighbour: Neighbour | undefined
+  #neighbour: PeerHooks | undefined
   #leader: Leader | undefined
 
   #session: string = randomUUID()
@@ -135,13 +135,13 @@ export class Replica {
   #hasBegun = false
   #onBegun: () => void = () => undefined
   #number = 0n
-  #answered = 0n
+  #responded = 0n
   #validUntil = -Infinity
   #watchesSession = false
   #hasLapsed = false
   readonly #peers: Peers
   /** The session that decides the leases. */
-  #master: string | undefined
+  #leaderSession: string | undefined
   #isLeading = false
   #hasResigned = false
   #sleptMs = 0
@@ -153,11 +153,11 @@ export class Replica {
   /** Nobody knows what became of the last commit. */
   #inDoubt = false
   /** Why changes are rejected while the session is over. */
-  #trouble = new StoreError('the store has not answered yet')
+  #problem = new StoreError('the store has not answered yet')
   /** What was said of the failures since the last success. */
   readonly #told = new Set<string>()
   /** A bell has rung since the last commit was sent, so its answer may lack what is new. */
-  #hasRung = false
+  #wasNotified = false
   /** When the commit was sent that has no answer yet. */
   #sentAt = Infinity
   /** When the next renewal is due. */
@@ -173,24 +173,24 @@ export class Replica {
   #mustWarn = false
 
   constructor(
-    engine: Engine | SharedEngine,
+    store: Store | SharedStore,
     settings: ReplicaSettings,
     clock: Clock,
     events: ReplicaEvents,
   ) {
-    this.#engine = engine
+    this.#store = store
     this.#settings = settings
     this.#clock = clock
     this.#events = events
-    this.#changes = new Changes(engine.maxRaises)
+    this.#changes = new Changes(store.maxRaises)
     const { sessionTtlMs, settleMs, names = {} } = settings
     this.#isShared = sessionTtlMs !== Infinity
     // Whoever finds the file unlocked knows that its last user is dead.
     const ttlMs = this.#isShared ? sessionTtlMs : 0
     this.#about = { sessionTtlMs: ttlMs, silenceMs: ttlMs + settleMs, names }
     this.#peers = new Peers(this.#about, clock)
-    engine.listen(() => {
-      this.#hasRung = true
+    store.listen(() => {
+      this.#wasNotified = true
       this.#runSoon()
     })
   }
@@ -199,7 +199,7 @@ export class Replica {
    * Begins the session. `address` is where other replicas reach the data port of this one. Resolves when
    * the engine has answered for the first time. Never rejects.
    */
-  start(neighbour: Neighbour, leader?: Leader, address?: string): Promise<void> {
+  start(neighbour: PeerHooks, leader?: Leader, address?: string): Promise<void> {
     this.#neighbour = neighbour
     this.#leader = leader
     this.#about = { ...this.#about, address }
@@ -216,7 +216,7 @@ export class Replica {
   tell({
     settleMs,
     names,
-  }: Pick<ReplicaSettings, 'settleMs'> & Pick<About, 'names'>): Promise<void> {
+  }: Pick<ReplicaSettings, 'settleMs'> & Pick<SessionInfo, 'names'>): Promise<void> {
     this.#about = { ...this.#about, silenceMs: this.#about.sessionTtlMs + settleMs, names }
     return new Promise((resolve) => {
       this.#onTold.push(resolve)
@@ -252,7 +252,7 @@ export class Replica {
 
   /** Where the replica is reached that decides the leases, if it is another one and still there. */
   get leaderAddress(): string | undefined {
-    return this.#peers.find(this.#master)?.about.address
+    return this.#peers.find(this.#leaderSession)?.about.address
   }
 
   /** Where the other replicas reach this one. */
@@ -280,12 +280,12 @@ export class Replica {
 
   /** Why the engine has not answered yet, or not lately. For people to read. */
   get trouble(): string {
-    return this.#trouble.message
+    return this.#problem.message
   }
 
   /** Why the engine records nothing now. Undefined if it has taken the last commit. */
   get failure(): string | undefined {
-    if (this.#inDoubt) return this.#trouble.message
+    if (this.#inDoubt) return this.#problem.message
     const silentMs = this.#clock.now() - this.#sentAt
     return silentMs > SLOW_MS ? `the store has not answered for ${Math.floor(silentMs / 1000)} s` : undefined // prettier-ignore
   }
@@ -355,7 +355,7 @@ export class Replica {
 
   /** The leases in the engine, in pages. Rejects with a `StoreError`. */
   leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
-    return this.#engine.leases(after, limit)
+    return this.#store.leases(after, limit)
   }
 
   /**
@@ -365,7 +365,7 @@ export class Replica {
   resign(): void {
     if (!this.#isShared) return
     this.#hasResigned = true
-    this.#follow(this.#master)
+    this.#follow(this.#leaderSession)
     this.#runSoon()
   }
 
@@ -377,7 +377,7 @@ export class Replica {
   async stop(clean: boolean, settlingMs = 0): Promise<void> {
     this.#isStopping = true
     // The start has failed before this session began, so there is none to end.
-    if (this.#neighbour === undefined) return this.#engine.close()
+    if (this.#neighbour === undefined) return this.#store.close()
     while (this.#isRunning) await this.#running
     await this.#run()
     this.#cancelWake?.()
@@ -387,19 +387,19 @@ export class Replica {
       const commit = this.#draft(NO_CHANGES, [])
       if (settlingMs > 0) {
         const silenceMs = Math.ceil(settlingMs / (this.#isShared ? 1 - CLOCK_ERROR : 1))
-        const about: About = {
+        const about: SessionInfo = {
           ...(this.#known ?? this.#about),
           sessionTtlMs: 0,
           silenceMs,
           stopped: true,
         }
-        await this.#engine.commit({ ...commit, tells: JSON.stringify(about) })
+        await this.#store.commit({ ...commit, tells: JSON.stringify(about) })
       } else {
-        const buries = [{ session: this.#session, number: commit.number }]
-        await this.#engine.commit({ ...commit, buries })
+        const evicts = [{ session: this.#session, number: commit.number }]
+        await this.#store.commit({ ...commit, evicts })
       }
     } finally {
-      await this.#engine.close()
+      await this.#store.close()
     }
   }
 
@@ -409,7 +409,7 @@ export class Replica {
 
   #add(change: Change): void {
     if (this.#isStopping || !this.isValid) {
-      change.reject(this.#trouble)
+      change.reject(this.#problem)
       return
     }
     this.#changes.add(change)
@@ -433,17 +433,17 @@ export class Replica {
     if (this.#isRunning) return
     this.#isRunning = true
     for (;;) {
-      if (this.#hasResigned && this.#master === this.#session) await this.#handOver()
+      if (this.#hasResigned && this.#leaderSession === this.#session) await this.#handOver()
       const sentAt = this.#clock.now()
       // The timer for this stands still while the machine sleeps.
       if (this.#isOpen && !this.isValid) this.#lapse()
       const mustRenew = this.#mustRenew
       const isNews = !mustRenew && this.#known !== this.#about
-      const isRenewal = this.#hasRung || isNews || sentAt >= this.#renewAt
+      const isRenewal = this.#wasNotified || isNews || sentAt >= this.#renewAt
       const silent = mustRenew ? [] : this.#peers.silentAt(sentAt)
       const isAsked = !mustRenew && !this.#changes.isEmpty
       if (!isRenewal && silent.length === 0 && !isAsked) break
-      this.#hasRung = false
+      this.#wasNotified = false
       const batch = mustRenew ? NO_CHANGES : this.#changes.take()
       const commit = this.#draft(batch, silent)
       const about = this.#about
@@ -451,16 +451,16 @@ export class Replica {
       try {
         await this.#warnOthers()
         // A login at a distant store takes seconds, which must not count against a new session.
-        if (!this.#isOpen && this.#engine.connect) await this.#engine.connect()
+        if (!this.#isOpen && this.#store.connect) await this.#store.connect()
         // From here on, because the machine may sleep before the answer is read.
         const validUntil = this.#now() + this.#settings.sessionTtlMs * (1 - CLOCK_ERROR)
-        const answer = await this.#engine.commit(commit)
-        if (answer.refused !== undefined) this.#refused(answer.refused, batch)
+        const response = await this.#store.commit(commit)
+        if (response.refused !== undefined) this.#refused(response.refused, batch)
         else {
           if (about !== this.#known) this.#hasTold(about)
-          this.#succeeded(commit, batch, answer, sentAt, validUntil)
+          this.#succeeded(commit, batch, response, sentAt, validUntil)
           if (this.#known === this.#about) for (const resolve of this.#onTold.splice(0)) resolve()
-          if (isRenewal || silent.length > 0) this.#neighbour?.rang()
+          if (isRenewal || silent.length > 0) this.#neighbour?.notified()
         }
       } catch (error) {
         if (!(error instanceof StoreError)) throw error
@@ -480,23 +480,26 @@ export class Replica {
   #wakeInTime(): void {
     this.#cancelWake?.()
     this.#cancelWake = undefined
-    const next = Math.min(this.#renewAt, this.#mustRenew ? Infinity : this.#peers.nextBurial)
+    const next = Math.min(this.#renewAt, this.#mustRenew ? Infinity : this.#peers.nextEviction)
     if (next === Infinity || this.#isStopping) return
     this.#cancelWake = this.#clock.after(next - this.#clock.now(), () => this.#runSoon())
   }
 
   #draft(batch: Batch, silent: readonly Peer[]): Commit {
-    const { leaves, raises, forgets, keeps, returns } = partsOf(batch)
+    const { leaves, raises, forgets, keeps, returns } = toCommit(batch)
     // Leading and telling come beside other changes, too, or a replica that always has some would never lead.
     const isNews = this.#isOpen && this.#known !== this.#about && !this.#isStopping
     return {
       session: this.#session,
       number: ++this.#number,
-      answered: this.#answered,
+      answered: this.#responded,
       opens: this.#isOpen ? undefined : JSON.stringify(this.#about),
       tells: isNews ? JSON.stringify(this.#about) : undefined,
-      buries: silent.map(({ session, number }) => ({ session, number })),
-      leads: this.#isOpen && this.#mayLead() ? { over: this.#peers.find(this.#master) } : undefined,
+      evicts: silent.map(({ session, number }) => ({ session, number })),
+      leads:
+        this.#isOpen && this.#mayLead()
+          ? { over: this.#peers.find(this.#leaderSession) }
+          : undefined,
       leaves,
       returns,
       raises,
@@ -506,23 +509,23 @@ export class Replica {
   }
 
   #succeeded(
-    { number, buries }: Commit,
+    { number, evicts }: Commit,
     batch: Batch,
-    { raised, wanted, sessions, master }: Committed,
+    { raised, wanted, sessions, leader }: Committed,
     sentAt: number,
     validUntil: number,
   ): void {
-    const silent = buries.map(({ session }) => this.#peers.find(session))
+    const silent = evicts.map(({ session }) => this.#peers.find(session))
     if (!this.#peers.meet(sessions)) {
       this.#refused('lost', batch)
       return
     }
     for (const peer of silent) {
       if (peer === undefined || peer.about.stopped === true) continue
-      if (this.#peers.find(peer.session) === undefined) this.#events.buried(peer.about.address)
+      if (this.#peers.find(peer.session) === undefined) this.#events.evicted(peer.about.address)
     }
-    this.#follow(master)
-    this.#answered = number
+    this.#follow(leader)
+    this.#responded = number
     this.#inDoubt = false
     this.#renewAt = sentAt + this.#renewalMs
     // Comes before the session counts as renewed: newer owners may have been unknown here until now.
@@ -535,7 +538,7 @@ export class Replica {
     this.#changes.succeeded(batch, raised)
   }
 
-  #hasTold(about: About): void {
+  #hasTold(about: SessionInfo): void {
     this.#known = about
     this.#peers.told(about)
   }
@@ -546,9 +549,9 @@ export class Replica {
    */
   #mayLead(): boolean {
     const mayDecide = this.#settings.leads === true && !this.#hasResigned && !this.#isStopping
-    if (!mayDecide || this.#master === this.#session) return false
-    const master = this.#peers.find(this.#master)
-    return master === undefined || master.since + master.about.sessionTtlMs <= this.#clock.now()
+    if (!mayDecide || this.#leaderSession === this.#session) return false
+    const leader = this.#peers.find(this.#leaderSession)
+    return leader === undefined || leader.since + leader.about.sessionTtlMs <= this.#clock.now()
   }
 
   /**
@@ -556,28 +559,28 @@ export class Replica {
    * takes the place over, and ends at once. If that fails, the end of this session does it.
    */
   async #handOver(): Promise<void> {
-    const over = { session: this.#session, number: this.#answered }
+    const over = { session: this.#session, number: this.#responded }
     const heir = randomUUID()
     const steps: Partial<Commit>[] = [
       { opens: JSON.stringify(this.#about) },
       { leads: { over } },
-      { buries: [{ session: heir, number: 3n }] },
+      { evicts: [{ session: heir, number: 3n }] },
     ]
-    const nothing = { buries: [], ...partsOf(NO_CHANGES) }
-    this.#master = undefined
+    const nothing = { evicts: [], ...toCommit(NO_CHANGES) }
+    this.#leaderSession = undefined
     try {
       for (const [i, step] of steps.entries()) {
         const [number, answered] = [BigInt(i + 1), BigInt(i)]
-        await this.#engine.commit({ ...nothing, session: heir, number, answered, ...step })
+        await this.#store.commit({ ...nothing, session: heir, number, answered, ...step })
       }
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
     }
   }
 
-  #follow(master: string | undefined): void {
-    this.#master = master
-    const leads = master === this.#session && !this.#hasResigned
+  #follow(leader: string | undefined): void {
+    this.#leaderSession = leader
+    const leads = leader === this.#session && !this.#hasResigned
     if (leads === this.#isLeading) return
     this.#isLeading = leads
     if (leads) this.#leader?.lead()
@@ -616,7 +619,7 @@ export class Replica {
     this.#neighbour?.cutOff()
     // If it still is the master when the session is valid again, it has to begin anew.
     this.#follow(undefined)
-    this.#changes.rejectAll(this.#trouble)
+    this.#changes.rejectAll(this.#problem)
   }
 
   /** Nobody knows what becomes of the commit. The next one only renews. Then the changes are asked for again. */
@@ -625,7 +628,7 @@ export class Replica {
     const isNews = this.#changes.isAwaited || !this.#told.has(error.message)
     if (isNews) this.#events.failed(error)
     this.#told.add(error.message)
-    this.#trouble = error
+    this.#problem = error
     this.#inDoubt = true
     // The session may exist now, or later. If nobody uses it, the others bury it.
     if (!this.#isOpen) this.#session = randomUUID()
@@ -640,9 +643,9 @@ export class Replica {
   }
 
   #refused(why: Refused['refused'], { changes }: Batch): void {
-    if (why === 'buried') this.#trouble = new StoreError(WAS_BURIED)
-    else this.#trouble = new StoreError(MARKS_MISSING)
-    for (const { reject } of changes) reject(this.#trouble)
+    if (why === 'buried') this.#problem = new StoreError(WAS_EVICTED)
+    else this.#problem = new StoreError(MARKS_MISSING)
+    for (const { reject } of changes) reject(this.#problem)
     this.#startAnew()
     if (why !== 'buried') this.#halt(why === 'halted')
   }
@@ -659,7 +662,7 @@ export class Replica {
   /** Comes before the next session, which the engine would take as if nothing had happened. */
   async #warnOthers(): Promise<void> {
     if (!this.#mustWarn) return
-    if ('halt' in this.#engine) await this.#engine.halt(MARKS_MISSING)
+    if ('halt' in this.#store) await this.#store.halt(MARKS_MISSING)
     this.#mustWarn = false
   }
 
@@ -667,13 +670,13 @@ export class Replica {
   #startAnew(): void {
     this.#validUntil = -Infinity
     this.#lapse()
-    this.#neighbour?.buried()
+    this.#neighbour?.evicted()
     this.#session = randomUUID()
     this.#peers.forget()
     this.#known = undefined
     this.#isOpen = false
     this.#number = 0n
-    this.#answered = 0n
+    this.#responded = 0n
     this.#inDoubt = false
     this.#renewAt = -Infinity
   }
@@ -688,7 +691,7 @@ export class Replica {
   }
 }
 
-const WAS_BURIED =
+const WAS_EVICTED =
   'this replica was silent for so long that the others went on without it; it has begun again'
 
 const MARKS_MISSING =

@@ -24,7 +24,7 @@ const RESOLUTION_MS = 1_000
  * The monotonic clock misses that time, so a session would seem to be valid for longer than it is.
  * A virtual machine that is frozen without being told misses the time, too, and nothing here helps.
  */
-export class SleepMeter {
+export class SuspendMeter {
   readonly #clocks: Clocks
   readonly #ahead: number
   #sleptMs = 0

@@ -7,7 +7,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
 import type { Log } from '../../base/log.ts'
-import { readOrdinary } from '../../base/regular-file.ts'
+import { readRegularFile } from '../../base/regular-file.ts'
 
 /** The paths of PEM files, or their contents. The names are those of the settings. */
 export interface Pem {
@@ -51,7 +51,7 @@ export async function readPem<F extends Pem>(files: F): Promise<F> {
   for (const setting of SETTINGS) {
     const path = files[setting]
     if (path === undefined) continue
-    contents[setting] = await readOrdinary(path).catch((error: unknown) => {
+    contents[setting] = await readRegularFile(path).catch((error: unknown) => {
       throw new CertificateError(setting, path, whyUnread(error))
     })
   }
@@ -67,8 +67,8 @@ function check(files: Pem, { cert, key, ca, clientCa }: Pem): void {
     throw new CertificateError(known, files[known], 'holds no certificate in PEM form, or only a part of one') // prettier-ignore
   }
   if (cert === undefined || key === undefined) return
-  const mistake = mistakeInKey(key, cert, files)
-  if (mistake !== undefined) throw new CertificateError('key', files.key, mistake)
+  const error = errorInKey(key, cert, files)
+  if (error !== undefined) throw new CertificateError('key', files.key, error)
   try {
     createSecureContext({ cert, key })
   } catch (error) {
@@ -86,7 +86,7 @@ function areCertificates(pem: string): boolean {
   return parts.length > 0
 }
 
-function mistakeInKey(key: string, cert: string, files: Pem): string | undefined {
+function errorInKey(key: string, cert: string, files: Pem): string | undefined {
   if (key.includes('ENCRYPTED')) {
     return 'has a passphrase, which nobody is there to type; remove it from the key'
   }

@@ -11,7 +11,7 @@ import type { TLSSocket } from 'node:tls'
  * about 200 KiB. The reader gets that, and then an ordinary end.
  */
 export function drop(socket: Socket): void {
-  const carrier = carrierOf(socket)
+  const carrier = transportOf(socket)
   // Only an open TCP connection has another side with an address. And in the moment in which our side
   // ends, a reset fails, and Node would lose the connection for ever.
   const isEnding = socket.writableEnded && socket.writableLength === 0 && !socket.writableFinished
@@ -29,7 +29,7 @@ export function drop(socket: Socket): void {
 }
 
 /** The TCP connection or Unix socket that carries TLS, or `socket` itself if that is one. */
-export function carrierOf(socket: Socket): Socket {
+export function transportOf(socket: Socket): Socket {
   // Node's types lack this.
   const parent: unknown = Reflect.get(socket, '_parent')
   return parent instanceof Socket ? parent : socket

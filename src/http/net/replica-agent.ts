@@ -3,7 +3,7 @@ import type { ServerTls } from './certificate.ts'
 import { toReplica } from './replica-tls.ts'
 
 /** No replica has more to say. Something else may listen at its address by now. */
-const MAX_ANSWER = 64 * 1024 * 1024
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 /** Sends requests to the data ports of other replicas. */
 export class ReplicaAgent {
@@ -30,7 +30,7 @@ export class ReplicaAgent {
     const { Agent, buildConnector } = (await this.#undici).default
     this.#agent ??= new Agent({
       connect: (...to) => (this.#connect ??= buildConnector(this.#tls))(...to),
-      maxResponseSize: MAX_ANSWER,
+      maxResponseSize: MAX_RESPONSE_BYTES,
     })
     const origin = address.startsWith('https://') ? address : `http://${address}`
     return this.#agent.request({ ...options, origin })

@@ -3,7 +3,7 @@ import { chmodSync, lstatSync, unlinkSync, writeFileSync } from 'node:fs'
 import { connect, type ListenOptions, type Server } from 'node:net'
 import { dirname } from 'node:path'
 import { sqliteDriver } from '../../base/sqlite-driver.ts'
-import { formatPlace, type Address, type SocketPath } from '../../config/values.ts'
+import { formatAddress, type Address, type SocketPath } from '../../config/values.ts'
 
 /** The server cannot listen there. `message` tells an operator why, and what to do. */
 export class ListenError extends Error {
@@ -14,7 +14,7 @@ export class ListenError extends Error {
  * A socket that systemd listens on, and that this process was started with. It outlives the process:
  * connections that come during a restart wait in the kernel for the next one.
  */
-export interface HandedOver {
+export interface InheritedSocket {
   readonly fd: number
   /** `FileDescriptorName=` of the socket unit. The default is the name of the unit. */
   readonly name: string
@@ -23,7 +23,7 @@ export interface HandedOver {
 /** Lets a server listen. If `isPrivate`, only this user can open its Unix socket. Rejects with a `ListenError`. */
 export async function listen(
   server: Server,
-  place: Address | SocketPath | HandedOver,
+  place: Address | SocketPath | InheritedSocket,
   isPrivate = false,
 ): Promise<void> {
   try {
@@ -32,7 +32,7 @@ export async function listen(
     else await begin(server, { host: bindable(place.host), port: place.port })
   } catch (error) {
     if (!(error instanceof Error) || error instanceof ListenError) throw error
-    const name = 'fd' in place ? `the socket ${place.name} from systemd` : formatPlace(place)
+    const name = 'fd' in place ? `the socket ${place.name} from systemd` : formatAddress(place)
     throw new ListenError(`${name} ${reasonOf(error, place)}`)
   }
   // From now on, an error means that one connection could not be accepted.
@@ -50,8 +50,8 @@ export function bindable(host: string): string {
 /** Where a server listens: `host:port`, or `unix:/path`. Only `unix:` if systemd made the socket. */
 export function addressOf(server: Server): string {
   const place = server.address()
-  if (typeof place !== 'object') return formatPlace({ path: place })
-  return place === null ? 'unix:' : formatPlace({ host: place.address, port: place.port })
+  if (typeof place !== 'object') return formatAddress({ path: place })
+  return place === null ? 'unix:' : formatAddress({ host: place.address, port: place.port })
 }
 
 /**
@@ -60,7 +60,7 @@ export function addressOf(server: Server): string {
  *
  * @throws ListenError if the variables are for this process, but make no sense.
  */
-export function takeHandedOver(env: NodeJS.ProcessEnv, pid: number): HandedOver[] {
+export function takeInheritedSockets(env: NodeJS.ProcessEnv, pid: number): InheritedSocket[] {
   const { LISTEN_PID: recipient, LISTEN_FDS: count, LISTEN_FDNAMES: names } = env
   delete env['LISTEN_PID']
   delete env['LISTEN_FDS']
@@ -107,7 +107,7 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
   // Node would cut a longer path short, and listen somewhere else.
   if (Buffer.byteLength(path) > MAX_PATH) {
     throw new ListenError(
-      `${formatPlace({ path })} is longer than the ${MAX_PATH} bytes that the path of a socket may have; choose a shorter one`,
+      `${formatAddress({ path })} is longer than the ${MAX_PATH} bytes that the path of a socket may have; choose a shorter one`,
     )
   }
   const beginHere = () =>
@@ -157,7 +157,7 @@ async function isDead(path: string): Promise<boolean> {
   if (found === undefined) return false
   if (!found.isSocket()) {
     throw new ListenError(
-      `${formatPlace({ path })} is there already, and is not a socket; move it away or choose another path`,
+      `${formatAddress({ path })} is there already, and is not a socket; move it away or choose another path`,
     )
   }
   const client = connect(path)
@@ -175,7 +175,7 @@ async function isDead(path: string): Promise<boolean> {
   }
 }
 
-function reasonOf(error: Error, place: Address | SocketPath | HandedOver): string {
+function reasonOf(error: Error, place: Address | SocketPath | InheritedSocket): string {
   if ('path' in place) return reasonOfPath(error, dirname(place.path))
   const code = codeOf(error)
   if ('fd' in place) {

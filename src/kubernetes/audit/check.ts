@@ -8,7 +8,7 @@ import {
   Cluster,
   isFenced,
   labels,
-  letsIn,
+  allowsIngress,
   matches,
   portsOf,
   relate,
@@ -22,13 +22,7 @@ import {
   type Subject,
 } from './cluster.ts'
 import type { Path } from '../model/jsonpatch.ts'
-import {
-  mendEgress,
-  mendPolicy,
-  mendService,
-  type EgressChange,
-  type PolicyChange,
-} from './fixes.ts'
+import { fixEgress, fixPolicy, fixService, type EgressChange, type PolicyChange } from './fixes.ts'
 import { parseObjects } from '../model/objects.ts'
 import { containersOf, findContainer, isTcp, type Container, type Pod } from '../model/pod.ts'
 import { patternWarnings } from '../inject/patterns.ts'
@@ -74,14 +68,14 @@ export type Checked =
       /** What is probably wrong, but may be intended. */
       readonly warnings: readonly string[]
     }
-  | { readonly kind: 'unreadable'; readonly mistakes: readonly string[] }
+  | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
 
 export function checkManifests(text: string, injector: Injector): Checked {
   const parsed = parseObjects(text)
-  if ('mistakes' in parsed) return { kind: 'unreadable', mistakes: parsed.mistakes }
+  if ('errors' in parsed) return { kind: 'unreadable', errors: parsed.errors }
   const cluster = new Cluster(injector)
   for (const object of parsed.objects) cluster.add(object)
-  if (cluster.mistakes.length > 0) return { kind: 'unreadable', mistakes: cluster.mistakes }
+  if (cluster.errors.length > 0) return { kind: 'unreadable', errors: cluster.errors }
 
   const findings = cluster.warnings.map(({ about, object, message }): Finding => {
     return { way: about, object, message }
@@ -108,16 +102,16 @@ function checkWays(cluster: Cluster, fenced: readonly Fenced[]): Finding[] {
   const findings: Finding[] = []
   const relations = relate(cluster)
   // Policies as they will be: what a change closes is not reported a second time.
-  const mended = new Map<NetworkPolicy, NetworkPolicy>()
+  const fixed = new Map<NetworkPolicy, NetworkPolicy>()
   for (const policy of cluster.policies) {
-    const changes = mendPolicy(policy, relations)
+    const changes = fixPolicy(policy, relations)
     findings.push(...changes.map((change) => cutOff(policy, change)))
-    const egress = mendEgress(policy, cluster.policies, relations)
+    const egress = fixEgress(policy, cluster.policies, relations)
     findings.push(...egress.map((change) => checkEgress(policy, change)))
-    mended.set(policy, withChanges(policy, changes))
+    fixed.set(policy, withChanges(policy, changes))
   }
   const policiesOf = (subject: Subject) =>
-    relations.policiesOf(subject).map((policy) => mended.get(policy) ?? policy)
+    relations.policiesOf(subject).map((policy) => fixed.get(policy) ?? policy)
   for (const subject of fenced) findings.push(...checkPod(subject, policiesOf(subject)))
   for (const service of cluster.services) {
     if (!relations.podsOf(service).some(isFenced)) continue
@@ -213,7 +207,7 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
         'host-port',
         `hostPort ${hostPort} leads from the node to the app's port ${openPort}: remove it`,
       )
-    } else if (isSecondDoor(subject, containerPort)) {
+    } else if (isBypassPort(subject, containerPort)) {
       add(
         'host-port',
         `hostPort ${hostPort} leads from the node to port ${containerPort}, which has no fence: remove it if the same API answers there`,
@@ -263,7 +257,7 @@ function letsInPeers(subject: Fenced, applying: readonly NetworkPolicy[]): boole
     applying.length === 0 ||
     rules.some(
       (rule) =>
-        letsIn(rule, pod, fence.proxyPort) &&
+        allowsIngress(rule, pod, fence.proxyPort) &&
         ((rule.from ?? []).length === 0 ||
           (rule.from ?? []).some(
             // Addresses of Pods and labels of namespaces are not known here.
@@ -280,7 +274,7 @@ function duplicateNames(pod: Pod): Set<string> {
 
 /** Whether one of the policy's rules allows connections to the port, from wherever. */
 function allows({ spec }: NetworkPolicy, pod: Pod, number: number): boolean {
-  return (spec.ingress ?? []).some((rule) => letsIn(rule, pod, number))
+  return (spec.ingress ?? []).some((rule) => allowsIngress(rule, pod, number))
 }
 
 /** Names of ports at which the same API may answer. A port without a name has a usual number then. */
@@ -290,7 +284,7 @@ const OTHER_PURPOSE =
   /metric|prom|monitor|exporter|health|live|ready|probe|stat|debug|prof|management|trac|gossip|member|peer|cluster|repl|inter|hook/
 
 /** Whether a port of the Pod, which is not the fenced one, may be another door to the same API. */
-function isSecondDoor(
+function isBypassPort(
   { pod, fence }: Fenced,
   number: number,
   serviceName?: string | null,
@@ -321,7 +315,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
       `its name leads to the Pods' own addresses, where the app's port is open (${labels(open)}): close it with a NetworkPolicy, or let clients use a Service with a clusterIP`,
     )
   }
-  for (const { path, target, value, past } of mendService(service, relations)) {
+  for (const { path, target, value, past } of fixService(service, relations)) {
     const remedy =
       value === undefined
         ? 'give the port one name in all Pods behind it, and use that'
@@ -342,7 +336,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
     }
     const second = fenced.filter((one) => {
       const number = resolvePort(one.pod, target)
-      if (number === undefined || !isSecondDoor(one, number, name)) return false
+      if (number === undefined || !isBypassPort(one, number, name)) return false
       const applying = relations.policiesOf(one)
       return applying.length === 0 || applying.some((policy) => allows(policy, one.pod, number))
     })

@@ -1,6 +1,6 @@
 /** The objects that `check` examines: Pods, and whatever leads to Pods. Pure. */
 import * as z from 'zod'
-import { containersOf, fits, isTcp, mistakeIn, type Pod } from '../model/pod.ts'
+import { containersOf, fits, isTcp, errorIn, type Pod } from '../model/pod.ts'
 import { decide, refusalOf } from '../inject/patch.ts'
 import { asksForFence, type Injector } from '../inject/settings.ts'
 import { readFence, type PodFence } from '../inject/sidecar.ts'
@@ -168,7 +168,7 @@ export class Cluster {
   readonly scalers: Scaler[] = []
   readonly warnings: (Warning & { readonly object: string })[] = []
   /** Why objects could not be read. */
-  readonly mistakes: string[] = []
+  readonly errors: string[] = []
   readonly #injector: Injector
 
   constructor(injector: Injector) {
@@ -178,8 +178,8 @@ export class Cluster {
   /** Adds an object, or every object of a list. Ignores kinds that have nothing to do with Pods. */
   add(value: unknown): void {
     const read = readManifest(value)
-    if ('mistake' in read) {
-      this.mistakes.push(read.mistake)
+    if ('error' in read) {
+      this.errors.push(read.error)
       return
     }
     const { object } = read
@@ -206,7 +206,7 @@ export class Cluster {
 
   #read<T>(schema: z.ZodType<T, T>, named: Named, object: Manifest, into: (Read & T)[]): void {
     if (fits(schema, object)) into.push({ ...object, ...named, source: object })
-    else this.mistakes.push(`${named.label}: ${mistakeIn(schema, object)}`)
+    else this.errors.push(`${named.label}: ${errorIn(schema, object)}`)
   }
 
   #addPods(object: Manifest, named: Named): void {
@@ -219,7 +219,7 @@ export class Cluster {
     const template = readTemplate(object)
     if (template.kind === 'none') return
     if (template.kind === 'mistaken') {
-      this.mistakes.push(`${named.label}: ${template.mistake}`)
+      this.errors.push(`${named.label}: ${template.error}`)
       return
     }
     const live = isPod && typeof metadata?.uid === 'string'
@@ -370,7 +370,7 @@ export function matches(
 }
 
 /** Whether a rule lets in connections to the port of the Pod. A rule without ports lets in all. */
-export function letsIn({ ports }: Rule, pod: Pod, number: number): boolean {
+export function allowsIngress({ ports }: Rule, pod: Pod, number: number): boolean {
   return (ports ?? []).length === 0 || (ports ?? []).some((one) => covers(one, pod, number))
 }
 

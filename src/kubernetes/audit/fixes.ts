@@ -38,7 +38,7 @@ export interface PolicyChange {
   readonly kept: string | undefined
 }
 
-export function mendPolicy(policy: NetworkPolicy, relations: Relations): PolicyChange[] {
+export function fixPolicy(policy: NetworkPolicy, relations: Relations): PolicyChange[] {
   const chosen = relations.podsOf(policy).filter(isServer)
   const fenced = chosen.filter(isFenced)
   return (policy.spec.ingress ?? []).flatMap((rule, index): PolicyChange[] => {
@@ -144,7 +144,7 @@ export interface EgressChange {
 }
 
 /** Clients may have a policy of their own, which lets them out to the app's port only. */
-export function mendEgress(
+export function fixEgress(
   policy: NetworkPolicy,
   policies: readonly NetworkPolicy[],
   relations: Relations,
@@ -184,7 +184,7 @@ export interface ServiceChange {
 }
 
 /** Finds numbers that lead past a fence. */
-export function mendService(service: Service, relations: Relations): ServiceChange[] {
+export function fixService(service: Service, relations: Relations): ServiceChange[] {
   const chosen = relations.podsOf(service).filter(isServer)
   const fenced = chosen.filter(isFenced)
   return (service.spec.ports ?? []).flatMap((entry, index): ServiceChange[] => {

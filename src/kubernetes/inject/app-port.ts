@@ -1,9 +1,16 @@
 /** Finds the port to fence, and the new name for it. Pure. */
 import { deny, isDenied, type Denied } from './denial.ts'
 import { isOtherSidecar } from './mesh.ts'
-import { containersOf, isTcp, type Container, type Placed, type Pod, type Port } from '../model/pod.ts'
+import {
+  containersOf,
+  isTcp,
+  type Container,
+  type Placed,
+  type Pod,
+  type Port,
+} from '../model/pod.ts'
 import { findApi, findObstacle, findProbe } from './protocol.ts'
-import type { Wanted } from './settings.ts'
+import type { PodSettings } from './settings.ts'
 import { ADMIN_PORT_NAME, OWN_PORT_NAME, SIDECAR } from './sidecar.ts'
 
 export interface AppPort {
@@ -22,7 +29,7 @@ export interface AppPort {
 /** `former` is the sidecar of an earlier injection, if there was one. */
 export function findAppPort(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   former: Placed | undefined,
 ): AppPort | Denied {
   const chosen = choose(declaredPorts(pod, findFenced(pod, former)), wanted)
@@ -84,7 +91,7 @@ function userPorts(pod: Pod): { port: Port; container: Container }[] {
     .flatMap(({ container }) => (container.ports ?? []).map((port) => ({ port, container })))
 }
 
-function choose(declared: readonly Declared[], wanted: Wanted): Declared | Denied {
+function choose(declared: readonly Declared[], wanted: PodSettings): Declared | Denied {
   const { container: only, 'app-port': asked, steering } = wanted
   const known = declared.map(describe).join(', ') || 'none'
   const candidates = declared.filter(
@@ -153,7 +160,7 @@ function describe({ container, port, originalName }: Declared): string {
 }
 
 /** The name of the app's port once the sidecar has taken over its old one. */
-function chooseName(pod: Pod, wanted: Wanted, { port, originalName }: Declared): string {
+function chooseName(pod: Pod, wanted: PodSettings, { port, originalName }: Declared): string {
   if (wanted.steering !== 'named-port') return originalName
   // An earlier injection has renamed it.
   if (port.name !== undefined && port.name !== null && port.name !== originalName) return port.name
@@ -170,7 +177,7 @@ function appName(name: string, suffix: string): string {
 }
 
 /** Finds a second owner of a port name or number, and a hostPort: each could lead traffic past the fence. */
-function findConflict(pod: Pod, wanted: Wanted, app: AppPort): Denied | undefined {
+function findConflict(pod: Pod, wanted: PodSettings, app: AppPort): Denied | undefined {
   for (const key of ['proxy-port', 'admin-port'] as const) {
     const number = wanted[key]
     const owner = userPorts(pod).find(({ port }) => isTcp(port) && port.containerPort === number)

@@ -5,7 +5,7 @@
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { containersOf, isTcp, type Container, type Pod } from '../model/pod.ts'
-import type { Wanted } from './settings.ts'
+import type { PodSettings } from './settings.ts'
 import { SIDECAR } from './sidecar.ts'
 
 export interface Move {
@@ -31,7 +31,7 @@ const FIRST_FREE = 15082
 /** `former` is the sidecar of an earlier injection, if there was one. */
 export function planMove(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   app: AppPort,
   formerSidecar: Container | undefined,
 ): Move | Denied {
@@ -66,7 +66,7 @@ function ownerOf(pod: Pod, number: number): Container | undefined {
   )?.container
 }
 
-function choosePort(pod: Pod, wanted: Wanted, app: AppPort): { port: number } | Denied {
+function choosePort(pod: Pod, wanted: PodSettings, app: AppPort): { port: number } | Denied {
   const { 'admin-port': adminPort, 'app-moved-to': asked } = wanted
   if (asked === undefined) {
     let port = FIRST_FREE

@@ -14,7 +14,13 @@ import { Draft, type Operation } from '../model/jsonpatch.ts'
 import { findNativePlace, keepOutOfMesh, keepProbes, keepResources } from './mesh.ts'
 import type { Move } from './move.ts'
 import { planFence, type Plan } from './plan.ts'
-import { findContainer, type Container, type ContainerList, type Placed, type Pod } from '../model/pod.ts'
+import {
+  findContainer,
+  type Container,
+  type ContainerList,
+  type Placed,
+  type Pod,
+} from '../model/pod.ts'
 import { readAnnotations, type Injector } from './settings.ts'
 import { findLegacySidecar, REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
 
@@ -56,7 +62,7 @@ export function decide(
   const asked = readAnnotations(annotations, injector.prefix, injector.defaults)
   if (asked.kind === 'no') return checkLabel(pod, injector.prefix)
   if (MIRROR in annotations) return { kind: 'ignored', warning: STATIC_POD }
-  if (asked.kind === 'mistaken') return { kind: 'denied', reason: asked.mistakes.join('; ') }
+  if (asked.kind === 'mistaken') return { kind: 'denied', reason: asked.errors.join('; ') }
   const draft = new Draft(pod)
   const legacy = findLegacySidecar(pod)
   if (legacy !== undefined) {

@@ -4,8 +4,8 @@ import { deny, isDenied, type Denied } from './denial.ts'
 import { warnOfDapr } from './mesh.ts'
 import { planMove, type Move } from './move.ts'
 import { findContainer, type Container, type Placed, type Pod, type Volume } from '../model/pod.ts'
-import { findSideDoors } from './protocol.ts'
-import { CHECK_COMMAND, LOWEST_PORT, type Injector, type Wanted } from './settings.ts'
+import { findBypassPorts } from './protocol.ts'
+import { CHECK_COMMAND, LOWEST_PORT, type Injector, type PodSettings } from './settings.ts'
 import {
   OWN_PORT_NAME,
   REDIRECT,
@@ -45,7 +45,7 @@ interface Sysctl {
 
 export function planFence(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   injector: Injector,
   claimTemplates: readonly string[],
 ): Plan | Denied {
@@ -112,14 +112,14 @@ export function planFence(
   }
 }
 
-function choosePortName({ steering }: Wanted, { originalName }: AppPort): string | undefined {
+function choosePortName({ steering }: PodSettings, { originalName }: AppPort): string | undefined {
   if (steering === 'named-port') return originalName
   // The app's container declares the port that the sidecar takes over. Servers warn of a second time.
   return steering === 'same-port' ? undefined : OWN_PORT_NAME
 }
 
 /** A StatefulSet may be scaled up at any time, by hand or by an autoscaler. */
-function findSecondReplica({ metadata }: Pod, { store }: Wanted): Denied | undefined {
+function findSecondReplica({ metadata }: Pod, { store }: PodSettings): Denied | undefined {
   const set = metadata?.ownerReferences?.find(({ kind }) => kind === 'StatefulSet')
   const name = metadata?.name ?? ''
   if (store !== 'sqlite' || set === undefined || !/-[1-9][0-9]*$/.test(name)) return undefined
@@ -156,7 +156,7 @@ function repository(image: string): string {
  */
 function chooseMode(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   minor: number | undefined,
 ): { native: boolean } | Denied {
   const asked = wanted['native-sidecar']
@@ -213,7 +213,7 @@ function openLowPorts(
 }
 
 /** The proxy must stop before the kubelet kills it: after a kill, its next start has to settle. */
-function chooseShutdown(pod: Pod, wanted: Wanted): { seconds: number } | Denied {
+function chooseShutdown(pod: Pod, wanted: PodSettings): { seconds: number } | Denied {
   const grace = pod.spec.terminationGracePeriodSeconds ?? 30
   const asked = wanted['shutdown-grace-seconds']
   if (asked === undefined) return { seconds: Math.max(1, grace - 5) }
@@ -225,7 +225,7 @@ function chooseShutdown(pod: Pod, wanted: Wanted): { seconds: number } | Denied 
 }
 
 function planRedirect(
-  wanted: Wanted,
+  wanted: PodSettings,
   { assignsUsers }: Injector,
   { port, proxyPort }: AppPort,
   image: string,
@@ -240,7 +240,12 @@ function planRedirect(
   return { container: redirectContainer(image, port.containerPort, proxyPort) }
 }
 
-function listSteerings(pod: Pod, wanted: Wanted, app: AppPort, prefix: string): string | undefined {
+function listSteerings(
+  pod: Pod,
+  wanted: PodSettings,
+  app: AppPort,
+  prefix: string,
+): string | undefined {
   const former = readFence(pod)
   // `inject -f` has made this Pod, and what leads to it.
   const isInjected = former !== undefined && takesOverName(former)
@@ -262,7 +267,7 @@ function probeWarning({ container, port, originalName }: AppPort): string {
 }
 
 /** Says what is fenced, and what remains to be done. */
-function steeringWarning(pod: Pod, wanted: Wanted, app: AppPort, move: Move): string[] {
+function steeringWarning(pod: Pod, wanted: PodSettings, app: AppPort, move: Move): string[] {
   const { port, originalName, container } = app
   const number = port.containerPort
   // The kubelet gives the folder to the fsGroup, and so every socket in it.
@@ -277,13 +282,13 @@ function steeringWarning(pod: Pod, wanted: Wanted, app: AppPort, move: Move): st
         : `the app must give its socket the mode ${mode}, or the sidecar cannot open it`,
     none: `no traffic reaches the fence yet: use targetPort ${OWN_PORT_NAME} in the Service`,
   }
-  const doors = findSideDoors(app).map(({ name }) => name ?? '')
+  const bypassPorts = findBypassPorts(app).map(({ name }) => name ?? '')
   return [
     `port ${originalName || number} of ${container.name} is fenced`,
     remaining[wanted.steering],
     wanted.steering === 'redirect' ? probeWarning(app) : '',
-    doors.length === 0
+    bypassPorts.length === 0
       ? ''
-      : `not fenced: ${doors.join(', ')}; close it if it leads to the same API`,
+      : `not fenced: ${bypassPorts.join(', ')}; close it if it leads to the same API`,
   ]
 }

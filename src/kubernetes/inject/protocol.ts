@@ -60,7 +60,7 @@ export function findApi<T extends Speaking>(ports: readonly T[]): T | undefined 
 }
 
 /** Other ports of the container that may lead to the same API, such as its HTTPS port. */
-export function findSideDoors({ container, port }: Speaking): Port[] {
+export function findBypassPorts({ container, port }: Speaking): Port[] {
   return (container.ports ?? []).filter(
     ({ name, containerPort, protocol }) =>
       containerPort !== port.containerPort &&

@@ -2,7 +2,7 @@
 import * as z from 'zod'
 import { loadConfig } from '../../config/config.ts'
 import { parseDuration } from '../../base/duration.ts'
-import { formatMistake, nearest } from '../../config/errors.ts'
+import { formatConfigError, nearest } from '../../config/errors.ts'
 import { parseQuantity } from '../model/quantity.ts'
 
 /** The injector's settings, which hold for every Pod. */
@@ -117,9 +117,9 @@ const scopes = z
     // Refuse here whatever the sidecar would refuse when it starts.
     const loaded = loadConfig({ env: {}, flags: { upstream: 'http://app', scope: patterns } })
     if (!loaded.ok) {
-      const mistakes = loaded.mistakes.map(formatMistake).join('; ')
+      const errors = loaded.errors.map(formatConfigError).join('; ')
       context.addIssue(
-        `valid: path patterns such as /jobs/{job:int}/**, separated by commas; ${mistakes}`,
+        `valid: path patterns such as /jobs/{job:int}/**, separated by commas; ${errors}`,
       )
     }
   })
@@ -233,7 +233,7 @@ const Completed = Annotations.transform((given) => {
   return { ...given, steering, 'proxy-port': proxyPort, isSteered }
 })
 
-export type Wanted = z.output<typeof Completed>
+export type PodSettings = z.output<typeof Completed>
 
 /** The annotations that the injector reads, without their prefix. */
 export const KEYS = Object.keys(Annotations.shape)
@@ -241,8 +241,8 @@ export const KEYS = Object.keys(Annotations.shape)
 export type Asked =
   /** There is no `inject`, or it is "false". */
   | { readonly kind: 'no' }
-  | { readonly kind: 'yes'; readonly wanted: Wanted }
-  | { readonly kind: 'mistaken'; readonly mistakes: readonly string[] }
+  | { readonly kind: 'yes'; readonly wanted: PodSettings }
+  | { readonly kind: 'mistaken'; readonly errors: readonly string[] }
 
 /** Whether a Pod's annotations ask for a fence, even if they are mistaken. */
 export function asksForFence(all: Readonly<Record<string, string>>, prefix: string): boolean {
@@ -260,15 +260,15 @@ export function readAnnotations(
   const completed = { ...defaults, ...given }
   const parsed = Completed.safeParse(completed)
   if (parsed.success) return { kind: 'yes', wanted: parsed.data }
-  const mistakes = parsed.error.issues.flatMap((issue) => {
+  const errors = parsed.error.issues.flatMap((issue) => {
     if (issue.code === 'unrecognized_keys') return issue.keys.map((key) => unknown(key, prefix))
     return [`${prefix}/${describe(issue, completed)}`]
   })
-  return { kind: 'mistaken', mistakes }
+  return { kind: 'mistaken', errors }
 }
 
 /** What is wrong with annotations that are to count for every Pod. */
-export function mistakesInDefaults(defaults: Readonly<Record<string, string>>): string[] {
+export function errorsInDefaults(defaults: Readonly<Record<string, string>>): string[] {
   const parsed = Completed.safeParse({ inject: 'true', scope: '/{all}', ...defaults })
   return parsed.error?.issues.map((issue) => describe(issue, defaults)) ?? []
 }

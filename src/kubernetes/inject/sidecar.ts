@@ -5,14 +5,14 @@ import { redirectRules } from './redirect.ts'
 import {
   findContainer,
   isTcp,
-  liesIn,
+  isWithin,
   type Container,
   type Mount,
   type Placed,
   type Pod,
   type Volume,
 } from '../model/pod.ts'
-import type { Wanted } from './settings.ts'
+import type { PodSettings } from './settings.ts'
 
 export const SIDECAR = 'fencing-proxy'
 export const REDIRECT = 'fence-redirect'
@@ -37,7 +37,7 @@ export const SECRET_FOLDER = '/run/store'
 const USER = 65532
 
 export interface SidecarPlan {
-  readonly wanted: Wanted
+  readonly wanted: PodSettings
   readonly image: string
   readonly native: boolean
   /** The name of the proxy port; undefined if the app's container declares that port. */
@@ -112,7 +112,7 @@ export function sidecar(plan: SidecarPlan): Container {
 }
 
 /** What annotations say of the proxy's settings, as variables, which override those of a ConfigMap. */
-function settingsOf(wanted: Wanted) {
+function settingsOf(wanted: PodSettings) {
   const { store, 'store-name': name = '', settle, leases, 'log-level': level } = wanted
   const variables = {
     [STORE.type]: store,
@@ -208,7 +208,7 @@ export function rewrite(present: Container, ours: Container): Container {
   const mounts = (present.volumeMounts ?? []).filter(
     ({ mountPath }) =>
       ![DATA, VOLUME_ROOT, CONFIG, APP_FOLDER, SECRET_FOLDER].some((folder) =>
-        liesIn(mountPath, folder),
+        isWithin(mountPath, folder),
       ),
   )
   const whole: Container = { ...ours, ...Object.fromEntries(kept) }
@@ -277,7 +277,7 @@ export function readFence(pod: Pod): PodFence | undefined {
   const declared = (container.ports ?? []).filter(({ name }) => name !== ADMIN_PORT_NAME)
   const proxyPort = portIn(settingOf(container, 'listen')) ?? declared[0]?.containerPort ?? 8080
   const volumeOf = (path: string) =>
-    container.volumeMounts?.find(({ mountPath }) => liesIn(path, mountPath))?.name
+    container.volumeMounts?.find(({ mountPath }) => isWithin(path, mountPath))?.name
   const socket = /^unix:(.*)$/.exec(upstream ?? '')?.[1]
   const storeVolume = volumeOf(settingOf(container, 'data') ?? DATA)
   const appPort = appPortOf(pod, upstream)

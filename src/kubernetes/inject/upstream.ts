@@ -2,8 +2,8 @@
 import { dirname } from 'node:path/posix'
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
-import { liesIn, type Container, type Mount, type Pod, type Volume } from '../model/pod.ts'
-import type { Wanted } from './settings.ts'
+import { isWithin, type Container, type Mount, type Pod, type Volume } from '../model/pod.ts'
+import type { PodSettings } from './settings.ts'
 import { APP_FOLDER, SOCKET_VOLUME } from './sidecar.ts'
 import { addEmptyDir, hasKind } from './volumes.ts'
 
@@ -21,7 +21,7 @@ export interface Upstream {
 /** `port` is where the app listens, unless it has a socket. */
 export function chooseUpstream(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   app: AppPort,
   port: number,
 ): Upstream | Denied {
@@ -43,7 +43,7 @@ export function chooseUpstream(
 /** The mount that `folder` lies in. Of several, the innermost one counts. */
 function findMount({ volumeMounts }: Container, folder: string): Mount | undefined {
   return (volumeMounts ?? [])
-    .filter(({ mountPath }) => liesIn(folder, mountPath))
+    .filter(({ mountPath }) => isWithin(folder, mountPath))
     .sort((a, b) => b.mountPath.length - a.mountPath.length)[0]
 }
 

@@ -3,8 +3,8 @@ import { deny, isDenied, type Denied } from './denial.ts'
 import { normalize } from 'node:path/posix'
 import { isDeepStrictEqual } from 'node:util'
 import { SUB_PATH } from '../../config/volume.ts'
-import { containersOf, liesIn, type Mount, type Pod, type Volume } from '../model/pod.ts'
-import type { Wanted } from './settings.ts'
+import { containersOf, isWithin, type Mount, type Pod, type Volume } from '../model/pod.ts'
+import type { PodSettings } from './settings.ts'
 import {
   CONFIG_VOLUME,
   DATA,
@@ -49,7 +49,7 @@ export interface Storage {
 /** `claimTemplates` are the volumes that the Pod's StatefulSet is going to add. */
 export function chooseStore(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   claimTemplates: readonly string[],
   assignsUsers: boolean,
 ): Storage | Denied {
@@ -87,11 +87,11 @@ function sameClaim({ spec }: Pod, name: string): string[] {
 
 function seesMarks({ subPath, subPathExpr }: Mount): boolean {
   const folder = normalize([subPath, subPathExpr].find(Boolean) ?? '.')
-  return ['.', './'].includes(folder) || liesIn(folder, SUB_PATH)
+  return ['.', './'].includes(folder) || isWithin(folder, SUB_PATH)
 }
 
 /** Replicas keep their marks elsewhere. The data folder holds the history, and the socket for commands. */
-function chooseShared(pod: Pod, wanted: Wanted): Storage | Denied {
+function chooseShared(pod: Pod, wanted: PodSettings): Storage | Denied {
   const { 'store-secret': name, 'store-ca': authority } = wanted
   const sources: Record<string, unknown>[] = [{ secret: { name } }]
   if (authority !== undefined) {
@@ -116,7 +116,7 @@ function chooseShared(pod: Pod, wanted: Wanted): Storage | Denied {
 
 function chooseVolume(
   pod: Pod,
-  wanted: Wanted,
+  wanted: PodSettings,
   claimTemplates: readonly string[],
   assignsUsers: boolean,
 ): ChosenVolume | Denied {
@@ -156,7 +156,7 @@ export function addEmptyDir(volumes: readonly Volume[], name: string): ChosenVol
 }
 
 /** The volume of the configuration, if the Pod does not have it yet. */
-export function chooseConfig(pod: Pod, wanted: Wanted): { added: readonly Volume[] } | Denied {
+export function chooseConfig(pod: Pod, wanted: PodSettings): { added: readonly Volume[] } | Denied {
   if (wanted.config === undefined) return { added: [] }
   const volumes = pod.spec.volumes ?? []
   const isThere = volumes.some(

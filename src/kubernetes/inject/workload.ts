@@ -1,7 +1,7 @@
 /** Reads the Pod templates of workloads, and warns of what will not work. Pure. */
 import * as z from 'zod'
 import { decide, refusalOf, type Decision } from './patch.ts'
-import { Metadata, fits, mistakeIn, readPod, text, type Pod } from '../model/pod.ts'
+import { Metadata, fits, errorIn, readPod, text, type Pod } from '../model/pod.ts'
 import { patternWarnings } from './patterns.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
 import { readFence, takesOverName } from './sidecar.ts'
@@ -19,9 +19,9 @@ export type Manifest = z.output<typeof ManifestSchema>
 
 export function readManifest(
   value: unknown,
-): { readonly object: Manifest } | { readonly mistake: string } {
+): { readonly object: Manifest } | { readonly error: string } {
   if (fits(ManifestSchema, value)) return { object: value }
-  return { mistake: `not a Kubernetes object: ${mistakeIn(ManifestSchema, value)}` }
+  return { error: `not a Kubernetes object: ${errorIn(ManifestSchema, value)}` }
 }
 
 /** The path from an object to its Pod or Pod template, for each kind that has one. */
@@ -61,7 +61,7 @@ export type Template =
       readonly claimTemplates: readonly string[]
     }
   | { readonly kind: 'none' }
-  | { readonly kind: 'mistaken'; readonly mistake: string }
+  | { readonly kind: 'mistaken'; readonly error: string }
 
 export function readTemplate(object: Manifest): Template {
   const known = TEMPLATE_PATHS.get(object.kind)
@@ -72,7 +72,7 @@ export function readTemplate(object: Manifest): Template {
   const hasContainers = Array.isArray(member(member(value, 'spec'), 'containers'))
   if (known === undefined && !hasContainers) return { kind: 'none' }
   const read = readPod(value)
-  if ('mistake' in read) return { kind: 'mistaken', mistake: read.mistake }
+  if ('error' in read) return { kind: 'mistaken', error: read.error }
   const claims = Claims.safeParse(object)
   const claimTemplates = claims.success
     ? (claims.data.spec.volumeClaimTemplates ?? []).map(({ metadata }) => metadata.name)

@@ -22,20 +22,20 @@ const READING = {
 export type Documents =
   | { readonly documents: readonly Document.Parsed[] }
   /** Each mistake is one line. */
-  | { readonly mistakes: readonly string[] }
+  | { readonly errors: readonly string[] }
 
 export function parseDocuments(text: string): Documents {
   const parsed = parseAllDocuments(text, READING)
   // If there is no document, yaml does not return an array.
   if (!Array.isArray(parsed)) return { documents: [] }
-  const mistakes = parsed.flatMap(({ errors }) =>
+  const errors = parsed.flatMap(({ errors }) =>
     errors.map(({ message }) => {
       // The lines after the first draw an excerpt.
       const [sentence = ''] = message.split('\n')
       return `not valid YAML: ${sentence.replace(/:$/, '')}; correct it there`
     }),
   )
-  if (mistakes.length > 0) return { mistakes }
+  if (errors.length > 0) return { errors }
   const isEmpty = ({ contents }: Document.Parsed) => isScalar(contents) && contents.value === null
   return { documents: parsed.filter((document) => !isEmpty(document)) }
 }
@@ -43,7 +43,7 @@ export function parseDocuments(text: string): Documents {
 /** The objects of a text. kubectl's JSON of a large cluster takes a second; as YAML, it would take minutes. */
 export function parseObjects(
   text: string,
-): { readonly objects: readonly unknown[] } | { readonly mistakes: readonly string[] } {
+): { readonly objects: readonly unknown[] } | { readonly errors: readonly string[] } {
   if (/^\s*\{/.test(text)) {
     try {
       return { objects: [JSON.parse(text)] }
@@ -52,7 +52,7 @@ export function parseObjects(
     }
   }
   const parsed = parseDocuments(text)
-  if ('mistakes' in parsed) return parsed
+  if ('errors' in parsed) return parsed
   return { objects: parsed.documents.map((document): unknown => document.toJS()) }
 }
 

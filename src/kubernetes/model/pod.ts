@@ -129,12 +129,12 @@ export function isTcp(port: Pick<Port, 'protocol'>): boolean {
 }
 
 /** Whether an absolute path is `folder`, or lies in it. */
-export function liesIn(path: string, folder: string): boolean {
+export function isWithin(path: string, folder: string): boolean {
   return `${path}/`.startsWith(`${folder.replace(/\/+$/, '')}/`)
 }
 
-export function readPod(value: unknown): { readonly pod: Pod } | { readonly mistake: string } {
-  return fits(PodSchema, value) ? { pod: value } : { mistake: mistakeIn(PodSchema, value) }
+export function readPod(value: unknown): { readonly pod: Pod } | { readonly error: string } {
+  return fits(PodSchema, value) ? { pod: value } : { error: errorIn(PodSchema, value) }
 }
 
 /**
@@ -146,7 +146,7 @@ export function fits<T>(schema: z.ZodType<T, T>, value: unknown): value is T {
 }
 
 /** Why the value does not fit the schema, in one line; empty if it fits. */
-export function mistakeIn(schema: z.ZodType, value: unknown): string {
+export function errorIn(schema: z.ZodType, value: unknown): string {
   const issues = schema.safeParse(value).error?.issues ?? []
   return issues
     .map((issue) => `${issue.path.map(String).join('.') || 'the object'}: ${issue.message}`)

@@ -1,4 +1,4 @@
-import type { AnswerHead } from './http1/parser.ts'
+import type { ResponseHead } from './http1/parser.ts'
 
 /** Recognizes the schemes that authenticate a connection instead of a request (RFC 4559, 6). */
 
@@ -11,8 +11,8 @@ export function hasConnectionCredentials(headers: readonly string[]): boolean {
 }
 
 /** Whether the response shows that the upstream may keep an identity for its connection. */
-export function authenticatesConnection({ fields, names }: AnswerHead): boolean {
-  return names.includes('persistent-auth') || namesScheme(fields, 'www-authenticate')
+export function authenticatesConnection({ headers, names }: ResponseHead): boolean {
+  return names.includes('persistent-auth') || namesScheme(headers, 'www-authenticate')
 }
 
 function namesScheme(headers: readonly string[], wanted: string): boolean {

@@ -13,7 +13,7 @@ export interface Waiting {
  * One timer for all exchanges, set for the earliest time at which one has waited too long. A sign
  * of life does not move the timer. It then fires too early, which costs a look at each exchange.
  */
-export class Watch<Watched extends Waiting> {
+export class Deadlines<Watched extends Waiting> {
   /**
    * Not a Set. One that is added to and deleted from all the time leaves its outgrown tables in
    * V8's old generation. Those keep all their exchanges in memory until a full collection.

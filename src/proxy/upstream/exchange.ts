@@ -21,9 +21,9 @@ export interface Outgoing {
    * The header fields for the backend, names and values in turn, without hop-by-hop fields and
    * framing. The forwarder owns the array and may change it.
    */
-  readonly fields: string[]
+  readonly headers: string[]
   /** The fields that the proxy adds to the answer, names and values in turn. */
-  readonly answerFields: readonly string[]
+  readonly responseHeaders: readonly string[]
   /**
    * If the client leaves after the whole request was sent, a write continues, because the barrier
    * has to know when it ends. A read is broken off.
@@ -36,7 +36,7 @@ export interface Outgoing {
    * each part of the body. If it says no, the exchange is cut off. Undefined if nobody else can take
    * the scope over unnoticed: for reads, and if no other proxy shares the store.
    */
-  readonly mayGoOn: (() => boolean) | undefined
+  readonly mayContinue: (() => boolean) | undefined
   /**
    * What a takeover does to an upload that has begun. `abort`, the default, ends it at once. With
    * `finish`, the upload and its response have `responseTimeout` from then on. Tunnels always abort.
@@ -53,7 +53,7 @@ export interface Outgoing {
  * early. Bytes in the kernel's buffers count as sent, because nothing shows whether they were read.
  * Nor is a 401 early if the rest of the upload was sent after it, to keep a pinned connection.
  */
-export type Ending =
+export type Outcome =
   | { readonly kind: 'answered'; readonly status: number; readonly early?: true }
   | {
       readonly kind: 'unsent'
@@ -105,7 +105,7 @@ export interface Exchange {
    * Resolves when the exchange is over, whether or not the client stayed. Never rejects. If the
    * backend's response had not begun by then, the client still needs an answer.
    */
-  readonly ended: Promise<Ending>
+  readonly ended: Promise<Outcome>
   /**
    * Makes room for a newer owner that waits. A request that is not sent whole is cut off at once,
    * unless `onTakeover` lets it finish. Otherwise the response is read as fast as the upstream sends
@@ -139,7 +139,7 @@ export interface ForwardSettings {
   /** The Unix socket that leads to the backend, if there is one. Then `url` is only a name. */
   readonly socketPath: string | undefined
   /** Undefined for the defaults: the system's authorities, no certificate, the name in `url`. */
-  readonly tls: BackendTls | undefined
+  readonly tls: UpstreamTls | undefined
   readonly responseTimeoutMs: number
   readonly clientTimeoutMs: number
   /** Connections for writes. */
@@ -153,7 +153,7 @@ export interface ForwardSettings {
 }
 
 /** The contents of PEM files, and the name that the backend's certificate must have. */
-export interface BackendTls {
+export interface UpstreamTls {
   readonly ca?: string
   readonly cert?: string
   readonly key?: string

@@ -2,12 +2,12 @@ import type { IncomingMessage } from 'node:http'
 import { encodeScope } from '../../http/problems.ts'
 import { isTls } from '../../http/net/drop.ts'
 import { peerAddress } from '../../http/client.ts'
-import { endToEnd, type Fields } from '../../http/headers.ts'
+import { endToEnd, type RequestHeaders } from '../../http/headers.ts'
 import { hostOf } from '../../http/framing.ts'
 import { formatToken, type Token } from '../../base/token.ts'
 
 /** What the proxy tells the backend about a request. */
-export interface Mediated {
+export interface ForwardingInfo {
   readonly requestId: string
   /** The name of the token field, as configured. */
   readonly tokenHeader: string
@@ -26,28 +26,28 @@ export interface Mediated {
  * without those that end at this hop, and then the proxy's own. The backend gets the token and the
  * scope that the proxy decided on, and nothing else that the client claims about them.
  */
-export function backendFields(
+export function upstreamHeaders(
   req: IncomingMessage,
-  fields: Fields,
-  { requestId, tokenHeader, token, hasSeals, scope }: Mediated,
+  headers: RequestHeaders,
+  { requestId, tokenHeader, token, hasSeals, scope }: ForwardingInfo,
 ): string[] {
   const tokenName = tokenHeader.toLowerCase()
   const isReplaced = scope !== undefined || hasSeals
-  const kept = endToEnd(fields.raw, fields.names, (name) =>
+  const kept = endToEnd(headers.raw, headers.names, (name) =>
     name === tokenName ? isReplaced : REPLACED.has(name) || claimsFencing(name),
   )
-  const host = hostOf(req.url ?? '', fields)
+  const host = hostOf(req.url ?? '', headers)
   if (host !== undefined) kept.push('Host', host)
   kept.push('X-Request-Id', requestId)
-  kept.push('Via', appended(fields.all('via'), `${req.httpVersion} fencing-proxy`))
+  kept.push('Via', appended(headers.all('via'), `${req.httpVersion} fencing-proxy`))
   const remote = peerAddress(req.socket)
-  kept.push('X-Forwarded-For', appended(fields.all('x-forwarded-for'), remote))
+  kept.push('X-Forwarded-For', appended(headers.all('x-forwarded-for'), remote))
   // Only the first proxy knows these. If there was one before this, its fields are kept.
-  if (!fields.has('x-forwarded-proto')) {
+  if (!headers.has('x-forwarded-proto')) {
     kept.push('X-Forwarded-Proto', isTls(req.socket) ? 'https' : 'http')
   }
-  if (!fields.has('x-forwarded-host') && host !== undefined) kept.push('X-Forwarded-Host', host)
-  const [forwards] = fields.all('max-forwards')
+  if (!headers.has('x-forwarded-host') && host !== undefined) kept.push('X-Forwarded-Host', host)
+  const [forwards] = headers.all('max-forwards')
   if (forwards !== undefined) kept.push('Max-Forwards', countedDown(req.method, forwards))
   if (token !== undefined) kept.push(tokenHeader, formatToken(token))
   if (scope !== undefined) kept.push('Fencing-Scope', encodeScope(scope))

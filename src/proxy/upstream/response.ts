@@ -2,7 +2,7 @@ import { STATUS_CODES, type ServerResponse } from 'node:http'
 import { endToEnd, listItems } from '../../http/headers.ts'
 
 /**
- * Which part of a backend's answer the client gets. `fields` has names and values in turn; `names`
+ * Which part of a backend's answer the client gets. `headers` has names and values in turn; `names`
  * has the names alone, in lower case.
  */
 
@@ -15,14 +15,14 @@ export function plainPhrase(status: number, phrase: string): string {
 }
 
 /** The fields that the client gets. */
-export function passedOn(
+export function forwardedHeaders(
   res: ServerResponse,
   status: number,
-  fields: readonly string[],
+  headers: readonly string[],
   names: readonly string[],
 ): string[] {
-  const passed = endToEnd(fields, names, status === 204 ? isOursOrLength : isOurs)
-  const protocols = status === 426 ? valuesOf('upgrade', fields, names) : []
+  const passed = endToEnd(headers, names, status === 204 ? isOursOrLength : isProxyHeader)
+  const protocols = status === 426 ? valuesOf('upgrade', headers, names) : []
   if (protocols.length > 0) {
     // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that field.
     const connection = res.shouldKeepAlive ? 'Upgrade' : 'close, Upgrade'
@@ -38,30 +38,30 @@ export function passedOn(
 export function passInterim(
   res: ServerResponse,
   status: number,
-  fields: readonly string[],
+  headers: readonly string[],
   names: readonly string[],
 ): void {
   const { socket } = res
   if (socket === null || res.headersSent || socket.writableNeedDrain) return
-  const passed = endToEnd(fields, names, isOursOrLength)
+  const passed = endToEnd(headers, names, isOursOrLength)
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\n`
   for (let i = 0; i + 1 < passed.length; i += 2) head += `${passed[i]}: ${passed[i + 1]}\r\n`
   socket.write(`${head}\r\n`, 'latin1')
 }
 
 /** Whether the body has a transfer coding other than chunked. No client asked for one. */
-export function isCoded(fields: readonly string[], names: readonly string[]): boolean {
+export function hasTransferCoding(headers: readonly string[], names: readonly string[]): boolean {
   if (!names.includes('transfer-encoding')) return false
-  const codings = listItems(valuesOf('transfer-encoding', fields, names))
+  const codings = listItems(valuesOf('transfer-encoding', headers, names))
   return codings.some((coding) => coding !== 'chunked' && coding !== 'identity')
 }
 
-function valuesOf(name: string, fields: readonly string[], names: readonly string[]): string[] {
-  return fields.filter((_, i) => i % 2 === 1 && names[(i - 1) / 2] === name)
+function valuesOf(name: string, headers: readonly string[], names: readonly string[]): string[] {
+  return headers.filter((_, i) => i % 2 === 1 && names[(i - 1) / 2] === name)
 }
 
 /** Whether only the proxy may set this field. */
-export function isOurs(name: string): boolean {
+export function isProxyHeader(name: string): boolean {
   return name === 'x-request-id' || name.startsWith('fencing-')
 }
 
@@ -70,5 +70,5 @@ export function isOurs(name: string): boolean {
  * client.
  */
 function isOursOrLength(name: string): boolean {
-  return name === 'content-length' || isOurs(name)
+  return name === 'content-length' || isProxyHeader(name)
 }

@@ -1,4 +1,4 @@
-import type { AnswerHead } from './http1/parser.ts'
+import type { ResponseHead } from './http1/parser.ts'
 import { authenticatesConnection } from './authentication.ts'
 import type { Outgoing } from './exchange.ts'
 
@@ -6,7 +6,7 @@ import type { Outgoing } from './exchange.ts'
 const IGNORE_BODY: ReadonlySet<string | undefined> = new Set(['GET', 'DELETE', 'OPTIONS', 'TRACE'])
 
 /** Whether another client may use the connection on which a fully sent request got this response. */
-export function isShareable({ req, framing }: Outgoing, head: AnswerHead): boolean {
+export function isShareable({ req, framing }: Outgoing, head: ResponseHead): boolean {
   // After a HEAD, some servers send a body, which would look like the next response.
   if (req.method === 'HEAD' || authenticatesConnection(head)) return false
   if (framing.kind === 'none' || (framing.kind === 'length' && framing.bytes === 0)) return true

@@ -44,7 +44,7 @@ export function explain(error: NodeJS.ErrnoException, settings: ForwardSettings)
  * TLS 1.3 that arrives only after the request was sent. The backend has not let the proxy in, so it has
  * not taken the request.
  */
-export function turnedAway(
+export function explainTlsRejection(
   error: NodeJS.ErrnoException,
   settings: ForwardSettings,
 ): Error | undefined {

@@ -116,25 +116,25 @@ export class Upload extends Readable {
   }
 }
 
-function join(parts: readonly Buffer[]): Buffer {
-  const [first, second] = parts
+function join(chunks: readonly Buffer[]): Buffer {
+  const [first, second] = chunks
   if (first !== undefined && second === undefined) return first
-  const joined = Buffer.concat(parts)
-  for (const part of parts) free(part)
+  const joined = Buffer.concat(chunks)
+  for (const part of chunks) free(part)
   return joined
 }
 
 /** Gathers a small body of known length into one piece. */
-export class Collection {
+export class BodyCollector {
   readonly #req: IncomingMessage
   readonly #bytes: number
-  readonly #events: CollectionEvents
+  readonly #events: BodyCollectorEvents
   /** One buffer for all parts. A list of one-byte parts would take a hundred times their length. */
   #body: Buffer | undefined
   #filled = 0
   #over = false
 
-  constructor(req: IncomingMessage, bytes: number, events: CollectionEvents) {
+  constructor(req: IncomingMessage, bytes: number, events: BodyCollectorEvents) {
     this.#req = req
     this.#bytes = bytes
     this.#events = events
@@ -170,7 +170,7 @@ export class Collection {
   }
 }
 
-export interface CollectionEvents {
+export interface BodyCollectorEvents {
   /** Called whenever the client still has to send more. */
   collecting(): void
   /** Called once, when the body is whole. */

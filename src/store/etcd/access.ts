@@ -1,5 +1,5 @@
 import { createSecureContext, type ConnectionOptions } from 'node:tls'
-import { readOrdinary } from '../../base/regular-file.ts'
+import { readRegularFile } from '../../base/regular-file.ts'
 import { findTlsFiles, readValue, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../store.ts'
 
@@ -71,7 +71,7 @@ async function readPem(setting: string, path: string): Promise<string> {
 
 async function read(setting: string, path: string): Promise<string> {
   try {
-    return await readOrdinary(path)
+    return await readRegularFile(path)
   } catch (error) {
     throw new StoreError(`store.${setting} (${path}) cannot be read: ${String(error)}`, {
       cause: error,

@@ -80,10 +80,10 @@ export class EtcdConnection {
       }
     }
     try {
-      for await (const answer of link.watch.watch(asks(), { signal })) {
+      for await (const response of link.watch.watch(asks(), { signal })) {
         silence.refresh()
-        if (answer.canceled) throw new Error(answer.cancelReason)
-        if (answer.created || answer.events.length > 0) take(answer.events)
+        if (response.canceled) throw new Error(response.cancelReason)
+        if (response.created || response.events.length > 0) take(response.events)
       }
       throw new Error('the server ended the watch')
     } catch (error) {

@@ -9,7 +9,7 @@ import {
   type Raise,
   type Raised,
   type Refused,
-  type SharedEngine,
+  type SharedStore,
   type StoreEvents,
 } from '../store.ts'
 import type { EtcdSettings } from './access.ts'
@@ -72,8 +72,8 @@ import {
 } from './txn.ts'
 import {
   MAX_STEPS,
-  MAX_TOLD,
-  needsMaster,
+  MAX_NOTIFIED,
+  needsLeader,
   stepsOf,
   takePart,
   type RaiseStep,
@@ -100,8 +100,8 @@ export type { EtcdSettings }
  *
  * Nothing here uses etcd's own leases. A member that was deposed may go on to renew and to end them.
  */
-export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedEngine {
-  return new EtcdEngine(settings, events)
+export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedStore {
+  return new EtcdStore(settings, events)
 }
 
 /** How long etcd may take for each request of a commit. */
@@ -140,11 +140,11 @@ interface View {
   /** Never halted. */
   readonly state: State
   readonly stateRevision: bigint
-  readonly master: string | undefined
-  readonly masterRevision: bigint
+  readonly leader: string | undefined
+  readonly leaderRevision: bigint
 }
 
-class EtcdEngine implements SharedEngine {
+class EtcdStore implements SharedStore {
   readonly maxRaises = MAX_STEPS
   readonly #events: StoreEvents
   readonly #keys: Keys
@@ -152,14 +152,14 @@ class EtcdEngine implements SharedEngine {
   /** Reads and the watch have their own, so that their failures never cost a commit. */
   readonly #reads: EtcdConnection
   readonly #closing = new AbortController()
-  #view: View = { state: {}, stateRevision: 0n, master: undefined, masterRevision: 0n }
+  #view: View = { state: {}, stateRevision: 0n, leader: undefined, leaderRevision: 0n }
   /** All sessions of the last answer. */
   #living: readonly string[] = []
   /** The sessions that commit here. */
   readonly #own = new Set<string>()
   /** Scopes in which they wait for others. */
   readonly #waiting = new Set<string>()
-  readonly #bells: (() => void)[] = []
+  readonly #listeners: (() => void)[] = []
 
   constructor(settings: EtcdSettings, events: StoreEvents) {
     this.#events = events
@@ -187,7 +187,7 @@ class EtcdEngine implements SharedEngine {
         if (index === 0) return done
         throw new StoreError(`a part of the commit was refused: ${done.refused}`)
       }
-      for (const [raise, answer] of done.raised) raised.set(raise, answer)
+      for (const [raise, response] of done.raised) raised.set(raise, response)
       if (done.again.length > 0 && ++moved === MAX_TRIES) throw new StoreError(BUSY)
       steps.unshift(...done.again)
       if (steps.length > 0) continue
@@ -195,16 +195,16 @@ class EtcdEngine implements SharedEngine {
     }
   }
 
-  listen(ring: () => void): void {
-    this.#bells.push(ring)
-    if (this.#bells.length === 1) void this.#watch()
+  listen(notify: () => void): void {
+    this.#listeners.push(notify)
+    if (this.#listeners.length === 1) void this.#watch()
   }
 
   async read(scope: string): Promise<MarkRow | undefined> {
     const { state, marks, raisers } = this.#keys
     const gets = [get(state), get(marks + scope), get(raisers + scope)]
     const { responses } = await this.#ask({ success: gets })
-    const [stateRow, row, raiser] = responses.map((answer) => found(answer)[0])
+    const [stateRow, row, raiser] = responses.map((response) => found(response)[0])
     const { floor } = stateOf(stateRow).state
     return row && readMark(scope, text(row.value), raiser && text(raiser.value), floor)
   }
@@ -238,7 +238,7 @@ class EtcdEngine implements SharedEngine {
     const { state, marks, leases } = this.#keys
     const gets = [get(state), get(marks + scope), get(leases + scope)]
     const { responses } = await this.#ask({ success: gets })
-    const [stateRow, mark, row] = responses.map((answer) => found(answer)[0])
+    const [stateRow, mark, row] = responses.map((response) => found(response)[0])
     return row && currentLease(scope, text(row.value), mark, stateOf(stateRow).state.floor)
   }
 
@@ -256,10 +256,10 @@ class EtcdEngine implements SharedEngine {
 
   async count(): Promise<number> {
     const { marks } = this.#keys
-    const answer = await this.#ask({
+    const reply = await this.#ask({
       success: [range(bytes(marks), endOf(marks), { countOnly: true })],
     })
-    const response = answer.responses[0]?.response
+    const response = reply.responses[0]?.response
     return response?.case === 'responseRange' ? Number(response.value.count) : 0
   }
 
@@ -284,9 +284,9 @@ class EtcdEngine implements SharedEngine {
       try {
         const raises = await this.#compose(part)
         const request = this.#transaction(part, [...raises.values()])
-        const answer = await this.#commits.txn(request, COMMIT_MS)
-        if (answer.succeeded) return await this.#finish(part, raises, answer)
-        const refused = this.#learn(part, answer)
+        const response = await this.#commits.txn(request, COMMIT_MS)
+        if (response.succeeded) return await this.#finish(part, raises, response)
+        const refused = this.#learn(part, response)
         if (refused !== undefined) return { refused }
         if (tries === MAX_TRIES) throw new StoreError(BUSY)
       } catch (error) {
@@ -297,17 +297,17 @@ class EtcdEngine implements SharedEngine {
 
   /** The raises of a part as operations. Where a lease is to be issued, the mark is read first. */
   async #compose({ session, steps }: Part): Promise<Map<RaiseStep, AskedRaise>> {
-    const { state, master } = this.#view
-    const buried = new Set(steps.map((step) => (step.kind === 'bury' ? step.session : undefined)))
-    const others = this.#living.filter((other) => other !== session && !buried.has(other))
+    const { state, leader } = this.#view
+    const evicted = new Set(steps.map((step) => (step.kind === 'bury' ? step.session : undefined)))
+    const others = this.#living.filter((other) => other !== session && !evicted.has(other))
     const context: RaiseContext = {
       keys: this.#keys,
       session,
       floor: state.floor,
-      others: others.slice(0, MAX_TOLD),
+      others: others.slice(0, MAX_NOTIFIED),
     }
     const raises = steps.filter((step) => step.kind === 'raise')
-    const issues = master === session ? raises.filter(needsMaster) : []
+    const issues = leader === session ? raises.filter(needsLeader) : []
     const seen = await this.#see(issues)
     return new Map(
       raises.map((step) => {
@@ -327,8 +327,8 @@ class EtcdEngine implements SharedEngine {
     const { marks, leases } = this.#keys
     const gets = issues.flatMap(({ scope }) => [get(marks + scope), get(leases + scope)])
     const request = { success: inGroups(gets) }
-    const answer = await this.#commits.txn(request, COMMIT_MS)
-    const responses = ungrouped(answer.responses)
+    const response = await this.#commits.txn(request, COMMIT_MS)
+    const responses = ungrouped(response.responses)
     return new Map(
       issues.map((step, i) => {
         const [mark] = found(responses[i * 2])
@@ -341,18 +341,18 @@ class EtcdEngine implements SharedEngine {
   #transaction(part: Part, raises: readonly AskedRaise[]): Txn {
     const { session, stamp, since, opens, about, steps } = part
     const keys = this.#keys
-    const { stateRevision, masterRevision } = this.#view
+    const { stateRevision, leaderRevision } = this.#view
     const me = keys.sessions + session
     const ends = steps.some(({ kind }) => kind === 'end')
     return {
       compare: [
         unchanged(keys.state, stateRevision),
         ...(opens ? [unchanged(me, 0n)] : [isAbove(me, digits(since)), isBelow(me, stamp)]),
-        ...(steps.some(needsMaster) ? [unchanged(keys.master, masterRevision)] : []),
+        ...(steps.some(needsLeader) ? [unchanged(keys.leader, leaderRevision)] : []),
       ],
       success: [
         // etcd does not see a write within a transaction within this one when it enforces its quota.
-        ends ? putBuried(keys, session) : put(me, stamp),
+        ends ? putEvicted(keys, session) : put(me, stamp),
         txn([], [
           ...(about === undefined ? [] : [put(keys.about + session, about)]),
           ...steps.flatMap((step) => this.#write(session, step)),
@@ -361,22 +361,22 @@ class EtcdEngine implements SharedEngine {
         getAll(keys.sessions),
         getAll(keys.about),
         getAll(keys.wantedOf(session)),
-        get(keys.master),
+        get(keys.leader),
       ],
-      failure: [get(keys.state), get(keys.master), get(me), get(keys.buried + session)],
+      failure: [get(keys.state), get(keys.leader), get(me), get(keys.evicted + session)],
     } // prettier-ignore
   }
 
   /** All steps but raises. */
   #write(session: string, step: Step): Op[] {
     const keys = this.#keys
-    const isMaster = this.#view.master === session
+    const isLeader = this.#view.leader === session
     switch (step.kind) {
       case 'raise':
         return []
       case 'bury': {
         const { session: other, number } = step
-        return [txn(is(keys.sessions + other, number), [...end(keys, other), putBuried(keys, other)])] // prettier-ignore
+        return [txn(is(keys.sessions + other, number), [...end(keys, other), putEvicted(keys, other)])] // prettier-ignore
       }
       case 'end':
         return [txn([], end(keys, session))]
@@ -386,11 +386,11 @@ class EtcdEngine implements SharedEngine {
         return [txn([], leave(keys, step.scope, session))]
       case 'forget': {
         const lease = keys.leases + step.scope
-        return isMaster ? [txn(is(lease, step.token), [remove(lease)])] : []
+        return isLeader ? [txn(is(lease, step.token), [remove(lease)])] : []
       }
       case 'keep': {
         const { scope, lease } = step
-        if (!isMaster || (this.#view.state.floor ?? 0n) > lease.token) return []
+        if (!isLeader || (this.#view.state.floor ?? 0n) > lease.token) return []
         return [txn(is(keys.marks + scope, lease.token), [put(keys.leases + scope, writeLease(lease))])] // prettier-ignore
       }
       case 'return': {
@@ -400,15 +400,15 @@ class EtcdEngine implements SharedEngine {
     }
   }
 
-  #lead(session: string, over: Commit['buries']): Op[] {
-    const { master } = this.#view
-    const { sessions, master: key } = this.#keys
+  #lead(session: string, over: Commit['evicts']): Op[] {
+    const { leader } = this.#view
+    const { sessions, leader: key } = this.#keys
     const lead = [put(key, session)]
-    if (master === undefined) return lead
-    const numbers = new Set(over.flatMap((each) => (each.session === master ? each.number : [])))
+    if (leader === undefined) return lead
+    const numbers = new Set(over.flatMap((each) => (each.session === leader ? each.number : [])))
     let otherwise: Op[] = []
-    for (const number of numbers) otherwise = [txn(is(sessions + master, number), lead, otherwise)]
-    return [txn([unchanged(sessions + master, 0n)], lead, otherwise)]
+    for (const number of numbers) otherwise = [txn(is(sessions + leader, number), lead, otherwise)]
+    return [txn([unchanged(sessions + leader, 0n)], lead, otherwise)]
   }
 
   /** Reads the answer of a part that was done. */
@@ -418,31 +418,31 @@ class EtcdEngine implements SharedEngine {
     { responses }: TxnResponse,
   ): Promise<Done> {
     const keys = this.#keys
-    const [, , raiseAnswers, sessionRows, aboutRows, wantedRows, masterRows] = responses
+    const [, , raiseResponses, sessionRows, aboutRows, wantedRows, leaderRows] = responses
     const about = new Map(rowsBelow(keys.about, aboutRows))
     const numbers = new Map(rowsBelow(keys.sessions, sessionRows))
-    const [master] = found(masterRows)
-    this.#view = { ...this.#view, ...masterOf(master) }
+    const [leaderSession] = found(leaderRows)
+    this.#view = { ...this.#view, ...leaderOf(leaderSession) }
     this.#living = [...numbers.keys()]
     this.#own.add(session)
 
     const raised = new Map<Raise, Raised>()
     const again: RaiseStep[] = []
     const untold: Op[] = []
-    const answers = inner(raiseAnswers).responses
+    const replies = inner(raiseResponses).responses
     for (const [i, [step, asked]] of [...raises].entries()) {
-      const answer = asked.read(inner(answers[i]))
-      if (answer === undefined) {
+      const response = asked.read(inner(replies[i]))
+      if (response === undefined) {
         again.push(step)
         continue
       }
-      const { mark, from, spent } = answer
-      const older = answer.older.filter((other) => numbers.has(other))
+      const { mark, from, spent } = response
+      const older = response.older.filter((other) => numbers.has(other))
       raised.set(step.raise, { mark, from, older: older.length > 0, spent })
       if (older.length > 0) this.#waiting.add(step.scope)
       else this.#waiting.delete(step.scope)
       for (const other of older) {
-        if (mark !== undefined && !answer.told.includes(other)) {
+        if (mark !== undefined && !response.told.includes(other)) {
           untold.push(wantLater(keys, step.scope, other, mark))
         }
       }
@@ -462,12 +462,12 @@ class EtcdEngine implements SharedEngine {
       scope,
       mark: atLeast(tokenIn(mark), floor),
     }))
-    const leader = this.#view.master
+    const leader = this.#view.leader
     return {
       committed: {
         wanted,
         sessions,
-        master: leader !== undefined && numbers.has(leader) ? leader : undefined,
+        leader: leader !== undefined && numbers.has(leader) ? leader : undefined,
       },
       raised,
       again,
@@ -479,14 +479,14 @@ class EtcdEngine implements SharedEngine {
     { opens, since, stamp }: Part,
     { responses }: TxnResponse,
   ): Refused['refused'] | undefined {
-    const [state, master, me, buried] = responses.map((answer) => found(answer)[0])
-    const view = { ...stateOf(state), ...masterOf(master) }
+    const [state, leader, me, evicted] = responses.map((response) => found(response)[0])
+    const view = { ...stateOf(state), ...leaderOf(leader) }
     if (view.state.halted !== undefined) return 'halted'
     const last = me && text(me.value)
     if (opens) {
       if (last !== undefined) throw new StoreError('the session is open already')
     } else {
-      if (last === undefined) return buried === undefined ? 'lost' : 'buried'
+      if (last === undefined) return evicted === undefined ? 'lost' : 'buried'
       if (numberIn(last) < since) return 'lost'
       if (last >= stamp) throw new StoreError('a later commit of the session came first')
     }
@@ -511,7 +511,7 @@ class EtcdEngine implements SharedEngine {
         await this.#reads.watch(bytes(wanted), endOf(wanted), (events) => {
           // Something may have happened before the watch began.
           if (events.length > 0 && !events.some((event) => this.#concerns(event))) return
-          for (const ring of this.#bells) ring()
+          for (const notify of this.#listeners) notify()
         })
       } catch (error) {
         if (!(error instanceof StoreError)) throw error
@@ -551,13 +551,13 @@ class EtcdEngine implements SharedEngine {
     let before: KeyValue | undefined
     for (let tries = 0; tries < MAX_TRIES; tries++) {
       const { state, stateRevision } = stateOf(before)
-      const answer = await this.#ask({
+      const response = await this.#ask({
         compare: [unchanged(key, stateRevision)],
         success: [put(key, writeState(change(state)))],
         failure: [get(key)],
       })
-      if (answer.succeeded) return
-      before = found(answer.responses[0])[0]
+      if (response.succeeded) return
+      before = found(response.responses[0])[0]
     }
     throw new StoreError(BUSY)
   }
@@ -586,19 +586,19 @@ class EtcdEngine implements SharedEngine {
       const from = Buffer.compare(first, next) > 0 ? first : next
       return range(from, endOf(of + prefix), { limit: BigInt(limit) })
     }
-    const answer = await this.#ask({
+    const response = await this.#ask({
       success: [
         get(this.#keys.state),
         pageOf(folder),
         ...(second === undefined ? [] : [pageOf(second)]),
       ],
     })
-    const [state] = found(answer.responses[0])
+    const [state] = found(response.responses[0])
     return {
-      rows: rowsBelow(folder, answer.responses[1]),
-      others: second === undefined ? [] : rowsBelow(second, answer.responses[2]),
+      rows: rowsBelow(folder, response.responses[1]),
+      others: second === undefined ? [] : rowsBelow(second, response.responses[2]),
       floor: stateOf(state).state.floor,
-      revision: answer.header?.revision ?? 0n,
+      revision: response.header?.revision ?? 0n,
     }
   }
 
@@ -621,8 +621,8 @@ function end(keys: Keys, session: string): Op[] {
   ]
 }
 
-function putBuried(keys: Keys, session: string): Op {
-  return put(keys.buried + session, String(Date.now()))
+function putEvicted(keys: Keys, session: string): Op {
+  return put(keys.evicted + session, String(Date.now()))
 }
 
 /** The lease, unless its token is no longer the mark. */
@@ -641,12 +641,12 @@ function stateOf(row: KeyValue | undefined): Pick<View, 'state' | 'stateRevision
   return { state: readState(text(row.value)), stateRevision: row.modRevision }
 }
 
-function masterOf(row: KeyValue | undefined): Pick<View, 'master' | 'masterRevision'> {
-  if (row === undefined) return { master: undefined, masterRevision: 0n }
-  return { master: text(row.value), masterRevision: row.modRevision }
+function leaderOf(row: KeyValue | undefined): Pick<View, 'leader' | 'leaderRevision'> {
+  if (row === undefined) return { leader: undefined, leaderRevision: 0n }
+  return { leader: text(row.value), leaderRevision: row.modRevision }
 }
 
 /** Names and values. */
-function rowsBelow(folder: string, answer: ResponseOp | undefined): [string, string][] {
-  return found(answer).map(({ key, value }) => [text(key).slice(folder.length), text(value)])
+function rowsBelow(folder: string, response: ResponseOp | undefined): [string, string][] {
+  return found(response).map(({ key, value }) => [text(key).slice(folder.length), text(value)])
 }

@@ -34,10 +34,10 @@ import {
 export interface AskedRaise {
   readonly op: Op
   /** Undefined if nothing was done, because the mark or the lease is no longer what was seen. */
-  read(answer: TxnResponse): RaiseAnswer | undefined
+  read(response: TxnResponse): RaiseResponse | undefined
 }
 
-export interface RaiseAnswer extends Omit<Raised, 'older'> {
+export interface RaiseResponse extends Omit<Raised, 'older'> {
   /** Who is present with older tokens. Some of them may be buried. */
   readonly older: readonly string[]
   /** Who was told that it is wanted. */
@@ -183,7 +183,7 @@ function readPresent(
   { scope, spentBy }: Raise,
   token: Token,
   { keys, session, floor, others: told }: RaiseContext,
-): RaiseAnswer {
+): RaiseResponse {
   const { succeeded: joined, responses } = inner(first)
   const older = found(there)
     .filter(({ value }) => tokenIn(text(value)) < token)
@@ -198,8 +198,11 @@ function readPresent(
   return { mark: token, from, older, told, spent: false }
 }
 
-function readMarkOnly([answer]: TxnResponse['responses'], floor: Token | undefined): RaiseAnswer {
-  const [row] = found(answer)
+function readMarkOnly(
+  [response]: TxnResponse['responses'],
+  floor: Token | undefined,
+): RaiseResponse {
+  const [row] = found(response)
   const mark = highest(row && tokenIn(text(row.value)), floor)
   return { mark, from: mark, older: [], told: [], spent: false }
 }

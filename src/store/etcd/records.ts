@@ -32,8 +32,8 @@ export class Keys {
   readonly wanted: string
   readonly sessions: string
   readonly about: string
-  readonly buried: string
-  readonly master: string
+  readonly evicted: string
+  readonly leader: string
   readonly state: string
   readonly sealing: string
   readonly dated: string
@@ -47,8 +47,8 @@ export class Keys {
     this.wanted = `${prefix}wanted/`
     this.sessions = `${prefix}sessions/`
     this.about = `${prefix}about/`
-    this.buried = `${prefix}buried/`
-    this.master = `${prefix}master`
+    this.evicted = `${prefix}buried/`
+    this.leader = `${prefix}master`
     this.state = `${prefix}state`
     this.sealing = `${prefix}sealing`
     this.dated = `${prefix}dated`

@@ -9,13 +9,13 @@ const MAX_BYTES = 1_000_000
  * A raise tells so many other sessions at once that they are wanted. The others are told after it.
  * Each costs 250 bytes of every raise, and etcd keeps its last 100,000 transactions in memory.
  */
-export const MAX_TOLD = 4
+export const MAX_NOTIFIED = 4
 
 /** One change of a commit. */
 export type Step =
   | { readonly kind: 'bury'; readonly session: string; readonly number: bigint }
   /** In place of no master, or of one that has this number still. */
-  | { readonly kind: 'lead'; readonly over: Commit['buries'] }
+  | { readonly kind: 'lead'; readonly over: Commit['evicts'] }
   | { readonly kind: 'leave'; readonly scope: string }
   | RaiseStep
   | { readonly kind: 'forget'; readonly scope: string; readonly token: Token }
@@ -34,9 +34,9 @@ export interface RaiseStep {
 
 /** The changes of a commit, in their order. */
 export function stepsOf(commit: Commit): Step[] {
-  const { session, number, buries, leads, leaves, returns, raises, keeps, forgets } = commit
-  const others = buries.filter((each) => each.session !== session)
-  const ends = buries.some((each) => each.session === session && each.number === number)
+  const { session, number, evicts, leads, leaves, returns, raises, keeps, forgets } = commit
+  const others = evicts.filter((each) => each.session !== session)
+  const ends = evicts.some((each) => each.session === session && each.number === number)
   const raised = new Set(raises.map(({ scope }) => scope))
   const left = new Set(leaves)
   const over = [...(leads?.over === undefined ? [] : [leads.over]), ...others]
@@ -68,7 +68,7 @@ export function takePart(steps: Step[]): Step[] {
     const name = 'scope' in step ? step.scope : 'session' in step ? step.session : undefined
     if (name !== undefined && names.has(name)) return true
     // Only the answer says whether the session has become the master.
-    if (leads && needsMaster(step)) return true
+    if (leads && needsLeader(step)) return true
     if (name !== undefined) names.add(name)
     if (step.kind === 'lead') leads = true
     if (step.kind === 'raise') raises++
@@ -82,11 +82,11 @@ export function takePart(steps: Step[]): Step[] {
 function sizeOf(step: Step): number {
   const scope = 'scope' in step ? Buffer.byteLength(step.scope) : 0
   if (step.kind !== 'raise') return 4 * (scope + 150)
-  return (16 + 2 * MAX_TOLD) * (scope + 150) + Buffer.byteLength(step.raise.by ?? '')
+  return (16 + 2 * MAX_NOTIFIED) * (scope + 150) + Buffer.byteLength(step.raise.by ?? '')
 }
 
 /** Only the master may do it. */
-export function needsMaster(step: Step): boolean {
+export function needsLeader(step: Step): boolean {
   if (step.kind === 'raise') return typeof step.raise.to !== 'bigint'
   return step.kind === 'lead' || step.kind === 'forget' || step.kind === 'keep'
 }

@@ -72,8 +72,8 @@ export function inGroups(ops: readonly Op[]): Op[] {
 }
 
 /** The answers to them. */
-export function ungrouped(answers: readonly ResponseOp[]): ResponseOp[] {
-  return answers.flatMap((answer) => inner(answer).responses)
+export function ungrouped(responses: readonly ResponseOp[]): ResponseOp[] {
+  return responses.flatMap((response) => inner(response).responses)
 }
 
 /** The key was written last at `revision`. 0 if it is not there. */
@@ -103,21 +103,21 @@ function compareValue(key: Text, result: Is, value: Text): Comparison {
 export const MISMATCH = 'etcd sent a response that does not match the request'
 
 /** What a get or a getAll has found. */
-export function found(answer: ResponseOp | undefined): readonly KeyValue[] {
-  if (answer?.response.case !== 'responseRange') throw new StoreError(MISMATCH)
-  return answer.response.value.kvs
+export function found(response: ResponseOp | undefined): readonly KeyValue[] {
+  if (response?.response.case !== 'responseRange') throw new StoreError(MISMATCH)
+  return response.response.value.kvs
 }
 
 /** What a transaction within a transaction has answered. */
-export function inner(answer: ResponseOp | undefined): TxnResponse {
-  if (answer?.response.case !== 'responseTxn') throw new StoreError(MISMATCH)
-  return answer.response.value
+export function inner(response: ResponseOp | undefined): TxnResponse {
+  if (response?.response.case !== 'responseTxn') throw new StoreError(MISMATCH)
+  return response.response.value
 }
 
 /** The value that a put has replaced. */
-export function replaced(answer: ResponseOp | undefined): string | undefined {
-  if (answer?.response.case !== 'responsePut') throw new StoreError(MISMATCH)
-  return answer.response.value.prevKv && text(answer.response.value.prevKv.value)
+export function replaced(response: ResponseOp | undefined): string | undefined {
+  if (response?.response.case !== 'responsePut') throw new StoreError(MISMATCH)
+  return response.response.value.prevKv && text(response.response.value.prevKv.value)
 }
 
 export function bytes(text: Text): Uint8Array {

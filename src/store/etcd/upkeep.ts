@@ -1,18 +1,7 @@
 import type { Txn } from './link.ts'
 import type { TxnResponse } from './etcd_pb.ts'
 import { splitMeasured, type Keys } from './records.ts'
-import {
-  bytes,
-  endOf,
-  found,
-  get,
-  getAll,
-  put,
-  range,
-  remove,
-  text,
-  unchanged,
-} from './txn.ts'
+import { bytes, endOf, found, get, getAll, put, range, remove, text, unchanged } from './txn.ts'
 
 type Ask = (request: Txn) => Promise<TxnResponse>
 
@@ -39,7 +28,7 @@ export async function sweep(ask: Ask, keys: Keys): Promise<void> {
     return rows.filter(([name]) => !sessions.has(splitMeasured(name).name))
   })
   const monthAgo = Date.now() - 30 * DAY_MS
-  await sweepFolder(ask, keys.buried, (rows) => rows.filter(([, at]) => Number(at) < monthAgo))
+  await sweepFolder(ask, keys.evicted, (rows) => rows.filter(([, at]) => Number(at) < monthAgo))
 }
 
 type Row = readonly [name: string, value: string]

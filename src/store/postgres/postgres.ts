@@ -9,7 +9,7 @@ import {
   type MarkRow,
   type Raise,
   type Refused,
-  type SharedEngine,
+  type SharedStore,
   type StoreEvents,
 } from '../store.ts'
 import { Connection } from './connection.ts'
@@ -24,18 +24,18 @@ const READ_MS = 5_000
 /** How often the connection that hears the bells is tried. It may be gone without a word. */
 const HEARTBEAT_MS = 2_000
 /** As many tries are made to hear a bell before it counts as impossible. */
-const BELL_TRIES = 3
+const NOTIFICATION_TRIES = 3
 
 /** Returns at once. Connects when it is needed, and makes the tables if they are missing. */
-export function openPostgres(settings: PostgresSettings, events: StoreEvents): SharedEngine {
-  return new PostgresEngine(settings, events)
+export function openPostgres(settings: PostgresSettings, events: StoreEvents): SharedStore {
+  return new PostgresStore(settings, events)
 }
 
 /**
  * The record in a PostgreSQL database. A commit is one call of a function there, which is in
  * schema.ts. So a commit is one round trip, and works through poolers, too.
  */
-class PostgresEngine implements SharedEngine {
+class PostgresStore implements SharedStore {
   readonly maxRaises = 100
   readonly #events: StoreEvents
   /** The schema, which is also the name of the channel on which bells ring. */
@@ -45,9 +45,9 @@ class PostgresEngine implements SharedEngine {
   readonly #gate: UpgradeGate
   readonly #commits: Connection
   /** Hears the bells, and reads. */
-  readonly #ears: Connection
+  readonly #reader: Connection
   readonly #imported: ImportedSeals
-  readonly #bells: (() => void)[] = []
+  readonly #listeners: (() => void)[] = []
   readonly #warned = new Set<string>()
   #heartbeat: NodeJS.Timeout | undefined
   /** The text that must be heard to know that bells arrive. */
@@ -64,8 +64,8 @@ class PostgresEngine implements SharedEngine {
     this.#assumeDurable = settings.assumeDurable ?? false
     this.#gate = new UpgradeGate(settings, (message) => this.#warn(message))
     this.#commits = new Connection(settings, this.#gate, (client) => this.#lookAtStandbys(client))
-    this.#ears = new Connection(settings, this.#gate, (client) => this.#hear(client))
-    this.#imported = new ImportedSeals(this.#ears, settings.schema)
+    this.#reader = new Connection(settings, this.#gate, (client) => this.#subscribe(client))
+    this.#imported = new ImportedSeals(this.#reader, settings.schema)
   }
 
   connect(): Promise<void> {
@@ -75,7 +75,7 @@ class PostgresEngine implements SharedEngine {
   async commit(commit: Commit): Promise<Committed | Refused> {
     this.#session = encode(commit.session)
     const call = `SELECT ${this.#schema}.commit($1) AS answer`
-    const [row] = await this.#commits.ask<{ answer: Answer }>(
+    const [row] = await this.#commits.ask<{ answer: CommitResponse }>(
       call,
       [write(commit, this.#assumeDurable)],
       COMMIT_MS,
@@ -86,14 +86,14 @@ class PostgresEngine implements SharedEngine {
     return read(answer)
   }
 
-  listen(ring: () => void): void {
-    this.#bells.push(ring)
+  listen(notify: () => void): void {
+    this.#listeners.push(notify)
     if (this.#heartbeat !== undefined) return
     // A fault shows in the commits. The next beat connects again.
     let pending: Promise<unknown> | undefined
     const beat = () => {
       const done = () => (pending = undefined)
-      pending ??= this.#tryBells().then(done, done)
+      pending ??= this.#probeNotifications().then(done, done)
     }
     this.#heartbeat = setInterval(beat, HEARTBEAT_MS).unref()
     beat()
@@ -122,7 +122,7 @@ class PostgresEngine implements SharedEngine {
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
     const call = `SELECT ${this.#schema}.sealing_key($1) AS key`
-    const [row] = await this.#ears.ask<{ key: Buffer }>(call, [fresh], COMMIT_MS)
+    const [row] = await this.#reader.ask<{ key: Buffer }>(call, [fresh], COMMIT_MS)
     if (row === undefined) throw new StoreError('PostgreSQL: there is no sealing key')
     await this.#imported.refresh(COMMIT_MS)
     return row.key
@@ -144,24 +144,24 @@ class PostgresEngine implements SharedEngine {
   }
 
   async halt(why: string): Promise<void> {
-    await this.#ears.ask(`SELECT ${this.#schema}.halt($1, NULL)`, [encode(why)], COMMIT_MS)
+    await this.#reader.ask(`SELECT ${this.#schema}.halt($1, NULL)`, [encode(why)], COMMIT_MS)
   }
 
   async resume(generation: bigint): Promise<void> {
     const floor = String(joinToken(generation, 0n))
-    await this.#ears.ask(`SELECT ${this.#schema}.halt(NULL, $1)`, [floor], COMMIT_MS)
+    await this.#reader.ask(`SELECT ${this.#schema}.halt(NULL, $1)`, [floor], COMMIT_MS)
   }
 
   close(): Promise<void> {
     clearInterval(this.#heartbeat)
     this.#gate.stop()
     this.#commits.close()
-    this.#ears.close()
+    this.#reader.close()
     return Promise.resolve()
   }
 
   #read<Row extends pg.QueryResultRow>(text: string, values: unknown[]): Promise<Row[]> {
-    return this.#ears.ask<Row>(text, values, READ_MS)
+    return this.#reader.ask<Row>(text, values, READ_MS)
   }
 
   async #marks(condition: string, values: unknown[], limit: number): Promise<MarkRow[]> {
@@ -214,24 +214,24 @@ class PostgresEngine implements SharedEngine {
     this.#warn('PostgreSQL has a standby that is not synchronous. If that becomes the primary, marks can be missing, and older tokens pass. Set synchronous_standby_names') // prettier-ignore
   }
 
-  async #hear(client: pg.Client): Promise<void> {
+  async #subscribe(client: pg.Client): Promise<void> {
     client.on('notification', ({ payload }) => {
       // If this fails, the heartbeat repeats it.
       if (payload === MERGED) this.#imported.refresh(COMMIT_MS).catch(() => undefined)
       if (payload === this.#test) this.#hears = true
-      else if (payload !== this.#session) this.#ring()
+      else if (payload !== this.#session) this.#notify()
     })
     await client.query(`LISTEN ${this.#schema}`)
     // Bells may have been missed while nobody listened.
-    this.#ring()
+    this.#notify()
   }
 
   /** A pooler in transaction mode takes LISTEN without an error, and then nothing is heard. */
-  async #tryBells(): Promise<void> {
+  async #probeNotifications(): Promise<void> {
     // Also proves that the connection is alive.
     await this.#imported.refresh(COMMIT_MS)
-    if (this.#hears || this.#tries > BELL_TRIES) return
-    if (this.#tries++ === BELL_TRIES) {
+    if (this.#hears || this.#tries > NOTIFICATION_TRIES) return
+    if (this.#tries++ === NOTIFICATION_TRIES) {
       this.#warn('PostgreSQL takes LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode') // prettier-ignore
       return
     }
@@ -239,8 +239,8 @@ class PostgresEngine implements SharedEngine {
     await this.#commits.ask('SELECT pg_notify($1, $2)', [this.#name, this.#test], COMMIT_MS)
   }
 
-  #ring(): void {
-    for (const ring of this.#bells) ring()
+  #notify(): void {
+    for (const notify of this.#listeners) notify()
   }
 
   #warn(message: string): void {
@@ -251,7 +251,7 @@ class PostgresEngine implements SharedEngine {
 }
 
 /** What the function `commit` answers. Lists are null where they are empty. */
-type Answer =
+type CommitResponse =
   | { readonly refused: Refused['refused'] }
   | {
       readonly refused?: undefined
@@ -266,12 +266,12 @@ function read({
   wanted,
   sessions,
   master,
-}: Extract<Answer, { refused?: undefined }>): Committed {
+}: Extract<CommitResponse, { refused?: undefined }>): Committed {
   return {
     raised: (raised ?? []).map(([mark, from, older, spent]) => ({ mark: readToken(mark), from: readToken(from), older, spent })), // prettier-ignore
     wanted: (wanted ?? []).map(([scope, mark]) => ({ scope: decode(scope), mark: BigInt(mark) as Token })), // prettier-ignore
     sessions: (sessions ?? []).map(([session, number, about]) => ({ session: decode(session), number: BigInt(number), about: decode(about) })), // prettier-ignore
-    master: master === null ? undefined : decode(master),
+    leader: master === null ? undefined : decode(master),
   }
 }
 
@@ -281,7 +281,7 @@ function readToken(text: string | null): Token | undefined {
 
 /** The argument of the function `commit`. What is empty is left out. */
 function write(commit: Commit, assumeDurable: boolean): string {
-  const { session, number, answered, opens, tells, buries, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
+  const { session, number, answered, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
   const steps = [
     ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
     ...raises.map(writeRaise),
@@ -294,7 +294,7 @@ function write(commit: Commit, assumeDurable: boolean): string {
     assumeDurable: assumeDurable || undefined,
     opens: opens === undefined ? undefined : encode(opens),
     tells: tells === undefined ? undefined : encode(tells),
-    buries: filled(buries.map(writeSession)),
+    buries: filled(evicts.map(writeSession)),
     leads: leads === undefined ? undefined : leads.over === undefined ? {} : writeSession(leads.over), // prettier-ignore
     steps: filled(steps),
     forgets: filled(forgets.map(({ scope, token }) => ({ scope: encode(scope), token: String(token) }))), // prettier-ignore

@@ -1,18 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatDuration } from '../../base/duration.ts'
 import { ignoredParameters } from '../../config/postgres-parameters.ts'
-import { silenceIn } from '../migrate.ts'
+import { maxSilenceMsOf } from '../migrate.ts'
 import { explain, toStoreError } from './errors.ts'
 import { findLegacyDatabase, openLegacyDatabase, type LegacyDatabase } from './legacy.ts'
 import { loginAtAny } from './login.ts'
 import { isMerged, Merge } from './merge.ts'
 import { prepareSession } from './session.ts'
-import {
-  formatDatabase,
-  readEndpoints,
-  type Endpoint,
-  type PostgresSettings,
-} from './settings.ts'
+import { formatDatabase, readEndpoints, type Endpoint, type PostgresSettings } from './settings.ts'
 import { StoreError } from '../store.ts'
 
 /** How long a caller waits for a check in progress. */
@@ -156,7 +151,7 @@ export class UpgradeGate {
       const sessions = await merge.openSessions()
       const state = JSON.stringify(sessions)
       if (state !== seen) [seen, since] = [state, performance.now()]
-      const silenceMs = Math.max(0, ...sessions.map(({ about }) => silenceIn(about)))
+      const silenceMs = Math.max(0, ...sessions.map(({ about }) => maxSilenceMsOf(about)))
       if (performance.now() - since < silenceMs) {
         this.#obstacle = new StoreError(`${context}, and replicas still use it. Stop them all. Their marks are then carried over: at once, or ${formatDuration(silenceMs)} after a crash. ${OPT_OUT}`) // prettier-ignore
         for (const reject of this.#waiting) reject(this.#obstacle)

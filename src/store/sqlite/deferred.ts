@@ -5,7 +5,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type EmbeddedEngine,
+  type EmbeddedStore,
   type LeaseRow,
   type MarkRow,
   type Refused,
@@ -27,7 +27,7 @@ const SILENT = 'the disk of the store does not answer; look at the disk and at t
 export const IS_NEW =
   'a new store was created, without marks. If there was a store before, its marks are lost'
 
-interface Opened extends EmbeddedEngine {
+interface Opened extends EmbeddedStore {
   readonly created: boolean
 }
 
@@ -41,111 +41,111 @@ interface Opened extends EmbeddedEngine {
 export async function openOrWait<E extends Opened>(
   open: () => Promise<E>,
   events: StoreEvents,
-): Promise<E | LateEngine> {
-  let engine: E | undefined
-  let trouble = new StoreError(SILENT)
+): Promise<E | DeferredStore> {
+  let store: E | undefined
+  let problem = new StoreError(SILENT)
   const opening = open()
   const opened = opening.then(
-    (it) => void (engine = it),
+    (it) => void (store = it),
     (error: unknown) => {
       if (!(error instanceof DiskError)) throw error
-      trouble = error
+      problem = error
     },
   )
   await within(monotonicClock, OPENS_WITHIN_MS, opened)
-  return engine ?? new LateEngine(opening, open, trouble, events)
+  return store ?? new DeferredStore(opening, open, problem, events)
 }
 
-export class LateEngine implements EmbeddedEngine {
+export class DeferredStore implements EmbeddedStore {
   readonly maxRaises = 1000
   readonly #open: () => Promise<Opened>
   readonly #events: StoreEvents
-  #engine: EmbeddedEngine | undefined
+  #store: EmbeddedStore | undefined
   /** Why there is no engine. */
-  #trouble: StoreError
-  #ring: () => void = () => undefined
+  #problem: StoreError
+  #notify: () => void = () => undefined
   #isClosed = false
 
   constructor(
     opening: Promise<Opened>,
     open: () => Promise<Opened>,
-    trouble: StoreError,
+    problem: StoreError,
     events: StoreEvents,
   ) {
     this.#open = open
-    this.#trouble = trouble
+    this.#problem = problem
     this.#events = events
     void this.#follow(opening)
   }
 
   async #follow(opening: Promise<Opened>): Promise<void> {
     try {
-      const engine = await opening
+      const store = await opening
       if (this.#isClosed) {
-        await engine.close()
+        await store.close()
         return
       }
-      if (engine.created) this.#events.warned(IS_NEW)
-      engine.listen(() => this.#ring())
-      this.#engine = engine
-      this.#ring()
+      if (store.created) this.#events.warned(IS_NEW)
+      store.listen(() => this.#notify())
+      this.#store = store
+      this.#notify()
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
       if (this.#isClosed) return
-      this.#trouble = error
+      this.#problem = error
       if (!(error instanceof DiskError)) this.#events.died(error)
       else
         monotonicClock.after(TRY_AGAIN_MS, () => this.#isClosed || void this.#follow(this.#open()))
     }
   }
 
-  listen(ring: () => void): void {
-    this.#ring = ring
+  listen(notify: () => void): void {
+    this.#notify = notify
   }
 
   commit(commit: Commit): Promise<Committed | Refused> {
-    return this.#ask((engine) => engine.commit(commit))
+    return this.#ask((store) => store.commit(commit))
   }
 
   read(scope: string): Promise<MarkRow | undefined> {
-    return this.#ask((engine) => engine.read(scope))
+    return this.#ask((store) => store.read(scope))
   }
 
   list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
-    return this.#ask((engine) => engine.list(prefix, after, limit))
+    return this.#ask((store) => store.list(prefix, after, limit))
   }
 
   leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
-    return this.#ask((engine) => engine.leases(after, limit))
+    return this.#ask((store) => store.leases(after, limit))
   }
 
   lease(scope: string): Promise<LeaseRow | undefined> {
-    return this.#ask((engine) => engine.lease(scope))
+    return this.#ask((store) => store.lease(scope))
   }
 
   sealingKey(fresh: Buffer): Promise<Buffer> {
-    return this.#ask((engine) => engine.sealingKey(fresh))
+    return this.#ask((store) => store.sealingKey(fresh))
   }
 
   importedKey(scope: string, token: Token): Buffer | undefined {
-    return this.#engine?.importedKey?.(scope, token)
+    return this.#store?.importedKey?.(scope, token)
   }
 
   count(): Promise<number> {
-    return this.#ask((engine) => engine.count())
+    return this.#ask((store) => store.count())
   }
 
   backup(path: string): Promise<void> {
-    return this.#ask((engine) => engine.backup(path))
+    return this.#ask((store) => store.backup(path))
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
     // An opening that hangs may hang for ever.
-    await this.#engine?.close()
+    await this.#store?.close()
   }
 
-  #ask<T>(question: (engine: EmbeddedEngine) => Promise<T>): Promise<T> {
-    return this.#engine === undefined ? Promise.reject(this.#trouble) : question(this.#engine)
+  #ask<T>(question: (store: EmbeddedStore) => Promise<T>): Promise<T> {
+    return this.#store === undefined ? Promise.reject(this.#problem) : question(this.#store)
   }
 }

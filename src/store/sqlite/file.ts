@@ -152,7 +152,7 @@ const BEGIN_RUN = `
 `
 
 /** What is wrong with a store, if it is not the disk. */
-export type Flaw =
+export type FileProblem =
   | 'missing'
   | 'damaged'
   /** Its `-wal` is missing, and with it its latest marks. */
@@ -162,10 +162,10 @@ export type Flaw =
   /** This program does not know its schema. */
   | 'unknown'
 
-export class FlawError extends StoreError {
-  readonly flaw: Flaw
+export class StoreFileError extends StoreError {
+  readonly flaw: FileProblem
 
-  constructor(flaw: Flaw, message: string) {
+  constructor(flaw: FileProblem, message: string) {
     super(message)
     this.flaw = flaw
   }
@@ -210,7 +210,7 @@ export function openErrorOf(error: unknown, path: string): StoreError {
   if (error instanceof StoreError) return error
   const code = codeOf(error) ?? ''
   const why = explain(error, path)
-  if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) return new FlawError('damaged', why)
+  if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) return new StoreFileError('damaged', why)
   return OF_THE_DISK.test(code) ? new DiskError(why) : new StoreError(why)
 }
 
@@ -222,13 +222,13 @@ function createIfMissing(path: string, create: boolean): boolean {
   if (found === undefined) {
     // SQLite would apply the old `-wal` to the new file.
     if (existsSync(walOf(path))) {
-      throw new FlawError(
+      throw new StoreFileError(
         'missing',
         `the store ${path} is missing, but ${walOf(path)} is there and may hold marks; put the missing file back, or move the other away to start without marks`,
       )
     }
     if (!create) {
-      throw new FlawError(
+      throw new StoreFileError(
         'missing',
         `there is no store ${path}; put it back, or set store.create to true to start without marks`,
       )
@@ -240,7 +240,7 @@ function createIfMissing(path: string, create: boolean): boolean {
   }
   if (!found.isFile()) throw new StoreError(`the store ${path} is not a regular file`)
   if (found.size === 0) {
-    throw new FlawError(
+    throw new StoreFileError(
       'damaged',
       `the store ${path} is empty: its marks are lost; restore a backup, or remove the file to start without marks`,
     )
@@ -285,11 +285,11 @@ export function draftOf(path: string): string {
 }
 
 export function removeDraft(draft: string): void {
-  for (const suffix of ['', ...BESIDE]) rmSync(draft + suffix, { force: true })
+  for (const suffix of ['', ...AUXILIARY_SUFFIXES]) rmSync(draft + suffix, { force: true })
 }
 
 /** What SQLite may keep beside its file. */
-export const BESIDE = ['-wal', '-shm', '-journal']
+export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal']
 
 /**
  * Makes a folder and the missing ones above it. Returns the topmost that it made. Node's recursive
@@ -357,7 +357,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
     checkWhole(db, path)
     const { clean, complete } = readRun(db)
     if (!complete && !hasWal) {
-      throw new FlawError(
+      throw new StoreFileError(
         'incomplete',
         `the store ${path} has lost ${walOf(path)}, and with it its latest marks; put both files back as they were, or restore a backup (fencing-proxy restore FILE). If you know that no mark is missing, run: echo complete > '${walOf(path)}'`,
       )
@@ -382,14 +382,14 @@ export function readEarlierRuns(db: Database.Database): EarlierRuns[] {
 
 function checkOwner(db: Database.Database, path: string): void {
   if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) {
-    throw new FlawError(
+    throw new StoreFileError(
       'foreign',
       `the file ${path} is not a store of fencing-proxy, and is left as it is; store.path must name a store, or a file that does not exist yet`,
     )
   }
   const schema = db.pragma('user_version', { simple: true })
   if (schema === SCHEMA || MIGRATIONS[Number(schema)] !== undefined) return
-  throw new FlawError(
+  throw new StoreFileError(
     'unknown',
     `the store ${path} has schema ${String(schema)}, and this program knows schema ${SCHEMA}; run the version of fencing-proxy that wrote it, or a newer one`,
   )
@@ -425,7 +425,7 @@ function hide(path: string): string | undefined {
 /** Reads every page, so that damage is found now and not during the run. Takes about 0.2 s for 10^6 scopes. */
 function checkWhole(db: Database.Database, path: string): void {
   const found: unknown = db.pragma('quick_check(1)', { simple: true })
-  if (found !== 'ok') throw new FlawError('damaged', damaged(path, String(found)))
+  if (found !== 'ok') throw new StoreFileError('damaged', damaged(path, String(found)))
 }
 
 function readRun(db: Database.Database): { clean: boolean; complete: boolean } {

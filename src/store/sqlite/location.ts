@@ -18,11 +18,11 @@ import {
 import { basename, dirname, join, resolve } from 'node:path'
 import { INSTALLED_DATA, STORE_FILE, SUB_PATH, VOLUME_ROOT_VARIABLE } from '../../config/volume.ts'
 import {
-  BESIDE,
+  AUXILIARY_SUFFIXES,
   checkpoint,
   codeOf,
   draftOf,
-  FlawError,
+  StoreFileError,
   fsyncPath,
   giveTo,
   nameDraft,
@@ -115,9 +115,9 @@ function openFormer(former: string, path: string): OpenedFile | undefined {
     if (found?.isSymbolicLink() === true && readlinkSync(former) === NESTED) return undefined
     return isSameFile(former, path) ? undefined : openFile(former, false)
   } catch (error) {
-    if (error instanceof FlawError && error.flaw === 'foreign') return undefined
+    if (error instanceof StoreFileError && error.flaw === 'foreign') return undefined
     const cause = openErrorOf(error, former)
-    // It must not stay a `FlawError`, or a restore would replace the intact store at `path`.
+    // It must not stay a `StoreFileError`, or a restore would replace the intact store at `path`.
     const message = `an earlier store has to be merged into ${path}, but ${cause.message}`
     throw cause instanceof DiskError ? new DiskError(message) : new StoreError(message)
   }
@@ -127,7 +127,7 @@ function openFormer(former: string, path: string): OpenedFile | undefined {
 function moveHistory(root: string): void {
   const [from, to] = [join(root, 'history.db'), join(root, SUB_PATH, 'history.db')]
   if (!existsSync(from) || existsSync(to)) return
-  for (const suffix of [...BESIDE, '']) {
+  for (const suffix of [...AUXILIARY_SUFFIXES, '']) {
     if (existsSync(from + suffix)) renameSync(from + suffix, to + suffix)
   }
 }

@@ -25,14 +25,14 @@ import { dirname, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
-import { silenceIn } from '../migrate.ts'
+import { maxSilenceMsOf } from '../migrate.ts'
 import { backUp } from './backup.ts'
 import {
-  BESIDE,
+  AUXILIARY_SUFFIXES,
   codeOf,
   draftOf,
   explain,
-  FlawError,
+  StoreFileError,
   fsyncPath,
   giveTo,
   makeFolder,
@@ -40,7 +40,7 @@ import {
   nameDraft,
   openFile,
   removeDraft,
-  type Flaw,
+  type FileProblem,
 } from './file.ts'
 import { locateStore, openLocated, type StoreLocation } from './location.ts'
 import { StoreError } from '../store.ts'
@@ -51,7 +51,7 @@ export interface Restored {
   /** When the newest of them was raised, in ms since 1970. Undefined if there are none. */
   readonly newest: number | undefined
   /** What was wrong with the store there. Undefined if it could be read. */
-  readonly flaw: Flaw | undefined
+  readonly flaw: FileProblem | undefined
   /** Marks of the store there that are higher than in the backup, or missing there. They stay. */
   readonly kept: number
   /** Marks may be missing that rose after the backup. */
@@ -120,14 +120,14 @@ function checkReadable(file: string): void {
 }
 
 /** Opens the store that is to be restored, or says why its marks cannot be read. */
-function openThere(location: StoreLocation, tell: (words: string) => void): Database | Flaw {
+function openThere(location: StoreLocation, tell: (words: string) => void): Database | FileProblem {
   try {
     const { db, warning } = openLocated(location, false)
     if (warning !== undefined) tell(warning)
     return db
   } catch (error) {
     const isLost =
-      error instanceof FlawError && error.flaw !== 'foreign' && error.flaw !== 'unknown'
+      error instanceof StoreFileError && error.flaw !== 'foreign' && error.flaw !== 'unknown'
     if (isLost) return error.flaw
     throw error
   }
@@ -170,7 +170,7 @@ function copyMarks(file: string, draft: string, isIncomplete = false) {
       UPDATE run SET about = NULL;
       COMMIT;
     `)
-    const silenceMs = Math.max(0, ...earlier.map(({ about }) => silenceIn(about ?? '')))
+    const silenceMs = Math.max(0, ...earlier.map(({ about }) => maxSilenceMsOf(about ?? '')))
     return { marks, newest: newest ?? undefined, silenceMs }
   } finally {
     closeStore(db)
@@ -181,11 +181,11 @@ function openCopy(file: string, draft: string) {
   try {
     return openFile(draft, false)
   } catch (error) {
-    throw error instanceof FlawError ? new StoreError(`${file} ${UNFIT[error.flaw]}; nothing was changed`) : error // prettier-ignore
+    throw error instanceof StoreFileError ? new StoreError(`${file} ${UNFIT[error.flaw]}; nothing was changed`) : error // prettier-ignore
   }
 }
 
-const UNFIT: Readonly<Record<Flaw, string>> = {
+const UNFIT: Readonly<Record<FileProblem, string>> = {
   missing: 'is gone',
   damaged: 'is damaged, or is not a backup of a store',
   incomplete: 'lacks the newest marks, because it is a plain copy of a store that was in use; use one that `fencing-proxy backup` has made', // prettier-ignore
@@ -245,7 +245,7 @@ function salvage(store: string, draft: string): number {
 function replace(store: string, draft: string, aside: string): boolean {
   const folder = dirname(store)
   const isThere = existsSync(store)
-  const beside = BESIDE.filter((suffix) => existsSync(store + suffix))
+  const beside = AUXILIARY_SUFFIXES.filter((suffix) => existsSync(store + suffix))
   giveTo(isThere ? store : folder, draft)
   if (!isThere && beside.length === 0) {
     if (!nameDraft(draft, store)) throw new StoreError(`another process has made the store ${store} meanwhile; stop it, and try again`) // prettier-ignore

@@ -5,7 +5,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type EmbeddedEngine,
+  type EmbeddedStore,
   type LeaseRow,
   type MarkRow,
   type Raise,
@@ -14,8 +14,8 @@ import {
 import { keepStoreThread, takeStoreThread } from './thread.ts'
 import type { EarlierRuns } from './file.ts'
 import type {
-  Answers,
-  Asks,
+  Responses,
+  Requests,
   FromThread,
   RaisedTuple,
   RaiseTuple,
@@ -27,7 +27,7 @@ type Opened = Extract<FromThread, { say: 'opened' }>
 
 /** Somebody who waits for an answer of the thread. */
 interface Waiting {
-  readonly resolve: (answer: never) => void
+  readonly resolve: (result: never) => void
   readonly reject: (error: StoreError) => void
 }
 
@@ -39,7 +39,7 @@ interface Waiting {
  * have left something behind. The lock of the file proves that they are dead. Those that told the same
  * about themselves count as one silent session, and the replica buries it as it would any other.
  */
-export class SqliteEngine implements EmbeddedEngine {
+export class SqliteStore implements EmbeddedStore {
   readonly maxRaises = 1000
   /** The store is new and has no marks. */
   readonly created: boolean
@@ -63,7 +63,7 @@ export class SqliteEngine implements EmbeddedEngine {
    * Rejects with a `StoreError` that says what is wrong with the file and what to do about it. It is a
    * `DiskError` if the file may be as it should be.
    */
-  static open({ path, create }: StoreFile, events: StoreEvents): Promise<SqliteEngine> {
+  static open({ path, create }: StoreFile, events: StoreEvents): Promise<SqliteStore> {
     const thread = takeStoreThread()
     thread.postMessage({ path, create } satisfies StoreFile)
     return new Promise((resolve, reject) => {
@@ -72,7 +72,7 @@ export class SqliteEngine implements EmbeddedEngine {
       thread.once('exit', fail)
       thread.once('message', (first: FromThread) => {
         thread.off('error', fail).off('exit', fail)
-        if (first.say === 'opened') resolve(new SqliteEngine(thread, first, events))
+        if (first.say === 'opened') resolve(new SqliteStore(thread, first, events))
         else if (first.say !== 'refused') reject(deathOf(first.say))
         else if (!first.mayPass) reject(new StoreError(first.why))
         else {
@@ -91,7 +91,7 @@ export class SqliteEngine implements EmbeddedEngine {
     this.#events = events
     if (opened.warning !== undefined) events.warned(opened.warning)
     let cause: unknown
-    thread.on('message', (message: FromThread) => this.#hear(message))
+    thread.on('message', (message: FromThread) => this.#onMessage(message))
     thread.on('error', (error) => (cause = error))
     thread.on('exit', (code) => this.#exited(cause ?? code))
   }
@@ -103,10 +103,10 @@ export class SqliteEngine implements EmbeddedEngine {
       // before that it has nothing to leave behind.
       this.#about = opens
       this.#isUntold = true
-      return this.#answer(session, [])
+      return this.#result(session, [])
     }
-    const isBuried = (name: string) => commit.buries.some((each) => each.session === name)
-    const buried = this.#earlier.filter((runs) => isBuried(nameOf(runs)))
+    const isEvicted = (name: string) => commit.evicts.some((each) => each.session === name)
+    const evicted = this.#earlier.filter((runs) => isEvicted(nameOf(runs)))
     const { leaves, returns, forgets, keeps, raises } = commit
     const raised = await this.#ask('commit', {
       leaves,
@@ -115,15 +115,15 @@ export class SqliteEngine implements EmbeddedEngine {
       keeps,
       raises: raises.map(tupleOf),
       about: commit.tells ?? (this.#isUntold ? this.#about : undefined),
-      buries: buried.map(({ id }) => id),
-      buriesSelf: isBuried(session),
+      evicts: evicted.map(({ id }) => id),
+      evictsSelf: isEvicted(session),
     })
     this.#isUntold = false
-    if (buried.length > 0) this.#earlier = this.#earlier.filter((runs) => !buried.includes(runs))
-    return this.#answer(session, raised)
+    if (evicted.length > 0) this.#earlier = this.#earlier.filter((runs) => !evicted.includes(runs))
+    return this.#result(session, raised)
   }
 
-  #answer(session: string, raised: readonly RaisedTuple[]): Committed {
+  #result(session: string, raised: readonly RaisedTuple[]): Committed {
     return {
       raised: raised.map(([mark, from, older, spent]) => ({ mark, from, older, spent })),
       wanted: [],
@@ -132,7 +132,7 @@ export class SqliteEngine implements EmbeddedEngine {
         number: 0n,
         about: runs.about ?? this.#about,
       })),
-      master: session,
+      leader: session,
     }
   }
 
@@ -185,11 +185,11 @@ export class SqliteEngine implements EmbeddedEngine {
     }))
   }
 
-  #ask<Kind extends keyof Asks>(ask: Kind, about: Asks[Kind]): Promise<Answers[Kind]> {
+  #ask<Kind extends keyof Requests>(ask: Kind, about: Requests[Kind]): Promise<Responses[Kind]> {
     return this.#send(this.#waiting, { ask, about })
   }
 
-  #send<Answer>(queue: Waiting[], message: object): Promise<Answer> {
+  #send<CommitResponse>(queue: Waiting[], message: object): Promise<CommitResponse> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) {
         reject(this.#ended)
@@ -200,10 +200,10 @@ export class SqliteEngine implements EmbeddedEngine {
     })
   }
 
-  #hear(message: FromThread): void {
+  #onMessage(message: FromThread): void {
     switch (message.say) {
       case 'answered':
-        this.#waiting.shift()?.resolve(message.answer as never)
+        this.#waiting.shift()?.resolve(message.response as never)
         return
       case 'failed':
         this.#waiting.shift()?.reject(new StoreError(message.why))

@@ -39,12 +39,12 @@ interface Changes extends Pick<Commit, 'leaves' | 'returns' | 'forgets' | 'keeps
   /** What the session tells about itself, if that is new. */
   readonly about: string | undefined
   /** The ids of earlier runs. */
-  readonly buries: readonly number[]
-  readonly buriesSelf: boolean
+  readonly evicts: readonly number[]
+  readonly evictsSelf: boolean
 }
 
 /** What can be asked of the thread. */
-export interface Asks {
+export interface Requests {
   readonly commit: Changes
   readonly read: string
   readonly list: readonly [prefix: string, after: string | undefined, limit: number]
@@ -54,7 +54,7 @@ export interface Asks {
   readonly count: undefined
 }
 
-export interface Answers {
+export interface Responses {
   readonly commit: readonly RaisedTuple[]
   readonly read: MarkRow | undefined
   readonly list: MarkRow[]
@@ -65,8 +65,8 @@ export interface Answers {
 }
 
 type Ask = {
-  readonly [Kind in keyof Asks]: { readonly ask: Kind; readonly about: Asks[Kind] }
-}[keyof Asks]
+  readonly [Kind in keyof Requests]: { readonly ask: Kind; readonly about: Requests[Kind] }
+}[keyof Requests]
 
 export type ToThread =
   | Ask
@@ -81,7 +81,7 @@ export type FromThread =
     >)
   /** `mayPass`: only the disk is at fault. */
   | { readonly say: 'refused'; readonly why: string; readonly mayPass: boolean }
-  | { readonly say: 'answered'; readonly answer: Answers[keyof Answers] }
+  | { readonly say: 'answered'; readonly response: Responses[keyof Responses] }
   | { readonly say: 'failed'; readonly why: string }
   /** A backup is done, or `why` it is not. Other answers may come before it. */
   | { readonly say: 'backedUp'; readonly why: string | undefined }
@@ -120,7 +120,7 @@ class Marks {
     this.#scopes = this.#sql.count.get() ?? 0
   }
 
-  answer({ ask, about }: Ask): Answers[keyof Answers] {
+  handle({ ask, about }: Ask): Responses[keyof Responses] {
     switch (ask) {
       case 'commit':
         return this.#commit(about)
@@ -172,7 +172,7 @@ class Marks {
     try {
       const raised = this.#change(changes)
       this.#sql.commit.run()
-      if (changes.buries.length > 0) {
+      if (changes.evicts.length > 0) {
         this.#hasLeftBehind = this.#sql.anyLeftBehind.get() !== undefined
       }
       return raised
@@ -185,18 +185,18 @@ class Marks {
   }
 
   #change(changes: Changes): readonly RaisedTuple[] {
-    const { about, buries, buriesSelf, leaves, returns, raises, forgets, keeps } = changes
+    const { about, evicts, evictsSelf, leaves, returns, raises, forgets, keeps } = changes
     const rows = leaves.length + returns.length + raises.length + forgets.length + keeps.length
     this.#rowsSinceCheckpoint += rows + 1
     if (about !== undefined) this.#sql.tell.run(about)
-    for (const id of buries) this.#sql.bury.run(id)
-    if (buries.length > 0) this.#sql.clearLeftBehind.run()
+    for (const id of evicts) this.#sql.evict.run(id)
+    if (evicts.length > 0) this.#sql.clearLeftBehind.run()
     for (const scope of leaves) this.#sql.leave.run(scope)
     for (const { scope, by } of returns) this.#sql.giveBack.run(scope, by)
     const raised = raises.map((raise) => this.#raise(raise))
     for (const lease of keeps) this.#keep(lease)
     for (const { scope, token } of forgets) this.#sql.forget.run(scope, ...partsOf(token))
-    if (buriesSelf) {
+    if (evictsSelf) {
       this.#sql.leaveAll.run()
       this.#sql.recordStop.run()
     } else if (rows === 0) this.#sql.renew.run()
@@ -305,7 +305,7 @@ function prepare(db: Database) {
       .raw()
       .safeIntegers(),
     tell: db.prepare<[string]>('UPDATE run SET about = ?'),
-    bury: db.prepare<[number]>('DELETE FROM earlier_runs WHERE id = ?'),
+    evict: db.prepare<[number]>('DELETE FROM earlier_runs WHERE id = ?'),
     // Nobody knows which run has left what behind, so all of it stays until the last one is buried.
     clearLeftBehind: db.prepare(
       'DELETE FROM left_behind WHERE NOT EXISTS (SELECT 1 FROM earlier_runs)',
@@ -436,7 +436,7 @@ async function run(port: MessagePort, { path, create }: StoreFile): Promise<void
       return
     }
     try {
-      tell({ say: 'answered', answer: marks.answer(message) })
+      tell({ say: 'answered', response: marks.handle(message) })
     } catch (error) {
       tell({ say: 'failed', why: explain(error, opened.path) })
     }

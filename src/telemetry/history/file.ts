@@ -2,7 +2,7 @@ import { chmodSync, closeSync, openSync, renameSync, rmSync, statSync, statfsSyn
 import { join } from 'node:path'
 import Database from 'better-sqlite3'
 import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts'
-import { NEW_TABLE, Table, type Changed, type Fresh } from './table.ts'
+import { NEW_TABLE, Table, type RowUpdate, type NewRow } from './table.ts'
 
 /**
  * The file that holds the history: whether it can be used, and how large it may be. Everything here blocks,
@@ -65,7 +65,7 @@ export class HistoryFile {
   }
 
   /** Returns the ids of the new entries. */
-  write(fresh: readonly Fresh[], changed: readonly Changed[]): number[] {
+  write(fresh: readonly NewRow[], changed: readonly RowUpdate[]): number[] {
     if (this.#isShort) throw new HistoryError(ALMOST_FULL)
     const ids = this.#table.write(fresh, changed)
     this.#failures = 0
@@ -185,7 +185,7 @@ export class HistoryFile {
 }
 
 /** Finds entries that are in no file, because the disk does not take them. That is when people want to see them. */
-export function findAmong(unwritten: readonly Fresh[], query: HistoryQuery): HistoryEntry[] {
+export function findAmong(unwritten: readonly NewRow[], query: HistoryQuery): HistoryEntry[] {
   const db = new Database(':memory:')
   try {
     setUp(db)

@@ -13,7 +13,7 @@ export interface History {
    *
    * `sender` is called now or not at all. The entry has the sender of its first, and then of a recent one.
    */
-  note(happened: Happened, sender?: () => Sender): void
+  note(happened: NewEvent, sender?: () => Sender): void
 
   /** The newest entries first, with all that was noted so far. Rejects with a `HistoryError`. */
   find(query: HistoryQuery): Promise<HistoryEntry[]>
@@ -61,7 +61,7 @@ export type HistoryEvent =
   /** A write took longer than its route's `settle`. */
   | 'settle_too_short'
 
-export interface Happened {
+export interface NewEvent {
   readonly event: HistoryEvent
   /** The route's label. */
   readonly route?: string | undefined

@@ -3,16 +3,16 @@ import { monotonicClock, within } from '../../base/clock.ts'
 import type { Limits } from './file.ts'
 import {
   HistoryError,
-  type Happened,
+  type NewEvent,
   type History,
   type HistoryEntry,
   type HistoryQuery,
 } from './history.ts'
 import type { Sender } from '../../fence/barrier.ts'
 import { HISTORY_WORKER } from '../../base/paths.ts'
-import type { Changed, Fresh, State } from './table.ts'
+import type { RowUpdate, NewRow, State } from './table.ts'
 import { Tally, type Entry } from './tally.ts'
-import type { Answers, Asks, FromThread, ToThread } from './worker.ts'
+import type { Responses, Requests, FromThread, ToThread } from './worker.ts'
 
 export interface HistorySettings extends Limits {
   /** Called with what an operator should know, such as that the history can be kept in memory only. */
@@ -43,7 +43,7 @@ const MAX_SEARCHES = 32
 
 /** Somebody who waits for an answer of the thread. */
 interface Waiting {
-  readonly resolve: (answer: never) => void
+  readonly resolve: (response: never) => void
   readonly reject: (error: HistoryError) => void
 }
 
@@ -88,7 +88,7 @@ class SqliteHistory implements History {
     let cause: unknown
     thread.on('message', (message: FromThread) => {
       if (message.say === 'warned') warned(message.message)
-      else this.#hear(message)
+      else this.#onMessage(message)
     })
     thread.on('error', (error) => (cause = error))
     thread.on('exit', (code) => {
@@ -100,7 +100,7 @@ class SqliteHistory implements History {
     return thread
   }
 
-  note(happened: Happened, sender?: () => Sender): void {
+  note(happened: NewEvent, sender?: () => Sender): void {
     if (this.#ended !== undefined) return
     this.#tally.note(happened, this.#now(), sender)
     this.#timer ??= this.#saveIn(WRITE_EVERY_MS)
@@ -177,7 +177,7 @@ class SqliteHistory implements History {
     return saving
   }
 
-  #ask<Kind extends keyof Asks>(ask: Kind, about: Asks[Kind]): Promise<Answers[Kind]> {
+  #ask<Kind extends keyof Requests>(ask: Kind, about: Requests[Kind]): Promise<Responses[Kind]> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) {
         reject(this.#ended)
@@ -195,9 +195,9 @@ class SqliteHistory implements History {
     })
   }
 
-  #hear(message: Exclude<FromThread, { say: 'warned' }>): void {
+  #onMessage(message: Exclude<FromThread, { say: 'warned' }>): void {
     const first = this.#waiting.shift()
-    if (message.say === 'answered') first?.resolve(message.answer as never)
+    if (message.say === 'answered') first?.resolve(message.response as never)
     else first?.reject(new HistoryError(message.why))
   }
 
@@ -219,9 +219,9 @@ const SLOW =
 /** With V8's own limits, the thread would take some ten MB more. */
 const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 2, maxOldGenerationSizeMb: 64 }
 
-function changesOf(batch: readonly Entry[]): Asks['write'] {
-  const fresh: Fresh[] = []
-  const changed: Changed[] = []
+function changesOf(batch: readonly Entry[]): Requests['write'] {
+  const fresh: NewRow[] = []
+  const changed: RowUpdate[] = []
   for (const entry of batch) {
     const { id, at, event, route, scope, token, holder, result, by } = entry
     const state: State = [entry.until, entry.count, entry.mark, entry.sender]

@@ -35,7 +35,7 @@ const COLUMNS =
   'id, until, count, event, route, scope, token, mark, holder, result, "by", requestId, remote, client, traceId, method, path'
 
 /** A new entry. Tuples are cheaper to send to the thread than objects. */
-export type Fresh = readonly [
+export type NewRow = readonly [
   at: number,
   event: HistoryEvent,
   route: string | undefined,
@@ -48,7 +48,7 @@ export type Fresh = readonly [
 ]
 
 /** What has become of an entry that was written before. */
-export type Changed = readonly [id: number, state: State]
+export type RowUpdate = readonly [id: number, state: State]
 
 export type State = readonly [
   until: number,
@@ -97,7 +97,7 @@ export class Table {
   }
 
   /** Returns the ids of the new entries. */
-  write(fresh: readonly Fresh[], changed: readonly Changed[]): number[] {
+  write(fresh: readonly NewRow[], changed: readonly RowUpdate[]): number[] {
     return this.#db
       .transaction(() => {
         for (const [id, state] of changed) this.#sql.change.run(...columnsOf(state), id)
@@ -106,7 +106,7 @@ export class Table {
       .immediate()
   }
 
-  #insert([at, event, route, scope, token, ...others]: Fresh): number {
+  #insert([at, event, route, scope, token, ...others]: NewRow): number {
     const [holder, result, by, state] = others
     let id = at === this.#last.at ? this.#last.id + 1 : at * 1000
     // Another process may have taken it.

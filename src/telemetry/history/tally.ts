@@ -1,5 +1,5 @@
 import type { Token } from '../../base/token.ts'
-import type { Happened, HistoryEvent } from './history.ts'
+import type { NewEvent, HistoryEvent } from './history.ts'
 import type { Sender } from '../../fence/barrier.ts'
 
 /**
@@ -25,7 +25,7 @@ export class Tally {
   #overflow: Entry | undefined
 
   /** `now` is in ms since 1970. */
-  note(happened: Happened, now: number, sender?: () => Sender): void {
+  note(happened: NewEvent, now: number, sender?: () => Sender): void {
     const minute = Math.floor(now / MINUTE_MS)
     if (minute !== this.#minute) {
       this.#minute = minute
@@ -85,14 +85,14 @@ export class Tally {
     return id === undefined ? this.#fresh : this.#changed
   }
 
-  #find(happened: Happened): Entry | undefined {
+  #find(happened: NewEvent): Entry | undefined {
     let entry = this.#entries.get(happened.scope ?? '')
     while (entry !== undefined && !entry.isOf(happened)) entry = entry.previous
     return entry
   }
 
   /** A new entry, or the one that counts what is left out. */
-  #begin(happened: Happened, now: number): Entry {
+  #begin(happened: NewEvent, now: number): Entry {
     if (this.#fresh.length >= MAX_WAITING) {
       return (this.#overflow ??= new Entry({ event: 'left_out' }, now, undefined))
     }
@@ -170,7 +170,7 @@ export class Entry {
   /** It is new or has changed, and waits to be written. */
   isWaiting = false
 
-  constructor(happened: Happened, at: number, previous: Entry | undefined) {
+  constructor(happened: NewEvent, at: number, previous: Entry | undefined) {
     this.event = happened.event
     this.route = happened.route
     this.scope = copyOf(happened.scope, MAX_SCOPE)
@@ -183,7 +183,7 @@ export class Entry {
     this.previous = previous
   }
 
-  isOf({ event, route, scope, token, holder, result, by }: Happened): boolean {
+  isOf({ event, route, scope, token, holder, result, by }: NewEvent): boolean {
     return (
       this.event === event &&
       this.token === token &&

@@ -2,18 +2,18 @@ import { parentPort, workerData, type MessagePort } from 'node:worker_threads'
 import { preloadSqliteDriver } from '../../base/sqlite-driver.ts'
 import { HistoryFile, findAmong, type Limits } from './file.ts'
 import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts'
-import type { Changed, Fresh } from './table.ts'
+import type { RowUpdate, NewRow } from './table.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
 
 /** What can be asked of the thread. */
-export interface Asks {
-  readonly write: { readonly fresh: readonly Fresh[]; readonly changed: readonly Changed[] }
+export interface Requests {
+  readonly write: { readonly fresh: readonly NewRow[]; readonly changed: readonly RowUpdate[] }
   /** `unwritten` are new entries that the disk has not taken. */
-  readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly Fresh[] }
+  readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly NewRow[] }
 }
 
-export interface Answers {
+export interface Responses {
   /** The ids of the new entries. */
   readonly write: number[]
   readonly find: HistoryEntry[]
@@ -21,12 +21,12 @@ export interface Answers {
 
 export type ToThread =
   | {
-      readonly [Kind in keyof Asks]: { readonly ask: Kind; readonly about: Asks[Kind] }
-    }[keyof Asks]
+      readonly [Kind in keyof Requests]: { readonly ask: Kind; readonly about: Requests[Kind] }
+    }[keyof Requests]
   | { readonly ask: 'close'; readonly about: undefined }
 
 export type FromThread =
-  | { readonly say: 'answered'; readonly answer: Answers[keyof Answers] }
+  | { readonly say: 'answered'; readonly response: Responses[keyof Responses] }
   | { readonly say: 'failed'; readonly why: string }
   /** Something that an operator should know. Answers nothing. */
   | { readonly say: 'warned'; readonly message: string }
@@ -48,7 +48,7 @@ function run(port: MessagePort, limits: Limits): void {
     timer = setTimeout(tidy, isMore ? 0 : TIDY_EVERY_MS)
   }
   tidy()
-  const find = ({ query, unwritten }: Asks['find']) => {
+  const find = ({ query, unwritten }: Requests['find']) => {
     const newest = unwritten.length === 0 ? [] : findAmong(unwritten, query)
     try {
       return [...newest, ...file.find(query)].slice(0, query.limit)
@@ -66,8 +66,8 @@ function run(port: MessagePort, limits: Limits): void {
       return
     }
     try {
-      const answer = ask === 'find' ? find(about) : file.write(about.fresh, about.changed)
-      tell({ say: 'answered', answer })
+      const response = ask === 'find' ? find(about) : file.write(about.fresh, about.changed)
+      tell({ say: 'answered', response })
     } catch (error) {
       tell({ say: 'failed', why: file.recover(error) })
     }

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc, { type Arbitrary } from 'fast-check'
 import type { Overview, ScopeView, WriteView } from '../../../src/admin/views.ts'
 import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
-import { storyOf, summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { diagnosisOf, summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
 import { NOW, SETTINGS } from './fixtures.ts'
 
 /** Clients choose names, paths and more. The clocks of replicas differ. */
@@ -127,10 +127,10 @@ function assertReadable(value: unknown): void {
 test('whatever a view has, its story is readable, and its timeline is in order', () => {
   fc.assert(
     fc.property(VIEW, (view) => {
-      const story = storyOf(view, SETTINGS, NOW)
-      assertReadable(story)
-      assert.ok(story.verdict.length > 0 && story.advice.length > 0)
-      for (const { spans, marks } of story.lanes) {
+      const diagnosis = diagnosisOf(view, SETTINGS, NOW)
+      assertReadable(diagnosis)
+      assert.ok(diagnosis.verdict.length > 0 && diagnosis.advice.length > 0)
+      for (const { spans, marks } of diagnosis.lanes) {
         let last = -Infinity
         for (const { from, to } of spans) {
           assert.ok(last <= from && from < to && to <= NOW, 'spans are in order and do not overlap')
@@ -138,7 +138,7 @@ test('whatever a view has, its story is readable, and its timeline is in order',
         }
         assert.ok(marks.every(({ at, count }) => at <= NOW && count > 0))
       }
-      const times = story.events.map(({ at }) => at)
+      const times = diagnosis.events.map(({ at }) => at)
       assert.deepEqual(
         times,
         times.toSorted((a, b) => b - a),

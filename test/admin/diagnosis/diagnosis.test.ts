@@ -2,16 +2,21 @@ import assert from 'node:assert/strict'
 import { describe, it, test } from 'node:test'
 import type { ScopeView } from '../../../src/admin/views.ts'
 import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
-import { storyOf, type Story, type Words } from '../../../src/admin/diagnosis/diagnosis.ts'
+import {
+  diagnosisOf,
+  type Diagnosis,
+  type RichText,
+} from '../../../src/admin/diagnosis/diagnosis.ts'
 import { BLOCKED, BLOCKED_WITHOUT_LEASES, LATE, NOW, QUIET, SETTINGS, SETTLING, SILENT, entry, iso } from './fixtures.ts' // prettier-ignore
 
-const plain = (words: Words) => words.map((part) => (typeof part === 'string' ? part : part.text)).join('') // prettier-ignore
+const plain = (words: RichText) => words.map((part) => (typeof part === 'string' ? part : part.text)).join('') // prettier-ignore
 
-const tell = (view: ScopeView) => storyOf(view, SETTINGS, NOW)
+const tell = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
 const verdict = (view: ScopeView) => plain(tell(view).verdict)
 const advice = (view: ScopeView) => tell(view).advice.map(({ what, why }) => `${what} ${why}`)
-const events = ({ events }: Story) => events.map(({ at, words }) => `${time(at)} ${plain(words)}`)
-const notes = ({ lanes }: Story) => lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`) // prettier-ignore
+const events = ({ events }: Diagnosis) =>
+  events.map(({ at, words }) => `${time(at)} ${plain(words)}`)
+const notes = ({ lanes }: Diagnosis) => lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`) // prettier-ignore
 const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
 
 describe('a write that the API does not answer', () => {
@@ -197,7 +202,7 @@ test('an invented token makes nobody an owner', () => {
 })
 
 describe('what an operator did by hand', () => {
-  const byHand = { ...QUIET, scope: '/jobs/5', mark: '8', raisedAt: iso('03:10'), raisedBy: { by: 'alice' } } // prettier-ignore
+  const overrides = { ...QUIET, scope: '/jobs/5', mark: '8', raisedAt: iso('03:10'), raisedBy: { by: 'alice' } } // prettier-ignore
 
   it('is told with the name of who did it', () => {
     const raised = entry('03:10:00', {
@@ -206,7 +211,7 @@ describe('what an operator did by hand', () => {
       mark: '7',
       by: 'alice',
     })
-    const view = { ...byHand, history: [raised] }
+    const view = { ...overrides, history: [raised] }
     assert.equal(verdict(view), 'alice raised its mark to 8 at 03:10. Nobody has taken the scope over since.') // prettier-ignore
     assert.deepEqual(events(tell(view)), ['03:10:00 alice raises the mark to 8'])
     const late = entry('03:11:00', { event: 'stale_write', token: '7', mark: '8', remote: '10.1.4.9' }) // prettier-ignore
@@ -219,7 +224,7 @@ describe('what an operator did by hand', () => {
       entry('03:10:00', { event: 'lease_released', token: '7', holder: 'worker-x' }),
       entry('01:10:04', { event: 'lease_granted', token: '7', holder: 'worker-x' }),
     ]
-    const view = { ...byHand, history }
+    const view = { ...overrides, history }
     assert.equal(verdict(view), 'alice ended the lease of worker-x at 03:10. Nobody has taken the scope over since.') // prettier-ignore
     assert.deepEqual(events(tell(view)), [
       '03:10:00 alice ends the lease of worker-x',

@@ -1,24 +1,24 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { Others } from '../../../src/admin/peers/client.ts'
-import { digestOf, QUESTION_FIELD } from '../../../src/admin/peers/endpoint.ts'
+import { PeerClient } from '../../../src/admin/peers/client.ts'
+import { digestOf, PEER_REQUEST_HEADER } from '../../../src/admin/peers/endpoint.ts'
 import { monotonicClock } from '../../../src/base/clock.ts'
 import { Seals } from '../../../src/fence/seal.ts'
-import { MemoryEngine } from '../../../src/store/memory.ts'
-import { startBackend, until } from '../../support/harness.ts'
+import { MemoryStore } from '../../../src/store/memory.ts'
+import { startUpstream, until } from '../../support/harness.ts'
 import { withLatency } from '../../store/etcd/latency.ts'
 
 test('a replica is reached even if connecting to it takes longer than a view waits', async (t) => {
-  const seals = new Seals(new MemoryEngine(), monotonicClock, 1_000)
+  const seals = new Seals(new MemoryStore(), monotonicClock, 1_000)
   const body = JSON.stringify({ answer: [] })
-  const peer = await startBackend(t, ({ headers, res }) => {
-    const [id = ''] = String(headers[QUESTION_FIELD]).split('~')
+  const peer = await startUpstream(t, ({ headers, res }) => {
+    const [id = ''] = String(headers[PEER_REQUEST_HEADER]).split('~')
     void seals.prove([id, digestOf(body)], 'answer').then((proof) => {
-      res.setHeader(QUESTION_FIELD, proof).end(body)
+      res.setHeader(PEER_REQUEST_HEADER, proof).end(body)
     })
   })
   const { host } = new URL(await withLatency(t, peer.url, 250))
-  const others = new Others({ otherAddresses: [host], leaderAddress: undefined }, seals)
+  const others = new PeerClient({ otherAddresses: [host], leaderAddress: undefined }, seals)
   t.after(() => others.close())
   const responds = async () => (await others.ask('history', { limit: 1 })).replies.length === 1
   await until(responds, 'it responds', 15_000)

@@ -5,7 +5,12 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { Command, CommanderError } from 'commander'
 import { addInjectCommand } from '../../../src/cli/commands/inject.ts'
-import { runInject, runInjectCheck, runInjectServe, type Outcome } from '../../../src/cli/commands/inject-run.ts'
+import {
+  runInject,
+  runInjectCheck,
+  runInjectServe,
+  type Outcome,
+} from '../../../src/cli/commands/inject-run.ts'
 import { WebhookStartError } from '../../../src/kubernetes/webhook.ts'
 import { createLog } from '../../../src/base/log.ts'
 import { temporaryFolder } from '../../support/harness.ts'

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import { after, before, describe, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
-import { request, startBackend, until, type Backend, type Seen } from '../../support/harness.ts'
+import { request, startUpstream, until, type Upstream, type Seen } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
@@ -82,7 +82,7 @@ export interface Begun {
 }
 
 export interface Fleet {
-  readonly backend: Backend
+  readonly upstream: Upstream
   /** Writes in the order in which they began to arrive. */
   readonly begun: Begun[]
   /** Answers for `/held`, which the test gives. */
@@ -102,14 +102,14 @@ export async function startFleet(t: TestContext, server: Pick<Server, 'store'>):
     if (method === 'GET') return
     begun.push({ token: Number(headers['fencing-token']), path: url, at: performance.now() })
   }
-  const answer = ({ url, res }: Seen) => {
+  const respond = ({ url, res }: Seen) => {
     if (url.endsWith('/held')) held.push(res)
     else res.end()
   }
-  const backend = await startBackend(t, answer, { onHead })
+  const upstream = await startUpstream(t, respond, { onHead })
   const store = server.store(`fleet${fleets++}`)
   const start = (settings: Partial<FileSettings> = {}) =>
-    startProgram(t, backend.url, {
+    startProgram(t, upstream.url, {
       settings: {
         store: { ...store, sessionTtl: `${TTL_MS}ms` },
         fence: { settle: `${SETTLE_MS}ms` },
@@ -117,7 +117,7 @@ export async function startFleet(t: TestContext, server: Pick<Server, 'store'>):
       },
     })
   return {
-    backend,
+    upstream,
     begun,
     held,
     start,

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Replica } from '../../../src/fence/replica/replica.ts'
 import { StoreError, type Commit, type Committed, type Refused } from '../../../src/store/store.ts'
-import { MemoryEngine } from '../../../src/store/memory.ts'
+import { MemoryStore } from '../../../src/store/memory.ts'
 import { ManualClock } from '../../simulation/world.ts'
 
 /** Has lost marks, and cannot be told so at first. */
-class LossyEngine extends MemoryEngine {
+class LossyStore extends MemoryStore {
   hasLost = false
   failures = 3
 
@@ -23,18 +23,18 @@ class LossyEngine extends MemoryEngine {
 
 test('a replica that finds marks missing does not go on before the others can know it', async () => {
   const clock = new ManualClock()
-  const engine = new LossyEngine()
+  const store = new LossyStore()
   const ignore = () => undefined
-  const events = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore, buried: ignore, halted: ignore } // prettier-ignore
-  const replica = new Replica(engine, { sessionTtlMs: 1_000, settleMs: 0 }, clock, events)
-  await replica.start({ wanted: ignore, rang: ignore, cutOff: ignore, buried: ignore })
+  const events = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore } // prettier-ignore
+  const replica = new Replica(store, { sessionTtlMs: 1_000, settleMs: 0 }, clock, events)
+  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
   assert.ok(replica.isValid)
-  engine.hasLost = true
+  store.hasLost = true
   for (let passed = 0; passed < 5_000; passed += 10) {
     clock.advance(10)
     await new Promise((resolve) => setImmediate(resolve))
     if (passed > 200) assert.equal(replica.isValid, false)
   }
-  assert.ok(engine.failures < 0)
+  assert.ok(store.failures < 0)
   assert.match(replica.trouble, /store resume/)
 })

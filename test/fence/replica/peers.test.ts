@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import type { Route } from '../../../src/config/config.ts'
-import { Peers, type About } from '../../../src/fence/replica/peers.ts'
+import { Peers, type SessionInfo } from '../../../src/fence/replica/peers.ts'
 import { namingOf } from '../../../src/routing/naming.ts'
 import type { Session } from '../../../src/store/store.ts'
 import { ROUTE } from '../../support/harness.ts'
@@ -86,9 +86,9 @@ test('of two replicas that rename a route at the same time, the first one goes o
 
 /** What the engine holds of the replicas: it counts their commits, and answers each with all others. */
 class Sessions {
-  readonly #told = new Map<string, { number: bigint; about: About }>()
+  readonly #told = new Map<string, { number: bigint; about: SessionInfo }>()
 
-  commit(session: string, about: About | undefined): readonly Session[] {
+  commit(session: string, about: SessionInfo | undefined): readonly Session[] {
     const before = this.#told.get(session)
     const told = about ?? before?.about
     if (told === undefined) throw new Error('a session tells about itself first')
@@ -107,12 +107,12 @@ class Sessions {
 class Renaming {
   readonly #sessions: Sessions
   #session: string
-  #about: About
+  #about: SessionInfo
   #peers: Peers
   /** Under which name writes of a route may be under way; undefined while the route is held. */
   #free: Readonly<Record<string, string>>
   /** An answer on its way. */
-  #answer: (() => void) | undefined
+  #response: (() => void) | undefined
 
   constructor(sessions: Sessions, session: string, names: Readonly<Record<string, string>>) {
     this.#sessions = sessions
@@ -138,7 +138,7 @@ class Renaming {
     const about = this.#about
     const sessions = this.#sessions.commit(this.#session, about)
     if (isLost) return
-    this.#answer = () => {
+    this.#response = () => {
       this.#peers.told(about)
       assert.ok(this.#peers.meet(sessions))
       this.#free = about.names
@@ -149,19 +149,19 @@ class Renaming {
   renew(): void {
     this.listen()
     const sessions = this.#sessions.commit(this.#session, undefined)
-    this.#answer = () => assert.ok(this.#peers.meet(sessions))
+    this.#response = () => assert.ok(this.#peers.meet(sessions))
   }
 
   /** The answer to the last commit arrives. */
   listen(): void {
-    const answer = this.#answer
-    this.#answer = undefined
-    answer?.()
+    const response = this.#response
+    this.#response = undefined
+    response?.()
   }
 
   /** It has ended, with all its writes, and starts again. */
   restart(session: string): void {
-    this.#answer = undefined
+    this.#response = undefined
     this.#sessions.end(this.#session)
     this.#session = session
     this.#free = {}

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { monotonicClock, type Clock } from '../../../src/base/clock.ts'
-import { Replica, type Neighbour, type ReplicaEvents } from '../../../src/fence/replica/replica.ts'
-import { StoreError, type Commit, type Engine } from '../../../src/store/store.ts'
-import { MemoryEngine } from '../../../src/store/memory.ts'
-import { SqliteEngine } from '../../../src/store/sqlite/sqlite.ts'
+import { Replica, type PeerHooks, type ReplicaEvents } from '../../../src/fence/replica/replica.ts'
+import { StoreError, type Commit, type Store } from '../../../src/store/store.ts'
+import { MemoryStore } from '../../../src/store/memory.ts'
+import { SqliteStore } from '../../../src/store/sqlite/sqlite.ts'
 import { embeddedMemory, withCalls } from '../../support/store.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { QUIET, raise, terms, token } from '../../store/session.ts'
@@ -16,26 +16,26 @@ import { linkTo, ManualClock, SILENT } from '../../simulation/world.ts'
 const SETTLE_MS = 50
 const ALONE = { sessionTtlMs: Infinity, settleMs: SETTLE_MS }
 const ignore = () => undefined
-const NEIGHBOUR: Neighbour = { wanted: ignore, rang: ignore, cutOff: ignore, buried: ignore }
+const NEIGHBOUR: PeerHooks = { wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore }
 
-/** Starts a replica over `engine`, and records what it commits. */
+/** Starts a replica over `store`, and records what it commits. */
 async function start(
-  engine: Engine,
+  store: Store,
   events: Partial<ReplicaEvents> = {},
   clock: Clock = new ManualClock(),
 ) {
   const commits: Commit[] = []
-  const recorded = withCalls(engine, {
+  const recorded = withCalls(store, {
     commit(commit) {
       commits.push(commit)
-      return engine.commit(commit)
+      return store.commit(commit)
     },
   })
   const replica = new Replica(recorded, ALONE, clock, { ...SILENT, ...events })
-  let bells = 0
-  await replica.start({ ...NEIGHBOUR, rang: () => (bells += 1) })
+  let notifications = 0
+  await replica.start({ ...NEIGHBOUR, notified: () => (notifications += 1) })
   commits.length = 0
-  return { replica, commits, bells: () => bells }
+  return { replica, commits, notifications: () => notifications }
 }
 
 /** What a commit changes. */
@@ -56,7 +56,7 @@ async function turns(count: number): Promise<void> {
 
 describe('commits', () => {
   test('changes that come together share a commit, those that come meanwhile the next one, and each is counted', async () => {
-    const link = linkTo(new MemoryEngine())
+    const link = linkTo(new MemoryStore())
     const counted: number[] = []
     const committed = (_seconds: number, changes: number) => void counted.push(changes)
     const { replica, commits } = await start(link, { committed })
@@ -89,9 +89,9 @@ describe('commits', () => {
     let meanwhile = ignore
     const slow = withCalls(memory, {
       commit(commit) {
-        const answer = new Promise((resolve) => setImmediate(resolve))
+        const response = new Promise((resolve) => setImmediate(resolve))
         meanwhile()
-        return answer.then(() => memory.commit(commit))
+        return response.then(() => memory.commit(commit))
       },
     })
     const { replica, commits } = await start(slow, {}, monotonicClock)
@@ -200,7 +200,7 @@ describe('commits that fail', () => {
   })
 
   test('after a failed commit the next one only renews, under a higher number; then the change is asked for again', async () => {
-    const link = linkTo(new MemoryEngine())
+    const link = linkTo(new MemoryStore())
     const { replica, commits } = await start(link)
     const raised = replica.raise(raise('a', token('1')))
     for (const fate of ['failed', 'answered', 'answered'] as const) {
@@ -214,8 +214,8 @@ describe('commits that fail', () => {
   })
 
   test('a raise whose answer was lost has not spent its token for itself, and a late one changes nothing', async () => {
-    const engine = new MemoryEngine()
-    const link = linkTo(engine)
+    const store = new MemoryStore()
+    const link = linkTo(store)
     const { replica } = await start(link)
     const spending = replica.raise(raise('a', token('1'), { spentBy: 'x' }))
     for (const fate of ['lost', 'answered', 'answered'] as const) {
@@ -238,7 +238,7 @@ describe('commits that fail', () => {
     await calm()
     await link.decide('answered')
     await next
-    assert.equal(engine.markOf('a'), token('1'))
+    assert.equal(store.markOf('a'), token('1'))
   })
 
   test('while the disk fails, whatever needs it is refused at once; when it works again, all goes on', async () => {
@@ -273,23 +273,23 @@ describe('a run and the next one', () => {
     const path = join(await temporaryFolder(t), 'fence.db')
     const clock = new ManualClock()
     const open = async () => {
-      const engine = await SqliteEngine.open({ path, create: true }, QUIET)
-      t.after(() => engine.close())
-      return start(engine, {}, clock)
+      const store = await SqliteStore.open({ path, create: true }, QUIET)
+      t.after(() => store.close())
+      return start(store, {}, clock)
     }
     const first = await open()
     await first.replica.raise(raise('a', token('1')))
     await first.replica.stop(false)
 
     const second = await open()
-    const { replica, bells } = second
+    const { replica, notifications } = second
     assert.equal(replica.settlingMs, SETTLE_MS)
     assert.equal((await replica.raise(raise('a', token('2')))).older, true)
     clock.advance(SETTLE_MS - 1)
     assert.equal((await replica.raise(raise('a', token('2')))).older, true)
-    const before = bells()
+    const before = notifications()
     clock.advance(1)
-    await until(() => bells() > before)
+    await until(() => notifications() > before)
     assert.equal(replica.settlingMs, 0)
     assert.equal((await replica.raise(raise('a', token('2')))).older, false)
     await replica.stop(true)
@@ -300,33 +300,33 @@ describe('a run and the next one', () => {
   })
 
   test('nothing is committed after a stop, even if a bell rings at the last moment', async () => {
-    const memory = new MemoryEngine()
+    const memory = new MemoryStore()
     const commits: Commit[] = []
-    let ring: () => void = ignore
-    const engine = withCalls(memory, {
-      listen: (heard) => void (ring = heard),
+    let notify: () => void = ignore
+    const store = withCalls(memory, {
+      listen: (heard) => void (notify = heard),
       commit(commit) {
         commits.push(commit)
-        if (commit.buries.length > 0) ring()
+        if (commit.evicts.length > 0) notify()
         return memory.commit(commit)
       },
     })
     const shared = { sessionTtlMs: 500, settleMs: SETTLE_MS }
-    const replica = new Replica(engine, shared, monotonicClock, SILENT)
+    const replica = new Replica(store, shared, monotonicClock, SILENT)
     await replica.start(NEIGHBOUR)
     await replica.stop(true)
     for (let i = 0; i < 10; i++) await new Promise((resolve) => setImmediate(resolve))
-    assert.equal(commits.at(-1)?.buries.length, 1)
+    assert.equal(commits.at(-1)?.evicts.length, 1)
   })
 
   test('a stop commits what was asked before, and refuses what comes after', async () => {
-    const engine = new MemoryEngine()
-    const { replica } = await start(engine)
+    const store = new MemoryStore()
+    const { replica } = await start(store)
     const before = replica.raise(raise('a', token('1')))
     const stopped = replica.stop(true)
     await assert.rejects(replica.raise(raise('b', token('1'))), StoreError)
     assert.equal((await before).mark, token('1'))
     await stopped
-    assert.equal(engine.markOf('b'), undefined)
+    assert.equal(store.markOf('b'), undefined)
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SleepMeter } from '../../../src/fence/replica/suspend.ts'
+import { SuspendMeter } from '../../../src/fence/replica/suspend.ts'
 import { until } from '../../support/harness.ts'
 
 /** Clocks of a machine that has run for `now` ms and slept for `slept` more. */
@@ -17,14 +17,14 @@ for (const resolutionMs of [10, 1_000]) {
   test(`a machine that is awake has never slept, if its uptime is exact to ${resolutionMs} ms`, () => {
     for (let bootedMs = 0; bootedMs < resolutionMs; bootedMs += 7) {
       const { time, clocks } = machine(resolutionMs, bootedMs)
-      const meter = new SleepMeter(clocks)
+      const meter = new SuspendMeter(clocks)
       for (; time.now < 5_000; time.now += 13) assert.equal(meter.sleptMs(), 0)
     }
   })
 
   test(`sleep counts once, however often somebody asks, if the uptime is exact to ${resolutionMs} ms`, () => {
     const { time, clocks } = machine(resolutionMs, 999)
-    const meter = new SleepMeter(clocks)
+    const meter = new SuspendMeter(clocks)
     for (const slept of [5_000, 60_000]) {
       time.slept += slept
       const first = meter.sleptMs()
@@ -39,7 +39,7 @@ for (const resolutionMs of [10, 1_000]) {
 
 test('short naps count once they add up', () => {
   const { time, clocks } = machine(10)
-  const meter = new SleepMeter(clocks)
+  const meter = new SuspendMeter(clocks)
   for (let i = 0; i < 10; i++) {
     time.slept += 400
     meter.sleptMs()
@@ -57,12 +57,12 @@ test('a pause of the process while it reads the clocks is not sleep', () => {
       return uptime
     },
   }
-  const meter = new SleepMeter(pausing)
+  const meter = new SuspendMeter(pausing)
   for (let i = 0; i < 5; i++) assert.equal(meter.sleptMs(), 0)
 })
 
 test('this machine is awake', async () => {
-  const meter = new SleepMeter()
+  const meter = new SuspendMeter()
   const since = performance.now()
   await until(() => {
     assert.equal(meter.sleptMs(), 0)

@@ -3,8 +3,13 @@ import { chmodSync, existsSync, readFileSync, renameSync, statSync, writeFileSyn
 import { connect, createServer, type Server } from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
-import { addressOf, listen, ListenError, takeHandedOver } from '../../../src/http/net/sockets.ts'
-import { startBackend, startProxy, temporaryFolder } from '../../support/harness.ts'
+import {
+  addressOf,
+  listen,
+  ListenError,
+  takeInheritedSockets,
+} from '../../../src/http/net/sockets.ts'
+import { startUpstream, startProxy, temporaryFolder } from '../../support/harness.ts'
 
 function serverFor(t: TestContext): Server {
   const server = createServer((socket) => {
@@ -24,7 +29,7 @@ async function leaveDeadSocket(file: string): Promise<void> {
   renameSync(`${file}.kept`, file)
 }
 
-function answerOf(file: string): Promise<string> {
+function responseOf(file: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(file)
     socket.on('error', reject)
@@ -38,12 +43,12 @@ function refusal(message: RegExp) {
 
 describe('a Unix socket', () => {
   test('carries the data port, for everyone who may enter its folder, and is gone after a stop', async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const file = path.join(await temporaryFolder(t), 'fence.sock')
-    const proxy = await startProxy(t, backend.url, { listen: { path: file } })
+    const proxy = await startProxy(t, upstream.url, { listen: { path: file } })
     assert.equal(proxy.running.addresses.data, `unix:${file}`)
     assert.equal(statSync(file).mode & 0o666, 0o666)
-    const answer = await new Promise<string>((resolve, reject) => {
+    const response = await new Promise<string>((resolve, reject) => {
       const socket = connect(file, () => socket.write('GET /jobs/17 HTTP/1.1\r\nHost: api\r\n\r\n'))
       socket.on('error', reject)
       socket.once('data', (data) => {
@@ -51,7 +56,7 @@ describe('a Unix socket', () => {
         resolve(data.toString())
       })
     })
-    assert.match(answer, /^HTTP\/1.1 200 /)
+    assert.match(response, /^HTTP\/1.1 200 /)
     assert.deepEqual(await proxy.close(), { clean: true })
     assert.equal(existsSync(file), false)
   })
@@ -60,14 +65,14 @@ describe('a Unix socket', () => {
     const file = path.join(await temporaryFolder(t), 'fence.sock')
     await leaveDeadSocket(file)
     await listen(serverFor(t), { path: file })
-    assert.equal(await answerOf(file), 'here')
+    assert.equal(await responseOf(file), 'here')
   })
 
   test('does not replace one that is in use', async (t) => {
     const file = path.join(await temporaryFolder(t), 'fence.sock')
     await listen(serverFor(t), { path: file })
     await assert.rejects(listen(serverFor(t), { path: file }), refusal(/in use by another process/))
-    assert.equal(await answerOf(file), 'here')
+    assert.equal(await responseOf(file), 'here')
   })
 
   test('is taken by one of several that start at once, and stays reachable', async (t) => {
@@ -79,7 +84,7 @@ describe('a Unix socket', () => {
         servers.map((server) => listen(server, { path: file })),
       )
       assert.equal(starts.filter(({ status }) => status === 'fulfilled').length, 1)
-      assert.equal(await answerOf(file), 'here')
+      assert.equal(await responseOf(file), 'here')
       const winner = servers.find(({ listening }) => listening)
       await new Promise((resolve) => winner?.close(resolve))
     }
@@ -124,21 +129,21 @@ test('a server that cannot accept one connection goes on', async (t) => {
 describe('the variables of systemd', () => {
   test('name the sockets that were handed over, and are taken out of the environment', () => {
     const env = { LISTEN_PID: '7', LISTEN_FDS: '2', LISTEN_FDNAMES: 'http:admin', PATH: '/bin' }
-    assert.deepEqual(takeHandedOver(env, 7), [
+    assert.deepEqual(takeInheritedSockets(env, 7), [
       { fd: 3, name: 'http' },
       { fd: 4, name: 'admin' },
     ])
     assert.deepEqual(env, { PATH: '/bin' })
-    assert.deepEqual(takeHandedOver({ LISTEN_PID: '7', LISTEN_FDS: '1' }, 7), [
+    assert.deepEqual(takeInheritedSockets({ LISTEN_PID: '7', LISTEN_FDS: '1' }, 7), [
       { fd: 3, name: 'unknown' },
     ])
   })
 
   test('are ignored where they are for another process', () => {
     const env = { LISTEN_PID: '6', LISTEN_FDS: '1' }
-    assert.deepEqual(takeHandedOver(env, 7), [])
+    assert.deepEqual(takeInheritedSockets(env, 7), [])
     assert.deepEqual(env, {})
-    assert.deepEqual(takeHandedOver({}, 7), [])
+    assert.deepEqual(takeInheritedSockets({}, 7), [])
   })
 
   test('are refused where they make no sense', () => {
@@ -148,7 +153,10 @@ describe('the variables of systemd', () => {
       { LISTEN_FDS: '-1' },
       { LISTEN_FDS: '2', LISTEN_FDNAMES: 'http' },
     ]) {
-      assert.throws(() => takeHandedOver({ LISTEN_PID: '7', ...others }, 7), refusal(/LISTEN_FDS=/))
+      assert.throws(
+        () => takeInheritedSockets({ LISTEN_PID: '7', ...others }, 7),
+        refusal(/LISTEN_FDS=/),
+      )
     }
   })
 })

@@ -4,7 +4,16 @@ import { describe, test } from 'node:test'
 import { parse } from 'yaml'
 import { checkManifests, type Finding } from '../../../src/kubernetes/audit/check.ts'
 import { injectManifests } from '../../../src/kubernetes/manifest.ts'
-import { APP, ENOUGH, INJECTOR, inject, podOf, prefixed, without, type Parts } from '../inject/samples.ts'
+import {
+  APP,
+  ENOUGH,
+  INJECTOR,
+  inject,
+  podOf,
+  prefixed,
+  without,
+  type Parts,
+} from '../inject/samples.ts'
 
 type Json = Record<string, unknown>
 

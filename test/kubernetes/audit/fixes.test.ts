@@ -60,7 +60,7 @@ const textOf = (objects: readonly Json[]) =>
   objects.map((object) => JSON.stringify(object)).join('\n---\n')
 
 /** What `inject -f` makes of the last object, and what it says of it. */
-function mend(objects: readonly Json[], kubernetesVersion = '1.32') {
+function fix(objects: readonly Json[], kubernetesVersion = '1.32') {
   const text = textOf(objects)
   const { code, output, messages } = runInject(text, { ...FLAGS, kubernetesVersion })
   assert.equal(code, 0, messages.join())
@@ -85,7 +85,7 @@ describe('inject mends a NetworkPolicy that lets in only the port of the app', (
   test('by number: clients come in at the port of the sidecar, and the other is closed', () => {
     // Some charts list a port twice.
     const ports = [{ port: 8080 }, { port: 8080 }, { port: 9100 }]
-    const { spec, told, found } = mend([app(), policy(ports)])
+    const { spec, told, found } = fix([app(), policy(ports)])
     assert.deepEqual(portsOf(spec), [[FENCE, { port: 9100 }]])
     assert.deepEqual(told, [
       'NetworkPolicy shop: now lets in port 15080 instead of 8080, where clients of Deployment shop come in',
@@ -96,33 +96,33 @@ describe('inject mends a NetworkPolicy that lets in only the port of the app', (
   test('in each of its rules, and only once', () => {
     const extra = { from: [{ podSelector: { matchLabels: { app: 'web' } } }], ports: [{ port: 8080 }] } // prettier-ignore
     const ingress = [{ from: [{ podSelector: {} }], ports: [{ port: 8080 }] }, extra]
-    const once = mend([app(), policy([], { ingress })])
+    const once = fix([app(), policy([], { ingress })])
     assert.deepEqual(portsOf(once.spec), [[FENCE], [FENCE]])
-    const twice = mend([app(), policy([], once.spec)])
+    const twice = fix([app(), policy([], once.spec)])
     assert.deepEqual(twice, { ...once, told: [] })
   })
 
   test('by name, which some network plugins do not find in a native sidecar', () => {
     const named = policy([{ port: 'http' }])
-    assert.deepEqual(mend([app(), named], '1.32').told, [])
-    assert.deepEqual(portsOf(mend([app(), named], '1.33').spec), [[{ port: 'http' }, FENCE]])
+    assert.deepEqual(fix([app(), named], '1.32').told, [])
+    assert.deepEqual(portsOf(fix([app(), named], '1.33').spec), [[{ port: 'http' }, FENCE]])
   })
 
   test('but the port stays open for Pods without a fence', () => {
-    const { spec, told } = mend([app(), plain(), policy([{ port: 8080 }])])
+    const { spec, told } = fix([app(), plain(), policy([{ port: 8080 }])])
     assert.deepEqual(portsOf(spec), [[{ port: 8080 }, FENCE]])
     assert.match(told.join(), /now lets in port 15080, .*; port 8080 stays open for Pods without a fence \(Deployment plain\)$/) // prettier-ignore
-    const all = mend([app(), policy([{ port: 8080 }], { podSelector: {} })])
+    const all = fix([app(), policy([{ port: 8080 }], { podSelector: {} })])
     assert.deepEqual(portsOf(all.spec), [[{ port: 8080 }, FENCE]])
     assert.match(all.told.join(), /the policy is for every Pod of the namespace$/)
   })
 
   test('in a range of ports, which stays as it is', () => {
     const range = { port: 8000, endPort: 9000 }
-    const { spec, told } = mend([app(), policy([range])])
+    const { spec, told } = fix([app(), policy([range])])
     assert.deepEqual(portsOf(spec), [[range, FENCE]])
     assert.match(told.join(), /the range still lets in port 8080/)
-    assert.deepEqual(mend([app(), policy([{ port: 1, endPort: 65535 }])]).told, [])
+    assert.deepEqual(fix([app(), policy([{ port: 1, endPort: 65535 }])]).told, [])
   })
 
   test('in Lists', () => {
@@ -146,22 +146,22 @@ describe('inject mends a NetworkPolicy that lets in only the port of the app', (
       policy([port], { ingress: [{ ports: [port] }, {}] }),
     ]
     for (const one of others) {
-      const { spec, told } = mend([app(), one])
+      const { spec, told } = fix([app(), one])
       assert.deepEqual({ spec, told }, { spec: one.spec, told: [] })
     }
     const calico = { ...policy([port]), apiVersion: 'crd.projectcalico.org/v1', spec: { selector: 'all()', ingress: 'x' } } // prettier-ignore
-    assert.deepEqual(mend([app(), calico]).spec, calico.spec)
+    assert.deepEqual(fix([app(), calico]).spec, calico.spec)
   })
 
   test('but not where clients use the ports that they used before', () => {
     for (const fence of [{ steering: 'redirect' }, { 'app-socket': '/run/a/api.sock' }]) {
       const [rules, numeric] = [policy([{ port: 8080 }]), service({ port: 80, targetPort: 8080 })]
       for (const one of [rules, numeric]) {
-        const { spec, told, found } = mend([app({ fence }), one])
+        const { spec, told, found } = fix([app({ fence }), one])
         assert.deepEqual({ spec, told, found }, { spec: one.spec, told: [], found: '' })
       }
     }
-    const { told } = mend([app({ fence: { steering: 'none' } }), policy([{ port: 8080 }])])
+    const { told } = fix([app({ fence: { steering: 'none' } }), policy([{ port: 8080 }])])
     assert.deepEqual(told, [])
   })
 })
@@ -170,14 +170,14 @@ test('inject mends a NetworkPolicy that lets clients out to the port of the app 
   const to = [{ podSelector: { matchLabels: LABELS } }]
   const clients = (...ports: Json[]) =>
     policy(undefined, { podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports }] })
-  const { spec, told, found } = mend([app(), policy([FENCE]), clients({ port: 8080 })])
+  const { spec, told, found } = fix([app(), policy([FENCE]), clients({ port: 8080 })])
   assert.deepEqual(spec.egress, [{ to, ports: [{ port: 8080 }, FENCE] }])
   assert.deepEqual(told, [
     'NetworkPolicy shop: now lets its Pods out to port 15080, where they reach Deployment shop',
   ])
   assert.equal(found, '')
   for (const [fence, port] of [[{}, 5432], [{ 'port-variable': 'PORT' }, 8080]] as const) {
-    assert.deepEqual(mend([app({ fence }), clients({ port })]).told, [])
+    assert.deepEqual(fix([app({ fence }), clients({ port })]).told, [])
   }
 }) // prettier-ignore
 
@@ -185,7 +185,7 @@ describe('inject mends a Service that leads past the fence by number', () => {
   const close = policy([{ port: 15080 }])
 
   test('written or by default: it gets the name of the port', () => {
-    const { spec, told, found } = mend([app(), close, service({ port: 80, targetPort: 8080 }, { port: 8080 })]) // prettier-ignore
+    const { spec, told, found } = fix([app(), close, service({ port: 80, targetPort: 8080 }, { port: 8080 })]) // prettier-ignore
     assert.deepEqual(spec.ports, [{ port: 80, targetPort: 'http' }, { port: 8080, targetPort: 'http' }]) // prettier-ignore
     const line = 'Service shop: now has targetPort http: 8080 leads past the fence of Deployment shop' // prettier-ignore
     assert.deepEqual(told, [line, line])
@@ -199,18 +199,18 @@ describe('inject mends a Service that leads past the fence by number', () => {
     const numeric = service({ port: 80, targetPort: 8080 })
     const chosen = app({ fence: { steering: 'named-port' } })
     assert.match(refusal([app(), second, numeric]), /^Service shop: targetPort 8080 leads past /)
-    const left = mend([chosen, second, numeric])
+    const left = fix([chosen, second, numeric])
     assert.deepEqual(left.spec, numeric.spec)
     assert.match(left.told.join(), /^Service shop: targetPort 8080 leads past .*; give the port one name in all of them/) // prettier-ignore
     const job = structuredClone(second)
     Object.assign(spec.template.spec, { restartPolicy: 'Never' })
-    assert.deepEqual(mend([app(), second, numeric]).spec.ports, [{ port: 80, targetPort: 'http' }])
+    assert.deepEqual(fix([app(), second, numeric]).spec.ports, [{ port: 80, targetPort: 'http' }])
     assert.ok(job)
   })
 
   test('and leaves other Services alone', () => {
     const metrics = service({ port: 9100 }, { port: 80, targetPort: 'http' })
-    const { spec, told } = mend([app(), metrics])
+    const { spec, told } = fix([app(), metrics])
     assert.deepEqual({ spec, told }, { spec: metrics.spec, told: [] })
   })
 })
@@ -250,13 +250,13 @@ describe('inject names the port of the app, if a Service in the same file can us
     assert.deepEqual(list.items[0]?.spec.ports, [{ port: 8080, targetPort: 'http-8080' }])
     assert.deepEqual(list.items[3]?.spec.ports, NAMED)
     // No name suits both here.
-    assert.deepEqual(mend([nameless(), app({ name: 'canary' }), numeric]).spec.ports, [{ port: 80, targetPort: 15080 }]) // prettier-ignore
+    assert.deepEqual(fix([nameless(), app({ name: 'canary' }), numeric]).spec.ports, [{ port: 80, targetPort: 15080 }]) // prettier-ignore
   })
 
   test('and leaves the UDP port of the same number alone', () => {
     const udp = { port: 80, targetPort: 8080, protocol: 'UDP' }
     const both = service({ port: 80, targetPort: 8080 }, udp)
-    assert.deepEqual(mend([nameless(), both]).spec.ports, [...NAMED, udp])
+    assert.deepEqual(fix([nameless(), both]).spec.ports, [...NAMED, udp])
     assert.match(refusal([nameless(), service(udp)]), /port 8080 has no name/)
   })
 

@@ -1,4 +1,9 @@
-import { containersOf, findContainer, type Container, type Pod } from '../../../src/kubernetes/model/pod.ts'
+import {
+  containersOf,
+  findContainer,
+  type Container,
+  type Pod,
+} from '../../../src/kubernetes/model/pod.ts'
 
 /**
  * What other injectors do to a Pod, as far as it matters to ours. Each returns a changed copy, and

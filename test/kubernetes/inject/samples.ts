@@ -2,7 +2,12 @@ import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { decide, type Decision, type Injected } from '../../../src/kubernetes/inject/patch.ts'
-import { findContainer, readPod, type Container, type Pod } from '../../../src/kubernetes/model/pod.ts'
+import {
+  findContainer,
+  readPod,
+  type Container,
+  type Pod,
+} from '../../../src/kubernetes/model/pod.ts'
 import type { Injector } from '../../../src/kubernetes/inject/settings.ts'
 import { applyPatch } from './rfc6902.ts'
 

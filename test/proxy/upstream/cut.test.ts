@@ -19,9 +19,9 @@ import {
   connect,
   head,
   listenOn,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   temporaryFolder,
   until,
   write,
@@ -59,7 +59,7 @@ function watched() {
     return {
       close: () => real.close(),
       send(outgoing) {
-        const exchange = real.send({ ...outgoing, mayGoOn: () => state.inOrder })
+        const exchange = real.send({ ...outgoing, mayContinue: () => state.inOrder })
         state.exchanges.push(exchange)
         return exchange
       },
@@ -73,15 +73,15 @@ function watched() {
 describe('a write that is cut off', () => {
   test('after it was sent whole: 502 unknown at once, and newer owners wait until it has settled', async (t) => {
     const { state, start } = watched()
-    const { backend, proxy, begun } = await holding(t, {}, start)
+    const { upstream, proxy, begun } = await holding(t, {}, start)
     const old = write(proxy.port, 41)
-    await until(() => begun.length === 1 && backend.seen[0]?.complete === true)
+    await until(() => begun.length === 1 && upstream.seen[0]?.complete === true)
     const endedAt = performance.now()
     state.exchanges[0]?.cut()
-    const answer = await old
-    assert.equal(answer.status, 502)
-    assert.equal(answer.headers['fencing-result'], 'unknown')
-    await until(() => backend.seen[0]?.broken === true)
+    const response = await old
+    assert.equal(response.status, 502)
+    assert.equal(response.headers['fencing-result'], 'unknown')
+    await until(() => upstream.seen[0]?.broken === true)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'unavailable' }), 1)
     const newer = await write(proxy.port, 42)
     assert.equal(newer.status, 200)
@@ -90,8 +90,8 @@ describe('a write that is cut off', () => {
 
   test('before anything was sent: 503 unavailable, never sent, nothing settles', async (t) => {
     const { state, start } = watched()
-    const backend = await startBackend(t)
-    const proxy = await start(t, backend.url, { fence: { settleMs: 60_000 } })
+    const upstream = await startUpstream(t)
+    const proxy = await start(t, upstream.url, { fence: { settleMs: 60_000 } })
     const client = await connect(t, proxy.port)
     client.send(head(41, SMALL) + 'only this')
     await until(inFlight(proxy, 1))
@@ -99,13 +99,13 @@ describe('a write that is cut off', () => {
     await until(() => client.received.includes('\r\n\r\n'))
     assert.match(client.received, /^HTTP\/1\.1 503 [^]*Fencing-Result: unavailable/)
     assert.equal((await write(proxy.port, 42)).status, 200)
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
   })
 
   test('in the middle of its answer: the answer does not look complete', async (t) => {
     const { state, start } = watched()
-    const backend = await startBackend(t, ({ res }) => void res.write('first half'))
-    const proxy = await start(t, backend.url)
+    const upstream = await startUpstream(t, ({ res }) => void res.write('first half'))
+    const proxy = await start(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0'))
     await until(() => client.received.includes('first half'))
@@ -113,36 +113,36 @@ describe('a write that is cut off', () => {
     await until(() => client.reset)
   })
 
-  for (const door of ['TCP', 'TLS'] as const) {
-    test(`does not reach the backend whole if the kernel still holds a part of it (${door})`, async (t) => {
+  for (const transport of ['TCP', 'TLS'] as const) {
+    test(`does not reach the backend whole if the kernel still holds a part of it (${transport})`, async (t) => {
       const { state, start } = watched()
       const length = 2 * 1024 * 1024
-      const { url, sockets } = await startRawBackend(t, () => undefined)
-      const proxy = await (door === 'TLS' ? through(door, start) : start)(t, url)
+      const { url, sockets } = await startRawUpstream(t, () => undefined)
+      const proxy = await (transport === 'TLS' ? through(transport, start) : start)(t, url)
       const old = write(proxy.port, 41, { body: Buffer.alloc(length) })
       await until(() => (state.socket?.bytesWritten ?? 0) > length)
       state.exchanges[0]?.cut()
       assert.equal((await old).headers['fencing-result'], 'unknown')
-      const [backend] = sockets
+      const [upstream] = sockets
       let bytes = 0
-      backend?.on('data', (part: Buffer) => (bytes += part.length))
-      await until(() => backend?.destroyed === true || backend?.readableEnded === true)
+      upstream?.on('data', (part: Buffer) => (bytes += part.length))
+      await until(() => upstream?.destroyed === true || upstream?.readableEnded === true)
       assert.ok(bytes < length, `${bytes} bytes arrived`)
     })
   }
 
   test('by an early answer does not go on after it, though the kernel still holds a part of it', async (t) => {
     const { state, start } = watched()
-    const { url, sockets } = await startRawBackend(t, () => undefined)
+    const { url, sockets } = await startRawUpstream(t, () => undefined)
     const proxy = await start(t, url)
     const old = write(proxy.port, 41, { body: Buffer.alloc(20 * 1024 * 1024) })
     await until(() => (state.socket?.bytesWritten ?? 0) > 2 * 1024 * 1024)
-    const [backend] = sockets
-    backend?.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')
+    const [upstream] = sockets
+    upstream?.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')
     assert.equal((await old).headers['fencing-result'], 'accepted')
     let bytes = 0
-    backend?.on('data', (part: Buffer) => (bytes += part.length))
-    await until(() => backend?.destroyed === true || backend?.readableEnded === true)
+    upstream?.on('data', (part: Buffer) => (bytes += part.length))
+    await until(() => upstream?.destroyed === true || upstream?.readableEnded === true)
     assert.ok(bytes < 1024 * 1024, `${bytes} bytes arrived`)
   })
 })
@@ -151,38 +151,38 @@ describe('a write of a proxy that no longer knows whether it is in order', () =>
   for (const [kind, body] of Object.entries({ short: 'body', long: Buffer.alloc(100_000) })) {
     test(`is not begun, and its connection serves the next one (${kind} body)`, async (t) => {
       const { state, start } = watched()
-      const backend = await startBackend(t)
-      const proxy = await start(t, backend.url, {
+      const upstream = await startUpstream(t)
+      const proxy = await start(t, upstream.url, {
         upstream: { maxConnections: 1 },
         fence: { settleMs: 60_000 },
       })
       assert.equal((await write(proxy.port, 41, { body })).status, 200)
       state.inOrder = false
-      const answer = await write(proxy.port, 41, { body })
-      assert.equal(answer.status, 503)
-      assert.equal(answer.headers['fencing-result'], 'unavailable')
+      const response = await write(proxy.port, 41, { body })
+      assert.equal(response.status, 503)
+      assert.equal(response.headers['fencing-result'], 'unavailable')
       state.inOrder = true
       assert.equal((await write(proxy.port, 42, { body })).status, 200)
-      assert.equal(backend.seen.length, 2)
+      assert.equal(upstream.seen.length, 2)
     })
   }
 
   test('ends with the part that was sent last: 502 unknown, settles', async (t) => {
     const { state, start } = watched()
-    const backend = await startBackend(t)
-    const proxy = await start(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await start(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.send(head(41, LARGE) + 'only this')
-    await until(() => backend.seen[0]?.body === 'only this')
+    await until(() => upstream.seen[0]?.body === 'only this')
     state.inOrder = false
     const endedAt = performance.now()
     client.send(', not that')
     await until(() => client.received.includes('\r\n\r\n'))
     assert.match(client.received, /^HTTP\/1\.1 502 [^]*Fencing-Result: unknown/)
-    await until(() => backend.seen[0]?.broken === true)
-    assert.equal(backend.seen[0]?.body, 'only this')
+    await until(() => upstream.seen[0]?.broken === true)
+    assert.equal(upstream.seen[0]?.body, 'only this')
     state.inOrder = true
-    await settlesBefore42(proxy, endedAt, () => backend.seen)
+    await settlesBefore42(proxy, endedAt, () => upstream.seen)
   })
 })
 
@@ -194,34 +194,34 @@ describe('a body whose parts are looked at', () => {
   for (const framing of ['length', 'chunked']) {
     test(`arrives as it is, whatever its length (${framing})`, async (t) => {
       const { start } = watched()
-      const backend = await startBackend(t)
-      const proxy = await start(t, backend.url, { upstream: { maxConnections: 1 } })
+      const upstream = await startUpstream(t)
+      const proxy = await start(t, upstream.url, { upstream: { maxConnections: 1 } })
       for (const length of [0, 1, 2, 16_385, 65_537, 5_000_000]) {
         const body = randomBytes(length)
         const headers =
           framing === 'length' ? { 'Content-Length': length } : { 'Transfer-Encoding': 'chunked' }
         assert.equal((await write(proxy.port, 41, { body, headers })).status, 200)
-        const came = backend.seen.at(-1)?.body
+        const came = upstream.seen.at(-1)?.body
         assert.ok(came === body.toString('latin1'), `${length} bytes`)
       }
-      assert.equal(backend.connections, 1)
+      assert.equal(upstream.connections, 1)
     })
   }
 
   test('and whose end the backend does not take: 504 after responseTimeout, never 408', async (t) => {
     const { start } = watched()
-    const backend = await startRawBackend(t, () => undefined)
-    const proxy = await start(t, backend.url, {
+    const upstream = await startRawUpstream(t, () => undefined)
+    const proxy = await start(t, upstream.url, {
       clientTimeoutMs: 1_000,
       upstream: { responseTimeoutMs: 2_000 },
     })
     // The kernel takes about 4 MiB. One of these bodies is a little longer than that.
     const body = Buffer.alloc(4_500_000)
     const lengths = Array.from({ length: 12 }, (_, i) => body.length - i * 32_768)
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       lengths.map((length) => write(proxy.port, 41, { body: body.subarray(0, length) })),
     )
-    assert.deepEqual(new Set(answers.map(({ status }) => status)), new Set([504]))
+    assert.deepEqual(new Set(responses.map(({ status }) => status)), new Set([504]))
   })
 })
 
@@ -312,16 +312,16 @@ describe('a proxy that was paused for too long', () => {
 describe('an upgraded connection', () => {
   /** A tunnel for one client, to a backend that keeps what arrives behind the handshake. */
   async function setUp(t: TestContext, inOrder = true) {
-    const backend = { asked: false, heard: '', closed: false }
-    const { url } = await startRawBackend(t, (socket) => {
+    const upstream = { asked: false, heard: '', closed: false }
+    const { url } = await startRawUpstream(t, (socket) => {
       socket.once('data', () => {
-        backend.asked = true
-        socket.on('data', (part: Buffer) => (backend.heard += part.toString()))
+        upstream.asked = true
+        socket.on('data', (part: Buffer) => (upstream.heard += part.toString()))
         socket.write(
           'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
         )
       })
-      socket.on('close', () => (backend.closed = true)).on('end', () => socket.end())
+      socket.on('close', () => (upstream.closed = true)).on('end', () => socket.end())
     })
     const tunnel = createTunnel({ ...configFor(url, '').upstream, clientTimeoutMs: 5_000 })
     const state = { inOrder, exchange: undefined as Exchange | undefined }
@@ -335,11 +335,11 @@ describe('an upgraded connection', () => {
         path: '/feed',
         framing: { kind: 'none' },
         upload: undefined,
-        fields: ['Host', 'api'],
-        answerFields: [],
+        headers: ['Host', 'api'],
+        responseHeaders: [],
         isWrite: true,
         upgrade: { socket, head: rest },
-        mayGoOn: () => state.inOrder,
+        mayContinue: () => state.inOrder,
       })
     })
     const client = await connect(t, await listenOn(server))
@@ -349,45 +349,45 @@ describe('an upgraded connection', () => {
     })
     client.send(head(41, 'Connection: Upgrade', 'Upgrade: websocket').replace('PUT', 'GET'))
     await until(() => state.exchange !== undefined)
-    return { backend, client, state, ended: state.exchange?.ended }
+    return { upstream, client, state, ended: state.exchange?.ended }
   }
 
   test('reports when the last bytes of its client were sent', async (t) => {
-    const { backend, client, state } = await setUp(t)
+    const { upstream, client, state } = await setUp(t)
     await until(() => client.received.includes('101'))
     const openedAt = performance.now()
     assert.ok(Number(state.exchange?.lastSentAt) < openedAt)
     client.send('one')
-    await until(() => backend.heard === 'one')
+    await until(() => upstream.heard === 'one')
     assert.ok(Number(state.exchange?.lastSentAt) > openedAt)
   })
 
   test('that is cut off is closed at both ends', async (t) => {
-    const { backend, client, state, ended } = await setUp(t)
+    const { upstream, client, state, ended } = await setUp(t)
     await until(() => client.received.includes('101'))
     client.send('one')
-    await until(() => backend.heard === 'one')
+    await until(() => upstream.heard === 'one')
     state.exchange?.cut()
     assert.deepEqual(await ended, { kind: 'unknown', why: 'unavailable' })
-    await until(() => client.ended && backend.closed)
+    await until(() => client.ended && upstream.closed)
   })
 
   test('passes nothing on once its proxy no longer knows whether it is in order', async (t) => {
-    const { backend, client, state, ended } = await setUp(t)
+    const { upstream, client, state, ended } = await setUp(t)
     await until(() => client.received.includes('101'))
     client.send('one')
-    await until(() => backend.heard === 'one')
+    await until(() => upstream.heard === 'one')
     state.inOrder = false
     client.send('two')
     assert.deepEqual(await ended, { kind: 'unknown', why: 'unavailable' })
-    await until(() => client.ended && backend.closed)
-    assert.equal(backend.heard, 'one')
+    await until(() => client.ended && upstream.closed)
+    assert.equal(upstream.heard, 'one')
   })
 
   test('is not asked for by a proxy that does not know whether that is in order', async (t) => {
-    const { backend, ended } = await setUp(t, false)
+    const { upstream, ended } = await setUp(t, false)
     assert.deepEqual(await ended, { kind: 'unsent', why: 'unavailable' })
-    await until(() => backend.closed)
-    assert.equal(backend.asked, false)
+    await until(() => upstream.closed)
+    assert.equal(upstream.asked, false)
   })
 })

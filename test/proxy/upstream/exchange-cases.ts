@@ -6,9 +6,9 @@ import {
   gate,
   head,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   until,
   write,
   type Overrides,
@@ -44,21 +44,21 @@ export async function holding(
   overrides: Overrides = {},
   start: Start = startProxy,
 ) {
-  const answered = gate()
+  const responded = gate()
   const begun: { token: string; at: number }[] = []
-  const backend = await startBackend(
+  const upstream = await startUpstream(
     t,
     ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') res.end('done')
-      else void answered.promise.then(() => res.end('done at last'))
+      else void responded.promise.then(() => res.end('done at last'))
     },
     {
       onHead: ({ headers }) =>
         begun.push({ token: String(headers['fencing-token']), at: performance.now() }),
     },
   )
-  const proxy = await start(t, backend.url, overrides)
-  return { backend, proxy, begun, release: () => answered.open() }
+  const proxy = await start(t, upstream.url, overrides)
+  return { upstream, proxy, begun, release: () => responded.open() }
 }
 
 export const waiting = (proxy: TestProxy, count: number) => () =>
@@ -70,9 +70,9 @@ export const inFlight = (proxy: TestProxy, count: number) => () =>
 export async function settlesBefore42(
   proxy: TestProxy,
   endedAt: number,
-  backendSeen: () => Seen[],
+  upstreamSeen: () => Seen[],
 ) {
-  const before = backendSeen().length
+  const before = upstreamSeen().length
   const waits = () => proxy.metric('fencing_barrier_wait_seconds_count')
   const waitsBefore = await waits()
   const same = await write(proxy.port, 41, { path: '/jobs/17/same' })
@@ -81,7 +81,7 @@ export async function settlesBefore42(
   const newer = await write(proxy.port, 42)
   assert.equal(newer.status, 200)
   assert.ok(performance.now() - endedAt >= SETTLE_MS, 'the newer token waited until it had settled')
-  assert.equal(backendSeen().length, before + 2, 'each was sent once')
+  assert.equal(upstreamSeen().length, before + 2, 'each was sent once')
 }
 
 /**
@@ -124,22 +124,22 @@ export const endings: Record<string, ExchangeCase> = {
     start,
   ) => {
     const more = gate()
-    const backend = await startBackend(t, ({ headers, res }) => {
+    const upstream = await startUpstream(t, ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') return void res.end('done')
       res.write('first half, ')
       void more.promise.then(() => res.end('y'.repeat(1024 * 1024)))
     })
-    const proxy = await start(t, backend.url)
+    const proxy = await start(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0'))
     await until(() => client.received.includes('first half'))
     client.socket.destroy()
     const newer = write(proxy.port, 42)
     await until(waiting(proxy, 1))
-    assert.equal(backend.seen.length, 1)
+    assert.equal(upstream.seen.length, 1)
     more.open()
     assert.equal((await newer).status, 200)
-    assert.equal(backend.seen[0]?.broken, false, 'the backend could answer to its end')
+    assert.equal(upstream.seen[0]?.broken, false, 'the backend could answer to its end')
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   },
 
@@ -167,7 +167,7 @@ export const endings: Record<string, ExchangeCase> = {
 
   'an answer before the body was read is delivered, both connections close, the write settles':
     async (t, start) => {
-      const { url, sockets } = await startRawBackend(t, (socket) =>
+      const { url, sockets } = await startRawUpstream(t, (socket) =>
         socket.once('data', () =>
           socket.write('HTTP/1.1 413 Content Too Large\r\nContent-Length: 8\r\n\r\ntoo much'),
         ),
@@ -194,14 +194,14 @@ export const endings: Record<string, ExchangeCase> = {
     t,
     start,
   ) => {
-    const backend = await startBackend(t)
-    const proxy = await start(t, backend.url, { clientTimeoutMs: 200 })
+    const upstream = await startUpstream(t)
+    const proxy = await start(t, upstream.url, { clientTimeoutMs: 200 })
     const client = await connect(t, proxy.port)
     client.send(head(41, LARGE) + 'only this')
     const endedAt = performance.now() + 200
     await until(() => client.received.includes('\r\n\r\n'))
     assert.match(client.received, /^HTTP\/1\.1 408 [^]*Fencing-Result: unknown/)
-    await settlesBefore42(proxy, endedAt, () => backend.seen)
+    await settlesBefore42(proxy, endedAt, () => upstream.seen)
   },
 
   'a newer owner overtakes a write of which nothing was sent: 409 superseded, nothing settles':
@@ -219,9 +219,9 @@ export const endings: Record<string, ExchangeCase> = {
       const queued = write(proxy.port, 7)
       await until(inFlight(proxy, 2))
       const newer = write(proxy.port, 8)
-      const answer = await queued
-      assert.equal(answer.status, 409)
-      assert.equal(answer.headers['fencing-result'], 'superseded')
+      const response = await queued
+      assert.equal(response.status, 409)
+      assert.equal(response.headers['fencing-result'], 'superseded')
       release()
       await other
       assert.equal((await newer).status, 200)
@@ -233,17 +233,17 @@ export const endings: Record<string, ExchangeCase> = {
 
   'a client that does not read its response cannot hold the scope': async (t, start) => {
     const size = 64 * 1024 * 1024
-    const backend = await startBackend(t, ({ headers, res }) => {
+    const upstream = await startUpstream(t, ({ headers, res }) => {
       res.end(headers['fencing-token'] === '41' ? Buffer.alloc(size, 'x') : 'done')
     })
-    const proxy = await start(t, backend.url)
+    const proxy = await start(t, upstream.url)
     const client = await connect(t, proxy.port)
     client.socket.pause()
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     const newer = await write(proxy.port, 42)
     assert.equal(newer.status, 200)
-    assert.equal(backend.seen[0]?.broken, false, 'the backend could answer to its end')
+    assert.equal(upstream.seen[0]?.broken, false, 'the backend could answer to its end')
     client.socket.resume()
     await until(() => client.closed || client.ended)
     assert.ok(client.received.length < size)
@@ -251,14 +251,14 @@ export const endings: Record<string, ExchangeCase> = {
   },
 
   'a response that drips has responseTimeout in all once a newer owner waits': async (t, start) => {
-    const backend = await startBackend(t, ({ headers, res }) => {
+    const upstream = await startUpstream(t, ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') return void res.end('done')
       const drip = setInterval(() => res.write('.'), 20)
       res.on('close', () => clearInterval(drip))
     })
     // Longer than a busy machine can delay a drip.
     const responseTimeoutMs = 1_500
-    const proxy = await start(t, backend.url, { upstream: { responseTimeoutMs } })
+    const proxy = await start(t, upstream.url, { upstream: { responseTimeoutMs } })
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0'))
     await until(() => client.received.includes('\r\n.\r\n'))
@@ -294,7 +294,7 @@ export const endings: Record<string, ExchangeCase> = {
         'HTTP/1.1 200 OK\r\nX-A: a\x01b\r\nContent-Length: 0\r\n\r\n',
     }).map(([name, bytes]) => [
       `a backend that answers with ${name}: one well-formed 502`,
-      oddAnswer(bytes, (client) =>
+      oddResponse(bytes, (client) =>
         assert.match(client.received, /^HTTP\/1\.1 502 [^]*Fencing-Result: unknown/),
       ),
     ]),
@@ -303,7 +303,7 @@ export const endings: Record<string, ExchangeCase> = {
 
 function cutShort(bytes: string, version: string): ExchangeCase {
   return async (t, start) => {
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(bytes)),
     )
     const proxy = await start(t, url, { fence: { settleMs: 60_000 } })
@@ -316,12 +316,12 @@ function cutShort(bytes: string, version: string): ExchangeCase {
   }
 }
 
-function oddAnswer(
+function oddResponse(
   bytes: string,
   check: (client: RawClient) => void | Promise<void>,
 ): ExchangeCase {
   return async (t, start) => {
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.write(bytes, 'latin1')),
     )
     const proxy = await start(t, url)
@@ -347,8 +347,8 @@ export const framing: Record<string, ExchangeCase> = {
     trailers,
 
   'a target is forwarded as it came, byte for byte': async (t, start) => {
-    const backend = await startBackend(t)
-    const proxy = await start(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await start(t, upstream.url)
     const targets = [
       '/a//b',
       '//a/b',
@@ -365,15 +365,15 @@ export const framing: Record<string, ExchangeCase> = {
       assert.deepEqual(await statuses(t, proxy.port, `GET ${target} HTTP/1.1\r\nHost: a\r\n\r\n`), [
         '200',
       ])
-      assert.equal(backend.seen[i]?.url, target)
+      assert.equal(upstream.seen[i]?.url, target)
     }
   },
 }
 
 function chunkedSmuggling(method: string): ExchangeCase {
   return async (t, start) => {
-    const backend = await startBackend(t)
-    const proxy = await start(t, backend.url, { upstream: { maxConnections: 1 } })
+    const upstream = await startUpstream(t)
+    const proxy = await start(t, upstream.url, { upstream: { maxConnections: 1 } })
     const client = await connect(t, proxy.port)
     client.send(
       `${method} /jobs/17/x HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nTransfer-Encoding: chunked\r\n\r\n` +
@@ -382,10 +382,10 @@ function chunkedSmuggling(method: string): ExchangeCase {
     await until(() => client.received.includes('done'))
     assert.equal((await request(proxy.port, { path: '/after' })).status, 200)
     assert.deepEqual(
-      backend.seen.map(({ method, url }) => `${method} ${url}`),
+      upstream.seen.map(({ method, url }) => `${method} ${url}`),
       [`${method} /jobs/17/x`, 'GET /after'],
     )
-    assert.equal(backend.seen[0]?.body, SMUGGLED)
+    assert.equal(upstream.seen[0]?.body, SMUGGLED)
   }
 }
 
@@ -394,8 +394,8 @@ export async function trailers(
   t: TestContext,
   start: Start<{ readonly port: number }>,
 ): Promise<void> {
-  const backend = await startBackend(t)
-  const proxy = await start(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await start(t, upstream.url)
   assert.deepEqual(
     await statuses(t, proxy.port, 'GET /x HTTP/1.1\r\nHost: a\r\nTrailer: X-T\r\n\r\n'),
     ['200'],
@@ -403,5 +403,5 @@ export async function trailers(
   const bytes =
     'PUT /jobs/17 HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\nTrailer: Fencing-Token\r\n\r\n1\r\nx\r\n0\r\nFencing-Token: 5\r\n\r\n'
   assert.deepEqual(await statuses(t, proxy.port, bytes), ['428'])
-  assert.equal(backend.seen.length, 1)
+  assert.equal(upstream.seen.length, 1)
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import type { Socket } from 'node:net'
 import { test } from 'node:test'
 import { drop } from '../../../src/http/net/drop.ts'
-import { ROUTE, startProxy, startRawBackend, write } from '../../support/harness.ts'
+import { ROUTE, startProxy, startRawUpstream, write } from '../../support/harness.ts'
 import { through } from './transports.ts'
 
 /** No client ever gets an answer that is not for its own request, and no request is sent twice. */
@@ -10,12 +10,12 @@ import { through } from './transports.ts'
 const CLIENTS = 24
 const WRITES = 20
 
-for (const door of ['TCP', 'TLS'] as const) {
-  test(`each client gets its own answer, whatever becomes of the connections (${door})`, async (t) => {
+for (const transport of ['TCP', 'TLS'] as const) {
+  test(`each client gets its own answer, whatever becomes of the connections (${transport})`, async (t) => {
     const seen: string[] = []
     /** Connections that brought more than the answer. What comes next there could be for anybody. */
     const spoilt = new Set<Socket>()
-    const { url } = await startRawBackend(t, (socket) => {
+    const { url } = await startRawUpstream(t, (socket) => {
       let text = ''
       socket.on('data', (part: Buffer) => {
         assert.ok(!spoilt.has(socket), 'a connection that cannot be trusted was used again')
@@ -27,64 +27,64 @@ for (const door of ['TCP', 'TLS'] as const) {
         if (misbehave(socket, body, seen.length) === 'spoilt') spoilt.add(socket)
       })
     })
-    const start = door === 'TLS' ? through(door) : startProxy
+    const start = transport === 'TLS' ? through(transport) : startProxy
     const proxy = await start(t, url, {
       upstream: { maxConnections: 6, responseTimeoutMs: 300, keepAliveMs: 50 },
       fence: { settleMs: 0 },
       routes: [ROUTE],
     })
-    const answered: string[] = []
+    const responded: string[] = []
     await Promise.all(
       Array.from({ length: CLIENTS }, async (_, client) => {
         for (let i = 0; i < WRITES; i++) {
           const body = `w${client}-${i};`
-          const answer = await write(proxy.port, 1, { path: `/jobs/${client}/x`, body }).catch(
+          const response = await write(proxy.port, 1, { path: `/jobs/${client}/x`, body }).catch(
             () => undefined,
           )
-          if (answer?.headers['fencing-result'] !== 'accepted') continue
-          assert.equal(answer.body, body)
-          answered.push(body)
+          if (response?.headers['fencing-result'] !== 'accepted') continue
+          assert.equal(response.body, body)
+          responded.push(body)
         }
       }),
     )
     assert.equal(new Set(seen).size, seen.length, 'none was sent twice')
-    assert.ok(answered.length > (CLIENTS * WRITES) / 3, `${answered.length} were answered`)
+    assert.ok(responded.length > (CLIENTS * WRITES) / 3, `${responded.length} were answered`)
     assert.equal(await proxy.metric('fencing_in_flight'), 0)
   })
 }
 
 /** Answers a request in one of many ways, good and bad ones in turn. */
 function misbehave(socket: Socket, body: string, turn: number): 'spoilt' | undefined {
-  const answer = `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`
+  const response = `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`
   const forged = 'HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged'
-  const half = answer.length - 3
+  const half = response.length - 3
   switch (turn % 16) {
     case 1:
       drop(socket)
       return undefined
     case 3:
-      socket.write(answer + forged)
+      socket.write(response + forged)
       return 'spoilt'
     case 4:
-      socket.write(answer.slice(0, half))
+      socket.write(response.slice(0, half))
       setImmediate(() => drop(socket))
       return undefined
     case 6:
       // Too late: by then the proxy has given up.
-      setTimeout(() => socket.write(answer), 400)
+      setTimeout(() => socket.write(response), 400)
       return 'spoilt'
     case 7:
-      socket.write(answer.slice(0, half))
-      setTimeout(() => socket.write(answer.slice(half)), 5)
+      socket.write(response.slice(0, half))
+      setTimeout(() => socket.write(response.slice(half)), 5)
       return undefined
     case 9:
-      socket.end(answer)
+      socket.end(response)
       return undefined
     case 10:
-      socket.write(`HTTP/1.1 102 Processing\r\n\r\n${answer}`)
+      socket.write(`HTTP/1.1 102 Processing\r\n\r\n${response}`)
       return undefined
     case 12:
-      socket.write(answer)
+      socket.write(response)
       // It comes while the connection is idle, or has closed.
       setTimeout(() => socket.destroyed || socket.end(), 1)
       return undefined
@@ -93,7 +93,7 @@ function misbehave(socket: Socket, body: string, turn: number): 'spoilt' | undef
       socket.end()
       return undefined
     default:
-      socket.write(answer)
+      socket.write(response)
   }
   return undefined
 }

@@ -20,12 +20,12 @@ const VALID_MS = 500
 const PART = Buffer.alloc(16 * 1024, 'x')
 
 let validUntil = Infinity
-let backend: Socket | undefined
+let upstream: Socket | undefined
 /** Whether a part of the body stays here. Over TLS, or while the backend is busy, each does for a moment. */
 async function isQueued(): Promise<boolean> {
   const since = performance.now()
   while (performance.now() - since < 200) {
-    if ((backend?.writableLength ?? 0) === 0) return false
+    if ((upstream?.writableLength ?? 0) === 0) return false
     await nextTurn()
   }
   return true
@@ -39,7 +39,7 @@ const running = await serve(configFor(url, dataFolder), {
     const connect = connectorTo(settings)
     const real = createForwarder(settings, (done) =>
       connect((...outcome) => {
-        backend = outcome[1] ?? undefined
+        upstream = outcome[1] ?? undefined
         done(...outcome)
       }),
     )
@@ -47,14 +47,14 @@ const running = await serve(configFor(url, dataFolder), {
       close: () => real.close(),
       send(outgoing) {
         outgoing.req.once('end', () => (arrived = true))
-        return real.send({ ...outgoing, mayGoOn: () => performance.now() < validUntil })
+        return real.send({ ...outgoing, mayContinue: () => performance.now() < validUntil })
       },
     }
   },
 })
 
 function upload(headers: http.OutgoingHttpHeaders): ClientRequest {
-  backend = undefined
+  upstream = undefined
   arrived = false
   const req = http.request({
     port: portOf(running.addresses.data),
@@ -72,7 +72,7 @@ while (!(await isQueued())) {
   if (!req.write(PART)) await once(req, 'drain')
   length += PART.length
   // Until the proxy has passed it on. Otherwise the next part would wait behind one that is stuck.
-  while ((backend?.bytesWritten ?? 0) < length) await nextTurn()
+  while ((upstream?.bytesWritten ?? 0) < length) await nextTurn()
 }
 
 /** Uploads `length` bytes. Resolves to true once the proxy has all of them, if it takes them in time. */

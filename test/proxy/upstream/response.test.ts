@@ -5,9 +5,9 @@ import {
   connect,
   head,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   until,
   write,
 } from '../../support/harness.ts'
@@ -15,12 +15,12 @@ import {
 /** Unusual answers of backends, and what the clients get. */
 
 test('interim answers are passed on, in order, but never to HTTP/1.0 clients (RFC 9110, 15.2)', async (t) => {
-  const answer =
+  const response =
     'HTTP/1.1 102 Processing\r\n\r\n' +
     'HTTP/1.1 103 Early Hints\r\nLink: </a.css>; rel=preload\r\nConnection: x-hop\r\nX-Hop: 1\r\n\r\n' +
     'HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone'
-  const { url } = await startRawBackend(t, (socket) =>
-    socket.on('data', () => socket.write(answer)),
+  const { url } = await startRawUpstream(t, (socket) =>
+    socket.on('data', () => socket.write(response)),
   )
   const proxy = await startProxy(t, url)
   const client = await connect(t, proxy.port)
@@ -39,7 +39,7 @@ test('interim answers are passed on, in order, but never to HTTP/1.0 clients (RF
 test('a flood of interim answers does not pile up for a client that does not read', async (t) => {
   const hint = `HTTP/1.1 103 Early Hints\r\nLink: </${'a'.repeat(4_000)}>\r\n\r\n`.repeat(20)
   let sent = 0
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => {
       const flood = () => {
         while (sent < 64 * 1024 * 1024 && !socket.destroyed) {
@@ -63,7 +63,7 @@ test('a flood of interim answers does not pile up for a client that does not rea
 })
 
 test('an answer without a length that ends in a reset never looks complete', async (t) => {
-  const { url, sockets } = await startRawBackend(t, (socket) =>
+  const { url, sockets } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\n\r\nthe first half')),
   )
   const proxy = await startProxy(t, url)
@@ -78,7 +78,7 @@ test('an answer without a length that ends in a reset never looks complete', asy
 
 test('nor does one whose reset arrives together with its last bytes', async (t) => {
   let resets = 0
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => {
       socket.write('HTTP/1.1 200 OK\r\n\r\nthe first half')
       // The proxy reads on while this goes on, so that some resets come right behind bytes.
@@ -99,16 +99,16 @@ for (const coding of ['gzip, chunked', 'gzip']) {
   test(`a body with the transfer coding ${coding} is not passed on as if it were plain: 502`, async (t) => {
     const body = gzipSync('done')
     const bytes = coding === 'gzip' ? body : Buffer.concat([chunk(body), Buffer.from('0\r\n\r\n')])
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => {
         socket.write(`HTTP/1.1 200 OK\r\nTransfer-Encoding: ${coding}\r\n\r\n`)
         socket.end(bytes)
       }),
     )
     const proxy = await startProxy(t, url)
-    const answer = await write(proxy.port, 41)
-    assert.equal(answer.status, 502)
-    assert.equal(answer.headers['fencing-result'], 'unknown')
+    const response = await write(proxy.port, 41)
+    assert.equal(response.status, 502)
+    assert.equal(response.headers['fencing-result'], 'unknown')
   })
 }
 
@@ -117,7 +117,7 @@ function chunk(body: Buffer): Buffer {
 }
 
 test('a short answer in chunks goes on in one piece, with a length', async (t) => {
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () =>
       socket.write(
         'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\ndo\r\n2\r\nne\r\n0\r\n\r\n',
@@ -133,20 +133,20 @@ test('a short answer in chunks goes on in one piece, with a length', async (t) =
 })
 
 test('a 426 names the protocols to upgrade to (RFC 9110, 15.5.22)', async (t) => {
-  const backend = await startBackend(t, ({ res }) => {
+  const upstream = await startUpstream(t, ({ res }) => {
     res.writeHead(426, { Upgrade: 'HTTP/2.0', Connection: 'Upgrade' }).end('newer, please')
   })
-  const proxy = await startProxy(t, backend.url)
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.status, 426)
-  assert.equal(answer.headers.upgrade, 'HTTP/2.0')
-  assert.match(String(answer.headers.connection), /upgrade/i)
-  assert.equal(answer.body, 'newer, please')
+  const proxy = await startProxy(t, upstream.url)
+  const response = await write(proxy.port, 41)
+  assert.equal(response.status, 426)
+  assert.equal(response.headers.upgrade, 'HTTP/2.0')
+  assert.match(String(response.headers.connection), /upgrade/i)
+  assert.equal(response.body, 'newer, please')
 })
 
 test('an answer with a head of 20 KiB is passed on', async (t) => {
   const policy = 'x'.repeat(20 * 1024)
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () =>
       socket.write(`HTTP/1.1 200 OK\r\nX-Policy: ${policy}\r\nContent-Length: 0\r\n\r\n`),
     ),
@@ -161,7 +161,7 @@ test('an answer with a head of 20 KiB is passed on', async (t) => {
 
 test('an answer that ends with its connection, read slowly, arrives whole (undici #5360)', async (t) => {
   const size = 8 * 1024 * 1024
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => {
       socket.write('HTTP/1.0 200 OK\r\n\r\n')
       socket.end(Buffer.alloc(size, 'x'))
@@ -184,8 +184,8 @@ test('an answer that ends with its connection, read slowly, arrives whole (undic
 })
 
 test('a stop that cuts an answer short does not let it look complete in HTTP/1.0', async (t) => {
-  const backend = await startBackend(t, ({ res }) => void res.write('half'))
-  const proxy = await startProxy(t, backend.url, { shutdownTimeoutMs: 100 })
+  const upstream = await startUpstream(t, ({ res }) => void res.write('half'))
+  const proxy = await startProxy(t, upstream.url, { shutdownTimeoutMs: 100 })
   const client = await connect(t, proxy.port)
   client.send('GET /jobs/17 HTTP/1.0\r\n\r\n')
   await until(() => client.received.endsWith('half'))
@@ -195,7 +195,7 @@ test('a stop that cuts an answer short does not let it look complete in HTTP/1.0
 })
 
 test('a status below 100 is not passed on: one 502', async (t) => {
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.write('HTTP/1.1 099 Odd\r\nContent-Length: 0\r\n\r\n')),
   )
   const proxy = await startProxy(t, url)
@@ -207,7 +207,7 @@ test('a status below 100 is not passed on: one 502', async (t) => {
 
 test('a 100 that nobody asked for does not cost the answer, and a body may look like one', async (t) => {
   const looksAlike = 'HTTP/1.1 100 Continue'
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () => {
       socket.write('HTTP/1.1 100 Continue\r\n\r\n')
       setTimeout(() => socket.write(`HTTP/1.1 200 OK\r\nContent-Length: 21\r\n\r\n`), 20)

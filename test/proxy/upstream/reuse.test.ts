@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { OutgoingHttpHeaders } from 'node:http'
 import { test } from 'node:test'
-import { request, startBackend, startProxy, type Ask } from '../../support/harness.ts'
+import { request, startUpstream, startProxy, type Ask } from '../../support/harness.ts'
 
 const BODY = { body: 'body', headers: { 'Content-Length': 4 } }
 const CHUNKED = { body: 'body', headers: { 'Transfer-Encoding': 'chunked' } }
@@ -22,7 +22,7 @@ const CASES: [isReused: boolean, ask: Ask, status: number, headers?: OutgoingHtt
 ]
 
 test('a connection that may hold an unread body or an identity is not used again', async (t) => {
-  const api = await startBackend(t, ({ url, res }) => {
+  const api = await startUpstream(t, ({ url, res }) => {
     const [, , status = 500, headers] = CASES[Number(url.split('/')[2])] ?? []
     res.writeHead(status, headers).end()
   })

@@ -13,9 +13,9 @@ import {
   connect,
   head,
   listenOn,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   until,
 } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
@@ -91,32 +91,32 @@ function send(to: http.ClientRequest | http.ServerResponse, size: number): void 
 }
 
 /** A backend that counts the bytes it receives and answers with 200 MiB. */
-async function bulkBackend(t: TestContext) {
-  const backend = { url: '', received: 0, broken: false }
+async function bulkUpstream(t: TestContext) {
+  const upstream = { url: '', received: 0, broken: false }
   const server = http.createServer((req, res) => {
-    req.on('data', (part: Buffer) => (backend.received += part.length))
+    req.on('data', (part: Buffer) => (upstream.received += part.length))
     req.on('end', () => {
       res.setHeader('Content-Length', SIZE)
       send(res, SIZE)
     })
-    res.on('close', () => (backend.broken = !res.writableFinished))
+    res.on('close', () => (upstream.broken = !res.writableFinished))
   })
   t.after(() => {
     server.closeAllConnections()
     server.close()
   })
-  backend.url = `http://127.0.0.1:${await listenOn(server)}`
-  return backend
+  upstream.url = `http://127.0.0.1:${await listenOn(server)}`
+  return upstream
 }
 
 const noProc = process.platform === 'linux' ? false : 'the memory of a process is read from /proc'
 
 test('200 MiB up and 200 MiB down pass in flat memory', { skip: noProc }, async (t) => {
-  const backend = await bulkBackend(t)
-  const program = await startProgram(t, backend.url)
+  const upstream = await bulkUpstream(t)
+  const program = await startProgram(t, upstream.url)
   const growth = watchMemory(t, program)
   assert.equal(await exchange(program.port), SIZE)
-  assert.equal(backend.received, SIZE)
+  assert.equal(upstream.received, SIZE)
   const grown = growth()
   assert.ok(grown < ROOM, `it grew by ${Math.round(grown / MIB)} MiB`)
 })
@@ -125,7 +125,7 @@ test(
   'a backend that does not read makes the client wait, not the memory grow',
   { skip: noProc },
   async (t) => {
-    const { url, sockets } = await startRawBackend(t, (socket) => socket.pause())
+    const { url, sockets } = await startRawUpstream(t, (socket) => socket.pause())
     const program = await startProgram(t, url)
     const growth = watchMemory(t, program)
     const client = await connect(t, program.port)
@@ -142,14 +142,14 @@ test(
   'a client that reads slowly makes the backend wait, not the memory grow',
   { skip: noProc },
   async (t) => {
-    const backend = await startBackend(t, ({ res }) => send(res, SIZE))
-    const program = await startProgram(t, backend.url)
+    const upstream = await startUpstream(t, ({ res }) => send(res, SIZE))
+    const program = await startProgram(t, upstream.url)
     const growth = watchMemory(t, program)
     const client = await connect(t, program.port)
     client.socket.pause()
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => backend.seen.length === 1)
-    const taken = () => backend.seen[0]?.req.socket.bytesWritten ?? 0
+    await until(() => upstream.seen.length === 1)
+    const taken = () => upstream.seen[0]?.req.socket.bytesWritten ?? 0
     await settled(taken)
     assert.ok(taken() < ROOM, 'the rest is still with the backend')
     assertRoom(growth())
@@ -176,7 +176,7 @@ test('what passes arrives unchanged, though both sides read late', async (t) => 
   const proxy = await startProxy(t, `http://127.0.0.1:${await listenOn(server)}`)
   // More than the kernel takes, so that a part of it has to wait in the proxy.
   const bodies = Array.from({ length: 4 }, () => randomBytes(12 * MIB))
-  const answers = bodies.map(async (body, i) => {
+  const responses = bodies.map(async (body, i) => {
     const req = http.request({
       ...{ port: proxy.port, method: 'PUT', path: `/jobs/${i}/state`, agent: false },
       headers: { 'Fencing-Token': '41', 'Content-Length': body.length },
@@ -185,8 +185,8 @@ test('what passes arrives unchanged, though both sides read late', async (t) => 
     const [res] = (await once(req, 'response')) as [http.IncomingMessage]
     return readLate(res)
   })
-  for (const [i, answer] of (await Promise.all(answers)).entries()) {
-    assert.ok(bodies[i]?.equals(answer), `body ${i}`)
+  for (const [i, response] of (await Promise.all(responses)).entries()) {
+    assert.ok(bodies[i]?.equals(response), `body ${i}`)
   }
 })
 
@@ -197,29 +197,29 @@ async function readLate(message: http.IncomingMessage): Promise<Buffer> {
 }
 
 test('each part of a response arrives at once, beginning with its head', async (t) => {
-  const backend = await startBackend(t, ({ res }) => {
+  const upstream = await startUpstream(t, ({ res }) => {
     res.writeHead(200, { 'Content-Type': 'text/event-stream' })
     res.flushHeaders()
   })
-  const proxy = await startProxy(t, backend.url)
+  const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
   client.send('GET /events HTTP/1.1\r\nHost: api\r\n\r\n')
   await until(() => client.received.includes('\r\n\r\n'))
   for (const event of ['data: 1\n\n', 'data: 2\n\n']) {
-    backend.seen[0]?.res.write(event)
+    upstream.seen[0]?.res.write(event)
     await until(() => client.received.includes(event))
   }
 })
 
 test('each part of a request arrives at once', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Transfer-Encoding: chunked') + '5\r\nfirst\r\n')
-  await until(() => backend.seen[0]?.body === 'first')
+  await until(() => upstream.seen[0]?.body === 'first')
   client.send('6\r\nsecond\r\n')
-  await until(() => backend.seen[0]?.body === 'firstsecond')
-  assert.equal(backend.seen[0]?.complete, false)
+  await until(() => upstream.seen[0]?.body === 'firstsecond')
+  assert.equal(upstream.seen[0]?.complete, false)
   client.send('0\r\n\r\n')
   await until(() => client.received.includes('done'))
 })
@@ -232,8 +232,8 @@ test('a small body that arrives byte by byte takes only its own length in memory
     const { heapUsed, arrayBuffers } = process.memoryUsage()
     return heapUsed + arrayBuffers
   }
-  const backend = await startBackend(t)
-  const proxy = await startProxy(t, backend.url)
+  const upstream = await startUpstream(t)
+  const proxy = await startProxy(t, upstream.url)
   const bytes = 16 * 1024
   const clients = await Promise.all(Array.from({ length: 4 }, () => connect(t, proxy.port)))
   for (const { send } of clients) send(head(41, `Content-Length: ${bytes}`))
@@ -248,5 +248,5 @@ test('a small body that arrives byte by byte takes only its own length in memory
   assert.ok(grown < clients.length * 20 * bytes, `it grew by ${Math.round(grown / 1024)} KiB`)
   for (const { send } of clients) send('y')
   await until(() => clients.every(({ received }) => received.includes('done')))
-  for (const { body } of backend.seen) assert.equal(body, 'x'.repeat(bytes - 1) + 'y')
+  for (const { body } of upstream.seen) assert.equal(body, 'x'.repeat(bytes - 1) + 'y')
 })

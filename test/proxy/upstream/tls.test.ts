@@ -9,25 +9,25 @@ import { startProgram } from '../../support/program.ts'
 
 /** Backends with TLS: the name in their certificate, and the number of handshakes. */
 
-async function startSecureBackend(t: TestContext, ...names: string[]) {
+async function startSecureUpstream(t: TestContext, ...names: string[]) {
   const { file, cert, key } = await selfSigned(await temporaryFolder(t), ...names)
-  const backend = {
+  const upstream = {
     port: 0,
     handshakes: 0,
     hosts: [] as string[],
     env: { NODE_EXTRA_CA_CERTS: file },
   }
   const server = https.createServer({ cert, key }, (req, res) => {
-    backend.hosts.push(req.headers.host ?? '')
+    upstream.hosts.push(req.headers.host ?? '')
     req.resume().on('end', () => res.end('done'))
   })
-  server.on('secureConnection', () => backend.handshakes++)
-  backend.port = await listenOn(server)
+  server.on('secureConnection', () => upstream.handshakes++)
+  upstream.port = await listenOn(server)
   t.after(() => {
     server.closeAllConnections()
     server.close()
   })
-  return backend
+  return upstream
 }
 
 for (const [host, name] of [
@@ -35,36 +35,36 @@ for (const [host, name] of [
   ['127.0.0.1', 'IP:127.0.0.1'],
 ] as const) {
   test(`the certificate of https://${host} has to name the upstream, whatever Host a client sends`, async (t) => {
-    const { port, env, ...backend } = await startSecureBackend(t, name)
+    const { port, env, ...upstream } = await startSecureUpstream(t, name)
     const program = await startProgram(t, `https://${host}:${port}`, { env })
     const hosts = ['jobs-api.internal', 'jobs-api', '10.1.2.3:8080', 'jobs-api.internal']
     for (const Host of hosts) {
       const { status, body } = await write(program.port, 41, { headers: { Host } })
       assert.deepEqual([status, body], [200, 'done'])
     }
-    assert.deepEqual(backend.hosts, hosts)
+    assert.deepEqual(upstream.hosts, hosts)
   })
 }
 
 test('writes under several names share connections over TLS', async (t) => {
-  const backend = await startSecureBackend(t, 'DNS:localhost')
-  const settings = { upstream: { url: `https://localhost:${backend.port}`, keepAlive: '10s' } }
-  const program = await startProgram(t, '', { env: backend.env, settings })
+  const upstream = await startSecureUpstream(t, 'DNS:localhost')
+  const settings = { upstream: { url: `https://localhost:${upstream.port}`, keepAlive: '10s' } }
+  const program = await startProgram(t, '', { env: upstream.env, settings })
   for (let i = 0; i < 20; i++) {
     const headers = { Host: i % 2 === 0 ? 'jobs-api' : 'jobs-api.internal' }
     assert.equal((await write(program.port, 41, { headers })).status, 200)
   }
-  assert.equal(backend.handshakes, 1)
+  assert.equal(upstream.handshakes, 1)
 })
 
 test('a certificate for another name: 502 unreachable, nothing was sent, nothing settles', async (t) => {
-  const backend = await startSecureBackend(t, 'DNS:elsewhere')
-  const program = await startProgram(t, `https://localhost:${backend.port}`, { env: backend.env })
-  const answer = await write(program.port, 41)
-  assert.equal(answer.status, 502)
-  assert.equal(answer.headers['fencing-result'], 'unreachable')
+  const upstream = await startSecureUpstream(t, 'DNS:elsewhere')
+  const program = await startProgram(t, `https://localhost:${upstream.port}`, { env: upstream.env })
+  const response = await write(program.port, 41)
+  assert.equal(response.status, 502)
+  assert.equal(response.headers['fencing-result'], 'unreachable')
   assert.equal((await write(program.port, 42)).headers['fencing-result'], 'unreachable')
-  assert.deepEqual(backend.hosts, [])
+  assert.deepEqual(upstream.hosts, [])
 })
 
 test('connections that failed because of a certificate can be used once the backend has the right one', async (t) => {

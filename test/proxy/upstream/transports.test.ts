@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { startRawBackend, write } from '../../support/harness.ts'
+import { startRawUpstream, write } from '../../support/harness.ts'
 import { through } from './transports.ts'
 import { endings, framing } from './exchange-cases.ts'
 
 /** A backend behind a Unix socket or TLS is treated as one behind TCP. */
 
-for (const door of ['a Unix socket', 'TLS'] as const) {
-  const start = through(door)
-  describe(`through ${door}`, () => {
+for (const transport of ['a Unix socket', 'TLS'] as const) {
+  const start = through(transport)
+  describe(`through ${transport}`, () => {
     for (const [name, run] of Object.entries({ ...endings, ...framing })) {
       test(name, (t) => run(t, start))
     }
 
     test('an answer that ends with its connection is whole', async (t) => {
-      const { url } = await startRawBackend(t, (socket) =>
+      const { url } = await startRawUpstream(t, (socket) =>
         socket.once('data', () => socket.end('HTTP/1.0 200 OK\r\n\r\nall of it')),
       )
       const proxy = await start(t, url)

@@ -11,7 +11,7 @@ import type { Start } from './exchange-cases.ts'
  * Other ways to a backend of the tests, which listens on a TCP port. A second server takes the
  * connections and hands them to the backend as its own, so the proxy deals with the backend itself.
  */
-export const DOORS = {
+export const TRANSPORTS = {
   async 'a Unix socket'(t: TestContext, url: string) {
     const server = net.createServer({ allowHalfOpen: true }, handTo(url))
     const socketPath = path.join(await temporaryFolder(t), 'api.sock')
@@ -28,15 +28,15 @@ export const DOORS = {
   },
 } satisfies Record<string, (t: TestContext, url: string) => Promise<Partial<ForwardSettings>>>
 
-/** Starts a proxy as `start` does. It reaches the backend through `door`. */
-export function through(door: keyof typeof DOORS, start: Start = startProxy): Start {
+/** Starts a proxy as `start` does. It reaches the backend through `transport`. */
+export function through(transport: keyof typeof TRANSPORTS, start: Start = startProxy): Start {
   return async (t, url, overrides = {}) => {
-    const upstream = await DOORS[door](t, url)
+    const upstream = await TRANSPORTS[transport](t, url)
     return start(t, url, { ...overrides, upstream: { ...overrides.upstream, ...upstream } })
   }
 }
 
 function handTo(url: string): (socket: Socket) => void {
-  const backend = servers.get(Number(new URL(url).port))
-  return (socket) => void backend?.emit('connection', socket)
+  const upstream = servers.get(Number(new URL(url).port))
+  return (socket) => void upstream?.emit('connection', socket)
 }

@@ -28,15 +28,15 @@ async function opening(t: TestContext, certified: string, upstream: string, host
   const headers = { Host: host, 'Fencing-Token': '41' }
   const socket = new WebSocket(`ws://127.0.0.1:${program.port}/jobs/17/feed`, { headers })
   t.after(() => socket.terminate())
-  let answer: unknown
+  let response: unknown
   socket.on('error', () => undefined)
-  socket.on('open', () => (answer = 101))
+  socket.on('open', () => (response = 101))
   socket.on('unexpected-response', (_req, res) => {
-    answer = res.headers['fencing-result']
+    response = res.headers['fencing-result']
     socket.terminate()
   })
-  await until(() => answer !== undefined)
-  return { answer, hosts, program }
+  await until(() => response !== undefined)
+  return { response, hosts, program }
 }
 
 for (const [certified, upstream] of [
@@ -44,15 +44,15 @@ for (const [certified, upstream] of [
   ['IP:127.0.0.1', '127.0.0.1'],
 ] as const) {
   test(`a certificate for ${certified} is accepted for https://${upstream}, whatever Host the client sends`, async (t) => {
-    const { answer, hosts } = await opening(t, certified, upstream, 'jobs-api.internal')
-    assert.equal(answer, 101)
+    const { response, hosts } = await opening(t, certified, upstream, 'jobs-api.internal')
+    assert.equal(response, 101)
     assert.deepEqual(hosts, ['jobs-api.internal'])
   })
 
   test(`a certificate for the client's Host is not accepted for https://${upstream}: unreachable, nothing was sent`, async (t) => {
     const host = 'jobs-api.internal'
-    const { answer, hosts, program } = await opening(t, `DNS:${host}`, upstream, host)
-    assert.equal(answer, 'unreachable')
+    const { response, hosts, program } = await opening(t, `DNS:${host}`, upstream, host)
+    assert.equal(response, 'unreachable')
     assert.deepEqual(hosts, [])
     assert.equal((await program.scopes()).settlingMs, 0)
   })

@@ -7,7 +7,7 @@ import { startProxy, temporaryFolder, until, write } from '../../support/harness
 
 /** Backends that listen on a Unix socket. */
 
-async function startLocalBackend(t: TestContext) {
+async function startLocalUpstream(t: TestContext) {
   const socketPath = path.join(await temporaryFolder(t), 'api.sock')
   const seen: (string | undefined)[] = []
   const start = async () => {
@@ -30,7 +30,7 @@ async function startLocalBackend(t: TestContext) {
 }
 
 test('a backend that makes its socket anew gets the next request, and none twice', async (t) => {
-  const { socketPath, seen, start, stop } = await startLocalBackend(t)
+  const { socketPath, seen, start, stop } = await startLocalUpstream(t)
   const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
   assert.equal(proxy.events('started')[0]?.['upstream'], `unix:${socketPath}`)
   const headers = { Host: 'jobs-api' }
@@ -43,7 +43,7 @@ test('a backend that makes its socket anew gets the next request, and none twice
 })
 
 test('a WebSocket reaches a backend that listens on a Unix socket', async (t) => {
-  const { socketPath } = await startLocalBackend(t)
+  const { socketPath } = await startLocalUpstream(t)
   const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
   const headers = { 'Fencing-Token': '41' }
   const socket = new WebSocket(`ws://127.0.0.1:${proxy.port}/jobs/17/feed`, { headers })

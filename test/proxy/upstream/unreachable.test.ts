@@ -9,7 +9,13 @@ import { test, type TestContext } from 'node:test'
 import type { SecureContextOptions, TlsOptions } from 'node:tls'
 import { promisify } from 'node:util'
 import { selfSigned, type Certificate } from '../../support/certificate.ts'
-import { listenOn, startProxy, temporaryFolder, write, type Overrides } from '../../support/harness.ts'
+import {
+  listenOn,
+  startProxy,
+  temporaryFolder,
+  write,
+  type Overrides,
+} from '../../support/harness.ts'
 
 /** Why a backend cannot be reached: the log says it in words, the client learns nothing of it. */
 
@@ -83,10 +89,10 @@ for (const [name, arrange] of Object.entries(faults)) {
   test(`a backend with ${name}: the log says what to do, the client gets 502, nothing settles`, async (t) => {
     const [upstream, words] = await arrange(t)
     const proxy = await startProxy(t, upstream.url ?? '', { upstream })
-    const answer = await write(proxy.port, 41)
-    assert.equal(answer.status, 502)
-    assert.equal(answer.headers['fencing-result'], 'unreachable')
-    assert.doesNotMatch(answer.body, /upstream|certificate|sock/)
+    const response = await write(proxy.port, 41)
+    assert.equal(response.status, 502)
+    assert.equal(response.headers['fencing-result'], 'unreachable')
+    assert.doesNotMatch(response.body, /upstream|certificate|sock/)
     const [line] = proxy.events('backend_unreachable')
     assert.match((line?.['err'] as { message: string }).message, words)
     assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
@@ -111,9 +117,9 @@ test('a Unix socket whose queue is full is tried again, as TCP would wait', asyn
   t.after(() => server.close())
   const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
   // They are all opened before this process accepts the first.
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     Array.from({ length: 40 }, (_, job) => write(proxy.port, 41, { path: `/jobs/${job}/state` })),
   )
-  assert.deepEqual(new Set(answers.map(({ status }) => status)), new Set([200]))
+  assert.deepEqual(new Set(responses.map(({ status }) => status)), new Set([200]))
   assert.deepEqual(proxy.events('backend_unreachable'), [])
 })

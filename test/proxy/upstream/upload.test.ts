@@ -6,7 +6,7 @@ import {
   ROUTE,
   connect,
   head,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
   write,
@@ -25,7 +25,7 @@ const untilWaiting = (proxy: TestProxy) =>
 
 /** Begins an upload with token 41, and waits until the API has its first byte. */
 async function beginUpload(t: TestContext, overrides: Overrides = {}) {
-  const api = await startBackend(t)
+  const api = await startUpstream(t)
   const exchanges: Exchange[] = []
   const forwarder = (settings: ForwardSettings) => {
     const real = createForwarder(settings)

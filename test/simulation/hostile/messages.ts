@@ -1,6 +1,6 @@
 import type { Random } from '../torture/random.ts'
-import { ANSWERS, UPGRADES } from './responses.ts'
-import { ANSWER_FIELD } from './upstream.ts'
+import { RESPONSES, UPGRADES } from './responses.ts'
+import { RESPONSE_HEADER } from './upstream.ts'
 import { draw } from './table.ts'
 
 /** The messages that a client can send. */
@@ -29,32 +29,42 @@ function target({ number, random }: Sender): string {
 function request(
   sender: Sender,
   method: string,
-  fields: readonly string[],
+  headers: readonly string[],
   body = '',
-  answer = draw(ANSWERS, sender.random)[0],
+  response = draw(RESPONSES, sender.random)[0],
 ): string {
-  return head(`${method} ${target(sender)} HTTP/1.1`, answer, sender, fields) + body
+  return head(`${method} ${target(sender)} HTTP/1.1`, response, sender, headers) + body
 }
 
-function write(sender: Sender, fields: readonly string[], body = ''): string {
-  return request(sender, 'PUT', [`Fencing-Token: ${tokenOf(sender.number)}`, ...fields], body)
+function write(sender: Sender, headers: readonly string[], body = ''): string {
+  return request(sender, 'PUT', [`Fencing-Token: ${tokenOf(sender.number)}`, ...headers], body)
 }
 
-function upgrade(sender: Sender, ...fields: readonly string[]): string {
-  const [answer] = draw(UPGRADES, sender.random)
+function upgrade(sender: Sender, ...headers: readonly string[]): string {
+  const [response] = draw(UPGRADES, sender.random)
   const handshake = [
     'Connection: Upgrade',
     'Upgrade: websocket',
     'Sec-WebSocket-Version: 13',
     'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==',
   ]
-  return head(`GET ${target(sender)} HTTP/1.1`, answer, sender, [...handshake, ...fields])
+  return head(`GET ${target(sender)} HTTP/1.1`, response, sender, [...handshake, ...headers])
 }
 
-function head(line: string, answer: string, { random }: Sender, fields: readonly string[]): string {
-  return [line, 'Host: api', `${ANSWER_FIELD}: ${answer}/${random.seed()}`, ...fields, '', ''].join(
-    '\r\n',
-  )
+function head(
+  line: string,
+  response: string,
+  { random }: Sender,
+  headers: readonly string[],
+): string {
+  return [
+    line,
+    'Host: api',
+    `${RESPONSE_HEADER}: ${response}/${random.seed()}`,
+    ...headers,
+    '',
+    '',
+  ].join('\r\n')
 }
 
 /** A body that looks like a request. The backend must never read it as one. */

@@ -1,7 +1,7 @@
 import { Agent } from 'node:http'
 import { Agent as SecureAgent } from 'node:https'
 import { setTimeout as delay } from 'node:timers/promises'
-import { request, type Answer, type Ask } from '../../support/harness.ts'
+import { request, type HttpResponse, type Ask } from '../../support/harness.ts'
 
 /**
  * Generous, because the attacks keep this process busy, and a closed connection costs another try.
@@ -57,19 +57,19 @@ export class Neighbour {
       ),
     )
     const wanted = `${ask.method ?? 'GET'} ${ask.path}`
-    let answer: Answer
+    let response: HttpResponse
     do {
-      answer = await Promise.race([
+      response = await Promise.race([
         request(this.#port, { ...ask, tls: this.#tls }),
         lateness,
       ]).catch((error: unknown) => {
         throw new Error(`a well-behaved client was not served: ${wanted}: ${String(error)}`)
       })
-      if (isWorthAnotherTry(answer)) this.again++
-    } while (isWorthAnotherTry(answer))
-    if (answer.status !== status || !answer.body.includes(text)) {
+      if (isWorthAnotherTry(response)) this.again++
+    } while (isWorthAnotherTry(response))
+    if (response.status !== status || !response.body.includes(text)) {
       throw new Error(
-        `a well-behaved client got a wrong answer to ${wanted}: ${answer.status} ${answer.body.slice(0, 500)}`,
+        `a well-behaved client got a wrong answer to ${wanted}: ${response.status} ${response.body.slice(0, 500)}`,
       )
     }
     this.served++
@@ -82,7 +82,7 @@ export class Neighbour {
  * and on a busy machine anyone may be late. The client then tries again, and must be served in the
  * end.
  */
-function isWorthAnotherTry({ body }: Answer): boolean {
+function isWorthAnotherTry({ body }: HttpResponse): boolean {
   return /:(unknown|incomplete|client-timeout|(read-)?unreachable|read-failed|read-timeout)"/.test(
     body,
   )

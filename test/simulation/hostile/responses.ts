@@ -26,7 +26,7 @@ function raw(bytes: string): (exchange: Exchange) => Promise<void> {
   }
 }
 
-export const ANSWERS: Readonly<Record<string, (exchange: Exchange) => unknown>> = {
+export const RESPONSES: Readonly<Record<string, (exchange: Exchange) => unknown>> = {
   whole: async ({ req, res }) => {
     await whole(req)
     res.end('done')

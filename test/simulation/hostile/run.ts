@@ -5,10 +5,17 @@ import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { selfSigned } from '../../support/certificate.ts'
-import { readMetric, temporaryFolder, until, write, type Ask, type Lifetime } from '../../support/harness.ts'
+import {
+  readMetric,
+  temporaryFolder,
+  until,
+  write,
+  type Ask,
+  type Lifetime,
+} from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { Random } from '../torture/random.ts'
-import { startBackend, type HostileBackend } from './upstream.ts'
+import { startUpstream, type HostileUpstream } from './upstream.ts'
 import { Client } from './client.ts'
 import { connectionsOf, type Connection } from './connections.ts'
 import { CONTESTED, tokenOf } from './messages.ts'
@@ -55,15 +62,19 @@ export async function run(
   const folder = await temporaryFolder(t)
   const certificate = options.tls ? await selfSigned(folder, 'DNS:localhost', 'IP:127.0.0.1') : undefined // prettier-ignore
   const { file, cert } = certificate ?? {}
-  const backend = await startBackend(certificate)
-  t.after(() => backend.close())
+  const upstream = await startUpstream(certificate)
+  t.after(() => upstream.close())
   const memory = path.join(folder, 'memory')
   const collect = new URL('./collect.js', import.meta.url)
-  const program = await startProgram(t, backend.url, {
+  const program = await startProgram(t, upstream.url, {
     folder,
     settings: {
       ...SETTINGS,
-      upstream: { url: backend.url, ...UPSTREAM, ...(file !== undefined && { tls: { ca: file } }) },
+      upstream: {
+        url: upstream.url,
+        ...UPSTREAM,
+        ...(file !== undefined && { tls: { ca: file } }),
+      },
       ...(file !== undefined && {
         tls: { cert: file, key: path.join(folder, 'tls.key') },
         // A handshake has to end within that time, too, and these processes are busy.
@@ -73,13 +84,13 @@ export async function run(
     env: { NODE_OPTIONS: `--import=${collect.href}`, HOSTILE_MEMORY: memory },
     cli: options.program ?? fileURLToPath(new URL('../../../../dist/cli.js', import.meta.url)),
   })
-  await new Attack(options, program, backend, memory, cert, say).run()
+  await new Attack(options, program, upstream, memory, cert, say).run()
 }
 
 class Attack {
   readonly #options: Options
   readonly #program: Started
-  readonly #backend: HostileBackend
+  readonly #upstream: HostileUpstream
   readonly #memoryFile: string
   /** Undefined for plain HTTP. */
   readonly #ca: string | undefined
@@ -96,14 +107,14 @@ class Attack {
   constructor(
     options: Options,
     program: Started,
-    backend: HostileBackend,
+    upstream: HostileUpstream,
     memoryFile: string,
     ca: string | undefined,
     say: (progress: string) => void,
   ) {
     this.#options = options
     this.#program = program
-    this.#backend = backend
+    this.#upstream = upstream
     this.#memoryFile = memoryFile
     this.#ca = ca
     this.#say = say
@@ -140,7 +151,7 @@ class Attack {
   }
 
   async #stretch(seconds: number): Promise<void> {
-    this.#backend.isHostile = true
+    this.#upstream.isHostile = true
     const over = new AbortController()
     setMaxListeners(0, over.signal)
     const timer = setTimeout(() => over.abort(), seconds * 1_000)
@@ -177,7 +188,7 @@ class Attack {
   async #check(): Promise<void> {
     const { adminPort, port, lines } = this.#program
     // Some clients have requested a hundred long answers at once, and would read them for minutes.
-    this.#backend.isHostile = false
+    this.#upstream.isHostile = false
     const began = performance.now()
     let left: string[] = []
     const isQuiet = async () => {
@@ -200,7 +211,7 @@ class Attack {
       throw new Error(`after the attack, something was left: ${left.join('\n')}`)
     })
     const quietMs = performance.now() - began
-    const [wrong] = this.#backend.wrong
+    const [wrong] = this.#upstream.wrong
     if (wrong !== undefined)
       throw new Error(`the backend received something that it must not: ${wrong}`)
     const unforeseen = lines.find((line) => UNFORESEEN.test(line))
@@ -249,7 +260,7 @@ class Attack {
 
   #inWords({ port, state }: Connection): string {
     const client = this.#clients.get(port)
-    const whose = port === this.#backend.port ? '  to the backend' : `  port ${port}`
+    const whose = port === this.#upstream.port ? '  to the backend' : `  port ${port}`
     return `${client === undefined ? whose : inWords(client)}: ${state}`
   }
 

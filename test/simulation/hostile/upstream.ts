@@ -11,13 +11,13 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Certificate } from '../../support/certificate.ts'
 import { listenOn } from '../../support/harness.ts'
 import { Random } from '../torture/random.ts'
-import { ANSWERS, UPGRADES } from './responses.ts'
+import { RESPONSES, UPGRADES } from './responses.ts'
 
 /** The request field that tells the backend how to answer: the name of an entry, and a seed. */
-export const ANSWER_FIELD = 'X-Answer'
+export const RESPONSE_HEADER = 'X-Answer'
 
 /** A backend that answers as the request tells it to, and checks what it receives. */
-export interface HostileBackend {
+export interface HostileUpstream {
   readonly url: string
   readonly port: number
   /** Descriptions of what should never have reached it. */
@@ -39,7 +39,7 @@ export interface Exchange {
 const READS = ['GET', 'HEAD', 'OPTIONS', 'TRACE']
 
 /** With a certificate, it speaks TLS. */
-export async function startBackend(certificate?: Certificate): Promise<HostileBackend> {
+export async function startUpstream(certificate?: Certificate): Promise<HostileUpstream> {
   let hostile = true
   const sockets = new Set<Socket>()
   const wrong: string[] = []
@@ -58,9 +58,9 @@ export async function startBackend(certificate?: Certificate): Promise<HostileBa
       wrong.push(`a write got past the fence: ${method} ${url}`)
     }
     const [name, random] = asked(headers)
-    const answer = ANSWERS[name]
-    if (answer === undefined || !hostile) void echo(req, res)
-    else void answer({ req, res, socket, random })
+    const response = RESPONSES[name]
+    if (response === undefined || !hostile) void echo(req, res)
+    else void response({ req, res, socket, random })
   }
   server.on('request', take)
   server.on('checkContinue', take)
@@ -95,7 +95,7 @@ export async function startBackend(certificate?: Certificate): Promise<HostileBa
 }
 
 function asked(headers: OutgoingHttpHeaders): [name: string, random: Random] {
-  const [name = '', seed = ''] = String(headers[ANSWER_FIELD.toLowerCase()]).split('/')
+  const [name = '', seed = ''] = String(headers[RESPONSE_HEADER.toLowerCase()]).split('/')
   return [name, new Random(Number(seed))]
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { check, countBeyondSettle, stretch } from './checker.ts'
-import type { Happened, Happening } from './history.ts'
+import type { NewEvent, Happening } from './history.ts'
 import { report } from './report.ts'
 
 /** Histories made by hand. Each has one thing that the checker must find, or must accept. */
@@ -9,7 +9,7 @@ import { report } from './report.ts'
 const PROMISED = { settleMs: 600, responseTimeoutMs: 800 }
 const SCOPE = '/jobs/1'
 
-type At = (happened: Happened) => Happening
+type At = (happened: NewEvent) => Happening
 const at =
   (ms: number): At =>
   (happened) => ({ at: ms, ...happened })
@@ -149,8 +149,8 @@ describe('rules 1 and 2', () => {
   })
 
   test('that the backend had answered, which was lost, shortens nothing', () => {
-    const answeredInVain = write('a', 1, { ...cutOff, responded: 20 })
-    assert.equal(ruleOf(answeredInVain, cut, ordinary('b', 2, 300)), 2)
+    const unusedResponses = write('a', 1, { ...cutOff, responded: 20 })
+    assert.equal(ruleOf(unusedResponses, cut, ordinary('b', 2, 300)), 2)
   })
 
   test('a cut of an earlier connection from the same port is not taken for its end', () => {

@@ -67,13 +67,13 @@ export function check(happenings: readonly Happening[], promised: Promised): Vio
     ...findLostMarks(account, happenings),
     ...findThefts(account),
   ]
-  for (const story of account.scopes.values()) {
+  for (const trace of account.scopes.values()) {
     found.push(
-      ...findDisorder(account, story, promised),
-      ...story.writes.flatMap(findUntruth),
-      ...findBaselessRefusals(story),
-      ...findForgottenMarks(story, promised),
-      ...findSharedScope(account, story, promised),
+      ...findDisorder(account, trace, promised),
+      ...trace.writes.flatMap(findUntruth),
+      ...findBaselessRefusals(trace),
+      ...findForgottenMarks(trace, promised),
+      ...findSharedScope(account, trace, promised),
     )
   }
   // Of two at the same moment, the one with the simpler rule.
@@ -81,7 +81,7 @@ export function check(happenings: readonly Happening[], promised: Promised): Vio
 }
 
 /** All that the histories say of one write. */
-interface WriteStory {
+interface WriteTrace {
   readonly id: string
   readonly scope: string
   readonly token: Token
@@ -96,19 +96,19 @@ interface WriteStory {
   responded: number | undefined
   /** Whether the response left the outcome open. */
   worksOn: boolean
-  answer: Answer | undefined
+  response: HttpResponse | undefined
   left: number | undefined
   broken: number | undefined
 }
 
-interface Answer {
+interface HttpResponse {
   readonly at: number
   readonly status: number
   readonly result: string
 }
 
 /** All that the histories say of one lease of the sidecar. */
-interface LeaseStory {
+interface LeaseTrace {
   readonly id: string
   readonly scope: string
   /** When it was asked for. */
@@ -123,9 +123,9 @@ interface LeaseStory {
   released: number | undefined
 }
 
-interface ScopeStory {
-  readonly writes: WriteStory[]
-  readonly leases: LeaseStory[]
+interface ScopeTrace {
+  readonly writes: WriteTrace[]
+  readonly leases: LeaseTrace[]
 }
 
 /** An unclean end of a sidecar, somewhere between two moments. It may have left writes in flight. */
@@ -145,8 +145,8 @@ interface Restart {
 }
 
 interface Account {
-  readonly writes: ReadonlyMap<string, WriteStory>
-  readonly scopes: ReadonlyMap<string, ScopeStory>
+  readonly writes: ReadonlyMap<string, WriteTrace>
+  readonly scopes: ReadonlyMap<string, ScopeTrace>
   readonly cuts: ReadonlyMap<number, number[]>
   readonly closes: ReadonlyMap<number, number[]>
   /** When a sidecar was paused. */
@@ -158,13 +158,13 @@ interface Account {
 }
 
 function collect(happenings: readonly Happening[]): Account {
-  const writes = new Map<string, WriteStory>()
-  const leases = new Map<string, LeaseStory>()
-  const scopes = new Map<string, ScopeStory>()
-  const storyOf = (scope: string): ScopeStory => {
-    const story = scopes.get(scope) ?? { writes: [], leases: [] }
-    scopes.set(scope, story)
-    return story
+  const writes = new Map<string, WriteTrace>()
+  const leases = new Map<string, LeaseTrace>()
+  const scopes = new Map<string, ScopeTrace>()
+  const traceOf = (scope: string): ScopeTrace => {
+    const trace = scopes.get(scope) ?? { writes: [], leases: [] }
+    scopes.set(scope, trace)
+    return trace
   }
   const cuts = new Map<number, number[]>()
   const closes = new Map<number, number[]>()
@@ -176,7 +176,7 @@ function collect(happenings: readonly Happening[]): Account {
   for (const it of happenings) {
     switch (it.kind) {
       case 'sent': {
-        const story: WriteStory = {
+        const trace: WriteTrace = {
           id: it.write,
           scope: it.scope,
           token: tokenOf(it.token),
@@ -188,21 +188,21 @@ function collect(happenings: readonly Happening[]): Account {
           applied: [],
           responded: undefined,
           worksOn: false,
-          answer: undefined,
+          response: undefined,
           left: undefined,
           broken: undefined,
         }
-        writes.set(it.write, story)
+        writes.set(it.write, trace)
         // The other rules are about owners. A stolen token must not count as one that somebody has.
-        if (it.stolen === undefined) storyOf(it.scope).writes.push(story)
+        if (it.stolen === undefined) traceOf(it.scope).writes.push(trace)
         break
       }
       case 'begun': {
-        const story = writes.get(it.write)
+        const trace = writes.get(it.write)
         if (
-          story === undefined ||
-          story.scope !== it.scope ||
-          story.token !== parseToken(it.token)
+          trace === undefined ||
+          trace.scope !== it.scope ||
+          trace.token !== parseToken(it.token)
         ) {
           const words = `the backend received a write that nobody sent: "${it.write}" of ${it.token} in ${it.scope}`
           strays.push({
@@ -215,15 +215,15 @@ function collect(happenings: readonly Happening[]): Account {
           })
           break
         }
-        story.begun.push(it.at)
-        story.port = it.port
+        trace.begun.push(it.at)
+        trace.port = it.port
         break
       }
       case 'applied':
         writes.get(it.write)?.applied.push(it)
         break
       case 'asked': {
-        const story: LeaseStory = {
+        const trace: LeaseTrace = {
           id: it.lease,
           scope: it.scope,
           sent: it.at,
@@ -235,8 +235,8 @@ function collect(happenings: readonly Happening[]): Account {
           since: it.at,
           released: undefined,
         }
-        leases.set(it.lease, story)
-        storyOf(it.scope).leases.push(story)
+        leases.set(it.lease, trace)
+        traceOf(it.scope).leases.push(trace)
         break
       }
       case 'granted':
@@ -244,8 +244,8 @@ function collect(happenings: readonly Happening[]): Account {
       case 'lost':
       case 'renewed':
       case 'released': {
-        const story = leases.get(it.lease)
-        if (story !== undefined) continueLease(story, it)
+        const trace = leases.get(it.lease)
+        if (trace !== undefined) continueLease(trace, it)
         break
       }
       case 'cut':
@@ -273,21 +273,21 @@ function collect(happenings: readonly Happening[]): Account {
         break
       }
       case 'answered': {
-        const story = writes.get(it.write)
-        if (story !== undefined) story.answer = it
+        const trace = writes.get(it.write)
+        if (trace !== undefined) trace.response = it
         break
       }
       case 'responded': {
-        const story = writes.get(it.write)
-        if (story === undefined) break
-        story.responded = it.at
-        story.worksOn = it.worksOn ?? false
+        const trace = writes.get(it.write)
+        if (trace === undefined) break
+        trace.responded = it.at
+        trace.worksOn = it.worksOn ?? false
         break
       }
       case 'left':
       case 'broken': {
-        const story = writes.get(it.write)
-        if (story !== undefined) story[it.kind] = it.at
+        const trace = writes.get(it.write)
+        if (trace !== undefined) trace[it.kind] = it.at
         break
       }
       default:
@@ -298,23 +298,23 @@ function collect(happenings: readonly Happening[]): Account {
 
 type OfLease = Extract<Happening, { readonly lease: string }>
 
-function continueLease(story: LeaseStory, it: OfLease): void {
+function continueLease(trace: LeaseTrace, it: OfLease): void {
   switch (it.kind) {
     case 'granted':
-      story.token = tokenOf(it.token)
-      story.granted = it.at
+      trace.token = tokenOf(it.token)
+      trace.granted = it.at
       break
     case 'held':
-      story.held = true
+      trace.held = true
       break
     case 'lost':
-      story.lost = it.at
+      trace.lost = it.at
       break
     case 'renewed':
-      story.since = it.since
+      trace.since = it.since
       break
     case 'released':
-      story.released = it.at
+      trace.released = it.at
       break
     default:
   }
@@ -323,19 +323,19 @@ function continueLease(story: LeaseStory, it: OfLease): void {
 /** Checks rules 1, 2 and 8, from the oldest token of a scope to the newest. */
 function findDisorder(
   account: Account,
-  { writes, leases }: ScopeStory,
+  { writes, leases }: ScopeTrace,
   promised: Promised,
 ): Violation[] {
   const found: Violation[] = []
-  const groups = new Map<Token, (WriteStory | GrantedLease)[]>()
+  const groups = new Map<Token, (WriteTrace | GrantedLease)[]>()
   const begun = writes.filter((write) => write.begun.length > 0)
   for (const it of [...begun, ...leases.filter(isGranted)].toSorted(byToken)) {
     append(groups, it.token, it)
   }
   const newerSent = firstSentAbove(writes, leases)
   // Of the older writes, the one that ended last, and the one that was applied last.
-  let lastEnd: { write: WriteStory; at: number } | undefined
-  let lastLanding: { write: WriteStory; at: number } | undefined
+  let lastEnd: { write: WriteTrace; at: number } | undefined
+  let lastLanding: { write: WriteTrace; at: number } | undefined
   for (const group of groups.values()) {
     for (const newer of group.map(beginningOf)) {
       if (lastLanding !== undefined && lastLanding.at > newer.at) {
@@ -361,7 +361,7 @@ const CLOCK_MS = 0.5
 
 /** What must not happen before every older write has ended. */
 interface Beginning {
-  readonly of: WriteStory | GrantedLease
+  readonly of: WriteTrace | GrantedLease
   readonly at: number
   readonly did: string
   /** When the newer write was applied. */
@@ -370,7 +370,7 @@ interface Beginning {
   readonly rule: Rule
 }
 
-function beginningOf(of: WriteStory | GrantedLease): Beginning {
+function beginningOf(of: WriteTrace | GrantedLease): Beginning {
   if ('granted' in of) {
     return { of, at: of.granted, did: 'was answered', landed: Infinity, rule: 8 }
   }
@@ -378,7 +378,7 @@ function beginningOf(of: WriteStory | GrantedLease): Beginning {
   return { of, at: of.begun[0] ?? Infinity, did: 'began', landed, rule: 2 }
 }
 
-function lateLanding(older: WriteStory, newer: Beginning): Violation {
+function lateLanding(older: WriteTrace, newer: Beginning): Violation {
   const landed = older.applied[0]?.at ?? Infinity
   const backwards = landed > newer.landed
   return {
@@ -392,7 +392,7 @@ function lateLanding(older: WriteStory, newer: Beginning): Violation {
 }
 
 function earlyBegin(
-  { write: older, at: earliest }: { write: WriteStory; at: number },
+  { write: older, at: earliest }: { write: WriteTrace; at: number },
   { of: newer, at, did, rule }: Beginning,
 ): Violation {
   const olderBegan = older.begun[0] ?? Infinity
@@ -417,11 +417,11 @@ const SEEN_WITHIN_MS = HELD_WITHIN_MS + 100
 /** The earliest moment at which a write that began may have ended, so that newer ones may begin. */
 function earliestEnd(
   { cuts, closes, pauses, uncleanEnds }: Account,
-  write: WriteStory,
+  write: WriteTrace,
   newerSent: number,
   { settleMs, responseTimeoutMs, isShared = false }: Promised,
 ): number {
-  const { answer, sent, worksOn, responded = Infinity } = write
+  const { response, sent, worksOn, responded = Infinity } = write
   const byResponse = worksOn ? responded + settleMs : responded
   const cut = firstAfter(cuts, write) ?? Infinity
   // No answer for so long, or no body.
@@ -435,11 +435,11 @@ function earliestEnd(
     const paused = pauses.find((at) => at >= sent) ?? Infinity
     return Math.min(byResponse, settled(closed, paused, cut))
   }
-  if (answer?.result === 'accepted') return byResponse
-  if (answer?.result === 'superseded') return settled(newerSent)
+  if (response?.result === 'accepted') return byResponse
+  if (response?.result === 'superseded') return settled(newerSent)
   // Without a cut it was an idle connection that had ended before, as the sidecar came to know later.
-  if (answer?.status === 502) return settled(cut === Infinity ? sent : cut)
-  if (answer !== undefined) return settled(timeout)
+  if (response?.status === 502) return settled(cut === Infinity ? sent : cut)
+  if (response !== undefined) return settled(timeout)
   // Nobody learned how it ended.
   const crashes = uncleanEnds
     .filter(({ from, to }) => to > sent && from < (write.broken ?? Infinity))
@@ -449,12 +449,12 @@ function earliestEnd(
 }
 
 /** Whether the client got a response of the upstream after which nothing more is applied. */
-function isFinal({ answer, worksOn }: WriteStory): boolean {
-  return answer?.result === 'accepted' && !worksOn
+function isFinal({ response, worksOn }: WriteTrace): boolean {
+  return response?.result === 'accepted' && !worksOn
 }
 
 /** When a write was applied; but no later than the promise is good for. */
-function landsBy(account: Account, write: WriteStory, { settleMs }: Promised): number {
+function landsBy(account: Account, write: WriteTrace, { settleMs }: Promised): number {
   const applied = Math.max(...write.applied.map(({ at }) => at))
   if (isFinal(write)) return applied
   return Math.min(applied, certainlyUnknownAt(account, write) + settleMs)
@@ -463,21 +463,21 @@ function landsBy(account: Account, write: WriteStory, { settleMs }: Promised): n
 /** How many writes landed later than `settle` allows: more than the sidecar can be asked to wait for. */
 export function countBeyondSettle(happenings: readonly Happening[], promised: Promised): number {
   const account = collect(happenings)
-  const isBeyond = (write: WriteStory) =>
+  const isBeyond = (write: WriteTrace) =>
     write.applied.some(({ at }) => at > landsBy(account, write, promised))
   return [...account.writes.values()].filter(isBeyond).length
 }
 
-function certainlyUnknownAt({ closes, uncleanEnds }: Account, write: WriteStory): number {
-  const { answer, broken = Infinity } = write
-  const known = Math.min(answer?.at ?? Infinity, broken, firstAfter(closes, write) ?? Infinity)
+function certainlyUnknownAt({ closes, uncleanEnds }: Account, write: WriteTrace): number {
+  const { response, broken = Infinity } = write
+  const known = Math.min(response?.at ?? Infinity, broken, firstAfter(closes, write) ?? Infinity)
   const crash = uncleanEnds.find(({ from, to }) => to > write.sent && from <= known)
   return crash === undefined ? known : crash.nextRuns
 }
 
 function firstAfter(
   times: ReadonlyMap<number, number[]>,
-  { port, sent }: WriteStory,
+  { port, sent }: WriteTrace,
 ): number | undefined {
   // Ports are used again; this connection was open when the write was sent.
   return port === undefined ? undefined : times.get(port)?.find((at) => at >= sent)
@@ -485,9 +485,9 @@ function firstAfter(
 
 /** For a write, when something that may have overtaken it was first sent: a newer write, or a request for a lease. */
 function firstSentAbove(
-  writes: readonly WriteStory[],
-  leases: readonly LeaseStory[],
-): (write: WriteStory) => number {
+  writes: readonly WriteTrace[],
+  leases: readonly LeaseTrace[],
+): (write: WriteTrace) => number {
   const first = new Map<Token, number>()
   let newer = Infinity
   let same = Infinity
@@ -507,9 +507,9 @@ function firstSentAbove(
   }
 }
 
-type GrantedLease = LeaseStory & { readonly token: Token; readonly granted: number }
+type GrantedLease = LeaseTrace & { readonly token: Token; readonly granted: number }
 
-function isGranted(lease: LeaseStory): lease is GrantedLease {
+function isGranted(lease: LeaseTrace): lease is GrantedLease {
   return lease.granted !== undefined
 }
 
@@ -518,7 +518,7 @@ function isGranted(lease: LeaseStory): lease is GrantedLease {
  * when they may be yet: grants of a scope go one after the other, so once a later request was
  * granted, nothing comes of an earlier one that had been given up.
  */
-function openLeases(leases: readonly LeaseStory[]): { sent: number; until: number }[] {
+function openLeases(leases: readonly LeaseTrace[]): { sent: number; until: number }[] {
   const granted = leases.filter(isGranted).toSorted((a, b) => a.sent - b.sent)
   return leases
     .filter((lease) => !isGranted(lease) && !lease.held)
@@ -536,8 +536,8 @@ const REFUSED = [
 ]
 
 /** Rule 3. */
-function findUntruth(write: WriteStory): Violation[] {
-  const { answer, begun, applied, responded } = write
+function findUntruth(write: WriteTrace): Violation[] {
+  const { response, begun, applied, responded } = write
   const violation = (words: string, at: number): Violation[] => [
     { ...about(write), rule: 3, words: `${named(write)} ${words}`, at },
   ]
@@ -545,38 +545,38 @@ function findUntruth(write: WriteStory): Violation[] {
   if (secondBegin !== undefined) return violation('began twice at the backend', secondBegin)
   const [first, second] = applied
   if (second !== undefined) return violation('was applied twice', second.at)
-  if (answer === undefined) return []
-  const last = Math.max(answer.at, begun[0] ?? 0)
-  const said = `was answered ${answer.status} ${answer.result}`
-  if (REFUSED.includes(answer.result) && begun.length > 0) {
+  if (response === undefined) return []
+  const last = Math.max(response.at, begun[0] ?? 0)
+  const said = `was answered ${response.status} ${response.result}`
+  if (REFUSED.includes(response.result) && begun.length > 0) {
     return violation(`${said}, but was forwarded`, last)
   }
-  if (answer.result === 'superseded' && first !== undefined) {
-    return violation(`${said}, but was applied`, Math.max(answer.at, first.at))
+  if (response.result === 'superseded' && first !== undefined) {
+    return violation(`${said}, but was applied`, Math.max(response.at, first.at))
   }
-  if (answer.result !== 'accepted') return []
-  if (responded === undefined) return violation(`${said}, but not by the backend`, answer.at)
-  if (answer.status >= 300 || write.worksOn) return []
-  if (first === undefined) return violation(`${said}, but was not applied`, answer.at)
+  if (response.result !== 'accepted') return []
+  if (responded === undefined) return violation(`${said}, but not by the backend`, response.at)
+  if (response.status >= 300 || write.worksOn) return []
+  if (first === undefined) return violation(`${said}, but was not applied`, response.at)
   if (first.bytes !== write.bytes) {
     return violation(
       `${said}, but ${first.bytes} of its ${write.bytes} bytes were applied`,
-      answer.at,
+      response.at,
     )
   }
-  return first.at > answer.at ? violation(`${said} before it was applied`, first.at) : []
+  return first.at > response.at ? violation(`${said} before it was applied`, first.at) : []
 }
 
 /** Rule 4. A refusal names no mark, so it is held against the highest that there can have been. */
-function findBaselessRefusals({ writes, leases }: ScopeStory): Violation[] {
+function findBaselessRefusals({ writes, leases }: ScopeTrace): Violation[] {
   const raises = rising(
     [...writes, ...leases.filter(isGranted)].map(({ sent, token }) => ({ at: sent, token })),
   )
   const open = openLeases(leases)
   return writes.flatMap((write) => {
-    const { answer, token } = write
-    if (answer?.status !== 409 || answer.result === 'accepted') return []
-    const { at, result } = answer
+    const { response, token } = write
+    if (response?.status !== 409 || response.result === 'accepted') return []
+    const { at, result } = response
     const highest = lastBefore(raises, at)?.token ?? token
     // Each lease of which nobody knows may have raised the mark by one.
     const perhaps = open.filter(({ sent, until }) => sent <= at && until > at)
@@ -590,22 +590,22 @@ function findBaselessRefusals({ writes, leases }: ScopeStory): Violation[] {
 interface Acknowledged {
   readonly at: number
   readonly token: Token
-  readonly by: WriteStory | LeaseStory
+  readonly by: WriteTrace | LeaseTrace
 }
 
 /**
  * What was acknowledged in a scope, by the store or, with `toAllSidecars`, by what binds all of them: in the order of
  * time, and each time the highest so far.
  */
-function acknowledged({ writes, leases }: ScopeStory, toAllSidecars = false): Acknowledged[] {
+function acknowledged({ writes, leases }: ScopeTrace, toAllSidecars = false): Acknowledged[] {
   const all = writes.flatMap((by): Acknowledged[] => {
-    const { token, answer, begun } = by
+    const { token, response, begun } = by
     const begins = begun.map((at) => ({ at, token, by }))
     if (toAllSidecars) return begins
-    if (answer?.result === 'accepted') return [...begins, { at: answer.at, token, by }]
-    if (answer?.status !== 409) return begins
+    if (response?.result === 'accepted') return [...begins, { at: response.at, token, by }]
+    if (response?.status !== 409) return begins
     // Refused by a higher mark, which is not named: it was the next one at least.
-    return [...begins, { at: answer.at, token: (token + 1n) as Token, by }]
+    return [...begins, { at: response.at, token: (token + 1n) as Token, by }]
   })
   all.push(...leases.filter(isGranted).map((by) => ({ at: by.granted, token: by.token, by })))
   return rising(all)
@@ -622,12 +622,12 @@ function rising<T extends { readonly at: number; readonly token: Token }>(all: r
 }
 
 /** Rule 5, as workers see it: an old token passes, or a token is issued, below what was acknowledged before. */
-function findForgottenMarks(story: ScopeStory, { isShared }: Promised): Violation[] {
-  const marks = acknowledged(story)
-  const known = isShared === true ? acknowledged(story, true) : marks
+function findForgottenMarks(trace: ScopeTrace, { isShared }: Promised): Violation[] {
+  const marks = acknowledged(trace)
+  const known = isShared === true ? acknowledged(trace, true) : marks
   const after = (sent: number, { at, token }: Acknowledged) =>
     `${ms(sent - at)} after ${formatToken(token)} was acknowledged`
-  const passed = story.writes.flatMap((write) => {
+  const passed = trace.writes.flatMap((write) => {
     const [at] = write.begun
     if (at === undefined) return []
     const mark = lastBefore(known, write.sent)
@@ -635,16 +635,16 @@ function findForgottenMarks(story: ScopeStory, { isShared }: Promised): Violatio
     const words = `${named(write)} was sent ${after(write.sent, mark)}, and was forwarded`
     return [{ ...about(mark.by, write), rule: 5 as const, words, at }]
   })
-  const issued = story.leases.filter(isGranted).flatMap((lease) => {
+  const issued = trace.leases.filter(isGranted).flatMap((lease) => {
     const mark = lastBefore(marks, lease.sent)
     if (mark === undefined || mark.token < lease.token) return []
     const words = `${named(lease)} was asked for ${after(lease.sent, mark)}, and was granted`
     return [{ ...about(mark.by, lease), rule: 5 as const, words, at: lease.granted }]
   })
-  const disowned = story.writes.flatMap((write) => {
-    if (write.answer?.result !== 'unissued') return []
+  const disowned = trace.writes.flatMap((write) => {
+    if (write.response?.result !== 'unissued') return []
     const words = `${named(write)} was answered unissued, but its token had been issued`
-    return [{ ...about(write), rule: 5 as const, words, at: write.answer.at }]
+    return [{ ...about(write), rule: 5 as const, words, at: write.response.at }]
   })
   return [...passed, ...issued, ...disowned]
 }
@@ -653,8 +653,8 @@ function findForgottenMarks(story: ScopeStory, { isShared }: Promised): Violatio
 function findLostMarks({ scopes }: Account, happenings: readonly Happening[]): Violation[] {
   const readings = happenings.filter((it) => it.kind === 'marks')
   if (readings.length === 0) return []
-  return [...scopes].flatMap(([scope, story]) => {
-    const marks = acknowledged(story)
+  return [...scopes].flatMap(([scope, trace]) => {
+    const marks = acknowledged(trace)
     return readings.flatMap((reading) => {
       const mark = lastBefore(marks, reading.since)
       const found = reading.marks[scope]
@@ -692,7 +692,7 @@ function findThefts({ writes }: Account): Violation[] {
 /** Rule 7. */
 function findSharedScope(
   { restarts }: Account,
-  { leases }: ScopeStory,
+  { leases }: ScopeTrace,
   { isShared }: Promised,
 ): Violation[] {
   const granted = leases.filter(isGranted).toSorted(byToken)
@@ -711,7 +711,7 @@ function findSharedScope(
 }
 
 /** A lease that lives when the sidecar ends has its whole time again from the next start on. */
-function earliestEndOf(lease: LeaseStory, restarts: readonly Restart[]): number {
+function earliestEndOf(lease: LeaseTrace, restarts: readonly Restart[]): number {
   let over = lease.since + lease.ttlMs
   for (const { ended, starts } of restarts) {
     if (ended > lease.since && ended < over && starts !== Infinity) {
@@ -747,13 +747,13 @@ export function stretch(
 
 const STRETCH_LINES = 60
 
-interface Story {
+interface Diagnosis {
   readonly id: string
   readonly scope: string
   readonly sent: number
 }
 
-function about(...writes: readonly [Story, ...Story[]]) {
+function about(...writes: readonly [Diagnosis, ...Diagnosis[]]) {
   return {
     since: Math.min(...writes.map(({ sent }) => sent)),
     scope: writes[0].scope,

@@ -1,8 +1,8 @@
 import { Agent, request, type ClientRequest, type IncomingMessage } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { numberOf } from '../../lease/asks.ts'
-import { CONDUCT_FIELD, type Conduct } from './conduct.ts'
-import type { Happened } from './history.ts'
+import { CONDUCT_HEADER, type Conduct } from './conduct.ts'
+import type { NewEvent } from './history.ts'
 import { SILENCE_SECONDS } from './settings.ts'
 import { afterSeconds } from './silence.ts'
 
@@ -52,47 +52,47 @@ export function plainWrite(port: number, id: string, scope: string, token: strin
     parts: [10],
     pauseMs: 0,
     leaves: undefined,
-    conduct: { applyMs: 0, answerMs: 0, answer: 'whole', answerBytes: 10 },
+    conduct: { applyMs: 0, responseMs: 0, response: 'whole', responseBytes: 10 },
     faults: [],
   }
 }
 
 /** Writes to the sidecars and notes what comes of it. */
 export class Client {
-  readonly #append: (happened: Happened) => void
+  readonly #append: (happened: NewEvent) => void
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 16 })
 
-  constructor(append: (happened: Happened) => void) {
+  constructor(append: (happened: NewEvent) => void) {
     this.#append = append
   }
 
   /** Resolves with the answer, or with undefined where none came or nobody waited for it. */
   async write(plan: Plan): Promise<Told | undefined> {
-    const { req, answer } = this.#open(plan)
-    answer.expect()
-    void this.#send(req, plan, answer)
-    return answer.told
+    const { req, response } = this.#open(plan)
+    response.expect()
+    void this.#send(req, plan, response)
+    return response.told
   }
 
   /** Sends the first `parts` of a write at once. The caller decides whether and when the client leaves. */
   start(plan: Plan, parts = plan.parts.length): StartedWrite {
-    const { req, answer } = this.#open(plan)
+    const { req, response } = this.#open(plan)
     for (const bytes of plan.parts.slice(0, parts)) req.write(Buffer.alloc(bytes, 'w'))
     if (parts === plan.parts.length) req.end()
     return {
       response() {
-        answer.expect()
-        return answer.told
+        response.expect()
+        return response.told
       },
-      hasEnded: () => answer.isOver,
+      hasEnded: () => response.isOver,
       leave() {
-        answer.end({ kind: 'left', write: plan.id })
+        response.end({ kind: 'left', write: plan.id })
         req.socket?.resetAndDestroy()
       },
     }
   }
 
-  #open(plan: Plan): { req: ClientRequest; answer: AnswerToCome } {
+  #open(plan: Plan): { req: ClientRequest; response: PendingResponse } {
     const { id, scope, token, method, parts, chunked } = plan
     const bytes = parts.reduce((sum, part) => sum + part, 0)
     const framing = chunked ? { 'Transfer-Encoding': 'chunked' } : { 'Content-Length': bytes }
@@ -115,61 +115,61 @@ export class Client {
       headers: {
         'Fencing-Token': token,
         'X-Request-Id': id,
-        [CONDUCT_FIELD]: JSON.stringify(plan.conduct),
+        [CONDUCT_HEADER]: JSON.stringify(plan.conduct),
         ...framing,
       },
     })
-    return { req, answer: this.#answerOf(req, id) }
+    return { req, response: this.#responseOf(req, id) }
   }
 
   close(): void {
     this.#agent.destroy()
   }
 
-  async #send(req: ClientRequest, plan: Plan, answer: AnswerToCome): Promise<void> {
+  async #send(req: ClientRequest, plan: Plan, response: PendingResponse): Promise<void> {
     const { id, parts, pauseMs, leaves } = plan
     req.flushHeaders()
     for (const [index, part] of parts.entries()) {
-      if (leaves?.afterParts === index) return this.#leave(req, id, leaves.afterMs, answer)
+      if (leaves?.afterParts === index) return this.#leave(req, id, leaves.afterMs, response)
       await delay(pauseMs)
       if (req.destroyed) return
       req.write(Buffer.alloc(part, 'w'))
     }
     req.end()
-    if (leaves !== undefined) await this.#leave(req, id, leaves.afterMs, answer)
+    if (leaves !== undefined) await this.#leave(req, id, leaves.afterMs, response)
   }
 
   async #leave(
     req: ClientRequest,
     id: string,
     afterMs: number,
-    answer: AnswerToCome,
+    response: PendingResponse,
   ): Promise<void> {
     await delay(afterMs)
-    if (answer.isOver) return
-    answer.end({ kind: 'left', write: id })
+    if (response.isOver) return
+    response.end({ kind: 'left', write: id })
     req.destroy()
   }
 
-  #answerOf(req: ClientRequest, id: string): AnswerToCome {
+  #responseOf(req: ClientRequest, id: string): PendingResponse {
     let resolve: (told: Told | undefined) => void = () => undefined
     const told = new Promise<Told | undefined>((settle) => (resolve = settle))
     let silence: { cancel(): void } | undefined
     const expect = () => {
-      if (answer.isOver) return
+      if (response.isOver) return
       silence ??= afterSeconds(SILENCE_SECONDS, () => {
         end({ kind: 'silent', write: id })
         req.destroy()
       })
     }
-    const end = (happened: Happened, told?: Told) => {
-      if (answer.isOver) return
-      answer.isOver = true
+    const end = (happened: NewEvent, told?: Told) => {
+      if (response.isOver) return
+      response.isOver = true
       silence?.cancel()
       this.#append(happened)
       resolve(told)
     }
-    const answer: AnswerToCome = { told, isOver: false, expect, end }
+    const response: PendingResponse = { told, isOver: false, expect, end }
     req.on('error', (error) => end({ kind: 'broken', write: id, why: error.message }))
     req.on('close', () => end({ kind: 'broken', write: id, why: 'closed' }))
     req.on('response', (res) => {
@@ -186,18 +186,18 @@ export class Client {
         if (!req.writableEnded) req.destroy()
       })
     })
-    return answer
+    return response
   }
 }
 
 /** What comes of a write, as far as its worker gets to know. */
-interface AnswerToCome {
+interface PendingResponse {
   readonly told: Promise<Told | undefined>
   isOver: boolean
   /** Starts the time within which the write must end. */
   expect(): void
   /** Notes the end, if it is the first. */
-  end(happened: Happened, told?: Told): void
+  end(happened: NewEvent, told?: Told): void
 }
 
 function resultOf(res: IncomingMessage): string {
@@ -208,6 +208,6 @@ function inWords({ method, parts, chunked, leaves, conduct }: Plan, bytes: numbe
   const framing = chunked ? 'chunked' : 'with length'
   const upload = `${method}, ${bytes} bytes ${framing} in ${parts.length} parts`
   const stay = leaves === undefined ? '' : `; leaves after ${leaves.afterParts} of them`
-  const asked = `; asks to be applied after ${conduct.applyMs} ms, answered ${conduct.answer} after ${conduct.answerMs} ms`
+  const asked = `; asks to be applied after ${conduct.applyMs} ms, answered ${conduct.response} after ${conduct.responseMs} ms`
   return `${upload}${stay}${asked}`
 }

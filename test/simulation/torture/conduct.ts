@@ -6,8 +6,8 @@ export interface Conduct {
   /** From the end of the body until the write is applied, whatever became of its connection. */
   readonly applyMs: number
   /** From the end of the body until the answer, which waits for the write unless the API works on. */
-  readonly answerMs: number
-  readonly answer:
+  readonly responseMs: number
+  readonly response:
     | 'whole'
     /** In pieces, with pauses. */
     | 'dripping'
@@ -19,11 +19,11 @@ export interface Conduct {
     | 'reset'
     /** The connection is closed in the middle of the answer. */
     | 'truncated'
-    /** This status comes at `answerMs`, and the API works on: it has queued the write, or its gateway gave up. */
+    /** This status comes at `responseMs`, and the API works on: it has queued the write, or its gateway gave up. */
     | 202
     | 502
     | 504
-  readonly answerBytes: number
+  readonly responseBytes: number
 }
 
 const ORDINARY = [
@@ -38,9 +38,9 @@ const ORDINARY = [
 ] as const
 
 /** Below the response timeout: it is no silence. By what the worker does meanwhile. */
-const SLOW_ANSWER_MS = { stays: 200, leaves: 600 }
+const SLOW_RESPONSE_MS = { stays: 200, leaves: 600 }
 
-export const CONDUCT_FIELD = 'X-Conduct'
+export const CONDUCT_HEADER = 'X-Conduct'
 
 export function chooseConduct(
   random: Random,
@@ -53,37 +53,37 @@ export function chooseConduct(
   if (faults.has('work-after-202') && random.chance(0.04)) return workingOn(random, 202)
   const resets = faults.has('reset-backend') && random.chance(0.06)
   const stalls = faults.has('stall-backend') && random.chance(0.03)
-  const answer: Conduct['answer'] = resets
+  const response: Conduct['response'] = resets
     ? random.pick<'reset' | 'truncated'>(['reset', 'reset', 'truncated'])
     : stalls
       ? 'none'
-      : random.pick<Conduct['answer']>(ORDINARY)
+      : random.pick<Conduct['response']>(ORDINARY)
   // Who leaves has often waited for long.
   const isSlow = random.chance(leaves ? 0.8 : 0.3)
   return {
     applyMs: isSlow ? random.between(0, APPLIED_WITHIN_MS) : random.between(0, 5),
-    answerMs:
-      answer === 'none'
+    responseMs:
+      response === 'none'
         ? 2 * RESPONSE_TIMEOUT_MS
-        : random.between(0, isSlow ? SLOW_ANSWER_MS[leaves ? 'leaves' : 'stays'] : 10),
-    answer,
+        : random.between(0, isSlow ? SLOW_RESPONSE_MS[leaves ? 'leaves' : 'stays'] : 10),
+    response,
     // Now and then more than any buffer on the way holds: a client that does not read is felt.
-    answerBytes: random.chance(0.03) ? 4 * 1024 * 1024 : random.between(0, 2_000),
+    responseBytes: random.chance(0.03) ? 4 * 1024 * 1024 : random.between(0, 2_000),
   }
 }
 
 function workingOn(random: Random, status: 202 | 502 | 504): Conduct {
   return {
     applyMs: random.between(APPLIED_WITHIN_MS / 2, APPLIED_WITHIN_MS),
-    answerMs: random.between(0, APPLIED_WITHIN_MS / 3),
-    answer: status,
-    answerBytes: 0,
+    responseMs: random.between(0, APPLIED_WITHIN_MS / 3),
+    response: status,
+    responseBytes: 0,
   }
 }
 
 /** The faults that a write is made with, for the report. */
-export function faultsOf({ answer }: Conduct): FaultName[] {
-  if (typeof answer === 'number') return [answer === 202 ? 'work-after-202' : 'gateway-timeout']
-  if (answer === 'reset' || answer === 'truncated') return ['reset-backend']
-  return answer === 'none' ? ['stall-backend'] : []
+export function faultsOf({ response }: Conduct): FaultName[] {
+  if (typeof response === 'number') return [response === 202 ? 'work-after-202' : 'gateway-timeout']
+  if (response === 'reset' || response === 'truncated') return ['reset-backend']
+  return response === 'none' ? ['stall-backend'] : []
 }

@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { FaultyDisk } from '../../support/faults/disk.ts'
-import { now, type Happened } from './history.ts'
+import { now, type NewEvent } from './history.ts'
 import type { Random } from './random.ts'
 import type { ToRelay } from './relay.ts'
 import { RESPONSE_TIMEOUT_MS, SESSION_TTL_MS, SETTLE_MS, type FaultName } from './settings.ts'
@@ -18,7 +18,7 @@ export interface Targets {
   /** Resolves when somebody takes a lease. */
   leaseTaken(): Promise<void>
   /** Kills the backend and starts it again after a while. */
-  restartBackend(downMs: number): Promise<void>
+  restartUpstream(downMs: number): Promise<void>
   /** A new owner begins an upload through this sidecar that outlasts its session. Resolves soon after. */
   upload(through: number): Promise<void>
   /** Resolves when the store that the sidecars share has done it. */
@@ -46,13 +46,13 @@ const REST_MS: Record<Fault['place'], readonly [number, number]> = {
 const WEATHER_MS = [200, 2 * RESPONSE_TIMEOUT_MS] as const
 
 /** Beyond it, a sidecar that the others do not hear of is buried. */
-const BURIED_AFTER_MS = SESSION_TTL_MS + SETTLE_MS
+const EVICTED_AFTER_MS = SESSION_TTL_MS + SETTLE_MS
 
 /** Too short for a session to end, or so long that the sidecar is buried. */
 function silenceMs(random: Random, short = 0.3): number {
   return random.chance(short)
     ? random.between(100, SESSION_TTL_MS)
-    : random.between(BURIED_AFTER_MS, 2 * BURIED_AFTER_MS)
+    : random.between(EVICTED_AFTER_MS, 2 * EVICTED_AFTER_MS)
 }
 
 /** Something happens between one sidecar and the store. */
@@ -161,7 +161,7 @@ const FAULTS: Partial<Record<FaultName, Fault>> = {
   },
   'kill-backend': {
     place: 'backend',
-    inflict: ({ restartBackend }, random) => restartBackend(random.between(0, 400)),
+    inflict: ({ restartUpstream }, random) => restartUpstream(random.between(0, 400)),
   },
   'slow-link': ofLink('slow'),
   'stall-link': ofLink('still'),
@@ -177,7 +177,7 @@ export async function inflictFaults(
   names: readonly FaultName[],
   targets: Targets,
   random: Random,
-  append: (happened: Happened) => void,
+  append: (happened: NewEvent) => void,
   signal: AbortSignal,
 ): Promise<void> {
   const chosen = names.flatMap((name) => {

@@ -11,9 +11,9 @@ export function now(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }
 
-export type Happening = Happened & { readonly at: number }
+export type Happening = NewEvent & { readonly at: number }
 
-export type Happened =
+export type NewEvent =
   // The lease source and the workers.
   | { readonly kind: 'leased'; readonly scope: string; readonly token: string; readonly to: string }
   // Leases of the sidecar, as the workers see them; each goes by the name of its request.
@@ -109,7 +109,7 @@ export type Happened =
   | { readonly kind: 'calm' }
   | { readonly kind: 'stuck'; readonly scope?: string; readonly why: string }
 
-export function appendTo(file: string): (happened: Happened) => void {
+export function appendTo(file: string): (happened: NewEvent) => void {
   const fd = openSync(file, 'a')
   return (happened) => void writeSync(fd, `${JSON.stringify({ at: now(), ...happened })}\n`)
 }

@@ -1,6 +1,6 @@
 import { formatToken, joinToken } from '../../../src/base/token.ts'
 import { LEASE_MS } from './settings.ts'
-import { now, type Happened } from './history.ts'
+import { now, type NewEvent } from './history.ts'
 import type { Random } from './random.ts'
 
 /**
@@ -10,10 +10,10 @@ import type { Random } from './random.ts'
  */
 export class LeaseSource {
   readonly #random: Random
-  readonly #append: (happened: Happened) => void
+  readonly #append: (happened: NewEvent) => void
   readonly #leases = new Map<string, { generation: bigint; number: bigint; until: number }>()
 
-  constructor(random: Random, append: (happened: Happened) => void) {
+  constructor(random: Random, append: (happened: NewEvent) => void) {
     this.#random = random
     this.#append = append
   }

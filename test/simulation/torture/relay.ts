@@ -21,7 +21,7 @@ const append = appendTo(history)
 const random = new Random(Number(seed))
 const lines = new Set<Line>()
 let weather: 'fair' | 'slow' | 'still' = 'fair'
-let backendPort: number | undefined
+let upstreamPort: number | undefined
 
 type Direction = 'to backend' | 'to sidecar'
 
@@ -41,21 +41,21 @@ function isStill(): boolean {
 /** One connection of the sidecar with its continuation to the backend. */
 class Line {
   readonly #sidecar: Socket
-  readonly #backend: Socket
+  readonly #upstream: Socket
   #port = 0
   #isCut = false
   #isClosed = false
 
   constructor(sidecar: Socket, port: number) {
     this.#sidecar = sidecar
-    this.#backend = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
+    this.#upstream = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
     sidecar.setNoDelay()
-    this.#backend.setNoDelay()
+    this.#upstream.setNoDelay()
     // Nothing passes before this, so that the port of every write at the backend is known.
-    this.#backend.once('connect', () => {
-      this.#port = this.#backend.localPort ?? 0
-      this.#carry(sidecar, this.#backend, 'to backend')
-      this.#carry(this.#backend, sidecar, 'to sidecar')
+    this.#upstream.once('connect', () => {
+      this.#port = this.#upstream.localPort ?? 0
+      this.#carry(sidecar, this.#upstream, 'to backend')
+      this.#carry(this.#upstream, sidecar, 'to sidecar')
     })
     sidecar.on('error', () => undefined)
     const tellClosed = () => {
@@ -68,12 +68,12 @@ class Line {
       tellClosed()
       lines.delete(this)
     })
-    this.#backend.on('error', () => this.cut())
+    this.#upstream.on('error', () => this.cut())
   }
 
   /** Breaks the sidecar's connection. The backend may still receive what is on its way. */
   cut(): void {
-    if (this.#backend.connecting) this.#backend.destroy()
+    if (this.#upstream.connecting) this.#upstream.destroy()
     if (this.#tellCut()) this.#sidecar.resetAndDestroy()
   }
 
@@ -117,22 +117,23 @@ function drained(socket: Socket): Promise<void> {
 }
 
 const server = createServer({ allowHalfOpen: true }, (sidecar) => {
-  if (backendPort === undefined) sidecar.resetAndDestroy()
-  else lines.add(new Line(sidecar, backendPort))
+  if (upstreamPort === undefined) sidecar.resetAndDestroy()
+  else lines.add(new Line(sidecar, upstreamPort))
 })
 
 // If somebody else has the port, tries again until it is free.
 server.on('error', () => setTimeout(listen, 50))
 
 function listen(): void {
-  if (backendPort !== undefined && !server.listening) server.listen(Number(listenPort), '127.0.0.1')
+  if (upstreamPort !== undefined && !server.listening)
+    server.listen(Number(listenPort), '127.0.0.1')
 }
 
 process.on('message', (told: ToRelay) => {
   switch (told.say) {
     case 'backend':
-      backendPort = told.port
-      if (backendPort === undefined) server.close()
+      upstreamPort = told.port
+      if (upstreamPort === undefined) server.close()
       else listen()
       return
     case 'weather':

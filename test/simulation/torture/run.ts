@@ -2,12 +2,17 @@ import type { ChildProcess } from 'node:child_process'
 import { EventEmitter, once } from 'node:events'
 import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { createFaultyDisk, noFaultyDisk, type DiskFault, type FaultyDisk } from '../../support/faults/disk.ts'
-import type { FromBackend } from './upstream.ts'
+import {
+  createFaultyDisk,
+  noFaultyDisk,
+  type DiskFault,
+  type FaultyDisk,
+} from '../../support/faults/disk.ts'
+import type { FromUpstream } from './upstream.ts'
 import { check, countBeyondSettle, type Promised, type Violation } from './checker.ts'
 import { Client, plainWrite } from './client.ts'
 import { inflictFaults } from './faults.ts'
-import { appendTo, HistoryReader, now, type Happened, type Happening } from './history.ts'
+import { appendTo, HistoryReader, now, type NewEvent, type Happening } from './history.ts'
 import { LeaseSource } from './leases.ts'
 import {
   cleanUp,
@@ -37,7 +42,7 @@ import { SidecarLeases } from './sidecar-leases.ts'
 import { Sidecar, Stuck } from './sidecar.ts'
 import type { Asked, FromStore, ToStore } from './store.ts'
 import type { Readable } from './thief.ts'
-import type { LeaseAnswer, Task, ToStarter } from './worker.ts'
+import type { LeaseResponse, Task, ToStarter } from './worker.ts'
 
 export interface Options {
   readonly seconds: number
@@ -135,7 +140,7 @@ async function watched(
 async function conclude(
   { workers }: Options,
   world: World,
-  append: (happened: Happened) => void,
+  append: (happened: NewEvent) => void,
 ): Promise<void> {
   append({ kind: 'calm' })
   for (const worker of world.workers) worker.send('stop')
@@ -168,11 +173,11 @@ async function createWorld(
   options: Options,
   folder: string,
   history: string,
-  append: (happened: Happened) => void,
+  append: (happened: NewEvent) => void,
 ) {
   const random = new Random(options.seed)
   const scopes = nonEmpty(Array.from({ length: options.scopes }, (_, i) => `/jobs/${i + 1}`))
-  const backendPort = await reservePort()
+  const upstreamPort = await reservePort()
   const leases = new LeaseSource(new Random(random.seed()), append)
   const hasDisk = options.store === 'sqlite' && noFaultyDisk === false
   const disk = hasDisk ? remembering(createFaultyDisk(DISK_WORD)) : undefined
@@ -183,27 +188,27 @@ async function createWorld(
   failed.catch(() => undefined)
   const start = (script: string, ...args: string[]) => startPart(script, args, fail)
   const store = options.store === 'sqlite' ? undefined : await startStore(options, random.seed(), failed, fail) // prettier-ignore
-  const relay = start('relay.js', history, String(backendPort), String(random.seed()))
+  const relay = start('relay.js', history, String(upstreamPort), String(random.seed()))
   const tellRelay = (told: ToRelay) => void relay.send(told)
 
   /** Writes that have not begun at the backend, and somebody waits for that. */
   const unbegun = new Set<string>()
-  let backend: ChildProcess | undefined
-  const startBackend = async () => {
-    backend = start('upstream.js', history)
-    backend.on('message', (said: FromBackend) => {
+  let upstream: ChildProcess | undefined
+  const startUpstream = async () => {
+    upstream = start('upstream.js', history)
+    upstream.on('message', (said: FromUpstream) => {
       if ('begun' in said) unbegun.delete(said.begun)
     })
-    const told = once(backend, 'message') as Promise<[{ port: number }]>
+    const told = once(upstream, 'message') as Promise<[{ port: number }]>
     const [{ port }] = await Promise.race([told, failed])
     tellRelay({ say: 'backend', port })
   }
-  await startBackend()
-  const restartBackend = async (downMs: number) => {
-    if (backend !== undefined) await kill(backend)
+  await startUpstream()
+  const restartUpstream = async (downMs: number) => {
+    if (upstream !== undefined) await kill(upstream)
     tellRelay({ say: 'backend', port: undefined })
     await delay(downMs)
-    await startBackend()
+    await startUpstream()
   }
 
   const { PATH } = process.env
@@ -218,7 +223,7 @@ async function createWorld(
     timeouts,
     diskWord: DISK_WORD,
     env,
-    backendPort,
+    upstreamPort,
     grantor,
     diskFailedSince,
   }
@@ -252,12 +257,12 @@ async function createWorld(
       history,
     }
     const worker = start('worker.js', JSON.stringify(task))
-    const answer = (token: string | undefined) =>
-      worker.send((token === undefined ? {} : { token }) satisfies LeaseAnswer)
+    const respond = (token: string | undefined) =>
+      worker.send((token === undefined ? {} : { token }) satisfies LeaseResponse)
     worker.on('message', (said: ToStarter) => {
       if (said.say === 'taken') taken.emit('lease')
       else if (said.say === 'gone') leases.release(said.scope, said.token)
-      else answer(leases.take(said.scope, name))
+      else respond(leases.take(said.scope, name))
     })
     return worker
   }
@@ -285,7 +290,7 @@ async function createWorld(
     await within(2_000, () => !unbegun.has(id))
     unbegun.delete(id)
   }
-  const targets = { sidecars, disk, workers, tellRelay, restartBackend, leaseTaken, upload, tellStore } // prettier-ignore
+  const targets = { sidecars, disk, workers, tellRelay, restartUpstream, leaseTaken, upload, tellStore } // prettier-ignore
 
   return {
     failed,
@@ -315,7 +320,7 @@ async function createWorld(
     async end() {
       for (const worker of workers) await kill(worker)
       for (const sidecar of sidecars) await sidecar.kill()
-      for (const part of [relay, backend]) if (part !== undefined) await kill(part)
+      for (const part of [relay, upstream]) if (part !== undefined) await kill(part)
       uploader.close()
       uploadLeases.close()
       await store?.end()

@@ -1,6 +1,6 @@
 import { Agent } from 'node:http'
-import { request, type Answer } from '../../support/harness.ts'
-import { now, type Happened } from './history.ts'
+import { request, type HttpResponse } from '../../support/harness.ts'
+import { now, type NewEvent } from './history.ts'
 import { SILENCE_SECONDS } from './settings.ts'
 import { afterSeconds } from './silence.ts'
 
@@ -8,14 +8,14 @@ import { afterSeconds } from './silence.ts'
 export class SidecarLeases {
   readonly #port: () => number
   readonly #name: string
-  readonly #append: (happened: Happened) => void
+  readonly #append: (happened: NewEvent) => void
   readonly #agent = new Agent({ keepAlive: true })
   #asked = 0
   /** The last lease of each scope: the name of its request, and its id. */
   readonly #held = new Map<string, { lease: string; token: string; id: string }>()
 
   /** `port` chooses a sidecar for each request. */
-  constructor(port: () => number, name: string, append: (happened: Happened) => void) {
+  constructor(port: () => number, name: string, append: (happened: NewEvent) => void) {
     this.#port = port
     this.#name = name
     this.#append = append
@@ -26,17 +26,17 @@ export class SidecarLeases {
     const lease = `${this.#name}-lease-${++this.#asked}`
     this.#append({ kind: 'asked', lease, scope, ttlMs })
     const terms = { scope, holder: this.#name, ttl: `${ttlMs}ms`, wait: `${waitMs}ms` }
-    const answer = await this.#send(scope, 'POST', '', terms)
-    if (answer?.status === 201) {
-      const granted = JSON.parse(answer.body) as { token: string; number: string; lease: string }
+    const response = await this.#send(scope, 'POST', '', terms)
+    if (response?.status === 201) {
+      const granted = JSON.parse(response.body) as { token: string; number: string; lease: string }
       const { token, number, lease: id } = granted
       this.#append({ kind: 'granted', lease, scope, token: number })
       this.#held.set(scope, { lease, token, id })
       return token
     }
     // This also happens while another request is being granted the lease. This one was not granted.
-    if (answer?.status === 409) this.#append({ kind: 'held', lease, scope })
-    else this.#append({ kind: 'lost', lease, scope, why: whyLost(answer) })
+    if (response?.status === 409) this.#append({ kind: 'held', lease, scope })
+    else this.#append({ kind: 'lost', lease, scope, why: whyLost(response) })
     return undefined
   }
 
@@ -44,8 +44,8 @@ export class SidecarLeases {
     const held = this.#heldBy(scope, token)
     if (held === undefined) return
     const since = now()
-    const answer = await this.#send(scope, 'POST', `/${held.id}/renew`)
-    if (answer?.status === 200) {
+    const response = await this.#send(scope, 'POST', `/${held.id}/renew`)
+    if (response?.status === 200) {
       this.#append({ kind: 'renewed', lease: held.lease, scope, since })
     }
   }
@@ -72,7 +72,7 @@ export class SidecarLeases {
     method: string,
     path: string,
     body?: object,
-  ): Promise<Answer | undefined> {
+  ): Promise<HttpResponse | undefined> {
     const silence = afterSeconds(SILENCE_SECONDS, () => {
       this.#append({ kind: 'stuck', scope, why: `${method} for a lease never got an answer` })
       this.#agent.destroy()
@@ -95,6 +95,6 @@ export class SidecarLeases {
   }
 }
 
-function whyLost(answer: Answer | undefined): string {
-  return answer === undefined ? 'no answer' : `answered ${answer.status}`
+function whyLost(response: HttpResponse | undefined): string {
+  return response === undefined ? 'no answer' : `answered ${response.status}`
 }

@@ -6,7 +6,7 @@ import type { ScopeList } from '../../../src/admin/views.ts'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { readMetric, request } from '../../support/harness.ts'
 import type { BrokenName } from './broken/variants.ts'
-import { now, type Happened } from './history.ts'
+import { now, type NewEvent } from './history.ts'
 import { endedWithin, isRunning, kill, startProgram, within } from './processes.ts'
 import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
 import type { StoreSettings } from './store.ts'
@@ -27,7 +27,7 @@ export interface Place {
   readonly env: NodeJS.ProcessEnv
   readonly port: number
   readonly adminPort: number
-  readonly backendPort: number
+  readonly upstreamPort: number
   readonly grantor: Grantor
   readonly timeouts: Timeouts
   /** Whether the disk failed at any time from `at` on. */
@@ -37,7 +37,7 @@ export interface Place {
 /** The sidecar. Its process is restarted again and again, with the same ports and the same store. */
 export class Sidecar {
   readonly #place: Place
-  readonly #append: (happened: Happened) => void
+  readonly #append: (happened: NewEvent) => void
   readonly #name: string
   readonly #program: { script: string; args: readonly string[] }
   #child: ChildProcess | undefined
@@ -45,7 +45,7 @@ export class Sidecar {
   #isToEnd = true
 
   /** `broken` names the part to replace by a broken one. */
-  constructor(place: Place, append: (happened: Happened) => void, broken?: BrokenName) {
+  constructor(place: Place, append: (happened: NewEvent) => void, broken?: BrokenName) {
     this.#place = place
     this.#append = append
     this.#name = place.which === undefined ? 'sidecar' : `sidecar-${place.which}`
@@ -133,7 +133,7 @@ export class Sidecar {
     return values.every((value) => value === 0)
   }
 
-  #note(does: Extract<Happened, { kind: 'sidecar' }>['does']): void {
+  #note(does: Extract<NewEvent, { kind: 'sidecar' }>['does']): void {
     const { which } = this.#place
     this.#append({ kind: 'sidecar', ...(which !== undefined && { which }), does })
   }
@@ -168,7 +168,7 @@ export class Sidecar {
 const START_WITHIN_MS = 60_000
 
 function writeConfig(place: Place, name: string): string {
-  const { folder, diskWord, port, adminPort, backendPort, grantor, store } = place
+  const { folder, diskWord, port, adminPort, upstreamPort, grantor, store } = place
   const data = path.join(folder, diskWord, name)
   mkdirSync(data, { recursive: true })
   const { settleMs, responseTimeoutMs, takeoverTimeoutMs, clientTimeoutMs } = place.timeouts
@@ -178,7 +178,7 @@ function writeConfig(place: Place, name: string): string {
     clientTimeout: `${clientTimeoutMs}ms`,
     shutdownTimeout: `${SHUTDOWN_TIMEOUT_MS}ms`,
     upstream: {
-      url: `http://127.0.0.1:${backendPort}`,
+      url: `http://127.0.0.1:${upstreamPort}`,
       responseTimeout: `${responseTimeoutMs}ms`,
       // So few that writes also wait for a connection.
       maxConnections: 6,

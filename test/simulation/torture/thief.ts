@@ -33,7 +33,7 @@ export class Thief {
   }
 
   /** Keeps what a refusal said. */
-  hear(refusal: string): void {
+  onMessage(refusal: string): void {
     this.#refusals = [...this.#refusals, refusal].slice(-5)
   }
 
@@ -64,8 +64,8 @@ export class Thief {
   /** There is no answer while the sidecar restarts. */
   async #read(where: 'ports' | 'adminPorts', path: string): Promise<string[]> {
     const port = this.#random.pick(this.#readable[where])
-    const answer = await request(port, { path }).catch(() => undefined)
-    return tokensIn(answer?.body ?? '')
+    const response = await request(port, { path }).catch(() => undefined)
+    return tokensIn(response?.body ?? '')
   }
 
   async #readLog(scope: string): Promise<string[]> {

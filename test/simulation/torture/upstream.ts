@@ -6,16 +6,16 @@
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
-import { CONDUCT_FIELD, type Conduct } from './conduct.ts'
+import { CONDUCT_HEADER, type Conduct } from './conduct.ts'
 import { appendTo, now } from './history.ts'
 import { APPLIED_WITHIN_MS } from './settings.ts'
 
 const [history = ''] = process.argv.slice(2)
 const append = appendTo(history)
 
-export type FromBackend = { readonly port: number } | { readonly begun: string }
+export type FromUpstream = { readonly port: number } | { readonly begun: string }
 
-function tell(said: FromBackend): void {
+function tell(said: FromUpstream): void {
   process.send?.(said)
 }
 
@@ -25,14 +25,14 @@ async function take(req: IncomingMessage, res: ServerResponse): Promise<void> {
   const token = String(req.headers['fencing-token'])
   append({ kind: 'begun', write, scope, token, port: req.socket.remotePort ?? 0 })
   tell({ begun: write })
-  const asked = req.headers[CONDUCT_FIELD.toLowerCase()]
+  const asked = req.headers[CONDUCT_HEADER.toLowerCase()]
   if (typeof asked !== 'string') {
     // No worker sent this write. The checker finds it in the history.
     respond(res, write, 400)
     return
   }
   const conduct = JSON.parse(asked) as Conduct
-  if (conduct.answer === 'early') {
+  if (conduct.response === 'early') {
     respond(res, write, 413)
     return
   }
@@ -49,25 +49,26 @@ async function apply(
   conduct: Conduct,
 ): Promise<void> {
   const whole = now()
-  if (conduct.answer === 'reset') setTimeout(() => res.socket?.resetAndDestroy(), conduct.answerMs)
-  if (typeof conduct.answer === 'number') {
-    setTimeout(respondAndWorkOn, conduct.answerMs, res, write, conduct.answer)
+  if (conduct.response === 'reset')
+    setTimeout(() => res.socket?.resetAndDestroy(), conduct.responseMs)
+  if (typeof conduct.response === 'number') {
+    setTimeout(respondAndWorkOn, conduct.responseMs, res, write, conduct.response)
   }
   await delay(conduct.applyMs)
   // On a busy machine the delay may take longer. Then it is too late to apply the write.
   const isLate = now() - whole > 2 * APPLIED_WITHIN_MS
   if (!isLate) append({ kind: 'applied', write, bytes })
-  await delay(Math.max(0, conduct.answerMs - conduct.applyMs))
-  await answer(res, write, isLate ? 503 : 200, conduct)
+  await delay(Math.max(0, conduct.responseMs - conduct.applyMs))
+  await reply(res, write, isLate ? 503 : 200, conduct)
 }
 
-async function answer(
+async function reply(
   res: ServerResponse,
   write: string,
   status: number,
   conduct: Conduct,
 ): Promise<void> {
-  switch (conduct.answer) {
+  switch (conduct.response) {
     case 'reset':
       return
     case 'truncated':
@@ -86,7 +87,7 @@ async function answer(
       return
     case 'whole':
     case 'none':
-      respond(res, write, status, Buffer.alloc(conduct.answerBytes, 'a'))
+      respond(res, write, status, Buffer.alloc(conduct.responseBytes, 'a'))
       return
     case 'early':
     case 202:
@@ -94,7 +95,7 @@ async function answer(
     case 504:
       return
     default:
-      conduct.answer satisfies never
+      conduct.response satisfies never
   }
 }
 

@@ -31,7 +31,7 @@ export type ToStarter =
   | { readonly say: 'gone'; readonly scope: string; readonly token: string }
   /** The worker has got a lease. */
   | { readonly say: 'taken' }
-export interface LeaseAnswer {
+export interface LeaseResponse {
   readonly token?: string
 }
 
@@ -55,7 +55,7 @@ function tell(said: ToStarter): void {
   process.send?.(said)
 }
 
-let onAnswer: (answer: LeaseAnswer) => void = () => undefined
+let onResponse: (response: LeaseResponse) => void = () => undefined
 
 /** The token of a new lease, or undefined if another holds the scope. */
 async function takeLease(scope: string): Promise<string | undefined> {
@@ -66,9 +66,9 @@ async function takeLease(scope: string): Promise<string | undefined> {
       : random.between(LEASE_MS / 2, LEASE_MS * 2)
     return own.take(scope, ttlMs, random.chance(0.5) ? 0 : random.between(10, 500))
   }
-  const answer = new Promise<LeaseAnswer>((resolve) => (onAnswer = resolve))
+  const response = new Promise<LeaseResponse>((resolve) => (onResponse = resolve))
   tell({ say: 'want', scope })
-  return (await answer).token
+  return (await response).token
 }
 
 async function giveBackLease(scope: string, token: string): Promise<void> {
@@ -137,7 +137,7 @@ async function useLease(scope: string, token: string): Promise<void> {
         }
         await delay(random.between(50, 400))
       }
-      if (told?.refusal !== undefined) thief?.hear(told.refusal)
+      if (told?.refusal !== undefined) thief?.onMessage(told.refusal)
       // It has lost its lease. But it may ignore that, as some programs do.
       if (told?.status === 409 && mine === token && random.chance(0.7)) return
     }
@@ -148,9 +148,9 @@ async function useLease(scope: string, token: string): Promise<void> {
 }
 
 process.on('disconnect', () => process.exit(0))
-process.on('message', (message: LeaseAnswer | 'stop') => {
+process.on('message', (message: LeaseResponse | 'stop') => {
   if (message === 'stop') isStopping = true
-  else onAnswer(message)
+  else onResponse(message)
 })
 
 while (!isStopping) {

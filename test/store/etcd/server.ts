@@ -112,8 +112,8 @@ export class EtcdCluster {
   /** The revision that etcd is at. */
   async revision(): Promise<number> {
     const text = await this.ctl('endpoint', 'status', '-w', 'json')
-    const [answer] = JSON.parse(text) as [{ Status: { header: { revision: number } } }]
-    return answer.Status.header.revision
+    const [response] = JSON.parse(text) as [{ Status: { header: { revision: number } } }]
+    return response.Status.header.revision
   }
 
   /** Puts a snapshot in place of the data of a stopped member, which is the only one. */
@@ -141,8 +141,8 @@ export class EtcdCluster {
         for (const member of this.members) {
           const args = [`--endpoints=${member.endpoint}`, '--command-timeout=1s', 'endpoint', 'status', '-w', 'json'] // prettier-ignore
           const text = await this.ctl(...args).catch(() => '[]')
-          const [answer] = JSON.parse(text) as { Status: Record<string, unknown> }[]
-          const status = answer?.Status as
+          const [response] = JSON.parse(text) as { Status: Record<string, unknown> }[]
+          const status = response?.Status as
             | { readonly leader?: number; readonly header: { readonly member_id: number } }
             | undefined
           if (status !== undefined && status.leader === status.header.member_id) leader = member

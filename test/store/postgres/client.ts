@@ -17,14 +17,14 @@ export function open(t: TestContext, settings: PostgresSettings) {
     warned: (message) => void warnings.push(message),
     died: () => undefined,
   }
-  const engine = openPostgres(settings, events)
-  t.after(() => engine.close())
-  return { engine, warnings, failures }
+  const store = openPostgres(settings, events)
+  t.after(() => store.close())
+  return { store, warnings, failures }
 }
 
 /** Opens a session of a new engine. */
 export async function join(t: TestContext, settings: PostgresSettings): Promise<Replica> {
-  const replica = new Replica(open(t, settings).engine)
+  const replica = new Replica(open(t, settings).store)
   await replica.commit({ opens: '' })
   return replica
 }

@@ -45,7 +45,7 @@ describe('a backup of an SQLite store in use', () => {
       }
     }
     await rise()
-    const answered = new Map(before)
+    const responded = new Map(before)
     const backup = store.backup(path).finally(() => (isDone = true))
     const began = last
     while (!isDone) await rise()
@@ -56,11 +56,11 @@ describe('a backup of an SQLite store in use', () => {
     await store.close(true)
 
     const copy = await open(path, { create: false })
-    for (const [scope, mark] of answered) {
-      const row = await copy.engine.read(scope)
+    for (const [scope, mark] of responded) {
+      const row = await copy.store.read(scope)
       assert.ok(row !== undefined && row.mark >= mark, scope)
     }
-    const row = await copy.engine.read('/jobs/19999')
+    const row = await copy.store.read('/jobs/19999')
     assert.deepEqual([row?.mark, row?.raisedBy?.length], [token('1'), 300])
     await copy.close(true)
   })

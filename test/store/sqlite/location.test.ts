@@ -50,12 +50,12 @@ const keyOf = (name: string) => Buffer.alloc(32, name)
 const leases =
   (name: string, ...scopes: string[]): Fill =>
   async (store) => {
-    await store.engine.sealingKey(keyOf(name))
+    await store.store.sealingKey(keyOf(name))
     for (const [i, scope] of scopes.entries()) await store.raise(scope, terms(`${name}${i}`))
   }
 
-async function marksOf({ engine }: OpenFile) {
-  const rows = await engine.list('', undefined, 100)
+async function marksOf({ store }: OpenFile) {
+  const rows = await store.list('', undefined, 100)
   return Object.fromEntries(rows.map(({ scope, mark }) => [scope, mark]))
 }
 
@@ -99,16 +99,16 @@ test('a lease follows its mark, and a token that both have issued keeps one hold
   )
   const { store, warning } = await openWarned(path)
   assert.deepEqual(
-    (await allLeases(store.engine)).map(({ id }) => id),
+    (await allLeases(store.store)).map(({ id }) => id),
     ['root1', 'folder2', 'folder3'],
   )
-  assert.deepEqual(await store.engine.sealingKey(keyOf('new')), keyOf('folder'))
+  assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('folder'))
   assert.match(warning, /merged the earlier store/)
   await store.close(true)
 
-  const { engine } = await open(path)
-  assert.deepEqual(engine.importedKey?.('a', token('2')), keyOf('root'))
-  for (const scope of 'abc') assert.equal(engine.importedKey?.(scope, token('1')), undefined)
+  const { store: storage } = await open(path)
+  assert.deepEqual(storage.importedKey?.('a', token('2')), keyOf('root'))
+  for (const scope of 'abc') assert.equal(storage.importedKey?.(scope, token('1')), undefined)
 })
 
 test('the writes that either store left in flight still settle', async () => {
@@ -129,8 +129,8 @@ test('a kill at any step loses and doubles nothing', async () => {
     const { status, signal } = spawnSync(process.execPath, [script, path, String(step)])
     const store = await open(path)
     assert.deepEqual([await marksOf(store), store.earlier], [{ a: 2n }, ['root']], `step ${step}`)
-    assert.equal((await store.engine.lease('a'))?.id, 'root1')
-    assert.deepEqual(await store.engine.sealingKey(keyOf('new')), keyOf('root'))
+    assert.equal((await store.store.lease('a'))?.id, 'root1')
+    assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('root'))
     if (signal === 'SIGKILL') continue
     assert.ok(status === 0 && step > 5)
     return
@@ -179,7 +179,7 @@ test('restore keeps the marks in the root and ends its leases, also beside a dam
     if (isDamaged) writeFileSync(path, '')
     await restore(backup, path, 0, () => undefined)
     const store = await open(path)
-    assert.deepEqual([await marksOf(store), await allLeases(store.engine)], [{ a: 1n, b: 5n }, []])
-    assert.deepEqual(await store.engine.sealingKey(keyOf('new')), keyOf('new'))
+    assert.deepEqual([await marksOf(store), await allLeases(store.store)], [{ a: 1n, b: 5n }, []])
+    assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('new'))
   }
 })

@@ -82,7 +82,7 @@ describe('an SQLite store does not open, and says why', () => {
     assert.equal((await other.raise('a', token('2'))).mark, token('2'))
     await other.close(true)
     const store = await open(path)
-    assert.equal((await store.engine.read('a'))?.mark, token('2'))
+    assert.equal((await store.store.read('a'))?.mark, token('2'))
     await store.close(true)
   })
 
@@ -243,7 +243,7 @@ describe('an SQLite store that was killed', () => {
     await assert.rejects(open(path), /has lost/)
     renameSync(`${path}-kept`, `${path}-wal`)
     const store = await open(path)
-    assert.equal((await store.engine.read('/jobs/1'))?.mark, token('7'))
+    assert.equal((await store.store.read('/jobs/1'))?.mark, token('7'))
     await store.close(true)
   })
 
@@ -257,7 +257,7 @@ describe('an SQLite store that was killed', () => {
     assert.equal(remedy?.[1], `${path}-wal`)
     writeFileSync(`${path}-wal`, 'complete\n')
     const store = await open(path)
-    assert.deepEqual(await store.engine.list('', undefined, 5), [])
+    assert.deepEqual(await store.store.list('', undefined, 5), [])
     await store.raise('/jobs/1', token('1'))
     await store.close(true)
   })
@@ -273,7 +273,7 @@ describe('an SQLite store that was killed', () => {
     assert.equal(existsSync(`${path}-wal`), false)
     for (const each of [path, backup]) {
       const store = await open(each)
-      assert.equal((await store.engine.read('/jobs/1'))?.mark, token('7'))
+      assert.equal((await store.store.read('/jobs/1'))?.mark, token('7'))
       assert.equal(store.leftBehind, true)
       await store.close(true)
     }

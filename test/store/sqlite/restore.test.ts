@@ -18,7 +18,7 @@ import Database from 'better-sqlite3'
 import { restore } from '../../../src/store/sqlite/restore.ts'
 import { StoreError } from '../../../src/store/store.ts'
 import { formatToken } from '../../../src/base/token.ts'
-import { startBackend, write } from '../../support/harness.ts'
+import { startUpstream, write } from '../../support/harness.ts'
 import { leased, numberOf, release } from '../../lease/asks.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { storesApart } from '../apart.ts'
@@ -52,7 +52,7 @@ async function makeBoth(before: Marks, after: Marks): Promise<{ path: string; ba
   const path = newPath()
   const backup = join(dirname(newPath()), 'backup.db')
   const store = await open(path)
-  await store.engine.sealingKey(Buffer.from('of the store'))
+  await store.store.sealingKey(Buffer.from('of the store'))
   await store.raise('/leased', terms('one'))
   await raiseAll(store, before)
   await store.backup(backup)
@@ -70,7 +70,7 @@ function harm(path: string, backup: string, content: string | undefined): void {
 }
 
 async function marksOf(store: OpenFile): Promise<Marks> {
-  const rows = await store.engine.list('', undefined, 1_000)
+  const rows = await store.store.list('', undefined, 1_000)
   return Object.fromEntries(rows.map(({ scope, mark }) => [scope, formatToken(mark)]))
 }
 
@@ -95,9 +95,9 @@ describe('a restored store', () => {
       const store = await open(path, { create: false })
       assert.equal(store.leftBehind, false, 'a clean stop stays one')
       assert.deepEqual(await marksOf(store), { '/a': '3', '/b': '2', '/c': '1', '/leased': '1' })
-      assert.deepEqual(await allLeases(store.engine), [])
+      assert.deepEqual(await allLeases(store.store), [])
       const key = `made anew ${keys.size}`
-      assert.equal(String(await store.engine.sealingKey(Buffer.from(key))), key)
+      assert.equal(String(await store.store.sealingKey(Buffer.from(key))), key)
       keys.add(key)
       assert.equal(formatToken((await store.raise('/leased', terms('one'))).mark ?? token('0')), '2') // prettier-ignore
       await store.raise('/leased', token('1'))
@@ -107,7 +107,7 @@ describe('a restored store', () => {
       db.exec("UPDATE marks SET number = 1 WHERE scope = '/leased'")
       db.close()
       const before = await open(aside)
-      assert.ok(keys.has(String(await before.engine.sealingKey(Buffer.from('none')))))
+      assert.ok(keys.has(String(await before.store.sealingKey(Buffer.from('none')))))
       await before.close(true)
     }
   })
@@ -123,7 +123,7 @@ describe('a restored store', () => {
     assert.ok(newest !== undefined && Math.abs(Date.now() - newest) < 60_000)
     const store = await open(path)
     assert.equal(store.leftBehind, true, 'what was under way in the store there')
-    const row = await store.engine.read('/b')
+    const row = await store.store.read('/b')
     assert.deepEqual([row?.mark, row?.raisedBy], [token('5'), 'somebody'])
     assert.equal((await store.raise('/b', token('5'), { spentBy: 'x' })).spent, true)
     assert.equal((await store.raise('/a', token('6'), { spentBy: 'x' })).spent, false)
@@ -303,7 +303,7 @@ describe('a proxy with its backup', () => {
     const where = dirname(newPath())
     const path = join(where, 'fence.db')
     const backup = join(dirname(newPath()), 'backup.db')
-    const { url } = await startBackend(t)
+    const { url } = await startUpstream(t)
     const start = () => startProgram(t, url, { folder: where, settings: { leases: {}, fence: { settle: '100ms' } } }) // prettier-ignore
     const restoreIt = () => run('restore', backup, '--config', join(where, 'config.json'))
 

@@ -15,10 +15,10 @@ import { describe, test } from 'node:test'
 import type { Worker } from 'node:worker_threads'
 import Database from 'better-sqlite3'
 import { StoreError, type Commit } from '../../../src/store/store.ts'
-import { SqliteEngine } from '../../../src/store/sqlite/sqlite.ts'
+import { SqliteStore } from '../../../src/store/sqlite/sqlite.ts'
 import { joinToken } from '../../../src/base/token.ts'
 import { storesApart } from '../apart.ts'
-import { engineContract } from '../contract.ts'
+import { storeContract } from '../contract.ts'
 import { storesHere, type OpenFile } from '../file.ts'
 import { temporaryFolder } from '../folder.ts'
 import { allLeases, QUIET, raise, terms, token } from '../session.ts'
@@ -30,11 +30,11 @@ let files = 0
 const OLD_SCHEMAS = [1, 2, 3, 4, 5] as const
 const newPath = () => join(folder, `${files++}`, 'fence.db')
 
-engineContract(
+storeContract(
   'SQLite',
   () => {
     const path = newPath()
-    return () => SqliteEngine.open({ path, create: true }, QUIET)
+    return () => SqliteStore.open({ path, create: true }, QUIET)
   },
   { embedded: true },
 )
@@ -46,13 +46,13 @@ describe('an SQLite store over several runs', () => {
     const high = token('9007199254740993.9223372036854775807')
     await first.raise('a', high)
     await first.raise('b\0\u{1f512}', token('0'))
-    const rows = await first.engine.list('', undefined, 10)
+    const rows = await first.store.list('', undefined, 10)
     await first.close(true)
 
     const second = await open(path)
     assert.deepEqual([first.created, second.created], [true, false])
-    assert.equal(await second.engine.count(), 2)
-    assert.deepEqual(await second.engine.list('', undefined, 10), rows)
+    assert.equal(await second.store.count(), 2)
+    assert.deepEqual(await second.store.list('', undefined, 10), rows)
     assert.equal((await second.raise('a', token('9007199254740993.1'))).mark, high)
     await second.close(true)
   })
@@ -114,29 +114,29 @@ describe('an SQLite store over several runs', () => {
       makeOldStore(path, schema, 1)
       const first = await open(path)
       assert.equal(first.leftBehind, false)
-      assert.equal(await first.engine.count(), 2)
-      assert.deepEqual(await first.engine.list('', undefined, 9), [
+      assert.equal(await first.store.count(), 2)
+      assert.deepEqual(await first.store.list('', undefined, 9), [
         { scope: '/a', mark: token('41'), raisedAt: 17, raisedBy: undefined },
         { scope: '/b', mark: token('3.7'), raisedAt: 18, raisedBy: undefined },
       ])
       const lease = { scope: '/b', token: token('3.7'), grantedAt: 19, renewedAt: 19 }
       const leases = schema === 1 ? [] : [{ ...terms('old'), ...lease, sealed: false }]
-      assert.deepEqual(await allLeases(first.engine), leases)
+      assert.deepEqual(await allLeases(first.store), leases)
       // Earlier versions than that of schema 3 did not record whether a token was spent.
       const spent = async (scope: string, text: string) =>
         (await first.raise(scope, token(text), { spentBy: 'x' })).spent
       assert.deepEqual([await spent('/a', '41'), await spent('/b', '3.7')], [schema < 3, true])
       assert.equal((await first.raise('/a', terms('one'))).mark, token('42'))
-      assert.equal((await first.engine.lease('/a'))?.sealed, true)
-      const key = await first.engine.sealingKey(randomBytes(32))
+      assert.equal((await first.store.lease('/a'))?.sealed, true)
+      const key = await first.store.sealingKey(randomBytes(32))
       await first.close(true)
       const second = await open(path)
       assert.equal(second.leftBehind, false)
       assert.deepEqual(
-        (await allLeases(second.engine)).map(({ id }) => id),
+        (await allLeases(second.store)).map(({ id }) => id),
         schema === 1 ? ['one'] : ['one', 'old'],
       )
-      assert.deepEqual(await second.engine.sealingKey(randomBytes(32)), key)
+      assert.deepEqual(await second.store.sealingKey(randomBytes(32)), key)
       await second.close(true)
       const db = new Database(path)
       assert.equal(db.pragma('user_version', { simple: true }), 6)
@@ -166,7 +166,7 @@ describe('an SQLite store over several runs', () => {
     const store = await open(path, { about: 'now' })
     assert.deepEqual(store.earlier, ['now'])
     assert.equal((await store.raise('/a', token('41'))).older, true)
-    await store.buryEarlier()
+    await store.evictEarlier()
     assert.equal((await store.raise('/a', token('41'))).older, false)
     await store.close(true)
   })
@@ -177,7 +177,7 @@ describe('an SQLite store over several runs', () => {
     for (const ending of ['unused', 'used', 'left', 'buried', '']) {
       const store = await open(path)
       found.push(store.leftBehind)
-      await store.buryEarlier()
+      await store.evictEarlier()
       if (ending !== 'unused') await store.raise('a', token('1'))
       if (ending === 'left') await store.commit({ leaves: ['a'] })
       await store.close(ending === 'buried')
@@ -195,7 +195,7 @@ describe('an SQLite store over several runs', () => {
     const third = await open(path)
     const older = async (text: string) => (await third.raise('a', token(text))).older
     assert.equal(await older('7'), true, 'a write of 5 may still be under way')
-    await third.buryEarlier()
+    await third.evictEarlier()
     assert.equal(await older('7'), false)
     await third.close(true)
   })
@@ -229,13 +229,13 @@ describe('an SQLite store over several runs', () => {
     const first = await open(path)
     const { sessions } = await first.commit()
     assert.equal(sessions.length, 3)
-    assert.equal((await first.commit({ buries: sessions.slice(1) })).sessions.length, 1)
+    assert.equal((await first.commit({ evicts: sessions.slice(1) })).sessions.length, 1)
     assert.equal(await older(first), true)
     await first.close(true)
     const second = await open(path)
     assert.deepEqual(second.earlier, ['1'])
     assert.equal(await older(second), true)
-    await second.buryEarlier()
+    await second.evictEarlier()
     assert.equal(await older(second), false)
     await second.close(true)
     assert.deepEqual((await open(path)).earlier, [])
@@ -300,14 +300,14 @@ describe('an SQLite store over several runs', () => {
         const row = await store.read(scope)
         assert.ok(row !== undefined && row.mark >= mark, `round ${round}: ${scope}`)
       }
-      let answers = 0
+      let responses = 0
       const raiseAgainAndAgain = async (scope: string) => {
         for (let i = 0; i < 10; i++) {
           const { mark } = await store.raise(scope, joinToken(0n, BigInt(round * 1000 + i)))
           assert.ok(mark !== undefined)
           acknowledged.set(scope, mark)
-          answers += 1
-          if (answers === round * 25) void store.kill()
+          responses += 1
+          if (responses === round * 25) void store.kill()
         }
       }
       const scopes = Array.from({ length: 40 }, (_, i) => `/jobs/${i}`)
@@ -347,8 +347,8 @@ describe('an SQLite store and its thread', () => {
     const impossible = joinToken(2n ** 64n, 0n)
     const raises = [raise('a', token('2')), raise('b', impossible), raise('c', token('1'))]
     await assert.rejects(store.commit({ raises }), StoreError)
-    assert.equal((await store.engine.read('a'))?.mark, token('1'))
-    assert.equal(await store.engine.count(), 1)
+    assert.equal((await store.store.read('a'))?.mark, token('1'))
+    assert.equal(await store.store.count(), 1)
     assert.equal((await store.raise('b', token('1'))).mark, token('1'))
     await store.close(true)
   })
@@ -360,7 +360,7 @@ describe('an SQLite store and its thread', () => {
     const store = await open(newPath(), { events })
     const [thread] = (await started) as [Worker]
     const underway = Array.from({ length: 5 }, () => store.raise('a', token('1')))
-    const outcomes = Promise.allSettled([...underway, store.engine.read('a')])
+    const outcomes = Promise.allSettled([...underway, store.store.read('a')])
     await thread.terminate()
     const isDeath = (error: unknown) =>
       error instanceof StoreError && /thread of the store died/.test(error.message)
@@ -369,8 +369,8 @@ describe('an SQLite store and its thread', () => {
       if (outcome.status === 'rejected') assert.ok(isDeath(outcome.reason))
     }
     await assert.rejects(store.raise('a', token('2')), isDeath)
-    await assert.rejects(store.engine.list('', undefined, 1), isDeath)
-    await store.engine.close()
+    await assert.rejects(store.store.list('', undefined, 1), isDeath)
+    await store.store.close()
     assert.equal(deaths.length, 1)
   })
 

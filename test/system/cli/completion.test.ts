@@ -87,21 +87,21 @@ for (const [shell, { complete, skip }] of Object.entries(SHELLS)) {
     const sorted = (names: Iterable<string>) => [...names].sort()
     const line = (path: readonly string[], word: string) =>
       ['fencing-proxy', ...path, word].join(' ')
-    const words = (answer: string | undefined) => sorted(answer?.split(' ') ?? [])
+    const words = (response: string | undefined) => sorted(response?.split(' ') ?? [])
 
     test('every command completes to its subcommands', async () => {
       const places = all.filter(({ commands }) => commands.length > 0)
-      const answers = await complete(places.map(({ path }) => line(path, '')))
+      const responses = await complete(places.map(({ path }) => line(path, '')))
       for (const [i, { path, commands }] of places.entries()) {
-        assert.deepEqual(words(answers[i]), sorted(commands), path.join(' '))
+        assert.deepEqual(words(responses[i]), sorted(commands), path.join(' '))
       }
     })
 
     test('a dash completes to the options of the command', async () => {
-      const answers = await complete(all.map(({ path }) => line(path, '--')))
+      const responses = await complete(all.map(({ path }) => line(path, '--')))
       for (const [i, { path, options }] of all.entries()) {
         const long = options.filter((name) => name.startsWith('--'))
-        assert.deepEqual(words(answers[i]), sorted(long), path.join(' '))
+        assert.deepEqual(words(responses[i]), sorted(long), path.join(' '))
       }
     })
 

@@ -4,7 +4,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test } from 'node:test'
 import { CLI } from '../../support/built.ts'
-import { startBackend, temporaryFolder, until } from '../../support/harness.ts'
+import { startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 
 const skip = lacking(['/usr/bin/python3'], 'python3')
@@ -13,7 +13,7 @@ test(
   'SIGHUP of a terminal that closes stops the program, and one from elsewhere does not',
   { skip },
   async (t) => {
-    const backend = await startBackend(t)
+    const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const log = path.join(folder, 'log')
     await writeFile(log, '')
@@ -33,7 +33,7 @@ os.waitpid(pid, 0)
 print('ended', flush=True)
 `
     const flags = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', folder]
-    const command = [process.execPath, CLI, 'serve', '--upstream', backend.url, '--scope', '/jobs/{job}', ...flags] // prettier-ignore
+    const command = [process.execPath, CLI, 'serve', '--upstream', upstream.url, '--scope', '/jobs/{job}', ...flags] // prettier-ignore
     const terminal = spawn('python3', ['-c', script, ...command])
     let said = ''
     terminal.stdout.on('data', (text: Buffer) => (said += text.toString()))

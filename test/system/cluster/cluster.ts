@@ -30,7 +30,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
 
   // Its own Pods are created, although no injector answers yet.
   const installation = await installInjector(t, cluster)
-  const { answers } = installation
+  const { responses } = installation
 
   const injectFlags = { image: 'fencing-proxy:0.1.0', kubernetesVersion: `1.${minor}` }
   const check = async (name: string) => {
@@ -139,7 +139,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       assert.deepEqual(parsePod(body).spec.containers, spec.containers)
       assert.deepEqual(parsePod(body).spec.initContainers, spec.initContainers)
       await until(
-        () => answers('admission_unchanged', 'again') === 1,
+        () => responses('admission_unchanged', 'again') === 1,
         'the injector logs that nothing changed',
       )
     },
@@ -327,7 +327,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
   })
 
   await t.test('shares Pods with other injectors, in either order', (sub) =>
-    testOtherInjectors(sub, cluster, answers),
+    testOtherInjectors(sub, cluster, responses),
   )
 
   await t.test('three replicas are one fence', { skip: lackingNetwork() }, (sub) =>

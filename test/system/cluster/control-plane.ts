@@ -94,14 +94,14 @@ export async function startControlPlane(
       const request = https.request(
         { ...{ host: '127.0.0.1', port, method, path: target, ca, cert, key, agent }, headers },
         (response) => {
-          let answer = ''
+          let reply = ''
           response.setEncoding('utf8')
-          response.on('data', (chunk: string) => (answer += chunk))
+          response.on('data', (chunk: string) => (reply += chunk))
           response.on('end', () => {
             const isJson = response.headers['content-type']?.startsWith('application/json')
             resolve({
               status: response.statusCode ?? 0,
-              body: (isJson ? JSON.parse(answer) : { message: answer }) as Reply['body'],
+              body: (isJson ? JSON.parse(reply) : { message: reply }) as Reply['body'],
               warnings: warningsIn(response.rawHeaders),
             })
           })
@@ -120,8 +120,8 @@ export async function startControlPlane(
   })) // prettier-ignore
   const isReady = async () => {
     await Promise.all([etcdLives(), serverLives()])
-    const answered = await ask('GET', '/readyz').catch(() => undefined)
-    return answered?.status === 200
+    const responded = await ask('GET', '/readyz').catch(() => undefined)
+    return responded?.status === 200
   }
   await until(isReady, 'the API server is ready', 120_000)
 

@@ -57,7 +57,7 @@ export interface Installation {
   uninstall(): Promise<void>
   injector: Injector
   /** How often the injector's log has this event for a Pod of this name. The log takes a moment. */
-  answers(event: string, name: string): number
+  responses(event: string, name: string): number
   /** Starts the injector again after it was stopped. */
   start(): Promise<void>
 }
@@ -95,7 +95,7 @@ export async function installInjector(t: TestContext, cluster: Cluster): Promise
       await helm('uninstall', release, ...place)
     },
     injector: await start(),
-    answers: (event, name) =>
+    responses: (event, name) =>
       installation.injector.log.filter((line) => line['event'] === event && line['name'] === name)
         .length,
     async start() {
@@ -111,11 +111,11 @@ export async function installInjector(t: TestContext, cluster: Cluster): Promise
   await cluster.bind(pod, NODE)
   await cluster.reportReady(pod, address)
   const probe = { metadata: { name: 'probe', labels: { 'fencing-proxy.io/inject': 'true' } }, spec: { containers: [{ name: 'a', image: 'a' }] } } // prettier-ignore
-  const answers = async () => {
+  const responses = async () => {
     const { body } = await ask('POST', '/api/v1/namespaces/default/pods?dryRun=All', probe)
     return /the annotation of the same name is missing/.test(body.message ?? '')
   }
-  await until(answers, 'the API server asks the injector by its Service', 60_000)
+  await until(responses, 'the API server asks the injector by its Service', 60_000)
   return installation
 }
 

@@ -2,8 +2,20 @@ import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { containersOf, findContainer, type Pod } from '../../../src/kubernetes/model/pod.ts'
 import { until } from '../../support/harness.ts'
-import { careless, dapr, istio, linkerd, type OtherInjector } from '../../kubernetes/inject/injectors.ts'
-import { APP, containerOf, parsePod, prefixed, type Annotations } from '../../kubernetes/inject/samples.ts'
+import {
+  careless,
+  dapr,
+  istio,
+  linkerd,
+  type OtherInjector,
+} from '../../kubernetes/inject/injectors.ts'
+import {
+  APP,
+  containerOf,
+  parsePod,
+  prefixed,
+  type Annotations,
+} from '../../kubernetes/inject/samples.ts'
 import type { Cluster } from './installation.ts'
 import { startOtherWebhooks } from './other-webhooks.ts'
 
@@ -31,12 +43,12 @@ const STEERINGS: Record<string, Annotations> = {
 
 /**
  * Istio, Linkerd, Dapr and a careless webhook change the same Pods as the injector: before it, after it, or before it
- * and once more. `answers` says how often the injector's log has an event for a Pod of that name.
+ * and once more. `responses` says how often the injector's log has an event for a Pod of that name.
  */
 export async function testOtherInjectors(
   t: TestContext,
   cluster: Cluster,
-  answers: (event: string, name: string) => number,
+  responses: (event: string, name: string) => number,
 ): Promise<void> {
   const { folder, minor, ask, create } = cluster
   const others: Record<string, OtherInjector> = { ...OTHERS, ...(minor >= 29 ? NATIVE : {}) }
@@ -82,7 +94,7 @@ export async function testOtherInjectors(
           if (other.startsWith('native')) {
             assert.deepEqual(pod.spec.containers.map(({ name }) => name), ['app'], 'so that a Job can complete') // prettier-ignore
           }
-          const calls = () => answers('admission_injected', name) + answers('admission_unchanged', name) // prettier-ignore
+          const calls = () => responses('admission_injected', name) + responses('admission_unchanged', name) // prettier-ignore
           if (order === 'after') await until(() => calls() > 1, 'the injector is called again')
 
           const labels = { ...pod.metadata?.labels, [order]: 'nobody' }

@@ -89,7 +89,7 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
   )
 
   await t.test('shares Pods with other injectors, in either order', (sub) =>
-    testOtherInjectors(sub, cluster, installation.answers),
+    testOtherInjectors(sub, cluster, installation.responses),
   )
 
   await t.test('three replicas are one fence', { skip: lackingNetwork() }, (sub) =>

@@ -38,12 +38,12 @@ export async function testReplicas(t: TestContext, cluster: Cluster): Promise<vo
 
   await t.test('a late write is refused at a replica that neither owner has used', async () => {
     const [first, second, third] = service.endpoints()
-    const answers = [
+    const responses = [
       await service.send({ job: 17, token: 41, to: first }),
       await service.send({ job: 17, token: 42, to: second }),
       await service.send({ job: 17, token: 41, to: third }),
     ]
-    assert.deepEqual(answers.map(({ status, result }) => [status, result]), [[200, 'accepted'], [200, 'accepted'], [409, 'stale']]) // prettier-ignore
+    assert.deepEqual(responses.map(({ status, result }) => [status, result]), [[200, 'accepted'], [200, 'accepted'], [409, 'stale']]) // prettier-ignore
     assert.deepEqual(writesTo(jobs, 17), ['41 begins', '41 ends', '42 begins', '42 ends'])
   })
 
@@ -214,21 +214,21 @@ interface Load {
  * know, and goes on for a while.
  */
 function startOwners(t: TestContext, service: Service): Load {
-  const answers = new Map<string, number>()
+  const responses = new Map<string, number>()
   let isOver = false
   let takeovers = 0
   const send = async (job: number, token: number) => {
-    const answer = await service.send({ job, token })
-    const kind = [answer.status, answer.result].join(' ').trim()
-    answers.set(kind, (answers.get(kind) ?? 0) + 1)
-    return answer
+    const response = await service.send({ job, token })
+    const kind = [response.status, response.result].join(' ').trim()
+    responses.set(kind, (responses.get(kind) ?? 0) + 1)
+    return response
   }
   /** What a client does with the answers, as the README says. */
   const writeAsOwner = async (job: number, token: number) => {
     for (;;) {
-      const answer = await send(job, token)
-      if (answer.status === 200) return
-      assert.ok(isWorthAnotherTry(answer), `the owner ${token} of job ${job} got ${JSON.stringify(answer)}`) // prettier-ignore
+      const response = await send(job, token)
+      if (response.status === 200) return
+      assert.ok(isWorthAnotherTry(response), `the owner ${token} of job ${job} got ${JSON.stringify(response)}`) // prettier-ignore
       await pause(50)
     }
   }
@@ -256,7 +256,7 @@ function startOwners(t: TestContext, service: Service): Load {
     async stop() {
       isOver = true
       await working
-      t.diagnostic(`${takeovers} takeovers; ${JSON.stringify(Object.fromEntries(answers))}`)
+      t.diagnostic(`${takeovers} takeovers; ${JSON.stringify(Object.fromEntries(responses))}`)
     },
   }
 }

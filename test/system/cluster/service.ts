@@ -80,8 +80,8 @@ function write(endpoint: string, from: string, job: number, token: number): Prom
     request.on('response', (response) => {
       response.resume()
       const result = response.headers['fencing-result']
-      const answer = { status: response.statusCode ?? 0, result: result?.toString(), endpoint }
-      response.on('end', () => resolve(answer)).on('error', ({ message }) => resolve({ ...answer, status: message })) // prettier-ignore
+      const reply = { status: response.statusCode ?? 0, result: result?.toString(), endpoint }
+      response.on('end', () => resolve(reply)).on('error', ({ message }) => resolve({ ...reply, status: message })) // prettier-ignore
     })
     request.on('timeout', () => request.destroy(new Error('no answer within a minute')))
     request.on('error', (error: NodeJS.ErrnoException) =>

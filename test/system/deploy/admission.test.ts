@@ -93,8 +93,8 @@ describe('webhook and policy apply to', { skip }, () => {
       const { isAsked, isRefused } = await load()
       for (const [what, pod, asks] of CASES) {
         const injected = decide(pod, INJECTOR).kind !== 'ignored'
-        const answers = { isAsked: isAsked(pod), isRefused: isRefused(pod), injected }
-        assert.deepEqual(answers, { isAsked: asks, isRefused: asks, injected: asks }, what)
+        const responses = { isAsked: isAsked(pod), isRefused: isRefused(pod), injected }
+        assert.deepEqual(responses, { isAsked: asks, isRefused: asks, injected: asks }, what)
       }
     })
   }

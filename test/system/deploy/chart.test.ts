@@ -389,12 +389,12 @@ describe('the injector, started as the chart says', { skip }, () => {
     const pod = podOf({ annotations: { steering: 'named-port' } })
     const kind = { group: '', version: 'v1', kind: 'Pod' }
     const ask = async (target: string, request: object) => {
-      const answer = await injector.ask('POST', target, {
+      const response = await injector.ask('POST', target, {
         ...{ apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' },
         request: { uid: '1', operation: 'CREATE', namespace: 'orders', ...request },
       })
-      assert.equal(answer.status, 200, answer.text)
-      return at(JSON.parse(answer.text), 'response') as Record<string, unknown>
+      assert.equal(response.status, 200, response.text)
+      return at(JSON.parse(response.text), 'response') as Record<string, unknown>
     }
     const { patch } = await ask(pathOf('MutatingWebhookConfiguration'), { kind, object: pod })
     const operations = JSON.parse(Buffer.from(String(patch), 'base64').toString()) as unknown[]

@@ -4,7 +4,14 @@ import { readFileSync } from 'node:fs'
 import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { freePort } from '../../support/free-port.ts'
-import { listenOn, request, startBackend, temporaryFolder, until, write } from '../../support/harness.ts'
+import {
+  listenOn,
+  request,
+  startUpstream,
+  temporaryFolder,
+  until,
+  write,
+} from '../../support/harness.ts'
 import { at, ofKind, readObjects, type KubernetesObject } from '../../deploy/objects.ts'
 import { assertValid } from '../../deploy/schema.ts'
 import { helm, lackingTools } from '../../deploy/tools.ts'
@@ -34,10 +41,10 @@ function bare({ metadata, ...object }: KubernetesObject): object {
 describe('the chart of the gateway', { skip }, () => {
   test('makes what the manifest by hand has, which also leads the old Service to the gateway', async () => {
     const rendered = await render('networkPolicy.enabled=true')
-    const byHand = MANIFEST.filter(({ metadata }) => metadata.name !== 'jobs-api')
+    const overrides = MANIFEST.filter(({ metadata }) => metadata.name !== 'jobs-api')
     const sorted = (objects: readonly KubernetesObject[]) =>
       objects.map(bare).sort((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b)))
-    assert.deepEqual(sorted(rendered), sorted(byHand))
+    assert.deepEqual(sorted(rendered), sorted(overrides))
     const old = MANIFEST.find(({ metadata }) => metadata.name === 'jobs-api')
     const pod = at(ofKind(MANIFEST, 'StatefulSet'), 'spec.template.metadata.labels')
     assert.deepEqual(at(old, 'spec.selector'), pod)
@@ -133,18 +140,18 @@ async function startService(t: TestContext, ports: readonly number[]): Promise<n
 }
 
 /** Never answers a write to a path that ends in /held. */
-const answerWith =
-  (text: string): Parameters<typeof startBackend>[1] =>
+const respondWith =
+  (text: string): Parameters<typeof startUpstream>[1] =>
   ({ url, res }) => {
     if (!url.endsWith('/held')) res.end(text)
   }
 
 test('the gateway, started as its manifest says, fences an API with two replicas; one that dies in a write holds up the next owner', async (t) => {
-  const backends = [
-    await startBackend(t, answerWith('one')),
-    await startBackend(t, answerWith('two')),
+  const upstreams = [
+    await startUpstream(t, respondWith('one')),
+    await startUpstream(t, respondWith('two')),
   ]
-  const service = await startService(t, backends.map(({ port }) => port)) // prettier-ignore
+  const service = await startService(t, upstreams.map(({ port }) => port)) // prettier-ignore
   const [port, adminPort] = [await freePort(), await freePort()]
   const here: Record<string, string> = {
     '--upstream': `http://127.0.0.1:${service}`,
@@ -174,7 +181,7 @@ test('the gateway, started as its manifest says, fences an API with two replicas
   assert.equal((await write(port, 41, at17)).headers['fencing-result'], 'stale')
 
   const held = write(port, 42, { path: '/jobs/17/held' })
-  const holder = () => backends.find(({ seen }) => seen.some(({ url }) => url.endsWith('/held')))
+  const holder = () => upstreams.find(({ seen }) => seen.some(({ url }) => url.endsWith('/held')))
   await until(() => holder() !== undefined)
   holder()?.server.closeAllConnections()
   assert.equal((await held).headers['fencing-result'], 'unknown')

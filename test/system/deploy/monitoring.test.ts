@@ -10,7 +10,14 @@ import { parse } from 'yaml'
 import { StoreError } from '../../../src/store/store.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import { beforeCommits } from '../../support/store.ts'
-import { request, startBackend, startProxy, temporaryFolder, until, write } from '../../support/harness.ts'
+import {
+  request,
+  startUpstream,
+  startProxy,
+  temporaryFolder,
+  until,
+  write,
+} from '../../support/harness.ts'
 import { acquire, isProblem, leased, release } from '../../lease/asks.ts'
 import { lacking } from '../../support/needs.ts'
 import { readObjects } from '../../deploy/objects.ts'
@@ -76,12 +83,12 @@ const FAULTS: Readonly<
   'full-disk': {
     alert: 'FencingProxyStoreFailing',
     async minute(t) {
-      const backend = await startBackend(t)
+      const upstream = await startUpstream(t)
       let isFull = false
       const store = beforeCommits(() => {
         if (isFull) throw new StoreError('the disk is full')
       })
-      const { port, adminPort } = await start(t, backend.url, {}, store)
+      const { port, adminPort } = await start(t, upstream.url, {}, store)
       await write(port, 1)
       isFull = true
       const recording = await record(adminPort, async () => {
@@ -101,15 +108,15 @@ const FAULTS: Readonly<
   'hanging-write': {
     alert: 'FencingProxyTakeoversBlocked',
     async minute(t) {
-      const backend = await startBackend(t, () => undefined)
+      const upstream = await startUpstream(t, () => undefined)
       const fence = { takeoverTimeoutMs: 50 }
-      const { port, adminPort } = await start(t, backend.url, { fence })
+      const { port, adminPort } = await start(t, upstream.url, { fence })
       const old = write(port, 1)
-      await until(() => backend.seen.length === 1)
+      await until(() => upstream.seen.length === 1)
       const recording = await record(adminPort, async () => {
         assert.equal((await write(port, 2)).headers['fencing-result'], 'busy')
       })
-      backend.seen[0]?.res.end()
+      upstream.seen[0]?.res.end()
       await old
       return recording
     },
@@ -117,17 +124,17 @@ const FAULTS: Readonly<
   'hanging-write-with-leases': {
     alert: 'FencingProxyTakeoversBlocked',
     async minute(t) {
-      const backend = await startBackend(t, () => undefined)
+      const upstream = await startUpstream(t, () => undefined)
       const settings = { leases: {}, fence: { takeoverTimeoutMs: 50 } }
-      const { port, adminPort } = await start(t, backend.url, settings)
+      const { port, adminPort } = await start(t, upstream.url, settings)
       const { lease, token } = await leased(port, { scope: '/jobs/17' })
       const old = write(port, token)
-      await until(() => backend.seen.length === 1)
+      await until(() => upstream.seen.length === 1)
       await release(port, lease)
       const recording = await record(adminPort, async () => {
         isProblem(await acquire(port, { scope: '/jobs/17' }), 503, 'lease-busy')
       })
-      backend.seen[0]?.res.end()
+      upstream.seen[0]?.res.end()
       await old
       return recording
     },
@@ -135,16 +142,16 @@ const FAULTS: Readonly<
   'crashing-api': {
     alert: 'FencingProxyOutcomesUnknown',
     async minute(t) {
-      const backend = await startBackend(t, ({ req }) => req.socket.destroy())
-      const { port, adminPort } = await start(t, backend.url)
+      const upstream = await startUpstream(t, ({ req }) => req.socket.destroy())
+      const { port, adminPort } = await start(t, upstream.url)
       return record(adminPort, () => write(port, 1))
     },
   },
   'deaf-worker': {
     alert: 'FencingProxyStaleWrites',
     async minute(t) {
-      const backend = await startBackend(t)
-      const { port, adminPort } = await start(t, backend.url)
+      const upstream = await startUpstream(t)
+      const { port, adminPort } = await start(t, upstream.url)
       await write(port, 2)
       return record(adminPort, () => Promise.all([write(port, 1), write(port, 2)]))
     },
@@ -153,8 +160,8 @@ const FAULTS: Readonly<
 
 /** Ten scopes change hands while their old owners still write. One of these comes too late. */
 async function busyMinute(t: TestContext): Promise<Recording> {
-  const backend = await startBackend(t, ({ res }) => void setTimeout(() => res.end(), 2))
-  const { port, adminPort } = await start(t, backend.url, { leases: {} })
+  const upstream = await startUpstream(t, ({ res }) => void setTimeout(() => res.end(), 2))
+  const { port, adminPort } = await start(t, upstream.url, { leases: {} })
   return record(adminPort, async () => {
     const workOn = async (scope: string) => {
       const ask = { path: `${scope}/state` }
@@ -175,18 +182,18 @@ async function busyMinute(t: TestContext): Promise<Recording> {
 }
 
 async function slowWrite(t: TestContext): Promise<Recording> {
-  const backend = await startBackend(t)
-  const { port, adminPort } = await start(t, backend.url, { fence: { settleMs: 0 } })
+  const upstream = await startUpstream(t)
+  const { port, adminPort } = await start(t, upstream.url, { fence: { settleMs: 0 } })
   return record(adminPort, () => write(port, 1))
 }
 
 /** What a proxy with a certificate tells at rest. */
 async function scrapeAtRest(t: TestContext): Promise<Scrape> {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)
   const { file } = await selfSigned(folder, 'IP:127.0.0.1')
   const tls = { cert: file, key: path.join(folder, 'tls.key') }
-  const { adminPort } = await start(t, backend.url, { tls })
+  const { adminPort } = await start(t, upstream.url, { tls })
   return scrape(adminPort)
 }
 

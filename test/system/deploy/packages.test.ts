@@ -5,7 +5,7 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { Spec, Validation } from '@cyclonedx/cyclonedx-library'
 import { after, before, describe, test, type TestContext } from 'node:test'
-import { startBackend, temporaryFolder, write } from '../../support/harness.ts'
+import { startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { runProgram, startProgram } from '../../support/program.ts'
 import { readRecipe } from '../recipes/recipe.ts'
@@ -18,8 +18,8 @@ const packages = made ?? (await temporaryFolder({ after }))
 
 /** The program serves, refuses a stale write, and stops cleanly. */
 async function tryProgram(t: TestContext, command: readonly string[]): Promise<void> {
-  const backend = await startBackend(t)
-  const program = await startProgram(t, backend.url, { command })
+  const upstream = await startUpstream(t)
+  const program = await startProgram(t, upstream.url, { command })
   assert.equal((await write(program.port, 42)).status, 200)
   assert.equal((await write(program.port, 41)).status, 409)
   program.child.kill('SIGTERM')
@@ -93,13 +93,13 @@ describe('the packages', { timeout: 300_000 }, () => {
     npmInstall(project, '--offline', path.join(packages, `fencing-proxy-client-${VERSION}.tgz`))
     const installed = readdirSync(path.join(project, 'node_modules'))
     assert.deepEqual(installed.filter((name) => !name.startsWith('.')), ['fencing-proxy-client']) // prettier-ignore
-    const backend = await startBackend(t)
-    const { port } = await startProgram(t, backend.url, { settings: { leases: {} } })
+    const upstream = await startUpstream(t)
+    const { port } = await startProgram(t, upstream.url, { settings: { leases: {} } })
     const worker = readRecipe('lease-js').replace('127.0.0.1:8080', `127.0.0.1:${port}`)
     writeFileSync(path.join(project, 'worker.js'), worker)
     await promisify(execFile)(process.execPath, ['worker.js'], { cwd: project })
     assert.deepEqual(
-      backend.seen.map(({ body }) => body),
+      upstream.seen.map(({ body }) => body),
       ['step 1', 'step 2', 'step 3'],
     )
   })

@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline'
 import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { loadConfig } from '../../../src/config/config.ts'
-import { portOf, startBackend, temporaryFolder, until } from '../../support/harness.ts'
+import { portOf, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { CLI } from '../../support/built.ts'
 
@@ -48,13 +48,13 @@ test('the service has a store that outlives it, and time for a clean stop', () =
 /** The program with sockets from systemd, such as `http=0,admin=0`: see systemd.py. */
 async function startWithSockets(t: TestContext, sockets: string) {
   const folder = await temporaryFolder(t)
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const config = path.join(folder, 'config.json')
   const settings = {
     // Would fail, because nobody may listen there.
     listen: 'unix:/proc/not-used.sock',
     admin: '127.0.0.1:0',
-    upstream: { url: backend.url },
+    upstream: { url: upstream.url },
     routes: [{ path: '/jobs/{job:int}/**' }],
     data: folder,
   }

@@ -104,8 +104,8 @@ function start(t: TestContext, { folder }: Place, command: string): Server {
 function listening(): string[] {
   return ['tcp', 'tcp6'].flatMap((family) => {
     const [, ...lines] = readFileSync(`/proc/net/${family}`, 'utf8').trim().split('\n')
-    const fields = lines.map((line) => line.trim().split(/ +/))
-    return fields.filter(([, , , state]) => state === '0A').map((all) => all[9] ?? '')
+    const headers = lines.map((line) => line.trim().split(/ +/))
+    return headers.filter(([, , , state]) => state === '0A').map((all) => all[9] ?? '')
   })
 }
 

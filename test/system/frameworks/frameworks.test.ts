@@ -9,7 +9,7 @@ import { createInterface } from 'node:readline'
 import { describe, test, type TestContext } from 'node:test'
 import fc from 'fast-check'
 import { loadConfig } from '../../../src/config/config.ts'
-import { Fields } from '../../../src/http/headers.ts'
+import { RequestHeaders } from '../../../src/http/headers.ts'
 import { Routes } from '../../../src/routing/route.ts'
 import { lacking } from '../../support/needs.ts'
 
@@ -78,10 +78,10 @@ const SPELLINGS = AROUND.flatMap((path) =>
   SEVENTEENS.map((id) => Buffer.from(path.replace('ID', id)).toString('latin1')),
 )
 
-const NO_FIELDS = new Fields(['Host', 'api'])
+const NO_HEADERS = new RequestHeaders(['Host', 'api'])
 
 function fencedAs(routes: Routes, path: string): string | undefined {
-  const place = routes.resolve('PUT', path, NO_FIELDS)
+  const place = routes.resolve('PUT', path, NO_HEADERS)
   assert.notEqual(place.kind, 'pass', path)
   return place.kind === 'write' ? place.scope : undefined
 }

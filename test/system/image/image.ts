@@ -6,7 +6,7 @@ import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { redirectRules } from '../../../src/kubernetes/inject/redirect.ts'
 import { freePort } from '../../support/free-port.ts'
-import { request, startBackend, until, write } from '../../support/harness.ts'
+import { request, startUpstream, until, write } from '../../support/harness.ts'
 
 /** Runs the image that `test.sh` has built, in containers with a read-only root file system and no capabilities. */
 
@@ -85,9 +85,9 @@ test('the image is small: it holds only what runs', async (t) => {
 })
 
 test('it fences writes, stops cleanly, and knows its marks in the next container', async (t) => {
-  const backend = await startBackend(t)
+  const upstream = await startUpstream(t)
   const volume = await createVolume(t)
-  const first = await start(backend.url, volume)
+  const first = await start(upstream.url, volume)
   assert.equal((await write(first.port, 42)).headers['fencing-result'], 'accepted')
   assert.equal((await write(first.port, 41)).status, 409)
   await podman('healthcheck', 'run', first.name)
@@ -95,7 +95,7 @@ test('it fences writes, stops cleanly, and knows its marks in the next container
   assert.equal((await request(first.adminPort, { path: '/' })).status, 200)
   assert.equal(await first.stop(), 0)
 
-  const second = await start(backend.url, volume)
+  const second = await start(upstream.url, volume)
   assert.equal((await write(second.port, 41)).status, 409)
   assert.equal((await write(second.port, 43)).headers['fencing-result'], 'accepted')
   assert.doesNotMatch(await podman('logs', second.name), /unclean_start/)
@@ -103,8 +103,8 @@ test('it fences writes, stops cleanly, and knows its marks in the next container
 })
 
 test('it runs as any user of the group 0, as on OpenShift', async (t) => {
-  const backend = await startBackend(t)
-  const proxy = await start(backend.url, await createVolume(t), '--user=1000680000:0')
+  const upstream = await startUpstream(t)
+  const proxy = await start(upstream.url, await createVolume(t), '--user=1000680000:0')
   assert.equal((await write(proxy.port, 42)).headers['fencing-result'], 'accepted')
   await proxy.exec('fencing-proxy', 'raise', '/jobs/17', '50')
   assert.equal((await write(proxy.port, 42)).status, 409)

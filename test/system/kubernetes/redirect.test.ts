@@ -127,12 +127,12 @@ describe('redirection in a network namespace', { skip }, () => {
     assert.equal(await connect(node, '10.99.0.2', 8081), 'other', 'other ports are left alone')
   })
 
-  for (const backend of ['iptables-nft', 'iptables-legacy']) {
+  for (const upstream of ['iptables-nft', 'iptables-legacy']) {
     for (const first of ['mesh', 'fence']) {
-      test(`a connection passes mesh and fence, if the ${first} has set its rules first (${backend})`, async (t) => {
+      test(`a connection passes mesh and fence, if the ${first} has set its rules first (${upstream})`, async (t) => {
         await startPod(t, app, fence, mesh)
         const setMesh = () =>
-          inNamespace(pod, 'sh', '-c', `printf '%s' '${ISTIO}' | ${backend}-restore --noflush`)
+          inNamespace(pod, 'sh', '-c', `printf '%s' '${ISTIO}' | ${upstream}-restore --noflush`)
         for (const set of first === 'mesh' ? [setMesh, redirect] : [redirect, setMesh]) await set()
         assert.equal(await connect(node, '10.99.0.2', 8080), 'mesh, fence, app')
       })

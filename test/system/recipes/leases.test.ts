@@ -7,7 +7,14 @@ import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { FencingClient } from '../../../src/client/client.ts'
 import { freePort } from '../../support/free-port.ts'
-import { gate, request, startBackend, startProxy, temporaryFolder, until } from '../../support/harness.ts'
+import {
+  gate,
+  request,
+  startUpstream,
+  startProxy,
+  temporaryFolder,
+  until,
+} from '../../support/harness.ts'
 import { numberOf } from '../../lease/asks.ts'
 import { pause } from '../../support/pause.ts'
 import { layOutClient } from '../../../deploy/release/packages.ts'
@@ -125,8 +132,11 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
     test(`${recipe}: waits for its turn, renews while it works, and gives the lease back`, async (t) => {
       if (isMissing(t, language)) return
       const slow = gate()
-      const backend = await startBackend(t, (seen) => void slow.promise.then(() => seen.res.end()))
-      const proxy = await startProxy(t, backend.url, {
+      const upstream = await startUpstream(
+        t,
+        (seen) => void slow.promise.then(() => seen.res.end()),
+      )
+      const proxy = await startProxy(t, upstream.url, {
         leases: {},
         upstream: { responseTimeoutMs: 60_000 },
       })
@@ -136,8 +146,8 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       const waits = async () => (await proxy.metric('fencing_lease_renewals_total')) > 0
       await until(waits, 'a renewal of the first owner', 60_000)
       await first.release()
-      await until(() => backend.seen.length === 1, `${recipe} writes: ${worker.said}`, 60_000)
-      const token = String(backend.seen[0]?.headers['fencing-token'])
+      await until(() => upstream.seen.length === 1, `${recipe} writes: ${worker.said}`, 60_000)
+      const token = String(upstream.seen[0]?.headers['fencing-token'])
       assert.ok(BigInt(token) > BigInt(numberOf(first.token)))
 
       // Only renewals let the lease outlive its TTL.
@@ -146,7 +156,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       slow.open()
       assert.deepEqual(await worker.ended, [0, null], worker.said)
       assert.deepEqual(
-        backend.seen.map(({ url, body, headers }) => [url, body, headers['fencing-token']]),
+        upstream.seen.map(({ url, body, headers }) => [url, body, headers['fencing-token']]),
         [1, 2, 3].map((step) => ['/jobs/17/state', `step ${step}`, token]),
       )
       assert.equal(await holderToken(proxy.port), undefined, 'given back')
@@ -155,10 +165,13 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
     test(`${recipe}: paused and overtaken, it stops, and nothing of it reaches the backend`, async (t) => {
       if (isMissing(t, language)) return
       const slow = gate()
-      const backend = await startBackend(t, (seen) => void slow.promise.then(() => seen.res.end()))
-      const proxy = await startProxy(t, backend.url, { leases: {} })
+      const upstream = await startUpstream(
+        t,
+        (seen) => void slow.promise.then(() => seen.res.end()),
+      )
+      const proxy = await startProxy(t, upstream.url, { leases: {} })
       const worker = await start(t, language, proxy.port)
-      await until(() => backend.seen.length === 1, 'its first write', 60_000)
+      await until(() => upstream.seen.length === 1, 'its first write', 60_000)
       await worker.pause()
       slow.open()
       const other = new FencingClient(`http://127.0.0.1:${proxy.port}`)
@@ -168,7 +181,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       const [code] = await worker.ended
       assert.notEqual(code, 0, worker.said)
       assert.deepEqual(
-        backend.seen.map(({ body }) => body),
+        upstream.seen.map(({ body }) => body),
         ['step 1', 'next'],
       )
       assert.equal(
@@ -181,12 +194,12 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
 
     test(`${recipe}: a 409 of the API's own is no lost lease`, async (t) => {
       if (isMissing(t, language)) return
-      const backend = await startBackend(t, ({ res }) => void res.writeHead(409).end('exists'))
-      const proxy = await startProxy(t, backend.url, { leases: {} })
+      const upstream = await startUpstream(t, ({ res }) => void res.writeHead(409).end('exists'))
+      const proxy = await startProxy(t, upstream.url, { leases: {} })
       const worker = await start(t, language, proxy.port)
       assert.deepEqual(await worker.ended, [0, null], worker.said)
       assert.deepEqual(
-        backend.seen.map(({ body }) => body),
+        upstream.seen.map(({ body }) => body),
         ['step 1', 'step 2', 'step 3'],
       )
       assert.equal(await holderToken(proxy.port), undefined, 'given back')
@@ -199,15 +212,15 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       assert.deepEqual(await nowhere.ended, [1, null])
       assert.match(nowhere.said, /^[^\n]*(failed|answer|respon)[^\n]*\n$/)
 
-      const backend = await startBackend(t)
-      const { port } = await startProxy(t, backend.url, { leases: {} })
+      const upstream = await startUpstream(t)
+      const { port } = await startProxy(t, upstream.url, { leases: {} })
       const other = await new FencingClient(`http://127.0.0.1:${port}`).acquire({
         scope: '/jobs/17',
       })
       const late = await start(t, language, port, language.wait)
       assert.deepEqual(await late.ended, [1, null])
       assert.match(late.said, /^[^\n]*(taken|another worker)[^\n]*\n$/)
-      assert.equal(backend.seen.length, 0)
+      assert.equal(upstream.seen.length, 0)
       await other.release()
     })
   }

@@ -46,7 +46,7 @@ export function isInstalled(command: string): boolean {
 export interface Owner {
   readonly token: string
   /** The statuses of its own writes so far. */
-  readonly answers: readonly string[]
+  readonly responses: readonly string[]
   /** Pauses the worker and whatever renews its lock. */
   pause(): Promise<void>
   resume(): void
@@ -80,12 +80,12 @@ export async function takeLock(
     const said: string[] = []
     lines.on('line', (line) => said.push(line))
     await Promise.race([once(lines, 'line'), ended])
-    const [token, ...answers] = said
+    const [token, ...responses] = said
     if (token !== undefined) {
-      lines.on('line', (line) => answers.push(line))
+      lines.on('line', (line) => responses.push(line))
       return {
         token,
-        answers,
+        responses,
         pause: () => pause(worker, 'group'),
         resume: () => signal('SIGCONT'),
         ended,

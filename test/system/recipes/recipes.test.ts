@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, describe, test, type TestContext } from 'node:test'
-import { startBackend, startProxy, until, write } from '../../support/harness.ts'
+import { startUpstream, startProxy, until, write } from '../../support/harness.ts'
 import { isInstalled, takeLock } from './recipe.ts'
 import { SERVICES, type Service } from './services.ts'
 
@@ -22,12 +22,12 @@ describe('recipes for tokens', { concurrency: true, timeout: 90_000 }, () => {
       const folder = path.join(root, service.recipe)
       mkdirSync(folder)
       const started = await service.start(t, folder)
-      const backend = await startBackend(t)
-      const { port } = await startProxy(t, backend.url)
+      const upstream = await startUpstream(t)
+      const { port } = await startProxy(t, upstream.url)
       const target = `http://127.0.0.1:${port}/jobs/17/state`
       const take = () => takeLock(t, service.recipe, { ...started.env, TARGET: target })
       const writesOf = (token: string) =>
-        backend.seen.filter(({ headers }) => headers['fencing-token'] === token).length
+        upstream.seen.filter(({ headers }) => headers['fencing-token'] === token).length
       const result = async (token: string) => (await write(port, token)).headers['fencing-result']
 
       const a = await take()
@@ -38,7 +38,10 @@ describe('recipes for tokens', { concurrency: true, timeout: 90_000 }, () => {
       await until(() => writesOf(b.token) > 0, 'its successor writes')
       const before = writesOf(a.token)
       a.resume()
-      await until(() => a.answers.at(-1) === '409', 'the paused owner wakes, writes on, is refused')
+      await until(
+        () => a.responses.at(-1) === '409',
+        'the paused owner wakes, writes on, is refused',
+      )
       await a.ended
       assert.equal(writesOf(a.token), before, 'nothing of it reached the backend any more')
       assert.equal(await result(b.token), 'accepted')
@@ -57,7 +60,7 @@ describe('recipes for tokens', { concurrency: true, timeout: 90_000 }, () => {
       assert.equal(await result(`1.${d.token}`), 'accepted')
       assert.equal(await result(c.token), 'stale')
 
-      const tokens = backend.seen.map(({ headers }) => headers['fencing-token'])
+      const tokens = upstream.seen.map(({ headers }) => headers['fencing-token'])
       assert.deepEqual(
         tokens.filter((token, i) => token !== tokens[i - 1]),
         [a.token, b.token, c.token, `1.${d.token}`],

@@ -26,23 +26,23 @@ overEach(1, (server) => {
     await server().pause()
     const since = performance.now()
     const takeover = write(replica.port, 42, at(18))
-    let answer = await write(replica.port, 41)
-    assert.equal(answer.status, 200)
+    let response = await write(replica.port, 41)
+    assert.equal(response.status, 200)
     let passed = 0
     await until(async () => {
       const asked = performance.now()
-      answer = await write(replica.port, 41)
-      if (answer.status === 200) passed = asked
+      response = await write(replica.port, 41)
+      if (response.status === 200) passed = asked
       assert.ok(await readPasses(replica))
       // A write that was being sent when the session ended has an unknown outcome: 502.
-      return answer.status === 503
+      return response.status === 503
     })
     t.diagnostic(`the owner's writes pass for ${(passed - since).toFixed(0)} ms`)
     assert.ok(passed > since && passed - since < TTL_MS)
-    assert.equal(answer.status, 503)
-    assert.equal(answer.headers['fencing-result'], 'unavailable')
-    assert.equal(answer.headers['retry-after'], '1')
-    assert.match(String(problem(answer)['detail']), /Nothing was forwarded/)
+    assert.equal(response.status, 503)
+    assert.equal(response.headers['fencing-result'], 'unavailable')
+    assert.equal(response.headers['retry-after'], '1')
+    assert.match(String(problem(response)['detail']), /Nothing was forwarded/)
     assert.equal((await takeover).status, 503)
 
     // Readiness must not time out, however long the session has been over.
@@ -67,7 +67,7 @@ overEach(1, (server) => {
     await server().kill()
     const waiting = [write(replica.port, 42), write(replica.port, 7, at(18))]
     await server().start()
-    for (const answer of await Promise.all(waiting)) assert.equal(answer.status, 200)
+    for (const response of await Promise.all(waiting)) assert.equal(response.status, 200)
   })
 
   test('a replica that starts while the store is away serves reads, and is ready with the first answer', async (t) => {

@@ -22,7 +22,7 @@ overEach(1, (server) => {
     const newer = write(other.port, 42, at(17))
     const since = performance.now()
     const others = [write(other.port, 7, at(18)), write(other.port, 8, at(19))]
-    for (const answer of await Promise.all(others)) assert.equal(answer.status, 200)
+    for (const response of await Promise.all(others)) assert.equal(response.status, 200)
     t.diagnostic(`others: ${(performance.now() - since).toFixed(0)} ms`)
     assert.equal(begun.filter(({ token }) => token === 42).length, 0)
     assert.equal((await newer).status, 200)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import { gate, readMetric, startBackend, until, write, type Seen } from '../../support/harness.ts'
+import { gate, readMetric, startUpstream, until, write, type Seen } from '../../support/harness.ts'
 import { acquire, isProblem, leased, lookUp, release, renew } from '../../lease/asks.ts'
 import { pause } from '../../support/pause.ts'
 import { startProgram, type Started } from '../../support/program.ts'
@@ -12,24 +12,24 @@ const SESSION_TTL_MS = 2_000
 const leads = ({ events }: Started) => events('leads').length > events('resigned').length
 
 describe('programs over PostgreSQL', { skip: WITHOUT_POSTGRES }, () => {
-  async function startThree(t: TestContext, answer?: (seen: Seen) => void) {
+  async function startThree(t: TestContext, respond?: (seen: Seen) => void) {
     const { url } = await startPostgres(t)
-    const backend = await startBackend(t, answer)
+    const upstream = await startUpstream(t, respond)
     const settings = {
       store: { type: 'postgres', url, sessionTtl: `${SESSION_TTL_MS}ms` },
       fence: { settle: '1s' },
       leases: {},
     } as const
     const nodes: Started[] = []
-    for (let i = 0; i < 3; i++) nodes.push(await startProgram(t, backend.url, { settings }))
+    for (let i = 0; i < 3; i++) nodes.push(await startProgram(t, upstream.url, { settings }))
     await until(() => nodes.some(leads))
     const leader = nodes.find(leads) as Started
     const [other, third] = nodes.filter((node) => node !== leader) as [Started, Started]
     await until(async () => {
-      const answers = await Promise.all([other, third].map(({ port }) => lookUp(port, SCOPE)))
-      return answers.every(({ status }) => status === 404)
+      const responses = await Promise.all([other, third].map(({ port }) => lookUp(port, SCOPE)))
+      return responses.every(({ status }) => status === 404)
     })
-    return { backend, leader, other, third }
+    return { upstream, leader, other, third }
   }
 
   test('a lease survives a kill -9 of the replica that decides: nobody else gets its scope meanwhile', async (t) => {
@@ -53,7 +53,7 @@ describe('programs over PostgreSQL', { skip: WITHOUT_POSTGRES }, () => {
 
   test('a replica that decided, was paused and wakes grants, renews and releases nothing', async (t) => {
     const { promise, open } = gate()
-    const { backend, leader, other, third } = await startThree(t, (seen) => {
+    const { upstream, leader, other, third } = await startThree(t, (seen) => {
       if (seen.url === '/jobs/18') void promise.then(() => seen.res.end())
       else seen.res.end()
     })
@@ -62,7 +62,7 @@ describe('programs over PostgreSQL', { skip: WITHOUT_POSTGRES }, () => {
     // The next lease of this scope waits for a write of its old holder.
     const old = await leased(leader.port, { scope: '/jobs/18' })
     const writing = write(leader.port, old.token, { path: '/jobs/18' })
-    await until(() => backend.seen.length === 1)
+    await until(() => upstream.seen.length === 1)
     await release(leader.port, old.lease)
     const clearing = acquire(leader.port, { scope: '/jobs/18', wait: '1m' })
     const count = () => readMetric(leader.adminPort, 'fencing_requests_total', { result: 'lease' })

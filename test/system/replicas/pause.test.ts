@@ -47,11 +47,11 @@ async function rest(value: () => number): Promise<void> {
 overEach(1, (server) => {
   test('a replica that was paused in the middle of an upload sends no more of it, and goes on by itself', async (t) => {
     const fleet = await startFleet(t, server())
-    const { backend, begun } = fleet
+    const { upstream, begun } = fleet
     const [sleeper, other] = await Promise.all([fleet.join(), fleet.join()])
     const old = upload(sleeper.port, 41)
-    await until(() => (backend.seen[0]?.body.length ?? 0) > BODY_BYTES / 20)
-    const [seen] = backend.seen
+    await until(() => (upstream.seen[0]?.body.length ?? 0) > BODY_BYTES / 20)
+    const [seen] = upstream.seen
     assert.ok(seen !== undefined)
     // So that every buffer on the way is full when the replica wakes.
     seen.req.pause()

@@ -11,11 +11,11 @@ overEach(1, (server) => {
     const old = { routes: [{ path: '/jobs/{job}/**' }, users] }
     const renamed = { routes: [{ path: '/jobs/{job}/**', scope: '/{job}' }, users] }
     const replicas = await Promise.all([fleet.join(old), fleet.join(old), fleet.join(old)])
-    const { server: backend } = fleet.backend
+    const { server: upstream } = fleet.upstream
     /** For each write of a job that is under way: whether its scope has the old name. */
     const underWay: boolean[] = []
     let clashes = 0
-    backend.prependListener('request', ({ headers, url = '' }, res) => {
+    upstream.prependListener('request', ({ headers, url = '' }, res) => {
       if (!url.startsWith('/jobs/')) return
       const isOld = String(headers['fencing-scope']).startsWith('/jobs/')
       if (underWay.includes(!isOld)) clashes++
@@ -23,14 +23,14 @@ overEach(1, (server) => {
       res.once('close', () => underWay.splice(underWay.indexOf(isOld), 1))
     })
 
-    const answers = new Map<string, number>()
+    const responses = new Map<string, number>()
     let isOver = false
     t.after(() => (isOver = true))
     const work = async ({ port }: Started, path: string) => {
       while (!isOver) {
         const { status } = await write(port, 1, { path })
         const what = `${path} ${status}`
-        answers.set(what, (answers.get(what) ?? 0) + 1)
+        responses.set(what, (responses.get(what) ?? 0) + 1)
         await new Promise((resolve) => setTimeout(resolve, 5))
       }
     }
@@ -51,10 +51,10 @@ overEach(1, (server) => {
     }
     isOver = true
     await Promise.all(workers)
-    t.diagnostic(JSON.stringify([...answers]))
+    t.diagnostic(JSON.stringify([...responses]))
     assert.equal(clashes, 0)
     assert.ok(
-      [...answers.keys()].every((what) => !what.startsWith('/users') || what.endsWith('200')),
+      [...responses.keys()].every((what) => !what.startsWith('/users') || what.endsWith('200')),
     )
   })
 })

@@ -28,7 +28,7 @@ overEach(1, (server) => {
   test('a rolling restart under load refuses nobody, and nobody waits for a replica that has stopped', async (t) => {
     const fleet = await startFleet(t, server())
     let replicas: Started[] = await Promise.all([fleet.join(), fleet.join(), fleet.join()])
-    const answers = new Map<string, number>()
+    const responses = new Map<string, number>()
     let isOver = false
     let slowest = 0
     let next = 0
@@ -43,7 +43,7 @@ overEach(1, (server) => {
           (error: unknown) => String((error as NodeJS.ErrnoException).code),
         )
         slowest = Math.max(slowest, performance.now() - since)
-        answers.set(result, (answers.get(result) ?? 0) + 1)
+        responses.set(result, (responses.get(result) ?? 0) + 1)
         await new Promise((resolve) => setTimeout(resolve, 5))
       }
     }
@@ -58,12 +58,12 @@ overEach(1, (server) => {
     }
     isOver = true
     await Promise.all(workers)
-    t.diagnostic(`${JSON.stringify([...answers])}, the slowest took ${slowest.toFixed(0)} ms`)
+    t.diagnostic(`${JSON.stringify([...responses])}, the slowest took ${slowest.toFixed(0)} ms`)
     // Connections that are made just before the stop are refused or reset. Nothing of them was sent.
-    const refused = (answers.get('ECONNRESET') ?? 0) + (answers.get('503') ?? 0)
+    const refused = (responses.get('ECONNRESET') ?? 0) + (responses.get('503') ?? 0)
     assert.equal(
-      (answers.get('200') ?? 0) + refused,
-      [...answers.values()].reduce((a, b) => a + b),
+      (responses.get('200') ?? 0) + refused,
+      [...responses.values()].reduce((a, b) => a + b),
     )
     assert.ok(refused <= 3 * workers.length, `${refused} were refused`)
   })

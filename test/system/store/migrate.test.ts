@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
-import { openShared, type SharedStore } from '../../../src/store/open.ts'
-import { SqliteEngine } from '../../../src/store/sqlite/sqlite.ts'
+import { openShared, type SharedStoreConfig } from '../../../src/store/open.ts'
+import { SqliteStore } from '../../../src/store/sqlite/sqlite.ts'
 import { formatToken } from '../../../src/base/token.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
@@ -12,9 +12,9 @@ import { QUIET } from '../../store/session.ts'
 import { token, join, fill, marksIn, leasesIn, run } from '../../store/migration.ts'
 
 /** The way from one proxy to several replicas, by the commands that an operator gives. */
-async function move(t: TestContext, store: object, opened: SharedStore): Promise<void> {
+async function move(t: TestContext, store: object, opened: SharedStoreConfig): Promise<void> {
   const file = path.join(await temporaryFolder(t), 'fence.db')
-  const old = await SqliteEngine.open({ path: file, create: true }, QUIET)
+  const old = await SqliteStore.open({ path: file, create: true }, QUIET)
   await fill(old, { '/a': '5', '/b': '2.1' })
   const [marks, leases] = [await marksIn(old), await leasesIn(old)]
   const key = await old.sealingKey(randomBytes(32))
@@ -25,27 +25,27 @@ async function move(t: TestContext, store: object, opened: SharedStore): Promise
     assert.equal(status, 0, stderr)
     assert.match(stderr, result)
   }
-  const engine = await openShared(opened, QUIET)
-  t.after(() => engine.close())
-  assert.deepEqual(await marksIn(engine), marks)
-  assert.deepEqual(await leasesIn(engine), leases)
-  assert.deepEqual(await engine.sealingKey(randomBytes(32)), key)
+  const storage = await openShared(opened, QUIET)
+  t.after(() => storage.close())
+  assert.deepEqual(await marksIn(storage), marks)
+  assert.deepEqual(await leasesIn(storage), leases)
+  assert.deepEqual(await storage.sealingKey(randomBytes(32)), key)
 
   const other = path.join(await temporaryFolder(t), 'other.db')
-  const another = await SqliteEngine.open({ path: other, create: true }, QUIET)
+  const another = await SqliteStore.open({ path: other, create: true }, QUIET)
   await fill(another, {})
   await another.sealingKey(randomBytes(32))
   await another.close()
   const { stderr } = await run(t, store, 'migrate', '--from', other)
   assert.match(stderr, /the tokens of 1 lease no longer pass, .* a key of its own; the holders have to acquire/) // prettier-ignore
 
-  await engine.halt('a test')
+  await storage.halt('a test')
   const halted = await run(t, store, 'migrate', '--from', file)
   assert.equal(halted.status, 1)
   assert.match(halted.stderr, /store resume/)
   const resumed = await run(t, store, 'resume', '--generation', '4')
   assert.equal(resumed.status, 0, resumed.stderr)
-  const { raised } = await (await join(engine, 'replica')).raise('/a', token('3.9'))
+  const { raised } = await (await join(storage, 'replica')).raise('/a', token('3.9'))
   assert.equal(formatToken(raised[0]?.mark ?? token('0')), '4.0')
 }
 

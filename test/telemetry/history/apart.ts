@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import type { TestContext } from 'node:test'
 import {
   HistoryError,
-  type Happened,
+  type NewEvent,
   type HistoryEntry,
   type HistoryQuery,
 } from '../../../src/telemetry/history/history.ts'
@@ -12,7 +12,7 @@ import type { Ask } from './child.ts'
 /** A history in a process of its own, which can be killed and given a bad disk. */
 export interface HistoryApart {
   readonly warnings: string[]
-  note(...happened: Happened[]): Promise<void>
+  note(...happened: NewEvent[]): Promise<void>
   find(query?: Partial<HistoryQuery>): Promise<HistoryEntry[]>
   /** Resolves when the process has ended by itself. */
   close(): Promise<void>

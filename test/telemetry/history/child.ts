@@ -1,10 +1,14 @@
-import { HistoryError, type Happened, type HistoryQuery } from '../../../src/telemetry/history/history.ts'
+import {
+  HistoryError,
+  type NewEvent,
+  type HistoryQuery,
+} from '../../../src/telemetry/history/history.ts'
 import { openHistory } from '../../../src/telemetry/history/open.ts'
 
 /** The program that apart.ts starts. It keeps a history, and gets its calls over the IPC channel. */
 
 export type Ask =
-  | readonly ['note', happened: readonly Happened[]]
+  | readonly ['note', happened: readonly NewEvent[]]
   | readonly ['find', query: HistoryQuery]
   | readonly ['close']
 
@@ -15,7 +19,7 @@ const history = openHistory({
   warned: (warning) => tell({ warning }),
 })
 
-async function answer(ask: Ask): Promise<unknown> {
+async function respond(ask: Ask): Promise<unknown> {
   switch (ask[0]) {
     case 'note':
       for (const happened of ask[1]) history.note(happened)
@@ -30,7 +34,7 @@ async function answer(ask: Ask): Promise<unknown> {
 }
 
 process.on('message', ({ id, ask }: { id: number; ask: Ask }) => {
-  answer(ask).then(
+  respond(ask).then(
     (value) => tell({ id, value }),
     (error: unknown) => tell({ id, why: error instanceof HistoryError ? error.message : 'a bug' }),
   )

@@ -3,12 +3,12 @@ import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:f
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
-import type { Happened, History, HistoryQuery } from '../../../src/telemetry/history/history.ts'
+import type { NewEvent, History, HistoryQuery } from '../../../src/telemetry/history/history.ts'
 import type { Sender } from '../../../src/fence/barrier.ts'
 import { HistoryFile } from '../../../src/telemetry/history/file.ts'
 import { openHistory, type HistorySettings } from '../../../src/telemetry/history/open.ts'
-import type { Fresh } from '../../../src/telemetry/history/table.ts'
-import { SqliteEngine } from '../../../src/store/sqlite/sqlite.ts'
+import type { NewRow } from '../../../src/telemetry/history/table.ts'
+import { SqliteStore } from '../../../src/store/sqlite/sqlite.ts'
 import type { Token } from '../../../src/base/token.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { historyApart, patiently } from './apart.ts'
@@ -26,7 +26,7 @@ function open(t: TestContext, folder: string, settings: Partial<HistorySettings>
   return { history, warnings }
 }
 
-const write = (scope: string, token = 41n): Happened => ({
+const write = (scope: string, token = 41n): NewEvent => ({
   ...{ event: 'write', route: '/jobs/{job}/**', scope },
   token: token as Token,
 })
@@ -80,7 +80,7 @@ test('an entry that is written already goes on counting', async (t) => {
 test('entries are found by scope, event, text and time, the newest first', async (t) => {
   let now = 1_700_000_000_000
   const { history } = open(t, await temporaryFolder(t), { now: () => now, keepMs: 1e13 })
-  const note = (happened: Happened, others: Partial<Sender> = {}) => {
+  const note = (happened: NewEvent, others: Partial<Sender> = {}) => {
     history.note(happened, () => sender('r', others))
     now += 1000
   }
@@ -154,7 +154,7 @@ test('what is new is written although many search', async (t) => {
   const file = new HistoryFile(limits, () => undefined)
   const at = Date.now() - 60_000
   const no = undefined
-  const one: Fresh = [at, 'write', no, '/jobs/1', no, no, no, no, [at, 1, no, no]]
+  const one: NewRow = [at, 'write', no, '/jobs/1', no, no, no, no, [at, 1, no, no]]
   const old = Array.from({ length: 50_000 }, () => one)
   file.write(old, [])
   file.close()
@@ -219,12 +219,12 @@ test('a store that is called history.db stays as it is', async (t) => {
   const file = { path: path.join(folder, 'history.db'), create: true }
   const fail = (error: Error) => assert.fail(error)
   const events = { failed: fail, warned: () => undefined, died: fail }
-  const store = await SqliteEngine.open(file, events)
+  const store = await SqliteStore.open(file, events)
   const beside = open(t, folder)
   beside.history.note(write('/jobs/17'))
   assert.deepEqual(await scopesOf(beside.history), ['/jobs/17'], 'what is not written is found')
   await beside.history.close()
-  await assert.rejects(SqliteEngine.open(file, events), /in use/, 'its lock is still there')
+  await assert.rejects(SqliteStore.open(file, events), /in use/, 'its lock is still there')
   await store.close()
 
   const { history, warnings } = open(t, folder)
@@ -232,7 +232,7 @@ test('a store that is called history.db stays as it is', async (t) => {
   assert.deepEqual(await scopesOf(history), ['/jobs/17'])
   assert.match(warnings.join(), /in memory only.*it is a store/)
   assert.deepEqual(readdirSync(folder), ['history.db'])
-  const again = await SqliteEngine.open({ ...file, create: false }, events)
+  const again = await SqliteStore.open({ ...file, create: false }, events)
   await again.close()
 })
 

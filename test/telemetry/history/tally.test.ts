@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import type { Happened, HistoryEvent } from '../../../src/telemetry/history/history.ts'
+import type { NewEvent, HistoryEvent } from '../../../src/telemetry/history/history.ts'
 import type { Sender } from '../../../src/fence/barrier.ts'
 import {
   MAX_PER_EVENT,
@@ -14,7 +14,7 @@ import type { Token } from '../../../src/base/token.ts'
 
 const START = 1_700_000_040_000 // A minute begins.
 
-const write = (scope: string, token = 41): Happened => ({
+const write = (scope: string, token = 41): NewEvent => ({
   ...{ event: 'write', scope, token: BigInt(token) as Token },
 })
 
@@ -92,7 +92,7 @@ test('nothing is counted twice or forgotten, whenever the disk fails; each thing
   )
 })
 
-function keyOf({ event, scope, token, holder }: Omit<Happened, 'mark'>, at: number): string {
+function keyOf({ event, scope, token, holder }: Omit<NewEvent, 'mark'>, at: number): string {
   return [Math.floor(at / 60_000), event, scope, token, holder].join()
 }
 

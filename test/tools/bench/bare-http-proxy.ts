@@ -5,9 +5,9 @@
 import http from 'node:http'
 import httpProxy from 'http-proxy-original'
 
-const [port, backendPort] = process.argv.slice(2)
+const [port, upstreamPort] = process.argv.slice(2)
 const proxy = httpProxy.createProxyServer({
-  target: `http://127.0.0.1:${String(backendPort)}`,
+  target: `http://127.0.0.1:${String(upstreamPort)}`,
   agent: new http.Agent({ keepAlive: true, maxSockets: 256 }),
 })
 proxy.on('error', (_error, req) => req.destroy())

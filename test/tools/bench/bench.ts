@@ -11,7 +11,7 @@ import { compare, SITUATIONS, type Effort, type Result, type SituationName } fro
 import { pinThisProcess, Programs, watchOthers } from './programs.ts'
 import { markdown } from './report.ts'
 import { findRuntimes, OWN } from './runtime.ts'
-import { lackingPrograms, startBackend } from './servers.ts'
+import { lackingPrograms, startUpstream } from './servers.ts'
 
 const USAGE = `npm run bench -- [--quick] [--save]
   --quick  a first look in two minutes, only on the Node.js of this machine; otherwise it takes twenty
@@ -43,7 +43,7 @@ async function bench(isQuick: boolean, isSaved: boolean): Promise<void> {
   const programs = new Programs(base)
   const results: Result[] = []
   try {
-    const { port } = await startBackend(programs)
+    const { port } = await startUpstream(programs)
     for (const [i, name] of Object.keys(SITUATIONS).entries()) {
       say(`${i + 1} of ${Object.keys(SITUATIONS).length}: ${name}`)
       results.push(...(await compare(name as SituationName, programs, runtimes, port, effort)))

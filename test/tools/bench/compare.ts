@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { OWNER, sendBusy, sendPaced, type Answers, type Load } from './load.ts'
+import { OWNER, sendBusy, sendPaced, type Responses, type Load } from './load.ts'
 import { cpuUsOf, residentMiBOf, type Programs } from './programs.ts'
 import type { Runtime } from './runtime.ts'
 import { startHttpProxy, startNginxWithRedis, startSidecar, type Start } from './servers.ts'
@@ -65,7 +65,7 @@ export interface Result {
   readonly node: string | undefined
   /** A value for each round, or one in all. `cpuUs` is for each request, of the server and its store. */
   readonly figures: Readonly<Record<Figure, number[]>>
-  readonly answers: Answers
+  readonly answers: Responses
 }
 
 export interface Effort {
@@ -86,7 +86,7 @@ export async function compare(
   situation: SituationName,
   programs: Programs,
   runtimes: readonly Runtime[],
-  backendPort: number,
+  upstreamPort: number,
   { rounds, seconds, warmUpSeconds }: Effort,
 ): Promise<Result[]> {
   const conditions: Situation = SITUATIONS[situation]
@@ -94,7 +94,7 @@ export async function compare(
   const folder = programs.newFolder()
   const opened = []
   for (const { server, node, start } of contestantsIn(conditions, runtimes)) {
-    const { port, processes, startMs } = await start(programs, backendPort)
+    const { port, processes, startMs } = await start(programs, upstreamPort)
     const figures = { cpuUs: [], p50Ms: [], p99Ms: [], startMs: [startMs], idleMiB: [], loadedMiB: [] } // prettier-ignore
     const result: Result = { situation, server, node, figures, answers: {} }
     opened.push({ result, port, processes, pids: processes.map(({ pid = 0 }) => pid) })
@@ -119,8 +119,8 @@ export async function compare(
       loadedMiB.push(residentMiBOf(pids))
       if (isPaced) p50Ms.push(percentile(latenciesMs, 0.5))
       if (isPaced) p99Ms.push(percentile(latenciesMs, 0.99))
-      for (const [answer, count] of Object.entries(answers)) {
-        result.answers[answer] = (result.answers[answer] ?? 0) + count
+      for (const [response, count] of Object.entries(answers)) {
+        result.answers[response] = (result.answers[response] ?? 0) + count
       }
     }
   }

@@ -19,10 +19,10 @@ export interface Load {
 }
 
 /** What became of the requests: how many had which status, or none. */
-export type Answers = Record<string, number>
+export type Responses = Record<string, number>
 
 export interface Sent {
-  readonly answers: Answers
+  readonly answers: Responses
   /** Sorted. Only at a steady pace. */
   readonly latenciesMs: readonly number[]
 }
@@ -50,7 +50,7 @@ export async function sendBusy(
     ...['-t', '1', '-c', String(CONNECTIONS), '-d', `${seconds}s`, '--timeout', '30s'],
     ...['-s', file, `http://127.0.0.1:${port}/jobs/0/state`],
   ])
-  const answers = JSON.parse(stdout.slice(stdout.lastIndexOf('{'))) as Answers
+  const answers = JSON.parse(stdout.slice(stdout.lastIndexOf('{'))) as Responses
   return { answers, latenciesMs: [] }
 }
 
@@ -108,7 +108,7 @@ export async function sendPaced(
 ): Promise<Sent> {
   const agent = new http.Agent({ keepAlive: true, maxSockets: CONNECTIONS })
   const body = Buffer.alloc(bodyBytes, 'x')
-  const answers: Answers = {}
+  const answers: Responses = {}
   const latenciesMs: number[] = []
   const first = firstWrite()
   const send = async (n: number, dueAt: number) => {

@@ -71,9 +71,9 @@ export function markdown({ date, machine, others, effort, results }: Run): strin
     ...(others < BUSY ? [] : [`Other programs took ${(others * 100).toFixed(0)} % of a core, so do not trust the figures.`]), // prettier-ignore
     ...results.flatMap((result) => {
       const others = Object.entries(result.answers).filter(
-        ([answer]) => answer !== expected(result),
+        ([response]) => response !== expected(result),
       )
-      return others.map(([answer, count]) => `${result.server}, ${result.situation}: ${count} × ${answer}`) // prettier-ignore
+      return others.map(([response, count]) => `${result.server}, ${result.situation}: ${count} × ${response}`) // prettier-ignore
     }),
   ]
   return `# Benchmarks

@@ -33,18 +33,18 @@ export interface Server {
 }
 
 /** Starts a server in front of the backend. */
-export type Start = (programs: Programs, backendPort: number) => Promise<Server>
+export type Start = (programs: Programs, upstreamPort: number) => Promise<Server>
 
 /** Resolves when the server has handled a write. This makes `OWNER` the owner of the first scope. */
 async function serving(port: number, ...processes: ChildProcess[]): Promise<Server> {
   const begun = performance.now()
   const write = { method: 'POST', path: '/jobs/0/state', token: OWNER }
-  const answers = async () => {
+  const responses = async () => {
     const ended = processes.find(({ exitCode }) => exitCode !== null)
     if (ended !== undefined) throw new Error(`${ended.spawnargs.join(' ')} ended at once`)
     return (await request(port, write).catch(() => undefined))?.status === 200
   }
-  await until(answers, `port ${port} takes a write`, 60_000)
+  await until(responses, `port ${port} takes a write`, 60_000)
   return { port, processes, startMs: performance.now() - begun }
 }
 
@@ -56,14 +56,14 @@ const ENVIRONMENT = 'MALLOC_TRIM_THRESHOLD_=131072'
 const FLAGS = [IN_CONTAINER, '--max-semi-space-size=4']
 
 export function startSidecar({ node, cli }: Runtime, marks = 1): Start {
-  return async (programs, backendPort) => {
+  return async (programs, upstreamPort) => {
     const data = programs.newFolder()
     const start = async () => {
       const [port, admin] = [await freePort(), await freePort()]
       const child = programs.start(
         ...(['proxy', 'env', ENVIRONMENT, node, ...FLAGS, cli, 'serve'] as const),
         ...['--scope=/jobs/{job:int}/**', `--data=${data}`],
-        ...[`--upstream=http://127.0.0.1:${backendPort}`, `--listen=127.0.0.1:${port}`],
+        ...[`--upstream=http://127.0.0.1:${upstreamPort}`, `--listen=127.0.0.1:${port}`],
         `--admin=127.0.0.1:${admin}`,
       )
       return serving(port, child)
@@ -88,26 +88,26 @@ function multiplyMark(file: string, marks: number): void {
 
 export function startHttpProxy({ node }: Runtime): Start {
   const script = fileURLToPath(new URL('bare-http-proxy.js', import.meta.url))
-  return async (programs, backendPort) => {
+  return async (programs, upstreamPort) => {
     const port = await freePort()
     // Newer versions of Node.js warn of a function that it uses.
     const flags = [IN_CONTAINER, '--no-deprecation']
-    const child = programs.start('proxy', node, ...flags, script, port, backendPort)
+    const child = programs.start('proxy', node, ...flags, script, port, upstreamPort)
     return serving(port, child)
   }
 }
 
 /** Answers everything with 200 after reading the whole body, with as little CPU as possible. */
-export function startBackend(programs: Programs): Promise<Server> {
-  const answer = "ngx.req.read_body() ngx.header.content_length = 8 ngx.print('applied\\n')"
-  return startNginx(programs, 'load', `content_by_lua_block { ${answer} }`)
+export function startUpstream(programs: Programs): Promise<Server> {
+  const response = "ngx.req.read_body() ngx.header.content_length = 8 ngx.print('applied\\n')"
+  return startNginx(programs, 'load', `content_by_lua_block { ${response} }`)
 }
 
 /**
  * Compares the token in Redis, in one script, and then forwards. Redis has each newer token on disk before it
  * answers, as the sidecar does. Nothing waits for older writes that are in flight.
  */
-export const startNginxWithRedis: Start = async (programs, backendPort) => {
+export const startNginxWithRedis: Start = async (programs, upstreamPort) => {
   const redisPort = await freePort()
   const redis = programs.start(
     ...(['proxy', 'redis-server', '--bind', '127.0.0.1', '--port', redisPort] as const),
@@ -120,7 +120,7 @@ export const startNginxWithRedis: Start = async (programs, backendPort) => {
     `access_by_lua_block { ${luaFence(redisPort)} }
       proxy_pass http://backend; proxy_http_version 1.1; proxy_set_header Connection '';
       proxy_set_header Host $host; proxy_request_buffering off; proxy_next_upstream off;`,
-    `upstream backend { server 127.0.0.1:${backendPort}; keepalive 512; ${KEPT} }`,
+    `upstream backend { server 127.0.0.1:${upstreamPort}; keepalive 512; ${KEPT} }`,
   )
   return { ...nginx, processes: [...nginx.processes, redis] }
 }

@@ -90,8 +90,8 @@ test('with --page, the demo names a page that can be reached, and leaves nothing
   const demo = await startDemo(t, DEMO, ['--page'])
   await until(() => demo.out().endsWith('Ctrl-C ends everything.\n'), 'the incident', 60_000)
   const [, page = ''] = /^Open (\S+) in a browser\./m.exec(demo.out()) ?? []
-  const answer = await fetch(`${page}scopes/jobs/17`)
-  const { inFlight, waiting } = (await answer.json()) as { inFlight: number; waiting: number }
+  const response = await fetch(`${page}scopes/jobs/17`)
+  const { inFlight, waiting } = (await response.json()) as { inFlight: number; waiting: number }
   assert.deepEqual([inFlight, waiting], [1, 1])
   demo.child.kill('SIGKILL')
   await until(async () => (await demo.temporaryFiles()).length === 0, 'its files are gone')

@@ -45,7 +45,7 @@ interface Act {
   readonly play: (stage: Stage) => Promise<void>
   /** What the API should have done, in order, and the answer that A should have got. */
   readonly course: readonly string[]
-  readonly answerToA: string
+  readonly responseToA: string
   /** Why the act ended like this. */
   readonly why: string
 }
@@ -61,7 +61,7 @@ const ACTS: readonly Act[] = [
       "receives A's result",
       "stores A's result",
     ],
-    answerToA: '200',
+    responseToA: '200',
     why: "The API could not know that A's lease had run out.",
   },
   {
@@ -80,7 +80,7 @@ const ACTS: readonly Act[] = [
         )
       }),
     course: ["receives B's result", "stores B's result"],
-    answerToA: '409 stale',
+    responseToA: '409 stale',
     why: "A's write never reached the API, and A now knows that it has lost the lease.",
   },
   {
@@ -99,7 +99,7 @@ const ACTS: readonly Act[] = [
       "stores B's result",
       "stores A's result",
     ],
-    answerToA: '200',
+    responseToA: '200',
     why: '41 was the highest number when the proxy checked it, but not any more when the API stored it.',
   },
   {
@@ -127,7 +127,7 @@ const ACTS: readonly Act[] = [
       "receives B's result",
       "stores B's result",
     ],
-    answerToA: '200 accepted',
+    responseToA: '200 accepted',
     why: "A's write ended before B's was sent. Both got the right answer, and the newer write stands.",
   },
 ]
@@ -179,7 +179,7 @@ async function withSidecar(stage: Stage, play: (sidecar: Sidecar) => Promise<voi
   await sidecar.stop()
 }
 
-async function perform({ title, middle, play, course, answerToA, why }: Act): Promise<void> {
+async function perform({ title, middle, play, course, responseToA, why }: Act): Promise<void> {
   print('', paint('bold', title), '')
   const events: TimedEvent[] = []
   const report = (event: DemoEvent, at = now()) => void events.push({ ...event, at })
@@ -209,9 +209,9 @@ async function perform({ title, middle, play, course, answerToA, why }: Act): Pr
     api.history.join() === course.join(),
     `the API should have done this: ${course.join(', ')}; it did this: ${api.history.join(', ')}`,
   )
-  const a = answerTo('A', events)
-  claim(a === answerToA, `worker A should have been answered "${answerToA}", not "${a}"`)
-  const b = answerTo('B', events)
+  const a = responseTo('A', events)
+  claim(a === responseToA, `worker A should have been answered "${responseToA}", not "${a}"`)
+  const b = responseTo('B', events)
   claim(b.startsWith('200'), `worker B should have been answered 200, not "${b}"`)
   print(`  ${why}`)
   leases.close()
@@ -219,9 +219,9 @@ async function perform({ title, middle, play, course, answerToA, why }: Act): Pr
 }
 
 /** Status and `Fencing-Result` of the answer that a worker got. */
-function answerTo(worker: WorkerName, events: readonly TimedEvent[]): string {
-  const answers = events.filter((event) => event.kind === 'answered')
-  const { status, result } = answers.find((answer) => answer.worker === worker) ?? {}
+function responseTo(worker: WorkerName, events: readonly TimedEvent[]): string {
+  const responses = events.filter((event) => event.kind === 'answered')
+  const { status, result } = responses.find((response) => response.worker === worker) ?? {}
   return [status, result].filter((word) => word !== undefined).join(' ')
 }
 

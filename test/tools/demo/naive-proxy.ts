@@ -16,7 +16,10 @@ export async function startNaiveProxy(
     }
     highest = token
     report({ kind: 'checked', token: String(token) })
-    const answer = await fetch(upstream + (req.url ?? ''), { method: 'PUT', body: await text(req) })
-    res.writeHead(answer.status).end(await answer.text())
+    const response = await fetch(upstream + (req.url ?? ''), {
+      method: 'PUT',
+      body: await text(req),
+    })
+    res.writeHead(response.status).end(await response.text())
   })
 }

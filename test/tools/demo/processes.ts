@@ -140,8 +140,8 @@ export async function startSidecar(
     url: `http://${String(started?.['data'])}`,
     log,
     async job() {
-      const answer = await fetch(`http://${String(started?.['admin'])}/scopes/jobs/17`)
-      return (await answer.json()) as Awaited<ReturnType<Sidecar['job']>>
+      const response = await fetch(`http://${String(started?.['admin'])}/scopes/jobs/17`)
+      return (await response.json()) as Awaited<ReturnType<Sidecar['job']>>
     },
     async stop() {
       child.kill('SIGTERM')

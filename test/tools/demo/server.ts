@@ -8,10 +8,10 @@ export interface Server {
 
 /** An HTTP server on a free port of this machine. */
 export async function startServer(
-  answer: (req: IncomingMessage, res: ServerResponse) => Promise<void>,
+  respond: (req: IncomingMessage, res: ServerResponse) => Promise<void>,
 ): Promise<Server> {
   const server = createServer((req, res) => {
-    answer(req, res).catch((error: unknown) => res.writeHead(500).end(String(error)))
+    respond(req, res).catch((error: unknown) => res.writeHead(500).end(String(error)))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   return {

@@ -28,17 +28,17 @@ await once(process.stdin, 'data')
 process.stdin.destroy()
 
 report({ kind: 'sent', worker, token })
-const answer = await fetch(`${target}/jobs/17/result`, {
+const response = await fetch(`${target}/jobs/17/result`, {
   method: 'PUT',
   headers: { 'Fencing-Token': token },
   body: `${worker}'s result`,
 })
-await answer.text()
+await response.text()
 report({
   kind: 'answered',
   worker,
   token,
-  status: answer.status,
-  result: answer.headers.get('fencing-result') ?? undefined,
+  status: response.status,
+  result: response.headers.get('fencing-result') ?? undefined,
 })
 clearInterval(renewing)

@@ -164,8 +164,8 @@ async function waitsAt(proxy: Started, scope: string): Promise<void> {
 }
 
 async function stateOf({ adminPort }: Started, scope: string): Promise<ScopeRow> {
-  const answer = await fetch(`http://127.0.0.1:${adminPort}/scopes${scope}`)
-  return (await answer.json()) as ScopeRow
+  const response = await fetch(`http://127.0.0.1:${adminPort}/scopes${scope}`)
+  return (await response.json()) as ScopeRow
 }
 
 export interface Api {

@@ -8,7 +8,12 @@
 import { request, type IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
-import { FencingClient, LeaseError, type Lease, type LeaseTerms } from '../../../src/client/client.ts'
+import {
+  FencingClient,
+  LeaseError,
+  type Lease,
+  type LeaseTerms,
+} from '../../../src/client/client.ts'
 
 export interface Job {
   readonly scope: string

@@ -1,10 +1,10 @@
 import type { Socket } from 'node:net'
 import { drop, isTls } from '../../../http/net/drop.ts'
-import { AnswerParser, type AnswerHead, type Received } from './parser.ts'
+import { ResponseParser, type ResponseHead, type Received } from './parser.ts'
 import { asError, type ForwardSettings } from '../exchange.ts'
 
 /** An exchange that needs a connection. */
-export interface Taker {
+export interface Borrower {
   /** Whether the request is a HEAD. */
   readonly isForHead: boolean
   /** Sends the request over `connection`, or returns false if that is no longer wanted. */
@@ -24,9 +24,9 @@ export interface Pool {
   /** Whether a connection is opening. */
   readonly isOpening: boolean
   /** Gives `taker` a connection when its turn comes, but not in this very call. */
-  request(taker: Taker): void
+  request(taker: Borrower): void
   /** Withdraws the request of `taker`. */
-  cancel(taker: Taker): void
+  cancel(taker: Borrower): void
   /** Called by a connection that can carry another exchange. */
   giveBack(connection: Connection): void
   /** Called by a connection that has closed, or has given up its socket. */
@@ -38,8 +38,8 @@ export class Connection {
   readonly #socket: Socket
   readonly #settings: ForwardSettings
   readonly #pool: Pool
-  readonly #parser = new AnswerParser()
-  #taker: Taker | undefined
+  readonly #parser = new ResponseParser()
+  #taker: Borrower | undefined
   /** Something was sent for the current exchange. */
   #hasAsked = false
   /** How long it may be idle, as the backend says in its answers. */
@@ -69,7 +69,7 @@ export class Connection {
   }
 
   /** Begins an exchange. Answers are for `taker` from now on. */
-  begin(taker: Taker): void {
+  begin(taker: Borrower): void {
     this.#taker = taker
     this.#parser.isForHead = taker.isForHead
   }
@@ -179,10 +179,10 @@ export class Connection {
 }
 
 /** The backend may ask for less than the configuration (`Keep-Alive: timeout=1`), not for more. */
-function idleMsAfter({ fields, names }: AnswerHead, { keepAliveMs }: ForwardSettings): number {
+function idleMsAfter({ headers, names }: ResponseHead, { keepAliveMs }: ForwardSettings): number {
   const at = names.indexOf('keep-alive')
   if (at === -1) return keepAliveMs
-  const [, seconds] = /timeout=(\d+)/.exec(fields[2 * at + 1] ?? '') ?? []
+  const [, seconds] = /timeout=(\d+)/.exec(headers[2 * at + 1] ?? '') ?? []
   return seconds === undefined
     ? keepAliveMs
     : Math.min(keepAliveMs, Number(seconds) * 1000 - MARGIN_MS)

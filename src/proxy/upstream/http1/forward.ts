@@ -1,13 +1,13 @@
 import { endWith } from '../../../http/problems.ts'
-import { dismissBody } from '../../../http/body.ts'
-import { onDeparture } from '../../../http/disconnect.ts'
-import type { AnswerHead, Received } from './parser.ts'
+import { discardBody } from '../../../http/body.ts'
+import { onDisconnect } from '../../../http/disconnect.ts'
+import type { ResponseHead, Received } from './parser.ts'
 import { connectorTo } from '../connect.ts'
-import type { Connection, Pool, Taker } from './connection.ts'
-import { Connections } from './pool.ts'
+import type { Connection, Pool, Borrower } from './connection.ts'
+import { SharedPool } from './pool.ts'
 import { drop } from '../../../http/net/drop.ts'
 import {
-  type Ending,
+  type Outcome,
   type Exchange,
   type Forwarder,
   type ForwardSettings,
@@ -17,11 +17,11 @@ import {
 } from '../exchange.ts'
 import { free } from '../free.ts'
 import { Pins, TOO_MANY_PINS, type PinningSettings } from './pins.ts'
-import { isCoded, passedOn, passInterim, plainPhrase } from '../response.ts'
+import { hasTransferCoding, forwardedHeaders, passInterim, plainPhrase } from '../response.ts'
 import { isShareable } from '../reuse.ts'
-import { turnedAway } from '../unreachable.ts'
-import { Collection, type CollectionEvents, type Upload } from '../upload.ts'
-import { Watch, type Waiting } from '../deadlines.ts'
+import { explainTlsRejection } from '../unreachable.ts'
+import { BodyCollector, type BodyCollectorEvents, type Upload } from '../upload.ts'
+import { Deadlines, type Waiting } from '../deadlines.ts'
 
 /**
  * Carries exchanges with the backend. It handles fields, framing and timeouts, and reports exactly once
@@ -44,10 +44,10 @@ export function createForwarder(
   connect = connectorTo(settings, true),
 ): Forwarder {
   // Separate, so that reads that never end (event streams) cannot take connections from writes.
-  const writes = new Connections(settings, connect, settings.maxConnections)
-  const reads = new Connections(settings, connect, settings.maxReads)
+  const writes = new SharedPool(settings, connect, settings.maxConnections)
+  const reads = new SharedPool(settings, connect, settings.maxReads)
   const { pins = new Pins() } = settings
-  const watch = new Watch<HttpExchange>()
+  const watch = new Deadlines<HttpExchange>()
   return {
     send(outgoing) {
       const exchange = new HttpExchange(outgoing, settings, watch)
@@ -69,19 +69,19 @@ const OVERTAKEN_BUFFER = 1024 * 1024
 /** What an exchange waits for. If that stays silent for too long, the exchange ends. */
 type Awaited = 'connection' | 'backend' | 'client-body' | 'client-read'
 
-class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
-  readonly ended: Promise<Ending>
+class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
+  readonly ended: Promise<Outcome>
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
-  readonly #watch: Watch<HttpExchange>
+  readonly #watch: Deadlines<HttpExchange>
   place = 0
   lastSentAt: number | undefined
-  #resolve: (ending: Ending) => void = () => undefined
+  #resolve: (ending: Outcome) => void = () => undefined
 
   /** `sending`: part of the request may have reached the backend. `sent`: all of it was sent. */
   #stage: 'unsent' | 'sending' | 'sent' | 'over' = 'unsent'
   #body: Buffer | undefined
-  #collection: Collection | undefined
+  #collection: BodyCollector | undefined
   #pool: Pool | undefined
   #connection: Connection | undefined
   /** Stops watching whether the client leaves. */
@@ -107,7 +107,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   /** The latest end. It is set when a newer owner waits or nobody reads the response. */
   #deadline = Infinity
 
-  constructor(outgoing: Outgoing, settings: ForwardSettings, watch: Watch<HttpExchange>) {
+  constructor(outgoing: Outgoing, settings: ForwardSettings, watch: Deadlines<HttpExchange>) {
     this.#outgoing = outgoing
     this.#settings = settings
     this.#watch = watch
@@ -131,7 +131,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     res.on('close', this.#onClientClose)
     const length = framing.kind === 'length' ? framing.bytes : 0
     if (length > 0 && upload === undefined) {
-      this.#collection = new Collection(req, length, this)
+      this.#collection = new BodyCollector(req, length, this)
       this.#await('client-body')
       return
     }
@@ -186,7 +186,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     if (this.#stopWatching !== undefined) return
     const { req, upload } = this.#outgoing
     if (upload !== undefined) upload.waits = true
-    this.#stopWatching = onDeparture(req.socket, () => {
+    this.#stopWatching = onDisconnect(req.socket, () => {
       if (this.#stage === 'unsent') this.#breakOff({ kind: 'unsent', why: 'left' })
     })
   }
@@ -247,14 +247,14 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   }
 
   fail(cause: Error): void {
-    const refusal = this.#status === 0 ? turnedAway(cause, this.#settings) : undefined
+    const refusal = this.#status === 0 ? explainTlsRejection(cause, this.#settings) : undefined
     if (this.#earlyChallenge === 'passed') this.#complete(false)
     else if (this.#stage === 'unsent' || refusal !== undefined) {
       this.#finish({ kind: 'unsent', why: 'unreachable', cause: refusal ?? cause })
     } else this.#finish({ kind: 'unknown', why: 'reset', cause })
   }
 
-  #planReuse(head: AnswerHead): void {
+  #planReuse(head: ResponseHead): void {
     this.#isReusable = this.#isPinned || (this.#isSent && isShareable(this.#outgoing, head))
     const isChallenge = this.#isPinned && head.status === 401 && this.#outgoing.res.shouldKeepAlive
     if (isChallenge && this.#stage === 'sending') this.#earlyChallenge = 'begun'
@@ -286,7 +286,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
 
   /** Asks whether the request may still be sent. If not, it ends here. */
   #goesOn(): boolean {
-    if (this.#outgoing.mayGoOn?.() === false) this.cut()
+    if (this.#outgoing.mayContinue?.() === false) this.cut()
     return this.#stage !== 'over'
   }
 
@@ -298,14 +298,14 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
   }
 
   #head(): string {
-    const { req, path, fields, framing } = this.#outgoing
+    const { req, path, headers, framing } = this.#outgoing
     // Some servers send a body after a HEAD, so a shared connection closes.
     const closes = this.isForHead && !this.#isPinned
     let head = `${req.method} ${path} HTTP/1.1\r\nConnection: ${closes ? 'close' : 'keep-alive'}\r\n`
     let hasHost = false
-    for (let i = 0; i + 1 < fields.length; i += 2) {
-      hasHost ||= fields[i] === 'Host'
-      head += `${fields[i]}: ${fields[i + 1]}\r\n`
+    for (let i = 0; i + 1 < headers.length; i += 2) {
+      hasHost ||= headers[i] === 'Host'
+      head += `${headers[i]}: ${headers[i + 1]}\r\n`
     }
     // In HTTP/1.0 the client need not send it.
     if (!hasHost) head += `Host: ${new URL(this.#settings.url).host}\r\n`
@@ -361,20 +361,20 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     })
   }
 
-  #passInterim({ status, fields, names }: AnswerHead): void {
+  #passInterim({ status, headers, names }: ResponseHead): void {
     const { req, res } = this.#outgoing
-    if (!this.#discarding && req.httpVersion === '1.1') passInterim(res, status, fields, names)
+    if (!this.#discarding && req.httpVersion === '1.1') passInterim(res, status, headers, names)
   }
 
   /** `text` is the whole body, if that is known already. */
-  #passHead({ status, phrase, fields, names }: AnswerHead, text = ''): void {
+  #passHead({ status, phrase, headers, names }: ResponseHead, text = ''): void {
     // The coding is not passed on, so the client would misread the body.
-    if (isCoded(fields, names)) throw new Error('unknown transfer coding')
+    if (hasTransferCoding(headers, names)) throw new Error('unknown transfer coding')
     this.#status = status
-    const { req, res, answerFields } = this.#outgoing
+    const { req, res, responseHeaders } = this.#outgoing
     if (this.#discarding || res.destroyed) return
-    if (this.#stage !== 'sent' && this.#earlyChallenge === undefined) dismissBody(req, res)
-    const passed = answerFields.concat(passedOn(res, status, fields, names))
+    if (this.#stage !== 'sent' && this.#earlyChallenge === undefined) discardBody(req, res)
+    const passed = responseHeaders.concat(forwardedHeaders(res, status, headers, names))
     // Otherwise Node would send it in chunks.
     if (text !== '' && !names.includes('content-length')) {
       passed.push('Content-Length', text.length.toString())
@@ -473,7 +473,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     }
   }
 
-  #cutShort(why: UnsentReason & UnknownReason): Ending {
+  #cutShort(why: UnsentReason & UnknownReason): Outcome {
     return this.#stage === 'unsent' ? { kind: 'unsent', why } : { kind: 'unknown', why }
   }
 
@@ -510,7 +510,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     drop(this.#outgoing.req.socket)
   }
 
-  #breakOff(ending: Ending): void {
+  #breakOff(ending: Outcome): void {
     if (this.#stage === 'over') return
     if (this.#earlyChallenge === 'passed') {
       this.#complete(false)
@@ -522,7 +522,7 @@ class HttpExchange implements Exchange, Waiting, Taker, CollectionEvents {
     else this.#connection.close()
   }
 
-  #finish(ending: Ending): void {
+  #finish(ending: Outcome): void {
     if (this.#stage === 'over') return
     this.#stage = 'over'
     this.#watch.delete(this)

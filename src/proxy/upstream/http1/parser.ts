@@ -8,11 +8,11 @@ import { namesOf } from '../../../http/headers.ts'
  */
 
 /** The head of an answer. */
-export interface AnswerHead {
+export interface ResponseHead {
   readonly status: number
   readonly phrase: string
   /** Names and values in turn, as they came. */
-  readonly fields: readonly string[]
+  readonly headers: readonly string[]
   /** The names alone, in lower case. */
   readonly names: readonly string[]
 }
@@ -20,7 +20,7 @@ export interface AnswerHead {
 /** What one read has brought. */
 export interface Received {
   /** The heads of interim answers (1xx), and then that of the final one. */
-  readonly heads: AnswerHead[]
+  readonly heads: ResponseHead[]
   /** Parts of the final answer's body. They are views of the input, which may change after this turn. */
   readonly body: Buffer[]
   /** The final answer has ended. */
@@ -33,7 +33,7 @@ export interface Received {
 const MAX_HEAD_BYTES = 128 * 1024
 
 /** Reads the answers that come over one connection. */
-export class AnswerParser {
+export class ResponseParser {
   /** Whether the next answer is to a HEAD request, and so has no body. */
   isForHead = false
   /** Whether to keep the connection after a response that announces a body but must not have one. */
@@ -46,7 +46,7 @@ export class AnswerParser {
   #flaw: string | undefined
 
   #phrase = ''
-  #fields: string[] = []
+  #headers: string[] = []
   #headBytes = 0
   #isInBody = false
   #keepsAlive = false
@@ -109,22 +109,22 @@ export class AnswerParser {
   }
 
   onName(start: number, length: number): number {
-    return this.#onField(start, length, this.#fields.length % 2 === 1)
+    return this.#onHeader(start, length, this.#headers.length % 2 === 1)
   }
 
   onValue(start: number, length: number): number {
-    return this.#onField(start, length, this.#fields.length % 2 === 0)
+    return this.#onHeader(start, length, this.#headers.length % 2 === 0)
   }
 
   onHead(status: number, keepsAlive: boolean): number {
     if (status < 100) return this.#refuse(`it has the status ${status}`)
     // The proxy asks for upgrades in another way.
     if (status === 101) return this.#refuse('it changes the protocol, and nobody asked for that')
-    const fields = this.#fields
-    const head = { status, phrase: this.#phrase, fields, names: namesOf(fields) }
+    const headers = this.#headers
+    const head = { status, phrase: this.#phrase, headers, names: namesOf(headers) }
     this.#received.heads.push(head)
     this.#phrase = ''
-    this.#fields = []
+    this.#headers = []
     this.#headBytes = 0
     this.#isInBody = status >= 200
     // Whatever their fields say (RFC 9112, 6.3).
@@ -149,12 +149,12 @@ export class AnswerParser {
     return PAUSED
   }
 
-  #onField(start: number, length: number, goesOn: boolean): number {
+  #onHeader(start: number, length: number, goesOn: boolean): number {
     // Trailers are not passed on.
     if (this.#isInBody) return OK
     const text = this.#textAt(start, length)
-    const before = goesOn ? this.#fields.pop() : undefined
-    this.#fields.push(before === undefined ? text : before + text)
+    const before = goesOn ? this.#headers.pop() : undefined
+    this.#headers.push(before === undefined ? text : before + text)
     return this.#countHead(length)
   }
 
@@ -175,9 +175,9 @@ export class AnswerParser {
   }
 }
 
-function announcesBody({ fields, names }: AnswerHead): boolean {
+function announcesBody({ headers, names }: ResponseHead): boolean {
   const at = names.indexOf('content-length')
-  return (at !== -1 && Number(fields[2 * at + 1]) !== 0) || names.includes('transfer-encoding')
+  return (at !== -1 && Number(headers[2 * at + 1]) !== 0) || names.includes('transfer-encoding')
 }
 
 const NOTHING = Buffer.alloc(0)
@@ -235,9 +235,9 @@ declare const WebAssembly: {
 }
 
 /** The parsers by their addresses, which is how llhttp names them. */
-const parsers = new Map<number, AnswerParser>()
+const parsers = new Map<number, ResponseParser>()
 
-function parserAt(address: number): AnswerParser {
+function parserAt(address: number): ResponseParser {
   const parser = parsers.get(address)
   if (parser === undefined) throw new Error('llhttp runs only for a parser')
   return parser

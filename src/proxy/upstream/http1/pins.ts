@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net'
 import { hasConnectionCredentials } from '../authentication.ts'
 import { connectorTo, type Connect } from '../connect.ts'
-import { Connection, type Pool, type Taker } from './connection.ts'
-import type { Ending, ForwardSettings, Outgoing } from '../exchange.ts'
+import { Connection, type Pool, type Borrower } from './connection.ts'
+import type { Outcome, ForwardSettings, Outgoing } from '../exchange.ts'
 
 /**
  * NTLM and Negotiate authenticate a connection: every later request on it runs as that user. So once a
@@ -11,7 +11,7 @@ import type { Ending, ForwardSettings, Outgoing } from '../exchange.ts'
  */
 
 /** A pin lasts as long as its client likes, so a request does not wait for one. */
-export const TOO_MANY_PINS: Ending = {
+export const TOO_MANY_PINS: Outcome = {
   kind: 'unsent',
   why: 'busy',
   detail:
@@ -32,14 +32,14 @@ export class Pins {
    * The pin that has to carry a request, whose client connection must be open. Undefined if it needs
    * none, and `full` if it needs a new one beyond the limit.
    */
-  of({ req, fields }: Outgoing, settings: ForwardSettings): Pin | 'full' | undefined {
+  of({ req, headers }: Outgoing, settings: ForwardSettings): Pin | 'full' | undefined {
     const { socket } = req
     const known = this.#pins.get(socket)
     if (known !== undefined) {
       known.upstream = this.#upstreamOf(settings)
       return known
     }
-    if (!hasConnectionCredentials(fields)) return undefined
+    if (!hasConnectionCredentials(headers)) return undefined
     if (this.#pins.size >= settings.maxPinnedConnections) return 'full'
     const pin = new Pin(socket, this.#upstreamOf(settings), () => this.#pins.delete(socket))
     this.#pins.set(socket, pin)
@@ -83,7 +83,7 @@ export class Pin implements Pool {
   #held: { readonly connection: Connection; readonly identity: string; isBusy: boolean } | undefined
   #stopOpening: (() => void) | undefined
   /** Only one can wait, because the requests of a client connection are handled in turn. */
-  #waiting: Taker | undefined
+  #waiting: Borrower | undefined
 
   constructor(client: Socket, upstream: Upstream, onEnd: () => void) {
     this.#client = client
@@ -96,12 +96,12 @@ export class Pin implements Pool {
     return this.#stopOpening !== undefined
   }
 
-  request(taker: Taker): void {
+  request(taker: Borrower): void {
     this.#waiting = taker
     this.#serveSoon()
   }
 
-  cancel(taker: Taker): void {
+  cancel(taker: Borrower): void {
     if (this.#waiting !== taker) return
     this.#waiting = undefined
     this.#stopOpening?.()
@@ -160,7 +160,7 @@ export class Pin implements Pool {
     if (held === undefined && !this.isOpening) this.#open(taker)
   }
 
-  #open(taker: Taker): void {
+  #open(taker: Borrower): void {
     this.#stopOpening = this.upstream.connect((error, socket) => {
       this.#stopOpening = undefined
       if (error === null) this.attach(socket)

@@ -1,12 +1,12 @@
 import type { Connect } from '../connect.ts'
-import { Connection, type Pool, type Taker } from './connection.ts'
+import { Connection, type Pool, type Borrower } from './connection.ts'
 import type { ForwardSettings } from '../exchange.ts'
 
 /**
  * Connections to the backend, up to a limit. When all are in use, exchanges queue in the order of
  * their arrival.
  */
-export class Connections implements Pool {
+export class SharedPool implements Pool {
   readonly isPinned = false
   readonly #settings: ForwardSettings
   readonly #connect: Connect
@@ -18,7 +18,7 @@ export class Connections implements Pool {
    * A stack: the connection used last is taken first, so that the others can become idle and close.
    */
   readonly #free: Connection[] = []
-  readonly #queue: Taker[] = []
+  readonly #queue: Borrower[] = []
   #serving: NodeJS.Immediate | undefined
   #closingIdle: NodeJS.Timeout | undefined
 
@@ -32,12 +32,12 @@ export class Connections implements Pool {
     return this.#opening.size > 0
   }
 
-  request(taker: Taker): void {
+  request(taker: Borrower): void {
     this.#queue.push(taker)
     this.#serveSoon()
   }
 
-  cancel(taker: Taker): void {
+  cancel(taker: Borrower): void {
     const at = this.#queue.indexOf(taker)
     if (at !== -1) this.#queue.splice(at, 1)
   }

@@ -10,15 +10,15 @@ import { connectorTo, type Connect } from '../connect.ts'
 import { drop } from '../../../http/net/drop.ts'
 import {
   asError,
-  type Ending,
+  type Outcome,
   type Exchange,
   type Forwarder,
   type ForwardSettings,
   type Outgoing,
 } from '../exchange.ts'
 import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
-import { isOurs } from '../response.ts'
-import { turnedAway } from '../unreachable.ts'
+import { isProxyHeader } from '../response.ts'
+import { explainTlsRejection } from '../unreachable.ts'
 import { createUpgrader } from './upgrade.ts'
 
 /**
@@ -48,7 +48,7 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       open.set(req, tunnel)
       void tunnel.ended.then(() => open.delete(req))
       req.url = outgoing.path
-      req.headers = toObject([...outgoing.fields, 'Connection', 'Upgrade', 'Upgrade', 'websocket'])
+      req.headers = toObject([...outgoing.headers, 'Connection', 'Upgrade', 'Upgrade', 'websocket'])
       // On an error, http-proxy would otherwise close the client's connection before the answer.
       upgrade.socket.destroySoon = () => undefined
       try {
@@ -75,13 +75,13 @@ export function createTunnel(settings: PinningSettings): Forwarder {
 const MAX_CHALLENGES = 4
 
 class Tunnel implements Exchange {
-  readonly ended: Promise<Ending>
+  readonly ended: Promise<Outcome>
   lastSentAt: number | undefined
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
-  #resolve: (ending: Ending) => void = () => undefined
+  #resolve: (ending: Outcome) => void = () => undefined
   #proxyReq: ClientRequest | undefined
-  #backend: Socket | undefined
+  #upstream: Socket | undefined
   #pin: Pin | undefined
   #stopConnecting: (() => void) | undefined
   /** The connection is open. The handshake of the WebSocket may have been sent. */
@@ -139,15 +139,15 @@ class Tunnel implements Exchange {
     const { req, res, path } = this.#outgoing
     // Exactly as the client sent it. http-proxy has parsed and reassembled it.
     proxyReq.path = path
-    proxyReq.on('upgrade', (proxyRes: IncomingMessage, backend: Socket) => {
+    proxyReq.on('upgrade', (proxyRes: IncomingMessage, upstream: Socket) => {
       clearTimeout(this.#deadline)
-      this.#backend = backend
+      this.#upstream = upstream
       // A WebSocket is never half-closed. A client that ends its side has left.
       if (req.socket.readableEnded) this.#endSoon()
       else req.socket.once('end', this.#endSoon)
       // Comes before http-proxy's own listener, which passes the bytes on.
       req.socket.prependListener('data', this.#goOn)
-      this.#addOurFields(proxyRes)
+      this.#addOurHeaders(proxyRes)
       res.detachSocket(req.socket)
       // While the client does not read, http-proxy does not read from the backend either, and would miss
       // its end. Node tells this also if both are silent, and then again.
@@ -157,8 +157,8 @@ class Tunnel implements Exchange {
         }
       })
       let whole = false
-      backend.once('end', () => (whole = true))
-      backend.once('close', () => {
+      upstream.once('end', () => (whole = true))
+      upstream.once('close', () => {
         // After a proper end, the client may still read the last bytes.
         if (!whole) req.socket.destroy()
         this.#finish(whole ? { kind: 'answered', status: 101 } : { kind: 'unknown', why: 'reset' })
@@ -174,7 +174,8 @@ class Tunnel implements Exchange {
   }
 
   fail(cause: Error): void {
-    const refusal = this.#backend === undefined ? turnedAway(cause, this.#settings) : undefined
+    const refusal =
+      this.#upstream === undefined ? explainTlsRejection(cause, this.#settings) : undefined
     this.#breakOff(
       this.#connected && refusal === undefined
         ? { kind: 'unknown', why: 'reset', cause }
@@ -192,7 +193,7 @@ class Tunnel implements Exchange {
 
   /** Called before bytes from the client are sent. */
   readonly #goOn = (): void => {
-    if (this.#outgoing.mayGoOn?.() === false) this.cut()
+    if (this.#outgoing.mayContinue?.() === false) this.cut()
     else this.lastSentAt = performance.now()
   }
 
@@ -202,9 +203,9 @@ class Tunnel implements Exchange {
   }
 
   readonly #passOn = (proxyRes: IncomingMessage): void => {
-    const { req, res, answerFields } = this.#outgoing
+    const { req, res, responseHeaders } = this.#outgoing
     const status = proxyRes.statusCode ?? 0
-    const fields = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isOurs)
+    const headers = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isProxyHeader)
     proxyRes.on('error', () => undefined)
     if (
       status === 401 &&
@@ -217,7 +218,7 @@ class Tunnel implements Exchange {
     }
     res.sendDate = false
     try {
-      res.writeHead(status, proxyRes.statusMessage, [...answerFields, ...fields])
+      res.writeHead(status, proxyRes.statusMessage, [...responseHeaders, ...headers])
     } catch (error) {
       // The status is not valid, such as 099.
       this.fail(asError(error))
@@ -241,11 +242,11 @@ class Tunnel implements Exchange {
 
   readonly leave = (): void => {
     if (!this.#connected) this.#breakOff({ kind: 'unsent', why: 'left' })
-    else if (this.#backend === undefined) this.#breakOff({ kind: 'unknown', why: 'left' })
+    else if (this.#upstream === undefined) this.#breakOff({ kind: 'unknown', why: 'left' })
     else {
       this.#endSoon()
       // http-proxy stops reading when the client is gone, and would miss the backend's end.
-      setImmediate(() => this.#backend?.resume())
+      setImmediate(() => this.#upstream?.resume())
     }
   }
 
@@ -265,18 +266,18 @@ class Tunnel implements Exchange {
     }, this.#settings.responseTimeoutMs)
   }
 
-  #breakOff(ending: Ending): void {
+  #breakOff(ending: Outcome): void {
     this.#finish(ending)
     this.#stopConnecting?.()
-    if (this.#backend !== undefined) drop(this.#backend)
+    if (this.#upstream !== undefined) drop(this.#upstream)
     this.#proxyReq?.destroy()
     const { req, res } = this.#outgoing
-    if (this.#backend !== undefined) req.socket.destroy()
+    if (this.#upstream !== undefined) req.socket.destroy()
     // An answer that has begun must not look complete.
     else if (res.headersSent) drop(req.socket)
   }
 
-  #finish(ending: Ending): void {
+  #finish(ending: Outcome): void {
     clearTimeout(this.#deadline)
     this.#outgoing.req.socket
       .off('close', this.leave)
@@ -285,21 +286,21 @@ class Tunnel implements Exchange {
     this.#resolve(ending)
   }
 
-  #addOurFields({ headers }: IncomingMessage): void {
+  #addOurHeaders({ headers }: IncomingMessage): void {
     for (const name of Object.keys(headers)) {
-      if (isOurs(name)) Reflect.deleteProperty(headers, name)
+      if (isProxyHeader(name)) Reflect.deleteProperty(headers, name)
     }
-    Object.assign(headers, toObject(this.#outgoing.answerFields))
+    Object.assign(headers, toObject(this.#outgoing.responseHeaders))
   }
 }
 
 /** Turns a list of names and values into an object. Repeated fields become an array. */
-function toObject(fields: readonly string[]): OutgoingHttpHeaders & IncomingMessage['headers'] {
+function toObject(headers: readonly string[]): OutgoingHttpHeaders & IncomingMessage['headers'] {
   // Without a prototype, because a field may be called "constructor".
   const object = Object.create(null) as Record<string, string | string[]>
-  for (let i = 0; i + 1 < fields.length; i += 2) {
-    const name = (fields[i] as string).toLowerCase()
-    const value = fields[i + 1] as string
+  for (let i = 0; i + 1 < headers.length; i += 2) {
+    const name = (headers[i] as string).toLowerCase()
+    const value = headers[i + 1] as string
     const before = object[name]
     object[name] = before === undefined ? value : [before, value].flat()
   }

@@ -1,22 +1,22 @@
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
-import { AnswerParser, type Received } from '../../../../src/proxy/upstream/http1/parser.ts'
-import { startRawBackend } from '../../../support/harness.ts'
+import { ResponseParser, type Received } from '../../../../src/proxy/upstream/http1/parser.ts'
+import { startRawUpstream } from '../../../support/harness.ts'
 
 /** Answers of all kinds. The proxy has to read each as Node's own client does. */
 
-interface Answer {
+interface HttpResponse {
   readonly status: number
   readonly phrase: string
-  readonly fields: readonly string[]
+  readonly headers: readonly string[]
   readonly body: string
 }
 
 const OK = 'HTTP/1.1 200 OK\r\n'
 const CHUNKED = `${OK}Transfer-Encoding: chunked\r\n\r\n`
 
-const ANSWERS: Record<string, string> = {
+const RESPONSES: Record<string, string> = {
   'a length': `${OK}Content-Length: 5\r\n\r\nhello`,
   'a length among spaces': `${OK}Content-Length:  5  \r\n\r\nhello`,
   'a length of 0': `${OK}Content-Length: 0\r\n\r\n`,
@@ -73,7 +73,7 @@ const ANSWERS: Record<string, string> = {
 }
 
 describe('an answer is read as by Node, at once and byte by byte, if it has', () => {
-  for (const [name, bytes] of Object.entries(ANSWERS)) {
+  for (const [name, bytes] of Object.entries(RESPONSES)) {
     test(name, async (t) => {
       const expected = await readByNode(t, bytes)
       const input = Buffer.from(bytes, 'latin1')
@@ -85,8 +85,8 @@ describe('an answer is read as by Node, at once and byte by byte, if it has', ()
 })
 
 /** What Node's client makes of it. Undefined if it reports an error, or no end. */
-async function readByNode(t: TestContext, bytes: string): Promise<Answer | undefined> {
-  const { url } = await startRawBackend(t, (socket) =>
+async function readByNode(t: TestContext, bytes: string): Promise<HttpResponse | undefined> {
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.end(bytes, 'latin1')),
   )
   return new Promise((resolve) => {
@@ -95,8 +95,8 @@ async function readByNode(t: TestContext, bytes: string): Promise<Answer | undef
       res.setEncoding('latin1').on('data', (part: string) => (body += part))
       res.on('error', () => resolve(undefined))
       res.on('end', () => {
-        const { statusCode: status = 0, statusMessage: phrase = '', rawHeaders: fields } = res
-        resolve({ status, phrase, fields, body })
+        const { statusCode: status = 0, statusMessage: phrase = '', rawHeaders: headers } = res
+        resolve({ status, phrase, headers, body })
       })
     })
     req.on('error', () => resolve(undefined))
@@ -104,8 +104,8 @@ async function readByNode(t: TestContext, bytes: string): Promise<Answer | undef
 }
 
 /** What the proxy makes of input that arrives in these parts and then ends. */
-function read(parts: readonly Buffer[]): Answer | undefined {
-  const parser = new AnswerParser()
+function read(parts: readonly Buffer[]): HttpResponse | undefined {
+  const parser = new ResponseParser()
   const all: Received[] = []
   try {
     for (const part of parts) {
@@ -122,9 +122,9 @@ function read(parts: readonly Buffer[]): Answer | undefined {
   if (final === undefined) return undefined
   const { status, phrase } = final
   // Node also cuts off the spaces behind a value. They mean nothing.
-  const fields = final.fields.map((field) => field.replace(/[ \t]+$/, ''))
+  const headers = final.headers.map((header) => header.replace(/[ \t]+$/, ''))
   const body = Buffer.concat(all.flatMap(({ body }) => body)).toString('latin1')
-  return { status, phrase, fields, body }
+  return { status, phrase, headers, body }
 }
 
 describe('a connection', () => {
@@ -153,7 +153,7 @@ describe('a connection', () => {
     ],
   ] as const) {
     test(name, () => {
-      const parser = new AnswerParser()
+      const parser = new ResponseParser()
       const received = parser.read(Buffer.from(bytes))
       assert.deepEqual([received.isWhole, received.keepsAlive], [true, keeps])
       if (keeps) {
@@ -170,7 +170,7 @@ test('a head may have 128 KiB, and no more', () => {
     [120 * 1024, true],
     [130 * 1024, false],
   ] as const) {
-    const parser = new AnswerParser()
+    const parser = new ResponseParser()
     const head = Buffer.from(`${OK}X-A: ${'x'.repeat(bytes)}\r\nContent-Length: 0\r\n\r\n`)
     const readAll = () => {
       for (let at = 0; at < head.length; at += 50_000) {

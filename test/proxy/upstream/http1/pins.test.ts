@@ -8,7 +8,7 @@ import {
   head,
   problem,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
   until,
   write,
@@ -32,7 +32,7 @@ async function startApi(t: TestContext) {
       users.set(socket, word)
     return users.get(socket)
   }
-  const api = await startBackend(
+  const api = await startUpstream(
     t,
     ({ res, headers }) => {
       if (!res.writableEnded && headers['x-hold'] === undefined) res.end()

@@ -11,9 +11,9 @@ import {
   listenOn,
   problem,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   temporaryFolder,
   until,
   write,
@@ -25,13 +25,13 @@ import { inFlight } from '../exchange-cases.ts'
 const stream = 'GET /events HTTP/1.1\r\nHost: api\r\n\r\n'
 
 test('event streams can take every connection for reads, but none for writes', async (t) => {
-  const backend = await startBackend(t, ({ url, res }) => {
+  const upstreamServer = await startUpstream(t, ({ url, res }) => {
     if (url !== '/events') return void res.end('done')
     const events = setInterval(() => res.write('data: 1\n\n'), 50)
     res.on('close', () => clearInterval(events))
   })
   const upstream = { maxReads: 3, responseTimeoutMs: 1_000 }
-  const proxy = await startProxy(t, backend.url, { upstream })
+  const proxy = await startProxy(t, upstreamServer.url, { upstream })
   const streams = await Promise.all([1, 2, 3].map(() => connect(t, proxy.port)))
   for (const client of streams) client.send(stream)
   await until(() => streams.every(({ received }) => received.includes('\r\n\r\n')))
@@ -44,23 +44,26 @@ test('event streams can take every connection for reads, but none for writes', a
 })
 
 test('a write for which no connection is free in time: 503 busy, not sent, nothing settles', async (t) => {
-  const answered = gate()
-  const backend = await startBackend(t, ({ res }) => void answered.promise.then(() => res.end()))
+  const responded = gate()
+  const upstreamServer = await startUpstream(
+    t,
+    ({ res }) => void responded.promise.then(() => res.end()),
+  )
   const upstream = { maxConnections: 1, responseTimeoutMs: 1_000 }
-  const proxy = await startProxy(t, backend.url, { upstream, fence: { settleMs: 3_000 } })
+  const proxy = await startProxy(t, upstreamServer.url, { upstream, fence: { settleMs: 3_000 } })
   const uploads = await connect(t, proxy.port)
   // It drips, so that it never times out.
   uploads.send(head(1, 'Transfer-Encoding: chunked').replace('/17/', '/18/') + '1\r\nx\r\n')
   const drip = setInterval(() => uploads.send('1\r\nx\r\n'), 50)
   t.after(() => clearInterval(drip))
-  await until(() => backend.seen.length === 1)
-  const answer = await write(proxy.port, 41)
-  assert.equal(answer.status, 503)
-  assert.equal(answer.headers['fencing-result'], 'busy')
-  assert.match(String(problem(answer)['detail']), /No connection to the backend was free/)
-  assert.equal(backend.seen.length, 1)
+  await until(() => upstreamServer.seen.length === 1)
+  const response = await write(proxy.port, 41)
+  assert.equal(response.status, 503)
+  assert.equal(response.headers['fencing-result'], 'busy')
+  assert.match(String(problem(response)['detail']), /No connection to the backend was free/)
+  assert.equal(upstreamServer.seen.length, 1)
   assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
-  answered.open()
+  responded.open()
 })
 
 test('clients that leave while a connection is opening cost one connection in all, not one each', async (t) => {
@@ -99,14 +102,14 @@ test('a client that leaves while a closed connection opens again: never sent', a
   })
   // Only the first connection gets its handshake at once.
   const sockets: Socket[] = []
-  const backend = net.createServer((socket) => {
+  const upstream = net.createServer((socket) => {
     sockets.push(socket.on('error', () => undefined))
     if (sockets.length === 1) secure.emit('connection', socket)
   })
-  const port = await listenOn(backend)
+  const port = await listenOn(upstream)
   t.after(() => {
     for (const socket of sockets) socket.destroy()
-    backend.close()
+    upstream.close()
   })
   const proxy = await startProxy(t, `https://localhost:${port}`)
   const client = await connect(t, proxy.port)
@@ -126,7 +129,7 @@ test('a client that leaves while a closed connection opens again: never sent', a
 })
 
 test('an answer that comes before anything was sent is not the answer', async (t) => {
-  const { url, sockets } = await startRawBackend(t, () => undefined)
+  const { url, sockets } = await startRawUpstream(t, () => undefined)
   const proxy = await startProxy(t, url)
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Transfer-Encoding: chunked'))
@@ -137,16 +140,16 @@ test('an answer that comes before anything was sent is not the answer', async (t
 })
 
 test('a body that follows a 204 is not the answer to the next write', async (t) => {
-  const answer = (body: string) =>
+  const respond = (body: string) =>
     `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`
-  const body = answer('to nobody')
-  const { url } = await startRawBackend(t, (socket) => {
+  const body = respond('to nobody')
+  const { url } = await startRawUpstream(t, (socket) => {
     let late = ''
     socket.on('data', (request) => {
       if (request.includes('/jobs/1/')) {
         socket.write(`HTTP/1.1 204 No Content\r\nContent-Length: ${body.length}\r\n\r\n`)
         late = body
-      } else socket.write(late + answer('to the second'))
+      } else socket.write(late + respond('to the second'))
     })
   })
   const proxy = await startProxy(t, url)
@@ -155,14 +158,14 @@ test('a body that follows a 204 is not the answer to the next write', async (t) 
   assert.equal(second.body, 'to the second')
 })
 
-for (const [hint, field] of [
+for (const [hint, header] of [
   ['says nothing', ''],
   ['would keep it for longer', 'Keep-Alive: timeout=30\r\n'],
 ]) {
   test(`a connection that was idle for keepAlive is closed, if the backend ${hint}`, async (t) => {
-    const answer = `HTTP/1.1 200 OK\r\n${field}Content-Length: 4\r\n\r\ndone`
-    const { url, sockets } = await startRawBackend(t, (socket) =>
-      socket.on('data', () => socket.write(answer)),
+    const response = `HTTP/1.1 200 OK\r\n${header}Content-Length: 4\r\n\r\ndone`
+    const { url, sockets } = await startRawUpstream(t, (socket) =>
+      socket.on('data', () => socket.write(response)),
     )
     const proxy = await startProxy(t, url, { upstream: { keepAliveMs: 1_000 } })
     await write(proxy.port, 41, { body: '' })

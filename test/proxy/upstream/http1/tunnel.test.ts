@@ -6,7 +6,7 @@ import type { Duplex } from 'node:stream'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
-import type { Ending } from '../../../../src/proxy/upstream/exchange.ts'
+import type { Outcome } from '../../../../src/proxy/upstream/exchange.ts'
 import { createTunnel } from '../../../../src/proxy/upstream/http1/tunnel.ts'
 import {
   ROUTE,
@@ -14,9 +14,9 @@ import {
   gate,
   listenOn,
   request,
-  startBackend,
+  startUpstream,
   startProxy,
-  startRawBackend,
+  startRawUpstream,
   until,
   write,
   type Overrides,
@@ -30,7 +30,7 @@ const SETTLE_MS = 300
 /**
  * A backend that echoes over WebSocket, answers other requests with `done`, and refuses `/refused`.
  */
-async function echoBackend(t: TestContext) {
+async function echoUpstream(t: TestContext) {
   const sockets = new WebSocketServer({ noServer: true })
   const requests: IncomingMessage[] = []
   const server = http.createServer((req, res) => {
@@ -99,12 +99,12 @@ async function echoes({ socket }: Opened, text: string): Promise<void> {
 }
 
 async function setUp(t: TestContext, overrides: Overrides = {}) {
-  const backend = await echoBackend(t)
-  const proxy = await startProxy(t, backend.url, overrides)
+  const upstream = await echoUpstream(t)
+  const proxy = await startProxy(t, upstream.url, overrides)
   const inFlight = (count: number) =>
     until(async () => (await proxy.metric('fencing_in_flight')) === count, `${count} in flight`)
   return {
-    backend,
+    upstream,
     proxy,
     inFlight,
     open: (...args: [number?, string?]) => open(t, proxy.port, ...args),
@@ -127,18 +127,18 @@ function handshake(token: number, ...lines: string[]): string {
   ].join('\r\n')
 }
 
-const answered = (client: RawClient) => until(() => client.received.includes('\r\n\r\n'))
+const responded = (client: RawClient) => until(() => client.received.includes('\r\n\r\n'))
 
 describe('a WebSocket', () => {
   test('with a current token passes in both directions, and its handshake has the result of the fence', async (t) => {
-    const { backend, open } = await setUp(t)
+    const { upstream, open } = await setUp(t)
     const opened = await open(41)
     assert.equal(opened.status, 101)
     assert.equal(opened.headers['fencing-result'], 'accepted')
     assert.equal(opened.headers['fencing-scope'], '/jobs/17')
     assert.equal(typeof opened.headers['x-request-id'], 'string')
     for (const text of ['one', 'two', 'x'.repeat(200_000)]) await echoes(opened, text)
-    const [seen] = backend.requests
+    const [seen] = upstream.requests
     assert.equal(seen?.url, '/jobs/17/feed')
     assert.equal(seen.headers['fencing-token'], '41')
     assert.equal(seen.headers['fencing-scope'], '/jobs/17')
@@ -155,7 +155,7 @@ describe('a WebSocket', () => {
   })
 
   test('needs a token, a current one, and a route that covers it', async (t) => {
-    const { backend, proxy, open } = await setUp(t)
+    const { upstream, proxy, open } = await setUp(t)
     await write(proxy.port, 42)
     const without = await open()
     assert.deepEqual([without.status, without.headers['fencing-result']], [428, 'missing'])
@@ -165,7 +165,7 @@ describe('a WebSocket', () => {
     assert.deepEqual([unmatched.status, unmatched.headers['fencing-result']], [403, 'unmatched'])
     const ambiguous = await open(43, '/jobs//17')
     assert.deepEqual([ambiguous.status, ambiguous.headers['fencing-result']], [400, 'ambiguous'])
-    assert.equal(backend.requests.length, 1)
+    assert.equal(upstream.requests.length, 1)
     assert.equal(await proxy.metric('fencing_stale_writes_total'), 1)
   })
 
@@ -186,15 +186,15 @@ describe('a WebSocket', () => {
   })
 
   test('is closed at both ends when a newer owner comes, whose write begins only after it has settled', async (t) => {
-    const { backend, proxy, open } = await setUp(t)
+    const { upstream, proxy, open } = await setUp(t)
     const opened = await open(41)
     await echoes(opened, 'mine')
-    const [peer] = backend.peers
+    const [peer] = upstream.peers
     const since = performance.now()
     const newer = write(proxy.port, 42)
     await until(() => opened.closed() !== undefined && peer?.readyState === WebSocket.CLOSED)
     assert.equal(opened.closed(), 1006, 'without a goodbye')
-    assert.equal(backend.requests.length, 1, 'the newer write has not begun')
+    assert.equal(upstream.requests.length, 1, 'the newer write has not begun')
     assert.equal((await newer).status, 200)
     assert.ok(performance.now() - since >= SETTLE_MS)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'overtaken' }), 1)
@@ -203,27 +203,27 @@ describe('a WebSocket', () => {
   })
 
   test('of a newer owner waits for older writes itself', async (t) => {
-    const { backend, open } = await setUp(t)
+    const { upstream, open } = await setUp(t)
     await open(41)
     const since = performance.now()
     const newer = await open(42)
     assert.equal(newer.status, 101)
     assert.ok(performance.now() - since >= SETTLE_MS)
     await echoes(newer, 'mine now')
-    assert.equal(backend.peers.size, 1)
+    assert.equal(upstream.peers.size, 1)
   })
 
   test('that the backend closes properly is closed for the client, and its outcome is known', async (t) => {
-    const { backend, inFlight, proxy, open } = await setUp(t)
+    const { upstream, inFlight, proxy, open } = await setUp(t)
     const opened = await open(41)
-    for (const peer of backend.peers) peer.close(4_000)
+    for (const peer of upstream.peers) peer.close(4_000)
     await until(() => opened.closed() === 4_000)
     await inFlight(0)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   })
 
   test('that the backend resets is closed for the client, and its outcome is unknown', async (t) => {
-    const { url, sockets } = await startRawBackend(t, (socket) =>
+    const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write(
           'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
@@ -233,7 +233,7 @@ describe('a WebSocket', () => {
     const proxy = await startProxy(t, url, { fence: { settleMs: 60_000 } })
     const client = await connect(t, proxy.port)
     client.send(handshake(41))
-    await answered(client)
+    await responded(client)
     sockets[0]?.resetAndDestroy()
     await until(() => client.closed || client.ended)
     await until(async () => (await proxy.metric('fencing_unknown_outcomes_total')) === 1)
@@ -242,16 +242,16 @@ describe('a WebSocket', () => {
   })
 
   test('whose client disappears is closed towards the backend, and ends', async (t) => {
-    const { backend, inFlight, open } = await setUp(t)
+    const { upstream, inFlight, open } = await setUp(t)
     const opened = await open(41)
     await inFlight(1)
     opened.socket.terminate()
-    await until(() => backend.peers.size === 0)
+    await until(() => upstream.peers.size === 0)
     await inFlight(0)
   })
 
   test('whose client disappears ends after responseTimeout if the backend does not notice', async (t) => {
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write(
           'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
@@ -261,7 +261,7 @@ describe('a WebSocket', () => {
     const proxy = await startProxy(t, url, { upstream: { responseTimeoutMs: 200 } })
     const client = await connect(t, proxy.port)
     client.send(handshake(41))
-    await answered(client)
+    await responded(client)
     client.socket.destroy()
     await until(async () => (await proxy.metric('fencing_in_flight')) === 0)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'timeout' }), 1)
@@ -283,39 +283,39 @@ describe('an upgrade that fails', () => {
 
   test('a backend that cannot be reached: 502 unreachable, nothing unknown', async (t) => {
     const proxy = await startProxy(t, 'http://127.0.0.1:1', { fence: { settleMs: 60_000 } })
-    const answer = await open(t, proxy.port, 41)
-    assert.deepEqual([answer.status, answer.headers['fencing-result']], [502, 'unreachable'])
+    const response = await open(t, proxy.port, 41)
+    assert.deepEqual([response.status, response.headers['fencing-result']], [502, 'unreachable'])
     assert.equal(await proxy.metric('fencing_in_flight'), 0)
     assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
   })
 
   test('a backend that resets in the handshake: 502 unknown, one attempt, settles', async (t) => {
-    const { url, sockets } = await startRawBackend(t, (socket) =>
+    const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.resetAndDestroy()),
     )
     const proxy = await startProxy(t, url, { fence: { settleMs: 60_000 } })
-    const answer = await open(t, proxy.port, 41)
-    assert.deepEqual([answer.status, answer.headers['fencing-result']], [502, 'unknown'])
+    const response = await open(t, proxy.port, 41)
+    assert.deepEqual([response.status, response.headers['fencing-result']], [502, 'unknown'])
     assert.equal(sockets.length, 1)
     assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
   })
 
   test('a backend that does not answer the handshake: 504 unknown after responseTimeout', async (t) => {
-    const { url } = await startRawBackend(t, () => undefined)
+    const { url } = await startRawUpstream(t, () => undefined)
     const proxy = await startProxy(t, url, { upstream: { responseTimeoutMs: 200 } })
-    const answer = await open(t, proxy.port, 41)
-    assert.deepEqual([answer.status, answer.headers['fencing-result']], [504, 'unknown'])
+    const response = await open(t, proxy.port, 41)
+    assert.deepEqual([response.status, response.headers['fencing-result']], [504, 'unknown'])
   })
 
   test('a newer owner overtakes it in the handshake: 409 superseded', async (t) => {
-    const { url, sockets } = await startRawBackend(t, () => undefined)
+    const { url, sockets } = await startRawUpstream(t, () => undefined)
     const proxy = await startProxy(t, url, { upstream: { responseTimeoutMs: 1_000 } })
     const opening = open(t, proxy.port, 41)
     await until(() => sockets.length === 1)
     await until(async () => (await proxy.metric('fencing_in_flight')) === 1)
     const newer = write(proxy.port, 42)
-    const answer = await opening
-    assert.deepEqual([answer.status, answer.headers['fencing-result']], [409, 'superseded'])
+    const response = await opening
+    assert.deepEqual([response.status, response.headers['fencing-result']], [409, 'superseded'])
     assert.equal((await newer).status, 504)
   })
 
@@ -325,21 +325,21 @@ describe('an upgrade that fails', () => {
       [`Content-Length: ${smuggled.length}`, smuggled],
       ['Transfer-Encoding: chunked', `${smuggled.length.toString(16)}\r\n${smuggled}\r\n0\r\n\r\n`],
     ] as const) {
-      const backend = await startBackend(t)
-      const proxy = await startProxy(t, backend.url)
+      const upstream = await startUpstream(t)
+      const proxy = await startProxy(t, upstream.url)
       const client = await connect(t, proxy.port)
       client.send(handshake(41, framing[0]) + framing[1])
-      await answered(client)
+      await responded(client)
       await request(proxy.port, { path: '/after' })
-      const seen = backend.seen.map(({ method, url }) => `${method} ${url}`)
+      const seen = upstream.seen.map(({ method, url }) => `${method} ${url}`)
       assert.ok(!seen.includes('PUT /jobs/17/smuggled'), seen.join())
       assert.match(client.received, /^HTTP\/1\.1 400 /)
     }
   })
 
   test('an upgrade to h2c is ignored: the request is handled as an ordinary one, and a write needs its token', async (t) => {
-    const backend = await startBackend(t)
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t)
+    const proxy = await startProxy(t, upstream.url)
     const headers = {
       Connection: 'Upgrade, HTTP2-Settings',
       Upgrade: 'h2c',
@@ -350,45 +350,45 @@ describe('an upgrade that fails', () => {
     const fenced = await write(proxy.port, 41, { headers })
     assert.deepEqual([fenced.status, fenced.headers['fencing-result']], [200, 'accepted'])
     assert.equal((await write(proxy.port, 40, { headers })).status, 409)
-    for (const { headers } of backend.seen) {
+    for (const { headers } of upstream.seen) {
       assert.deepEqual([headers.upgrade, headers['http2-settings']], [undefined, undefined])
     }
   })
 
   test('requests behind an ignored upgrade are all read, each with its own body', async (t) => {
-    const backend = await startBackend(t, ({ url, res }) => void res.end(url))
-    const proxy = await startProxy(t, backend.url)
+    const upstream = await startUpstream(t, ({ url, res }) => void res.end(url))
+    const proxy = await startProxy(t, upstream.url)
     const client = await connect(t, proxy.port)
-    const fields = 'Host: a\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n'
+    const headers = 'Host: a\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n'
     const inner = 'GET /inner HTTP/1.1\r\nHost: a\r\n\r\n'
-    const outer = `POST /jobs/17/b HTTP/1.1\r\n${fields}Fencing-Token: 41\r\nContent-Length: ${inner.length}\r\n\r\n`
+    const outer = `POST /jobs/17/b HTTP/1.1\r\n${headers}Fencing-Token: 41\r\nContent-Length: ${inner.length}\r\n\r\n`
     for (let round = 0; round < 20; round++) {
       client.received = ''
-      backend.seen.length = 0
-      client.send(`GET /a HTTP/1.1\r\n${fields}\r\n`)
+      upstream.seen.length = 0
+      client.send(`GET /a HTTP/1.1\r\n${headers}\r\n`)
       await until(() => client.received.endsWith('/a'))
       client.send(outer + inner.slice(0, 9))
-      await until(() => backend.seen.length === 1)
+      await until(() => upstream.seen.length === 1)
       client.send(inner.slice(9))
       await until(() => client.received.endsWith('/jobs/17/b'))
-      const seen = backend.seen.map(({ url, body }) => url + body)
+      const seen = upstream.seen.map(({ url, body }) => url + body)
       assert.deepEqual(seen, ['/a', `/jobs/17/b${inner}`])
     }
     client.received = ''
     client.send(
-      `GET /a HTTP/1.1\r\n${fields}\r\nPOST /jobs/17/b HTTP/1.1\r\nHost: a\r\nFencing-Token: 41\r\nContent-Length: ${inner.length}\r\n\r\n`,
+      `GET /a HTTP/1.1\r\n${headers}\r\nPOST /jobs/17/b HTTP/1.1\r\nHost: a\r\nFencing-Token: 41\r\nContent-Length: ${inner.length}\r\n\r\n`,
     )
     await until(() => client.received.endsWith('/a'))
     client.send(`${inner}GET /c HTTP/1.1\r\nHost: a\r\n\r\n`)
     await until(() => client.received.endsWith('/c'))
     assert.deepEqual(
-      backend.seen.slice(2).map(({ url }) => url),
+      upstream.seen.slice(2).map(({ url }) => url),
       ['/a', '/jobs/17/b', '/c'],
     )
   })
 
   test('an upgrade in HTTP/1.0 is ignored (RFC 9110, 7.8), and an answer that is cut short never looks complete', async (t) => {
-    const { url, sockets } = await startRawBackend(t, (socket) =>
+    const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
       ),
@@ -403,17 +403,17 @@ describe('an upgrade that fails', () => {
   })
 
   test('a GET that asks for an upgrade is fenced on every route of its path, whatever methods the route names', async (t) => {
-    const { backend, open } = await setUp(t, { routes: [{ ...ROUTE, methods: ['PUT'] }] })
+    const { upstream, open } = await setUp(t, { routes: [{ ...ROUTE, methods: ['PUT'] }] })
     assert.equal((await open()).headers['fencing-result'], 'missing')
     assert.equal((await open(42)).headers['fencing-result'], 'accepted')
     assert.equal((await open(41)).headers['fencing-result'], 'stale')
     assert.equal((await open(42, '/other')).headers['fencing-result'], 'unmatched')
-    assert.equal(backend.requests.length, 1)
+    assert.equal(upstream.requests.length, 1)
   })
 })
 
 test('a client that resets its WebSocket, or leaves while the backend sends, ends only its own tunnel', async (t) => {
-  const backend = await startRawBackend(t, (socket) => {
+  const upstream = await startRawUpstream(t, (socket) => {
     socket.write(
       'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
     )
@@ -424,7 +424,7 @@ test('a client that resets its WebSocket, or leaves while the backend sends, end
       socket.end()
     })
   })
-  const proxy = await startProxy(t, backend.url)
+  const proxy = await startProxy(t, upstream.url)
   for (const leave of ['resetAndDestroy', 'destroy'] as const) {
     for (let i = 0; i < 5; i++) {
       const client = await connect(t, proxy.port)
@@ -441,48 +441,49 @@ test('a client that resets its WebSocket, or leaves while the backend sends, end
 })
 
 test('a stop refuses WebSockets that wait for older writes, and does not wait for them', async (t) => {
-  const answer = gate()
-  const backend = await startBackend(t, ({ res }) => void answer.promise.then(() => res.end()))
-  const proxy = await startProxy(t, backend.url, { shutdownTimeoutMs: 60_000 })
+  const response = gate()
+  const upstream = await startUpstream(t, ({ res }) => void response.promise.then(() => res.end()))
+  const proxy = await startProxy(t, upstream.url, { shutdownTimeoutMs: 60_000 })
   const older = write(proxy.port, 41)
-  await until(() => backend.seen.length === 1)
+  await until(() => upstream.seen.length === 1)
   const waiting = open(t, proxy.port, 42)
   await until(async () => (await proxy.metric('fencing_waiting')) === 1)
   const closing = proxy.close()
-  answer.open()
+  response.open()
   const refused = await waiting
   assert.deepEqual([refused.status, refused.headers['fencing-result']], [503, 'unavailable'])
   assert.equal((await older).status, 200)
   assert.equal((await closing).clean, true)
-  assert.equal(backend.seen.length, 1)
+  assert.equal(upstream.seen.length, 1)
 })
 
 describe('a backend that answers a handshake oddly', () => {
-  const ANSWERS: Readonly<Record<string, readonly [answer: string, status: number, body: string]>> =
-    {
-      'with 103 before its refusal': [
-        'HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\nHTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno',
-        403,
-        'no',
-      ],
-      'with 200 and a chunked body': [
-        'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n',
-        200,
-        'no',
-      ],
-      'with a status that is none': ['HTTP/1.1 099 Odd\r\nContent-Length: 0\r\n\r\n', 502, ''],
-      'with an endless head': [`HTTP/1.1 101 Yes\r\nX: ${'x'.repeat(2_000_000)}`, 502, ''],
-      'with no HTTP': ['SSH-2.0-OpenSSH_9.2\r\n', 502, ''],
-    }
-  for (const [way, [bytes, status, body]] of Object.entries(ANSWERS)) {
+  const RESPONSES: Readonly<
+    Record<string, readonly [response: string, status: number, body: string]>
+  > = {
+    'with 103 before its refusal': [
+      'HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\nHTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno',
+      403,
+      'no',
+    ],
+    'with 200 and a chunked body': [
+      'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n',
+      200,
+      'no',
+    ],
+    'with a status that is none': ['HTTP/1.1 099 Odd\r\nContent-Length: 0\r\n\r\n', 502, ''],
+    'with an endless head': [`HTTP/1.1 101 Yes\r\nX: ${'x'.repeat(2_000_000)}`, 502, ''],
+    'with no HTTP': ['SSH-2.0-OpenSSH_9.2\r\n', 502, ''],
+  }
+  for (const [way, [bytes, status, body]] of Object.entries(RESPONSES)) {
     test(way, async (t) => {
-      const { url } = await startRawBackend(t, (socket) =>
+      const { url } = await startRawUpstream(t, (socket) =>
         socket.once('data', () => socket.write(bytes)),
       )
       const proxy = await startProxy(t, url, { upstream: { responseTimeoutMs: 1_000 } })
-      const answer = await open(t, proxy.port, 41)
-      assert.equal(answer.status, status)
-      if (body !== '') assert.equal(answer.body, body)
+      const response = await open(t, proxy.port, 41)
+      assert.equal(response.status, status)
+      if (body !== '') assert.equal(response.body, body)
       assert.equal(await proxy.metric('fencing_in_flight'), 0)
       assert.deepEqual(proxy.events('request_failed'), [])
     })
@@ -490,7 +491,7 @@ describe('a backend that answers a handshake oddly', () => {
 
   test('with a refusal that its client does not read: only a limited part of it is kept in memory', async (t) => {
     let sent = 0
-    const { url } = await startRawBackend(t, (socket) => {
+    const { url } = await startRawUpstream(t, (socket) => {
       const part = 'x'.repeat(64 * 1024)
       const more = () => {
         do sent += part.length
@@ -513,7 +514,7 @@ describe('a backend that answers a handshake oddly', () => {
 
 test('the last bytes of a WebSocket reach a client that reads slowly', async (t) => {
   const body = 'x'.repeat(8_000_000)
-  const { url } = await startRawBackend(t, (socket) =>
+  const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () =>
       socket.end(
         `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n${body}`,
@@ -545,7 +546,7 @@ for (const [when, silentMs] of [
   ['after a silence that was longer', 600],
 ] as const) {
   test(`a WebSocket ends after clientTimeout if its client does not read, even if the backend has left: ${when}`, async (t) => {
-    const { url } = await startRawBackend(t, (socket) =>
+    const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => {
         socket.write(
           'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
@@ -564,12 +565,12 @@ for (const [when, silentMs] of [
 }
 
 test('a stop closes an open WebSocket at once, lets it settle, and is clean', async (t) => {
-  const { backend, proxy, open } = await setUp(t, {})
+  const { upstream, proxy, open } = await setUp(t, {})
   const opened = await open(41)
   await echoes(opened, 'mine')
   const { clean } = await proxy.close()
   assert.equal(clean, true)
-  await until(() => opened.closed() !== undefined && backend.peers.size === 0)
+  await until(() => opened.closed() !== undefined && upstream.peers.size === 0)
   assert.deepEqual(
     proxy.events('outcome_unknown').map(({ reason }) => reason),
     ['stopping'],
@@ -577,20 +578,20 @@ test('a stop closes an open WebSocket at once, lets it settle, and is clean', as
 })
 
 test('an upgrade that a newer owner has overtaken before it was sent never reaches the backend', async (t) => {
-  const backend = await echoBackend(t)
+  const upstream = await echoUpstream(t)
   const tunnel = createTunnel({
-    ...{ url: backend.url, socketPath: undefined, tls: undefined },
+    ...{ url: upstream.url, socketPath: undefined, tls: undefined },
     ...{ responseTimeoutMs: 5_000, clientTimeoutMs: 5_000, keepAliveMs: 5_000 },
     ...{ maxConnections: 1, maxReads: 1, maxPinnedConnections: 1 },
   })
   t.after(() => tunnel.close())
-  const endings: Promise<Ending>[] = []
+  const endings: Promise<Outcome>[] = []
   const server = http.createServer()
   server.on('upgrade', (req: IncomingMessage, socket: Socket, head: Buffer) => {
     const exchange = tunnel.send({
       ...{ req, res: new ServerResponse(req), path: req.url ?? '', upgrade: { socket, head } },
-      ...{ framing: { kind: 'none' }, upload: undefined, mayGoOn: undefined },
-      ...{ fields: ['Host', 'a'], answerFields: [], isWrite: true },
+      ...{ framing: { kind: 'none' }, upload: undefined, mayContinue: undefined },
+      ...{ headers: ['Host', 'a'], responseHeaders: [], isWrite: true },
     })
     // The first one is overtaken at once, and the second shows when the first would have been there.
     if (endings.length === 0) exchange.overtake()
@@ -606,9 +607,9 @@ test('an upgrade that a newer owner has overtaken before it was sent never reach
     await until(() => endings.length === (path === '/first' ? 1 : 2))
   }
   assert.deepEqual(await endings[0], { kind: 'unsent', why: 'overtaken' })
-  await until(() => backend.requests.length > 0)
+  await until(() => upstream.requests.length > 0)
   assert.deepEqual(
-    backend.requests.map(({ url }) => url),
+    upstream.requests.map(({ url }) => url),
     ['/second'],
   )
 })

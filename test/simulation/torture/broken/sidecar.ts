@@ -9,7 +9,7 @@ import { BROKEN, type BrokenName } from './variants.ts'
 const [name = '', file] = process.argv.slice(2)
 if (!(name in BROKEN)) throw new Error(`no broken sidecar is called "${name}"`)
 const loaded = loadConfig({ file, env: {}, flags: {} })
-if (!loaded.ok) throw new Error(JSON.stringify(loaded.mistakes))
+if (!loaded.ok) throw new Error(JSON.stringify(loaded.errors))
 const running = await serve(loaded.config, BROKEN[name as BrokenName])
 process.on('SIGTERM', () => {
   void running.close().then(({ clean }) => process.exit(clean ? 0 : 1))

@@ -1,9 +1,9 @@
-import type { About } from '../../../../src/fence/replica/peers.ts'
+import type { SessionInfo } from '../../../../src/fence/replica/peers.ts'
 import {
   StoreError,
   type Commit,
   type Committed,
-  type Engine,
+  type Store,
   type Raise,
   type Refused,
 } from '../../../../src/store/store.ts'
@@ -12,11 +12,11 @@ import { withCalls } from '../../../support/store.ts'
 
 /** Engines with one mistake each. */
 
-type Answer = Promise<Committed | Refused>
+type HttpResponse = Promise<Committed | Refused>
 
 /** Changes every commit on its way to the engine. */
-const withCommits = (change: (commit: Commit) => Commit) => (engine: Engine) =>
-  withCalls(engine, { commit: (commit) => engine.commit(change(commit)) })
+const withCommits = (change: (commit: Commit) => Commit) => (store: Store) =>
+  withCalls(store, { commit: (commit) => store.commit(change(commit)) })
 
 const withRaises = (change: (raise: Raise) => Raise) =>
   withCommits((commit) => ({ ...commit, raises: commit.raises.map(change) }))
@@ -31,15 +31,15 @@ export const forgettingSpent = withRaises((raise) => ({ ...raise, spentBy: undef
 export const keepingSpent = withCommits((commit) => ({ ...commit, returns: [] }))
 
 /** Says that marks were raised before that is on disk. */
-export function answeringEarly(engine: Engine): Engine {
-  return withCalls(engine, {
-    commit(commit): Answer {
+export function respondingEarly(store: Store): Store {
+  return withCalls(store, {
+    commit(commit): HttpResponse {
       const isTakeover = commit.raises.length > 0 && commit.raises.every(({ to }) => isToken(to))
-      const done = engine.commit(commit)
+      const done = store.commit(commit)
       if (!isTakeover) return done
       done.catch(() => undefined)
       const raised = commit.raises.map(({ to }) => ({ mark: to as Token, ...FIRST }))
-      return Promise.resolve({ raised, wanted: [], sessions: [], master: commit.session })
+      return Promise.resolve({ raised, wanted: [], sessions: [], leader: commit.session })
     },
   })
 }
@@ -51,19 +51,19 @@ function isToken(to: Raise['to']): to is Token {
 }
 
 /** Keeps marks as floating-point numbers, like any program that reads them as JSON numbers. */
-export function keepingFloats(engine: Engine): Engine {
+export function keepingFloats(store: Store): Store {
   const round = (to: Raise['to']) => (isToken(to) ? (BigInt(Number(to)) as Token) : to)
-  return withCalls(engine, {
-    async commit(commit): Answer {
+  return withCalls(store, {
+    async commit(commit): HttpResponse {
       const rounded = commit.raises.map((raise) => ({ ...raise, to: round(raise.to) }))
-      const answer = await engine.commit({ ...commit, raises: rounded })
-      if (answer.refused !== undefined) return answer
-      const raised = answer.raised.map((each, i) => {
+      const response = await store.commit({ ...commit, raises: rounded })
+      if (response.refused !== undefined) return response
+      const raised = response.raised.map((each, i) => {
         const to = commit.raises[i]?.to
         if (to === undefined || !isToken(to) || each.mark !== round(to)) return each
         return { ...each, mark: to, from: each.from === each.mark ? to : each.from }
       })
-      return { ...answer, raised }
+      return { ...response, raised }
     },
   })
 }
@@ -73,12 +73,12 @@ export function keepingFloats(engine: Engine): Engine {
  * or if an engine does not look at the numbers. To show it soon, every second commit that leaves a scope has
  * no answer. It lands when the session is back in that scope.
  */
-export function landingLate(engine: Engine): Engine {
+export function landingLate(store: Store): Store {
   let last = 0n
   let late: Commit | undefined
   let isSecond = false
-  return withCalls(engine, {
-    async commit(commit): Answer {
+  return withCalls(store, {
+    async commit(commit): HttpResponse {
       if (commit.opens !== undefined) {
         last = 0n
         late = undefined
@@ -91,18 +91,18 @@ export function landingLate(engine: Engine): Engine {
       const next = (each: Commit) => {
         const number = ++last
         // A session that stops names the number of its last commit.
-        const buries = each.buries.map((it) =>
+        const evicts = each.evicts.map((it) =>
           it.session === each.session ? { ...it, number } : it,
         )
-        return engine.commit({ ...each, number, buries, answered: 0n })
+        return store.commit({ ...each, number, evicts, answered: 0n })
       }
-      const answer = await next(commit)
+      const response = await next(commit)
       const given = late
       if (given !== undefined && commit.raises.some(({ scope }) => given.leaves.includes(scope))) {
         late = undefined
         await next({ ...given, raises: [] })
       }
-      return answer
+      return response
     },
   })
 }
@@ -110,12 +110,12 @@ export function landingLate(engine: Engine): Engine {
 /** Ends its session at a clean stop, even if writes still settle. */
 export const forgettingSettleAtStop = withCommits((commit) => {
   const { session, number, tells } = commit
-  const isStop = tells !== undefined && (JSON.parse(tells) as About).stopped === true
-  return isStop ? { ...commit, tells: undefined, buries: [{ session, number }] } : commit
+  const isStop = tells !== undefined && (JSON.parse(tells) as SessionInfo).stopped === true
+  return isStop ? { ...commit, tells: undefined, evicts: [{ session, number }] } : commit
 })
 
 /** Tells others that they may bury this session before its last writes have settled. */
-export const buriedUnsettled = withCommits((commit) =>
+export const evictedUnsettled = withCommits((commit) =>
   commit.opens === undefined ? commit : { ...commit, opens: withoutSettling(commit.opens) },
 )
 

@@ -1,14 +1,19 @@
 import type { Clock } from '../../../../src/base/clock.ts'
-import type { Ending, Exchange, Forwarder, Outgoing } from '../../../../src/proxy/upstream/exchange.ts'
+import type {
+  Outcome,
+  Exchange,
+  Forwarder,
+  Outgoing,
+} from '../../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/proxy/upstream/http1/forward.ts'
-import { InFlight, type BarrierSettings, type Write } from '../../../../src/fence/barrier.ts'
+import { Barrier, type BarrierSettings, type Write } from '../../../../src/fence/barrier.ts'
 import type { Builders } from '../../../../src/server/serve.ts'
-import type { Engine, Raise, Raised } from '../../../../src/store/store.ts'
+import type { Store, Raise, Raised } from '../../../../src/store/store.ts'
 import type { Token } from '../../../../src/base/token.ts'
-import { withCalls, withEngine } from '../../../support/store.ts'
+import { withCalls, withStore } from '../../../support/store.ts'
 import { createKnownBad } from '../../known-bad.ts'
 import {
-  buriedUnsettled,
+  evictedUnsettled,
   forgettingOlder,
   forgettingSettleAtStop,
   keepingFloats,
@@ -21,7 +26,7 @@ import {
  */
 
 /** Sends every write at once. */
-export class WithoutBarrier extends InFlight {
+export class WithoutBarrier extends Barrier {
   override enter(write: Write): boolean {
     write.place = { at: 'sending' }
     return true
@@ -35,21 +40,21 @@ export class WithoutBarrier extends InFlight {
 }
 
 /** Treats an unknown outcome as a known one. */
-export class WithoutSettling extends InFlight {
+export class WithoutSettling extends Barrier {
   override end(write: Write): void {
     super.end(write, 0)
   }
 }
 
 /** Lets writes go on when the session is over. */
-export class WithoutCut extends InFlight {
+export class WithoutCut extends Barrier {
   override cutOff(): void {
     // Does nothing.
   }
 }
 
 /** Never tells other replicas that older writes have ended here. */
-export class WithoutYielding extends InFlight {
+export class WithoutYielding extends Barrier {
   override whenYielded(): Promise<void> {
     return new Promise(() => undefined)
   }
@@ -59,13 +64,13 @@ export class WithoutYielding extends InFlight {
 }
 
 /** Lets a lease be answered at once. Writes still wait for older ones. */
-class WithoutClearing extends InFlight {
+class WithoutClearing extends Barrier {
   override enter(write: Write): boolean {
     if (write.route !== 'lease') return super.enter(write)
     write.place = { at: 'sending' }
     return true
   }
-  override turn(write: Write): ReturnType<InFlight['turn']> {
+  override turn(write: Write): ReturnType<Barrier['turn']> {
     return write.route === 'lease' ? 'go' : super.turn(write)
   }
   override end(write: Write, settleMs: number): void {
@@ -77,21 +82,21 @@ class WithoutClearing extends InFlight {
 function committingAfterForward(): Partial<Builders> {
   const owed = new Map<string, () => void>()
   return {
-    ...withEngine((engine) =>
-      withCalls(engine, {
+    ...withStore((store) =>
+      withCalls(store, {
         async commit(commit) {
           const raised = await Promise.all(
             commit.raises.map(async ({ scope, to }) => {
-              const from = (await engine.read(scope))?.mark
+              const from = (await store.read(scope))?.mark
               const mark = to as Token
               const isStale = from !== undefined && from > mark
               return { mark: isStale ? from : mark, from, older: false, spent: false }
             }),
           )
-          if (raised.length === 0) return engine.commit(commit)
-          const due = () => void engine.commit(commit).catch(() => undefined)
+          if (raised.length === 0) return store.commit(commit)
+          const due = () => void store.commit(commit).catch(() => undefined)
           for (const { scope } of commit.raises) owed.set(scope, due)
-          return { raised, wanted: [], sessions: [], master: commit.session }
+          return { raised, wanted: [], sessions: [], leader: commit.session }
         },
       }),
     ),
@@ -107,30 +112,30 @@ function committingAfterForward(): Partial<Builders> {
 }
 
 /** Grants a lease at once, and commits its token a while later, as a cache would. Never stores the lease. */
-function grantingBeforeCommit(engine: Engine): Engine {
+function grantingBeforeCommit(store: Store): Store {
   const marks = new Map<string, Token>()
-  return withCalls(engine, {
+  return withCalls(store, {
     async commit(commit) {
       const late: Raise[] = []
       const early = new Map<Raise, Raised>()
       for (const raise of commit.raises.filter(({ to }) => typeof to !== 'bigint')) {
         const { scope } = raise
-        const from = marks.get(scope) ?? (await engine.read(scope))?.mark
+        const from = marks.get(scope) ?? (await store.read(scope))?.mark
         const mark = ((from ?? 0n) + 1n) as Token
         marks.set(scope, mark)
         late.push({ ...raise, to: mark })
         early.set(raise, { mark, from, older: false, spent: false })
       }
-      if (late.length === 0) return engine.commit(commit)
-      const nothing = { buries: [], leaves: [], returns: [], keeps: [], forgets: [] }
+      if (late.length === 0) return store.commit(commit)
+      const nothing = { evicts: [], leaves: [], returns: [], keeps: [], forgets: [] }
       const later = { ...commit, ...nothing, raises: late }
-      setTimeout(() => void engine.commit(later).catch(() => undefined), BEHIND_MS)
+      setTimeout(() => void store.commit(later).catch(() => undefined), BEHIND_MS)
       const raises = commit.raises.filter((raise) => !early.has(raise))
-      const answer = await engine.commit({ ...commit, raises })
-      if (answer.refused !== undefined) return answer
-      const others = [...answer.raised]
+      const response = await store.commit({ ...commit, raises })
+      if (response.refused !== undefined) return response
+      const others = [...response.raised]
       const raised = commit.raises.map((raise) => early.get(raise) ?? (others.shift() as Raised))
-      return { ...answer, raised }
+      return { ...response, raised }
     },
   })
 }
@@ -138,10 +143,10 @@ function grantingBeforeCommit(engine: Engine): Engine {
 const BEHIND_MS = 60_000
 
 /** Takes every lease for one from before there were seals, so that its number alone opens the scope. */
-function withoutSeals(engine: Engine): Engine {
-  return withCalls(engine, {
+function withoutSeals(store: Store): Store {
+  return withCalls(store, {
     async lease(scope) {
-      const lease = await engine.lease(scope)
+      const lease = await store.lease(scope)
       return lease && { ...lease, sealed: false }
     },
   })
@@ -150,7 +155,7 @@ function withoutSeals(engine: Engine): Engine {
 /** Treats a write as ended when its client has left. */
 const endingWithClient = withSend((forwarder, outgoing) => {
   const exchange = forwarder.send(outgoing)
-  const gone = new Promise<Ending>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
+  const gone = new Promise<Outcome>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
   const ended = Promise.race([exchange.ended, gone])
   return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
 })
@@ -165,7 +170,7 @@ const endingWithStatus = (status: number) =>
     return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
   })
 
-const FINAL: Ending = { kind: 'answered', status: 200 }
+const FINAL: Outcome = { kind: 'answered', status: 200 }
 
 function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Partial<Builders> {
   return {
@@ -177,13 +182,13 @@ function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Part
 }
 
 const withInFlight = (
-  build: (settings: BarrierSettings, clock: Clock) => InFlight,
-): Partial<Builders> => ({ inflight: build })
+  build: (settings: BarrierSettings, clock: Clock) => Barrier,
+): Partial<Builders> => ({ barrier: build })
 
 /** Looks at its session before it admits a write, and never again. */
 const goingOnAlone: Partial<Builders> = {
   ...withInFlight((settings, clock) => new WithoutCut(settings, clock)),
-  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayGoOn: undefined })),
+  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayContinue: undefined })),
 }
 
 export const BROKEN = {
@@ -195,20 +200,20 @@ export const BROKEN = {
   'no settling after a 502': endingWithStatus(502),
   'no settling after a 504': endingWithStatus(504),
   'no settling after an early response': endingWithStatus(413),
-  'settling forgotten at a clean stop': withEngine(forgettingSettleAtStop),
-  'float tokens': withEngine(keepingFloats),
-  'grant before the commit': withEngine(grantingBeforeCommit),
-  'leases forgotten at a restart': withEngine((engine) =>
-    withCalls(engine, { leases: () => Promise.resolve([]) }),
+  'settling forgotten at a clean stop': withStore(forgettingSettleAtStop),
+  'float tokens': withStore(keepingFloats),
+  'grant before the commit': withStore(grantingBeforeCommit),
+  'leases forgotten at a restart': withStore((store) =>
+    withCalls(store, { leases: () => Promise.resolve([]) }),
   ),
   'leases answered early': withInFlight((settings, clock) => new WithoutClearing(settings, clock)),
-  'seals off': withEngine(withoutSeals),
+  'seals off': withStore(withoutSeals),
   'http-proxy as forwarder': { forwarder: createKnownBad },
   // These show only where several sidecars share a store.
-  'presence with the newest token': withEngine(forgettingOlder),
-  'late commits that count': withEngine(landingLate),
+  'presence with the newest token': withStore(forgettingOlder),
+  'late commits that count': withStore(landingLate),
   'no cut at the end of a session': goingOnAlone,
-  'buried before it has settled': withEngine(buriedUnsettled),
+  'buried before it has settled': withStore(evictedUnsettled),
   'own drain untold': withInFlight((settings, clock) => new WithoutYielding(settings, clock)),
 } as const satisfies Record<string, Partial<Builders>>
 

@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises'
 import type { ScopeList, ScopeView } from '../../../../src/admin/views.ts'
 import { readMetric, request } from '../../../support/harness.ts'
 import { Client, plainWrite, type Plan, type StartedWrite } from '../client.ts'
-import type { Happened } from '../history.ts'
+import type { NewEvent } from '../history.ts'
 import type { Link } from '../link.ts'
 import { within } from '../processes.ts'
 import { SidecarLeases } from '../sidecar-leases.ts'
@@ -51,7 +51,7 @@ export class ProxyUnderTest {
     link: Link,
     ports: Ports,
     upstream: Upstream,
-    append: (happened: Happened) => void,
+    append: (happened: NewEvent) => void,
   ) {
     this.process = process
     this.link = link

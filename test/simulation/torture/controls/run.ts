@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import type { Lifetime } from '../../../support/harness.ts'
 import type { BrokenName } from '../broken/variants.ts'
 import { check, type Rule } from '../checker.ts'
-import { now, type Happened, type Happening } from '../history.ts'
+import { now, type NewEvent, type Happening } from '../history.ts'
 import { Link } from '../link.ts'
 import { createFolder, reservePort } from '../processes.ts'
 import { Random } from '../random.ts'
@@ -40,7 +40,7 @@ export async function runSchedule(
 ): Promise<{ rule: Rule | undefined; details: string }> {
   const { store, leases = 'outside', settleMs = LONG_MS, sessionTtlMs = 60_000 } = schedule
   const history: Happening[] = []
-  const append = (happened: Happened) => void history.push({ at: now(), ...happened })
+  const append = (happened: NewEvent) => void history.push({ at: now(), ...happened })
   const upstream = await startUpstream(t, append)
   const timeouts: Timeouts = {
     settleMs,
@@ -62,7 +62,7 @@ export async function runSchedule(
       env: {},
       port: await reservePort(),
       adminPort: await reservePort(),
-      backendPort: upstream.port,
+      upstreamPort: upstream.port,
       grantor: leases,
       timeouts,
     }

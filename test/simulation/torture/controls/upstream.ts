@@ -1,8 +1,8 @@
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { listenOn, until, type Lifetime } from '../../../support/harness.ts'
-import type { Happened } from '../history.ts'
+import type { NewEvent } from '../history.ts'
 
-type Append = (happened: Happened) => void
+type Append = (happened: NewEvent) => void
 
 /** A write at the upstream. Nothing happens to it until the schedule says so. */
 export class HeldWrite {

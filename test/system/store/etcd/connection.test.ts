@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { rename } from 'node:fs/promises'
 import { describe, test, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../../src/config/config.ts'
-import { request, startBackend, until, write } from '../../../support/harness.ts'
+import { request, startUpstream, until, write } from '../../../support/harness.ts'
 import { acquire, leased, release, renew } from '../../../lease/asks.ts'
 import { startProgram, type Started } from '../../../support/program.ts'
 import { isReady } from '../../../fence/replica/fleet.ts'
@@ -19,7 +19,7 @@ async function startStore(t: TestContext) {
 }
 
 async function start(t: TestContext, settings: Partial<FileSettings>): Promise<Started> {
-  return startProgram(t, (await startBackend(t)).url, {
+  return startProgram(t, (await startUpstream(t)).url, {
     settings: { fence: { settle: '1s' }, ...settings },
   })
 }

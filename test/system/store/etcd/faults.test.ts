@@ -8,7 +8,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
-  type SharedEngine,
+  type SharedStore,
 } from '../../../../src/store/store.ts'
 import { openEtcd, type EtcdSettings } from '../../../../src/store/etcd/etcd.ts'
 import { joinToken } from '../../../../src/base/token.ts'
@@ -16,7 +16,12 @@ import { selfSigned } from '../../../support/certificate.ts'
 import { listenOn, temporaryFolder, until } from '../../../support/harness.ts'
 import { raise, Replica, terms, token } from '../../../store/contract.ts'
 import { withLatency } from '../../../store/etcd/latency.ts'
-import { NO_ETCD, startEtcd, type EtcdCluster, type EtcdOptions } from '../../../store/etcd/server.ts'
+import {
+  NO_ETCD,
+  startEtcd,
+  type EtcdCluster,
+  type EtcdOptions,
+} from '../../../store/etcd/server.ts'
 import { createEtcdTls } from '../../../store/etcd/tls.ts'
 
 /** A replica over etcd, with what its engine has told. */
@@ -24,35 +29,35 @@ class EtcdReplica extends Replica {
   readonly failures: string[]
   readonly warnings: string[]
 
-  constructor(engine: SharedEngine, failures: string[], warnings: string[]) {
-    super(engine)
+  constructor(store: SharedStore, failures: string[], warnings: string[]) {
+    super(store)
     this.failures = failures
     this.warnings = warnings
   }
 
   /** Commits until there is an answer, each time with a new number, as a replica does. */
   async insist(changes: Partial<Commit> = {}): Promise<Committed> {
-    let answer: Committed | undefined
+    let response: Committed | undefined
     await until(
       async () => {
-        answer = await this.commit(changes).catch((error: unknown) => {
+        response = await this.commit(changes).catch((error: unknown) => {
           if (!(error instanceof StoreError)) throw error
           this.failures.push(error.message)
           return undefined
         })
-        return answer !== undefined
+        return response !== undefined
       },
       `a commit is answered: ${this.failures.at(-1)}`,
       30_000,
     )
-    return answer as Committed
+    return response as Committed
   }
 }
 
 function connect(t: TestContext, settings: Omit<EtcdSettings, 'prefix'> & { prefix?: string }) {
   const failures: string[] = []
   const warnings: string[] = []
-  const engine = openEtcd(
+  const store = openEtcd(
     { prefix: '/fences/jobs/', ...settings },
     {
       failed: ({ message }) => failures.push(message),
@@ -60,8 +65,8 @@ function connect(t: TestContext, settings: Omit<EtcdSettings, 'prefix'> & { pref
       died: () => undefined,
     },
   )
-  t.after(() => engine.close())
-  return new EtcdReplica(engine, failures, warnings)
+  t.after(() => store.close())
+  return new EtcdReplica(store, failures, warnings)
 }
 
 async function join(
@@ -134,7 +139,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const others = []
     for (let i = 0; i < 12; i++) others.push(await join(t, etcd))
     await a.commit({ leads: { over: undefined } })
-    const scopes = Array.from({ length: a.engine.maxRaises }, (_, i) => `/jobs/${i}`)
+    const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `/jobs/${i}`)
     for (const other of others) await other.commit({ raises: [raise('/jobs/7', token('0'))] })
 
     // Leases need the most operations.
@@ -163,7 +168,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       revision = await etcd.revision()
       return revision - before
     }
-    const scopes = Array.from({ length: a.engine.maxRaises }, (_, i) => `/jobs/${i}`)
+    const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `/jobs/${i}`)
     await a.commit({ raises: scopes.map((scope) => raise(scope, token('1'))) })
     assert.equal(await writes(), 1)
     await a.commit({ leaves: scopes.slice(1) })
@@ -184,7 +189,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const long = scopes.slice(0, 100).map((scope) => scope + 'ü/%\0'.repeat(400))
     const more = await a.commit({ raises: long.map((scope) => raise(scope, token('2'))) })
     assert.equal(more.raised.length, 100)
-    assert.equal(await a.engine.count(), 1100)
+    assert.equal(await a.store.count(), 1100)
     await a.commit({ leaves: [...scopes, ...long] })
     const b = connect(t, { endpoints: (await startEtcd(t)).endpoints })
     assert.deepEqual(await b.ask({}), { refused: 'lost' }, 'another etcd knows nothing of it')
@@ -226,7 +231,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     for (const days of [29, 31]) {
       await etcd.ctl('put', `/fences/jobs/buried/${days}`, String(Date.now() - days * day))
     }
-    await a.commit({ buries: [b] })
+    await a.commit({ evicts: [b] })
     const keys = async (folder: string) =>
       (await etcd.ctl('get', '--prefix', '--keys-only', `/fences/jobs/${folder}/`))
         .split('\n')
@@ -244,7 +249,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       const etcd = await start()
       const relay = await startRelay(t, etcd.endpoints[0] ?? '')
       const watcher = await join(t, etcd)
-      const markOf = async (scope: string) => (await watcher.engine.read(scope))?.mark
+      const markOf = async (scope: string) => (await watcher.store.read(scope))?.mark
 
       const slow = await join(t, etcd, { endpoints: [relay.url] })
       relay.holds = 'requests'
@@ -271,24 +276,24 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
   testFault('bells ring again after etcd was away, and after a compaction', async (t, start) => {
     const etcd = await start()
     const [a, b] = [await join(t, etcd), await join(t, etcd)]
-    let bells = 0
-    a.engine.listen(() => bells++)
-    await until(() => bells > 0, 'the watch begins with a bell')
+    let notifications = 0
+    a.store.listen(() => notifications++)
+    await until(() => notifications > 0, 'the watch begins with a bell')
     const [member] = etcd.members
     for (const scope of ['/jobs/1', '/jobs/2']) {
       await a.insist({ raises: [raise(scope, token('1'))] })
-      const before = bells
+      const before = notifications
       await b.insist({ raises: [raise(scope, token('2'))] })
-      await until(() => bells > before, 'somebody waits for a')
+      await until(() => notifications > before, 'somebody waits for a')
       assert.equal((await a.commit({})).wanted.at(-1)?.scope, scope)
 
       const revision = await etcd.revision()
       await member?.stop()
-      const whileAway = bells
+      const whileAway = notifications
       member?.start()
       await etcd.ready()
       await etcd.ctl('compact', String(revision))
-      await until(() => bells > whileAway, 'something may have happened meanwhile')
+      await until(() => notifications > whileAway, 'something may have happened meanwhile')
     }
   })
 
@@ -298,16 +303,16 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       const etcd = await start()
       const relay = await startRelay(t, etcd.endpoints[0] ?? '')
       const [quiet, cut] = [await join(t, etcd), await join(t, etcd, { endpoints: [relay.url, ...etcd.endpoints] })] // prettier-ignore
-      const bells = { quiet: 0, cut: 0 }
-      quiet.engine.listen(() => bells.quiet++)
-      cut.engine.listen(() => bells.cut++)
-      await until(() => bells.quiet > 0 && bells.cut > 0)
-      const before = { ...bells }
+      const notifications = { quiet: 0, cut: 0 }
+      quiet.store.listen(() => notifications.quiet++)
+      cut.store.listen(() => notifications.cut++)
+      await until(() => notifications.quiet > 0 && notifications.cut > 0)
+      const before = { ...notifications }
       // Longer than a watch may be silent.
       await delay(6_000)
-      assert.deepEqual(bells, before)
+      assert.deepEqual(notifications, before)
       relay.holds = 'answers'
-      await until(() => bells.cut > before.cut, 'a new watch', 15_000)
+      await until(() => notifications.cut > before.cut, 'a new watch', 15_000)
     },
   )
 
@@ -326,7 +331,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
         assert.ok(error instanceof StoreError)
         return /used up its space quota/.test(error.message)
       })
-      assert.equal((await a.engine.read('/jobs/1'))?.mark, token('1'), 'it can still be read')
+      assert.equal((await a.store.read('/jobs/1'))?.mark, token('1'), 'it can still be read')
       await assert.rejects(a.commit({}), /used up its space quota/)
 
       const revision = await etcd.revision()
@@ -358,7 +363,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     await etcd.ctl('put', dated, String(Date.now()))
     await etcd.ctl('compact', String(revision + 2))
     const fourth = await join(t, etcd)
-    await fourth.engine.read('/jobs/1')
+    await fourth.store.read('/jobs/1')
     assert.deepEqual(fourth.warnings, [])
   })
 
@@ -384,14 +389,14 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       // As with --bump-revision: the revision does not tell it.
       while ((await etcd.revision()) <= revision) await etcd.ctl('put', '/other', '')
       for (const replica of [early, late]) {
-        let answer
+        let response
         await until(async () => {
-          answer = await replica.ask({}).catch(() => undefined)
-          return answer !== undefined
+          response = await replica.ask({}).catch(() => undefined)
+          return response !== undefined
         })
-        assert.deepEqual(answer, { refused: 'lost' })
+        assert.deepEqual(response, { refused: 'lost' })
       }
-      assert.equal((await early.engine.read('/jobs/1'))?.mark, token('1'))
+      assert.equal((await early.store.read('/jobs/1'))?.mark, token('1'))
     },
   )
 
@@ -403,8 +408,8 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const value = `${'a'.padStart(32, '0')} ${JSON.stringify(lease)}`
     await etcd.ctl('put', '/fences/jobs/leases//jobs/1', value)
     const row = { ...lease, scope: '/jobs/1', token: token('10'), sealed: false }
-    assert.deepEqual(await a.engine.lease('/jobs/1'), row)
-    assert.deepEqual(await a.engine.leases(undefined, 9), [row])
+    assert.deepEqual(await a.store.lease('/jobs/1'), row)
+    assert.deepEqual(await a.store.leases(undefined, 9), [row])
   })
 
   test('a damaged record is a store error that does not quote it', async (t) => {
@@ -414,9 +419,9 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const one = '1'.padStart(32, '0')
     const records: [key: string, value: string, use: () => Promise<unknown>][] = [
       ['marks//jobs/2', 'secret', () => a.raise('/jobs/2', token('1'))],
-      ['marks//jobs/2', `${one} secret`, () => a.engine.list('', undefined, 9)],
-      ['leases//jobs/1', `${one} secret`, () => a.engine.lease('/jobs/1')],
-      ['leases//jobs/1', `${one} {"id":"secret"}`, () => a.engine.leases(undefined, 9)],
+      ['marks//jobs/2', `${one} secret`, () => a.store.list('', undefined, 9)],
+      ['leases//jobs/1', `${one} secret`, () => a.store.lease('/jobs/1')],
+      ['leases//jobs/1', `${one} {"id":"secret"}`, () => a.store.leases(undefined, 9)],
       ['presences/7//jobs/1/other', '', () => a.raise('/jobs/1', token('2'))],
       ['sessions/other', 'secret', () => a.commit({})],
       ['state', 'null', () => a.commit({})],
@@ -441,9 +446,9 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     await a.raise('/jobs/1', token('9'))
     await b.raise('/jobs/1', token('3'))
     assert.deepEqual((await a.commit({})).sessions, [])
-    assert.equal((await a.engine.list('', undefined, 9)).length, 1)
-    assert.equal((await b.engine.read('/jobs/1'))?.mark, token('3'))
-    await (b.engine as SharedEngine).halt('for a test')
+    assert.equal((await a.store.list('', undefined, 9)).length, 1)
+    assert.equal((await b.store.read('/jobs/1'))?.mark, token('3'))
+    await (b.store as SharedStore).halt('for a test')
     assert.deepEqual(await b.ask({}), { refused: 'halted' })
     await a.raise('/jobs/1', token('10'))
   })
@@ -504,13 +509,13 @@ describe('etcd behind a login', { skip: NO_ETCD }, () => {
     await before.raise('/jobs/1', token('2'))
 
     const a = await join(t, etcd, { secret })
-    let bells = 0
-    a.engine.listen(() => bells++)
-    await until(() => bells > 0)
+    let notifications = 0
+    a.store.listen(() => notifications++)
+    await until(() => notifications > 0)
     // The login expires only while it is not used.
     await delay(2_500)
     await a.raise('/jobs/1', token('3'))
-    assert.equal((await a.engine.read('/jobs/1'))?.mark, token('3'))
+    assert.equal((await a.store.read('/jobs/1'))?.mark, token('3'))
 
     await writeFile(passwordFile, 'new secret')
     const asRoot = (...args: string[]) => etcd.ctl('--user=root:root', ...args)
@@ -587,7 +592,7 @@ describe('etcd, three members', { skip: NO_ETCD }, () => {
       isOver = true
       await load
       t.diagnostic(`${next} takeovers, the longest took ${Math.round(longest)} ms`)
-      assert.equal((await a.engine.read('/jobs/1'))?.mark, next)
+      assert.equal((await a.store.read('/jobs/1'))?.mark, next)
     },
   )
 

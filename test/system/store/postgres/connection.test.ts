@@ -35,7 +35,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await until(async () => (await server.sql(`SHOW ${setting}`))[0]?.[setting] === value, setting)
   }
   const opening = (settings: PostgresSettings, t: Parameters<typeof open>[0]) =>
-    new Replica(open(t, settings).engine).commit({ opens: '' })
+    new Replica(open(t, settings).store).commit({ opens: '' })
 
   test('replicas that start at once make the tables once', async (t) => {
     const settings = newSettings()
@@ -48,39 +48,39 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const [here, there] = [newSettings(), newSettings()]
     const [a, b, c] = [await join(t, here), await join(t, here), await join(t, there)]
     const heard = { a: 0, c: 0 }
-    a.engine.listen(() => heard.a++)
-    c.engine.listen(() => heard.c++)
+    a.store.listen(() => heard.a++)
+    c.store.listen(() => heard.c++)
     await until(() => heard.a > 0 && heard.c > 0, 'both listen')
     const before = { ...heard }
     await a.raise('/jobs/1', token('5'))
     await b.raise('/jobs/1', token('6'))
     await until(() => heard.a > before.a, 'a bell')
     assert.equal(heard.c, before.c)
-    assert.equal(await c.engine.read('/jobs/1'), undefined)
+    assert.equal(await c.store.read('/jobs/1'), undefined)
   })
 
   test('only a commit for which somebody waits rings', async (t) => {
     const { url, schema } = newSettings()
     const [a, b] = [await join(t, { url: server.url, schema }), await join(t, { url: server.url, schema })] // prettier-ignore
-    const ears = new pg.Client(url)
-    await ears.connect()
-    t.after(() => ears.end())
-    let bells = 0
-    ears.on('notification', () => bells++)
-    await ears.query(`LISTEN ${schema}`)
+    const reader = new pg.Client(url)
+    await reader.connect()
+    t.after(() => reader.end())
+    let notifications = 0
+    reader.on('notification', () => notifications++)
+    await reader.query(`LISTEN ${schema}`)
     for (let i = 1n; i < 20n; i++) await a.raise('/jobs/1', joinToken(0n, i))
     await a.commit({ leaves: ['/jobs/1'] })
     await b.raise('/jobs/1', token('20'))
     await b.raise('/jobs/1', token('21'))
-    await ears.query('SELECT 1')
-    assert.equal(bells, 0)
+    await reader.query('SELECT 1')
+    assert.equal(notifications, 0)
     await a.raise('/jobs/1', token('22'))
     await a.raise('/jobs/1', token('23'))
-    await ears.query('SELECT 1')
-    assert.equal(bells, 1)
+    await reader.query('SELECT 1')
+    assert.equal(notifications, 1)
     await b.commit({ leaves: ['/jobs/1'] })
-    await ears.query('SELECT 1')
-    assert.equal(bells, 2)
+    await reader.query('SELECT 1')
+    assert.equal(notifications, 2)
   })
 
   test('bells are heard again after their connection was swallowed', async (t) => {
@@ -88,18 +88,18 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const { schema } = newSettings()
     const a = await join(t, { url: server.url.replace(`${server.port}`, `${wire.port}`), schema })
     const b = await join(t, { url: server.url, schema })
-    let bells = 0
-    a.engine.listen(() => bells++)
-    await until(() => bells > 0, 'it listens')
+    let notifications = 0
+    a.store.listen(() => notifications++)
+    await until(() => notifications > 0, 'it listens')
     wire.hold()
-    const before = bells
+    const before = notifications
     // Bells of `b` alone: what `a` waits for changes.
     let mark = 0n
     await until(async () => {
       await b.raise('/jobs/1', joinToken(0n, ++mark))
       await a.raise('/jobs/1', joinToken(0n, ++mark)).catch(() => undefined)
       await b.commit({ leaves: ['/jobs/1'] })
-      return bells > before + 1
+      return notifications > before + 1
     }, 'it hears again')
   })
 
@@ -107,11 +107,11 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     test(`through PgBouncer in ${mode} mode, commits work, and ${mode === 'session' ? 'bells ring' : 'a warning tells that bells are not heard'}`, async (t) => {
       const url = await startPgbouncer(t, server, mode)
       const { schema } = newSettings()
-      const { engine, warnings } = open(t, { url, schema })
-      const a = new Replica(engine)
+      const { store, warnings } = open(t, { url, schema })
+      const a = new Replica(store)
       await a.commit({ opens: '' })
-      let bells = 0
-      engine.listen(() => bells++)
+      let notifications = 0
+      store.listen(() => notifications++)
       const b = await join(t, { url, schema })
       // Each commit may meet another connection of the pool.
       const takeOvers = async () => {
@@ -122,7 +122,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
       }
       await Promise.all([takeOvers(), join(t, { url, schema }), join(t, { url, schema })])
       if (mode === 'session') {
-        await until(() => bells > 1)
+        await until(() => notifications > 1)
         assert.deepEqual(warnings, [])
       } else {
         await until(() => warnings.length > 0)
@@ -187,11 +187,11 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await old.commit({ leads: { over: undefined }, raises: [raise('/jobs/1', terms('one'))] })
     await server.sql(`ALTER TABLE ${schema}.leases DROP COLUMN sealed; DROP TABLE ${schema}.sealing CASCADE;
       DROP FUNCTION ${schema}.sealing_key; UPDATE ${schema}.fence SET version = 1`)
-    const { engine } = await join(t, settings)
-    const isSealed = async (scope: string) => (await engine.lease(scope))?.sealed
+    const { store } = await join(t, settings)
+    const isSealed = async (scope: string) => (await store.lease(scope))?.sealed
     assert.equal(await isSealed('/jobs/1'), false)
-    const key = await engine.sealingKey(randomBytes(32))
-    assert.deepEqual(await engine.sealingKey(randomBytes(32)), key)
+    const key = await store.sealingKey(randomBytes(32))
+    assert.deepEqual(await store.sealingKey(randomBytes(32)), key)
 
     await old.raise('/jobs/2', terms('two'))
     assert.equal(await isSealed('/jobs/2'), true)
@@ -203,7 +203,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     }
     const lease = { id: 'two', holder: 'renewed', ttl: 1, granted_at: 'now', renewed_at: 'now' }
     await commitOld({ keeps: [{ place: 0, scope: '/jobs/2', token: '1', ...lease }] })
-    assert.equal((await engine.lease('/jobs/2'))?.holder, 'renewed')
+    assert.equal((await store.lease('/jobs/2'))?.holder, 'renewed')
     assert.equal(await isSealed('/jobs/2'), true, 'it stays as it was')
     const issue = { does: 'raise', place: 0, lease: 'three', holder: '', ttl: 1, rises: true }
     await commitOld({ steps: [{ scope: '/jobs/2', ...issue }] })
@@ -218,22 +218,22 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await server.sql(
       `ALTER TABLE ${schema}.marks DROP COLUMN raised_by; UPDATE ${schema}.fence SET version = 2`,
     )
-    const { engine } = await join(t, settings)
-    assert.equal((await engine.read('/jobs/1'))?.mark, token('5'))
+    const { store } = await join(t, settings)
+    assert.equal((await store.read('/jobs/1'))?.mark, token('5'))
     await old.raise('/jobs/1', token('6'), { by: 'new' })
-    assert.equal((await engine.read('/jobs/1'))?.raisedBy, 'new')
+    assert.equal((await store.read('/jobs/1'))?.raisedBy, 'new')
     const step = { scope: '/jobs/1', does: 'raise', place: 0, token: '7', rises: true }
     const number = String(++old.number)
     const commit = { session: old.session, number, answered: '0', steps: [step] }
     await server.sql(`SELECT ${schema}.commit('${JSON.stringify(commit)}')`)
-    const row = await engine.read('/jobs/1')
+    const row = await store.read('/jobs/1')
     assert.deepEqual([row?.mark, row?.raisedBy], [token('7'), undefined])
   })
 
   test('the sealing key is read only by who may raise marks, whatever else is granted', async (t) => {
     const settings = newSettings()
     const { schema } = settings
-    const key = await (await join(t, settings)).engine.sealingKey(randomBytes(32))
+    const key = await (await join(t, settings)).store.sealingKey(randomBytes(32))
     const [reader, writer] = [await newRole(), await newRole()]
     await server.sql(`GRANT pg_read_all_data TO ${reader.role}; GRANT USAGE ON SCHEMA ${schema} TO ${reader.role};
       GRANT SELECT, INSERT, UPDATE ON ${schema}.sealing TO ${reader.role}`)
@@ -245,8 +245,8 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     assert.equal((await client.query(`SELECT FROM ${schema}.sealing`)).rowCount, 0)
     const call = client.query(`SELECT ${schema}.sealing_key('mine')`)
     await assert.rejects(call, /row-level security/)
-    const { engine } = open(t, { ...settings, url: writer.url })
-    assert.deepEqual(await engine.sealingKey(randomBytes(32)), key)
+    const { store } = open(t, { ...settings, url: writer.url })
+    assert.deepEqual(await store.sealingKey(randomBytes(32)), key)
   })
 
   test('a change of the tables that has to wait for a backup does not hold up the replicas', async (t) => {
@@ -271,17 +271,17 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const a = await join(t, settings('bytes'))
     const scopes = ['é\0', '\uffff', '\u{1f512}']
     await a.commit({ raises: scopes.map((scope) => raise(scope, token('5'))) })
-    assert.deepEqual((await a.engine.list('', undefined, 9)).map(({ scope }) => scope), scopes) // prettier-ignore
+    assert.deepEqual((await a.store.list('', undefined, 9)).map(({ scope }) => scope), scopes) // prettier-ignore
   })
 
   test('many marks are counted by an estimate, and listed by their index', async (t) => {
     const settings = newSettings()
     const a = await join(t, settings)
     await server.sql(`INSERT INTO ${settings.schema}.marks SELECT '/jobs/' || i, 5 FROM generate_series(1, 150000) AS i; ANALYZE ${settings.schema}.marks`) // prettier-ignore
-    assert.ok(Math.abs((await a.engine.count()) - 150_000) < 5_000)
-    const page = await a.engine.list('/jobs/149', undefined, 2)
+    assert.ok(Math.abs((await a.store.count()) - 150_000) < 5_000)
+    const page = await a.store.list('/jobs/149', undefined, 2)
     assert.deepEqual(page.map(({ scope }) => scope), ['/jobs/149', '/jobs/1490']) // prettier-ignore
-    await a.engine.close()
+    await a.store.close()
     // The count has read 100,000 rows one after the other. The list must not.
     const readRows = async () => Number((await server.sql(`SELECT seq_tup_read::int AS n FROM pg_stat_all_tables WHERE schemaname = '${settings.schema}' AND relname = 'marks'`))[0]?.['n']) // prettier-ignore
     await until(async () => (await readRows()) > 0)
@@ -340,8 +340,8 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await writeFile(passwordFile, 'wrong')
     const schema = newName()
     assert.match(await refusal(opening({ url, schema }, t)), /asks for a password, and there is none/) // prettier-ignore
-    const { engine } = open(t, { url: url.replace('@', ':not-this-one@'), schema, passwordFile })
-    const a = new Replica(engine)
+    const { store } = open(t, { url: url.replace('@', ':not-this-one@'), schema, passwordFile })
+    const a = new Replica(store)
     assert.match(await refusal(a.commit({ opens: '' })), /password authentication failed .* store\.passwordFile/) // prettier-ignore
     await writeFile(passwordFile, 'right\n')
     await a.commit({ opens: '' })
@@ -374,10 +374,10 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await until(async () => (await secure.sql('SHOW ssl'))[0]?.['ssl'] === 'on')
     const schema = newName()
     const isEncrypted = async (settings: Omit<PostgresSettings, 'schema'>) => {
-      const { engine } = open(t, { schema, ...settings })
-      await new Replica(engine).commit({ opens: '' })
+      const { store } = open(t, { schema, ...settings })
+      await new Replica(store).commit({ opens: '' })
       const [row] = await secure.sql("SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()") // prettier-ignore
-      await engine.close()
+      await store.close()
       await until(async () => (await secure.sql("SELECT 1 FROM pg_stat_activity WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()")).length === 0) // prettier-ignore
       return row?.['ssl']
     }
@@ -416,7 +416,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await server.sql(`INSERT INTO ${schema}.marks SELECT '/jobs/' || i, 5 FROM generate_series(1, 20000) AS i;
       INSERT INTO ${schema}.presences SELECT '/jobs/' || i, '${a.session}', 5 FROM generate_series(1, 20000) AS i`) // prettier-ignore
     const count = async (table: string) => Number((await server.sql(`SELECT count(*) AS n FROM ${schema}.${table}`))[0]?.['n']) // prettier-ignore
-    const { raised } = await b.commit({ buries: [a], raises: [raise('/jobs/20000', token('6'))] })
+    const { raised } = await b.commit({ evicts: [a], raises: [raise('/jobs/20000', token('6'))] })
     assert.equal(raised[0]?.older, false)
     assert.ok((await count('presences')) > 10_000)
     await until(async () => {

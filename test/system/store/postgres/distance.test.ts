@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict'
 import net from 'node:net'
 import { test } from 'node:test'
-import { listenOn, request, startBackend, until, write, type Lifetime } from '../../../support/harness.ts'
+import {
+  listenOn,
+  request,
+  startUpstream,
+  until,
+  write,
+  type Lifetime,
+} from '../../../support/harness.ts'
 import { startProgram } from '../../../support/program.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
 
@@ -26,7 +33,7 @@ test('a PostgreSQL that is 200 ms away in each direction works with TLS, SCRAM a
   await server.write('pg_hba.conf', 'hostssl all fence 127.0.0.1/32 scram-sha-256\nhost all postgres 127.0.0.1/32 trust\n')
   const { file: ca } = await server.enableTls('IP:127.0.0.1')
   const url = `postgres://fence:right@127.0.0.1:${await startDelay(t, server.port, 200)}/postgres`
-  const upstream = await startBackend(t)
+  const upstream = await startUpstream(t)
   const proxy = await startProgram(t, upstream.url, {
     settings: { store: { type: 'postgres', url, tls: { ca } }, fence: { settle: '1s' } },
   })

@@ -7,7 +7,11 @@ import { until } from '../../../support/harness.ts'
 import { Random } from '../../../simulation/torture/random.ts'
 import { raise, Replica, token } from '../../../store/session.ts'
 import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
-import { startPostgres, WITHOUT_POSTGRES, type PostgresServer } from '../../../store/postgres/server.ts'
+import {
+  startPostgres,
+  WITHOUT_POSTGRES,
+  type PostgresServer,
+} from '../../../store/postgres/server.ts'
 import { startWire } from '../../../store/wire.ts'
 
 /** The server's processes that work on a commit. */
@@ -99,7 +103,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     wire.release()
     await until(async () => server.log().includes('a later commit of the session came first'))
     assert.equal((await b.raise('/jobs/1', token('6'))).older, true)
-    assert.equal(await b.engine.read('/jobs/2'), undefined)
+    assert.equal(await b.store.read('/jobs/2'), undefined)
   })
 
   test('a server that hangs costs a second each time, and everything goes on when it does', async (t) => {
@@ -137,7 +141,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
 
   test('an orderly stop of the server is a store error, and commits resume after its start', async (t) => {
     const a = await join(t, newSettings())
-    a.engine.listen(() => undefined)
+    a.store.listen(() => undefined)
     await a.raise('/jobs/1', token('5'))
     await server.stop()
     await refusal(a.commit())
@@ -161,10 +165,10 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     wire.hold(Infinity)
     const { role } = await newRole('default_transaction_read_only = on')
     const url = `postgres://${role}@127.0.0.1:${wire.port},127.0.0.1:${server.port}/postgres?connect_timeout=3600`
-    const { engine } = open(t, { url, schema: newName() })
-    await refusal(engine.count())
+    const { store } = open(t, { url, schema: newName() })
+    await refusal(store.count())
     await server.sql(`ALTER ROLE ${role} RESET ALL`)
-    await until(() => engine.count().then(() => true, () => false)) // prettier-ignore
+    await until(() => store.count().then(() => true, () => false)) // prettier-ignore
   })
 
   test('a commit whose connection the server ends is in doubt, and the next one works', async (t) => {
@@ -208,9 +212,9 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await primary.kill()
     await standby.start()
     await standby.promote()
-    const { engine } = open(t, { url: standby.url, schema })
-    assert.deepEqual(await engine.commit(a.draft({})), { refused: 'lost' })
-    assert.equal((await engine.read('/jobs/1'))?.mark, token('41'))
+    const { store } = open(t, { url: standby.url, schema })
+    assert.deepEqual(await store.commit(a.draft({})), { refused: 'lost' })
+    assert.equal((await store.read('/jobs/1'))?.mark, token('41'))
   })
 
   test('commits wait for a synchronous standby, and it has them all when it takes over', async (t) => {
@@ -219,8 +223,8 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const standby = await primary.addStandby(true)
     // Of several hosts, the one that takes writes is used, whatever their order.
     const url = `postgres://postgres@127.0.0.1:${standby.port},127.0.0.1:${primary.port}/postgres`
-    const { engine, warnings } = open(t, { url, schema })
-    const a = new Replica(engine)
+    const { store, warnings } = open(t, { url, schema })
+    const a = new Replica(store)
     await a.commit({ opens: '' })
     await a.raise('/jobs/1', token('5'))
     await standby.pause()
@@ -238,8 +242,8 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
   test('a standby that is not synchronous is worth a warning', async (t) => {
     const primary = await startPostgres(t)
     await primary.addStandby(false)
-    const { engine, warnings } = open(t, { url: primary.url, schema: newName() })
-    await new Replica(engine).commit({ opens: '' })
+    const { store, warnings } = open(t, { url: primary.url, schema: newName() })
+    await new Replica(store).commit({ opens: '' })
     assert.match(warnings.join(), /a standby that is not synchronous/)
   })
 })

@@ -1,7 +1,11 @@
 import { after, before, describe } from 'node:test'
 import { openPostgres } from '../../../../src/store/postgres/postgres.ts'
-import { engineContract } from '../../../store/contract.ts'
-import { startPostgres, WITHOUT_POSTGRES, type PostgresServer } from '../../../store/postgres/server.ts'
+import { storeContract } from '../../../store/contract.ts'
+import {
+  startPostgres,
+  WITHOUT_POSTGRES,
+  type PostgresServer,
+} from '../../../store/postgres/server.ts'
 import { QUIET } from '../../../store/session.ts'
 
 let schemas = 0
@@ -16,7 +20,7 @@ describe('a PostgreSQL server', { skip: WITHOUT_POSTGRES }, () => {
   })
   after(() => Promise.all(ends.map((end) => end())))
 
-  engineContract('in PostgreSQL', () => {
+  storeContract('in PostgreSQL', () => {
     const settings = { url: server.url, schema: newSchema() }
     return () => openPostgres(settings, QUIET)
   })

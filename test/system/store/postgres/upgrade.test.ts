@@ -5,7 +5,7 @@ import type { FileSettings } from '../../../../src/config/config.ts'
 import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
 import { CLI } from '../../../support/built.ts'
 import { freePort } from '../../../support/free-port.ts'
-import { request, startBackend, temporaryFolder, until, write } from '../../../support/harness.ts'
+import { request, startUpstream, temporaryFolder, until, write } from '../../../support/harness.ts'
 import { startProgram, type Started } from '../../../support/program.ts'
 import { releasedCli } from '../../../support/releases.ts'
 import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
@@ -59,7 +59,7 @@ describe(
 
     /** Starts proxies that share a new schema and an upstream. */
     async function starter(t: TestContext, more: Partial<FileSettings> = {}, schema = newName()) {
-      const upstream = await startBackend(t)
+      const upstream = await startUpstream(t)
       return (cli: string, access: object = { url: `${base}/?dbname=jobs` }, env = {}) => {
         const store = { type: 'postgres', schema, ...access } as const
         const settings = { store, fence: { settle: '1s' }, ...more }
@@ -77,7 +77,7 @@ describe(
       const replica = await join(t, { url, schema })
       for (const [scope, mark] of Object.entries(marks)) await replica.raise(scope, token(mark))
       await replica.end()
-      return replica.engine
+      return replica.store
     }
 
     test('writes are refused while the release runs, and its marks count after its crash', async (t) => {
@@ -154,10 +154,10 @@ describe(
         'fence',
       )
       const settings = { url: `${base}/?dbname=jobs`, schema }
-      const counts = await Promise.all([1, 2, 3].map(() => open(t, settings).engine.count()))
+      const counts = await Promise.all([1, 2, 3].map(() => open(t, settings).store.count()))
       assert.deepEqual(counts, [4504, 4504, 4504])
       const replica = await join(t, settings)
-      assert.equal((await replica.engine.read('higher'))?.mark, token(huge))
+      assert.equal((await replica.store.read('higher'))?.mark, token(huge))
       for (const scope of ['lower', 'tie', 'nul\0']) {
         const { from, spent } = await replica.raise(scope, token('5'), { spentBy: 'new' })
         assert.deepEqual([from, spent], [token('5'), scope === 'tie'], scope)
@@ -168,17 +168,17 @@ describe(
     test('a merge that failed is repeated, and carries the floor and a halt over once', async (t) => {
       const settings = { url: `${base}/?dbname=jobs`, schema: newName() }
       const { schema } = settings
-      const { engine: old } = open(t, { url: base, schema })
+      const { store: old } = open(t, { url: base, schema })
       await seed(t, base, schema, { a: '5' })
       await old.resume(3n)
       await old.halt('marks are missing')
       await server.sql(`${postgresSchema(schema, 'fence')} REVOKE INSERT ON ${schema}.marks FROM fence`, 'jobs') // prettier-ignore
-      const { engine } = open(t, settings)
-      assert.match(await refusal(engine.count()), /cannot be carried over: permission denied/)
+      const { store } = open(t, settings)
+      assert.match(await refusal(store.count()), /cannot be carried over: permission denied/)
       await server.sql(postgresSchema(schema, 'fence'), 'jobs')
-      assert.deepEqual(await new Replica(engine).ask({ opens: '' }), { refused: 'halted' })
-      assert.equal((await engine.read('a'))?.mark, token('3.0'))
-      await engine.resume(4n)
+      assert.deepEqual(await new Replica(store).ask({ opens: '' }), { refused: 'halted' })
+      assert.equal((await store.read('a'))?.mark, token('3.0'))
+      await store.resume(4n)
       await join(t, settings)
     })
 
@@ -198,9 +198,9 @@ describe(
         `${pooler}_absent?dbname=jobs&connect_timeout=3`,
       ]) {
         const settings = { url, schema: newName() }
-        const { engine } = open(t, settings)
-        await until(() => engine.count().then(() => true, () => false), url, 30_000) // prettier-ignore
-        await new Replica(engine).commit({ opens: '' })
+        const { store } = open(t, settings)
+        await until(() => store.count().then(() => true, () => false), url, 30_000) // prettier-ignore
+        await new Replica(store).commit({ opens: '' })
       }
     })
 
@@ -209,15 +209,15 @@ describe(
       await server.sql('CREATE DATABASE busy OWNER fence')
       await seed(t, `${base}/busy`, schema, { a: '42' })
       await server.sql('ALTER DATABASE busy CONNECTION LIMIT 0')
-      const { engine, warnings } = open(t, { url: `${base}/busy?dbname=jobs`, schema })
-      assert.match(await refusal(engine.count()), /cannot be carried over.*too many connections/)
+      const { store, warnings } = open(t, { url: `${base}/busy?dbname=jobs`, schema })
+      assert.match(await refusal(store.count()), /cannot be carried over.*too many connections/)
       await server.sql('REVOKE CONNECT ON DATABASE busy FROM PUBLIC, fence')
-      assert.equal(await engine.count(), 0)
+      assert.equal(await store.count(), 0)
       assert.match(warnings.join(), /missing until access is restored.*permission denied/)
       await server.sql(
         'ALTER DATABASE busy CONNECTION LIMIT -1; GRANT CONNECT ON DATABASE busy TO fence',
       )
-      await until(async () => (await engine.read('a'))?.mark === token('42'))
+      await until(async () => (await store.read('a'))?.mark === token('42'))
     })
 
     test('assumeDurable accepts fsync = off, also with the tables that the release made', async (t) => {

@@ -7,10 +7,15 @@ import { test, type TestContext } from 'node:test'
 import { parse, parseAllDocuments } from 'yaml'
 import type { Pod } from '../../../../src/kubernetes/model/pod.ts'
 import { CLI } from '../../../support/built.ts'
-import { startBackend, temporaryFolder, write } from '../../../support/harness.ts'
+import { startUpstream, temporaryFolder, write } from '../../../support/harness.ts'
 import { containerOf, parsePod, podOf } from '../../../kubernetes/inject/samples.ts'
 import { acquire, leased, renew, type Leased } from '../../../lease/asks.ts'
-import { runProgram, whenStarted, type Circumstances, type Started } from '../../../support/program.ts'
+import {
+  runProgram,
+  whenStarted,
+  type Circumstances,
+  type Started,
+} from '../../../support/program.ts'
 import { releasedCli } from '../../../support/releases.ts'
 
 const FIRST = await releasedCli('05c7c57')
@@ -37,7 +42,7 @@ function sample(name: string): Pod {
 /** A claim, and a way to run the sidecar of a Pod on it. Folders of the claim stand for the mounts. */
 async function claim(t: TestContext, settings: Circumstances['settings'] = {}) {
   const root = await temporaryFolder(t)
-  const { url } = await startBackend(t)
+  const { url } = await startUpstream(t)
   const run = (cli: string, pod: Pod) => {
     const name = pod === firstPod ? 'fence-proxy' : 'fencing-proxy'
     const { volumeMounts, env } = containerOf(pod, name)
