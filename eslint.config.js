@@ -1,4 +1,24 @@
 import tseslint from 'typescript-eslint'
+import { rules } from './.ci/import-rules.js'
+
+/** The folders of `src`, and the other folders that each may import. */
+// prettier-ignore
+const MAY_IMPORT = {
+  cli: ['server', 'proxy', 'admin', 'lease', 'kubernetes', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base', 'client'],
+  server: ['proxy', 'admin', 'lease', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base'],
+  proxy: ['fence', 'routing', 'telemetry', 'http', 'config', 'base'],
+  admin: ['lease', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base'],
+  lease: ['fence', 'routing', 'store', 'telemetry', 'http', 'base'],
+  kubernetes: ['http', 'config', 'base'],
+  fence: ['store', 'base'],
+  routing: ['http', 'config', 'base'],
+  store: ['config', 'base'],
+  telemetry: ['http', 'base'],
+  http: ['base'],
+  config: ['base'],
+  base: [],
+  client: [],
+}
 
 export default tseslint.config(
   { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd/etcd_pb.ts'] },
@@ -15,6 +35,34 @@ export default tseslint.config(
       '@typescript-eslint/no-unused-vars': ['error', { argsIgnorePattern: '^_' }],
       'no-console': 'error',
     },
+  },
+  {
+    files: ['src/**/*.{ts,tsx}'],
+    plugins: { imports: { rules } },
+    rules: { 'imports/direction': ['error', MAY_IMPORT], 'imports/no-cycle': 'error' },
+  },
+  {
+    files: ['**/*.{js,mjs,cjs}'],
+    extends: [tseslint.configs.strict],
+    languageOptions: {
+      globals: Object.fromEntries(
+        Object.getOwnPropertyNames(globalThis).map((name) => [name, 'readonly']),
+      ),
+    },
+    // The compiler does not check these files.
+    rules: {
+      'no-undef': 'error',
+      'no-unreachable': 'error',
+      'no-const-assign': 'error',
+      'no-dupe-keys': 'error',
+      'prefer-const': 'error',
+      eqeqeq: 'error',
+    },
+  },
+  {
+    files: ['**/*.cjs'],
+    languageOptions: { sourceType: 'commonjs', globals: { __dirname: 'readonly' } },
+    rules: { '@typescript-eslint/no-require-imports': 'off' },
   },
   {
     // The page runs in browsers.

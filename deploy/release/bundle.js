@@ -110,9 +110,10 @@ async function listPackages() {
   const inputs = Object.assign({}, ...all.map(({ inputs }) => inputs))
   const outputs = Object.assign({}, ...all.map(({ outputs }) => outputs))
   outputs.node_modules = { imports: [], inputs: Object.fromEntries(beside) }
-  for (const { inputs } of Object.values(outputs)) {
+  for (const output of Object.values(outputs)) {
     // Modules from the plugins above have no path that the tool could resolve.
-    for (const file in inputs) if (/^[a-z-]+:/.test(file)) delete inputs[file]
+    const files = Object.entries(output.inputs).filter(([file]) => !/^[a-z-]+:/.test(file))
+    output.inputs = Object.fromEntries(files)
   }
   const metafile = new URL('.metafile.json', dist)
   await writeFile(metafile, JSON.stringify({ inputs, outputs }))

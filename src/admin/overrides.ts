@@ -1,11 +1,11 @@
 import { within, type Clock } from '../base/clock.ts'
+import { capitalized } from '../base/text.ts'
 import type { Fence } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Leases, Overridden } from '../lease/leases.ts'
 import type { Log } from '../base/log.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import { StoreError } from '../store/store.ts'
-import { capitalized } from './diagnosis/words.ts'
 import { formatToken, nextToken, parseToken } from '../base/token.ts'
 import type { Problem, Raised } from './views.ts'
 

@@ -6,10 +6,11 @@ import fastify, {
   type FastifyRequest,
   type onRequestHookHandler,
 } from 'fastify'
+import { capitalized } from '../base/text.ts'
 import { HistoryError, type HistoryEvent } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import { StoreError } from '../store/store.ts'
-import { capitalized } from './diagnosis/words.ts'
+import type { AdminDependencies } from './dependencies.ts'
 import { createBackup } from './backup.ts'
 import type { OverrideRequest } from './overrides.ts'
 import type { AdminListeners } from './listeners.ts'
@@ -19,7 +20,6 @@ import { overviewOf } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
 import { Scopes, type ListQuery } from './queries/scopes.ts'
-import type { AdminDependencies } from './server.ts'
 import type { Problem } from './views.ts'
 
 /**

@@ -1,38 +1,13 @@
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
-import type { Clock } from '../base/clock.ts'
-import type { Log } from '../base/log.ts'
-import type { Metrics } from '../telemetry/metrics.ts'
 import { PAGE } from '../base/paths.ts'
-import type { Replica } from '../fence/replica/replica.ts'
-import type { LeasableScopes } from '../routing/leasable.ts'
 import { withoutOrigin } from '../http/target.ts'
-import type { Store } from '../store/store.ts'
 import { removeStaleBackups } from './backup.ts'
+import type { AdminDependencies } from './dependencies.ts'
 import { AdminListeners } from './listeners.ts'
-import type { Replies } from './peers/local.ts'
 import { Marks } from './queries/marks.ts'
-import type { PeerClient } from './peers/client.ts'
-import type { OverviewDependencies } from './queries/overview.ts'
 import { PAGE_HEADERS, readPage } from './page.ts'
 import { createProbes, reportFailure, type ProbeResponse } from './probes.ts'
 import { createRoutes } from './routes.ts'
-import type { Reloaded } from './views.ts'
-
-export interface AdminDependencies extends Pick<OverviewDependencies, 'config' | 'stopping'> {
-  readonly store: Store
-  readonly replica: Replica
-  /** What this replica knows and can do. */
-  readonly local: Replies
-  /** The other replicas, if the store is shared. */
-  readonly others: PeerClient | undefined
-  /** The scopes that routes can make. */
-  readonly leasable: LeasableScopes
-  readonly metrics: Metrics
-  readonly log: Log
-  readonly clock: Clock
-  /** Reads the configuration again, as SIGHUP does. */
-  readonly reload: (() => Promise<Reloaded>) | undefined
-}
 
 export interface Admin {
   /** The admin port. */

@@ -1,6 +1,7 @@
 /** Kinds of values that settings have. Every message completes "<key>: …". */
 import { isIP, isIPv4, isIPv6 } from 'node:net'
 import * as z from 'zod'
+import { type Address, type SocketPath, formatAddress } from '../base/address.ts'
 import { formatDays, formatDuration, parseDays, parseDuration } from '../base/duration.ts'
 
 /** A value that is written as text in the file. */
@@ -44,13 +45,6 @@ export function megabytes(atLeast: number) {
   return textValue(words, parse, (bytes) => `${bytes / MB}MB`)
 }
 
-export interface Address {
-  /** A name or an IP address; IPv6 without brackets. */
-  readonly host: string
-  /** 0 lets the system choose. */
-  readonly port: number
-}
-
 export const address = (words: string) => textValue(words, parseAddress, formatAddress)
 
 /** An address, or an IP address alone (IPv6 without brackets), which has port 0. */
@@ -69,19 +63,6 @@ function parseAddress(text: string): Address | undefined {
   if (ipv6 !== undefined) return isIPv6(ipv6) ? { host: ipv6, port } : undefined
   const looksLikeIPv4 = /^[0-9.]+$/.test(name)
   return looksLikeIPv4 && !isIPv4(name) ? undefined : { host: name, port }
-}
-
-/** A Unix socket. */
-export interface SocketPath {
-  /** Absolute. */
-  readonly path: string
-}
-
-/** As the configuration spells it: `host:port`, or `unix:/run/jobs/fence.sock`. */
-export function formatAddress(place: Address | SocketPath): string {
-  if ('path' in place) return `unix:${place.path}`
-  const { host, port } = place
-  return `${host.includes(':') ? `[${host}]` : host}:${port}`
 }
 
 /** An address or a Unix socket. */

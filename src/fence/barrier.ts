@@ -1,5 +1,5 @@
 import type { Clock } from '../base/clock.ts'
-import type { Client } from '../http/client.ts'
+import type { Sender } from '../base/sender.ts'
 import type { Token } from '../base/token.ts'
 import { YoungMap } from '../base/young-map.ts'
 
@@ -13,16 +13,6 @@ import { YoungMap } from '../base/young-map.ts'
  * Everything here is synchronous. A write enters in the same turn of the event loop in which its
  * token was compared, so that no newer mark can come in between.
  */
-
-/** What is known about a write so far. A `Write` has all of it. */
-export interface WriteInfo {
-  /** The route's label. */
-  readonly route: string
-  readonly scope?: string
-  readonly token?: Token
-  /** The route takes each token once, and this write has used its token up. */
-  readonly once?: boolean
-}
 
 /** One write, from its decision to its end. The proxy creates it; Fence and Barrier move it on. */
 export class Write {
@@ -66,14 +56,6 @@ export interface Carrier {
   cut(): void
   /** When it gives up, if the backend stays silent until then. Undefined if nothing limits it. */
   readonly endsBy?: number | undefined
-}
-
-/** Who sent a write, and what it was. */
-export interface Sender extends Client {
-  readonly requestId: string
-  readonly method: string
-  /** Without its query. */
-  readonly path: string
 }
 
 type Place =

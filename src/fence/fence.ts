@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
-import type { Barrier, Sender, Write } from './barrier.ts'
+import type { Sender } from '../base/sender.ts'
+import type { Barrier, Write } from './barrier.ts'
 import type { PeerHooks, Replica } from './replica/replica.ts'
 import { StoreError, type LeaseTerms, type Raise, type Raised } from '../store/store.ts'
 import type { Token } from '../base/token.ts'

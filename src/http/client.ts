@@ -12,18 +12,9 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { BlockList, SocketAddress, isIP, type Socket } from 'node:net'
+import type { Client } from '../base/sender.ts'
 import { isTls } from './net/drop.ts'
 import { traceIdOf } from './trace.ts'
-
-/** Who sent a request, as the log shows it. */
-export interface Client {
-  /** Its IP address, `unix:`, or `unknown`. */
-  readonly remote: string
-  /** The identity in the certificate of the connection. If a proxy opened the connection, it is the proxy's. */
-  readonly client: string | undefined
-  /** The trace that the request belongs to. Whoever sends it may have invented it. */
-  readonly traceId: string | undefined
-}
 
 /** The other end of a connection. */
 interface Peer {

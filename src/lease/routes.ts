@@ -20,7 +20,11 @@ import { traceIdOf } from '../http/trace.ts'
 import type { Seals } from '../fence/seal.ts'
 import { StoreError } from '../store/store.ts'
 import { formatToken, type Token } from '../base/token.ts'
-import type { LeaseEndpoint, LeaseEndpointDependencies, LeaseEndpointSettings } from './endpoint.ts'
+import type {
+  LeaseEndpoint,
+  LeaseEndpointDependencies,
+  LeaseEndpointSettings,
+} from './dependencies.ts'
 import type { Lease } from './lease.ts'
 import type { Leases } from './leases.ts'
 import { RELAYED, type Relay } from './relay.ts'

@@ -1,4 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Outcome } from '../base/outcome.ts'
+import type { WriteInfo, Sender } from '../base/sender.ts'
 import {
   REFUSALS,
   UNKNOWN_ONCE,
@@ -9,11 +11,10 @@ import {
   type Refusal,
   type Result,
 } from '../http/problems.ts'
-import type { Outcome } from './upstream/exchange.ts'
 import type { Upload } from './upstream/upload.ts'
 import type { Decision } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
-import type { WriteInfo, Sender, WaitResult, Write } from '../fence/barrier.ts'
+import type { WaitResult, Write } from '../fence/barrier.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'

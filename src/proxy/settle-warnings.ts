@@ -1,4 +1,4 @@
-import type { Outcome } from './upstream/exchange.ts'
+import type { Outcome } from '../base/outcome.ts'
 import { formatDuration } from '../base/duration.ts'
 import type { SettleRule } from '../config/settle.ts'
 import type { History } from '../telemetry/history/history.ts'

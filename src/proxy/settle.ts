@@ -1,5 +1,5 @@
 /** Decides whether the upstream may still be working on a write whose exchange is over. Pure. */
-import type { Outcome } from './upstream/exchange.ts'
+import type { Outcome } from '../base/outcome.ts'
 import type { SettleRule } from '../config/settle.ts'
 
 /**

@@ -1,6 +1,7 @@
 import type { Server } from 'node:http'
 import { createAdmin } from '../admin/server.ts'
 import type { Reloaded } from '../admin/views.ts'
+import { formatAddress } from '../base/address.ts'
 import type { UpstreamTls } from '../proxy/upstream/exchange.ts'
 import { createForwarder } from '../proxy/upstream/http1/forward.ts'
 import {
@@ -13,7 +14,6 @@ import {
 } from '../http/net/certificate.ts'
 import { monotonicClock, within, type Clock } from '../base/clock.ts'
 import type { Config } from '../config/config.ts'
-import { formatAddress } from '../config/values.ts'
 import { configWarnings } from '../config/warnings.ts'
 import { reportReplica } from './events.ts'
 import { openHistory } from '../telemetry/history/open.ts'

@@ -1,6 +1,6 @@
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from 'prom-client'
+import type { UnknownReason } from '../base/outcome.ts'
 import { REFUSALS } from '../http/problems.ts'
-import type { UnknownReason } from '../proxy/upstream/exchange.ts'
 
 /**
  * All metrics. Their names are public, so they must not change. A scope is never a label, because

@@ -1,5 +1,5 @@
 import type { Log } from '../base/log.ts'
-import type { Client } from '../http/client.ts'
+import type { Client } from '../base/sender.ts'
 
 /** How many lines of one kind are written in a window. The rest is only counted. */
 const LINES = 100

@@ -21,9 +21,9 @@ import {
   resourceFromAttributes,
 } from '@opentelemetry/resources'
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base'
+import type { WriteInfo } from '../base/sender.ts'
 import { isTls } from '../http/net/drop.ts'
 import type { ThrottledLog } from './throttled-log.ts'
-import type { WriteInfo } from '../fence/barrier.ts'
 import { readablePath } from '../http/target.ts'
 import { parentOf, replaceTrace } from '../http/trace.ts'
 import { formatToken } from '../base/token.ts'

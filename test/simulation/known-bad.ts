@@ -5,8 +5,8 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http'
 import httpProxy from 'http-proxy-original'
+import type { Outcome } from '../../src/base/outcome.ts'
 import type {
-  Outcome,
   Exchange,
   Forwarder,
   ForwardSettings,

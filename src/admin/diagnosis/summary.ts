@@ -1,3 +1,4 @@
+import { capitalized } from '../../base/text.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../views.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { senderOf } from './owners.ts'
@@ -11,7 +12,7 @@ import {
   type Situation,
   type Urgency,
 } from './situation.ts'
-import { capitalized, clockTime, counted, duration, readable, thousands, type Tone } from './words.ts' // prettier-ignore
+import { clockTime, counted, duration, readable, thousands, type Tone } from './words.ts'
 
 /** The first thing to read: is all well, and if not, where to look. */
 export interface Summary {

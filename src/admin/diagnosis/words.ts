@@ -85,10 +85,6 @@ export function thousands(count: number): string {
   return count.toLocaleString('en-US')
 }
 
-export function capitalized(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1)
-}
-
 /** A command with a scope that can be pasted into a shell, whatever the scope is. */
 export function command(verb: string, scope: string, ...others: readonly string[]): string {
   const words = [scope, ...others].map(quoted).join(' ')

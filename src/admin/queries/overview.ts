@@ -1,5 +1,5 @@
+import { formatAddress } from '../../base/address.ts'
 import type { Config } from '../../config/config.ts'
-import { formatAddress } from '../../config/values.ts'
 import {
   HistoryError,
   type HistoryEntry,

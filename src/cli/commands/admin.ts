@@ -15,11 +15,12 @@ import {
   type ScopeView,
 } from '../../admin/views.ts'
 import type { OverrideRequest } from '../../admin/overrides.ts'
+import { capitalized } from '../../base/text.ts'
 import { nearest } from '../../config/errors.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { situationOf } from '../../admin/diagnosis/situation.ts'
 import { diagnosisOf } from '../../admin/diagnosis/diagnosis.ts'
-import { capitalized, command, duration, quoted } from '../../admin/diagnosis/words.ts'
+import { command, duration, quoted } from '../../admin/diagnosis/words.ts'
 import { explainRaised, explainReloaded } from '../output/results.ts'
 import { saveBackup } from './backup.ts'
 import { addCompletionCommand } from './completion.ts'

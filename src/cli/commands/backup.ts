@@ -4,6 +4,7 @@ import { link, lstat, open, rename, rm, type FileHandle } from 'node:fs/promises
 import type { IncomingMessage } from 'node:http'
 import { basename, dirname, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
+import { codeOf } from '../../base/errors.ts'
 import { findUnexpanded, refusalOf } from '../../config/unexpanded.ts'
 import { CommandError, reasonOf } from '../admin-client.ts'
 
@@ -95,8 +96,4 @@ function explain(error: unknown): string {
     default:
       return reasonOf(error)
   }
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && 'code' in error ? error.code : undefined
 }

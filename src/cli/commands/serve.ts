@@ -1,6 +1,6 @@
 /** `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration on request. */
 import type { Reloaded } from '../../admin/views.ts'
-import { asError } from '../../proxy/upstream/exchange.ts'
+import { asError } from '../../base/errors.ts'
 import { formatConfigError } from '../../config/errors.ts'
 import { fileOf } from '../../config/sources.ts'
 import { readRegularFile } from '../../base/regular-file.ts'

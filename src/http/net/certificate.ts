@@ -6,6 +6,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
+import { codeOf } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { readRegularFile } from '../../base/regular-file.ts'
 
@@ -109,10 +110,6 @@ function whyUnread(error: unknown): string {
     default:
       return `cannot be read: ${wordsOf(error)}`
   }
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && 'code' in error ? error.code : undefined
 }
 
 function wordsOf(error: unknown): string {

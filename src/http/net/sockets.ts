@@ -2,8 +2,9 @@ import { once } from 'node:events'
 import { chmodSync, lstatSync, unlinkSync, writeFileSync } from 'node:fs'
 import { connect, type ListenOptions, type Server } from 'node:net'
 import { dirname } from 'node:path'
+import { formatAddress, type Address, type SocketPath } from '../../base/address.ts'
+import { codeOf } from '../../base/errors.ts'
 import { sqliteDriver } from '../../base/sqlite-driver.ts'
-import { formatAddress, type Address, type SocketPath } from '../../config/values.ts'
 
 /** The server cannot listen there. `message` tells an operator why, and what to do. */
 export class ListenError extends Error {
@@ -211,8 +212,4 @@ function reasonOfPath(error: Error, folder: string): string {
     default:
       return `cannot be listened on: ${error.message}`
   }
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && 'code' in error ? error.code : undefined
 }

@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
+import type { Outcome } from '../../base/outcome.ts'
 import type { Framing } from '../../http/framing.ts'
 import type { Upload } from './upload.ts'
 
@@ -43,62 +44,6 @@ export interface Outgoing {
    */
   readonly onTakeover?: 'abort' | 'finish' | undefined
 }
-
-/**
- * How an exchange ended. `answered`: a whole response came. `unsent`: nothing was sent. `unknown`:
- * the request was sent at least in part, and no whole response came.
- *
- * `early`: the response was complete while part of the request had not left this process. The upstream
- * may go on applying what it has. A response that begins during the upload and ends after it is not
- * early. Bytes in the kernel's buffers count as sent, because nothing shows whether they were read.
- * Nor is a 401 early if the rest of the upload was sent after it, to keep a pinned connection.
- */
-export type Outcome =
-  | { readonly kind: 'answered'; readonly status: number; readonly early?: true }
-  | {
-      readonly kind: 'unsent'
-      readonly why: UnsentReason
-      readonly cause?: Error
-      /** For the client, if the reason alone would not name the cause. */
-      readonly detail?: string
-    }
-  | { readonly kind: 'unknown'; readonly why: UnknownReason; readonly cause?: Error }
-
-/** Whatever was thrown, as the cause of an ending. */
-export function asError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown))
-}
-
-export type UnsentReason =
-  /** No connection could be made. */
-  | 'unreachable'
-  /** Every connection was in use for `responseTimeout`, or too many are pinned. */
-  | 'busy'
-  | 'overtaken'
-  | 'left'
-  | 'client-timeout'
-  | 'stopping'
-  /** The proxy can no longer say that the write is in order. */
-  | 'unavailable'
-
-export type UnknownReason =
-  /** The connection broke, or the response was cut short or was not HTTP. */
-  | 'reset'
-  /**
-   * The backend was silent for `responseTimeout`. While a newer owner waits, the whole rest of the
-   * response has to arrive within that time.
-   */
-  | 'timeout'
-  /** A newer owner took over before the request was sent whole. */
-  | 'overtaken'
-  /** The client left in the middle of its body. */
-  | 'left'
-  /** The client stopped sending in the middle of its body. */
-  | 'client-timeout'
-  /** The proxy is stopping and broke the exchange off. */
-  | 'stopping'
-  /** The proxy could no longer say that the write is in order, and broke the exchange off. */
-  | 'unavailable'
 
 export interface Exchange {
   /**

@@ -3,8 +3,9 @@ import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from 'better-sqlite3'
+import { codeOf } from '../../base/errors.ts'
 import { StoreError } from '../store.ts'
-import { codeOf, draftOf, fsyncPath, MODE, nameDraft, removeDraft } from './file.ts'
+import { draftOf, fsyncPath, MODE, nameDraft, removeDraft } from './file.ts'
 
 /** So many pages of 4 KiB are copied at a time, and commits wait for no more than these. */
 const PAGES_AT_ONCE = 100

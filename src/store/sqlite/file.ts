@@ -21,6 +21,7 @@ import {
 } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
+import { codeOf } from '../../base/errors.ts'
 import { DiskError, StoreError } from '../store.ts'
 
 /**
@@ -509,10 +510,6 @@ export function explain(error: unknown, path: string): string {
 
 function damaged(path: string, cause: string): string {
   return `the store ${path} is damaged, or is not a store, and is left as it is; restore a backup, or move it and its -wal away to start without marks (${cause})`
-}
-
-export function codeOf(error: unknown): string | undefined {
-  return error instanceof Error && 'code' in error ? String(error.code) : undefined
 }
 
 /** The file that stands where `path` needs a folder. */

@@ -16,11 +16,11 @@ import {
   symlinkSync,
 } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
+import { codeOf } from '../../base/errors.ts'
 import { INSTALLED_DATA, STORE_FILE, SUB_PATH, VOLUME_ROOT_VARIABLE } from '../../config/volume.ts'
 import {
   AUXILIARY_SUFFIXES,
   checkpoint,
-  codeOf,
   draftOf,
   StoreFileError,
   fsyncPath,

@@ -25,11 +25,11 @@ import { dirname, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
+import { codeOf } from '../../base/errors.ts'
 import { maxSilenceMsOf } from '../migrate.ts'
 import { backUp } from './backup.ts'
 import {
   AUXILIARY_SUFFIXES,
-  codeOf,
   draftOf,
   explain,
   StoreFileError,

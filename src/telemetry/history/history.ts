@@ -1,4 +1,4 @@
-import type { Sender } from '../../fence/barrier.ts'
+import type { Sender } from '../../base/sender.ts'
 import type { Token } from '../../base/token.ts'
 
 /**

@@ -1,5 +1,6 @@
 import { Worker } from 'node:worker_threads'
 import { monotonicClock, within } from '../../base/clock.ts'
+import type { Sender } from '../../base/sender.ts'
 import type { Limits } from './file.ts'
 import {
   HistoryError,
@@ -8,7 +9,6 @@ import {
   type HistoryEntry,
   type HistoryQuery,
 } from './history.ts'
-import type { Sender } from '../../fence/barrier.ts'
 import { HISTORY_WORKER } from '../../base/paths.ts'
 import type { RowUpdate, NewRow, State } from './table.ts'
 import { Tally, type Entry } from './tally.ts'

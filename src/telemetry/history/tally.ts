@@ -1,6 +1,6 @@
+import type { Sender } from '../../base/sender.ts'
 import type { Token } from '../../base/token.ts'
 import type { NewEvent, HistoryEvent } from './history.ts'
-import type { Sender } from '../../fence/barrier.ts'
 
 /**
  * Counts what happens, until it is written. This runs for every write that the proxy answers, so it must

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import type { Sender } from '../../../src/base/sender.ts'
 import type { NewEvent, HistoryEvent } from '../../../src/telemetry/history/history.ts'
-import type { Sender } from '../../../src/fence/barrier.ts'
 import {
   MAX_PER_EVENT,
   MAX_PER_SCOPE,

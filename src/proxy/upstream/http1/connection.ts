@@ -1,7 +1,8 @@
 import type { Socket } from 'node:net'
+import { asError } from '../../../base/errors.ts'
 import { drop, isTls } from '../../../http/net/drop.ts'
 import { ResponseParser, type ResponseHead, type Received } from './parser.ts'
-import { asError, type ForwardSettings } from '../exchange.ts'
+import type { ForwardSettings } from '../exchange.ts'
 
 /** An exchange that needs a connection. */
 export interface Borrower {

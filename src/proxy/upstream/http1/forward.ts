@@ -1,3 +1,4 @@
+import type { Outcome, UnknownReason, UnsentReason } from '../../../base/outcome.ts'
 import { endWith } from '../../../http/problems.ts'
 import { discardBody } from '../../../http/body.ts'
 import { onDisconnect } from '../../../http/disconnect.ts'
@@ -6,15 +7,7 @@ import { connectorTo } from '../connect.ts'
 import type { Connection, Pool, Borrower } from './connection.ts'
 import { SharedPool } from './pool.ts'
 import { drop } from '../../../http/net/drop.ts'
-import {
-  type Outcome,
-  type Exchange,
-  type Forwarder,
-  type ForwardSettings,
-  type Outgoing,
-  type UnknownReason,
-  type UnsentReason,
-} from '../exchange.ts'
+import type { Exchange, Forwarder, ForwardSettings, Outgoing } from '../exchange.ts'
 import { free } from '../free.ts'
 import { Pins, TOO_MANY_PINS, type PinningSettings } from './pins.ts'
 import { hasTransferCoding, forwardedHeaders, passInterim, plainPhrase } from '../response.ts'

@@ -1,8 +1,9 @@
 import type { Socket } from 'node:net'
+import type { Outcome } from '../../../base/outcome.ts'
 import { hasConnectionCredentials } from '../authentication.ts'
 import { connectorTo, type Connect } from '../connect.ts'
 import { Connection, type Pool, type Borrower } from './connection.ts'
-import type { Outcome, ForwardSettings, Outgoing } from '../exchange.ts'
+import type { ForwardSettings, Outgoing } from '../exchange.ts'
 
 /**
  * NTLM and Negotiate authenticate a connection: every later request on it runs as that user. So once a

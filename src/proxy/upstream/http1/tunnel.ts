@@ -5,17 +5,12 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http'
 import type { Socket } from 'node:net'
+import { asError } from '../../../base/errors.ts'
+import type { Outcome } from '../../../base/outcome.ts'
 import { endToEnd, namesOf } from '../../../http/headers.ts'
 import { connectorTo, type Connect } from '../connect.ts'
 import { drop } from '../../../http/net/drop.ts'
-import {
-  asError,
-  type Outcome,
-  type Exchange,
-  type Forwarder,
-  type ForwardSettings,
-  type Outgoing,
-} from '../exchange.ts'
+import type { Exchange, Forwarder, ForwardSettings, Outgoing } from '../exchange.ts'
 import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
 import { isProxyHeader } from '../response.ts'
 import { explainTlsRejection } from '../unreachable.ts'

@@ -6,7 +6,7 @@ import type { Duplex } from 'node:stream'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
-import type { Outcome } from '../../../../src/proxy/upstream/exchange.ts'
+import type { Outcome } from '../../../../src/base/outcome.ts'
 import { createTunnel } from '../../../../src/proxy/upstream/http1/tunnel.ts'
 import {
   ROUTE,

@@ -1,10 +1,6 @@
 import type { Clock } from '../../../../src/base/clock.ts'
-import type {
-  Outcome,
-  Exchange,
-  Forwarder,
-  Outgoing,
-} from '../../../../src/proxy/upstream/exchange.ts'
+import type { Outcome } from '../../../../src/base/outcome.ts'
+import type { Exchange, Forwarder, Outgoing } from '../../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/proxy/upstream/http1/forward.ts'
 import { Barrier, type BarrierSettings, type Write } from '../../../../src/fence/barrier.ts'
 import type { Builders } from '../../../../src/server/serve.ts'

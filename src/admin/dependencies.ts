@@ -1,0 +1,26 @@
+import type { Clock } from '../base/clock.ts'
+import type { Log } from '../base/log.ts'
+import type { Replica } from '../fence/replica/replica.ts'
+import type { LeasableScopes } from '../routing/leasable.ts'
+import type { Store } from '../store/store.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+import type { PeerClient } from './peers/client.ts'
+import type { Replies } from './peers/local.ts'
+import type { OverviewDependencies } from './queries/overview.ts'
+import type { Reloaded } from './views.ts'
+
+export interface AdminDependencies extends Pick<OverviewDependencies, 'config' | 'stopping'> {
+  readonly store: Store
+  readonly replica: Replica
+  /** What this replica knows and can do. */
+  readonly local: Replies
+  /** The other replicas, if the store is shared. */
+  readonly others: PeerClient | undefined
+  /** The scopes that routes can make. */
+  readonly leasable: LeasableScopes
+  readonly metrics: Metrics
+  readonly log: Log
+  readonly clock: Clock
+  /** Reads the configuration again, as SIGHUP does. */
+  readonly reload: (() => Promise<Reloaded>) | undefined
+}

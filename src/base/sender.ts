@@ -1,0 +1,29 @@
+import type { Token } from './token.ts'
+
+/** Who sent a request, as the log shows it. */
+export interface Client {
+  /** Its IP address, `unix:`, or `unknown`. */
+  readonly remote: string
+  /** The identity in the certificate of the connection. If a proxy opened the connection, it is the proxy's. */
+  readonly client: string | undefined
+  /** The trace that the request belongs to. Whoever sends it may have invented it. */
+  readonly traceId: string | undefined
+}
+
+/** What is known about a write so far. A `Write` has all of it. */
+export interface WriteInfo {
+  /** The route's label. */
+  readonly route: string
+  readonly scope?: string
+  readonly token?: Token
+  /** The route takes each token once, and this write has used its token up. */
+  readonly once?: boolean
+}
+
+/** Who sent a write, and what it was. */
+export interface Sender extends Client {
+  readonly requestId: string
+  readonly method: string
+  /** Without its query. */
+  readonly path: string
+}
