@@ -38,7 +38,7 @@ export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<strin
         if (stopping()) return json(503, { status: 'stopping' })
         // A wrong address or password of a shared store has to stop a rollout while older replicas still work.
         if (!replica.hasBegun && !isEmbedded(store)) {
-          return json(503, { status: 'waiting for the store', reason: replica.trouble })
+          return json(503, { status: 'waiting for the store', reason: replica.lastError })
         }
         return json(200, { status: 'ready', trouble: problemOf(dependencies) })
       },
@@ -69,9 +69,9 @@ export function problemOf({
 }: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): string | undefined {
   if (stopping()) return 'the proxy is stopping, and refuses new requests'
   if (!replica.hasBegun) {
-    return `the proxy waits for the store, and refuses writes until it answers: ${replica.trouble}`
+    return `the proxy waits for the store, and refuses writes until it answers: ${replica.lastError}`
   }
-  if (!replica.isValid) return `writes are refused until the store answers: ${replica.trouble}`
+  if (!replica.isValid) return `writes are refused until the store answers: ${replica.lastError}`
   const why = replica.failure ?? marks.trouble
   return why === undefined
     ? undefined

@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
-import type { Sender } from '../base/sender.ts'
 import type { Token } from '../base/token.ts'
 import { YoungMap } from '../base/young-map.ts'
+import { Write, type Place, OUTSIDE, type WaitResult } from './write.ts'
 
 /**
  * The barrier knows which writes of a scope are in flight, which wait for them, and what settles.
@@ -14,68 +14,7 @@ import { YoungMap } from '../base/young-map.ts'
  * token was compared, so that no newer mark can come in between.
  */
 
-/** One write, from its decision to its end. The proxy creates it; Fence and Barrier move it on. */
-export class Write {
-  readonly scope: string
-  readonly token: Token
-  /** The route's label, for metrics and logs. */
-  readonly route: string
-  /** The route takes each token once (`repeat: once`). */
-  readonly once: boolean
-  /** For the log. Called only for a line that is written. */
-  readonly sender: (() => Sender) | undefined
-  /** The client has left. If the write was not sent yet, it must not be. */
-  left = false
-  /** The newest token that has taken the scope over from this write. */
-  overtakenBy: Token | undefined
-  /** What carries the write to the backend, while it is being sent. */
-  exchange: Carrier | undefined
-  /** Newer owners wait this long if the exchange times out. For people to read. */
-  settleMs: number | undefined
-  /** When the exchange began. */
-  sentAt = Infinity
-  /** On a route that takes each token once: who has spent the token, if it was this write. */
-  spentBy: string | undefined
-  /** Changed by Barrier only. */
-  place: Place = OUTSIDE
-
-  constructor(scope: string, token: Token, route: string, once: boolean, sender?: () => Sender) {
-    this.scope = scope
-    this.token = token
-    this.route = route
-    this.once = once
-    this.sender = sender
-  }
-}
-
-/** What the barrier asks of an exchange with the backend. */
-export interface Carrier {
-  /** A newer owner waits. Called once. */
-  overtake(): void
-  /** The write may not go on, whatever has become of it. */
-  cut(): void
-  /** When it gives up, if the backend stays silent until then. Undefined if nothing limits it. */
-  readonly endsBy?: number | undefined
-}
-
-type Place =
-  | { readonly at: 'outside' }
-  | {
-      readonly at: 'waiting'
-      readonly since: number
-      resolve?: (turn: WaitResult) => void
-      cancel?: () => void
-    }
-  | { readonly at: 'sending' }
-
-const OUTSIDE: Place = { at: 'outside' }
 const SENDING: Place = { at: 'sending' }
-
-/**
- * Why the wait ended: the write may be sent, or a newer token came, or time ran out, or its client left,
- * or this replica may not act any more.
- */
-export type WaitResult = 'go' | 'stale' | 'busy' | 'left' | 'unavailable'
 
 /** Until the clock reads `until`, writes of `token` may still be applied, and newer ones wait. */
 export interface Settling {
@@ -123,7 +62,7 @@ export interface BarrierState {
 
 export class Barrier {
   readonly #scopes = new YoungMap<string, Scope>()
-  readonly #settings: BarrierSettings
+  readonly #settings: () => BarrierSettings
   readonly #clock: Clock
   #settlingScopes = 0
   #settlesBegun = 0
@@ -132,7 +71,7 @@ export class Barrier {
   #halted = false
   #onIdle: (() => void)[] = []
 
-  constructor(settings: BarrierSettings, clock: Clock) {
+  constructor(settings: () => BarrierSettings, clock: Clock) {
     this.#settings = settings
     this.#clock = clock
   }
@@ -152,7 +91,7 @@ export class Barrier {
     if (!this.#mustWait(scope)) {
       write.place = SENDING
       scope.sending.push(write)
-    } else if (scope.waiting.length < this.#settings.maxWaiting) {
+    } else if (scope.waiting.length < this.#settings().maxWaiting) {
       write.place = { at: 'waiting', since: this.#clock.now() }
       scope.waiting.push(write)
     } else return false
@@ -230,7 +169,7 @@ export class Barrier {
         if (this.#waitsTooLong(scope)) return this.#refuse(write, 'unavailable')
         return new Promise<WaitResult>((resolve) => {
           place.resolve = resolve
-          place.cancel = this.#clock.after(this.#settings.takeoverTimeoutMs, () => {
+          place.cancel = this.#clock.after(this.#settings().takeoverTimeoutMs, () => {
             this.#stopWaiting(scope, write, 'busy')
             this.#closeIfEmpty(write.scope, scope)
           })
@@ -280,6 +219,10 @@ export class Barrier {
   /** The process is about to end. From now on every write that enters waits, for ever. */
   halt(): void {
     this.#halted = true
+  }
+
+  get isHalted(): boolean {
+    return this.#halted
   }
 
   /** Whether a write of the scope is in flight, waits or settles. */

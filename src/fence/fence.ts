@@ -1,11 +1,13 @@
 import { randomUUID } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
 import type { Sender } from '../base/sender.ts'
-import type { Barrier, Write } from './barrier.ts'
+import type { Barrier } from './barrier.ts'
+import { type KnownMark, MarkCache } from './mark-cache.ts'
 import type { PeerHooks, Replica } from './replica/replica.ts'
 import { StoreError, type LeaseTerms, type Raise, type Raised } from '../store/store.ts'
 import type { Token } from '../base/token.ts'
 import { YoungMap } from '../base/young-map.ts'
+import type { Write } from './write.ts'
 
 /**
  * The fence decides each write. It compares the write's token with the mark of its scope, which is
@@ -112,7 +114,7 @@ const ADMITTED: Decision = { verdict: 'admitted' }
 export class Fence implements PeerHooks {
   readonly #replica: Replica
   readonly #barrier: Barrier
-  readonly #settings: FenceSettings
+  readonly #settings: () => FenceSettings
   readonly #clock: Clock
   readonly #events: FenceEvents
   readonly #marks: MarkCache
@@ -130,7 +132,7 @@ export class Fence implements PeerHooks {
   constructor(
     replica: Replica,
     barrier: Barrier,
-    settings: FenceSettings,
+    settings: () => FenceSettings,
     clock: Clock,
     events: FenceEvents,
   ) {
@@ -139,7 +141,7 @@ export class Fence implements PeerHooks {
     this.#settings = settings
     this.#clock = clock
     this.#events = events
-    this.#marks = new MarkCache(settings.cachedMarks, (scope, mark) => this.#isUsed(scope, mark))
+    this.#marks = new MarkCache(settings().cachedMarks, (scope, mark) => this.#isUsed(scope, mark))
   }
 
   /**
@@ -195,7 +197,7 @@ export class Fence implements PeerHooks {
     forget(spentBy)
     forget(undefined)
     const recorded = this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
-    await within(this.#clock, this.#settings.commitTimeoutMs, recorded)
+    await within(this.#clock, this.#settings().commitTimeoutMs, recorded)
     // Another write may have asked just before the token was given back, and found it spent. If it has
     // spent the token anew, under the same name, the token stays spent.
     forget(undefined)
@@ -277,7 +279,7 @@ export class Fence implements PeerHooks {
 
   /** Forgets marks that were not used for a while, again and again, as long as there are any. */
   #rotateLater(): void {
-    this.#cancelRotation = this.#clock.after(this.#settings.idleMs, () => {
+    this.#cancelRotation = this.#clock.after(this.#settings().idleMs, () => {
       this.#cancelRotation = undefined
       this.#marks.rotate()
       if (!this.#marks.isEmpty) this.#rotateLater()
@@ -289,7 +291,7 @@ export class Fence implements PeerHooks {
     const pending = this.#pending.get(write.scope)
     if (pending !== undefined) {
       // Not `busy`: that is for writes whose token is recorded.
-      if (pending.writes.length >= this.#settings.maxWaiting) return { verdict: 'unavailable' }
+      if (pending.writes.length >= this.#settings().maxWaiting) return { verdict: 'unavailable' }
       return this.#waitIn(pending.writes, write, enters)
     }
     const mark = this.#marks.get(write.scope)
@@ -310,7 +312,7 @@ export class Fence implements PeerHooks {
 
   #waitIn(writes: PendingWrite[], write: Write, enters: boolean): Promise<Decision> {
     return new Promise((resolve) => {
-      const until = this.#clock.now() + this.#settings.commitTimeoutMs
+      const until = this.#clock.now() + this.#settings().commitTimeoutMs
       writes.push({ write, enters, resolve, until })
       if (this.#cancelTimeout === undefined) this.#timeOutAt(until)
     })
@@ -380,7 +382,7 @@ export class Fence implements PeerHooks {
    * that has waited longest. Otherwise whoever goes on inventing tokens would hold up the owner for ever.
    */
   async #raiseByWrite(scope: string, writes: PendingWrite[], again: boolean): Promise<void> {
-    const { leases } = this.#settings
+    const { leases } = this.#settings()
     const asked = leases && again ? [] : [...writes]
     const known = this.#marks.get(scope)
     const newest = asked.reduce<Write | undefined>(
@@ -393,13 +395,13 @@ export class Fence implements PeerHooks {
     // With the same name it can spend a token again that it failed to give back.
     const name = known?.token === token ? known.spentBy : undefined
     const spentBy = isSpending ? (name ?? randomUUID()) : undefined
-    const mayRise = known?.token !== token && !this.#settings.leases
+    const mayRise = known?.token !== token && !this.#settings().leases
     const sender = mayRise ? newest?.sender?.() : undefined
     const raised = await this.#raise({
       scope,
       to: token,
       oldest: this.#oldest(scope, token),
-      rises: !this.#settings.leases,
+      rises: !this.#settings().leases,
       spentBy,
       by: sender && raiserOf(sender),
     })
@@ -537,76 +539,7 @@ function takeOut(
   return taken
 }
 
-/** What is known of a scope, in memory. */
-interface KnownMark {
-  /** The mark, or a lower one if another replica has raised it since. */
-  readonly token: Token
-  /** The others know that this replica may have writes under way here. */
-  present: boolean
-  /**
-   * This replica is present with this very token, and nothing older is under way at others. So writes
-   * with this token are admitted without asking.
-   */
-  isClear: boolean
-  /** A route that takes each token once has admitted a write of this one. */
-  spent: boolean
-  /** Who has spent the token, or will, if it was this replica. */
-  spentBy: string | undefined
-}
-
 const UNKNOWN = { present: false, isClear: false, spent: false, spentBy: undefined }
-
-/**
- * The marks used last, `limit` at the most. There are two maps and no linked list: once the young
- * one is full, it becomes the old one. A mark that is not asked for until that happens again is
- * dropped, unless `isUsed` says that it must stay.
- */
-class MarkCache {
-  #young = new Map<string, KnownMark>()
-  #old = new Map<string, KnownMark>()
-  readonly #half: number
-  /** How many marks the last rotation had to keep. They do not count, or every new mark would rotate. */
-  #kept = 0
-  readonly #isUsed: (scope: string, mark: KnownMark) => boolean
-
-  constructor(limit: number, isUsed: (scope: string, mark: KnownMark) => boolean) {
-    this.#half = limit / 2
-    this.#isUsed = isUsed
-  }
-
-  get isEmpty(): boolean {
-    return this.#young.size + this.#old.size === 0
-  }
-
-  get(scope: string): KnownMark | undefined {
-    const young = this.#young.get(scope)
-    if (young !== undefined) return young
-    const old = this.#old.get(scope)
-    return old === undefined ? undefined : this.set(scope, old)
-  }
-
-  set(scope: string, mark: KnownMark): KnownMark {
-    if (this.#young.size >= this.#half + this.#kept && !this.#young.has(scope)) this.rotate()
-    this.#young.set(scope, mark)
-    return mark
-  }
-
-  rotate(): void {
-    const dropped = this.#old
-    const young = this.#young
-    this.#old = young
-    this.#young = new Map()
-    for (const [scope, mark] of dropped) {
-      if (!young.has(scope) && this.#isUsed(scope, mark)) this.#young.set(scope, mark)
-    }
-    this.#kept = this.#young.size
-  }
-
-  *entries(): Iterable<[string, KnownMark]> {
-    yield* this.#young
-    for (const entry of this.#old) if (!this.#young.has(entry[0])) yield entry
-  }
-}
 
 function ignoreFailure(error: unknown): void {
   if (!(error instanceof StoreError)) throw error

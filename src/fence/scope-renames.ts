@@ -13,7 +13,7 @@ export type Digests = Readonly<Record<string, string>>
  * has ended, and until the other replicas know the new names.
  */
 export class ScopeRenames {
-  readonly #settings: BarrierSettings
+  readonly #settings: () => BarrierSettings
   readonly #clock: Clock
   readonly #barrier: Pick<Barrier, 'cutRoutes'>
   /** What the configuration says now. */
@@ -29,7 +29,7 @@ export class ScopeRenames {
 
   constructor(
     digests: Digests,
-    settings: BarrierSettings,
+    settings: () => BarrierSettings,
     clock: Clock,
     barrier: Pick<Barrier, 'cutRoutes'>,
   ) {
@@ -68,7 +68,7 @@ export class ScopeRenames {
    * false if that takes too long.
    */
   released(): Promise<boolean> {
-    return within(this.#clock, this.#settings.takeoverTimeoutMs, this.#released)
+    return within(this.#clock, this.#settings().takeoverTimeoutMs, this.#released)
   }
 
   /**
@@ -123,7 +123,7 @@ export class ScopeRenames {
         // Some may have waited for their turn until now.
         cancel = cutIn(CUT_AGAIN_MS)
       })
-    let cancel = cutIn(this.#settings.takeoverTimeoutMs)
+    let cancel = cutIn(this.#settings().takeoverTimeoutMs)
     for (const route of routes) {
       const writes = this.#writes.get(route)
       if (writes === undefined || writes.underWay === 0) continue

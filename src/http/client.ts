@@ -22,22 +22,32 @@ interface Peer {
   readonly identity: string | undefined
 }
 
+/** The setting `trustedProxies`, compiled. */
+interface Trust {
+  readonly source: readonly string[]
+  /** Undefined if there are none: checking an empty list would cost more than all else here. */
+  readonly networks: BlockList | undefined
+  readonly sockets: boolean
+}
+
 export class Clients {
-  /** Undefined if there are none: to ask an empty list would cost more than all else here. */
-  #trusted: BlockList | undefined
-  #trustsSockets = false
+  readonly #trustedProxies: () => readonly string[]
   readonly #peers = new WeakMap<Socket, Peer>()
+  #compiled: Trust | undefined
 
   /** `trustedProxies` are IP addresses and networks; `unix:` stands for every client of a Unix socket. */
-  constructor(trustedProxies: readonly string[]) {
-    this.trust(trustedProxies)
+  constructor(trustedProxies: () => readonly string[]) {
+    this.#trustedProxies = trustedProxies
   }
 
-  /** Trusts these proxies from now on, and no others. */
-  trust(trustedProxies: readonly string[]): void {
-    this.#trustsSockets = trustedProxies.includes(UNIX)
-    const addresses = trustedProxies.filter((proxy) => proxy !== UNIX)
-    this.#trusted = addresses.length === 0 ? undefined : listOf(addresses)
+  get #trust(): Trust {
+    const source = this.#trustedProxies()
+    if (this.#compiled?.source !== source) {
+      const addresses = source.filter((proxy) => proxy !== UNIX)
+      const networks = addresses.length === 0 ? undefined : listOf(addresses)
+      this.#compiled = { source, networks, sockets: source.includes(UNIX) }
+    }
+    return this.#compiled
   }
 
   /**
@@ -92,8 +102,8 @@ export class Clients {
   }
 
   #trusts(address: string): boolean {
-    if (isIP(address) === 0) return address === UNIX && this.#trustsSockets
-    return this.#trusted?.check(address, familyOf(address)) === true
+    if (isIP(address) === 0) return address === UNIX && this.#trust.sockets
+    return this.#trust.networks?.check(address, familyOf(address)) === true
   }
 }
 

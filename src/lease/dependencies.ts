@@ -1,4 +1,3 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Log } from '../base/log.ts'
 import type { Seals } from '../fence/seal.ts'
 import type { Clients } from '../http/client.ts'
@@ -8,19 +7,6 @@ import type { Metrics } from '../telemetry/metrics.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Leases } from './leases.ts'
 import type { Relay } from './relay.ts'
-
-/** The lease service on the data port. */
-export interface LeaseEndpoint {
-  /** Must have resolved before the first request. */
-  ready(): Promise<void>
-  /** Whether a request target is meant for the service and not for the backend. */
-  covers(target: string): boolean
-  /** Answers a request. Resolves when that is over. */
-  handle(req: IncomingMessage, res: ServerResponse, requestId: string): Promise<void>
-  /** Refuses those who wait. */
-  stop(): void
-  close(): Promise<void>
-}
 
 export interface LeaseEndpointSettings {
   /** The path under which the service lies, such as `/_fencing`. */

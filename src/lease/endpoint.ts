@@ -1,41 +1,56 @@
+import { sendContinue, type Endpoint } from '../http/endpoint.ts'
+import { fail } from '../http/problems.ts'
 import { withoutOrigin } from '../http/target.ts'
-import type {
-  LeaseEndpoint,
-  LeaseEndpointSettings,
-  LeaseEndpointDependencies,
-} from './dependencies.ts'
+import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './dependencies.ts'
 import type { LeaseRoutes } from './routes.ts'
 
-/** Whether a client asks for the service at its default path. Used when leases are off. */
-export function asksForLease(method: string, target: string): boolean {
-  return (method === 'POST' || method === 'DELETE') && isBelow('/_fencing', target)
+/** The lease service on the data port. */
+export interface LeaseEndpoint extends Endpoint {
+  /** Must have resolved before the first request. */
+  ready(): Promise<void>
+  /** Refuses waiting clients and new requests. */
+  stop(): void
+  close(): Promise<void>
 }
 
-function isBelow(prefix: string, target: string): boolean {
-  const path = withoutOrigin(target)
-  if (!path.startsWith(prefix)) return false
-  const next = path[prefix.length]
-  return next === undefined || next === '/' || next === '?'
+/** Tells clients that ask for a lease at the default path that the service is off. */
+export const LEASES_OFF: Endpoint = {
+  covers: ({ req: { method, url } }) =>
+    (method === 'POST' || method === 'DELETE') && isBelow('/_fencing', url),
+  handle: (_, report) => report.reject('leases-off'),
 }
 
-/** The routes are loaded by `ready`, so that a proxy without leases does without them. */
 export function createLeaseEndpoint(
   dependencies: LeaseEndpointDependencies,
-  settings: LeaseEndpointSettings,
+  settings: () => LeaseEndpointSettings,
 ): LeaseEndpoint {
   const { leases, relay } = dependencies
+  const { prefix } = settings()
   let routes: LeaseRoutes | undefined
+  let isStopped = false
   return {
     async ready() {
       const { createLeaseRoutes } = await import('./routes.ts')
       routes = await createLeaseRoutes(dependencies, settings)
     },
-    covers: (target) => isBelow(settings.prefix, target),
-    async handle(req, res, requestId) {
-      if (routes === undefined) throw new Error('the lease door was not ready')
-      await routes.handle(req, res, requestId)
+    covers: ({ req }) => isBelow(prefix, req.url),
+    async handle(request, report) {
+      if (routes === undefined) throw new Error('the lease endpoint is not ready')
+      const { req, res, id, upgrade } = request
+      report.count('lease')
+      if (isStopped) {
+        res.shouldKeepAlive = false
+        fail(req, res, 'stopping', { requestId: id })
+      } else if (upgrade !== undefined) {
+        const detail = 'The lease service does not take upgrades.'
+        fail(req, res, 'bad-request', { requestId: id, detail })
+      } else {
+        sendContinue(request)
+        await routes.handle(req, res, id)
+      }
     },
     stop() {
+      isStopped = true
       leases.stop()
       void relay?.close()
     },
@@ -44,4 +59,11 @@ export function createLeaseEndpoint(
       await routes?.close()
     },
   }
+}
+
+function isBelow(prefix: string, target = ''): boolean {
+  const path = withoutOrigin(target)
+  if (!path.startsWith(prefix)) return false
+  const next = path[prefix.length]
+  return next === undefined || next === '/' || next === '?'
 }

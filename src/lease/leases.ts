@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../base/clock.ts'
 import type { Fence, Granted } from '../fence/fence.ts'
-import { Write, type Barrier, type WaitResult } from '../fence/barrier.ts'
-import type { Leader, Replica } from '../fence/replica/replica.ts'
+import type { Barrier } from '../fence/barrier.ts'
+import type { Leader } from '../fence/replica/election.ts'
+import type { Replica } from '../fence/replica/replica.ts'
+import { Write, type WaitResult } from '../fence/write.ts'
 import { StoreError, type LeaseRow } from '../store/store.ts'
 import { nextToken, type Token } from '../base/token.ts'
 import {
@@ -78,7 +80,7 @@ export class Leases implements Leader {
   readonly #fence: Fence
   readonly #barrier: Barrier
   readonly #replica: Replica
-  readonly #limits: Limits
+  readonly #limits: () => Limits
   readonly #clock: Clock
   readonly #events: LeaseEvents
   readonly #scopes = new Map<string, Entry>()
@@ -96,7 +98,7 @@ export class Leases implements Leader {
     fence: Fence,
     barrier: Barrier,
     replica: Replica,
-    limits: Limits,
+    limits: () => Limits,
     clock: Clock,
     events: LeaseEvents,
   ) {
@@ -327,7 +329,7 @@ export class Leases implements Leader {
       wakesAt: Infinity,
       cancelWake: undefined,
     }
-    const { state, effects } = step(entry.state, event, now, this.#limits)
+    const { state, effects } = step(entry.state, event, now, this.#limits())
     entry.state = state
     if (state.now.is === 'free') {
       entry.cancelWake?.()

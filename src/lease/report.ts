@@ -1,7 +1,7 @@
+import type { Leader } from '../fence/replica/election.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { Leader } from '../fence/replica/replica.ts'
 import { formatToken } from '../base/token.ts'
 import type { End } from './lease.ts'
 import type { LeaseEvents } from './leases.ts'

@@ -20,11 +20,7 @@ import { traceIdOf } from '../http/trace.ts'
 import type { Seals } from '../fence/seal.ts'
 import { StoreError } from '../store/store.ts'
 import { formatToken, type Token } from '../base/token.ts'
-import type {
-  LeaseEndpoint,
-  LeaseEndpointDependencies,
-  LeaseEndpointSettings,
-} from './dependencies.ts'
+import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './dependencies.ts'
 import type { Lease } from './lease.ts'
 import type { Leases } from './leases.ts'
 import { RELAYED, type Relay } from './relay.ts'
@@ -69,17 +65,17 @@ interface LookUpQuery {
 }
 
 export interface LeaseRoutes {
-  /** As in `LeaseEndpoint`. */
-  readonly handle: LeaseEndpoint['handle']
+  /** Resolves when the request is over. */
+  handle(req: IncomingMessage, res: ServerResponse, requestId: string): Promise<void>
   close(): Promise<void>
 }
 
 export async function createLeaseRoutes(
   dependencies: LeaseEndpointDependencies,
-  settings: LeaseEndpointSettings,
+  settings: () => LeaseEndpointSettings,
 ): Promise<LeaseRoutes> {
   const { leases, scopes, seals, clients, metrics, log, relay } = dependencies
-  const { prefix } = settings
+  const { prefix } = settings()
   const ids = new WeakMap<IncomingMessage, string>()
   let take: (req: IncomingMessage, res: ServerResponse) => void = () => undefined
   const app = fastify({
@@ -106,7 +102,7 @@ export async function createLeaseRoutes(
   )
   app.addHook('onRequest', (request, reply, done) => {
     reply.headers({ 'Cache-Control': 'no-store', 'X-Request-Id': request.id })
-    refuseLate(request, reply, settings.clientTimeoutMs)
+    refuseLate(request, reply, settings().clientTimeoutMs)
     done()
   })
   app.addHook('onResponse', (request, reply, done) => {
@@ -120,7 +116,7 @@ export async function createLeaseRoutes(
   })
 
   app.post<{ Body: AcquireBody }>(`${prefix}/leases`, { schema: ACQUIRE }, (request, reply) =>
-    acquire(dependencies, settings, request, reply),
+    acquire(dependencies, settings(), request, reply),
   )
   app.post<{ Params: LeaseParams }>(`${prefix}/leases/:lease/renew`, (request, reply) =>
     renew(leases, seals, request, reply, metrics),

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Outcome } from '../base/outcome.ts'
 import type { WriteInfo, Sender } from '../base/sender.ts'
+import type { WaitResult, Write } from '../fence/write.ts'
 import {
   REFUSALS,
   UNKNOWN_ONCE,
@@ -11,10 +12,11 @@ import {
   type Refusal,
   type Result,
 } from '../http/problems.ts'
-import type { Upload } from './upstream/upload.ts'
+import type { EndpointReport } from '../http/endpoint.ts'
+import { logFailure } from '../telemetry/failure.ts'
+import type { Request } from './request.ts'
 import type { Decision } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
-import type { WaitResult, Write } from '../fence/barrier.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
@@ -24,15 +26,6 @@ import type { TokenRejection } from '../fence/seal.ts'
 import { SettleWarnings } from './settle-warnings.ts'
 import { formatToken, type Token } from '../base/token.ts'
 import type { Tracing } from '../telemetry/tracing.ts'
-
-/** A request, as far as its answer and its line in the log need it. */
-export interface RequestContext {
-  readonly req: IncomingMessage
-  readonly res: ServerResponse
-  readonly id: string
-  /** The body, if it is sent in parts. */
-  readonly upload: Upload | undefined
-}
 
 /** Values of the label `result` of `fencing_requests_total`. */
 type Counted =
@@ -59,7 +52,7 @@ export interface ReportDependencies {
 
 /**
  * Tells the client, the log, the metrics and the history what became of a request. The decisions are made
- * in `proxy.ts`.
+ * in `proxy.ts` and `write.ts`.
  */
 export class Report {
   readonly settle: SettleWarnings
@@ -80,22 +73,68 @@ export class Report {
     this.#tracing = tracing
   }
 
+  /** Notes who the client is. Node forgets that when the connection closes. */
+  received(req: IncomingMessage): void {
+    this.#clients.meet(req.socket)
+  }
+
+  begin(req: IncomingMessage): void {
+    this.#tracing?.begin(req)
+  }
+
+  end(req: IncomingMessage, res: ServerResponse): void {
+    this.#tracing?.end(req, res)
+  }
+
+  failed(error: unknown): void {
+    logFailure(
+      this.#log,
+      'request_failed',
+      error,
+      'a request failed because of an unexpected error',
+    )
+  }
+
+  forEndpoint({ req, res, id }: Request): EndpointReport {
+    return {
+      count: (result) => this.count(req, UNROUTED, result),
+      reject: (problem) => this.reject(req, res, problem, { requestId: id }),
+    }
+  }
+
+  inFlight({ route }: Write, change: 1 | -1): void {
+    this.#metrics.of(route).inFlight += change
+  }
+
+  /** A write begins to wait. Call the returned function when the wait is over. */
+  waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
+    const meter = this.#metrics.of(route)
+    const since = performance.now()
+    const endSpan = this.#tracing?.wait(req, where)
+    meter.waiting++
+    return () => {
+      meter.waiting--
+      endSpan?.()
+      if (where === 'barrier') this.#metrics.barrierWait.observe((performance.now() - since) / 1000)
+    }
+  }
+
   /** Who has sent a request, for people to read later. Takes time, as `Clients.of`. */
-  senderOf({ req, id }: RequestContext): Sender {
+  senderOf({ req, id }: Request): Sender {
     const { method = '', url = '' } = req
     return { requestId: id, method, path: readablePath(url), ...this.#clients.of(req) }
   }
 
-  count(req: IncomingMessage, known: WriteInfo, result: Counted): void {
-    this.#metrics.of(known.route).count(result)
-    this.#tracing?.tell(req, known, result)
+  count(req: IncomingMessage, info: WriteInfo, result: Counted): void {
+    this.#metrics.of(info.route).count(result)
+    this.#tracing?.tell(req, info, result)
   }
 
   /**
    * Refuses a request before the fence. The path is not logged, because it may hold the key of a
    * lease.
    */
-  turnAway(
+  reject(
     req: IncomingMessage,
     res: ServerResponse,
     problem: Problem,
@@ -118,11 +157,11 @@ export class Report {
 
   /** Refuses a write. `event` names the line in the log if the cause has a name of its own. */
   refuse(
-    request: RequestContext,
+    request: Request,
     refusal: Refusal,
-    known: WriteInfo,
+    info: WriteInfo,
     {
-      detail = refusal === 'unknown' && known.once === true ? UNKNOWN_ONCE : undefined,
+      detail = refusal === 'unknown' && info.once === true ? UNKNOWN_ONCE : undefined,
       status,
       event = 'write_refused',
     }: {
@@ -132,8 +171,8 @@ export class Report {
     } = {},
   ): void {
     const { req, res, upload, id } = request
-    const { route, scope, token } = known
-    this.count(req, known, refusal)
+    const { route, scope, token } = info
+    this.count(req, info, refusal)
     if (!NOTED_BEFORE.has(refusal)) {
       const happened = { event, route, scope, token, result: refusal }
       this.#history.note(happened, () => this.senderOf(request))
@@ -159,15 +198,15 @@ export class Report {
   }
 
   /** The client has left and gets no answer. If it only ended its side, it would stay connected. */
-  letGo({ req, upload }: RequestContext, known: WriteInfo): void {
-    this.count(req, known, 'left')
+  clientLeft({ req, upload }: Request, info: WriteInfo): void {
+    this.count(req, info, 'left')
     upload?.destroy()
     req.socket.destroy()
   }
 
   /** Logs a token that is not the scope's: an old owner's, or an invented one. */
   badToken(
-    request: RequestContext,
+    request: Request,
     mode: 'enforce' | 'observe',
     write: Write,
     {
@@ -201,13 +240,13 @@ export class Report {
 
   /** Answers a write that the fence did not admit. */
   notAdmitted(
-    request: RequestContext,
+    request: Request,
     write: Write,
     decision: Exclude<Decision, { verdict: 'admitted' }> | TokenRejection,
   ): void {
     const { verdict } = decision
     if (verdict === 'left') {
-      this.letGo(request, write)
+      this.clientLeft(request, write)
       return
     }
     if (verdict === 'stale' || verdict === 'unissued') {
@@ -217,7 +256,7 @@ export class Report {
   }
 
   /** Answers a write that was admitted and then not let through by the barrier. */
-  notLetThrough(request: RequestContext, write: Write, turn: Exclude<WaitResult, 'go'>): void {
+  refusedAtBarrier(request: Request, write: Write, turn: Exclude<WaitResult, 'go'>): void {
     switch (turn) {
       case 'stale':
         this.badToken(request, 'enforce', write, { verdict: turn, highest: write.overtakenBy })
@@ -230,7 +269,7 @@ export class Report {
         this.refuse(request, turn, write)
         return
       case 'left':
-        this.letGo(request, write)
+        this.clientLeft(request, write)
         return
       default:
         turn satisfies never
@@ -238,27 +277,27 @@ export class Report {
   }
 
   /** Measures an exchange with the backend that is over. It `began` by `performance.now()`. */
-  exchanged({ req, id }: RequestContext, route: string, began: number, ending: Outcome): void {
-    if (ending.kind === 'unsent' && ending.why === 'unreachable') {
+  exchanged({ req, id }: Request, route: string, began: number, outcome: Outcome): void {
+    if (outcome.kind === 'unsent' && outcome.why === 'unreachable') {
       this.#refusals.warn(
-        { event: 'backend_unreachable', route, requestId: id, err: ending.cause },
+        { event: 'backend_unreachable', route, requestId: id, err: outcome.cause },
         'no connection to the backend',
         () => this.#clients.of(req),
       )
     }
-    const code = ending.kind === 'answered' ? ending.status.toString() : ending.why
+    const code = outcome.kind === 'answered' ? outcome.status.toString() : outcome.why
     this.#metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
   }
 
   /** Reports a read that is over, and answers it if the backend did not. */
-  readEnded(request: RequestContext, route: string, ending: Outcome): void {
+  readEnded(request: Request, route: string, outcome: Outcome): void {
     const { req, res, id } = request
     this.count(req, { route }, 'read')
-    if (ending.kind === 'answered') return
-    if (ending.why === 'left') req.socket.destroy()
-    else if (ending.why === 'busy' && ending.detail !== undefined) {
-      fail(req, res, 'read-busy', { requestId: id, detail: ending.detail })
-    } else fail(req, res, READ_PROBLEMS[ending.why], { requestId: id })
+    if (outcome.kind === 'answered') return
+    if (outcome.why === 'left') req.socket.destroy()
+    else if (outcome.why === 'busy' && outcome.detail !== undefined) {
+      fail(req, res, 'read-busy', { requestId: id, detail: outcome.detail })
+    } else fail(req, res, READ_PROBLEMS[outcome.why], { requestId: id })
   }
 
   /** Reports a write of the owner that the backend has answered. */
@@ -269,31 +308,31 @@ export class Report {
   }
 
   /** Reports an admitted write that is over, and answers it if the backend did not. */
-  writeEnded(request: RequestContext, write: Write, ending: Outcome): void {
-    if (ending.kind === 'answered') {
+  writeEnded(request: Request, write: Write, outcome: Outcome): void {
+    if (outcome.kind === 'answered') {
       this.accepted(request.req, write)
       return
     }
     const { route, scope, token, sender } = write
-    if (ending.kind === 'unknown') {
+    if (outcome.kind === 'unknown') {
       this.#history.note(
-        { event: 'outcome_unknown', route, scope, token, result: ending.why },
+        { event: 'outcome_unknown', route, scope, token, result: outcome.why },
         sender,
       )
-      this.#metrics.unknownOutcomes.inc({ route, reason: ending.why })
+      this.#metrics.unknownOutcomes.inc({ route, reason: outcome.why })
       this.#log.warn(
         {
           event: 'outcome_unknown',
           ...logged(write),
-          reason: ending.why,
+          reason: outcome.why,
           requestId: request.id,
           ...this.#clients.of(request.req),
-          err: ending.cause,
+          err: outcome.cause,
         },
         'it is unknown whether the backend applied this write; newer owners wait until it has settled',
       )
     }
-    if (ending.why === 'overtaken') {
+    if (outcome.why === 'overtaken') {
       const mark = write.overtakenBy
       this.#history.note({ event: 'superseded', route, scope, token, mark }, sender)
       this.#log.info(
@@ -307,44 +346,44 @@ export class Report {
         'a newer owner took over before this write was sent whole',
       )
     }
-    this.respondToOutcome(request, ending, write)
+    this.respondToOutcome(request, outcome, write)
   }
 
   /** Answers a write that the backend did not answer. */
   respondToOutcome(
-    request: RequestContext,
-    ending: Exclude<Outcome, { kind: 'answered' }>,
-    known: WriteInfo,
+    request: Request,
+    outcome: Exclude<Outcome, { kind: 'answered' }>,
+    info: WriteInfo,
   ): void {
-    switch (ending.why) {
+    switch (outcome.why) {
       case 'left':
-        this.letGo(request, known)
+        this.clientLeft(request, info)
         return
       case 'overtaken':
-        this.refuse(request, 'superseded', known)
+        this.refuse(request, 'superseded', info)
         return
       case 'unreachable':
-        this.refuse(request, 'unreachable', known)
+        this.refuse(request, 'unreachable', info)
         return
       case 'busy':
-        this.refuse(request, 'busy', known, { detail: ending.detail ?? NO_CONNECTION })
+        this.refuse(request, 'busy', info, { detail: outcome.detail ?? NO_CONNECTION })
         return
       case 'stopping':
       case 'unavailable':
-        this.refuse(request, ending.kind === 'unsent' ? 'unavailable' : 'unknown', known)
+        this.refuse(request, outcome.kind === 'unsent' ? 'unavailable' : 'unknown', info)
         return
       case 'reset':
-        this.refuse(request, 'unknown', known)
+        this.refuse(request, 'unknown', info)
         return
       case 'timeout':
-        this.refuse(request, 'unknown', known, { status: 504 })
+        this.refuse(request, 'unknown', info, { status: 504 })
         return
       case 'client-timeout':
-        if (ending.kind === 'unsent') this.refuse(request, 'incomplete', known)
-        else this.refuse(request, 'unknown', known, { status: 408 })
+        if (outcome.kind === 'unsent') this.refuse(request, 'incomplete', info)
+        else this.refuse(request, 'unknown', info, { status: 408 })
         return
       default:
-        ending satisfies never
+        outcome satisfies never
     }
   }
 }
@@ -374,7 +413,7 @@ const READ_PROBLEMS = {
 } as const
 
 /** What was asked for, for the log. */
-function asked({ req, id }: RequestContext) {
+function asked({ req, id }: Request) {
   return { method: req.method, path: readablePath(req.url ?? ''), requestId: id }
 }
 

@@ -14,22 +14,19 @@ import { fold } from './shape.ts'
 import { readPath } from '../http/target.ts'
 
 export class LeasableScopes {
-  #routes: Routes
-  #made: readonly Template[] | undefined
+  readonly #routes: () => Routes
+  #compiled: { readonly routes: Routes; readonly templates: readonly Template[] } | undefined
 
-  constructor(routes: Routes) {
+  constructor(routes: () => Routes) {
     this.#routes = routes
   }
 
-  /** The configuration was read again. */
-  follow(routes: Routes): void {
-    this.#routes = routes
-    this.#made = undefined
-  }
-
-  /** Made when first needed. That takes long, and without leases they rarely are. */
+  /** Compiled on first use. That takes long, and without leases they are rarely needed. */
   get #templates(): readonly Template[] {
-    return (this.#made ??= templatesOf(this.#routes))
+    const routes = this.#routes()
+    if (this.#compiled?.routes !== routes)
+      this.#compiled = { routes, templates: templatesOf(routes) }
+    return this.#compiled.templates
   }
 
   /** `text` as writes have it for their scope, perhaps in another Unicode form; undefined if none can. */
@@ -37,7 +34,7 @@ export class LeasableScopes {
     for (const template of this.#templates) {
       const made = madeBy(template, text.normalize('NFC'))
       if (made === undefined) continue
-      this.#routes.lookForLooseNames(template.route, made.path)
+      this.#routes().lookForLooseNames(template.route, made.path)
       return made.scope
     }
     return undefined
@@ -62,7 +59,7 @@ export class LeasableScopes {
     const path = text.replace(/^[a-z]+:\/\/[^/]*/i, '').split('/').filter((segment) => segment !== '') // prettier-ignore
     const spellings = [path, path.map(encode)].map((segments) => `/${segments.join('/')}`)
     for (const target of spellings) {
-      const place = this.#routes.resolveUpgrade(target, new RequestHeaders([]))
+      const place = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
       if (place.kind === 'write') return place.scope
     }
     return undefined

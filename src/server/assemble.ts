@@ -1,197 +1,236 @@
+/** Constructs the components and connects them. `lifecycle.ts` starts and stops them. */
 import { Overrides } from '../admin/overrides.ts'
-import { LiveScopes } from '../admin/peers/live.ts'
-import { Local } from '../admin/peers/local.ts'
 import { PeerClient } from '../admin/peers/client.ts'
 import { PeerEndpoint } from '../admin/peers/endpoint.ts'
-import type { LeaseEndpoint } from '../lease/dependencies.ts'
-import type { UpstreamTls, Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
-import { Pins } from '../proxy/upstream/http1/pins.ts'
-import type { Clock } from '../base/clock.ts'
+import { LiveScopes } from '../admin/peers/live.ts'
+import { Local } from '../admin/peers/local.ts'
+import { createAdmin } from '../admin/server.ts'
+import type { Reloaded } from '../admin/views.ts'
+import { within, type Clock } from '../base/clock.ts'
 import type { Config } from '../config/config.ts'
-import { crashSettleMs } from '../config/settle.ts'
 import { Fence } from '../fence/fence.ts'
-import { reportTakeovers } from './events.ts'
-import type { History } from '../telemetry/history/history.ts'
-import type { BarrierSettings, Barrier } from '../fence/barrier.ts'
+import { Replica } from '../fence/replica/replica.ts'
+import { SuspendMeter } from '../fence/replica/suspend.ts'
+import { ScopeRenames } from '../fence/scope-renames.ts'
+import { Seals } from '../fence/seal.ts'
+import { Clients } from '../http/client.ts'
+import type { InheritedSocket } from '../http/net/sockets.ts'
+import { createLeaseEndpoint, LEASES_OFF } from '../lease/endpoint.ts'
 import { Leases } from '../lease/leases.ts'
 import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
-import { createLeaseEndpoint } from '../lease/endpoint.ts'
-import type { Log } from '../base/log.ts'
-import type { Metrics } from '../telemetry/metrics.ts'
-import { ScopeRenames } from '../fence/scope-renames.ts'
-import type { ThrottledLog } from '../telemetry/throttled-log.ts'
-import type { Replica } from '../fence/replica/replica.ts'
-import { Clients } from '../http/client.ts'
+import { createListener } from '../proxy/listener.ts'
+import { Proxy } from '../proxy/proxy.ts'
+import { Report, type ReportDependencies as Telemetry } from '../proxy/report.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
-import { namingOf } from '../routing/naming.ts'
-import { Routes } from '../routing/route.ts'
-import { Revisions } from './revision.ts'
-import { Seals } from '../fence/seal.ts'
-import type { Store } from '../store/store.ts'
-import type { Tracing } from '../telemetry/tracing.ts'
+import type { OpenedStore } from '../store/open.ts'
+import { IS_NEW } from '../store/sqlite/deferred.ts'
+import { StoreError, type Store } from '../store/store.ts'
+import { createMetrics } from '../telemetry/metrics.ts'
+import { ThrottledLog } from '../telemetry/throttled-log.ts'
+import { listenAddressesOf } from './addresses.ts'
+import type { Builders } from './builders.ts'
+import { readCertificates } from './certificates.ts'
+import { startErrorOf } from './errors.ts'
+import { reportReplica, reportTakeovers } from './events.ts'
+import { Settings } from './settings.ts'
 
-/** Parts that tests replace. */
-export interface TrafficBuilders {
-  clock: Clock
-  barrier(settings: BarrierSettings, clock: Clock): Barrier
-  forwarder(settings: ForwardSettings): Forwarder
+/** How long a scrape of the metrics waits for the store. */
+const COUNT_WITHIN_MS = 200
+
+/** What the components need from the process around them. */
+interface Host {
+  readonly inheritedSockets: readonly InheritedSocket[]
+  readonly reloadConfig: (() => Promise<Reloaded>) | undefined
+  readonly isStopping: () => boolean
+  /** The process cannot go on. */
+  readonly die: (error: Error) => void
 }
 
-/** What the fence stands on, and where it reports. */
-interface Ground {
-  readonly store: Store
-  readonly replica: Replica
-  readonly metrics: Metrics
-  readonly log: Log
-  readonly refusals: ThrottledLog
-  readonly history: History
-  readonly tracing: Tracing | undefined
-}
+export type Components = Awaited<ReturnType<typeof assemble>>
 
-/** A commit has at least this long to reach the disk, even if `takeoverTimeout` is shorter. */
-export const LEAST_COMMIT_MS = 1_000
-
-/** How many marks the fence keeps in memory. */
-const CACHED_MARKS = 50_000
-
-/**
- * After a crash, newer owners have to wait only in scopes that were used within the last two of these.
- * Where nobody shares the store, it is six times as long, because leaving and coming back costs a
- * commit each.
- */
-const IDLE_MS = 10_000
-
-/**
- * Builds all that a request meets on its way. Most of it lives as long as the process. What depends on the
- * configuration alone is in `revisions`. Only the lease door has to be started.
- */
-export function createTraffic(
-  config: Config,
-  tls: UpstreamTls | undefined,
-  build: TrafficBuilders,
-  { store, replica, metrics, log, refusals, history, tracing }: Ground,
-) {
-  const { clock } = build
-  const settings = settingsOf(config)
-  const routes = routesOf(config, log)
-  const barrier = build.barrier(settings.barrier, clock)
-  const takeovers = reportTakeovers(metrics, log, history)
-  const fence = new Fence(replica, barrier, settings.fence, clock, takeovers)
-  const names = new ScopeRenames(sessionInfoOf(config).names, settings.barrier, clock, barrier)
-  const isDisputed = (route: string) => replica.disputes(route)
-  const clients = new Clients(config.trustedProxies)
-  const scopes = new LeasableScopes(routes)
-
-  let leases: Leases | undefined
-  let leaseEndpoint: LeaseEndpoint | undefined
-  let relay: Relay | undefined
-  const isShared = config.store.type !== 'sqlite'
-  // Replicas also use the key to know each other.
-  const seals = new Seals(store, clock, settings.fence.commitTimeoutMs)
-  replica.onSessionOpened(() => seals.forgetKey())
-  if (settings.leaseEndpoint !== undefined) {
-    const events = reportLeases(metrics, log, history)
-    leases = new Leases(fence, barrier, replica, settings.leases, clock, events)
-    relay = new Relay(replica, refusals, seals)
-    const whenNamed = async (scope: string) => {
-      for (;;) {
-        const makers = scopes.routesOf(scope)
-        if (!makers.some((route) => names.holds(route))) return !makers.some(isDisputed)
-        if (!(await names.released())) return false
-      }
-    }
-    const about = { metrics, log, refusals, history }
-    const dependencies = { leases, scopes, whenNamed, seals, clients, relay, ...about }
-    leaseEndpoint = createLeaseEndpoint(dependencies, settings.leaseEndpoint)
-  }
-
-  const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
-  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, clock)
-  const others = isShared ? new PeerClient(replica, seals) : undefined
-  const peerEndpoint = isShared ? new PeerEndpoint(seals, replica, local, clock) : undefined
-
-  const revisions = new Revisions(
-    {
-      ...{ fence, barrier, names, isDisputed, leaseEndpoint, peerEndpoint, clients },
-      seals: leases && seals,
-      ...{ metrics, log, refusals, history, tracing },
-      pins: new Pins(),
-      createForwarder: (forwarding) => build.forwarder(forwarding),
-      mayContinue: isShared ? () => replica.isValid : undefined,
-    },
-    config,
-    routes,
-    tls,
-  )
-
-  return {
-    ...{ fence, barrier, leases, leaseEndpoint, relay, revisions, scopes, seals, local, others },
-    /**
-     * Applies a configuration that was read again. Returns the routes whose writes wait, because their
-     * scopes have new names. If this throws, everything stays as it was.
-     */
-    follow(next: Config, renewed: UpstreamTls | undefined): readonly string[] {
-      const nextRoutes = routesOf(next, log)
-      revisions.follow(next, nextRoutes, renewed)
-      scopes.follow(nextRoutes)
-      clients.trust(next.trustedProxies)
-      const changed = settingsOf(next)
-      Object.assign(settings.barrier, changed.barrier)
-      Object.assign(settings.fence, changed.fence)
-      Object.assign(settings.leases, changed.leases)
-      if (settings.leaseEndpoint !== undefined)
-        Object.assign(settings.leaseEndpoint, changed.leaseEndpoint)
-      const about = sessionInfoOf(next)
-      return names.follow(about.names, () => replica.tell(about))
-    },
-    /** Uses other certificates for the connections to the backend. */
-    renew(current: Config, renewed: UpstreamTls): void {
-      revisions.follow(current, routesOf(current, log), renewed)
-    },
-  }
-}
-
-/**
- * The settings of parts that live as long as the process. These parts read them whenever they need them, so
- * a reload changes them in place.
- */
-function settingsOf(config: Config) {
-  const { fence, leases, store, clientTimeoutMs } = config
-  const { takeoverTimeoutMs } = fence
-  return {
-    barrier: { ...fence },
-    fence: {
-      ...fence,
-      cachedMarks: CACHED_MARKS,
-      idleMs: store.type === 'sqlite' ? 6 * IDLE_MS : IDLE_MS,
-      commitTimeoutMs: Math.max(takeoverTimeoutMs, LEAST_COMMIT_MS),
-      leases: leases !== undefined,
-    },
-    leases: {
-      maxWaiting: leases?.maxWaiting ?? 0,
-      takeoverTimeoutMs,
-      commitTimeoutMs: LEAST_COMMIT_MS,
-    },
-    leaseEndpoint: leases && { ...leases, clientTimeoutMs },
-  }
-}
-
-function routesOf({ routes, token }: Config, log: Log): Routes {
-  return new Routes({
-    routes,
-    tokenHeader: token.header.toLowerCase(),
-    onLooseName({ label }, name, text) {
-      log.warn(
-        { event: 'loose_name', route: label, name, text },
-        `{${name}} takes any text, and many frameworks find the same resource under several spellings; if it is a number, write {${name}:int}`,
-      )
+/** Opens the store, but no port. Rejects with a `StartError`. */
+export async function assemble(config: Config, build: Builders, host: Host) {
+  const addresses = listenAddressesOf(config, host.inheritedSockets)
+  const certificates = await readCertificates(config)
+  const log = build.log(config.log.level)
+  const settings = new Settings(config, certificates, build, log)
+  const refusals = new ThrottledLog(log)
+  const metrics = createMetrics({
+    ready: (): boolean => core.replica.hasBegun,
+    scopes: countScopes(() => store, build.clock),
+    settlingScopes: (): number => core.barrier.settlingScopes,
+    leases: config.leases && {
+      active: (): number => leasing?.leases.active ?? 0,
+      oldestMs: (): number => leasing?.leases.oldestMs ?? 0,
     },
   })
+  const { store, isLate = false } = await openStore(config, build, { metrics, log, refusals }, host)
+  const tracing = await createTracing(config, refusals)
+  const history = build.history({
+    folder: config.data,
+    ...config.history,
+    warned: (message) => log.warn({ event: 'history_warning' }, message),
+  })
+  const clients = new Clients(() => settings.current.config.trustedProxies)
+  const telemetry: Telemetry = { metrics, log, refusals, history, tracing, clients }
+
+  const core = createCore(settings, store, build, telemetry)
+  const leasing = config.leases && createLeasing(core, config.leases, telemetry)
+  const { admin, peerClient, peerEndpoints } = createAdminApi(
+    core,
+    leasing?.leases,
+    telemetry,
+    host,
+  )
+  const { replica, fence, barrier, renames, seals, isShared } = core
+  const fencing = {
+    fence,
+    barrier,
+    renames,
+    seals: leasing && seals,
+    isDisputed: (route: string) => replica.disputes(route),
+    mayContinue: isShared ? () => replica.isValid : undefined,
+  }
+  const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
+  const proxy = new Proxy(() => settings.current, fencing, endpoints, new Report(telemetry))
+  const listening = { clientTimeoutMs: config.clientTimeoutMs, tls: certificates.port }
+  const listeners = addresses.data.map((address) => ({
+    ...createListener(proxy, refusals, listening),
+    address,
+  }))
+  return {
+    ...core,
+    ...telemetry,
+    leasing,
+    admin,
+    adminAddress: addresses.admin,
+    peerClient,
+    proxy,
+    listeners,
+    isStoreLate: isLate,
+  }
 }
 
-/** What the other replicas, and the next run, have to know. */
-export function sessionInfoOf(config: Config) {
-  const { routes, leases } = config
-  return { settleMs: crashSettleMs(config), names: namingOf(routes, leases !== undefined) }
+type Core = ReturnType<typeof createCore>
+
+function createCore(settings: Settings, store: Store, build: Builders, telemetry: Telemetry) {
+  const { clock } = build
+  const { metrics, log, refusals, history } = telemetry
+  const { config, announced } = settings.current
+  const isShared = config.store.type !== 'sqlite'
+  const suspend = new SuspendMeter()
+  const session = {
+    ...announced,
+    sessionTtlMs: config.store.type === 'sqlite' ? Infinity : config.store.sessionTtlMs,
+    sleptMs: isShared ? () => suspend.sleptMs() : undefined,
+    leads: config.leases !== undefined,
+  }
+  const replica = new Replica(store, session, clock, reportReplica(metrics, log, refusals))
+  const barrierSettings = () => settings.current.config.fence
+  const barrier = build.barrier(barrierSettings, clock)
+  const takeovers = reportTakeovers(metrics, log, history)
+  const fence = new Fence(replica, barrier, () => settings.current.fence, clock, takeovers)
+  const renames = new ScopeRenames(announced.names, barrierSettings, clock, barrier)
+  // Also needed without leases: replicas authenticate each other with the sealing key.
+  const seals = new Seals(store, clock, settings.current.fence.commitTimeoutMs)
+  replica.onSessionOpened(() => seals.forgetKey())
+  const scopes = new LeasableScopes(() => settings.current.routes)
+  return { settings, clock, store, isShared, replica, barrier, fence, renames, seals, scopes }
+}
+
+function createLeasing(core: Core, atStart: NonNullable<Config['leases']>, telemetry: Telemetry) {
+  const { settings, clock, replica, barrier, fence, renames, seals, scopes } = core
+  const events = reportLeases(telemetry.metrics, telemetry.log, telemetry.history)
+  const leases = new Leases(
+    fence,
+    barrier,
+    replica,
+    () => settings.current.leaseLimits,
+    clock,
+    events,
+  )
+  const relay = new Relay(replica, telemetry.refusals, seals)
+  const whenNamed = async (scope: string) => {
+    for (;;) {
+      const routes = scopes.routesOf(scope)
+      const isHeld = routes.some((route) => renames.holds(route))
+      if (!isHeld) return !routes.some((route) => replica.disputes(route))
+      if (!(await renames.released())) return false
+    }
+  }
+  const endpoint = createLeaseEndpoint(
+    { ...telemetry, leases, scopes, whenNamed, seals, relay },
+    () => {
+      const { config } = settings.current
+      return { ...(config.leases ?? atStart), clientTimeoutMs: config.clientTimeoutMs }
+    },
+  )
+  return { leases, relay, endpoint }
+}
+
+function createAdminApi(core: Core, leases: Leases | undefined, telemetry: Telemetry, host: Host) {
+  const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
+  const { metrics, log, history } = telemetry
+  const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
+  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, clock)
+  const peerClient = isShared ? new PeerClient(replica, seals) : undefined
+  const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []
+  const admin = createAdmin({
+    store,
+    replica,
+    metrics,
+    log,
+    clock,
+    local,
+    others: peerClient,
+    leasable: scopes,
+    config: () => settings.current.config,
+    stopping: host.isStopping,
+    reload: host.reloadConfig,
+  })
+  return { admin, peerClient, peerEndpoints }
+}
+
+async function openStore(
+  config: Config,
+  build: Builders,
+  { metrics, log, refusals }: Pick<Telemetry, 'metrics' | 'log' | 'refusals'>,
+  { die }: Host,
+): Promise<OpenedStore> {
+  const opened = await build
+    .store(config.store, {
+      failed: reportReplica(metrics, log, refusals).failed,
+      died: die,
+      warned: (message) => log.warn({ event: 'store_warning' }, message),
+    })
+    .catch((error: unknown) => {
+      throw startErrorOf(error)
+    })
+  if (opened.created && config.store.type === 'sqlite') {
+    log.warn({ event: 'store_created', path: config.store.path }, IS_NEW)
+  }
+  return opened
+}
+
+/** OpenTelemetry takes time and memory to load, so it is loaded only if it is configured. */
+async function createTracing({ telemetry }: Config, refusals: ThrottledLog) {
+  if (telemetry === undefined) return undefined
+  const { Tracing } = await import('../telemetry/tracing.ts')
+  return new Tracing(telemetry.otlp, refusals)
+}
+
+/** Falls back to the last count if the store fails or is slow: metrics matter most when the disk hangs. */
+function countScopes(store: () => Store, clock: Clock): () => Promise<number> {
+  let scopes = 0
+  return async () => {
+    const counted = store()
+      .count()
+      .then((count) => void (scopes = count))
+      .catch((error: unknown) => {
+        if (!(error instanceof StoreError)) throw error
+      })
+    await within(clock, COUNT_WITHIN_MS, counted)
+    return scopes
+  }
 }

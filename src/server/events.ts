@@ -1,3 +1,5 @@
+import type { Config } from '../config/config.ts'
+import { configWarnings } from '../config/warnings.ts'
 import type { FenceEvents } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
@@ -6,7 +8,7 @@ import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { ReplicaEvents } from '../fence/replica/replica.ts'
 import { formatToken } from '../base/token.ts'
 
-/** Reports what happens to the marks, and between the replicas that share them. */
+/** Reports takeovers, replica events and reloads. */
 
 export function reportTakeovers(metrics: Metrics, log: Log, history: History): FenceEvents {
   return {
@@ -63,5 +65,29 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
         'the store has lost marks: every replica refuses writes until an operator runs "fencing-proxy store resume"',
       )
     },
+  }
+}
+
+export function logWarnings(log: Log, config: Config): void {
+  for (const warning of configWarnings(config)) log.warn({ event: 'config_warning' }, warning)
+}
+
+export function logReload(
+  log: Log,
+  held: readonly string[],
+  needsRestart: readonly string[],
+): void {
+  log.info({ event: 'reloaded' }, 'the configuration was read again')
+  if (held.length > 0) {
+    log.warn(
+      { event: 'scopes_renamed', routes: held },
+      'these routes name their scopes differently now: marks and leases under the old names do not count for the new ones, and new writes wait until the older ones have ended',
+    )
+  }
+  if (needsRestart.length > 0) {
+    log.warn(
+      { event: 'restart_needed', settings: needsRestart },
+      'these settings have changed, but count only after a restart',
+    )
   }
 }

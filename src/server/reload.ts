@@ -1,57 +1,95 @@
-/** What changes while the proxy runs, if its configuration is read again. Pure, but for the log. */
-import { isDeepStrictEqual } from 'node:util'
+import type { Reloaded } from '../admin/views.ts'
 import type { Config } from '../config/config.ts'
-import type { Log } from '../base/log.ts'
+import { expiryOf } from '../http/net/certificate.ts'
+import type { Components } from './assemble.ts'
+import type { Builders } from './builders.ts'
+import { readCertificates, watchCertificates, type Certificates } from './certificates.ts'
+import { logReload, logWarnings } from './events.ts'
+import { needingRestart, withFixed } from './fixed-settings.ts'
+import type { Snapshot } from './settings.ts'
 
-/** What only a start applies. */
-function fixedIn(config: Config) {
-  const { listen, tls, admin, advertise, store, data, history, telemetry, leases } = config
-  return {
-    ...{ listen, admin, advertise, store, data, history, telemetry },
-    'tls (on or off)': tls !== undefined,
-    'tls.clientCa (on or off)': tls?.clientCa !== undefined,
-    'leases (on, off or prefix)': leases?.prefix,
+/** What a reload has changed, and what it could not. */
+export type Applied = Omit<Reloaded, 'mistakes'>
+
+/** Replaces the settings snapshot: for a new configuration, and for a renewed certificate. */
+export class Reloader {
+  readonly #components: Components
+  readonly #build: Builders
+  #lastReload: Promise<unknown> = Promise.resolve()
+  #stopWatching: () => void
+  #isStopped = false
+
+  constructor(components: Components, build: Builders) {
+    this.#components = components
+    this.#build = build
+    this.#configureLibraries()
+    this.#stopWatching = this.#watch()
   }
-}
 
-/** The settings in which `wanted` differs from `running` and which only a start applies. */
-export function needingRestart(wanted: Config, running: Config): string[] {
-  const fixed: Readonly<Record<string, unknown>> = fixedIn(running)
-  const differs = ([key, value]: [string, unknown]) => !isDeepStrictEqual(value, fixed[key])
-  return Object.entries(fixedIn(wanted))
-    .filter(differs)
-    .map(([key]) => key)
-}
-
-/** The configuration `wanted`, as far as it can be applied while the proxy runs. */
-export function withFixed(wanted: Config, running: Config): Config {
-  const { listen, admin, advertise, store, data, history, telemetry, leases } = running
-  const asksClients = (tls: Config['tls']) => tls?.clientCa !== undefined
-  const isSameKind = wanted.tls && asksClients(wanted.tls) === asksClients(running.tls)
-  return {
-    ...wanted,
-    ...{ listen, admin, advertise, store, data, history, telemetry },
-    tls: running.tls && isSameKind === true ? wanted.tls : running.tls,
-    leases: leases && { ...(wanted.leases ?? leases), prefix: leases.prefix },
+  /** Reloads run one after the other. After a `StartError`, everything stays as it was. */
+  reload(wanted: Config): Promise<Applied> {
+    const reloading = this.#lastReload.then(() => this.#reload(wanted))
+    this.#lastReload = reloading.catch(() => undefined)
+    return reloading
   }
-}
 
-export function logReload(
-  log: Log,
-  held: readonly string[],
-  needsRestart: readonly string[],
-): void {
-  log.info({ event: 'reloaded' }, 'the configuration was read again')
-  if (held.length > 0) {
-    log.warn(
-      { event: 'scopes_renamed', routes: held },
-      'these routes name their scopes differently now: marks and leases under the old names do not count for the new ones, and new writes wait until the older ones have ended',
-    )
+  /** Later reloads and renewals do nothing. */
+  stop(): void {
+    this.#isStopped = true
+    this.#stopWatching()
   }
-  if (needsRestart.length > 0) {
-    log.warn(
-      { event: 'restart_needed', settings: needsRestart },
-      'these settings have changed, but count only after a restart',
-    )
+
+  async #reload(wanted: Config): Promise<Applied> {
+    const { settings, renames, replica, log, history } = this.#components
+    const config = withFixed(wanted, settings.current.config)
+    const certificates = await readCertificates(config)
+    if (this.#isStopped) return { needRestart: [], renamed: [] }
+    this.#replace(config, certificates)
+    const { announced } = settings.current
+    const renamed = renames.follow(announced.names, () => replica.tell(announced))
+    this.#stopWatching()
+    this.#stopWatching = this.#watch()
+    const needRestart = needingRestart(wanted, config)
+    logReload(log, renamed, needRestart)
+    logWarnings(log, config)
+    history.note({ event: 'reloaded' })
+    return { needRestart, renamed }
+  }
+
+  #watch(): () => void {
+    const { settings, log } = this.#components
+    const { config, certificates } = settings.current
+    return watchCertificates(config, certificates, this.#build, log, (renewed) => {
+      // A read of the files may finish after a stop or a reload has ended this watch.
+      if (this.#isStopped || settings.current.config !== config) return
+      this.#replace(config, { ...settings.current.certificates, ...renewed })
+    })
+  }
+
+  #replace(config: Config, certificates: Certificates): void {
+    const { settings, proxy } = this.#components
+    const previous = settings.current
+    settings.replace(config, certificates)
+    void proxy.retire(previous)
+    this.#configureLibraries(previous)
+  }
+
+  /** Node's servers and agents, the logger and the metrics cannot read the snapshot, so they get copies. */
+  #configureLibraries(previous?: Snapshot): void {
+    const { settings, listeners, leasing, peerClient, log, metrics } = this.#components
+    const { config, routes, certificates } = settings.current
+    const { port, upstream } = certificates
+    if (previous !== undefined) log.level = config.log.level
+    for (const listener of listeners) listener.setTimes(config.clientTimeoutMs)
+    if (port !== undefined && port !== previous?.certificates.port) {
+      for (const listener of listeners) listener.renew(port)
+      leasing?.relay.useTls(port)
+      peerClient?.useTls(port)
+    }
+    for (const route of routes.all) metrics.expect(route.label, route.config.mode)
+    const expiring = { 'tls.cert': port?.cert, 'upstream.tls.cert': upstream?.cert }
+    for (const [setting, cert] of Object.entries(expiring)) {
+      if (cert !== undefined) metrics.certificateExpires.set({ setting }, expiryOf(cert))
+    }
   }
 }

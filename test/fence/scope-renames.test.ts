@@ -5,7 +5,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
 import type { Route } from '../../src/config/config.ts'
-import type { Builders } from '../../src/server/serve.ts'
+import type { Builders } from '../../src/server/builders.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
   ROUTE,

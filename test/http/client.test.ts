@@ -36,7 +36,7 @@ async function remoteOf(
   trusted: string[],
   headers: RequestHeaders,
 ): Promise<string> {
-  const clients = new Clients(trusted)
+  const clients = new Clients(() => trusted)
   const server = http.createServer((req, res) => res.end(JSON.stringify(clients.of(req))))
   const port = await listenOn(server)
   t.after(() => server.close())
@@ -147,7 +147,7 @@ describe('the address of a client', () => {
   }
 
   test('is IPv4 for a client that reaches an IPv6 socket over IPv4', async (t) => {
-    const clients = new Clients(['127.0.0.0/8'])
+    const clients = new Clients(() => ['127.0.0.0/8'])
     const server = http.createServer((req, res) => res.end(JSON.stringify(clients.of(req))))
     await new Promise<void>((resolve) => server.listen(0, '::', resolve))
     t.after(() => server.close())
@@ -263,7 +263,7 @@ describe('the address of a client', () => {
   })
 
   test('that is lost with the connection does not pass for a Unix socket', async (t) => {
-    const clients = new Clients(['unix:'])
+    const clients = new Clients(() => ['unix:'])
     const seen: Client[] = []
     const server = http.createServer((req) => seen.push(clients.of(req)))
     const port = await listenOn(server)
@@ -302,7 +302,7 @@ describe('the identity of a client', () => {
   /** A server that asks for certificates and tells each client what is logged of it. */
   async function startTls(t: TestContext, ca: Certificate[], trusted: string[] = []) {
     const own = await selfSigned(await temporaryFolder(t), 'DNS:localhost')
-    const clients = new Clients(trusted)
+    const clients = new Clients(() => trusted)
     const options = { cert: own.cert, key: own.key, ca: ca.map(({ cert }) => cert) }
     const server = https.createServer(
       { ...options, requestCert: true, rejectUnauthorized: false },

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { createServer } from 'node:http'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -9,6 +9,8 @@ import { Fence } from '../../src/fence/fence.ts'
 import { Barrier } from '../../src/fence/barrier.ts'
 import type { End } from '../../src/lease/lease.ts'
 import { Leases, type LeaseEvents } from '../../src/lease/leases.ts'
+import type { Endpoint } from '../../src/http/endpoint.ts'
+import { RequestHeaders } from '../../src/http/headers.ts'
 import { createLeaseEndpoint } from '../../src/lease/endpoint.ts'
 import { LeasableScopes } from '../../src/routing/leasable.ts'
 import { Routes } from '../../src/routing/route.ts'
@@ -495,7 +497,7 @@ describe('the queue', () => {
     const { service, store } = await startService(t, {})
     const handled = gate()
     const server = createServer((req, res) => {
-      res.once('close', () => void service.handle(req, res, 'id').then(handled.open))
+      res.once('close', () => void handle(service, req, res).then(handled.open))
       req.socket.destroy()
     })
     t.after(() => server.close())
@@ -514,7 +516,7 @@ describe('the queue', () => {
       },
       ended: (_scope, _lease, why) => void ends.push(why),
     })
-    const server = createServer((req, res) => void service.handle(req, res, 'id'))
+    const server = createServer((req, res) => void handle(service, req, res))
     server.on('connection', (socket) => sockets.push(socket))
     t.after(() => server.close())
     const port = await listenOn(server)
@@ -543,27 +545,40 @@ describe('the queue', () => {
   })
 })
 
+async function handle(service: Endpoint, req: IncomingMessage, res: ServerResponse) {
+  const request = {
+    req,
+    res,
+    id: 'id',
+    headers: new RequestHeaders(req.rawHeaders),
+    upgrade: undefined,
+  }
+  await service.handle(request, { count: () => undefined, reject: assert.fail })
+}
+
 /** The service without a proxy before it. */
 async function startService(t: TestContext, events: Partial<LeaseEvents>) {
   const { proxy } = await start(t)
   const store = embeddedMemory()
   const limits = { takeoverTimeoutMs: 1_000, commitTimeoutMs: 1_000, maxWaiting: 100 }
   const barrier = { ...limits, settleMs: 0 }
-  const writeBarrier = new Barrier(barrier, monotonicClock)
+  const writeBarrier = new Barrier(() => barrier, monotonicClock)
   const ignore = () => undefined
   const session = { sessionTtlMs: Infinity, settleMs: 0 }
   const replica = new Replica(store, session, monotonicClock, SILENT)
   const fencing = { ...barrier, leases: true, cachedMarks: 2, idleMs: 60_000 }
-  const fence = new Fence(replica, writeBarrier, fencing, monotonicClock, { takeover: ignore })
+  const fence = new Fence(replica, writeBarrier, () => fencing, monotonicClock, {
+    takeover: ignore,
+  })
   const ignored = { granted: ignore, ended: ignore }
-  const leases = new Leases(fence, writeBarrier, replica, limits, monotonicClock, {
+  const leases = new Leases(fence, writeBarrier, replica, () => limits, monotonicClock, {
     ...ignored,
     ...events,
   })
   const gauges = { ready: () => true, settlingScopes: () => 0, scopes: () => store.count() }
   const log = createLog('silent', { write: ignore })
   const routes = new Routes({ routes: [ROUTE], tokenHeader: 'fencing-token' })
-  const scopes = new LeasableScopes(routes)
+  const scopes = new LeasableScopes(() => routes)
   const seals = new Seals(store, monotonicClock, 1_000)
   const metrics = createMetrics({ ...gauges, leases: undefined })
   const whenNamed = () => Promise.resolve(true)
@@ -573,13 +588,13 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
       scopes,
       whenNamed,
       seals,
-      clients: new Clients([]),
+      clients: new Clients(() => []),
       metrics,
       log,
       refusals: new ThrottledLog(log),
       history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
     },
-    { ...configured(proxy), clientTimeoutMs: 1_000 },
+    () => ({ ...configured(proxy), clientTimeoutMs: 1_000 }),
   )
   await replica.start(fence)
   await service.ready()

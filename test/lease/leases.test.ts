@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { Fence } from '../../src/fence/fence.ts'
-import { Barrier, Write } from '../../src/fence/barrier.ts'
+import { Barrier } from '../../src/fence/barrier.ts'
+import { Write } from '../../src/fence/write.ts'
 import type { LeaseResult, End, Lease } from '../../src/lease/lease.ts'
 import { Leases, type Acquiring } from '../../src/lease/leases.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
@@ -34,16 +35,16 @@ class Service {
     this.clock = clock
     const session = { sessionTtlMs: Infinity, settleMs: fence.settleMs }
     this.replica = new Replica(store, session, clock, SILENT)
-    this.barrier = new Barrier(fence, clock)
+    this.barrier = new Barrier(() => fence, clock)
     const takeover = () => undefined
     this.fence = new Fence(
       this.replica,
       this.barrier,
-      { ...fence, commitTimeoutMs: 1_000, leases: true, cachedMarks: 100, idleMs: 60_000 },
+      () => ({ ...fence, commitTimeoutMs: 1_000, leases: true, cachedMarks: 100, idleMs: 60_000 }),
       clock,
       { takeover },
     )
-    this.leases = new Leases(this.fence, this.barrier, this.replica, limits, clock, {
+    this.leases = new Leases(this.fence, this.barrier, this.replica, () => limits, clock, {
       granted: (scope, lease, _request, from, clearedMs) =>
         this.granted.push({ scope, lease, from, clearedMs }),
       ended: (scope, lease, why, heldMs) => this.ended.push({ scope, lease, why, heldMs }),

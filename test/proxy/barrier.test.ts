@@ -3,7 +3,7 @@ import http from 'node:http'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
-import type { Builders } from '../../src/server/serve.ts'
+import type { Builders } from '../../src/server/builders.ts'
 import {
   LARGE,
   SETTLE_MS,

@@ -12,7 +12,7 @@ function routes(...configs: Partial<Route>[]): Routes {
   return new Routes({ routes: completed, tokenHeader: 'fencing-token' })
 }
 
-const leasable = (...configs: Partial<Route>[]) => new LeasableScopes(routes(...configs))
+const leasable = (...configs: Partial<Route>[]) => new LeasableScopes(() => routes(...configs))
 
 describe('a lease can be for', () => {
   for (const [what, config, scopes, others] of [
@@ -59,7 +59,7 @@ test('every scope that a write has can be leased', () => {
       const place = all.resolve('PUT', target, new RequestHeaders(['T', 't']))
       if (place.kind !== 'write') return
       leased++
-      assert.equal(new LeasableScopes(all).find(place.scope), place.scope)
+      assert.equal(new LeasableScopes(() => all).find(place.scope), place.scope)
     }),
     { numRuns: 5_000 },
   )

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/base/clock.ts'
 import { Fence, type Decision } from '../../src/fence/fence.ts'
-import { Barrier, Write, type BarrierSettings } from '../../src/fence/barrier.ts'
+import { Barrier, type BarrierSettings } from '../../src/fence/barrier.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
+import { Write } from '../../src/fence/write.ts'
 import {
   StoreError,
   type Commit,
@@ -221,7 +222,7 @@ export const SETTINGS = { takeoverTimeoutMs: 100, settleMs: 50, maxWaiting: 100 
 const SESSION_TTL_MS = 100
 
 export interface Parts {
-  barrier?: (settings: BarrierSettings, clock: Clock) => Barrier
+  barrier?: (settings: () => BarrierSettings, clock: Clock) => Barrier
   store?: (inner: Link) => Store
   fence?: (...parts: ConstructorParameters<typeof Fence>) => Fence
   replica?: (...parts: ConstructorParameters<typeof Replica>) => Replica
@@ -289,7 +290,7 @@ export class World {
     const build = this.#parts.barrier ?? ((settings, clock) => new Barrier(settings, clock))
     // A write has to be able to wait until a dead replica is buried.
     const takeoverTimeoutMs = isShared ? 4 * SESSION_TTL_MS : SETTINGS.takeoverTimeoutMs
-    const barrier = build({ ...SETTINGS, takeoverTimeoutMs }, clock)
+    const barrier = build(() => ({ ...SETTINGS, takeoverTimeoutMs }), clock)
     const link = new Link(this.store, process, this.clock, isShared ? SESSION_TTL_MS / 5 : Infinity)
     const replica = (this.#parts.replica ?? ((...args) => new Replica(...args)))(
       this.#parts.store?.(link) ?? link,
@@ -306,7 +307,7 @@ export class World {
       ...{ commitTimeoutMs: takeoverTimeoutMs, leases, cachedMarks: 2, idleMs: 70 },
     }
     const fence = (this.#parts.fence ?? ((...args) => new Fence(...args)))(
-      ...([replica, barrier, settings, clock, { takeover: () => undefined }] as const),
+      ...([replica, barrier, () => settings, clock, { takeover: () => undefined }] as const),
     )
     void replica.start(fence)
     const lists = { sending: [], waiting: new Set<Write>(), granting: new Set<string>() }

@@ -14,7 +14,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import tls from 'node:tls'
 import type { Config, Route } from '../../src/config/config.ts'
 import { createLog } from '../../src/base/log.ts'
-import { serve, type Builders, type Running } from '../../src/server/serve.ts'
+import type { Builders } from '../../src/server/builders.ts'
+import { serve, type Running } from '../../src/server/serve.ts'
 
 /** Polls until `condition` holds. The timeout only ends a test that hangs, so it suits a busy machine. */
 export async function until(

@@ -1,4 +1,4 @@
-import type { Builders } from '../../src/server/serve.ts'
+import type { Builders } from '../../src/server/builders.ts'
 import type { Commit, Store } from '../../src/store/store.ts'
 import { MemoryStore } from '../../src/store/memory.ts'
 import { openStore } from '../../src/store/open.ts'

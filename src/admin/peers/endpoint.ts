@@ -2,6 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { within, type Clock } from '../../base/clock.ts'
 import { HistoryError } from '../../telemetry/history/history.ts'
+import type { Endpoint, EndpointReport, EndpointRequest } from '../../http/endpoint.ts'
 import { drop } from '../../http/net/drop.ts'
 import type { Replica } from '../../fence/replica/replica.ts'
 import type { Seals } from '../../fence/seal.ts'
@@ -28,7 +29,7 @@ const WITHIN_MS = 1_000
 
 const QUESTIONS: readonly (keyof Replies)[] = ['find', 'read', 'history', 'recall', 'override']
 
-export class PeerEndpoint {
+export class PeerEndpoint implements Endpoint {
   readonly #seals: Seals
   readonly #replica: Pick<Replica, 'address'>
   readonly #replies: Replies
@@ -43,8 +44,17 @@ export class PeerEndpoint {
     this.#seen = new SeenIds(clock)
   }
 
-  /** Answers a request that has the field. Returns false if no replica has sent it, and it has no answer yet. */
-  async handle(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
+  covers({ headers }: EndpointRequest): boolean {
+    return headers.has(PEER_REQUEST_HEADER)
+  }
+
+  async handle({ req, res }: EndpointRequest, report: EndpointReport): Promise<void> {
+    if (await this.#respond(req, res)) report.count('answered')
+    else report.reject('not-a-replica')
+  }
+
+  /** Returns false, without a response, if the request has no valid peer signature. */
+  async #respond(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
     const { method, url = '', headers } = req
     const [, id = '', digest = '', proof = ''] =
       HEADER.exec(String(headers[PEER_REQUEST_HEADER])) ?? []

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Barrier, Write } from '../../fence/barrier.ts'
+import type { Barrier } from '../../fence/barrier.ts'
+import type { Write } from '../../fence/write.ts'
 import type { Leases } from '../../lease/leases.ts'
 import { formatToken, type Token } from '../../base/token.ts'
 import type { LeaseView, ScopeView, WriteView } from '../views.ts'

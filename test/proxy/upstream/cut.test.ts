@@ -12,7 +12,7 @@ import { connectorTo } from '../../../src/proxy/upstream/connect.ts'
 import type { Exchange } from '../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../src/proxy/upstream/http1/forward.ts'
 import { createTunnel } from '../../../src/proxy/upstream/http1/tunnel.ts'
-import type { Builders } from '../../../src/server/serve.ts'
+import type { Builders } from '../../../src/server/builders.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import {
   configFor,

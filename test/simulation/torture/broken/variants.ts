@@ -1,9 +1,10 @@
 import type { Clock } from '../../../../src/base/clock.ts'
 import type { Outcome } from '../../../../src/base/outcome.ts'
+import type { Write } from '../../../../src/fence/write.ts'
 import type { Exchange, Forwarder, Outgoing } from '../../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/proxy/upstream/http1/forward.ts'
-import { Barrier, type BarrierSettings, type Write } from '../../../../src/fence/barrier.ts'
-import type { Builders } from '../../../../src/server/serve.ts'
+import { Barrier, type BarrierSettings } from '../../../../src/fence/barrier.ts'
+import type { Builders } from '../../../../src/server/builders.ts'
 import type { Store, Raise, Raised } from '../../../../src/store/store.ts'
 import type { Token } from '../../../../src/base/token.ts'
 import { withCalls, withStore } from '../../../support/store.ts'
@@ -178,7 +179,7 @@ function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Part
 }
 
 const withInFlight = (
-  build: (settings: BarrierSettings, clock: Clock) => Barrier,
+  build: (settings: () => BarrierSettings, clock: Clock) => Barrier,
 ): Partial<Builders> => ({ barrier: build })
 
 /** Looks at its session before it admits a write, and never again. */

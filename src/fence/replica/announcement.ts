@@ -1,0 +1,36 @@
+import type { SessionInfo } from './peers.ts'
+
+/** What this replica tells the others about itself, and how much of that the store has. */
+export class Announcement {
+  #wanted: SessionInfo
+  #stored: SessionInfo | undefined
+  readonly #onStored: (() => void)[] = []
+
+  constructor(info: SessionInfo) {
+    this.#wanted = info
+  }
+
+  get wanted(): SessionInfo {
+    return this.#wanted
+  }
+
+  get stored(): SessionInfo | undefined {
+    return this.#stored
+  }
+
+  get isPending(): boolean {
+    return this.#stored !== this.#wanted
+  }
+
+  /** Resolves when the store has this change, and all later ones so far. */
+  update(change: Partial<SessionInfo>): Promise<void> {
+    this.#wanted = { ...this.#wanted, ...change }
+    return new Promise((resolve) => this.#onStored.push(resolve))
+  }
+
+  /** The store has `info` now; undefined if it no longer has the session. */
+  confirm(info: SessionInfo | undefined): void {
+    this.#stored = info
+    if (!this.isPending) for (const resolve of this.#onStored.splice(0)) resolve()
+  }
+}

@@ -1,0 +1,97 @@
+import { randomUUID } from 'node:crypto'
+import { StoreError, type Commit, type Store } from '../../store/store.ts'
+import { NO_CHANGES, toCommit } from './batch.ts'
+import type { Peers, SessionInfo } from './peers.ts'
+import type { Session } from './session.ts'
+
+/** Decides the leases of all replicas, while this one is the leader. */
+export interface Leader {
+  /** This replica is the leader now. What it knew of the leases may be out of date. */
+  lead(): void
+  /** Another replica may be the leader now. */
+  resign(): void
+}
+
+/** Elects the replica that decides the leases. Bids and results travel with ordinary commits. */
+export class Election {
+  readonly #session: Session
+  readonly #peers: Peers
+  #listener: Leader | undefined
+  #role: 'follower' | 'leader' | 'resigned' = 'follower'
+  /** The leader's session, as of the last commit. */
+  #leader: string | undefined
+
+  constructor(session: Session, peers: Peers) {
+    this.#session = session
+    this.#peers = peers
+  }
+
+  listen(listener: Leader | undefined): void {
+    this.#listener = listener
+  }
+
+  get isLeader(): boolean {
+    return this.#role === 'leader'
+  }
+
+  /** Undefined if there is no leader, or if this replica is the leader. */
+  get leaderAddress(): string | undefined {
+    return this.#peers.find(this.#leader)?.about.address
+  }
+
+  /**
+   * A bid for the next commit, if there is no leader or it has been silent for its session TTL. There is
+   * no wait for `settle`: presences protect the writes, and a short lease has to survive its leader.
+   */
+  bid(now: number): Commit['leads'] {
+    if (this.#role === 'resigned' || this.#leader === this.#session.id) return undefined
+    const over = this.#peers.find(this.#leader)
+    return over === undefined || over.since + over.about.sessionTtlMs <= now ? { over } : undefined
+  }
+
+  /** Notes which session is the leader. Undefined if there is none, or if that is unknown. */
+  follow(leader: string | undefined): void {
+    this.#leader = leader
+    if (this.#role !== 'resigned') this.#become(leader === this.#session.id ? 'leader' : 'follower')
+  }
+
+  /** This replica never leads again. */
+  resign(): void {
+    this.#become('resigned')
+  }
+
+  /** Whether it has resigned, but the store still names it as the leader. */
+  get mustHandOver(): boolean {
+    return this.#role === 'resigned' && this.#leader === this.#session.id
+  }
+
+  /**
+   * The store frees the leadership only when a session ends. So a temporary session takes it over, and ends
+   * at once. If that fails, the end of this replica's session frees it.
+   */
+  async handOver(store: Store, info: SessionInfo): Promise<void> {
+    const session = randomUUID()
+    const steps: Partial<Commit>[] = [
+      { opens: JSON.stringify(info) },
+      { leads: { over: { session: this.#session.id, number: this.#session.acknowledged } } },
+      { evicts: [{ session, number: 3n }] },
+    ]
+    const empty = { session, evicts: [], ...toCommit(NO_CHANGES) }
+    this.#leader = undefined
+    try {
+      for (const [i, step] of steps.entries()) {
+        await store.commit({ ...empty, number: BigInt(i + 1), answered: BigInt(i), ...step })
+      }
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error
+    }
+  }
+
+  #become(role: 'follower' | 'leader' | 'resigned'): void {
+    const wasLeader = this.isLeader
+    this.#role = role
+    if (this.isLeader === wasLeader) return
+    if (wasLeader) this.#listener?.resign()
+    else this.#listener?.lead()
+  }
+}

@@ -1,0 +1,80 @@
+/** Validates the head of a request. */
+import { randomUUID } from 'node:crypto'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { checkHead, type Framing } from '../http/framing.ts'
+import { RequestHeaders } from '../http/headers.ts'
+import type { Problem, ResponseDetails } from '../http/problems.ts'
+import type { Outgoing } from './upstream/exchange.ts'
+import { uploadOf, type ReadAhead, type Upload } from './upstream/upload.ts'
+
+/** A valid request, with what every step needs to know about it. */
+export interface Request {
+  readonly req: IncomingMessage
+  readonly res: ServerResponse
+  readonly id: string
+  readonly method: string
+  readonly headers: RequestHeaders
+  readonly framing: Framing
+  /** The body, if it is streamed. */
+  readonly upload: Upload | undefined
+  readonly upgrade: Outgoing['upgrade']
+  /** It has not waited for anything yet. */
+  isNew: boolean
+}
+
+interface Invalid {
+  readonly problem: Problem
+  readonly details: ResponseDetails
+}
+
+/** `upgradeHead` holds the bytes behind the head of an upgrade; it is undefined for other requests. */
+export function readRequest(
+  req: IncomingMessage,
+  res: ServerResponse,
+  upgradeHead: Buffer | undefined,
+  readAhead: ReadAhead,
+): Request | Invalid {
+  const { method = '', url = '' } = req
+  const headers = new RequestHeaders(req.rawHeaders)
+  const id = requestId(headers)
+  const framing = checkHead(req.httpVersion, url, headers)
+  if (framing.kind === 'refused') {
+    res.shouldKeepAlive = false
+    return { problem: framing.problem, details: { requestId: id, detail: framing.detail } }
+  }
+  const upgrade = upgradeHead && { socket: req.socket, head: upgradeHead }
+  if (upgrade !== undefined && framing.kind !== 'none') {
+    // The body would be taken for the first bytes of the new protocol.
+    const detail = 'An upgrade must not have a body.'
+    return { problem: 'bad-request', details: { requestId: id, detail } }
+  }
+  const problem = unsupported(method, headers)
+  if (problem !== undefined) return { problem, details: { requestId: id } }
+  const upload = uploadOf(req, framing, readAhead)
+  return { req, res, id, method, headers, framing, upload, upgrade, isNew: true }
+}
+
+/** The final recipient responds to such an OPTIONS, for the whole server (RFC 9110, 7.6.2 and 9.3.7). */
+export function isOptionsForProxy({ req, method, headers }: Request): boolean {
+  return method === 'OPTIONS' && (req.url === '*' || isLastHop(headers))
+}
+
+function unsupported(method: string, headers: RequestHeaders): Problem | undefined {
+  const expected = headers.all('expect')
+  if (expected.length > 1 || expected.some((value) => value.toLowerCase() !== '100-continue')) {
+    return 'expectation-failed'
+  }
+  if (method === 'CONNECT') return 'connect-refused'
+  return method === 'TRACE' && isLastHop(headers) ? 'trace-refused' : undefined
+}
+
+function isLastHop(headers: RequestHeaders): boolean {
+  return headers.all('max-forwards')[0] === '0'
+}
+
+/** The client's request id if it is usable, else a new one. */
+function requestId(headers: RequestHeaders): string {
+  const ids = headers.all('x-request-id')
+  const [id = ''] = ids
+  return ids.length === 1 && /^[\x21-\x7e]{1,128}$/.test(id) ? id : randomUUID()
+}

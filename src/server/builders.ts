@@ -1,0 +1,29 @@
+import { monotonicClock, type Clock } from '../base/clock.ts'
+import { stdoutLog, type Log } from '../base/log.ts'
+import { Barrier, type BarrierSettings } from '../fence/barrier.ts'
+import { watchPem } from '../http/net/certificate.ts'
+import type { Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
+import { createForwarder } from '../proxy/upstream/http1/forward.ts'
+import { openStore } from '../store/open.ts'
+import { openHistory } from '../telemetry/history/open.ts'
+
+/** The components that tests replace, for example with broken variants. */
+export interface Builders {
+  clock: Clock
+  log(level: string): Log
+  store: typeof openStore
+  barrier(settings: () => BarrierSettings, clock: Clock): Barrier
+  forwarder(settings: ForwardSettings): Forwarder
+  watchPem: typeof watchPem
+  history: typeof openHistory
+}
+
+export const BUILDERS: Builders = {
+  clock: monotonicClock,
+  log: (level) => stdoutLog(level).log,
+  store: openStore,
+  barrier: (settings, clock) => new Barrier(settings, clock),
+  forwarder: createForwarder,
+  watchPem,
+  history: openHistory,
+}

@@ -1,0 +1,45 @@
+/** Reads and watches the PEM files that the configuration names. */
+import type { Log } from '../base/log.ts'
+import type { Config } from '../config/config.ts'
+import { CertificateError, readPem, type Pem, type ServerTls } from '../http/net/certificate.ts'
+import type { UpstreamTls } from '../proxy/upstream/exchange.ts'
+import type { Builders } from './builders.ts'
+import { StartError } from './errors.ts'
+
+/** The contents of the files. */
+export interface Certificates {
+  readonly port: ServerTls | undefined
+  readonly upstream: UpstreamTls | undefined
+}
+
+/** Rejects with a `StartError`. */
+export async function readCertificates({ tls, upstream }: Config): Promise<Certificates> {
+  return {
+    port: tls && (await readTls('tls', tls)),
+    upstream: upstream.tls && (await readTls('upstream.tls', upstream.tls)),
+  }
+}
+
+async function readTls<F extends Pem>(key: string, files: F): Promise<F> {
+  return readPem(files).catch((error: unknown) => {
+    if (!(error instanceof CertificateError)) throw error
+    throw new StartError(`${key}.${error.setting}: ${error.message}`)
+  })
+}
+
+/** Calls `renewed` when the files differ from `current`. Returns a function that stops watching. */
+export function watchCertificates(
+  { tls, upstream }: Config,
+  current: Certificates,
+  { watchPem }: Builders,
+  log: Log,
+  renewed: (changed: Partial<Certificates>) => void,
+): () => void {
+  const stops = [
+    tls && current.port && watchPem(tls, current.port, log, (port) => renewed({ port })),
+    upstream.tls &&
+      current.upstream &&
+      watchPem(upstream.tls, current.upstream, log, (upstream) => renewed({ upstream })),
+  ]
+  return () => stops.forEach((stop) => stop?.())
+}

@@ -1,0 +1,36 @@
+/** The settings that a reload cannot change. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Config } from '../config/config.ts'
+
+/** What only a start applies. */
+function fixedIn(config: Config) {
+  const { listen, tls, admin, advertise, store, data, history, telemetry, leases } = config
+  return {
+    ...{ listen, admin, advertise, store, data, history, telemetry },
+    'tls (on or off)': tls !== undefined,
+    'tls.clientCa (on or off)': tls?.clientCa !== undefined,
+    'leases (on, off or prefix)': leases?.prefix,
+  }
+}
+
+/** The settings in which `wanted` differs from `running` and which only a start applies. */
+export function needingRestart(wanted: Config, running: Config): string[] {
+  const fixed: Readonly<Record<string, unknown>> = fixedIn(running)
+  const differs = ([key, value]: [string, unknown]) => !isDeepStrictEqual(value, fixed[key])
+  return Object.entries(fixedIn(wanted))
+    .filter(differs)
+    .map(([key]) => key)
+}
+
+/** The configuration `wanted`, as far as it can be applied while the proxy runs. */
+export function withFixed(wanted: Config, running: Config): Config {
+  const { listen, admin, advertise, store, data, history, telemetry, leases } = running
+  const asksClients = (tls: Config['tls']) => tls?.clientCa !== undefined
+  const isSameKind = wanted.tls && asksClients(wanted.tls) === asksClients(running.tls)
+  return {
+    ...wanted,
+    ...{ listen, admin, advertise, store, data, history, telemetry },
+    tls: running.tls && isSameKind === true ? wanted.tls : running.tls,
+    leases: leases && { ...(wanted.leases ?? leases), prefix: leases.prefix },
+  }
+}

@@ -1,0 +1,185 @@
+/** The order in which the components start and stop. */
+import { formatAddress } from '../base/address.ts'
+import { within } from '../base/clock.ts'
+import { addressOf } from '../http/net/sockets.ts'
+import { reportLeader } from '../lease/report.ts'
+import { StoreError } from '../store/store.ts'
+import { advertised, listenAt } from './addresses.ts'
+import type { Components } from './assemble.ts'
+import { startErrorOf } from './errors.ts'
+import { logWarnings } from './events.ts'
+import { LEAST_COMMIT_MS } from './settings.ts'
+
+/** How long a stop waits for the trace collector. */
+const LAST_SPANS_MS = 1_000
+
+/** A stop waits for a settle time up to this long. A longer one is recorded in the store. */
+const SHORT_SETTLE_MS = 2_000
+
+/** As `host:port` or `unix:/path`. The data port may have several, separated by commas. */
+export interface Addresses {
+  readonly data: string
+  readonly admin: string
+}
+
+/** After an unclean stop, the next start makes newer owners wait as after a crash. */
+export type Stopped =
+  | { readonly clean: true }
+  /** `why` tells an operator what happened. */
+  | { readonly clean: false; readonly why: string }
+
+/** Rejects with a `StartError`, after closing everything. */
+export async function start(components: Components): Promise<Addresses> {
+  const { replica, fence, leasing, admin, listeners, history, isShared, isStoreLate } = components
+  let sessionOpened = Promise.resolve()
+  try {
+    if (!isShared)
+      sessionOpened = replica.start(fence, leasing?.leases).then(() => logSettling(components))
+    // In the other cases, the leases are read when this replica becomes the leader.
+    if (!isShared && !isStoreLate) {
+      await sessionOpened
+      await leasing?.leases.restore()
+    }
+    await leasing?.endpoint.ready()
+    await listenAt('admin', admin.server, components.adminAddress)
+    // Last, because from here on writes may be in flight. Only systemd provides several sockets, and
+    // those all listen, or one fails, before Node accepts a connection.
+    await Promise.all(listeners.map(({ server, address }) => listenAt('listen', server, address)))
+  } catch (error) {
+    await closeAll(components)
+    await Promise.all([replica.stop(true), history.close()])
+    throw startErrorOf(error)
+  }
+  // The admin socket is on the store's disk. If that disk fails, the start must not wait for it.
+  const socketOpened = sessionOpened.then(() => admin.openSocket())
+  if (!isStoreLate) await socketOpened
+  const data = listeners.map(({ server }) => addressOf(server)).join(', ')
+  // A shared session opens last, because it announces the address of the data port.
+  if (isShared) {
+    const leader = leasing && reportLeader(leasing.leases, components.log)
+    void replica.start(fence, leader, advertised(components.settings.current.config, data))
+  }
+  const addresses = { data, admin: addressOf(admin.server) }
+  logStart(components, addresses)
+  return addresses
+}
+
+/** Closes in the reverse order of `start`. Every component has begun to close when this returns. */
+async function closeAll(components: Components): Promise<void> {
+  const { proxy, listeners, admin, peerClient, leasing, fence, tracing, clock } = components
+  const closing = [
+    // First, because it resets the clients whose responses it truncates. After an ordinary close, such a
+    // response would look complete in HTTP/1.0.
+    proxy.close(),
+    ...listeners.map((listener) => listener.close()),
+    admin.close(),
+    peerClient?.close() ?? Promise.resolve(),
+    leasing?.endpoint.close() ?? Promise.resolve(),
+  ]
+  fence.close()
+  await Promise.all([
+    ...closing,
+    within(clock, LAST_SPANS_MS, tracing?.stop() ?? Promise.resolve()),
+  ])
+}
+
+/** Lets requests finish, closes everything, and records in the store what may still take effect. */
+export async function stop(components: Components): Promise<Stopped> {
+  const { proxy, barrier, history, refusals, clock } = components
+  await drain(components)
+  const { settlesBegun } = barrier
+  await closeAll(components)
+  // Writes that were aborted before they were sent return their tokens while the store is open.
+  const isIdle = await within(clock, LEAST_COMMIT_MS, proxy.whenIdle())
+  // The stop is still clean if it aborted only reads, or writes of which nothing was sent.
+  const allEnded = barrier.idle || (isIdle && barrier.settlesBegun === settlesBegun)
+  barrier.close()
+  refusals.flush()
+  const stopped = await endSession(components, allEnded && !barrier.isHalted)
+  history.note({ event: 'stopped', result: stopped.clean ? 'clean' : 'unclean' })
+  await history.close()
+  return stopped
+}
+
+/** When this returns, nothing more is admitted or forwarded. */
+export function halt(components: Components): void {
+  components.barrier.halt()
+  void closeAll(components)
+  void components.history.close()
+}
+
+/** Waits for the requests under way, for `shutdownTimeout` at most. */
+async function drain(components: Components): Promise<void> {
+  const { settings, replica, listeners, leasing, proxy, barrier, clock, log } = components
+  log.info(
+    { event: 'stopping' },
+    'stopping: no more connections are taken, and requests under way are finished',
+  )
+  const deadline = clock.now() + settings.current.config.shutdownTimeoutMs
+  const inTime = (done: Promise<void>) => within(clock, deadline - clock.now(), done)
+  // Otherwise holders could not renew their leases until the last read here has ended.
+  replica.resign()
+  await inTime(Promise.all(listeners.map((listener) => listener.drain())).then(() => undefined))
+  leasing?.endpoint.stop()
+  const cancel = clock.after(SHORT_SETTLE_MS, () => barrier.refuseLongWaits())
+  await inTime(proxy.stop())
+  cancel()
+  barrier.refuseLongWaits()
+  if (barrier.settlingMs <= SHORT_SETTLE_MS) await inTime(barrier.whenIdle())
+}
+
+async function endSession({ replica, barrier, log }: Components, clean: boolean): Promise<Stopped> {
+  const settleMs = Math.ceil(barrier.settlingMs)
+  try {
+    await replica.stop(clean, settleMs)
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    log.info({ event: 'stopped', clean: false, err: error }, STOPPED_UNCLEANLY)
+    return { clean: false, why: `the stop could not be recorded: ${error.message}` }
+  }
+  if (clean) {
+    log.info({ event: 'stopped', clean, settleMs }, 'stopped; nothing is in flight')
+    return { clean }
+  }
+  log.info({ event: 'stopped', clean }, STOPPED_UNCLEANLY)
+  return {
+    clean,
+    why: 'stopped before every write had ended (shutdownTimeout): after the next start, newer owners wait until these writes have settled',
+  }
+}
+
+const STOPPED_UNCLEANLY =
+  'stopped uncleanly: after the next start, takeovers wait until what is in flight has settled'
+
+function logSettling({ replica, log }: Components): void {
+  const settleMs = Math.ceil(replica.settlingMs)
+  if (settleMs === 0) return
+  if (replica.haveOthersStopped) {
+    log.info(
+      { event: 'settle_resumed', settleMs },
+      'writes were settling when the previous run stopped: takeovers of their scopes wait for the remaining time',
+    )
+  } else {
+    log.warn(
+      { event: 'unclean_start', settleMs },
+      'the previous run did not stop cleanly: takeovers of the scopes that it used wait until what it left in flight has settled',
+    )
+  }
+}
+
+function logStart({ settings, log, history }: Components, addresses: Addresses): void {
+  const { config } = settings.current
+  const { url, socketPath } = config.upstream
+  log.info(
+    {
+      event: 'started',
+      ...addresses,
+      upstream: socketPath === undefined ? url : formatAddress({ path: socketPath }),
+      routes: config.routes.map(({ path, mode }) => `${path} (${mode})`),
+      leases: config.leases?.prefix ?? 'off',
+    },
+    'fencing',
+  )
+  logWarnings(log, config)
+  history.note({ event: 'started' })
+}

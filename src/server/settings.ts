@@ -1,0 +1,112 @@
+import type { Log } from '../base/log.ts'
+import type { Config } from '../config/config.ts'
+import { crashSettleMs } from '../config/settle.ts'
+import type { FenceSettings } from '../fence/fence.ts'
+import type { Digests } from '../fence/scope-renames.ts'
+import type { Limits } from '../lease/lease.ts'
+import { Upstream } from '../proxy/forward.ts'
+import type { ProxySettings } from '../proxy/settings.ts'
+import { tokenHeaderOf } from '../proxy/token-header.ts'
+import { Pins } from '../proxy/upstream/http1/pins.ts'
+import { createTunnel } from '../proxy/upstream/http1/tunnel.ts'
+import { namingOf } from '../routing/naming.ts'
+import { Routes } from '../routing/route.ts'
+import type { Builders } from './builders.ts'
+import type { Certificates } from './certificates.ts'
+
+/** A commit has at least this long to reach the disk, even if `takeoverTimeout` is shorter. */
+export const LEAST_COMMIT_MS = 1_000
+
+/** How many marks the fence keeps in memory. */
+const CACHED_MARKS = 50_000
+
+/**
+ * A replica leaves a scope that was unused for one to two of these periods. After a crash, newer owners wait
+ * only in scopes that it had not left. Leaving and returning cost a commit each.
+ */
+const IDLE_MS = { shared: 10_000, alone: 60_000 }
+
+/** Everything that a reload or a renewed certificate can change. */
+export interface Snapshot extends ProxySettings {
+  readonly certificates: Certificates
+  readonly fence: FenceSettings
+  readonly leaseLimits: Limits
+  /** What other replicas and the next run have to know. */
+  readonly announced: { readonly settleMs: number; readonly names: Digests }
+}
+
+/** Holds the one immutable snapshot that all components read. */
+export class Settings {
+  readonly #build: Builders
+  readonly #log: Log
+  /** Pinned connections belong to their clients, so they outlive a snapshot. */
+  readonly #pins = new Pins()
+  #current: Snapshot
+
+  constructor(config: Config, certificates: Certificates, build: Builders, log: Log) {
+    this.#build = build
+    this.#log = log
+    this.#current = this.#snapshotOf(config, certificates)
+  }
+
+  get current(): Snapshot {
+    return this.#current
+  }
+
+  /** If this throws, the current snapshot stays. */
+  replace(config: Config, certificates: Certificates): void {
+    this.#current = this.#snapshotOf(config, certificates)
+  }
+
+  #snapshotOf(config: Config, certificates: Certificates): Snapshot {
+    const { fence, leases, store, clientTimeoutMs } = config
+    const { takeoverTimeoutMs } = fence
+    const tokenHeader = tokenHeaderOf(config)
+    const forwarding = {
+      ...config.upstream,
+      tls: certificates.upstream,
+      clientTimeoutMs,
+      pins: this.#pins,
+    }
+    return {
+      config,
+      certificates,
+      tokenHeader,
+      routes: routesOf(config, this.#log),
+      upstream: new Upstream(
+        this.#build.forwarder(forwarding),
+        createTunnel(forwarding),
+        tokenHeader,
+      ),
+      fence: {
+        maxWaiting: fence.maxWaiting,
+        cachedMarks: CACHED_MARKS,
+        idleMs: store.type === 'sqlite' ? IDLE_MS.alone : IDLE_MS.shared,
+        commitTimeoutMs: Math.max(takeoverTimeoutMs, LEAST_COMMIT_MS),
+        leases: leases !== undefined,
+      },
+      leaseLimits: {
+        maxWaiting: leases?.maxWaiting ?? 0,
+        takeoverTimeoutMs,
+        commitTimeoutMs: LEAST_COMMIT_MS,
+      },
+      announced: {
+        settleMs: crashSettleMs(config),
+        names: namingOf(config.routes, leases !== undefined),
+      },
+    }
+  }
+}
+
+function routesOf({ routes, token }: Config, log: Log): Routes {
+  return new Routes({
+    routes,
+    tokenHeader: token.header.toLowerCase(),
+    onLooseName({ label }, name, text) {
+      log.warn(
+        { event: 'loose_name', route: label, name, text },
+        `{${name}} takes any text, and many frameworks find the same resource under several spellings; if it is a number, write {${name}:int}`,
+      )
+    },
+  })
+}
