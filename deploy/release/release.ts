@@ -2,9 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import path from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { helm, lackingTools } from '../../test/deploy/tools.ts'
 import { DEBHELPER, VERSION, makePackages } from './packages.ts'
 
 const USAGE = `npm run release -- --dry-run
@@ -47,25 +45,25 @@ function obstacles(): string[] {
   return found
 }
 
-async function make(): Promise<void> {
+function make(): void {
   rmSync(OUT, { recursive: true, force: true })
   mkdirSync(OUT, { recursive: true })
   say('Making the packages …')
   makePackages(OUT)
   if (!existsSync(DEBHELPER)) say('There is no Debian package, because debhelper is not installed.')
-  const lacking = lackingTools()
-  if (lacking !== false) say(`There are no charts: ${lacking}`)
-  for (const chart of lacking === false ? CHARTS : []) {
+  const hasHelm = isInstalled('helm')
+  if (!hasHelm) say('There are no charts, because helm is not installed.')
+  for (const chart of hasHelm ? CHARTS : []) {
     const versions = ['--version', VERSION, '--app-version', VERSION]
     // In a folder of their own, since an npm package has the same name.
-    await helm('package', `deploy/helm/${chart}`, ...versions, '--destination', `${OUT}/charts`)
+    run(['helm', 'package', `deploy/helm/${chart}`, ...versions, '--destination', `${OUT}/charts`])
   }
   execFileSync('sh', ['-c', 'files=$(find * -type f); sha256sum $files >SHA256SUMS'], { cwd: OUT })
 }
 
 function tryAll(): void {
   say(`The packages are in ${OUT}. Now they are tried, which takes several minutes …`)
-  const test = fileURLToPath(new URL('packages.test.js', import.meta.url))
+  const test = 'build/test/system/deploy/packages.test.js'
   run([process.execPath, '--test', '--test-reporter=spec', test], { PACKAGES: OUT })
   if (process.getuid?.() === 0) run(['npm', 'run', 'test:image'])
   else say('The image was not tried. That needs root.')
@@ -85,11 +83,11 @@ function publication(registry: string): string[][] {
   ]
 }
 
-async function release(registry: string | undefined): Promise<void> {
+function release(registry: string | undefined): void {
   const before = obstacles()
   if (registry !== undefined && before.length > 0)
     throw new Error(`first, ${before.join('\nand ')}`)
-  await make()
+  make()
   tryAll()
   if (registry !== undefined) {
     for (const command of publication(registry)) run(command)
@@ -108,7 +106,7 @@ try {
     options: { registry: { type: 'string' }, 'dry-run': { type: 'boolean', default: false } },
   })
   if (values['dry-run'] === (values.registry !== undefined)) throw new TypeError('say either --dry-run or --registry') // prettier-ignore
-  await release(values.registry)
+  release(values.registry)
 } catch (error) {
   const isError = error instanceof TypeError
   say(`${error instanceof Error ? error.message : String(error)}${isError ? `\n\n${USAGE}` : ''}`)

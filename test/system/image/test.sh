@@ -2,7 +2,7 @@
 # Builds the image with podman, and tests it in containers. It reaches no image registry: it makes the base
 # images from Debian's packages and from the Node.js and npm in npm's registry, and keeps them.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 
 fail() {
   printf '%s\n' "$*" >&2
