@@ -1,11 +1,11 @@
 # syntax=docker/dockerfile:1
 
-# At least 24.18.1, which fixes CVE-2026-58044: Node dropped header fields that still framed the message.
+# At least 24.18.1, which fixes CVE-2026-58044: Node dropped headers that still framed the message.
 ARG NODE_VERSION=24.24.0
 
 # nft, for the init container of Pods with `steering: redirect`, and the libraries that the base image lacks.
 FROM node:${NODE_VERSION}-trixie AS nft
-# Scanners for vulnerabilities look for packages in this folder.
+# Vulnerability scanners look for packages in this folder.
 WORKDIR /nft/var/lib/dpkg/status.d
 RUN apt-get update \
     && apt-get download nftables libbsd0 libedit2 libgmp10 libjansson4 libmd0 libmnl0 libnftables1 libnftnl11 libtinfo6 libxtables12 \
@@ -29,7 +29,7 @@ COPY tsconfig.json LICENSE ./
 COPY src ./src
 COPY deploy/release/bundle.js ./deploy/release/
 RUN npm run build
-# Gather what runs. The program is a few files. Only SQLite stays a package, because it is compiled. The
+# Collect the runtime files. Only SQLite stays a package, because it is compiled. The
 # image has no `env`, which would look for Node.js.
 RUN sed -i '1s|.*|#!/usr/local/bin/node|' dist/cli.js \
     && rm -r dist/client dist/.[a-z]* \
@@ -54,7 +54,7 @@ COPY --from=build /image /
 # go to this folder. So do relative paths in a configuration.
 ENV NODE_ENV=production \
     SQLITE_TMPDIR=/var/lib/fencing-proxy
-# Memory that V8's compiler needed goes back to the system: 9 MB under load.
+# Returns memory that V8's compiler has freed to the system: 9 MB under load.
 ENV MALLOC_TRIM_THRESHOLD_=131072
 WORKDIR /var/lib/fencing-proxy
 # Any other user works as well if its group is 0, as on OpenShift.
@@ -65,8 +65,8 @@ VOLUME ["/var/lib/fencing-proxy"]
 EXPOSE 8080
 # Each check starts Node.js, so there are few once the proxy is healthy.
 HEALTHCHECK --interval=30s --start-period=30s --start-interval=1s --timeout=3s \
-  CMD ["node", "-e", "http.get('http://' + (process.env.FENCING_PROXY_ADMIN ?? '127.0.0.1:9901') + '/healthz', (answer) => process.exit(answer.statusCode === 200 ? 0 : 1))"]
+  CMD ["node", "-e", "http.get('http://' + (process.env.FENCING_PROXY_ADMIN ?? '127.0.0.1:9901') + '/healthz', (response) => process.exit(response.statusCode === 200 ? 0 : 1))"]
 # A stop waits up to shutdownTimeout (30s) for writes to end. Allow more than that: docker stop -t 40.
-# Under load, this saves 16 MB of memory for 4 % more processor time. V8 would let more garbage pile up.
+# Under load, this saves 16 MB of memory for 4 % more CPU time, because V8 collects garbage sooner.
 ENTRYPOINT ["node", "--max-semi-space-size=4", "/app/dist/cli.js"]
 CMD ["serve", "--data", "/var/lib/fencing-proxy"]

@@ -44,7 +44,7 @@ spec:
   ports:
     - { port: 80, targetPort: http }
 ---
-# Lets in clients (9000) and Prometheus (15081). The port to which the API has moved stays closed.
+# Allows clients (9000) and Prometheus (15081). The port to which the API has moved stays closed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

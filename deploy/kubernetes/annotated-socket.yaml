@@ -1,4 +1,4 @@
-# A legacy API that listens on a Unix socket, and so has no port that could lead past the fence. The
+# A legacy API that listens on a Unix socket, and so has no port that could bypass the fence. The
 # injector must be installed.
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -15,7 +15,7 @@ metadata:
 spec:
   selector: { app: jobs-api }
   ports:
-    # Use the name, not the number: the number leads past the fence.
+    # Use the name, not the number: the number bypasses the fence.
     - { name: http, port: 80, targetPort: http }
 ---
 apiVersion: apps/v1

@@ -72,7 +72,7 @@ spec:
       containers:
         - name: api
           image: jobs-api:latest
-          # On loopback only, so that nobody can reach the API past the fence.
+          # On loopback only, so that clients cannot bypass the fence.
           args: [--listen=127.0.0.1:9000]
       volumes:
         # Only the history, which may be lost.
@@ -81,7 +81,7 @@ spec:
         - name: store
           secret: { secretName: jobs-db-app }
 ---
-# A second protection: only the proxy's ports can be reached from outside the Pod.
+# Defence in depth: only the proxy's ports can be reached from outside the Pod.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

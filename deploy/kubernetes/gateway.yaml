@@ -7,7 +7,7 @@ metadata:
   name: jobs-api-gateway-backend
   labels: { app.kubernetes.io/name: fencing-proxy, app.kubernetes.io/instance: jobs-api-gateway }
 spec:
-  # Leads to the API's Pods, for the gateway.
+  # The gateway's upstream: the API's Pods.
   selector: { app: jobs-api }
   ports:
     - { name: http, port: 80, targetPort: 9000, protocol: TCP }
@@ -98,7 +98,7 @@ spec:
         resources:
           requests: { storage: 1Gi }
 ---
-# The API's own Service, which clients know. It leads to the gateway now.
+# The API's own Service, which clients know. It routes to the gateway now.
 apiVersion: v1
 kind: Service
 metadata:
@@ -108,7 +108,7 @@ spec:
   ports:
     - { name: http, port: 80, targetPort: fence-http }
 ---
-# Nobody else reaches the API's Pods. If another policy lets somebody in, that one still counts, too.
+# Only the gateway may reach the API's Pods. Policies are additive, so another one can still allow more.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

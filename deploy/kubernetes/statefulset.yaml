@@ -68,7 +68,7 @@ spec:
       containers:
         - name: api
           image: jobs-api:latest
-          # On loopback only, so that nobody can reach the API past the fence.
+          # On loopback only, so that clients cannot bypass the fence.
           args: [--listen=127.0.0.1:9000]
   volumeClaimTemplates:
     - metadata:
@@ -78,7 +78,7 @@ spec:
         resources:
           requests: { storage: 1Gi }
 ---
-# A second protection: only the proxy's ports can be reached from outside the Pod.
+# Defence in depth: only the proxy's ports can be reached from outside the Pod.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

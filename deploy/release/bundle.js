@@ -48,7 +48,7 @@ const requireBuiltins = {
   },
 }
 
-/** The compiler writes the client there, and its notes for the next time. */
+/** The compiler writes the client there, and its incremental build state. */
 const isKept = (name) => name === 'client' || name.endsWith('.tsbuildinfo')
 for (const name of await readdir(dist)) {
   if (!isKept(name)) await rm(new URL(name, dist), { recursive: true })
@@ -100,7 +100,7 @@ await writeFile(new URL('page/licenses.txt', dist), await licencesOf(page))
 await listPackages()
 await chmod(new URL('cli.js', dist), 0o755)
 
-/** Scanners for vulnerabilities find no packages in a bundle. So this names them, in a format that they read. */
+/** Writes a CycloneDX SBOM, because vulnerability scanners cannot find packages in a bundle. */
 async function listPackages() {
   const beside = ['better-sqlite3', 'bindings', 'file-uri-to-path'].map((name) => [
     `node_modules/${name}/package.json`,

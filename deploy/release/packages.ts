@@ -3,8 +3,8 @@ import { cpSync, existsSync, mkdirSync, readFileSync, readdirSync, renameSync, r
 import path from 'node:path'
 
 /**
- * Makes the packages that people install from what `npm run build` has built. Each is laid out in a folder
- * first, with a manifest of its own: the one of the repository names what the build needs.
+ * Builds the npm and Debian packages from the output of `npm run build`. Each is staged in a folder with
+ * its own package.json, because the repository's also lists the dependencies that are bundled.
  */
 
 interface Manifest {
@@ -17,10 +17,10 @@ const CLI = path.resolve('dist/cli.js')
 const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8')) as Manifest
 export const VERSION = MANIFEST.version
 
-/** Makes the Debian package. Without it, there is none. */
+/** The Debian package is skipped if this program is missing. */
 export const DEBHELPER = '/usr/bin/dh'
 
-/** Of the packages that a bundle cannot hold, the files that run. */
+/** The runtime files of the packages that cannot be bundled. */
 const SQLITE = [
   'better-sqlite3/package.json',
   'better-sqlite3/LICENSE',
@@ -34,7 +34,7 @@ const SQLITE = [
   'file-uri-to-path/index.js',
 ]
 
-/** Makes all of them in `out`. */
+/** Builds all packages into `out`. */
 export function makePackages(out: string): void {
   const work = path.join(out, 'work')
   rmSync(work, { recursive: true, force: true })
@@ -52,7 +52,7 @@ export function makePackages(out: string): void {
   rmSync(work, { recursive: true })
 }
 
-/** The pages, and what they link to. Who is called at night may have nothing but the machine with the proxy. */
+/** The docs and the files that they link to. An operator on call may have only the installed copy. */
 const DOCUMENTS = [
   ...['README.md', 'CHANGELOG.md', 'LICENSE', 'config', 'deploy', 'docs'],
   'src/client/README.md',

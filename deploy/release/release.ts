@@ -1,4 +1,4 @@
-/** `npm run release`: makes everything that people install, tries it, and publishes it. */
+/** `npm run release`: builds, tests and publishes all release artifacts. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import path from 'node:path'
@@ -8,10 +8,10 @@ import { DEBHELPER, VERSION, makePackages } from './packages.ts'
 const USAGE = `npm run release -- --dry-run
 npm run release -- --registry HOST/PATH
 
-Makes the packages, the charts and the image of version ${VERSION}, and tries them. The files are in build/release.
+Builds and tests the packages, the charts and the image of version ${VERSION}. The files are in build/release.
   --dry-run             publishes nothing, and says what a release would do
   --registry HOST/PATH  publishes the image and the charts there, and the npm packages in npm's registry.
-                        Log in with buildah, helm and npm before.
+                        Log in with buildah, helm and npm first.
 `
 
 const OUT = path.resolve('build/release')
@@ -28,7 +28,7 @@ function run([command = '', ...args]: readonly string[], env: NodeJS.ProcessEnv 
 const isInstalled = (program: string) => spawnSync('which', [program]).status === 0
 
 /** What has to be done before a release. */
-function obstacles(): string[] {
+function missingPrerequisites(): string[] {
   const found: string[] = []
   const { status, stdout } = spawnSync('git', ['status', '--short'], { encoding: 'utf8' })
   if (status !== 0 || stdout !== '') found.push(`commit all changes\n${stdout}`.trimEnd())
@@ -48,7 +48,7 @@ function obstacles(): string[] {
 function make(): void {
   rmSync(OUT, { recursive: true, force: true })
   mkdirSync(OUT, { recursive: true })
-  say('Making the packages …')
+  say('Building the packages …')
   makePackages(OUT)
   if (!existsSync(DEBHELPER)) say('There is no Debian package, because debhelper is not installed.')
   const hasHelm = isInstalled('helm')
@@ -61,12 +61,12 @@ function make(): void {
   execFileSync('sh', ['-c', 'files=$(find * -type f); sha256sum $files >SHA256SUMS'], { cwd: OUT })
 }
 
-function tryAll(): void {
-  say(`The packages are in ${OUT}. Now they are tried, which takes several minutes …`)
+function testAll(): void {
+  say(`The packages are in ${OUT}. Testing them takes several minutes …`)
   const test = 'build/test/system/deploy/packages.test.js'
   run([process.execPath, '--test', '--test-reporter=spec', test], { PACKAGES: OUT })
   if (process.getuid?.() === 0) run(['npm', 'run', 'test:image'])
-  else say('The image was not tried. That needs root.')
+  else say('The image was not tested. That needs root.')
 }
 
 /** npm comes last, since it takes each version only once. So a release that failed can be run again. */
@@ -74,7 +74,7 @@ function publication(registry: string): string[][] {
   const image = `${registry}/fencing-proxy:${VERSION}`
   const tag = VERSION.includes('-') ? 'next' : 'latest'
   return [
-    // The other format has no health checks.
+    // The OCI format has no health checks.
     ['buildah', 'build', '--format', 'docker', '--tag', image, '.'],
     ['buildah', 'push', image],
     ...CHARTS.map((name) => ['helm', 'push', `${OUT}/charts/${name}-${VERSION}.tgz`, `oci://${registry}/charts`]), // prettier-ignore
@@ -84,18 +84,18 @@ function publication(registry: string): string[][] {
 }
 
 function release(registry: string | undefined): void {
-  const before = obstacles()
+  const before = missingPrerequisites()
   if (registry !== undefined && before.length > 0)
     throw new Error(`first, ${before.join('\nand ')}`)
   make()
-  tryAll()
+  testAll()
   if (registry !== undefined) {
     for (const command of publication(registry)) run(command)
     say(`\nPublished. Now attach the files in ${OUT} to the tag v${VERSION}.`)
     return
   }
   say(
-    `\nAll is well, and nothing is published. The files are in ${OUT}. A release would go on with`,
+    `\nThe dry run passed, and nothing was published. The files are in ${OUT}. A release would continue with`,
   )
   for (const command of publication('HOST/PATH')) say(`  ${command.join(' ')}`)
   for (const what of before) say(`Before a release, ${what}`)
@@ -105,10 +105,12 @@ try {
   const { values } = parseArgs({
     options: { registry: { type: 'string' }, 'dry-run': { type: 'boolean', default: false } },
   })
-  if (values['dry-run'] === (values.registry !== undefined)) throw new TypeError('say either --dry-run or --registry') // prettier-ignore
+  if (values['dry-run'] === (values.registry !== undefined)) throw new TypeError('pass either --dry-run or --registry') // prettier-ignore
   release(values.registry)
 } catch (error) {
-  const isError = error instanceof TypeError
-  say(`${error instanceof Error ? error.message : String(error)}${isError ? `\n\n${USAGE}` : ''}`)
-  process.exitCode = isError ? 2 : 1
+  const isUsageError = error instanceof TypeError
+  say(
+    `${error instanceof Error ? error.message : String(error)}${isUsageError ? `\n\n${USAGE}` : ''}`,
+  )
+  process.exitCode = isUsageError ? 2 : 1
 }

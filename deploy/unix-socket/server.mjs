@@ -11,5 +11,5 @@ rmSync(SOCKET, { force: true })
 process.umask(0o007)
 server.listen(SOCKET)
 
-// Let the requests under way end.
+// Let the requests in flight finish.
 process.once('SIGTERM', () => server.close())

@@ -25,7 +25,7 @@ export type Result =
       readonly yaml: string
       readonly warnings: readonly string[]
     }
-  /** One refused object is enough to write nothing: the others must not be applied without it. */
+  /** If any object is refused, there is no output: the others must not be applied without it. */
   | { readonly kind: 'refused'; readonly reasons: readonly string[] }
   | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
 
@@ -51,7 +51,7 @@ interface Report {
   readonly warnings: string[]
   readonly reasons: string[]
   readonly errors: string[]
-  /** What to choose from, by the name of each object that does not say how clients reach the fence. */
+  /** The message that lists the steering options, for each object that has not chosen one. */
   readonly unsteered: Map<string, string>
 }
 
@@ -61,8 +61,8 @@ interface Change {
 }
 
 /**
- * Names the port of an app that would be refused without a name, if a Service in the same file leads
- * there. `fixObjects` then lets the Service use the name.
+ * Names the port of an app that would be refused without a name, if a Service in the same file targets
+ * it. `fixObjects` then lets the Service use the name.
  */
 function namePorts(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
   const cluster = new Cluster(injector)
@@ -77,15 +77,15 @@ function namePorts(objects: readonly unknown[], injector: Injector, report: Repo
       const decision = decide(pod, injector)
       if (!isDenied(decision) || decision.nameless === undefined) continue
       const { number, path: place } = decision.nameless
-      const isLedTo = ports.some(({ port, targetPort }) => (targetPort ?? port) === number)
-      if (!isLedTo || changes.has(source)) continue
-      // By a name such as `http`, Services that are meant for other Pods could begin to lead here.
+      const isTargeted = ports.some(({ port, targetPort }) => (targetPort ?? port) === number)
+      if (!isTargeted || changes.has(source)) continue
+      // A common name such as `http` could attract traffic from Services that are meant for other Pods.
       const name = `http-${number}`
       changes.set(source, [{ path: [...path, ...place, 'name'], value: name }])
       report.warnings.push(
         `${label}: port ${number} had no name, and is called ${name} now; Pods that already run get no traffic until they are replaced`,
       )
-      // If a Service cannot follow, the refusal stays, whatever steering has been chosen.
+      // If a Service cannot use the new name, the Pod is still refused, regardless of its steering.
       report.unsteered.set(label, decision.reason)
     }
   }
@@ -116,7 +116,7 @@ function injectObject(value: unknown, injector: Injector, report: Report): unkno
     }
     return value
   }
-  if (template.kind === 'mistaken') {
+  if (template.kind === 'invalid') {
     report.errors.push(`${name}: ${template.error}`)
     return value
   }
@@ -137,19 +137,19 @@ function injectObject(value: unknown, injector: Injector, report: Report): unkno
   if (decision.unsteered !== undefined) report.unsteered.set(name, decision.unsteered)
   if (displacesPullSecrets(template.pod, decision.pod)) {
     report.warnings.push(
-      `${name}: it has imagePullSecrets now, so the pull secrets of its ServiceAccount do not count any more; if the other images need them, add them to the manifest`,
+      `${name}: it has imagePullSecrets now, so the pull secrets of its ServiceAccount no longer apply; if the other images need them, add them to the manifest`,
     )
   }
   return replaceAt(object, template.path, decision.pod)
 }
 
-/** Kubernetes uses those of the ServiceAccount for Pods without any. An admitted Pod has them already. */
+/** Only a Pod without pull secrets inherits those of its ServiceAccount. In the webhook it already has them. */
 function displacesPullSecrets(before: Pod, after: Pod): boolean {
   const count = (pod: Pod) => pod.spec.imagePullSecrets?.length ?? 0
   return count(before) === 0 && count(after) > 0
 }
 
-/** Mends the Services and NetworkPolicies that the fences in the same file have broken. */
+/** Fixes the Services and NetworkPolicies that the fences in the same file have broken. */
 function fixObjects(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
   const cluster = new Cluster(injector)
   for (const object of objects) cluster.add(object)
@@ -162,9 +162,9 @@ function fixObjects(objects: readonly unknown[], injector: Injector, report: Rep
     const found = fixService(service, relations)
     const ours = found.filter(({ past }) => past.some(({ fence }) => takesOverName(fence)))
     for (const { target, value, past } of ours) {
-      const now = `now has targetPort ${value ?? ''}: ${target} leads past the fence of ${labels(past)}` // prettier-ignore
-      const not = `targetPort ${target} leads past the fence of ${labels(past)}, and no other value suits all Pods behind it; give the port one name in all of them, and use that`
-      // Whoever has chosen this way to the fence has to look after it, and is only told.
+      const now = `now has targetPort ${value ?? ''}: ${target} bypasses the fence of ${labels(past)}` // prettier-ignore
+      const not = `targetPort ${target} bypasses the fence of ${labels(past)}, and no other value suits all Pods behind it; give the port one name in all of them, and use that`
+      // A user who chose this steering explicitly gets a warning instead of a refusal.
       const isChosen = !past.some(({ label }) => report.unsteered.has(label))
       const lines = value === undefined && !isChosen ? report.reasons : report.warnings
       lines.push(`${service.label}: ${value === undefined ? not : now}`)
@@ -174,36 +174,36 @@ function fixObjects(objects: readonly unknown[], injector: Injector, report: Rep
   for (const policy of cluster.policies) {
     const { label, source } = policy
     const found = fixPolicy(policy, relations)
-    const ours = found.filter(({ cutOff }) => cutOff.some(({ fence }) => takesOverName(fence)))
-    for (const { added, removed, kept, cutOff } of ours) {
+    const ours = found.filter(({ blocked }) => blocked.some(({ fence }) => takesOverName(fence)))
+    for (const { added, removed, kept, blocked } of ours) {
       const instead = removed.length === 0 ? '' : ` instead of ${removed.join(', ')}`
-      const why = `where clients of ${labels(cutOff)} come in`
+      const why = `where clients of ${labels(blocked)} connect`
       report.warnings.push(
-        `${label}: now lets in port ${added.join(', ')}${instead}, ${why}${kept === undefined ? '' : `; ${kept}`}`,
+        `${label}: now allows port ${added.join(', ')}${instead}, ${why}${kept === undefined ? '' : `; ${kept}`}`,
       )
     }
     const egress = fixEgress(policy, cluster.policies, relations)
-    const lettingOut = egress.filter(({ cutOff }) =>
-      cutOff.some(({ fence }) => takesOverName(fence)),
+    const ourEgress = egress.filter(({ blocked }) =>
+      blocked.some(({ fence }) => takesOverName(fence)),
     )
-    for (const { added, cutOff } of lettingOut) {
+    for (const { added, blocked } of ourEgress) {
       report.warnings.push(
-        `${label}: now lets its Pods out to port ${added.join(', ')}, where they reach ${labels(cutOff)}`,
+        `${label}: now allows egress to port ${added.join(', ')}, where they reach ${labels(blocked)}`,
       )
     }
-    changes.set(source, [...ours, ...lettingOut])
+    changes.set(source, [...ours, ...ourEgress])
   }
   return objects.map((object) => applyChanges(object, changes))
 }
 
-/** Clients of a headless Service connect to the Pods themselves, and no change of it leads them elsewhere. */
+/** Clients of a headless Service connect to the Pods directly, so changing the Service cannot reroute them. */
 function reportHeadless(service: Service, relations: Relations, report: Report): void {
   if (service.spec.clusterIP !== 'None') return
   const numbers = (service.spec.ports ?? []).map(({ port }) => port)
   for (const { label, fence } of relations.podsOf(service).filter(isFenced)) {
     const { openPort } = fence
     if (openPort === undefined || !numbers.includes(openPort) || !takesOverName(fence)) continue
-    const passed = `${label}: clients of the headless ${service.label} connect to port ${openPort} of the Pod itself, past the fence`
+    const passed = `${label}: clients of the headless ${service.label} connect to port ${openPort} of the Pod itself, bypassing the fence`
     const choices = report.unsteered.get(label)
     if (choices === undefined) report.warnings.push(passed)
     else report.reasons.push(`${passed}; ${choices}`)

@@ -1,6 +1,6 @@
 /**
  * The admission webhook. Kubernetes calls it over HTTPS for each new Pod (/mutate) and for each
- * workload (/validate). Every valid AdmissionReview gets one back. If we fail, that is a refusal: a
+ * workload (/validate). Every valid AdmissionReview gets a response. An internal error denies the Pod: a
  * Pod must not start without its fence.
  */
 import fastify, { type FastifyInstance } from 'fastify'
@@ -29,11 +29,11 @@ export interface WebhookSettings {
 export interface RunningWebhook {
   /** `host:port`. */
   readonly address: string
-  /** Answers the requests that have arrived, and closes. Further calls return the same promise. */
+  /** Finishes the requests in flight, and closes. Further calls return the same promise. */
   close(): Promise<void>
 }
 
-/** The start failed for a reason that an operator can remove; `message` names it. */
+/** A startup error that an operator can fix; `message` names the cause. */
 export class WebhookStartError extends Error {
   override readonly name = 'WebhookStartError'
 }
@@ -74,7 +74,7 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
   try {
     await app.listen({ host: bindable(listen.host), port: listen.port })
   } catch (error) {
-    throw new WebhookStartError(`--listen ${listen.host}:${listen.port}: ${wordsOf(error)}`)
+    throw new WebhookStartError(`--listen ${listen.host}:${listen.port}: ${messageOf(error)}`)
   }
   const use = ({ cert, key }: typeof certificate) => {
     app.server.setSecureContext({ cert, key, minVersion: 'TLSv1.2' })
@@ -104,7 +104,7 @@ function createMetrics() {
     registry,
     reviews: new Counter({
       name: 'fencing_injector_reviews_total',
-      help: 'Admission reviews answered, by path and result.',
+      help: 'Admission reviews handled, by path and result.',
       labelNames: ['path', 'result'],
       registers,
     }),
@@ -169,10 +169,10 @@ function addRoutes(app: FastifyInstance, injector: Injector, metrics: Metrics, l
         return reply.code(400).send({ error: `not an AdmissionReview: ${errorIn(Review, body)}` })
       }
       const { request } = body
-      const responded = respondSafely(() => respond(request, injector), log)
-      metrics.reviews.inc({ path, result: responded.result })
-      logResponse(log, request, responded)
-      return reply.send(reviewOf(request.uid, responded))
+      const admission = respondSafely(() => respond(request, injector), log)
+      metrics.reviews.inc({ path, result: admission.result })
+      logResponse(log, request, admission)
+      return reply.send(reviewOf(request.uid, admission))
     })
   }
   review('/mutate', mutate)
@@ -273,6 +273,6 @@ function logResponse(
   else log.warn({ ...about, reason: refusal.message }, 'refused')
 }
 
-function wordsOf(error: unknown): string {
+function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }

@@ -20,7 +20,7 @@ export interface Injector {
   /** Its log so far. */
   readonly log: Record<string, unknown>[]
   ask(method: 'GET' | 'POST', target: string, body?: unknown): Promise<HttpResponse>
-  /** Keeps it from answering, until it is resumed. */
+  /** Pauses it until it is resumed. */
   pause(): void
   resume(): void
   stop(): Promise<number | null>

@@ -16,7 +16,7 @@ test('every manifest has only valid Kubernetes objects', () => {
   assertValid(files.flatMap((file) => readObjects(read(file))))
 })
 
-test('no startup probe waits for a store: the API would not start while that is away', () => {
+test('no startup probe waits for a store: the API would not start while the store is unavailable', () => {
   const probed = readdirSync(FOLDER).flatMap((file) =>
     [...read(file).matchAll(/startupProbe:\s+httpGet: \{ path: (\S+),/g)].map(([, path]) => path),
   )
@@ -46,7 +46,7 @@ for (const file of [
   for (const kubernetesVersion of ['1.27', '1.36']) {
     test(`${file} gets a fence on ${kubernetesVersion}, with no way around it before or after injection`, () => {
       const text = read(file)
-      const done = (words: string) => ({ code: 0, output: '', messages: [words] })
+      const done = (message: string) => ({ code: 0, output: '', messages: [message] })
       assert.deepEqual(
         runInjectCheck(text, { ...flags, kubernetesVersion }),
         done(

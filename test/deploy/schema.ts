@@ -20,7 +20,7 @@ const FOREIGN: Readonly<Record<string, string>> = {
     '{ selector: { matchLabels: Record<string, string> }; endpoints: { port: string; scheme: "https"; interval: string; tlsConfig: { serverName: string; ca: { secret: { name: string; key: string } } | { configMap: { name: string; key: string } } } }[] }',
 }
 
-/** Fails with every mistake in every object: unknown, missing and mistyped fields. */
+/** Fails with every error in every object: unknown, missing and mistyped fields. */
 export function assertValid(objects: readonly KubernetesObject[]): void {
   assert.ok(objects.length > 0, 'there are objects to check')
   const source = objects.map((object, i) => `const object${i}: ${typeOf(object)} = ${JSON.stringify(object, null, 2)}`) // prettier-ignore

@@ -62,7 +62,7 @@ describe('injection into manifests', () => {
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: one}
-data: {answer: "yes", mode: "0644", time: "12:30:00", day: "2026-12-01", octal: "0o17"}
+data: {enabled: "yes", mode: "0644", time: "12:30:00", day: "2026-12-01", octal: "0o17"}
 ---
 ---
 ${textOf(objectOf('Deployment'))}
@@ -73,7 +73,7 @@ metadata:
 `
     const { documents, yaml } = injected(text)
     assert.deepEqual(documents.map(({ kind }) => kind), ['ConfigMap', 'Deployment', 'Service']) // prettier-ignore
-    assert.deepEqual(documents[0]?.data, { response: 'yes', mode: '0644', time: '12:30:00', day: '2026-12-01', octal: '0o17' }) // prettier-ignore
+    assert.deepEqual(documents[0]?.data, { enabled: 'yes', mode: '0644', time: '12:30:00', day: '2026-12-01', octal: '0o17' }) // prettier-ignore
     assert.match(yaml, /name: three # stays/)
   })
 

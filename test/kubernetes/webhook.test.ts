@@ -162,7 +162,7 @@ test("both webhooks warn about another framework's placeholder, and admit the ob
 })
 
 describe('/mutate', () => {
-  test('answers every real request, first, reinvoked and dry run', async (t) => {
+  test('responds to every real request, first, reinvoked and dry run', async (t) => {
     const webhook = await startOne(t)
     for (const { file, body } of reviews()) {
       const pod = parsePod(body.request.object)
@@ -192,7 +192,7 @@ describe('/mutate', () => {
     }
   })
 
-  test('a dry run gets the same answer', async (t) => {
+  test('a dry run gets the same response', async (t) => {
     const webhook = await startOne(t)
     const [wet, dry] = await Promise.all(
       [false, true].map(async (dryRun) => responseOf(await webhook.ask('/mutate', reviewOf(steeredPod(), { dryRun })))), // prettier-ignore
@@ -319,7 +319,7 @@ describe('/validate', () => {
     assert.match(response.warnings[1] ?? '', /RollingUpdate/)
   })
 
-  test('says that the Pods will be refused, in the words of the refusal', async (t) => {
+  test('says that the Pods will be refused, with the message of the refusal', async (t) => {
     const webhook = await startOne(t)
     const refusal = responseOf(await webhook.ask('/mutate', reviewOf(podOf())))
     const spec = { strategy: { type: 'Recreate' }, template: podOf() }
@@ -328,7 +328,7 @@ describe('/validate', () => {
     assert.deepEqual(told.warnings, [`fencing-proxy: its Pods will be refused: ${reason}`])
   })
 
-  test('says that clients come in at another port, unless they do not', async (t) => {
+  test('says that clients connect to another port, unless they do not', async (t) => {
     const webhook = await startOne(t)
     const told = async (annotations: Record<string, string>) => {
       const { metadata, spec: pod } = podOf({ annotations })
@@ -337,7 +337,7 @@ describe('/validate', () => {
       return responseOf(await webhook.ask('/validate', reviewOf(object, { kind }))).warnings ?? []
     }
     const [warning = '', ...more] = await told({ steering: 'named-port' })
-    assert.match(warning, /^fencing-proxy: clients come in at port 15080 now: a NetworkPolicy that lets in only 8080 cuts them off/) // prettier-ignore
+    assert.match(warning, /^fencing-proxy: clients connect to port 15080 now: a NetworkPolicy that allows only 8080 blocks them/) // prettier-ignore
     assert.deepEqual(more, [])
     for (const steering of ['redirect', 'none']) assert.deepEqual(await told({ steering }), [])
     assert.deepEqual(await told({ 'app-socket': '/run/a/api.sock' }), [])

@@ -87,7 +87,7 @@ class WithoutWaiting extends Fence {
   }
 }
 
-/** Answers a grant before it is on disk. */
+/** Confirms a grant before it is on disk. */
 function grantingEarly(store: Store): Store {
   let last = 0n
   return withCalls(store, {
@@ -124,11 +124,11 @@ const BROKEN: Record<string, Broken> = {
 
 /** What each search found. All run before the first test (see steps.ts). */
 const sound: Record<string, string | undefined> = {
-  'no history of up to 5 steps of an owner, a grant and its owner breaks the promise':
+  'no history of up to 5 steps of an owner, a grant and its owner violates the guarantee':
     await searchAll(SMALL, '/a', LEASES, 5, OWNED),
-  'no history of grants, writes, commits, ends, leavings, crashes and restarts breaks the promise':
+  'no history of grants, writes, commits, ends, leavings, crashes and restarts violates the guarantee':
     await search(step, SCOPES, LEASES, { numRuns: 2_000 }),
-  'no history with marks that are raised by hand breaks the promise': await search(
+  'no history with marks that are raised manually violates the guarantee': await search(
     fc.oneof({ weight: 6, arbitrary: step }, { weight: 1, arbitrary: overrides }),
     SCOPES,
     LEASES,

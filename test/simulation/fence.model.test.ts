@@ -14,11 +14,11 @@ import {
 import { World, type Parts } from './world.ts'
 
 /**
- * A model of the barrier and the engine's contract. Raises, commits, failures, crashes, begins, ends,
+ * A model of the barrier and the store's contract. Raises, commits, failures, crashes, begins, ends,
  * unknown outcomes and settling come in every order, and the world checks each step.
  *
  * Why fast-check, and not a model checker such as spin? It explores the code that runs. A description
- * in another language would have to be kept true by hand. It would also lack the mistakes that matter
+ * in another language would have to be kept in sync manually. It would also lack the bugs that matter
  * here, such as a promise that resolves one turn of the event loop too late. In return, there is no
  * proof that nothing was left out. So every short history is tried, with only those steps that can
  * interact. Long histories are tried at random, and shrunk to the shortest that still fails. The
@@ -30,7 +30,7 @@ const SCOPES = ['/a', '/b', '/c']
 /** Tokens that a floating-point number cannot tell apart, as they are when sources count for long. */
 const beyondFloats = (n: bigint) => 2n ** 60n + n
 
-// Whoever has the store to itself always hears what became of a commit.
+// With an exclusive store, a replica always learns the outcome of a commit.
 const fate = fc.constantFrom(
   'answered' as const,
   'answered' as const,
@@ -103,7 +103,7 @@ const BROKEN: Record<string, Broken> = {
   'the commit after the decision': { seed: 1, store: respondingEarly },
   'tokens kept as floats': { seed: 1, store: keepingFloats },
   'overlapping takeovers forgotten by a crash': { seed: 17, store: forgettingOlder },
-  'the place given up when the client leaves': {
+  'the slot released when the client disconnects': {
     seed: 1,
     onLeave: (barrier, write) => barrier.end(write, 0),
   },
@@ -111,15 +111,13 @@ const BROKEN: Record<string, Broken> = {
 
 /** What each search found. All run before the first test (see steps.ts). */
 const sound: Record<string, string | undefined> = {
-  'no history of up to 5 steps of two owners in one scope breaks the promise': await searchShort(
-    {},
-    5,
-  ),
-  'no history of 4 steps after a takeover that failed on the disk breaks the promise':
+  'no history of up to 5 steps of two owners in one scope violates the guarantee':
+    await searchShort({}, 5),
+  'no history of 4 steps after a takeover that failed on the disk violates the guarantee':
     await searchAll(SMALL, '/a', {}, 4, FAILED_TAKEOVER),
-  'no history of arrivals, commits, ends, leavings, crashes and restarts breaks the promise':
+  'no history of arrivals, commits, ends, leavings, crashes and restarts violates the guarantee':
     await search(step, SCOPES, {}, { numRuns: 3_000 }),
-  'no history with marks that are raised by hand breaks the promise': await search(
+  'no history with marks that are raised manually violates the guarantee': await search(
     fc.oneof({ weight: 6, arbitrary: step }, { weight: 1, arbitrary: overrides }),
     SCOPES,
     {},
@@ -173,7 +171,7 @@ test('a token that is spent anew while it is given back stays spent', async () =
   await world.checkProgress(['/a'])
 })
 
-test('whoever goes on inventing tokens does not hold up the owner of a lease', async () => {
+test('a client that keeps inventing tokens does not hold up the owner of a lease', async () => {
   const world = new World({ leases: true })
   await world.pass(0)
   world.grant('/a')

@@ -42,7 +42,7 @@ export function createKnownBad(settings: ForwardSettings): Forwarder {
       open.set(req, exchange)
       void exchange.ended.then(() => open.delete(req))
       req.url = path
-      // http-proxy itself takes the client's fields, framing included, and adds these.
+      // http-proxy itself takes the client's headers, framing included, and adds these.
       proxy.web(req, res, { headers: toObject(headers), buffer: upload })
       return exchange
     },

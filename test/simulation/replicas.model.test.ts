@@ -7,8 +7,8 @@ import { WithoutCut, WithoutSettling, WithoutYielding } from './torture/broken/v
 import { World } from './world.ts'
 
 /**
- * Two replicas over one engine. Messages to the engine are lost or late; replicas are killed, paused
- * beyond their session, and go on. The world checks at the backend that no write of a newer token begins
+ * Two replicas over one store. Messages to the store are lost or late; replicas are killed, paused
+ * beyond their session, and go on. The world checks at the upstream that no write of a newer token begins
  * while an older one may still be applied, at whichever replica.
  */
 
@@ -41,7 +41,7 @@ const more: fc.Arbitrary<Step> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ do: always('pass'), ms: fc.constantFrom(75, 150) }) },
 ) // prettier-ignore
 
-/** An operator raises marks by hand. */
+/** An operator raises marks manually. */
 const overrides: fc.Arbitrary<Step> = fc.oneof(
   { weight: 16, arbitrary: more },
   { weight: 2, arbitrary: fc.record({ do: always('raise'), scope: anyScope, token: fc.bigInt(0n, 5n), at: third }) },
@@ -68,7 +68,7 @@ const PAUSED: readonly Step[] = [
 const BROKEN: Record<string, Broken> = {
   'a presence that names the newest token': { seed: 12, store: forgettingOlder },
   'commits that take effect after they were given up': { seed: 1, store: landingLate },
-  'sessions that are buried before they have settled': { seed: 3, store: evictedUnsettled },
+  'sessions that are evicted before they have settled': { seed: 3, store: evictedUnsettled },
   'no cut at the end of a session': {
     seed: 39,
     barrier: (...args) => new WithoutCut(...args),
@@ -85,22 +85,22 @@ const BROKEN: Record<string, Broken> = {
 
 /** What each search found. All run before the first test (see steps.ts). */
 const sound: Record<string, string | undefined> = {
-  'no history of two replicas breaks the promise': await search(
+  'no history of two replicas violates the guarantee': await search(
     step,
     SCOPES,
     { replicas: 2 },
     { numRuns: 3_000 },
   ),
-  'no history of three replicas that grant leases breaks the promise': await search(
+  'no history of three replicas that grant leases violates the guarantee': await search(
     more,
     [...SCOPES, '/c'],
     { replicas: 3, leases: true },
     { numRuns: 300 },
   ),
-  'no history of replicas with marks that are raised by hand breaks the promise':
+  'no history of replicas with marks that are raised manually violates the guarantee':
     (await search(overrides, [...SCOPES, '/c'], { replicas: 2 }, { numRuns: 500 })) ??
     (await search(overrides, [...SCOPES, '/c'], { replicas: 3, leases: true }, { numRuns: 200 })),
-  'no history of 3 steps after a pause of a replica with two owners breaks the promise':
+  'no history of 3 steps after a pause of a replica with two owners violates the guarantee':
     await searchAll(SMALL, '/a', { replicas: 2, responses: true }, 3, PAUSED),
 }
 const broken: Record<string, string | undefined> = {}
@@ -133,7 +133,7 @@ test('a takeover at another replica waits for the older write, and for no time-o
   assert.equal(world.node(1).sending.length, 1)
 })
 
-test('a write that waited while its replica was buried is not sent afterwards', async () => {
+test('a write that waited while its replica was evicted is not sent afterwards', async () => {
   for (const backwards of [false, true]) {
     const world = new World({ replicas: 2 })
     await play(world, [
@@ -163,14 +163,14 @@ test('a write that waited while its replica was buried is not sent afterwards', 
 
 /** What can happen to the only write of a token on a route that takes each once, until it is refused. */
 const UNSENT: Record<string, readonly Step[]> = {
-  'was cut off at the end of a session': [
+  'was aborted at the end of a session': [
     { do: 'arrive', scope: '/a', token: 1n, at: 0 },
     { do: 'pass', ms: 0 },
     { do: 'arrive', scope: '/a', token: 2n, once: true, at: 0 },
     { do: 'pass', ms: 0 },
     { do: 'advance', ms: 101 },
   ],
-  'was never decided, because the engine did not answer': [
+  'was never decided, because the store did not respond': [
     { do: 'arrive', scope: '/a', token: 2n, once: true, at: 0 },
     { do: 'commit', fate: 'lost', at: 0 },
     ...Array.from({ length: 6 }, (): Step => ({ do: 'advance', ms: 20 })),

@@ -11,15 +11,15 @@ export type Step = { readonly at?: number } & (
       readonly once?: boolean
     }
   | { readonly do: 'grant'; readonly scope: string }
-  /** By hand. */
+  /** An operator raises the mark. */
   | { readonly do: 'raise'; readonly scope: string; readonly token: bigint }
   | { readonly do: 'commit'; readonly fate: Fate }
-  /** A commit that was given up takes effect, unless a later one came first. */
+  /** An abandoned commit takes effect, unless a later one came first. */
   | { readonly do: 'late' }
   | { readonly do: 'end'; readonly index: number; readonly unknown: boolean }
   | { readonly do: 'leave'; readonly index: number }
   | { readonly do: 'advance'; readonly ms: number }
-  /** Time passes while every commit is answered. */
+  /** Time passes while every commit is acknowledged. */
   | { readonly do: 'pass'; readonly ms: number }
   | { readonly do: 'pause' }
   | { readonly do: 'resume'; readonly backwards: boolean }
@@ -83,16 +83,16 @@ export async function play(world: World, steps: readonly Step[]): Promise<void> 
  * promise, and a search takes five times as long.
  */
 
-/** A variant with a mistake that a search must find. */
+/** A variant with a bug that a search must find. */
 export interface Broken extends Parts {
   /**
-   * The random histories that come from this number show the mistake soon. If they no longer do after a
-   * change, the search only takes longer. Any number that shortens it again will do.
+   * The random histories of this seed show the bug soon. If they no longer do after a
+   * change, the search only takes longer. Any seed that shortens it again will do.
    */
   readonly seed: number
 }
 
-/** Searches random histories for the mistake, and leaves out the time to shorten the first that shows it. */
+/** Searches random histories for the bug, without shrinking the counterexample. */
 export function searchBroken(
   steps: fc.Arbitrary<Step>,
   scopes: readonly string[],
@@ -105,7 +105,7 @@ export function searchBroken(
   })
 }
 
-/** Searches random histories for one that breaks the promise. Returns undefined if it found none. */
+/** Searches random histories for one that violates the guarantee. Returns undefined if it found none. */
 export async function search(
   steps: fc.Arbitrary<Step>,
   scopes: readonly string[],
@@ -143,8 +143,8 @@ function matters(world: World, step: Step): boolean {
 }
 
 /**
- * Tries every way in which a history can go on by `depth` of the `steps`. Returns the first that breaks
- * the promise, if any.
+ * Tries every way in which a history can go on by `depth` of the `steps`. Returns the first that violates
+ * the guarantee, if any.
  */
 export async function searchAll(
   steps: readonly Step[],

@@ -15,8 +15,8 @@ import { MemoryStore } from '../../src/store/memory.ts'
 import { formatToken, type Token } from '../../src/base/token.ts'
 
 /**
- * A small world around the real fence, barrier and replica: one or several of them over one engine. The
- * test controls time, the engine and the backend, so that it can choose every interleaving, including
+ * A small world around the real fence, barrier and replica: one or several of them over one store. The
+ * test controls time, the store and the upstream, so that it can choose every interleaving, including
  * crashes and pauses. The world checks only what the proxy promises. It does not know how the promise
  * is kept.
  */
@@ -62,18 +62,18 @@ export class ManualClock implements Clock {
 
 type State = 'running' | 'paused' | 'dead'
 
-/** Lets things happen in one process only while that runs. */
+/** Runs the callbacks of a process only while it is running. */
 class Process {
   state: State = 'running'
   #held: (() => void)[] = []
 
-  /** Does something now, or when the process goes on, or never. */
+  /** Runs a callback now, defers it during a pause, or drops it after a crash. */
   do(what: () => void): void {
     if (this.state === 'running') what()
     else if (this.state === 'paused') this.#held.push(what)
   }
 
-  /** Goes on with what came meanwhile, in the order of its arrival or backwards. */
+  /** Runs the deferred callbacks, in arrival order or in reverse. */
   resume(backwards: boolean): void {
     this.state = 'running'
     const held = this.#held.splice(0)
@@ -96,7 +96,7 @@ class Process {
   }
 }
 
-/** What becomes of a commit: it is answered, or not done, or done without an answer. */
+/** The outcome of a commit: acknowledged, not applied, or applied without a response. */
 export type Fate = 'answered' | 'failed' | 'lost'
 
 interface Sent {
@@ -105,7 +105,7 @@ interface Sent {
   readonly fail: () => void
 }
 
-/** The way to the engine. Commits take effect, fail or come late when the test says so. */
+/** The connection to the store. Commits take effect, fail or come late when the test says so. */
 export class Link implements Store {
   readonly maxRaises = 100
   readonly #store: MemoryStore
@@ -113,11 +113,11 @@ export class Link implements Store {
   readonly #clock: Clock
   readonly #limitMs: number
   #sent: Sent[] = []
-  /** A commit that was given up, and may still take effect. */
+  /** An abandoned commit that may still take effect. */
   #late: Commit | undefined
-  /** Who has an engine that nobody shares is its master. */
+  /** The only replica of an exclusive store is its leader. */
   #leads: Commit['leads']
-  /** How many commits had no answer. */
+  /** How many commits had no response. */
   failures = 0
 
   constructor(store: MemoryStore, process: Process, clock: Clock, limitMs: number) {
@@ -153,7 +153,7 @@ export class Link implements Store {
     })
   }
 
-  /** Whoever has opened a file that nobody shares has a session. */
+  /** Opening an exclusive store starts a session. */
   async #open(commit: Commit): Promise<Committed | Refused> {
     const response = await this.#store.commit(commit)
     if (response.refused !== undefined) return response
@@ -178,14 +178,14 @@ export class Link implements Store {
     } else sent.fail()
   }
 
-  /** A commit that was given up takes effect after all, unless a later one came first. */
+  /** An abandoned commit takes effect after all, unless a later one came first. */
   async arriveLate(): Promise<void> {
     const late = this.#late
     this.#late = undefined
     if (late !== undefined) await this.#take(late).catch(() => undefined)
   }
 
-  /** The process is gone. What is on its way may take effect unseen. */
+  /** The process is gone. Its pending commit may still take effect. */
   async crash(arrives: boolean): Promise<void> {
     await this.arriveLate()
     const [sent] = this.#sent.splice(0)
@@ -193,7 +193,7 @@ export class Link implements Store {
   }
 
   listen(notify: () => void): void {
-    // Nobody rings where nobody else is.
+    // An exclusive store sends no notifications.
     if (this.#limitMs !== Infinity) this.#store.listen(() => this.#process.do(notify))
   }
   read = (scope: string) => this.#store.read(scope)
@@ -206,19 +206,19 @@ export class Link implements Store {
   close = () => Promise.resolve()
 }
 
-/** An engine that nobody else uses, and whose commits the test decides. */
+/** An exclusive store whose commits the test decides. */
 export function linkTo(store: MemoryStore): Link {
   return new Link(store, new Process(), new ManualClock(), Infinity)
 }
 
-const NO = new StoreError('the engine said no')
+const NO = new StoreError('the store failed')
 
 /** After an unknown outcome, the write may still be applied. */
 type Outcome = 'known' | 'unknown'
 
 export const SETTINGS = { takeoverTimeoutMs: 100, settleMs: 50, maxWaiting: 100 }
 
-/** Of a session, if several replicas share the engine. */
+/** The session TTL, if several replicas share the store. */
 const SESSION_TTL_MS = 100
 
 export interface Parts {
@@ -226,13 +226,13 @@ export interface Parts {
   store?: (inner: Link) => Store
   fence?: (...parts: ConstructorParameters<typeof Fence>) => Fence
   replica?: (...parts: ConstructorParameters<typeof Replica>) => Replica
-  /** How many replicas share the engine. One alone has an engine that nobody shares. */
+  /** How many replicas share the store. A single replica has an exclusive store. */
   replicas?: number
-  /** Whether the engine answers every commit at once. If not, the test has to do it. */
+  /** Whether the store responds to every commit at once. If not, the test has to do it. */
   responses?: boolean
   /** Whether only `grant` issues tokens. */
   leases?: boolean
-  /** Called if a client leaves during the exchange. The right thing is to do nothing: the exchange goes on. */
+  /** Called if a client disconnects during the exchange. The right thing is to do nothing: the exchange goes on. */
   onLeave?: (barrier: Barrier, write: Write) => void
 }
 
@@ -250,7 +250,7 @@ interface Node {
   readonly granting: Set<string>
 }
 
-/** A write that began to arrive at the backend. */
+/** A write that began to arrive at the upstream. */
 interface AtUpstream {
   readonly write: Write
   /** Until when it may still be applied. Undefined while its exchange goes on. */
@@ -273,7 +273,7 @@ export class World {
   readonly #tokens = new Set<string>()
   /** Failed checks in code that nobody awaits. */
   readonly violations: unknown[] = []
-  /** Every commit is answered at once. */
+  /** Every commit is acknowledged at once. */
   #isSmooth: boolean
 
   constructor(parts: Parts = {}) {
@@ -288,7 +288,7 @@ export class World {
     const process = new Process()
     const clock = process.clock(this.clock)
     const build = this.#parts.barrier ?? ((settings, clock) => new Barrier(settings, clock))
-    // A write has to be able to wait until a dead replica is buried.
+    // A write has to be able to wait until a dead replica is evicted.
     const takeoverTimeoutMs = isShared ? 4 * SESSION_TTL_MS : SETTINGS.takeoverTimeoutMs
     const barrier = build(() => ({ ...SETTINGS, takeoverTimeoutMs }), clock)
     const link = new Link(this.store, process, this.clock, isShared ? SESSION_TTL_MS / 5 : Infinity)
@@ -352,7 +352,7 @@ export class World {
       .finally(() => granting.delete(scope))
   }
 
-  /** Raises the mark by hand. */
+  /** Raises the mark manually. */
   raise(scope: string, to: Token, at = 0): void {
     const { fence, process } = this.node(at)
     if (process.state !== 'running') return
@@ -381,7 +381,7 @@ export class World {
     if (this.#nodes.length === 1) {
       assert.ok(before === undefined || token > before, `${said} after a token as high`)
     }
-    // An answer may reach a replica that was paused late, and then the lease is dropped.
+    // A response may reach a replica that was paused late, and then the lease is dropped.
     const name = `${scope} ${token}`
     assert.ok(!this.#tokens.has(name), `${said} twice`)
     this.#tokens.add(name)
@@ -397,7 +397,7 @@ export class World {
     if (decision.verdict !== 'admitted') return
     const turn = await barrier.turn(write)
     if (isDead()) return
-    // Like the proxy, which looks again right before it sends.
+    // Like the proxy, which checks again right before it sends.
     const mayBegin = turn === 'go' && write.overtakenBy === undefined && replica.isValid
     if (mayBegin) {
       this.#begin(write, node)
@@ -434,14 +434,14 @@ export class World {
     assert.ok(decision.highest > write.token, 'a 409 named a mark that is not higher')
   }
 
-  /** A write begins to arrive at the backend. Checks the promise at this moment. */
+  /** A write begins to arrive at the upstream. Checks the guarantee at this moment. */
   #begin(write: Write, node: Node): void {
     const { scope, token } = write
     const said = `${formatToken(token)} began in ${scope}`
     const durable = this.store.markOf(scope)
     assert.ok(durable !== undefined && durable >= token, `${said}, but was never its durable mark`)
     if (this.#nodes.length === 1) assert.equal(durable, token, `${said}, but is not its mark`)
-    assert.equal(write.left, false, `${said}, but its client had left before`)
+    assert.equal(write.left, false, `${said}, but its client had disconnected before`)
     if (write.once) {
       const isSame = ({ write: other }: AtUpstream) =>
         other.once && other.scope === scope && other.token === token
@@ -497,7 +497,7 @@ export class World {
     for (const begun of this.#begun) if (begun.write === write) begun.until ??= until
   }
 
-  /** The client of the `index`th write that has not ended leaves. */
+  /** The client of the `index`th write that has not ended disconnects. */
   leave(index: number, at = 0): void {
     const { waiting, sending, barrier, process } = this.node(at)
     const writes = [...waiting, ...sending]
@@ -558,7 +558,7 @@ export class World {
     }
   }
 
-  /** Lets everything that can happen without time or the engine happen. */
+  /** Runs all pending work that needs neither a timer nor the store. */
   async calm(): Promise<void> {
     for (let rounds = 0; ; rounds++) {
       assert.ok(rounds < 1_000, 'it never comes to rest')
@@ -570,7 +570,7 @@ export class World {
     }
   }
 
-  /** Lets time pass while every commit is answered at once. */
+  /** Lets time pass while every commit is acknowledged at once. */
   async pass(ms: number): Promise<void> {
     this.#isSmooth = true
     const end = this.clock.now() + ms
@@ -591,7 +591,7 @@ export class World {
       await this.pass(SETTINGS.settleMs)
     }
     assert.ok(!isBusy(), 'a write waits for ever')
-    // What a crash has left behind is buried by then.
+    // The sessions of crashed replicas are evicted by then.
     await this.pass(this.#nodes.length === 1 ? SETTINGS.settleMs : 3 * SESSION_TTL_MS)
     for (const scope of scopes) {
       for (const [at, { sending }] of this.#nodes.entries()) {

@@ -151,7 +151,7 @@ async function told(...args: readonly string[]) {
 
 test('a mistake in the options is named, with exit code 2 and what is allowed', async () => {
   const errors: [string[], RegExp][] = [
-    [['--faults', 'earthquake'], /no fault "earthquake"; there are .*pause-worker.*kill-backend/],
+    [['--faults', 'earthquake'], /no fault "earthquake"; there are .*pause-worker.*kill-upstream/],
     [['--seconds', '0'], /--seconds must be a whole number from 1 to [0-9]+, not "0"/],
     [['--scopes', 'many'], /--scopes must be a whole number from 1 to 1000, not "many"/],
     [['--leases', 'redis'], /--leases must be outside or sidecar, not "redis"/],

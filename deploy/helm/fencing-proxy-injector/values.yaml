@@ -9,7 +9,7 @@ image:
 imagePullSecrets: []
 
 sidecar:
-  # What a sidecar gets, unless the annotations of its Pod say something else. Left out, the requests are
+  # Sidecar defaults, which Pod annotations override. If unset, the requests are
   # {cpu: 100m, memory: 128Mi}, and the limits {cpu: "1", memory: 512Mi}.
   resources: {}
   # Added to the Pods with a sidecar, such as [{name: registry}]. Create this Secret in each of their
@@ -20,7 +20,7 @@ sidecar:
 prefix: fencing-proxy.io
 
 # The version of the oldest kubelet, such as "1.32", if it is older than the server. From 1.33 on sidecars
-# are native. Empty: the server's version, which only `helm install` can see. To `helm template`, say it with
+# are native. Empty: the server's version, which only `helm install` can see. To `helm template`, pass it with
 # --kube-version: other parts of the chart depend on it, too.
 kubernetesVersion: ""
 
@@ -30,7 +30,7 @@ kubernetesVersion: ""
 #   auto        annotation if the server supports it, else label
 selection: auto
 
-# How long the API server waits for the injector's answer. Without one it refuses the Pod.
+# How long the API server waits for the injector's response. Without one it refuses the Pod.
 timeoutSeconds: 5
 
 # Namespaces without injection. The release's own namespace is always one of them. From Kubernetes

@@ -28,11 +28,11 @@ config: {}
 # How long a stop waits for writes to end.
 shutdownSeconds: 30
 
-# Whether nobody but the gateway reaches the API's Pods. Set it once all clients come through the gateway.
-# It needs a network plugin that knows NetworkPolicies.
+# Whether only the gateway may reach the API's Pods. Set it once all clients come through the gateway.
+# It needs a network plugin that enforces NetworkPolicies.
 networkPolicy:
   enabled: false
-  # Who else may reach which other ports, as in the `ingress` of a NetworkPolicy. For metrics:
+  # Additional rules for other ports, as in the `ingress` of a NetworkPolicy. For metrics:
   # [{ports: [{port: 9090}]}]
   alsoAllow: []
 
@@ -41,12 +41,12 @@ service:
   port: 80
   annotations: {}
 
-# Where the marks are kept. The claim outlives the release. A claim is never made smaller or larger here.
+# Where the marks are kept. The claim outlives the release. The chart never resizes it.
 storage:
   size: 1Gi
   # Empty: the cluster's default class. It must be a disk, not NFS.
   className: ""
-  # The name of a claim that is there already.
+  # The name of an existing claim.
   existingClaim: ""
 
 resources:

@@ -5,7 +5,7 @@ metadata:
   namespace: fencing-proxy
   labels:
     app.kubernetes.io/name: fencing-proxy-injector
-# The injector never calls the API server, so it has neither rights nor a token.
+# The injector never calls the API server, so it has neither permissions nor a token.
 automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
@@ -137,5 +137,5 @@ spec:
     # From everywhere, since the API server has no label to select it by.
     - ports:
         - { port: https, protocol: TCP }
-  # The injector connects to nobody, not even to the API server.
+  # The injector opens no connections, not even to the API server.
   egress: []

@@ -15,7 +15,7 @@ webhooks:
         resources: [pods]
         operations: [CREATE]
         scope: Namespaced
-    # If the injector does not answer, a Pod that asks for a fence is refused, not started without one.
+    # If the injector does not respond, a Pod that asks for a fence is refused, not started without one.
     failurePolicy: Fail
     # Another webhook may change the Pod after us.
     reinvocationPolicy: IfNeeded

@@ -1,6 +1,6 @@
 /**
- * Finds the ways around the fence that manifests, or the objects of a cluster, show. Also what cuts
- * clients off from it. Pure.
+ * Audits manifests, or the objects of a cluster. Finds traffic that bypasses the fence, and policies that
+ * block clients from reaching it. Pure.
  *
  * A manifest's Pods are checked as the injector would make them.
  */
@@ -49,11 +49,11 @@ export interface Finding {
     | 'ephemeral-store'
     | 'different-stores'
     | 'same-store'
-    /** Not a way around: clients, or other replicas, do not reach the fence. */
+    /** Not a bypass: clients or other replicas cannot reach the proxy. */
     | 'cut-off'
   /** `Service orders/web`. */
   readonly object: string
-  /** What is wrong, and how to close it. */
+  /** What is wrong, and how to fix it. */
   readonly message: string
 }
 
@@ -90,22 +90,22 @@ export function checkManifests(text: string, injector: Injector): Checked {
     })
   }
   const fenced = cluster.subjects.filter(isFenced)
-  findings.push(...checkWays(cluster, fenced))
-  const asking = fenced.filter(({ foreseen }) => foreseen).length
+  findings.push(...findBypasses(cluster, fenced))
+  const asking = fenced.filter(({ pendingInjection }) => pendingInjection).length
   const warnings = fenced.flatMap(({ label, pod }) =>
     patternWarnings(pod).map((warning) => `${label}: ${warning}`),
   )
   return { kind: 'checked', fenced: fenced.length - asking, asking, findings, warnings }
 }
 
-function checkWays(cluster: Cluster, fenced: readonly Fenced[]): Finding[] {
+function findBypasses(cluster: Cluster, fenced: readonly Fenced[]): Finding[] {
   const findings: Finding[] = []
   const relations = relate(cluster)
-  // Policies as they will be: what a change closes is not reported a second time.
+  // Later checks see the fixed policies, so that no problem is reported twice.
   const fixed = new Map<NetworkPolicy, NetworkPolicy>()
   for (const policy of cluster.policies) {
     const changes = fixPolicy(policy, relations)
-    findings.push(...changes.map((change) => cutOff(policy, change)))
+    findings.push(...changes.map((change) => checkIngress(policy, change)))
     const egress = fixEgress(policy, cluster.policies, relations)
     findings.push(...egress.map((change) => checkEgress(policy, change)))
     fixed.set(policy, withChanges(policy, changes))
@@ -132,27 +132,27 @@ function withChanges(policy: NetworkPolicy, changes: readonly PolicyChange[]): N
 }
 
 /** `spec.ports[0].targetPort`, as kubectl writes it. */
-function written(path: Path): string {
+function formatPath(path: Path): string {
   return path.map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`)).join('').slice(1) // prettier-ignore
 }
 
-function cutOff({ label }: NetworkPolicy, change: PolicyChange): Finding {
-  const { path, added, removed, kept, cutOff: pods } = change
+function checkIngress({ label }: NetworkPolicy, change: PolicyChange): Finding {
+  const { path, added, removed, kept, blocked: pods } = change
   const lines = added.map((port) => `- port: ${port}`).join(', ')
   const remedy =
     removed.length === 0
-      ? `add "${lines}" to ${written(path)}`
-      : `in ${written(path)}, replace "- port: ${removed.join(', ')}" with "${lines}"`
+      ? `add "${lines}" to ${formatPath(path)}`
+      : `in ${formatPath(path)}, replace "- port: ${removed.join(', ')}" with "${lines}"`
   return {
     way: 'cut-off',
     object: label,
-    message: `clients of ${labels(pods)} get no answer, although all looks ready: they come in at port ${added.join(', ')}, which this policy does not let in; ${remedy}${kept === undefined ? '' : ` (${kept})`}`,
+    message: `clients of ${labels(pods)} get no response, although the Pods are ready: they connect to port ${added.join(', ')}, which this policy does not allow; ${remedy}${kept === undefined ? '' : ` (${kept})`}`,
   }
 }
 
 function checkEgress(policy: NetworkPolicy, change: EgressChange): Finding {
   const ports = change.added.map((port) => `"- port: ${port}"`).join(', ')
-  const message = `its Pods do not reach ${labels(change.cutOff)}, although all looks ready: add ${ports} to ${written(change.path)}`
+  const message = `its Pods do not reach ${labels(change.blocked)}, although the Pods are ready: add ${ports} to ${formatPath(change.path)}`
   return { way: 'cut-off', object: policy.label, message }
 }
 
@@ -205,19 +205,19 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
     if (containerPort === openPort) {
       add(
         'host-port',
-        `hostPort ${hostPort} leads from the node to the app's port ${openPort}: remove it`,
+        `hostPort ${hostPort} forwards from the node to the app's port ${openPort}: remove it`,
       )
     } else if (isBypassPort(subject, containerPort)) {
       add(
         'host-port',
-        `hostPort ${hostPort} leads from the node to port ${containerPort}, which has no fence: remove it if the same API answers there`,
+        `hostPort ${hostPort} forwards from the node to port ${containerPort}, which has no fence: remove it if it serves the same API`,
       )
     }
   }
-  if (fence.sharedStore !== undefined && !letsInPeers(subject, applying)) {
+  if (fence.sharedStore !== undefined && !allowsPeers(subject, applying)) {
     add(
       'cut-off',
-      `replicas that share a store ask each other at port ${fence.proxyPort}, and ${applying.map((one) => one.label).join(', ')} does not let them: add an ingress rule with this port, from a podSelector that selects these Pods`,
+      `replicas that share a store connect to each other on port ${fence.proxyPort}, and ${applying.map((one) => one.label).join(', ')} does not allow it: add an ingress rule with this port, from a podSelector that selects these Pods`,
     )
   }
   if (openPort === undefined) return findings
@@ -237,7 +237,7 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
   return findings
 }
 
-/** Whether a container beside a redirected app is taken for the sidecar, by its user. */
+/** Whether a container has the sidecar's user ID, which exempts it from the redirect. */
 function isExempt({ pod, fence: { appPort } }: Fenced): (container: Container) => boolean {
   const userOf = (container: Container | undefined) =>
     container?.securityContext?.runAsUser ?? pod.spec.securityContext?.runAsUser
@@ -249,8 +249,8 @@ function isExempt({ pod, fence: { appPort } }: Fenced): (container: Container) =
     !container.ports?.some(({ containerPort }) => containerPort === appPort)
 }
 
-/** Without a policy, everybody is let in. */
-function letsInPeers(subject: Fenced, applying: readonly NetworkPolicy[]): boolean {
+/** Without a policy, all ingress is allowed. */
+function allowsPeers(subject: Fenced, applying: readonly NetworkPolicy[]): boolean {
   const { pod, fence, labels: own } = subject
   const rules = applying.flatMap(({ spec }) => spec.ingress ?? [])
   return (
@@ -272,18 +272,18 @@ function duplicateNames(pod: Pod): Set<string> {
   return new Set(names.filter((name, i) => names.indexOf(name) !== i))
 }
 
-/** Whether one of the policy's rules allows connections to the port, from wherever. */
+/** Whether one of the policy's rules allows connections to the port, from any source. */
 function allows({ spec }: NetworkPolicy, pod: Pod, number: number): boolean {
   return (spec.ingress ?? []).some((rule) => allowsIngress(rule, pod, number))
 }
 
-/** Names of ports at which the same API may answer. A port without a name has a usual number then. */
+/** Names of ports that may serve the same API. An unnamed port is matched by its number. */
 const WEB = /^(https?|h2c?|web|www|api|ssl|tls)(-|$)|-(https?|api|web)$|^\d*(80|443)$/
-/** Other HTTP ports: they are only read, or for other replicas. */
+/** HTTP ports that are read-only, or for traffic between replicas. */
 const OTHER_PURPOSE =
   /metric|prom|monitor|exporter|health|live|ready|probe|stat|debug|prof|management|trac|gossip|member|peer|cluster|repl|inter|hook/
 
-/** Whether a port of the Pod, which is not the fenced one, may be another door to the same API. */
+/** Whether an unfenced port of the Pod may serve the same API. */
 function isBypassPort(
   { pod, fence }: Fenced,
   number: number,
@@ -312,17 +312,17 @@ function checkService(service: Service, relations: Relations): Finding[] {
   if (service.spec.clusterIP === 'None' && open.length > 0) {
     add(
       'headless-service',
-      `its name leads to the Pods' own addresses, where the app's port is open (${labels(open)}): close it with a NetworkPolicy, or let clients use a Service with a clusterIP`,
+      `its name resolves to the Pods' own addresses, where the app's port is open (${labels(open)}): close it with a NetworkPolicy, or let clients use a Service with a clusterIP`,
     )
   }
   for (const { path, target, value, past } of fixService(service, relations)) {
     const remedy =
       value === undefined
         ? 'give the port one name in all Pods behind it, and use that'
-        : `set ${written(path)} to ${value}`
+        : `set ${formatPath(path)} to ${value}`
     add(
       'numeric-target-port',
-      `targetPort ${target} leads past the fence of ${labels(past)}: ${remedy}`,
+      `targetPort ${target} bypasses the fence of ${labels(past)}: ${remedy}`,
     )
   }
   for (const { name, port, targetPort } of service.spec.ports ?? []) {
@@ -343,7 +343,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
     if (second.length > 0) {
       add(
         'second-port',
-        `port ${port} leads to port ${target} of ${labels(second)}, which has no fence: remove it from the Service if the same API answers there`,
+        `port ${port} routes to port ${target} of ${labels(second)}, which has no fence: remove it from the Service if it serves the same API`,
       )
     }
     const unfenced = selected.filter(
@@ -352,7 +352,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
     if (unfenced.length > 0) {
       add(
         'unfenced-endpoint',
-        `port ${port} leads to Pods without a fence too (${labels(unfenced)}): annotate them, or exclude them with the selector`,
+        `port ${port} routes to Pods without a fence too (${labels(unfenced)}): annotate them, or exclude them with the selector`,
       )
     }
   }
@@ -365,18 +365,18 @@ function checkService(service: Service, relations: Relations): Finding[] {
     const names = [...stores, ...(alone.length > 0 ? [`the own store of ${labels(alone)}`] : [])]
     add(
       'different-stores',
-      `it leads to Pods whose marks are in different stores, which do not fence each other's writes (${names.join(', ')}): give all the same store and store-name`,
+      `it routes to Pods whose marks are in different stores, which do not fence each other's writes (${names.join(', ')}): give all the same store and store-name`,
     )
   } else if (alone.length > 1) {
     add(
       'several-replicas',
-      `it leads to ${alone.length} fenced Pods, and each knows only its own marks (${labels(alone)}): use one, or ${SHARED}`,
+      `it routes to ${alone.length} fenced Pods, and each knows only its own marks (${labels(alone)}): use one, or ${SHARED}`,
     )
   }
   return findings
 }
 
-/** Finds APIs that share a fence by mistake: the owners of one then shut out those of the other. */
+/** Finds unrelated APIs that share a store name. The tokens of one would make those of the other stale. */
 function checkSharedStores(
   fenced: readonly Fenced[],
   services: readonly Service[],
@@ -407,12 +407,12 @@ function checkSharedStores(
     ) {
       return []
     }
-    const message = `${workload} and ${first.workload} share one fence (${fence.sharedStore}), so the owners of one shut out those of the other: give each API its own store-name`
+    const message = `${workload} and ${first.workload} share one fence (${fence.sharedStore}), so the tokens of one make those of the other stale: give each API its own store-name`
     return [{ way: 'same-store', object: label, message }]
   })
 }
 
-/** KEDA's default is 100. */
+/** Finds autoscalers that can scale up a workload with a SQLite store. KEDA's default maximum is 100. */
 function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced[]): Finding[] {
   const { kind, name } = spec.scaleTargetRef
   const workload = `${kind ?? 'Deployment'} ${name}`
@@ -430,7 +430,7 @@ function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced
   ]
 }
 
-/** Slices show where a Service really leads. They can also be written by hand. */
+/** EndpointSlices show where a Service actually routes. They can also be written manually. */
 function checkSlices(slices: readonly EndpointSlice[], subjects: readonly Subject[]): Finding[] {
   const byName = new Map<string, Subject>()
   const byAddress = new Map<string, Subject>()

@@ -1,4 +1,4 @@
-/** The objects that `check` examines: Pods, and whatever leads to Pods. Pure. */
+/** The objects that `check` examines: Pods, and the objects that select or scale them. Pure. */
 import * as z from 'zod'
 import { containersOf, fits, isTcp, errorIn, type Pod } from '../model/pod.ts'
 import { decide, refusalOf } from '../inject/patch.ts'
@@ -104,7 +104,7 @@ const Status = z.looseObject({
     .nullish(),
 })
 
-/** What findings call an object, and its namespace. */
+/** An object's name in findings, and its namespace. */
 interface Named {
   readonly label: string
   readonly namespace: string
@@ -117,16 +117,16 @@ interface Read extends Named {
 
 /** A Pod of a cluster, or a manifest's Pod as it will be after injection. */
 export interface Subject extends Read {
-  /** From the source down to the Pod. */
+  /** The path from `source` to the Pod. */
   readonly path: readonly string[]
   readonly name: string
   readonly live: boolean
   /** Whether the fence is not in the manifest yet: the injector is going to add it. */
-  readonly foreseen: boolean
+  readonly pendingInjection: boolean
   readonly pod: Pod
   readonly labels: Readonly<Record<string, string>>
   readonly addresses: readonly string[]
-  /** Who makes the Pod, such as `Deployment web`; undefined if nobody does. */
+  /** The Pod's controller, such as `Deployment web`; undefined if it has none. */
   readonly workload: string | undefined
   /** Whether its annotations ask for a fence. */
   readonly asks: boolean
@@ -148,7 +148,7 @@ export type Rule = z.output<typeof Rule>
 export type EgressRule = z.output<typeof EgressRule>
 export type PolicyPort = z.output<typeof PolicyPort>
 
-/** The kinds besides Pods, by API group: others have a NetworkPolicy or a Service, too. */
+/** The API group of each audited kind. Other groups also define a NetworkPolicy or a Service. */
 const KINDS: ReadonlyMap<string, string> = new Map([
   ['Service', ''],
   ['NetworkPolicy', 'networking.k8s.io'],
@@ -218,7 +218,7 @@ export class Cluster {
     }
     const template = readTemplate(object)
     if (template.kind === 'none') return
-    if (template.kind === 'mistaken') {
+    if (template.kind === 'invalid') {
       this.errors.push(`${named.label}: ${template.error}`)
       return
     }
@@ -226,7 +226,7 @@ export class Cluster {
     const status = live ? Status.safeParse(object).data?.status : undefined
     if (status?.phase === 'Succeeded' || status?.phase === 'Failed') return
 
-    const pod = live ? template.pod : this.#foresee(object, template.pod, template.claimTemplates)
+    const pod = live ? template.pod : this.#preview(object, template.pod, template.claimTemplates)
     const fence = readFence(pod)
     this.subjects.push({
       ...named,
@@ -234,7 +234,7 @@ export class Cluster {
       path: template.path,
       name: metadata?.name ?? '',
       live,
-      foreseen: fence !== undefined && !live && readFence(template.pod) === undefined,
+      pendingInjection: fence !== undefined && !live && readFence(template.pod) === undefined,
       pod,
       labels: pod.metadata?.labels ?? {},
       addresses: (status?.podIPs ?? []).map(({ ip }) => ip),
@@ -245,7 +245,7 @@ export class Cluster {
   }
 
   /** A manifest's Pod as it will be in the cluster. */
-  #foresee(object: Manifest, pod: Pod, claimTemplates: readonly string[]): Pod {
+  #preview(object: Manifest, pod: Pod, claimTemplates: readonly string[]): Pod {
     const decision = decide(pod, this.#injector, claimTemplates)
     const label = nameOf(object)
     for (const warning of warningsOf(object, pod, decision, this.#injector)) {
@@ -264,7 +264,7 @@ function groupOf(apiVersion: string): string {
   return apiVersion.includes('/') ? apiVersion.replace(/\/.*/, '') : ''
 }
 
-/** The label with which each maker of ReplicaSets marks the Pods of one, and ends its name. */
+/** For each controller, the Pod label that holds the hash at the end of its ReplicaSet's name. */
 const HASHES = { Deployment: 'pod-template-hash', Rollout: 'rollouts-pod-template-hash' }
 
 /** The workload that a live Pod belongs to. A Deployment's Pods belong to its ReplicaSet. */
@@ -280,13 +280,13 @@ function ownerOf({ metadata }: Manifest): string | undefined {
   return `${owner.kind} ${owner.name}`
 }
 
-/** Who leads to whom. */
+/** Which Pods each Service and NetworkPolicy selects. */
 export interface Relations {
-  /** The Pods that a Service leads to, or a policy restricts. */
+  /** The Pods that a Service routes to, or a policy restricts. */
   podsOf(object: Service | NetworkPolicy): readonly Subject[]
   /** The policies that restrict connections to a Pod. */
   policiesOf(subject: Subject): readonly NetworkPolicy[]
-  /** The Pods of its own namespace to which a policy's rule lets others connect. */
+  /** The destination Pods of an egress rule, in the policy's own namespace. */
   podsBehind(policy: NetworkPolicy, rule: EgressRule): readonly Subject[]
 }
 
@@ -318,7 +318,7 @@ export function relate({ subjects, services, policies }: Cluster): Relations {
   }
 }
 
-/** Finds Pods by one of their labels first: a cluster may have thousands of Pods and of selectors. */
+/** Indexes Pods by label: a cluster may have thousands of Pods and of selectors. */
 function selectorOver(subjects: readonly Subject[]) {
   const byLabel = new Map<string, Subject[]>()
   const byNamespace = new Map<string, Subject[]>()
@@ -369,7 +369,7 @@ export function matches(
   )
 }
 
-/** Whether a rule lets in connections to the port of the Pod. A rule without ports lets in all. */
+/** Whether a rule allows connections to the port of the Pod. A rule without ports allows all. */
 export function allowsIngress({ ports }: Rule, pod: Pod, number: number): boolean {
   return (ports ?? []).length === 0 || (ports ?? []).some((one) => covers(one, pod, number))
 }

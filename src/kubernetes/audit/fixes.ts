@@ -1,10 +1,9 @@
 /**
- * Finds what a fence breaks in the NetworkPolicies and Services that lead to it, and the change that
- * mends it. Pure.
+ * Finds the NetworkPolicies and Services that injection breaks, and computes their fixes. Pure.
  *
- * With steering by name, clients come in at the sidecar's port, which is not the number that the app
- * declares. A policy that lets in the app's number only cuts them off, although the Pod is Ready. A
- * Service with that number as its targetPort leads past the fence.
+ * With steering by name, clients connect to the sidecar's port, which is not the number that the app
+ * declares. A policy that allows only the app's port blocks them, although the Pod is Ready. A
+ * Service with that number as its targetPort bypasses the fence.
  */
 import { isDeepStrictEqual } from 'node:util'
 import {
@@ -29,7 +28,7 @@ export interface PolicyChange {
   /** The list of ports to change, and what it should be. */
   readonly path: Path
   readonly value: readonly PolicyPort[]
-  readonly cutOff: readonly Fenced[]
+  readonly blocked: readonly Fenced[]
   /** The ports to add. */
   readonly added: readonly number[]
   /** Those to remove. */
@@ -43,18 +42,19 @@ export function fixPolicy(policy: NetworkPolicy, relations: Relations): PolicyCh
   const fenced = chosen.filter(isFenced)
   return (policy.spec.ingress ?? []).flatMap((rule, index): PolicyChange[] => {
     const ports = rule.ports ?? []
-    const cutOff = fenced.filter(
+    const blocked = fenced.filter(
       (one) =>
         ports.some((port) => isMeantFor(port, one)) &&
-        !isLetIn(rule, one, relations.policiesOf(one)),
+        !isIngressAllowed(rule, one, relations.policiesOf(one)),
     )
-    if (cutOff.length === 0) return []
-    const added = [...new Set(cutOff.map(({ fence }) => fence.entryPort))]
-    const left = new Set(cutOff.map(({ fence }) => closedPort(fence)))
+    if (blocked.length === 0) return []
+    const added = [...new Set(blocked.map(({ fence }) => fence.entryPort))]
+    const left = new Set(blocked.map(({ fence }) => closedPort(fence)))
     const isLeft = ({ port, endPort }: PolicyPort) =>
       typeof port === 'number' && left.has(port) && (endPort ?? port) === port
     const old = ports.filter(isLeft)
-    const kept = old.length === 0 ? rangeOver(ports, cutOff) : whyKept(policy, chosen, cutOff, left)
+    const kept =
+      old.length === 0 ? rangeOver(ports, blocked) : whyKept(policy, chosen, blocked, left)
     const removed = kept === undefined ? old : []
     const entries = added.map((port) => ({ protocol: 'TCP', port }))
     const at = removed[0] === undefined ? ports.length : ports.indexOf(removed[0])
@@ -62,21 +62,21 @@ export function fixPolicy(policy: NetworkPolicy, relations: Relations): PolicyCh
     const path = ['spec', 'ingress', index, 'ports']
     // Some charts list a port twice.
     const closed = [...new Set(removed.map(({ port }) => Number(port)))]
-    return [{ path, value, cutOff, added, removed: closed, kept }]
+    return [{ path, value, blocked, added, removed: closed, kept }]
   })
 }
 
-/** The Pods of Jobs often have the labels of the app, and serve nobody. */
+/** The Pods of Jobs often have the labels of the app, but serve no requests. */
 function isServer({ pod, fence }: Subject): boolean {
   return fence !== undefined || (pod.spec.restartPolicy ?? 'Always') === 'Always'
 }
 
-/** Of the two ports of a fenced Pod, the one at which clients do not come in. */
+/** The port that clients do not connect to: the app's or the proxy's. */
 function closedPort({ entryPort, proxyPort, appPort }: Fenced['fence']): number | undefined {
   return entryPort === proxyPort ? appPort : proxyPort
 }
 
-/** Whether somebody opened the port for the clients of this app. */
+/** Whether the policy's port is intended for the clients of this app. */
 function isMeantFor(port: PolicyPort, { pod, fence }: Fenced): boolean {
   const closed = closedPort(fence)
   if (closed !== undefined && covers(port, pod, closed)) return true
@@ -88,8 +88,8 @@ function isUncertain({ port }: PolicyPort, { native, portName }: Fenced['fence']
   return native && typeof port === 'string' && port === portName
 }
 
-/** Whether those whom `rule` lets in reach the fence, be it by another rule. */
-function isLetIn(rule: Rule, one: Fenced, policies: readonly NetworkPolicy[]): boolean {
+/** Whether the sources of `rule` can reach the proxy, through this rule or another. */
+function isIngressAllowed(rule: Rule, one: Fenced, policies: readonly NetworkPolicy[]): boolean {
   const reaches = ({ ports }: Rule) =>
     (ports ?? []).length === 0 ||
     (ports ?? []).some(
@@ -110,14 +110,14 @@ function rangeOver(ports: readonly PolicyPort[], [first]: readonly Fenced[]): st
     !ports.some((one) => covers(one, first.pod, port))
   )
     return undefined
-  return `the range still lets in port ${port}: split it if it is not meant to`
+  return `the range still allows port ${port}: split it if it is not meant to`
 }
 
-/** The port may serve others whom the policy selects. */
+/** Explains why the old port must stay open: other Pods that the policy selects may use it. */
 function whyKept(
   { spec }: NetworkPolicy,
   chosen: readonly Subject[],
-  cutOff: readonly Fenced[],
+  blocked: readonly Fenced[],
   left: ReadonlySet<number | undefined>,
 ): string | undefined {
   const stays = `port ${[...left].join(', ')} stays open`
@@ -125,7 +125,7 @@ function whyKept(
   if (others.length > 0) return `${stays} for Pods without a fence (${labels(others)})`
   const users = chosen.filter(
     (one) =>
-      !cutOff.some((lost) => lost === one) &&
+      !blocked.some((lost) => lost === one) &&
       portsOf(one.pod).some((port) => isTcp(port) && left.has(port.containerPort)),
   )
   if (users.length > 0) return `${stays} for ${labels(users)}`
@@ -138,12 +138,12 @@ export interface EgressChange {
   /** The list of ports to change, and what it should be. */
   readonly path: Path
   readonly value: readonly PolicyPort[]
-  readonly cutOff: readonly Fenced[]
+  readonly blocked: readonly Fenced[]
   /** The ports to add. */
   readonly added: readonly number[]
 }
 
-/** Clients may have a policy of their own, which lets them out to the app's port only. */
+/** Fixes egress rules of clients that allow only the app's port. */
 export function fixEgress(
   policy: NetworkPolicy,
   policies: readonly NetworkPolicy[],
@@ -155,22 +155,22 @@ export function fixEgress(
   const reaches = (rule: EgressRule, one: Fenced) =>
     ((rule.to ?? []).length === 0 || relations.podsBehind(policy, rule).includes(one)) &&
     ((rule.ports ?? []).length === 0 || lets(rule, one, one.fence.entryPort))
-  // Rules add up, also those of other policies for the same clients.
-  const isLetOut = (one: Fenced) =>
+  // Rules are additive, including those of other policies for the same clients.
+  const isEgressAllowed = (one: Fenced) =>
     policies
       .filter((other) => other.namespace === namespace)
       .filter((other) => isDeepStrictEqual(other.spec.podSelector, spec.podSelector))
       .some((other) => (other.spec.egress ?? []).some((rule) => reaches(rule, one)))
 
   return (spec.egress ?? []).flatMap((rule, index): EgressChange[] => {
-    const cutOff = relations
+    const blocked = relations
       .podsBehind(policy, rule)
       .filter(isFenced)
-      .filter((one) => lets(rule, one, closedPort(one.fence)) && !isLetOut(one))
-    if (cutOff.length === 0) return []
-    const added = [...new Set(cutOff.map(({ fence }) => fence.entryPort))]
+      .filter((one) => lets(rule, one, closedPort(one.fence)) && !isEgressAllowed(one))
+    if (blocked.length === 0) return []
+    const added = [...new Set(blocked.map(({ fence }) => fence.entryPort))]
     const value = [...(rule.ports ?? []), ...added.map((port) => ({ protocol: 'TCP', port }))]
-    return [{ path: ['spec', 'egress', index, 'ports'], value, cutOff, added }]
+    return [{ path: ['spec', 'egress', index, 'ports'], value, blocked, added }]
   })
 }
 
@@ -183,7 +183,7 @@ export interface ServiceChange {
   readonly past: readonly Fenced[]
 }
 
-/** Finds numbers that lead past a fence. */
+/** Finds numeric target ports that bypass a fence. */
 export function fixService(service: Service, relations: Relations): ServiceChange[] {
   const chosen = relations.podsOf(service).filter(isServer)
   const fenced = chosen.filter(isFenced)

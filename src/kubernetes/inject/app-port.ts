@@ -139,8 +139,8 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
     return deny(
       `port ${describe(app)} has ${obstacle}, and only HTTP/1 without TLS can be fenced`,
       probe === undefined
-        ? `set app-port: "${name}" if it speaks that all the same, or set app-port to a port that does`
-        : 'set app-port to a port that speaks that, or let the app speak it here, and its probe, too',
+        ? `set app-port: "${name}" if it does serve plain HTTP/1, or set app-port to a port that does`
+        : 'set app-port to a port that serves plain HTTP/1, or switch this port and its probe to plain HTTP/1',
     )
   }
   if (steering === 'named-port' && app.originalName === '') {
@@ -176,7 +176,7 @@ function appName(name: string, suffix: string): string {
   return `${name.slice(0, 11 - suffix.length).replace(/-$/, '')}-app${suffix}`
 }
 
-/** Finds a second owner of a port name or number, and a hostPort: each could lead traffic past the fence. */
+/** Finds a second owner of a port name or number, and a hostPort: each could let traffic bypass the fence. */
 function findConflict(pod: Pod, wanted: PodSettings, app: AppPort): Denied | undefined {
   for (const key of ['proxy-port', 'admin-port'] as const) {
     const number = wanted[key]
@@ -212,7 +212,7 @@ function findConflict(pod: Pod, wanted: PodSettings, app: AppPort): Denied | und
   }
   if (wanted.steering === 'named-port' && (app.port.hostPort ?? 0) !== 0) {
     return deny(
-      `port ${number} has a hostPort, which leads past the fence`,
+      `port ${number} has a hostPort, which bypasses the fence`,
       'remove the hostPort, or use steering: "redirect"',
     )
   }

@@ -1,5 +1,5 @@
 /**
- * Other injectors beside ours: Istio, Linkerd, Dapr and their like. Pure.
+ * Compatibility with other injectors, such as Istio, Linkerd and Dapr. Pure.
  *
  * The API server calls webhooks in the order of their configurations' names, and ours again if a
  * later one has changed the Pod. So all of this works before and after the others.
@@ -19,7 +19,7 @@ export function isOtherSidecar({ name }: Container): boolean {
   return SIDECARS.includes(name)
 }
 
-/** Meshes that take over every connection to the Pod, but for the ports in a list. */
+/** Meshes that intercept all inbound connections, except on a list of excluded ports. */
 const MESHES = [
   {
     proxy: 'istio-proxy',
@@ -38,8 +38,9 @@ const MESHES = [
 ]
 
 /**
- * Keeps the admin port out of the mesh. Prometheus and the kubelet need not be in the mesh to reach
- * it then. And some proxies connect over loopback, where the port shows more than it does to others.
+ * Excludes the admin port from the mesh, so that Prometheus and the kubelet can reach it from outside the
+ * mesh. Also, some mesh proxies connect over loopback, and the admin port exposes more to loopback
+ * clients.
  */
 export function keepOutOfMesh(draft: Draft, adminPort: number): void {
   for (const { proxy, setup, flag, annotation } of MESHES) {
@@ -73,7 +74,7 @@ export function findNativePlace({ spec }: Pod): number {
   return (spec.initContainers ?? []).findLastIndex(isProxy) + 1
 }
 
-/** What Istio's agent asks on behalf of the kubelet, by the path at which the kubelet asks the agent. */
+/** The original probes that Istio's agent runs for the kubelet, keyed by their rewritten path. */
 const Probers = z.record(
   z.string(),
   z.object({ httpGet: z.object({ path: z.string(), port: z.int() }).optional() }),
@@ -82,8 +83,8 @@ const Probers = z.record(
 const PROBES = ['startupProbe', 'readinessProbe', 'livenessProbe'] as const
 
 /**
- * Returns our sidecar with the probes that Istio has led through its agent. Such a probe stays only
- * if the agent asks exactly what ours would, so that it cannot hide a sidecar that does not work.
+ * Keeps the sidecar's probes that Istio has rewritten to use its agent. The agent must probe exactly our
+ * path and port. Otherwise the rewrite could hide a broken sidecar.
  */
 export function keepProbes(pod: Pod, sidecar: Container, native: boolean): Container {
   const agent = findContainer(pod, 'istio-proxy')
@@ -110,7 +111,7 @@ export function keepProbes(pod: Pod, sidecar: Container, native: boolean): Conta
 
 /**
  * Returns our sidecar with the resources that a VerticalPodAutoscaler has given it. It evicts Pods
- * whose resources are not as it wants them, so writing ours back would go on for ever (kubernetes
+ * whose resources differ from its recommendation, so restoring ours would cause an eviction loop (kubernetes
  * autoscaler #7641).
  */
 export function keepResources(pod: Pod, sidecar: Container): Container {
@@ -134,5 +135,5 @@ function parseJson(text: unknown): unknown {
 export function warnOfDapr(pod: Pod, upstream: string, proxyPort: number): string {
   const port = pod.metadata?.annotations?.['dapr.io/app-port']
   if (upstream !== `http://127.0.0.1:${port}`) return ''
-  return `Dapr calls the app on port ${port}, past the fence: set dapr.io/app-port to "${proxyPort}"`
+  return `Dapr calls the app on port ${port}, bypassing the fence: set dapr.io/app-port to "${proxyPort}"`
 }

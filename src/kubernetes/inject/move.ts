@@ -11,7 +11,7 @@ import { SIDECAR } from './sidecar.ts'
 export interface Move {
   /** Where the app listens. */
   readonly port: number
-  /** Whether the injector moves it. If its owner has, nothing in its container changes. */
+  /** Whether the injector moves it. If the user has moved it, its container stays unchanged. */
   readonly isOurs: boolean
   /** Where the app listened after an earlier injection, if that had moved it. */
   readonly former: number | undefined
@@ -88,7 +88,7 @@ function choosePort(pod: Pod, wanted: PodSettings, app: AppPort): { port: number
   return owner === undefined || isOwn ? { port: asked } : refuse(`container ${owner.name}`)
 }
 
-/** Puts the new number in place of the old one: into 8080 as well as into 0.0.0.0:8080. */
+/** Replaces the port number in the variable, whose value may be `8080` or `0.0.0.0:8080`. */
 function setVariable(
   { container, port }: AppPort,
   name: string,

@@ -1,11 +1,11 @@
 /**
  * Decides how a Pod gets its fence, or why it is refused. Pure.
  *
- * A Pod that asks for a fence gets a complete one or does not start: every doubt is a denial.
+ * A Pod that asks for a fence gets a complete one or does not start: in doubt, it is denied.
  *
  * A Pod may have been injected before. Its plan is then the same as for the original Pod, and the
- * patch holds only what differs from the plan. Containers show an earlier injection. Annotations do
- * not count, since anybody can write them.
+ * patch holds only what differs from the plan. An earlier injection is detected from the containers,
+ * because anybody can write annotations.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { AppPort } from './app-port.ts'
@@ -34,7 +34,7 @@ export interface Injected {
   readonly pod: Pod
   /** JSON Patch (RFC 6902); empty if the Pod already is as it should be. */
   readonly patch: readonly Operation[]
-  /** What to choose from, if nobody has chosen how clients reach the fence. */
+  /** The message that lists the steering options, if the Pod has not chosen one. */
   readonly unsteered: string | undefined
   readonly warning: string
 }
@@ -62,7 +62,7 @@ export function decide(
   const asked = readAnnotations(annotations, injector.prefix, injector.defaults)
   if (asked.kind === 'no') return checkLabel(pod, injector.prefix)
   if (MIRROR in annotations) return { kind: 'ignored', warning: STATIC_POD }
-  if (asked.kind === 'mistaken') return { kind: 'denied', reason: asked.errors.join('; ') }
+  if (asked.kind === 'invalid') return { kind: 'denied', reason: asked.errors.join('; ') }
   const draft = new Draft(pod)
   const legacy = findLegacySidecar(pod)
   if (legacy !== undefined) {
@@ -131,7 +131,7 @@ function moveApp(draft: Draft, { app, move }: Plan): void {
   }
 }
 
-/** Lets the app's probes and hooks follow its port, which may have another name or number now. */
+/** Updates the app's probes and hooks to the new name or number of its port. */
 function updateActions(draft: Draft, { app, move }: Plan): void {
   const { container } = app
   const actions = [

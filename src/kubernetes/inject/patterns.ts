@@ -1,4 +1,4 @@
-/** Warns about the path patterns of a Pod's sidecar, whoever wrote that container. Pure. */
+/** Warns about the path patterns of a Pod's sidecar, injected or not. Pure. */
 import { pathWarning } from '../../config/placeholders.ts'
 import { findContainer, type Container, type Pod } from '../model/pod.ts'
 import { SIDECAR } from './sidecar.ts'

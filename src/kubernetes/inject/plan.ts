@@ -29,12 +29,12 @@ export interface Plan {
   readonly newVolumes: readonly Volume[]
   readonly newSysctls: readonly Sysctl[]
   /**
-   * What to choose from, if nobody has chosen how clients reach the fence. The webhook refuses the Pod
-   * then: by default clients come in at another port, and only `inject -f` can change their Services
+   * The message that lists the steering options, if the Pod has not chosen one. The webhook refuses the Pod
+   * then: by default clients connect to another port, and only `inject -f` can change their Services
    * and NetworkPolicies for that.
    */
   readonly unsteered: string | undefined
-  /** For the person who asked, in one line. */
+  /** One line for the user who applies the Pod. */
   readonly warning: string
 }
 
@@ -114,11 +114,11 @@ export function planFence(
 
 function choosePortName({ steering }: PodSettings, { originalName }: AppPort): string | undefined {
   if (steering === 'named-port') return originalName
-  // The app's container declares the port that the sidecar takes over. Servers warn of a second time.
+  // The app's container declares the port that the sidecar takes over. The API server warns of duplicates.
   return steering === 'same-port' ? undefined : OWN_PORT_NAME
 }
 
-/** A StatefulSet may be scaled up at any time, by hand or by an autoscaler. */
+/** A StatefulSet may be scaled up at any time, manually or by an autoscaler. */
 function findSecondReplica({ metadata }: Pod, { store }: PodSettings): Denied | undefined {
   const set = metadata?.ownerReferences?.find(({ kind }) => kind === 'StatefulSet')
   const name = metadata?.name ?? ''
@@ -247,7 +247,7 @@ function listSteerings(
   prefix: string,
 ): string | undefined {
   const former = readFence(pod)
-  // `inject -f` has made this Pod, and what leads to it.
+  // `inject -f` has made this Pod, and what routes to it.
   const isInjected = former !== undefined && takesOverName(former)
   if (wanted.isSteered || isInjected) return undefined
   const number = String(app.port.containerPort)
@@ -278,7 +278,7 @@ function steeringWarning(pod: Pod, wanted: PodSettings, app: AppPort, move: Move
       'connections from inside the Pod pass the fence, too, unless they come from user 65532',
     'same-port':
       wanted['app-socket'] === undefined
-        ? `the app listens on ${move.port} instead, which stays open unless a NetworkPolicy lets in only ${number}, or the app listens on 127.0.0.1`
+        ? `the app listens on ${move.port} instead, which stays open unless a NetworkPolicy allows only ${number}, or the app listens on 127.0.0.1`
         : `the app must give its socket the mode ${mode}, or the sidecar cannot open it`,
     none: `no traffic reaches the fence yet: use targetPort ${OWN_PORT_NAME} in the Service`,
   }
@@ -289,6 +289,6 @@ function steeringWarning(pod: Pod, wanted: PodSettings, app: AppPort, move: Move
     wanted.steering === 'redirect' ? probeWarning(app) : '',
     bypassPorts.length === 0
       ? ''
-      : `not fenced: ${bypassPorts.join(', ')}; close it if it leads to the same API`,
+      : `not fenced: ${bypassPorts.join(', ')}; close it if it serves the same API`,
   ]
 }

@@ -1,10 +1,10 @@
 /**
  * Steering by redirection: nftables rules in the Pod's own network namespace. Pure.
  *
- * Every connection to the app's port leads to the proxy, from wherever it comes and whatever name or
- * address it used. Only those of the proxy's own user reach the app.
+ * Every connection to the app's port goes to the proxy, regardless of its source and destination address.
+ * Only those of the proxy's own user reach the app.
  *
- * A service mesh redirects, too, and hands the connection on from inside the Pod. Its rules have the
+ * A service mesh redirects, too, and forwards the connection from inside the Pod. Its rules have the
  * priority `dstnat`. Ours come after them, whichever were set first. So a connection passes the mesh,
  * which may have to decrypt it, then the fence, then the app.
  */

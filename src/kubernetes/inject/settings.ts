@@ -16,7 +16,7 @@ export interface Injector {
    * it is undefined, only Pods with `native-sidecar: "true"` get a native sidecar.
    */
   readonly kubernetesMinor?: number | undefined
-  /** Annotations, without their prefix, that count for every Pod that does not have them. */
+  /** Annotations, without their prefix, that apply to every Pod that does not have them. */
   readonly defaults?: Readonly<Record<string, string>> | undefined
   /** The Secrets that Pods need to pull the sidecar's image. */
   readonly pullSecrets?: readonly string[] | undefined
@@ -26,7 +26,7 @@ export interface Injector {
 
 export const DEFAULT_PREFIX = 'fencing-proxy.io'
 
-/** Finds the ways around the fence in a whole cluster. */
+/** Audits a whole cluster for bypasses. */
 export const CHECK_COMMAND =
   'kubectl get pods,services,networkpolicies,endpointslices,horizontalpodautoscalers -A -o json | fencing-proxy inject check -f -'
 
@@ -94,7 +94,7 @@ const storeName = z
   .regex(/^(?!pg-)[a-z]([a-z0-9]|-(?=[a-z0-9]))*$/, STORE_NAME)
 
 const AUTHORITY = valid('the name of a Secret with ca.crt, or configmap/ and that of a ConfigMap')
-/** Where the certificate is that vouches for a store. */
+/** The Secret or ConfigMap with the store's CA certificate. */
 const authority = z
   .string()
   .regex(/^((secret|configmap)\/)?[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$/, AUTHORITY)
@@ -228,7 +228,7 @@ const Completed = Annotations.transform((given) => {
     return { ...given, steering: 'same-port' as const, isSteered: true }
   }
   const { steering = 'named-port', 'proxy-port': proxyPort = PROXY_PORT } = given
-  // Whether somebody has chosen how clients reach the fence.
+  // Whether the steering was chosen explicitly.
   const isSteered = given.steering !== undefined
   return { ...given, steering, 'proxy-port': proxyPort, isSteered }
 })
@@ -242,14 +242,14 @@ export type Asked =
   /** There is no `inject`, or it is "false". */
   | { readonly kind: 'no' }
   | { readonly kind: 'yes'; readonly wanted: PodSettings }
-  | { readonly kind: 'mistaken'; readonly errors: readonly string[] }
+  | { readonly kind: 'invalid'; readonly errors: readonly string[] }
 
-/** Whether a Pod's annotations ask for a fence, even if they are mistaken. */
+/** Whether a Pod's annotations ask for a fence, even if they are invalid. */
 export function asksForFence(all: Readonly<Record<string, string>>, prefix: string): boolean {
   return asks(withoutPrefix(all, prefix))
 }
 
-/** Reads which fence a Pod asks for. Each mistake names the key, its value and what is valid. */
+/** Reads which fence a Pod asks for. Each error names the key, its value and what is valid. */
 export function readAnnotations(
   all: Readonly<Record<string, string>>,
   prefix: string,
@@ -264,10 +264,10 @@ export function readAnnotations(
     if (issue.code === 'unrecognized_keys') return issue.keys.map((key) => unknown(key, prefix))
     return [`${prefix}/${describe(issue, completed)}`]
   })
-  return { kind: 'mistaken', errors }
+  return { kind: 'invalid', errors }
 }
 
-/** What is wrong with annotations that are to count for every Pod. */
+/** Validates the injector's default annotations. */
 export function errorsInDefaults(defaults: Readonly<Record<string, string>>): string[] {
   const parsed = Completed.safeParse({ inject: 'true', scope: '/{all}', ...defaults })
   return parsed.error?.issues.map((issue) => describe(issue, defaults)) ?? []
@@ -280,7 +280,7 @@ function describe({ path, message }: z.core.$ZodIssue, given: Readonly<Record<st
   return `${key}${value === undefined ? '' : `: ${quote(value)}`}: ${message}`
 }
 
-/** The annotations that are ours to read. */
+/** The annotations that the injector reads, with the prefix removed. */
 function withoutPrefix(all: Readonly<Record<string, string>>, prefix: string) {
   const given: Record<string, string> = {}
   for (const [key, value] of Object.entries(all)) {

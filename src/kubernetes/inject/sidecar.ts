@@ -26,12 +26,12 @@ export const CONFIG_VOLUME = 'fence-config'
 export const SOCKET_VOLUME = 'fence-socket'
 
 export const DATA = INSTALLED_DATA
-/** Where the sidecar has the whole store volume, in whose root an earlier sidecar may have left its store. */
+/** The mount path of the whole store volume. An earlier sidecar may have left its store in the root. */
 export const VOLUME_ROOT = '/mnt/fence-volume'
 const CONFIG = '/etc/fencing-proxy'
-/** Where the sidecar has the folder of the app's socket. */
+/** The mount path of the folder with the app's socket. */
 export const APP_FOLDER = '/run/app'
-/** Where the sidecar has the Secret that says how to reach a shared store. */
+/** The mount path of the Secret with the connection settings of a shared store. */
 export const SECRET_FOLDER = '/run/store'
 /** The user that distroless images call nonroot. The app is not likely to run as this user. */
 const USER = 65532
@@ -43,7 +43,7 @@ export interface SidecarPlan {
   /** The name of the proxy port; undefined if the app's container declares that port. */
   readonly portName: string | undefined
   readonly proxyPort: number
-  /** The app, as the proxy's configuration spells it. */
+  /** The app's address, in the syntax of `--upstream`. */
   readonly upstream: string
   /** The folder of the app's socket, if it listens on one. */
   readonly socketMount: Mount | undefined
@@ -57,7 +57,7 @@ export interface SidecarPlan {
 export function sidecar(plan: SidecarPlan): Container {
   const { wanted, portName, proxyPort, socketMount } = plan
   const adminPort = wanted['admin-port']
-  const routes = wanted.scope?.flatMap((pattern) => ['--scope', literally(pattern)]) ?? [
+  const routes = wanted.scope?.flatMap((pattern) => ['--scope', escapeArgument(pattern)]) ?? [
     '--config',
     `${CONFIG}/config.yaml`,
   ]
@@ -111,7 +111,7 @@ export function sidecar(plan: SidecarPlan): Container {
   }
 }
 
-/** What annotations say of the proxy's settings, as variables, which override those of a ConfigMap. */
+/** Translates annotations into environment variables, which override the settings of a ConfigMap. */
 function settingsOf(wanted: PodSettings) {
   const { store, 'store-name': name = '', settle, leases, 'log-level': level } = wanted
   const variables = {
@@ -134,7 +134,7 @@ function settingsOf(wanted: PodSettings) {
   return [...given, { name: 'FENCING_PROXY_ADVERTISE', valueFrom: { fieldRef } }]
 }
 
-/** The variables that say which store it is. */
+/** The variables that identify the store. */
 const STORE = {
   type: 'FENCING_PROXY_STORE_TYPE',
   schema: 'FENCING_PROXY_STORE_SCHEMA',
@@ -143,11 +143,11 @@ const STORE = {
 }
 
 /** Escapes an argument for Kubernetes, which expands $(NAME) and reads $$ as $. */
-function literally(argument: string): string {
+function escapeArgument(argument: string): string {
   return argument.replaceAll('$', () => '$$')
 }
 
-/** Sets also the fields with defaults, so that the API server returns the probe as it was written. */
+/** Also sets the fields that have defaults, so that the API server returns the probe as it was written. */
 function probe(path: string, port: number, periodSeconds: number, failureThreshold: number) {
   return {
     httpGet: { path, port, scheme: 'HTTP' },
@@ -239,12 +239,12 @@ function keepSpelling(present: unknown, ours: unknown): unknown {
   return same ? present : ours
 }
 
-/** The fence of a Pod, read from its containers, whoever wrote them. */
+/** The fence of a Pod, read from its containers, injected or not. */
 export interface PodFence {
   readonly proxyPort: number
   /** The name that the sidecar gives to that port, if it declares it. */
   readonly portName: string | undefined
-  /** The port of the Pod's address at which clients come in: the app's, if it is redirected. */
+  /** The port that clients connect to: the app's, if it is redirected. */
   readonly entryPort: number
   /** The app's port, unless it listens on a Unix socket. */
   readonly appPort: number | undefined
@@ -301,7 +301,7 @@ export function readFence(pod: Pod): PodFence | undefined {
 
 /**
  * Whether the sidecar has taken over the name of the app's port, but not its number. With any other
- * steering, clients use the ports that they used before, or the owner of the Pod leads them.
+ * steering, clients use the ports that they used before, or the user routes them.
  */
 export function takesOverName({ portName, proxyPort, appPort }: PodFence): boolean {
   return appPort !== undefined && appPort !== proxyPort && ![undefined, OWN_PORT_NAME].includes(portName) // prettier-ignore

@@ -8,7 +8,7 @@ import { APP_FOLDER, SOCKET_VOLUME } from './sidecar.ts'
 import { addEmptyDir, hasKind } from './volumes.ts'
 
 export interface Upstream {
-  /** As the proxy's configuration spells it. */
+  /** In the syntax of `--upstream`. */
   readonly url: string
   /** The sidecar's mount of the socket's folder, if the app listens on a socket. */
   readonly sidecarMount: Mount | undefined
@@ -40,7 +40,7 @@ export function chooseUpstream(
   return { ...reach(socket, appMount), appMount, added: volume.added }
 }
 
-/** The mount that `folder` lies in. Of several, the innermost one counts. */
+/** The innermost mount that contains `folder`. */
 function findMount({ volumeMounts }: Container, folder: string): Mount | undefined {
   return (volumeMounts ?? [])
     .filter(({ mountPath }) => isWithin(folder, mountPath))
@@ -70,7 +70,7 @@ function checkMount(pod: Pod, { name }: Container, mount: Mount): Denied | undef
   )
 }
 
-/** The sidecar sees the app's mount in a place of its own, so that it hides none of the proxy's files. */
+/** The sidecar mounts the app's volume at a separate path, so that it hides none of the proxy's files. */
 function reach(socket: string, mount: Mount): Upstream {
   const within = socket.slice(mount.mountPath.replace(/\/+$/, '').length)
   return {

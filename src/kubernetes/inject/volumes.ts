@@ -65,7 +65,7 @@ export function chooseStore(
   )
   if (seeing !== undefined) {
     return deny(
-      `container ${seeing.container.name} mounts the whole volume ${name}, and the marks would lie among its files`,
+      `container ${seeing.container.name} mounts the whole volume ${name}, and the marks would be among its files`,
       'give the marks a claim of their own, with store-claim or another claim template; or let that container mount a subPath of the volume. If an earlier sidecar has used this volume, a new claim needs its fence.db and fence.db-wal: copy both while the Pod is stopped',
     )
   }
@@ -95,7 +95,7 @@ function chooseShared(pod: Pod, wanted: PodSettings): Storage | Denied {
   const { 'store-secret': name, 'store-ca': authority } = wanted
   const sources: Record<string, unknown>[] = [{ secret: { name } }]
   if (authority !== undefined) {
-    // The key of the authority may lie beside it, and must not get into the sidecar.
+    // The same Secret may hold the CA's private key, which the sidecar must not get.
     const items = [{ key: 'ca.crt', path: 'ca.crt' }]
     sources.push({ [authority.kind]: { name: authority.name, items } })
   }
@@ -122,7 +122,7 @@ function chooseVolume(
 ): ChosenVolume | Denied {
   const volumes = pod.spec.volumes ?? []
   const { 'store-volume': name, 'store-claim': claimName } = wanted
-  const losable = wanted['allow-ephemeral-store'] === 'true'
+  const allowsEphemeral = wanted['allow-ephemeral-store'] === 'true'
   // The root folder of a new claim belongs to root, and fsGroup changes that. A cluster that assigns
   // users sets it, too, and refuses any other.
   const hasGroup = assignsUsers || typeof pod.spec.securityContext?.fsGroup === 'number'
@@ -130,7 +130,7 @@ function chooseVolume(
 
   if (name !== undefined) {
     if (claimTemplates.includes(name)) return { name, added: [], warning: lasting }
-    const denied = checkVolume(name, volumes, losable)
+    const denied = checkVolume(name, volumes, allowsEphemeral)
     if (denied !== undefined) return denied
     const isClaim = volumes.some(
       (one) => one.name === name && hasKind(one, 'persistentVolumeClaim'),
@@ -143,7 +143,7 @@ function chooseVolume(
     if (volume !== undefined) return { name: volume.name, added: [], warning: lasting }
     return addVolume(volumes, { name: STORE_VOLUME, persistentVolumeClaim: { claimName } }, lasting)
   }
-  if (!losable) return deny('sqlite needs a volume that outlives the Pod', OR_SHARE)
+  if (!allowsEphemeral) return deny('sqlite needs a volume that outlives the Pod', OR_SHARE)
   const volume = addEmptyDir(volumes, STORE_VOLUME)
   return isDenied(volume) ? volume : { ...volume, warning: LOST }
 }
@@ -169,7 +169,7 @@ export function chooseConfig(pod: Pod, wanted: PodSettings): { added: readonly V
 function checkVolume(
   name: string,
   volumes: readonly Volume[],
-  losable: boolean,
+  allowsEphemeral: boolean,
 ): Denied | undefined {
   const volume = volumes.find((one) => one.name === name)
   if (volume === undefined) {
@@ -180,7 +180,7 @@ function checkVolume(
     return volume.persistentVolumeClaim?.readOnly === true ? readOnly(name) : undefined
   }
   if (EPHEMERAL.some((kind) => hasKind(volume, kind))) {
-    if (losable) return undefined
+    if (allowsEphemeral) return undefined
     return deny(
       `store-volume: "${name}" is lost with the Pod or its node, and the marks with it`,
       OR_LOSE,

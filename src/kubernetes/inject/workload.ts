@@ -36,7 +36,7 @@ const TEMPLATE_PATHS: ReadonlyMap<string, readonly string[]> = new Map([
   ['CronJob', ['spec', 'jobTemplate', 'spec', 'template']],
 ])
 
-/** Where other kinds have it, such as Argo's Rollout and OpenShift's DeploymentConfig. */
+/** The template path of other kinds, such as Argo's Rollout and OpenShift's DeploymentConfig. */
 const USUAL_PATH = ['spec', 'template']
 
 /** The objects of a list; undefined if `object` is not a list. */
@@ -54,14 +54,14 @@ export function nameOf({ kind, metadata }: Manifest): string {
 export type Template =
   | {
       readonly kind: 'template'
-      /** From the object down to `pod`. */
+      /** The path from the object to `pod`. */
       readonly path: readonly string[]
       readonly pod: Pod
       /** The volumes that a StatefulSet adds to its Pods. */
       readonly claimTemplates: readonly string[]
     }
   | { readonly kind: 'none' }
-  | { readonly kind: 'mistaken'; readonly error: string }
+  | { readonly kind: 'invalid'; readonly error: string }
 
 export function readTemplate(object: Manifest): Template {
   const known = TEMPLATE_PATHS.get(object.kind)
@@ -72,7 +72,7 @@ export function readTemplate(object: Manifest): Template {
   const hasContainers = Array.isArray(member(member(value, 'spec'), 'containers'))
   if (known === undefined && !hasContainers) return { kind: 'none' }
   const read = readPod(value)
-  if ('error' in read) return { kind: 'mistaken', error: read.error }
+  if ('error' in read) return { kind: 'invalid', error: read.error }
   const claims = Claims.safeParse(object)
   const claimTemplates = claims.success
     ? (claims.data.spec.volumeClaimTemplates ?? []).map(({ metadata }) => metadata.name)
@@ -93,7 +93,7 @@ const Replicated = z.object({
   }),
 })
 
-/** What lets several replicas have one fence. */
+/** The remedy in messages about replicas with separate stores. */
 export const SHARED = 'a store that they share (store: "postgres" or "etcd")'
 
 export interface Warning {
@@ -102,7 +102,7 @@ export interface Warning {
   readonly message: string
 }
 
-/** Finds what somebody who applies a workload should know, without its Services and NetworkPolicies. */
+/** The webhook's warnings for a workload. The webhook cannot see its Services and NetworkPolicies. */
 export function findWarnings(object: Manifest, injector: Injector): string[] {
   const template = readTemplate(object)
   if (template.kind !== 'template' || object.kind === 'Pod') return []
@@ -118,11 +118,11 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
   const [now, before] = [fence.entryPort, fence.appPort ?? 0]
   return [
     ...messages,
-    `clients come in at port ${now} now: a NetworkPolicy that lets in only ${before} cuts them off, and a Service with targetPort: ${before} leads past the fence; ${CHECK_COMMAND} finds both, and the annotation port-variable avoids them`,
+    `clients connect to port ${now} now: a NetworkPolicy that allows only ${before} blocks them, and a Service with targetPort: ${before} bypasses the fence; ${CHECK_COMMAND} finds both, and the annotation port-variable avoids them`,
   ]
 }
 
-/** What the owner of a workload should know before its Pods are created. */
+/** The problems of a workload that show before its Pods are created. */
 export function warningsOf(
   object: Manifest,
   pod: Pod,

@@ -21,7 +21,7 @@ const READING = {
 
 export type Documents =
   | { readonly documents: readonly Document.Parsed[] }
-  /** Each mistake is one line. */
+  /** Each error is one line. */
   | { readonly errors: readonly string[] }
 
 export function parseDocuments(text: string): Documents {
@@ -48,7 +48,7 @@ export function parseObjects(
     try {
       return { objects: [JSON.parse(text)] }
     } catch {
-      // It may be YAML in JSON's style, or several documents. If not, the parser of YAML says why.
+      // It may be YAML in JSON's style, or several documents. If not, the YAML parser reports the error.
     }
   }
   const parsed = parseDocuments(text)

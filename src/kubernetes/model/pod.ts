@@ -16,7 +16,7 @@ const Port = z.looseObject({
   hostPort: z.int().nullish(),
 })
 
-/** A probe, or a lifecycle hook. It goes to the Pod, unless it names a host. */
+/** A probe or lifecycle hook. It targets the Pod, unless it names a host. */
 const Action = z.looseObject({
   httpGet: z
     .looseObject({ port: portReference, scheme: text.nullish(), host: text.nullish() })
@@ -139,7 +139,7 @@ export function readPod(value: unknown): { readonly pod: Pod } | { readonly erro
 
 /**
  * Whether the value fits the schema. Use the value itself afterwards, and not zod's copy of it: the
- * copy has its keys in another order, which people would notice.
+ * copy has its keys in another order, which would show in the output.
  */
 export function fits<T>(schema: z.ZodType<T, T>, value: unknown): value is T {
   return schema.safeParse(value).success

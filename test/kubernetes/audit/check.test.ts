@@ -127,7 +127,7 @@ describe('Services', () => {
     assert.deepEqual(findingsOf(service({ port: 80, targetPort: 'http-app' })), ['app-port-targeted']) // prettier-ignore
   })
 
-  test('with another port of the same Pod, where the same API may answer', () => {
+  test('with another port of the same Pod, where the same API may listen', () => {
     const ports = [...APP.ports, { name: 'https', containerPort: 8443 }, { name: 'metrics', containerPort: 9100 }] // prettier-ignore
     const pod = live('web', { containers: [{ ...APP, ports }], annotations: { 'app-port': 'http' } }) // prettier-ignore
     const leading = (port: Json, rules = policy([{}])) =>
@@ -135,7 +135,7 @@ describe('Services', () => {
     assert.deepEqual(leading({ targetPort: 'https' }), ['second-port'])
     assert.deepEqual(leading({ targetPort: 8443 }), ['second-port'])
     assert.deepEqual(leading({ targetPort: 9443 }), ['second-port'], 'a port need not be declared')
-    assert.deepEqual(leading({ targetPort: 'https' }, POLICY), [], 'nobody is let in there')
+    assert.deepEqual(leading({ targetPort: 'https' }, POLICY), [], 'the policy blocks that port')
     for (const harmless of [
       { targetPort: 'metrics' },
       { targetPort: 9100 },
@@ -293,8 +293,8 @@ describe('Pods', () => {
   })
 })
 
-describe('a sidecar that was written by hand is a fence', () => {
-  test('as in the manifests by hand', () => {
+describe('a sidecar that was written manually is a fence', () => {
+  test('as in the static manifests', () => {
     for (const file of ['statefulset.yaml', 'deployment-classic.yaml']) {
       const text = readFileSync(`deploy/kubernetes/${file}`, 'utf8')
       const checked = checkManifests(text, INJECTOR)
@@ -323,7 +323,7 @@ describe('a sidecar that was written by hand is a fence', () => {
       assert.equal(fenced, 1)
       const name = 'ports' in sidecar ? 'fence-http' : '15080'
       assert.deepEqual(found, [
-        `numeric-target-port: targetPort 8080 leads past the fence of Pod web: set spec.ports[0].targetPort to ${name}`,
+        `numeric-target-port: targetPort 8080 bypasses the fence of Pod web: set spec.ports[0].targetPort to ${name}`,
       ])
     }
   })
@@ -338,15 +338,15 @@ describe('NetworkPolicies', () => {
   const found = (...objects: Json[]) =>
     check(...objects).findings.map(({ way, object, message }) => `${way}: ${object}: ${message}`)
 
-  test('that let in the port of the app, where no client comes in now', () => {
+  test('that allow the port of the app, to which clients no longer connect', () => {
     assert.deepEqual(found(live(), policy([{ ports: [{ port: 9100 }, { port: 8080 }] }])), [
-      'cut-off: NetworkPolicy only-fence: clients of Pod web get no answer, although all looks ready: they come in at port 15080, which this policy does not let in; in spec.ingress[0].ports, replace "- port: 8080" with "- port: 15080"',
+      'cut-off: NetworkPolicy only-fence: clients of Pod web get no response, although the Pods are ready: they connect to port 15080, which this policy does not allow; in spec.ingress[0].ports, replace "- port: 8080" with "- port: 15080"',
     ])
     const range = found(live(), policy([{}, { ports: [{ port: 8000, endPort: 9000 }] }]))
-    assert.doesNotMatch(range.join(), /cut-off/, 'another rule lets in everybody')
+    assert.doesNotMatch(range.join(), /cut-off/, 'another rule allows everybody')
   })
 
-  test('that let in only the port behind a redirection, or nobody', () => {
+  test('that allow only the port behind a redirection, or nobody', () => {
     const redirected = live('web', { annotations: { steering: 'redirect' } })
     assert.match(found(redirected, POLICY).join(), /^cut-off: .* replace "- port: 15080" with "- port: 8080"$/) // prettier-ignore
     assert.deepEqual(found(redirected, policy([{ ports: [{ port: 8080 }] }])), [])
@@ -361,7 +361,7 @@ describe('NetworkPolicies', () => {
     const kind = { kind: 'Pod' }
     const of = (from: Json[]) => policy([{ from, ports: [{ port: 15080 }] }])
     assert.deepEqual(found({ ...kind, ...pod }, { ...kind, ...pod }, GOOD_SERVICE, POLICY), [])
-    assert.match(found({ ...kind, ...pod }, of([{ podSelector: { matchLabels: { app: 'client' } } }])).join(), /^cut-off: Pod web: replicas that share a store ask each other at port 15080/) // prettier-ignore
+    assert.match(found({ ...kind, ...pod }, of([{ podSelector: { matchLabels: { app: 'client' } } }])).join(), /^cut-off: Pod web: replicas that share a store connect to each other on port 15080/) // prettier-ignore
     assert.deepEqual(found({ ...kind, ...pod }, of([{ podSelector: { matchLabels: LABELS } }])), [])
     for (const second of [
       other,
@@ -380,7 +380,7 @@ describe('NetworkPolicies', () => {
       return { kind: 'NetworkPolicy', metadata: { name: 'client' }, spec }
     }
     assert.deepEqual(found(live(), POLICY, out([{ port: 53 }, { port: 8080 }])), [
-      'cut-off: NetworkPolicy client: its Pods do not reach Pod web, although all looks ready: add "- port: 15080" to spec.egress[0].ports',
+      'cut-off: NetworkPolicy client: its Pods do not reach Pod web, although the Pods are ready: add "- port: 15080" to spec.egress[0].ports',
     ])
     for (const fine of [
       [out([{ port: 8080 }, { port: 15080 }])],
@@ -398,7 +398,7 @@ describe('NetworkPolicies', () => {
     assert.deepEqual(found(moved, only, out([{ port: 8080 }])), [])
   })
 
-  test('that let in some clients at the one port, and others at the other', () => {
+  test('that allow some clients at the one port, and others at the other', () => {
     const from = (app: string, port: number) => ({ from: [{ podSelector: { matchLabels: { app } } }], ports: [{ port }] }) // prettier-ignore
     assert.match(found(live(), policy([from('a', 15080), from('b', 8080)])).join(), /^cut-off: .*in spec\.ingress\[1\]\.ports/) // prettier-ignore
   })
@@ -414,7 +414,7 @@ describe('the app’s own port is open', () => {
     assert.equal(openWith(policy([], { policyTypes: ['Egress'] })), true)
   })
 
-  test('with one whose rules let it in', () => {
+  test('with one whose rules allow it', () => {
     assert.equal(openWith(policy([{}])), true)
     assert.equal(openWith(policy([{ from: [{ podSelector: {} }] }])), true)
     assert.equal(openWith(policy([{ ports: [{ protocol: 'TCP' }] }])), true)
@@ -423,12 +423,12 @@ describe('the app’s own port is open', () => {
     assert.equal(openWith(POLICY, policy([{ ports: [{ port: 8080 }] }])), true)
   })
 
-  test('not with one that lets in the sidecar only, or nobody', () => {
+  test('not with one that allows the sidecar only, or nobody', () => {
     assert.equal(openWith(POLICY), false)
     assert.equal(openWith(policy([])), false)
     assert.equal(openWith(policy([], { ingress: undefined, podSelector: {} })), false)
     assert.equal(openWith(policy([{ ports: [{ port: 'http' }] }])), false)
-    assert.equal(openWith(policy([{ ports: [{ port: 8080 }] }])), false, 'it is cut off instead')
+    assert.equal(openWith(policy([{ ports: [{ port: 8080 }] }])), false, 'it is blocked instead')
     assert.equal(openWith(policy([{ ports: [{ port: 8080, protocol: 'UDP' }] }])), false)
     assert.equal(openWith(policy([{ ports: [{ port: 8000, endPort: 8079 }] }])), false)
   })
@@ -509,7 +509,7 @@ describe('workloads', () => {
     assert.deepEqual(old(done as Json, 27), [])
   })
 
-  test('that share a fence by mistake, since they have the same store-name', () => {
+  test('that share a fence by accident, since they have the same store-name', () => {
     const shared = { inject: 'true', scope: '/jobs/{job}', 'port-variable': 'PORT', store: 'postgres', 'store-secret': 'db', settle: '30s' } // prettier-ignore
     const api = (name: string, labels: Json, storeName = 'jobs', kind = 'Deployment') => {
       const annotations = prefixed({ ...shared, 'store-name': storeName })
@@ -523,7 +523,7 @@ describe('workloads', () => {
         .map(({ object, message }) => `${object}: ${message}`)
     const jobs = api('jobs', { app: 'jobs' })
     assert.deepEqual(found(jobs, api('orders', { app: 'orders' })), [
-      'Deployment orders: Deployment orders and Deployment jobs share one fence (postgres jobs (Secret db)), so the owners of one shut out those of the other: give each API its own store-name',
+      'Deployment orders: Deployment orders and Deployment jobs share one fence (postgres jobs (Secret db)), so the tokens of one make those of the other stale: give each API its own store-name',
     ])
     const replica = (hash: string, label: string) => {
       const template = podOf({ metadata: { annotations: prefixed({ ...shared, 'store-name': 'jobs' }) } }) // prettier-ignore

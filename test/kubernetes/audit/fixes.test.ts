@@ -81,14 +81,14 @@ const portsOf = (spec: Json) => (spec.ingress as { ports?: Json[] }[]).map(({ po
 
 const FENCE = { protocol: 'TCP', port: 15080 }
 
-describe('inject mends a NetworkPolicy that lets in only the port of the app', () => {
-  test('by number: clients come in at the port of the sidecar, and the other is closed', () => {
+describe('inject fixes a NetworkPolicy that allows only the port of the app', () => {
+  test('by number: clients connect to the port of the sidecar, and the other is closed', () => {
     // Some charts list a port twice.
     const ports = [{ port: 8080 }, { port: 8080 }, { port: 9100 }]
     const { spec, told, found } = fix([app(), policy(ports)])
     assert.deepEqual(portsOf(spec), [[FENCE, { port: 9100 }]])
     assert.deepEqual(told, [
-      'NetworkPolicy shop: now lets in port 15080 instead of 8080, where clients of Deployment shop come in',
+      'NetworkPolicy shop: now allows port 15080 instead of 8080, where clients of Deployment shop connect',
     ])
     assert.equal(found, '')
   })
@@ -111,7 +111,7 @@ describe('inject mends a NetworkPolicy that lets in only the port of the app', (
   test('but the port stays open for Pods without a fence', () => {
     const { spec, told } = fix([app(), plain(), policy([{ port: 8080 }])])
     assert.deepEqual(portsOf(spec), [[{ port: 8080 }, FENCE]])
-    assert.match(told.join(), /now lets in port 15080, .*; port 8080 stays open for Pods without a fence \(Deployment plain\)$/) // prettier-ignore
+    assert.match(told.join(), /now allows port 15080, .*; port 8080 stays open for Pods without a fence \(Deployment plain\)$/) // prettier-ignore
     const all = fix([app(), policy([{ port: 8080 }], { podSelector: {} })])
     assert.deepEqual(portsOf(all.spec), [[{ port: 8080 }, FENCE]])
     assert.match(all.told.join(), /the policy is for every Pod of the namespace$/)
@@ -121,7 +121,7 @@ describe('inject mends a NetworkPolicy that lets in only the port of the app', (
     const range = { port: 8000, endPort: 9000 }
     const { spec, told } = fix([app(), policy([range])])
     assert.deepEqual(portsOf(spec), [[range, FENCE]])
-    assert.match(told.join(), /the range still lets in port 8080/)
+    assert.match(told.join(), /the range still allows port 8080/)
     assert.deepEqual(fix([app(), policy([{ port: 1, endPort: 65535 }])]).told, [])
   })
 
@@ -166,14 +166,14 @@ describe('inject mends a NetworkPolicy that lets in only the port of the app', (
   })
 })
 
-test('inject mends a NetworkPolicy that lets clients out to the port of the app only', () => {
+test('inject fixes a NetworkPolicy that allows egress to the port of the app only', () => {
   const to = [{ podSelector: { matchLabels: LABELS } }]
   const clients = (...ports: Json[]) =>
     policy(undefined, { podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports }] })
   const { spec, told, found } = fix([app(), policy([FENCE]), clients({ port: 8080 })])
   assert.deepEqual(spec.egress, [{ to, ports: [{ port: 8080 }, FENCE] }])
   assert.deepEqual(told, [
-    'NetworkPolicy shop: now lets its Pods out to port 15080, where they reach Deployment shop',
+    'NetworkPolicy shop: now allows egress to port 15080, where they reach Deployment shop',
   ])
   assert.equal(found, '')
   for (const [fence, port] of [[{}, 5432], [{ 'port-variable': 'PORT' }, 8080]] as const) {
@@ -181,13 +181,13 @@ test('inject mends a NetworkPolicy that lets clients out to the port of the app 
   }
 }) // prettier-ignore
 
-describe('inject mends a Service that leads past the fence by number', () => {
+describe('inject fixes a Service that bypasses the fence by number', () => {
   const close = policy([{ port: 15080 }])
 
   test('written or by default: it gets the name of the port', () => {
     const { spec, told, found } = fix([app(), close, service({ port: 80, targetPort: 8080 }, { port: 8080 })]) // prettier-ignore
     assert.deepEqual(spec.ports, [{ port: 80, targetPort: 'http' }, { port: 8080, targetPort: 'http' }]) // prettier-ignore
-    const line = 'Service shop: now has targetPort http: 8080 leads past the fence of Deployment shop' // prettier-ignore
+    const line = 'Service shop: now has targetPort http: 8080 bypasses the fence of Deployment shop' // prettier-ignore
     assert.deepEqual(told, [line, line])
     assert.equal(found, '')
   })
@@ -198,10 +198,10 @@ describe('inject mends a Service that leads past the fence by number', () => {
     spec.template.spec.containers = [{ name: 'app', image: 'a' }]
     const numeric = service({ port: 80, targetPort: 8080 })
     const chosen = app({ fence: { steering: 'named-port' } })
-    assert.match(refusal([app(), second, numeric]), /^Service shop: targetPort 8080 leads past /)
+    assert.match(refusal([app(), second, numeric]), /^Service shop: targetPort 8080 bypasses /)
     const left = fix([chosen, second, numeric])
     assert.deepEqual(left.spec, numeric.spec)
-    assert.match(left.told.join(), /^Service shop: targetPort 8080 leads past .*; give the port one name in all of them/) // prettier-ignore
+    assert.match(left.told.join(), /^Service shop: targetPort 8080 bypasses .*; give the port one name in all of them/) // prettier-ignore
     const job = structuredClone(second)
     Object.assign(spec.template.spec, { restartPolicy: 'Never' })
     assert.deepEqual(fix([app(), second, numeric]).spec.ports, [{ port: 80, targetPort: 'http' }])
@@ -235,7 +235,7 @@ describe('inject names the port of the app, if a Service in the same file can us
       assert.match(JSON.stringify(deployment), /"ports":\[\{"containerPort":8080,"name":"http-8080-app"\}\].*"ports":\[\{"name":"http-8080","containerPort":15080/) // prettier-ignore
       const [first, , second] = messages
       assert.equal(first, 'Deployment shop: port 8080 had no name, and is called http-8080 now; Pods that already run get no traffic until they are replaced') // prettier-ignore
-      assert.equal(second, 'Service shop: now has targetPort http-8080: 8080 leads past the fence of Deployment shop') // prettier-ignore
+      assert.equal(second, 'Service shop: now has targetPort http-8080: 8080 bypasses the fence of Deployment shop') // prettier-ignore
       assert.equal(runInjectCheck(output, FLAGS).output, '')
       assert.equal(runInject(output, FLAGS).output, output)
     }
@@ -276,7 +276,7 @@ describe('inject names the port of the app, if a Service in the same file can us
         assert.match(refusal([one, ...others]), reason)
       }
       const unfenced = plain({ ports: [{ containerPort: 8080 }] })
-      assert.match(refusal([one, unfenced, numeric]), /^Service shop: targetPort 8080 leads past the fence of Deployment shop, and no other value suits all Pods behind it/) // prettier-ignore
+      assert.match(refusal([one, unfenced, numeric]), /^Service shop: targetPort 8080 bypasses the fence of Deployment shop, and no other value suits all Pods behind it/) // prettier-ignore
       const itself = service({ port: 8080 })
       Object.assign(itself.spec as Json, { clusterIP: 'None' })
       assert.match(refusal([one, numeric, itself]), /^Deployment shop: clients of the headless Service shop connect to port 8080 of the Pod itself/) // prettier-ignore
@@ -296,7 +296,7 @@ describe('inject names the port of the app, if a Service in the same file can us
   })
 })
 
-test('inject refuses a Pod whose clients a headless Service leads past the fence, until somebody chooses', () => {
+test('inject refuses a Pod whose fence a headless Service bypasses, unless its steering is explicit', () => {
   const headless = (port: number) => {
     const object = service({ port, targetPort: 'http' })
     return { ...object, spec: { ...(object.spec as Json), clusterIP: 'None' } }
@@ -304,7 +304,7 @@ test('inject refuses a Pod whose clients a headless Service leads past the fence
   const passed = (...objects: Json[]) => {
     const { code, messages } = runInject(textOf(objects), FLAGS)
     assert.equal(code, 0, messages.join())
-    return messages.filter((line) => /clients of the headless .* past the fence$/.test(line))
+    return messages.filter((line) => /clients of the headless .* bypassing the fence$/.test(line))
   }
   const reason = refusal([app(), headless(8080)])
   assert.match(reason, /^Deployment shop: clients of the headless Service shop connect to port 8080 .*; add fencing-proxy.io\/port-variable: "PORT" if /) // prettier-ignore

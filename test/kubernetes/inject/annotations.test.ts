@@ -127,7 +127,7 @@ describe('a wrong value is refused, and the message names the key, the value and
     assert.deepEqual(named.sort(), [...KEYS].sort())
   })
 
-  test('all mistakes are reported at once', () => {
+  test('all errors are reported at once', () => {
     const reason = denial(podOf({ annotations: { 'proxy-port': '1', 'log-level': 'x', oops: '' } }))
     for (const key of ['proxy-port', 'log-level', 'oops']) assert.ok(reason.includes(`/${key}: `))
   })

@@ -51,7 +51,7 @@ describe('pull secrets for the sidecar’s image', () => {
     const flags = { image: 'example/fencing-proxy:2', imagePullSecret: ['registry'] }
     const warned = (spec: Record<string, unknown>) =>
       runInject(JSON.stringify({ kind: 'Pod', ...podOf({ spec }) }), flags).messages.some((line) =>
-        /pull secrets of its ServiceAccount do not count any more/.test(line),
+        /pull secrets of its ServiceAccount no longer apply/.test(line),
       )
     assert.ok(warned({}))
     assert.ok(!warned({ imagePullSecrets: [{ name: 'apps' }] }))

@@ -15,12 +15,12 @@ const port = (name: string, containerPort: number) => ({ name, containerPort, pr
 const has = (pod: Pod, proxy: string) => findContainer(pod, proxy) !== undefined
 const always = { restartPolicy: 'Always' }
 
-/** The port at which Istio's agent answers the kubelet. */
+/** The port at which Istio's agent responds to the kubelet. */
 const AGENT = 15020
 
 /**
- * Istio leads every probe through its agent, since the kubelet has no certificate for the mesh. If it is called again, it
- * does so for the containers that are new.
+ * Istio routes every probe through its agent, since the kubelet has no certificate for the mesh. If it is
+ * called again, it does so for the containers that are new.
  */
 export const istio: OtherInjector = (original, native = false) => {
   const pod = structuredClone(original)

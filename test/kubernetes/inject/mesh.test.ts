@@ -195,9 +195,10 @@ test('a warning says where Dapr has to call, if its calls would go around the fe
     Object.assign(pod.metadata?.annotations ?? {}, { 'dapr.io/app-port': port })
     return inject(pod).warning
   }
-  const words = /Dapr calls the app on port 8080, past the fence: set dapr\.io\/app-port to "15080"/
-  assert.match(warning('8080'), words)
-  assert.match(warning('8080', { steering: 'none' }), words)
+  const message =
+    /Dapr calls the app on port 8080, bypassing the fence: set dapr\.io\/app-port to "15080"/
+  assert.match(warning('8080'), message)
+  assert.match(warning('8080', { steering: 'none' }), message)
   assert.doesNotMatch(warning('8080', { steering: 'redirect' }), /Dapr/)
   assert.doesNotMatch(warning('15080'), /Dapr/)
   assert.doesNotMatch(warning('8080', { 'app-socket': '/run/app/api.sock' }), /Dapr/)

@@ -23,7 +23,7 @@ function linkOf(pod: Pod) {
 }
 
 describe('an app that takes its port from a variable', () => {
-  test('moves away, and the sidecar listens on the port that the app declares', () => {
+  test('moves to another port, and the sidecar listens on the port that the app declares', () => {
     const { pod, warning } = inject(movable())
     assert.deepEqual(linkOf(pod), ['[::]:8080', 'http://127.0.0.1:15082'])
     const moved = { ...APP, env: [{ ...PORT, value: '15082' }] }
@@ -32,7 +32,7 @@ describe('an app that takes its port from a variable', () => {
     assert.equal(readFence(pod)?.openPort, 15082, 'it is open on the Pod’s own address')
     assert.equal(
       warning,
-      'port http of app is fenced; the app listens on 15082 instead, which stays open unless a NetworkPolicy lets in only 8080, or the app listens on 127.0.0.1',
+      'port http of app is fenced; the app listens on 15082 instead, which stays open unless a NetworkPolicy allows only 8080, or the app listens on 127.0.0.1',
     )
   })
 

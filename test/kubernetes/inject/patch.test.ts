@@ -99,9 +99,9 @@ describe('a Pod is refused, with a remedy, for', () => {
     assert.match(denial(podOf({ containers })), /container app already uses the port name fence-admin/)
   }) // prettier-ignore
 
-  test('a hostPort, which leads past the sidecar; redirect catches it', () => {
+  test('a hostPort, which bypasses the sidecar; redirect catches it', () => {
     const containers = [{ ...APP, ports: [named('http', 8080, { hostPort: 80 })] }]
-    assert.match(denial(podOf({ containers })), /hostPort, which leads past the fence; remove/)
+    assert.match(denial(podOf({ containers })), /hostPort, which bypasses the fence; remove/)
     inject(podOf({ containers, annotations: { steering: 'redirect' } }))
   })
 

@@ -17,7 +17,7 @@ const refusal = (names: string[], annotations: Annotations = {}, more: object = 
 describe('a port that speaks something else', () => {
   test('is refused by its name, which app-port overrides', () => {
     for (const name of ['https', 'https-web', 'api-https', 'http2', 'h2c', 'grpc', 'grpc-api', 'tls', 'tcp-api', 'redis', 'tcp-redis', 'mysql', 'postgresql', 'mongodb', 'amqp', 'amqps', 'ldap']) {
-      assert.match(refusal([name]), /has the name of another protocol.*; set app-port: ".*" if it speaks that all the same/, name)
+      assert.match(refusal([name]), /has the name of another protocol.*; set app-port: ".*" if it does serve plain HTTP\/1/, name)
       assert.equal(fenced([name], { 'app-port': name }), name)
     }
   }) // prettier-ignore
@@ -28,13 +28,13 @@ describe('a port that speaks something else', () => {
     }
   }) // prettier-ignore
 
-  test('is refused by its probe, whatever it is called and whoever asks for it', () => {
+  test('is refused by its probe, regardless of its name and of app-port', () => {
     const probes: [object, RegExp][] = [
       [{ readinessProbe: { httpGet: { port: 'http', scheme: 'HTTPS' } } }, /has an HTTPS probe/],
       [{ livenessProbe: { httpGet: { port: 9000, scheme: 'HTTPS' } } }, /has an HTTPS probe/],
       [
         { startupProbe: { grpc: { port: 9000 } } },
-        /has a gRPC probe.*, or let the app speak it here, and its probe/,
+        /has a gRPC probe.*, or switch this port and its probe/,
       ],
     ]
     for (const [probe, reason] of probes) {

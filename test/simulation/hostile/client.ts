@@ -72,7 +72,7 @@ export class Client {
   }
 
   /**
-   * Waits until an answer has arrived and nothing more follows, or the connection is gone, for `ms`
+   * Waits until a response has arrived and nothing more follows, or the connection is gone, for `ms`
    * at most.
    */
   async listen(ms: number): Promise<void> {
@@ -113,7 +113,7 @@ type Manner = (client: Client, bytes: Buffer, random: Random) => Promise<unknown
 
 const MANNERS: Readonly<Record<string, Manner>> = {
   'with the next': (client, bytes) => client.hold(bytes),
-  'and waits for an answer': async (client, bytes) => {
+  'and waits for a response': async (client, bytes) => {
     client.send(bytes)
     await client.listen(5_000)
   },

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { run } from './run.ts'
 
 test(
-  'whatever clients and backends send, the program lives, gives all back, and serves others',
+  'whatever clients and upstreams send, the program survives, leaks nothing, and serves others',
   { skip: !existsSync('/proc/self/fd') && 'it counts connections in /proc' },
   async (t) => {
     const seed = Number(process.env['TEST_SEED'] ?? 1)

@@ -1,5 +1,5 @@
 /**
- * `npm run hostile`: attacks the built program with clients and a backend that do anything that
+ * `npm run hostile`: attacks the built program with clients and an upstream that do anything that
  * sockets allow. Exit codes: 0 the program survived, 1 it did not, 2 the options are wrong.
  */
 import { parseArgs } from 'node:util'
@@ -10,7 +10,7 @@ const USAGE = `Usage: npm run hostile -- [options]
   --seconds N     how long (default: 60)
   --seed N        what chance is made of (default: another one each time)
   --clients LIST  only these clients of the seed, by number, again and again
-  --tls           clients and the backend speak TLS
+  --tls           clients and the upstream speak TLS
   --program FILE  the command line of another build (default: dist/cli.js)
   --help          tells this
 `

@@ -67,7 +67,7 @@ function head(
   ].join('\r\n')
 }
 
-/** A body that looks like a request. The backend must never read it as one. */
+/** A body that looks like a request. The upstream must never read it as one. */
 const SMUGGLED = 'PUT /jobs/1/smuggled HTTP/1.1\r\nHost: api\r\nContent-Length: 0\r\n\r\n'
 
 const chunked = (text: string) => `${text.length.toString(16)}\r\n${text}\r\n0\r\n\r\n`
@@ -103,8 +103,8 @@ export const MESSAGES: Readonly<Record<string, (sender: Sender) => string>> = {
   'random bytes': ({ random }) =>
     String.fromCharCode(...Array.from({ length: 200 }, () => random.between(0, 255))),
   'empty lines': ({ random }) => '\r\n'.repeat(random.between(1, 1_000)),
-  'a huge field': (by) => request(by, 'GET', [`X-Huge: ${'h'.repeat(100_000)}`]),
-  'many fields': (by) => request(by, 'GET', Array<string>(3_000).fill('a:')),
+  'a huge header': (by) => request(by, 'GET', [`X-Huge: ${'h'.repeat(100_000)}`]),
+  'many headers': (by) => request(by, 'GET', Array<string>(3_000).fill('a:')),
 }
 
 /** Some clients send only these. Otherwise long downloads would be rare. */

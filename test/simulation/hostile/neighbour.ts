@@ -10,7 +10,7 @@ const SERVED_WITHIN_MS = 10_000
 
 /**
  * A well-behaved client, which must not be disturbed by the others. It reads, writes with rising
- * tokens, and checks that each answer is its own.
+ * tokens, and checks that each response is its own.
  */
 export class Neighbour {
   readonly #port: number
@@ -27,7 +27,7 @@ export class Neighbour {
     this.#tls = tls
   }
 
-  /** Sends requests until the signal. @throws Error that says which answer was wrong or late. */
+  /** Sends requests until the signal. @throws Error that says which response was wrong or late. */
   async ask(signal: AbortSignal): Promise<void> {
     const agent = new (this.#tls === undefined ? Agent : SecureAgent)({ keepAlive: true, maxSockets: 1 }) // prettier-ignore
     try {
@@ -53,7 +53,7 @@ export class Neighbour {
     const late = AbortSignal.timeout(SERVED_WITHIN_MS)
     const lateness = new Promise<never>((_, reject) =>
       late.addEventListener('abort', () =>
-        reject(new Error(`no answer in ${SERVED_WITHIN_MS} ms`)),
+        reject(new Error(`no response in ${SERVED_WITHIN_MS} ms`)),
       ),
     )
     const wanted = `${ask.method ?? 'GET'} ${ask.path}`
@@ -69,7 +69,7 @@ export class Neighbour {
     } while (isWorthAnotherTry(response))
     if (response.status !== status || !response.body.includes(text)) {
       throw new Error(
-        `a well-behaved client got a wrong answer to ${wanted}: ${response.status} ${response.body.slice(0, 500)}`,
+        `a well-behaved client got a wrong response to ${wanted}: ${response.status} ${response.body.slice(0, 500)}`,
       )
     }
     this.served++
@@ -78,7 +78,7 @@ export class Neighbour {
 }
 
 /**
- * Whether a failure is acceptable. The backend may close a connection just as a request arrives,
+ * Whether a failure is acceptable. The upstream may close a connection just as a request arrives,
  * and on a busy machine anyone may be late. The client then tries again, and must be served in the
  * end.
  */

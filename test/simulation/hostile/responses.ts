@@ -4,12 +4,12 @@ import { drop } from '../../../src/http/net/drop.ts'
 import type { Random } from '../torture/random.ts'
 import { pour, whole, type Exchange } from './upstream.ts'
 
-/** The ways in which a backend can answer a request. Clients choose one at random, by its name. */
+/** The ways in which an upstream can respond to a request. Clients choose one at random, by its name. */
 
 const LARGE = Buffer.alloc(6 * 1024 * 1024, 'large ')
 const CHUNK = LARGE.subarray(0, 32 * 1024)
 
-/** Answers with raw bytes and then ends the connection. */
+/** Responds with raw bytes and then ends the connection. */
 function lastly(...parts: readonly (string | Buffer)[]): (exchange: Exchange) => Promise<void> {
   return async ({ req, socket }) => {
     await whole(req)
@@ -18,7 +18,7 @@ function lastly(...parts: readonly (string | Buffer)[]): (exchange: Exchange) =>
   }
 }
 
-/** Answers with raw bytes and leaves the connection open. */
+/** Responds with raw bytes and leaves the connection open. */
 function raw(bytes: string): (exchange: Exchange) => Promise<void> {
   return async ({ req, socket }) => {
     await whole(req)
@@ -96,7 +96,7 @@ export const RESPONSES: Readonly<Record<string, (exchange: Exchange) => unknown>
     await delay(random.between(0, 20))
     socket.end()
   },
-  'breaks off when it is idle': async ({ req, res, socket, random }) => {
+  'aborts the connection when it is idle': async ({ req, res, socket, random }) => {
     await whole(req)
     res.end('done')
     await delay(random.between(0, 20))
@@ -107,7 +107,7 @@ export const RESPONSES: Readonly<Record<string, (exchange: Exchange) => unknown>
 const ACCEPTED =
   'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n'
 
-/** The ways in which a backend can answer an upgrade. */
+/** The ways in which an upstream can respond to an upgrade. */
 export const UPGRADES: Readonly<Record<string, (socket: Socket, random: Random) => unknown>> = {
   accepts: (socket) => socket.write(ACCEPTED) && socket.pipe(socket),
   'accepts, and closes': (socket) => socket.end(ACCEPTED),
@@ -128,8 +128,8 @@ export const UPGRADES: Readonly<Record<string, (socket: Socket, random: Random) 
     await pour(socket, CHUNK, 1_000)
     socket.destroy()
   },
-  'answers nothing': () => undefined,
-  'answers half a head': (socket) => socket.write(ACCEPTED.slice(0, 40)),
+  'never responds': () => undefined,
+  'sends half a head': (socket) => socket.write(ACCEPTED.slice(0, 40)),
   'closes instead': (socket) => socket.destroy(),
   'resets instead': (socket) => drop(socket),
 }

@@ -28,7 +28,7 @@ export interface Options {
   readonly program: string | undefined
   /** If not empty, only the clients with these numbers run, again and again. */
   readonly clients: readonly number[]
-  /** Clients and the backend speak TLS. */
+  /** Clients and the upstream speak TLS. */
   readonly tls: boolean
 }
 
@@ -187,7 +187,7 @@ class Attack {
   /** Checks that nothing is left, although some clients still hold their side of a connection. */
   async #check(): Promise<void> {
     const { adminPort, port, lines } = this.#program
-    // Some clients have requested a hundred long answers at once, and would read them for minutes.
+    // Some clients have requested a hundred long responses at once, and would read them for minutes.
     this.#upstream.isHostile = false
     const began = performance.now()
     let left: string[] = []
@@ -213,7 +213,7 @@ class Attack {
     const quietMs = performance.now() - began
     const [wrong] = this.#upstream.wrong
     if (wrong !== undefined)
-      throw new Error(`the backend received something that it must not: ${wrong}`)
+      throw new Error(`the upstream received something that it must not: ${wrong}`)
     const unforeseen = lines.find((line) => UNFORESEEN.test(line))
     if (unforeseen !== undefined)
       throw new Error(`the program had an unexpected error: ${unforeseen}`)
@@ -229,7 +229,7 @@ class Attack {
     const { served, again, slowestMs } = this.#neighbour
     this.#say(
       `${this.#next} clients so far; quiet after ${Math.round(quietMs)} ms; ${Math.round(memory / 2 ** 20)} MiB held; ` +
-        `the neighbour: ${served} answers, ${again} tries more, the slowest took ${Math.round(slowestMs)} ms`,
+        `the neighbour: ${served} responses, ${again} tries more, the slowest took ${Math.round(slowestMs)} ms`,
     )
   }
 
@@ -260,7 +260,7 @@ class Attack {
 
   #inWords({ port, state }: Connection): string {
     const client = this.#clients.get(port)
-    const whose = port === this.#upstream.port ? '  to the backend' : `  port ${port}`
+    const whose = port === this.#upstream.port ? '  to the upstream' : `  port ${port}`
     return `${client === undefined ? whose : inWords(client)}: ${state}`
   }
 

@@ -13,21 +13,21 @@ import { listenOn } from '../../support/harness.ts'
 import { Random } from '../torture/random.ts'
 import { RESPONSES, UPGRADES } from './responses.ts'
 
-/** The request field that tells the backend how to answer: the name of an entry, and a seed. */
-export const RESPONSE_HEADER = 'X-Answer'
+/** The request header that tells the upstream how to respond: the name of an entry, and a seed. */
+export const RESPONSE_HEADER = 'X-Response'
 
-/** A backend that answers as the request tells it to, and checks what it receives. */
+/** An upstream that responds as the request tells it to, and checks what it receives. */
 export interface HostileUpstream {
   readonly url: string
   readonly port: number
   /** Descriptions of what should never have reached it. */
   readonly wrong: string[]
-  /** Set to false, the backend closes all connections and answers normally from then on. */
+  /** Set to false, the upstream closes all connections and responds normally from then on. */
   set isHostile(isHostile: boolean)
   close(): void
 }
 
-/** What an answer can use. */
+/** What a response can use. */
 export interface Exchange {
   readonly req: IncomingMessage
   readonly res: ServerResponse
@@ -69,7 +69,7 @@ export async function startUpstream(certificate?: Certificate): Promise<HostileU
     void UPGRADES[name]?.(socket, random)
   })
   server.on('clientError', ({ code = '' }: NodeJS.ErrnoException, socket) => {
-    // A request that was cut off is fine. Any other parse error means that the proxy sent bad HTTP.
+    // A request that was aborted is fine. Any other parse error means that the proxy sent bad HTTP.
     if (code.startsWith('HPE_') && code !== 'HPE_INVALID_EOF_STATE') {
       wrong.push(`received something that is not HTTP: ${code}`)
     }
@@ -99,7 +99,7 @@ function asked(headers: OutgoingHttpHeaders): [name: string, random: Random] {
   return [name, new Random(Number(seed))]
 }
 
-/** Repeats the request, so that clients can check that the answer is theirs. */
+/** Repeats the request, so that clients can check that the response is theirs. */
 async function echo(req: IncomingMessage, res: ServerResponse): Promise<void> {
   const body = (await req.toArray().catch(() => [])) as Buffer[]
   res.end(`${req.method} ${req.url} ${Buffer.concat(body).toString('latin1')}`)

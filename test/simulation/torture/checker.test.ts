@@ -4,7 +4,7 @@ import { check, countBeyondSettle, stretch } from './checker.ts'
 import type { NewEvent, Happening } from './history.ts'
 import { report } from './report.ts'
 
-/** Histories made by hand. Each has one thing that the checker must find, or must accept. */
+/** Fixed histories. Each has one thing that the checker must find, or must accept. */
 
 const PROMISED = { settleMs: 600, responseTimeoutMs: 800 }
 const SCOPE = '/jobs/1'
@@ -20,7 +20,7 @@ interface Moments {
   readonly begun?: number
   readonly applied?: number
   readonly responded?: number
-  readonly answered?: number
+  readonly received?: number
   readonly left?: number
   readonly broken?: number
   readonly status?: number
@@ -31,7 +31,7 @@ interface Moments {
 }
 
 function write(id: string, token: number, moments: Moments): Happening[] {
-  const { sent, begun, applied, responded, answered, left, broken, worksOn = false } = moments
+  const { sent, begun, applied, responded, received, left, broken, worksOn = false } = moments
   const { status = 200, result = 'accepted', port = token, appliedBytes = 10 } = moments
   const scope = SCOPE
   const happenings: (Happening | undefined)[] = [
@@ -43,23 +43,23 @@ function write(id: string, token: number, moments: Moments): Happening[] {
       ? undefined
       : at(applied)({ kind: 'applied', write: id, bytes: appliedBytes }),
     responded === undefined ? undefined : at(responded)({ kind: 'responded', write: id, worksOn }),
-    answered === undefined
+    received === undefined
       ? undefined
-      : at(answered)({ kind: 'answered', write: id, status, result }),
+      : at(received)({ kind: 'received', write: id, status, result }),
     left === undefined ? undefined : at(left)({ kind: 'left', write: id }),
     broken === undefined ? undefined : at(broken)({ kind: 'broken', write: id, why: 'reset' }),
   ]
   return happenings.filter((happening) => happening !== undefined)
 }
 
-/** A write without trouble, which takes less than 50 ms from `start`. */
+/** A successful write, which takes less than 50 ms from `start`. */
 const ordinary = (id: string, token: number, start: number) =>
   write(id, token, {
     sent: start,
     begun: start + 10,
     applied: start + 20,
     responded: start + 30,
-    answered: start + 40,
+    received: start + 40,
   })
 
 function verdict(...parts: readonly Happening[][]) {
@@ -76,7 +76,7 @@ const crash = (ends: number, killed: number, starts: number, runs: number): Happ
 ]
 
 test('writes in order, with a stale one among them, violate nothing', () => {
-  const stale = write('c', 1, { sent: 250, answered: 260, status: 409, result: 'stale' }) // prettier-ignore
+  const stale = write('c', 1, { sent: 250, received: 260, status: 409, result: 'stale' }) // prettier-ignore
   assert.equal(verdict(ordinary('a', 1, 0), ordinary('b', 2, 100), stale), undefined)
 })
 
@@ -97,7 +97,7 @@ test('the report of a violation shows what led to it, and how to repeat the run'
 for (const status of [202, 502, 504]) {
   describe(`the API works on after a ${status}`, () => {
     const open = { sent: 0, begun: 10, responded: 100, status, worksOn: true }
-    const older = write('a', 1, { ...open, answered: 110, applied: 300 })
+    const older = write('a', 1, { ...open, received: 110, applied: 300 })
 
     test('a newer write must wait until settle has passed since the response', () => {
       assert.equal(ruleOf(older, ordinary('b', 2, 150)), 1)
@@ -105,7 +105,7 @@ for (const status of [202, 502, 504]) {
       assert.equal(ruleOf(older, ordinary('b', 2, 690)), undefined)
     })
 
-    test('it must also wait if the client has left', () => {
+    test('it must also wait if the client has disconnected', () => {
       assert.equal(ruleOf(write('a', 1, { ...open, left: 50 }), ordinary('b', 2, 150)), 2)
     })
 
@@ -114,7 +114,7 @@ for (const status of [202, 502, 504]) {
     })
 
     test('a write that lands after settle is not held against the proxy', () => {
-      const late = write('a', 1, { ...open, answered: 110, applied: 900 })
+      const late = write('a', 1, { ...open, received: 110, applied: 900 })
       assert.equal(ruleOf(late, ordinary('b', 2, 720)), undefined)
     })
   })
@@ -122,56 +122,56 @@ for (const status of [202, 502, 504]) {
 
 describe('rules 1 and 2', () => {
   test('an older write that is applied after a newer one breaks rule 1', () => {
-    const late = write('a', 1, { sent: 0, begun: 5, applied: 200, responded: 210, answered: 220 })
+    const late = write('a', 1, { sent: 0, begun: 5, applied: 200, responded: 210, received: 220 })
     const found = verdict(late, ordinary('b', 2, 50))
     assert.equal(found?.rule, 1)
     assert.equal(found.at, 200)
     assert.deepEqual(found.writes, ['a', 'b'])
-    assert.match(found.words, /^a \(token 1\) was applied 130\.0 ms after b \(token 2\)$/)
+    assert.match(found.message, /^a \(token 1\) was applied 130\.0 ms after b \(token 2\)$/)
   })
 
-  test('a newer write that begins before the older one is answered breaks rule 2, though nothing went backwards', () => {
-    const slow = write('a', 1, { sent: 0, begun: 5, applied: 6, responded: 100, answered: 110 })
+  test('a newer write that begins before the older one has its response breaks rule 2, though nothing went backwards', () => {
+    const slow = write('a', 1, { sent: 0, begun: 5, applied: 6, responded: 100, received: 110 })
     assert.equal(ruleOf(slow, ordinary('b', 2, 50)), 2)
     assert.equal(ruleOf(slow, ordinary('b', 2, 91)), undefined)
   })
 
-  test('an older write that begins after a newer one breaks rule 2 at the latest when it is answered', () => {
-    assert.equal(ruleOf(ordinary('b', 2, 0), write('a', 1, { sent: 0, begun: 45, applied: 46, responded: 47, answered: 48 })), 1) // prettier-ignore
+  test('an older write that begins after a newer one breaks rule 2 at the latest when it gets its response', () => {
+    assert.equal(ruleOf(ordinary('b', 2, 0), write('a', 1, { sent: 0, begun: 45, applied: 46, responded: 47, received: 48 })), 1) // prettier-ignore
   })
 
-  const cutOff = { sent: 0, begun: 10, applied: 12, answered: 102, status: 502, result: 'unknown' }
+  const aborted = { sent: 0, begun: 10, applied: 12, received: 102, status: 502, result: 'unknown' }
   const cut = [at(100)({ kind: 'cut', port: 1 })]
 
   test('after an unknown outcome, a newer write must not begin before settle has passed since the connection broke', () => {
-    assert.equal(ruleOf(write('a', 1, cutOff), cut, ordinary('b', 2, 680)), 2)
-    assert.equal(ruleOf(write('a', 1, cutOff), cut, ordinary('b', 2, 690)), undefined)
+    assert.equal(ruleOf(write('a', 1, aborted), cut, ordinary('b', 2, 680)), 2)
+    assert.equal(ruleOf(write('a', 1, aborted), cut, ordinary('b', 2, 690)), undefined)
   })
 
-  test('that the backend had answered, which was lost, shortens nothing', () => {
-    const unusedResponses = write('a', 1, { ...cutOff, responded: 20 })
+  test('that the upstream sent a response, which was lost, shortens nothing', () => {
+    const unusedResponses = write('a', 1, { ...aborted, responded: 20 })
     assert.equal(ruleOf(unusedResponses, cut, ordinary('b', 2, 300)), 2)
   })
 
   test('a cut of an earlier connection from the same port is not taken for its end', () => {
     const earlier = [at(-50)({ kind: 'cut', port: 1 })]
-    assert.equal(ruleOf(earlier, write('a', 1, cutOff), cut, ordinary('b', 2, 600)), 2)
+    assert.equal(ruleOf(earlier, write('a', 1, aborted), cut, ordinary('b', 2, 600)), 2)
   })
 
-  test('a write cut off by a newer owner settles from the moment at which the newer one was sent, at the earliest', () => {
-    const superseded = write('a', 1, { sent: 0, begun: 10, answered: 60, status: 409, result: 'superseded' }) // prettier-ignore
+  test('a write aborted by a newer owner settles from the moment at which the newer one was sent, at the earliest', () => {
+    const superseded = write('a', 1, { sent: 0, begun: 10, received: 60, status: 409, result: 'superseded' }) // prettier-ignore
     const newer = (begun: number) => write('b', 2, { sent: 50, begun })
     assert.equal(ruleOf(superseded, newer(640)), 2)
     assert.equal(ruleOf(superseded, newer(651)), undefined)
   })
 
-  test('silence of the backend settles from the response timeout on', () => {
-    const timedOut = write('a', 1, { sent: 0, begun: 10, answered: 805, status: 504, result: 'unknown' }) // prettier-ignore
+  test('silence of the upstream settles from the response timeout on', () => {
+    const timedOut = write('a', 1, { sent: 0, begun: 10, received: 805, status: 504, result: 'unknown' }) // prettier-ignore
     assert.equal(ruleOf(timedOut, ordinary('b', 2, 1_380)), 2)
     assert.equal(ruleOf(timedOut, ordinary('b', 2, 1_395)), undefined)
   })
 
-  test('a client that leaves ends nothing: newer writes begin when the exchange is over', () => {
+  test('a client that disconnects ends nothing: newer writes begin when the exchange is over', () => {
     const left = write('a', 1, { sent: 0, begun: 10, applied: 12, left: 20, responded: 300 })
     assert.equal(ruleOf(left, ordinary('b', 2, 100)), 2)
     assert.equal(ruleOf(left, ordinary('b', 2, 300)), undefined)
@@ -186,7 +186,7 @@ describe('rules 1 and 2', () => {
   })
 
   test('what lands after settle has passed is not the fault of the sidecar, and is counted', () => {
-    const landsLate = write('a', 1, { ...cutOff, applied: 900 })
+    const landsLate = write('a', 1, { ...aborted, applied: 900 })
     const newer = ordinary('b', 2, 705)
     assert.equal(verdict(landsLate, cut, newer), undefined)
     const all = [landsLate, cut, newer].flat().sort((a, b) => a.at - b.at)
@@ -195,35 +195,35 @@ describe('rules 1 and 2', () => {
   })
 
   test('other scopes are no concern', () => {
-    const slow = write('a', 1, { sent: 0, begun: 5, applied: 6, responded: 100, answered: 110 })
+    const slow = write('a', 1, { sent: 0, begun: 5, applied: 6, responded: 100, received: 110 })
     const elsewhere = ordinary('b', 2, 50).map((it) => ('scope' in it ? { ...it, scope: '/x' } : it)) // prettier-ignore
     assert.equal(verdict(slow, elsewhere), undefined)
   })
 })
 
 describe('rule 3', () => {
-  const good = { sent: 0, begun: 10, applied: 20, responded: 30, answered: 40 }
-  const notApplied = { sent: 0, begun: 10, responded: 30, answered: 40 }
-  const notResponded = { sent: 0, begun: 10, applied: 20, answered: 40 }
+  const good = { sent: 0, begun: 10, applied: 20, responded: 30, received: 40 }
+  const notApplied = { sent: 0, begun: 10, responded: 30, received: 40 }
+  const notResponded = { sent: 0, begun: 10, applied: 20, received: 40 }
   const cases: [string, Happening[]][] = [
     ['2xx without being applied', write('a', 1, notApplied)],
-    ['2xx that the backend never gave', write('a', 1, notResponded)],
+    ['2xx that the upstream never gave', write('a', 1, notResponded)],
     ['2xx before it was applied', write('a', 1, { ...good, applied: 50 })],
     ['2xx with a part of its body applied', write('a', 1, { ...good, appliedBytes: 9 })],
     ['applied twice', [...write('a', 1, good), at(60)({ kind: 'applied', write: 'a', bytes: 10 })]],
-    ['sent to the backend twice', [...write('a', 1, good), at(60)({ kind: 'begun', write: 'a', scope: SCOPE, token: '1', port: 9 })]],
+    ['sent to the upstream twice', [...write('a', 1, good), at(60)({ kind: 'begun', write: 'a', scope: SCOPE, token: '1', port: 9 })]],
     ['sent with another token', write('a', 1, good).map((it) => (it.kind === 'begun' ? { ...it, token: '2' } : it))],
     ['sent by nobody', [at(5)({ kind: 'begun', write: 'x', scope: SCOPE, token: '1', port: 9 })]],
     ['busy, but forwarded', write('a', 1, { ...good, status: 503, result: 'busy' })],
     ['unreachable, but forwarded', write('a', 1, { ...good, status: 502, result: 'unreachable' })],
-    ['superseded, but applied', [...write('a', 1, { sent: 0, begun: 10, applied: 20, answered: 40, status: 409, result: 'superseded' }), ...write('b', 2, { sent: 5 })]],
+    ['superseded, but applied', [...write('a', 1, { sent: 0, begun: 10, applied: 20, received: 40, status: 409, result: 'superseded' }), ...write('b', 2, { sent: 5 })]],
   ] // prettier-ignore
   for (const [name, happenings] of cases) {
     test(name, () => assert.equal(ruleOf(happenings), 3))
   }
 
-  test('an unknown outcome may have been applied or not; an answer of the backend that is not 2xx, too', () => {
-    const unknown = { sent: 0, begun: 10, answered: 40, status: 502, result: 'unknown' }
+  test('an unknown outcome may have been applied or not; a response of the upstream that is not 2xx, too', () => {
+    const unknown = { sent: 0, begun: 10, received: 40, status: 502, result: 'unknown' }
     assert.equal(verdict(write('a', 1, unknown)), undefined)
     assert.equal(verdict(write('a', 1, { ...unknown, applied: 20 })), undefined)
     assert.equal(verdict(write('a', 1, { ...notApplied, status: 413 })), undefined)
@@ -231,7 +231,7 @@ describe('rule 3', () => {
 })
 
 describe('rule 4', () => {
-  const stale = write('a', 1, { sent: 100, answered: 110, status: 409, result: 'stale' })
+  const stale = write('a', 1, { sent: 100, received: 110, status: 409, result: 'stale' })
 
   test('a 409 although no higher token was sent, or not yet', () => {
     assert.equal(ruleOf(stale), 4)
@@ -246,7 +246,7 @@ describe('rule 5', () => {
     at(ms + 5)({ kind: 'marks', since: ms, marks: found }),
   ]
 
-  test('a mark that is lower after a restart than an answer, a 409 or a write at the backend showed before', () => {
+  test('a mark that is lower after a restart than a response, a 409 or a write at the upstream showed before', () => {
     const restart = crash(50, 52, 60, 300)
     assert.equal(ruleOf(ordinary('a', 2, 0), restart, marks(310, { [SCOPE]: '1' })), 5)
     assert.equal(ruleOf(ordinary('a', 2, 0), restart, marks(310, {})), 5)
@@ -256,24 +256,24 @@ describe('rule 5', () => {
     assert.equal(ruleOf(onlyBegun, restart, marks(310, { [SCOPE]: '1' })), 5)
     const named = [
       ...write('a', 2, { sent: 0 }),
-      ...write('b', 1, { sent: 1, answered: 9, status: 409, result: 'stale' }),
+      ...write('b', 1, { sent: 1, received: 9, status: 409, result: 'stale' }),
     ]
     assert.equal(ruleOf(named, restart, marks(310, { [SCOPE]: '1' })), 5)
   })
 
   test('a mark that was not acknowledged may be lost', () => {
-    const unanswered = write('a', 2, { sent: 0, broken: 51 })
-    assert.equal(ruleOf(unanswered, crash(50, 52, 60, 300), marks(310, {})), undefined)
+    const withoutResponse = write('a', 2, { sent: 0, broken: 51 })
+    assert.equal(ruleOf(withoutResponse, crash(50, 52, 60, 300), marks(310, {})), undefined)
   })
 
   test('an old token that is forwarded although a newer one was acknowledged before it was sent', () => {
     const named = [
       ...write('b', 2, { sent: 0 }),
-      ...write('c', 1, { sent: 1, answered: 9, status: 409, result: 'stale' }),
+      ...write('c', 1, { sent: 1, received: 9, status: 409, result: 'stale' }),
     ]
     assert.equal(ruleOf(named, write('a', 1, { sent: 10, begun: 15 })), 5)
     assert.equal(ruleOf(named, write('a', 1, { sent: 8, begun: 15 })), undefined)
-    const raced = write('a', 1, { sent: 5, answered: 60, status: 409, result: 'stale' }) // prettier-ignore
+    const raced = write('a', 1, { sent: 5, received: 60, status: 409, result: 'stale' }) // prettier-ignore
     assert.equal(ruleOf(ordinary('b', 2, 0), raced), undefined)
   })
 })
@@ -296,7 +296,7 @@ function lease(id: string, token: number, moments: LeaseMoments): Happening[] {
     at(asked)({ kind: 'asked', ...its, ttlMs: 100 }),
     granted === undefined ? undefined : at(granted)({ kind: 'granted', ...its, token: `${token}` }),
     held === undefined ? undefined : at(held)({ kind: 'held', ...its }),
-    lost === undefined ? undefined : at(lost)({ kind: 'lost', ...its, why: 'no answer' }),
+    lost === undefined ? undefined : at(lost)({ kind: 'lost', ...its, why: 'no response' }),
     renewed === undefined ? undefined : at(renewed + 5)({ kind: 'renewed', ...its, since: renewed }), // prettier-ignore
     released === undefined ? undefined : at(released)({ kind: 'released', ...its }),
   ]
@@ -305,14 +305,14 @@ function lease(id: string, token: number, moments: LeaseMoments): Happening[] {
 
 describe('leases of the sidecar', () => {
   const stale = (token: number) =>
-    write('w', token, { sent: 100, answered: 110, status: 409, result: 'stale' })
+    write('w', token, { sent: 100, received: 110, status: 409, result: 'stale' })
 
   test('rule 4: what refuses a write may be a lease, from its request on', () => {
     assert.equal(ruleOf(stale(1), lease('a', 2, { asked: 105, granted: 130 })), undefined)
     assert.equal(ruleOf(stale(1), lease('a', 2, { asked: 111, granted: 130 })), 4)
   })
 
-  test('rule 4: a request without an answer may have raised the mark by one', () => {
+  test('rule 4: a request without a response may have raised the mark by one', () => {
     const granted = lease('a', 2, { asked: 0, granted: 10, released: 15 })
     const lost = lease('b', 0, { asked: 20, lost: 50 })
     assert.equal(ruleOf(stale(2), granted, lost), undefined)
@@ -326,8 +326,8 @@ describe('leases of the sidecar', () => {
     assert.equal(ruleOf(stale(2), lost, granted), 4)
   })
 
-  test('rule 8: a write cut off by a grant settles from its request on, at the earliest', () => {
-    const superseded = write('w', 1, { sent: 0, begun: 10, answered: 60, status: 409, result: 'superseded' }) // prettier-ignore
+  test('rule 8: a write aborted by a grant settles from its request on, at the earliest', () => {
+    const superseded = write('w', 1, { sent: 0, begun: 10, received: 60, status: 409, result: 'superseded' }) // prettier-ignore
     const next = (granted: number) => lease('a', 2, { asked: 50, granted })
     assert.equal(ruleOf(superseded, next(640)), 8)
     assert.equal(ruleOf(superseded, next(651)), undefined)
@@ -359,7 +359,7 @@ describe('leases of the sidecar', () => {
   })
 
   test('rule 5: what was issued is not unissued', () => {
-    const refused = write('w', 5, { sent: 20, answered: 30, status: 403, result: 'unissued' })
+    const refused = write('w', 5, { sent: 20, received: 30, status: 403, result: 'unissued' })
     assert.equal(ruleOf(lease('a', 5, { asked: 0, granted: 10 }), refused), 5)
   })
 
@@ -383,21 +383,21 @@ describe('leases of the sidecar', () => {
     assert.equal(ruleOf(held, over, lease('b', 2, { asked: 130, granted: 140 })), undefined)
   })
 
-  test('rule 8: a lease that is answered before an older write has ended', () => {
-    const slow = write('w', 1, { sent: 0, begun: 5, applied: 6, responded: 100, answered: 110 })
+  test('rule 8: a lease that is granted before an older write has ended', () => {
+    const slow = write('w', 1, { sent: 0, begun: 5, applied: 6, responded: 100, received: 110 })
     const next = (granted: number) => lease('b', 2, { asked: 20, granted })
     const found = verdict(slow, next(50))
     assert.equal(found?.rule, 8)
     assert.match(
-      found.words,
-      /^b \(token 2\) was answered while w \(token 1\) could not have ended/,
+      found.message,
+      /^b \(token 2\) was granted while w \(token 1\) could not have ended/,
     )
     assert.equal(ruleOf(slow, next(101)), undefined)
     assert.equal(ruleOf(slow, lease('b', 1, { asked: -20, granted: 50 })), undefined)
   })
 
-  test('rule 8: settling counts, and so does what is applied after the answer', () => {
-    const unknown = { sent: 0, begun: 10, answered: 102, status: 502, result: 'unknown' }
+  test('rule 8: settling counts, and so does what is applied after the response', () => {
+    const unknown = { sent: 0, begun: 10, received: 102, status: 502, result: 'unknown' }
     const cut = [at(100)({ kind: 'cut', port: 1 })]
     const next = (granted: number) => lease('b', 2, { asked: 110, granted })
     assert.equal(ruleOf(write('w', 1, unknown), cut, next(690)), 8)
@@ -420,8 +420,8 @@ describe('several sidecars', () => {
   const sent = { sent: 0, begun: 10 }
 
   test('rule 5: a refusal binds the sidecar that gave it, and a newer write that began binds all', () => {
-    const refused = write('r', 1, { sent: 10, answered: 20, status: 409, result: 'stale' })
-    const older = write('a', 1, { sent: 30, begun: 40, applied: 45, responded: 50, answered: 55 })
+    const refused = write('r', 1, { sent: 10, received: 20, status: 409, result: 'stale' })
+    const older = write('a', 1, { sent: 30, begun: 40, applied: 45, responded: 50, received: 55 })
     const newer = (begun: number) => write('b', 2, { sent: 5, begun, responded: begun + 10 })
     assert.equal(ruleOf(refused, older, newer(60)), 5)
     assert.equal(rule(refused, older, newer(60)), undefined)
@@ -429,13 +429,13 @@ describe('several sidecars', () => {
   })
 
   test('rule 5: a refusal is a proof of what the store has', () => {
-    const refused = write('r', 1, { sent: 10, answered: 20, status: 409, result: 'stale' })
+    const refused = write('r', 1, { sent: 10, received: 20, status: 409, result: 'stale' })
     const lost = [at(40)({ kind: 'marks', since: 30, marks: { [SCOPE]: '1' } })]
     assert.equal(rule(write('b', 2, { sent: 5 }), refused, lost), 5)
   })
 
   test('rule 2: a write that a sidecar gives up settles from then on', () => {
-    const unknown = write('a', 1, { ...sent, answered: 1_001, status: 502, result: 'unknown' })
+    const unknown = write('a', 1, { ...sent, received: 1_001, status: 502, result: 'unknown' })
     const closed = [at(1_000)({ kind: 'closed', port: 1 })]
     assert.equal(rule(unknown, closed, write('b', 2, { sent: 20, begun: 1_300 })), 2)
     assert.equal(rule(unknown, closed, write('b', 2, { sent: 20, begun: 1_601 })), undefined)
@@ -463,14 +463,15 @@ test('rule 6: silence, and what is stuck', () => {
   const silent = [...write('a', 1, { sent: 0 }), at(20_000)({ kind: 'silent', write: 'a' })]
   assert.equal(ruleOf(silent), 6)
   assert.equal(ruleOf([at(5)({ kind: 'stuck', why: 'the sidecar does not stop' })]), 6)
-  const { at: end, words } = verdict([at(5)({ kind: 'stuck', scope: SCOPE, why: 'no way' })]) ?? {}
-  assert.deepEqual([end, words], [5, 'no way'])
-  const late = write('a', 1, { sent: 0, begun: 10, answered: 11_000, status: 504, result: 'unknown' }) // prettier-ignore
+  const { at: end, message } =
+    verdict([at(5)({ kind: 'stuck', scope: SCOPE, why: 'no way' })]) ?? {}
+  assert.deepEqual([end, message], [5, 'no way'])
+  const late = write('a', 1, { sent: 0, begun: 10, received: 11_000, status: 504, result: 'unknown' }) // prettier-ignore
   assert.equal(ruleOf(late, [at(12_000)({ kind: 'calm' })], ordinary('b', 2, 12_100)), undefined)
 })
 
 test('of several violations the first is told, and the history that leads to it', () => {
-  const late = write('a', 1, { sent: 0, begun: 5, applied: 200, responded: 210, answered: 220 })
+  const late = write('a', 1, { sent: 0, begun: 5, applied: 200, responded: 210, received: 220 })
   const lost = [at(300)({ kind: 'marks', since: 299, marks: {} })]
   const elsewhere = ordinary('z', 1, 0).map((it) => ('scope' in it ? { ...it, scope: '/x' } : it))
   const all =

@@ -13,25 +13,25 @@ import { HELD_WITHIN_MS } from './settings.ts'
  * (a 202, or a gateway's 502 or 504) leaves the outcome unknown, too.
  *
  * Several sidecars promise the same, with three differences:
- * - A sidecar that loses the store, is paused or dies is given up by the others. What it had in flight has an
+ * - A sidecar that loses the store, is paused or dies is evicted by the others. What it had in flight has an
  *   unknown outcome from then on, without any sign at its client (rule 2).
  * - After a takeover, another sidecar may admit the old owner until it has heard of it, but never once a
- *   newer write has begun or a newer lease was answered. So these two alone prove a mark to all sidecars. A
+ *   newer write has begun or a newer lease was granted. So these two alone prove a mark to all sidecars. A
  *   refusal proves only what the store has (rule 5).
- * - A lease has its whole time again when another sidecar decides the leases, and nobody outside can see when
- *   that is. So it lasts for its time at least, and a restart adds nothing (rule 7).
+ * - A lease's TTL restarts when the leader changes, which cannot be observed from outside. So a lease
+ * lasts at least its TTL, and a restart adds nothing (rule 7).
  */
 
 /** The rules that every run must keep. */
 export const RULES = {
   1: 'tokens that are applied never go backwards',
   2: 'a newer write begins only when every older one has ended, settling included',
-  3: 'what is answered is true: a final 2xx was applied exactly once, a refusal was never forwarded',
+  3: 'responses are true: a final 2xx was applied exactly once, a refusal was never forwarded',
   4: 'a 409 comes only where a write or a lease had raised a higher token before',
   5: 'a mark never falls below one acknowledged before, and no lease gets a token that is not above it',
   6: 'every write gets an end, and every scope goes on once the faults are over',
   7: 'a lease of the sidecar is the only one in its scope until it ends',
-  8: 'a lease of the sidecar is answered only when every older write has ended, settling included',
+  8: 'a lease of the sidecar is granted only when every older write has ended, settling included',
   9: 'a token of the sidecar passes only if it was given to the worker for that scope',
 } as const
 
@@ -39,8 +39,8 @@ export type Rule = keyof typeof RULES
 
 export interface Violation {
   readonly rule: Rule
-  /** What happened, in words. */
-  readonly words: string
+  /** What happened. */
+  readonly message: string
   /** When the rule was broken. */
   readonly at: number
   /** When the events that led to it began. */
@@ -58,7 +58,7 @@ export interface Promised {
   readonly isShared?: boolean
 }
 
-/** The first violation of the promise in a history that may still go on. */
+/** The first violation of the guarantee in a history that may still go on. */
 export function check(happenings: readonly Happening[], promised: Promised): Violation | undefined {
   const account = collect(happenings)
   const found = [
@@ -90,7 +90,7 @@ interface WriteTrace {
   /** Where the token comes from, if it is not the worker's own. */
   readonly stolen: string | undefined
   begun: number[]
-  /** The sidecar's port of the connection to the backend. */
+  /** The sidecar's port of the connection to the upstream. */
   port: number | undefined
   applied: { readonly at: number; readonly bytes: number }[]
   responded: number | undefined
@@ -118,7 +118,7 @@ interface LeaseTrace {
   granted: number | undefined
   held: boolean
   lost: number | undefined
-  /** The earliest moment at which its time can have begun anew, for the last time. */
+  /** The earliest possible time of its last renewal. */
   since: number
   released: number | undefined
 }
@@ -153,7 +153,7 @@ interface Account {
   readonly pauses: readonly number[]
   readonly uncleanEnds: readonly UncleanEnd[]
   readonly restarts: readonly Restart[]
-  /** Writes at the backend that no worker sent. */
+  /** Writes at the upstream that no worker sent. */
   readonly strays: readonly Violation[]
 }
 
@@ -204,10 +204,10 @@ function collect(happenings: readonly Happening[]): Account {
           trace.scope !== it.scope ||
           trace.token !== parseToken(it.token)
         ) {
-          const words = `the backend received a write that nobody sent: "${it.write}" of ${it.token} in ${it.scope}`
+          const message = `the upstream received a write that nobody sent: "${it.write}" of ${it.token} in ${it.scope}`
           strays.push({
             rule: 3,
-            words,
+            message,
             at: it.at,
             since: it.at,
             scope: it.scope,
@@ -272,7 +272,7 @@ function collect(happenings: readonly Happening[]): Account {
         if (it.does === 'runs') last.nextRuns = it.at
         break
       }
-      case 'answered': {
+      case 'received': {
         const trace = writes.get(it.write)
         if (trace !== undefined) trace.response = it
         break
@@ -372,7 +372,7 @@ interface Beginning {
 
 function beginningOf(of: WriteTrace | GrantedLease): Beginning {
   if ('granted' in of) {
-    return { of, at: of.granted, did: 'was answered', landed: Infinity, rule: 8 }
+    return { of, at: of.granted, did: 'was granted', landed: Infinity, rule: 8 }
   }
   const landed = of.applied[0]?.at ?? Infinity
   return { of, at: of.begun[0] ?? Infinity, did: 'began', landed, rule: 2 }
@@ -384,7 +384,7 @@ function lateLanding(older: WriteTrace, newer: Beginning): Violation {
   return {
     ...about(older, newer.of),
     rule: backwards ? 1 : newer.rule,
-    words: backwards
+    message: backwards
       ? `${named(older)} was applied ${ms(landed - newer.landed)} after ${named(newer.of)}`
       : `${named(older)} was applied ${ms(landed - newer.at)} after ${named(newer.of)} ${newer.did}`,
     at: landed,
@@ -400,7 +400,7 @@ function earlyBegin(
   return {
     ...about(older, newer),
     rule,
-    words: isAfter
+    message: isAfter
       ? `${named(older)} began ${ms(olderBegan - at)} after ${named(newer)} ${did}`
       : `${named(newer)} ${did} while ${named(older)} ${howFar(earliest - at)}`,
     at: Math.max(at, olderBegan),
@@ -424,7 +424,7 @@ function earliestEnd(
   const { response, sent, worksOn, responded = Infinity } = write
   const byResponse = worksOn ? responded + settleMs : responded
   const cut = firstAfter(cuts, write) ?? Infinity
-  // No answer for so long, or no body.
+  // The response or the body timed out.
   const timeout = sent + responseTimeoutMs
   const settled = (...unknownFrom: number[]) => Math.max(sent, Math.min(...unknownFrom)) + settleMs
   if (isFinal(write)) return responded
@@ -453,7 +453,7 @@ function isFinal({ response, worksOn }: WriteTrace): boolean {
   return response?.result === 'accepted' && !worksOn
 }
 
-/** When a write was applied; but no later than the promise is good for. */
+/** When a write was applied, capped at the end of the period that the guarantee covers. */
 function landsBy(account: Account, write: WriteTrace, { settleMs }: Promised): number {
   const applied = Math.max(...write.applied.map(({ at }) => at))
   if (isFinal(write)) return applied
@@ -514,9 +514,8 @@ function isGranted(lease: LeaseTrace): lease is GrantedLease {
 }
 
 /**
- * Leases of which nobody knows whether they were granted, in the order of their requests, and until
- * when they may be yet: grants of a scope go one after the other, so once a later request was
- * granted, nothing comes of an earlier one that had been given up.
+ * Lease requests with an unknown outcome, in order, and until when each may still be granted. The grants
+ * of a scope are sequential, so a later grant rules out an earlier abandoned request.
  */
 function openLeases(leases: readonly LeaseTrace[]): { sent: number; until: number }[] {
   const granted = leases.filter(isGranted).toSorted((a, b) => a.sent - b.sent)
@@ -538,16 +537,16 @@ const REFUSED = [
 /** Rule 3. */
 function findUntruth(write: WriteTrace): Violation[] {
   const { response, begun, applied, responded } = write
-  const violation = (words: string, at: number): Violation[] => [
-    { ...about(write), rule: 3, words: `${named(write)} ${words}`, at },
+  const violation = (message: string, at: number): Violation[] => [
+    { ...about(write), rule: 3, message: `${named(write)} ${message}`, at },
   ]
   const [, secondBegin] = begun
-  if (secondBegin !== undefined) return violation('began twice at the backend', secondBegin)
+  if (secondBegin !== undefined) return violation('began twice at the upstream', secondBegin)
   const [first, second] = applied
   if (second !== undefined) return violation('was applied twice', second.at)
   if (response === undefined) return []
   const last = Math.max(response.at, begun[0] ?? 0)
-  const said = `was answered ${response.status} ${response.result}`
+  const said = `got ${response.status} ${response.result}`
   if (REFUSED.includes(response.result) && begun.length > 0) {
     return violation(`${said}, but was forwarded`, last)
   }
@@ -555,7 +554,7 @@ function findUntruth(write: WriteTrace): Violation[] {
     return violation(`${said}, but was applied`, Math.max(response.at, first.at))
   }
   if (response.result !== 'accepted') return []
-  if (responded === undefined) return violation(`${said}, but not by the backend`, response.at)
+  if (responded === undefined) return violation(`${said}, but not by the upstream`, response.at)
   if (response.status >= 300 || write.worksOn) return []
   if (first === undefined) return violation(`${said}, but was not applied`, response.at)
   if (first.bytes !== write.bytes) {
@@ -567,7 +566,7 @@ function findUntruth(write: WriteTrace): Violation[] {
   return first.at > response.at ? violation(`${said} before it was applied`, first.at) : []
 }
 
-/** Rule 4. A refusal names no mark, so it is held against the highest that there can have been. */
+/** Rule 4. A refusal names no mark, so it is compared with the highest possible mark. */
 function findBaselessRefusals({ writes, leases }: ScopeTrace): Violation[] {
   const raises = rising(
     [...writes, ...leases.filter(isGranted)].map(({ sent, token }) => ({ at: sent, token })),
@@ -578,15 +577,15 @@ function findBaselessRefusals({ writes, leases }: ScopeTrace): Violation[] {
     if (response?.status !== 409 || response.result === 'accepted') return []
     const { at, result } = response
     const highest = lastBefore(raises, at)?.token ?? token
-    // Each lease of which nobody knows may have raised the mark by one.
+    // Each lease request with an unknown outcome may have raised the mark by one.
     const perhaps = open.filter(({ sent, until }) => sent <= at && until > at)
     if (highest + BigInt(perhaps.length) > token) return []
-    const words = `${named(write)} was answered ${result}, but nobody had raised a mark over it`
-    return [{ ...about(write), rule: 4 as const, words, at }]
+    const message = `${named(write)} got ${result}, but nobody had raised a mark over it`
+    return [{ ...about(write), rule: 4 as const, message, at }]
   })
 }
 
-/** That the scope's mark was at least `token`, as somebody could see at that moment. */
+/** An observation that the scope's mark was at least `token`. */
 interface Acknowledged {
   readonly at: number
   readonly token: Token
@@ -632,19 +631,19 @@ function findForgottenMarks(trace: ScopeTrace, { isShared }: Promised): Violatio
     if (at === undefined) return []
     const mark = lastBefore(known, write.sent)
     if (mark === undefined || mark.token <= write.token) return []
-    const words = `${named(write)} was sent ${after(write.sent, mark)}, and was forwarded`
-    return [{ ...about(mark.by, write), rule: 5 as const, words, at }]
+    const message = `${named(write)} was sent ${after(write.sent, mark)}, and was forwarded`
+    return [{ ...about(mark.by, write), rule: 5 as const, message, at }]
   })
   const issued = trace.leases.filter(isGranted).flatMap((lease) => {
     const mark = lastBefore(marks, lease.sent)
     if (mark === undefined || mark.token < lease.token) return []
-    const words = `${named(lease)} was asked for ${after(lease.sent, mark)}, and was granted`
-    return [{ ...about(mark.by, lease), rule: 5 as const, words, at: lease.granted }]
+    const message = `${named(lease)} was asked for ${after(lease.sent, mark)}, and was granted`
+    return [{ ...about(mark.by, lease), rule: 5 as const, message, at: lease.granted }]
   })
   const disowned = trace.writes.flatMap((write) => {
     if (write.response?.result !== 'unissued') return []
-    const words = `${named(write)} was answered unissued, but its token had been issued`
-    return [{ ...about(write), rule: 5 as const, words, at: write.response.at }]
+    const message = `${named(write)} got unissued, but its token had been issued`
+    return [{ ...about(write), rule: 5 as const, message, at: write.response.at }]
   })
   return [...passed, ...issued, ...disowned]
 }
@@ -659,8 +658,8 @@ function findLostMarks({ scopes }: Account, happenings: readonly Happening[]): V
       const mark = lastBefore(marks, reading.since)
       const found = reading.marks[scope]
       if (mark === undefined || (found !== undefined && tokenOf(found) >= mark.token)) return []
-      const words = `the mark of ${scope} was ${found ?? 'gone'} after a restart; ${formatToken(mark.token)} was acknowledged ${ms(reading.since - mark.at)} before`
-      return [{ ...about(mark.by), rule: 5 as const, words, at: reading.at }]
+      const message = `the mark of ${scope} was ${found ?? 'gone'} after a restart; ${formatToken(mark.token)} was acknowledged ${ms(reading.since - mark.at)} before`
+      return [{ ...about(mark.by), rule: 5 as const, message, at: reading.at }]
     })
   })
 }
@@ -670,12 +669,14 @@ function findStuck({ writes }: Account, happenings: readonly Happening[]): Viola
   return happenings.flatMap((it): Violation[] => {
     if (it.kind === 'stuck') {
       return [
-        { rule: 6, words: it.why, at: it.at, since: it.at - 5_000, scope: it.scope, writes: [] },
+        { rule: 6, message: it.why, at: it.at, since: it.at - 5_000, scope: it.scope, writes: [] },
       ]
     }
     const write = it.kind === 'silent' ? writes.get(it.write) : undefined
     if (write === undefined) return []
-    return [{ ...about(write), rule: 6, words: `${named(write)} never got an answer`, at: it.at }]
+    return [
+      { ...about(write), rule: 6, message: `${named(write)} never got a response`, at: it.at },
+    ]
   })
 }
 
@@ -684,8 +685,8 @@ function findThefts({ writes }: Account): Violation[] {
   return [...writes.values()].flatMap((write) => {
     const [at] = write.begun
     if (write.stolen === undefined || at === undefined) return []
-    const words = `${named(write)} was forwarded with a token from ${write.stolen}`
-    return [{ ...about(write), rule: 9 as const, words, at }]
+    const message = `${named(write)} was forwarded with a token from ${write.stolen}`
+    return [{ ...about(write), rule: 9 as const, message, at }]
   })
 }
 
@@ -701,16 +702,16 @@ function findSharedScope(
     if (last === undefined) return []
     const early = earliestEndOf(last, isShared === true ? [] : restarts) - next.granted
     if (next.token !== last.token && early <= CLOCK_MS) return []
-    const words =
+    const message =
       next.token === last.token
         ? `${named(next)} and ${named(last)} were both granted`
         : `${named(next)} was granted ${ms(early)} before the end of ${named(last)}`
     const at = Math.max(next.granted, last.granted, last.since)
-    return [{ ...about(last, next), rule: 7 as const, words, at }]
+    return [{ ...about(last, next), rule: 7 as const, message, at }]
   })
 }
 
-/** A lease that lives when the sidecar ends has its whole time again from the next start on. */
+/** A lease that is active when the sidecar stops gets its full TTL again at the next start. */
 function earliestEndOf(lease: LeaseTrace, restarts: readonly Restart[]): number {
   let over = lease.since + lease.ttlMs
   for (const { ended, starts } of restarts) {
@@ -721,7 +722,7 @@ function earliestEndOf(lease: LeaseTrace, restarts: readonly Restart[]): number 
   return Math.min(over, lease.released ?? Infinity)
 }
 
-/** The happenings that lead to a violation: from its beginning to its end, what concerns its scope. */
+/** The events of a violation's scope, from its beginning to its end. */
 export function stretch(
   happenings: readonly Happening[],
   { since, at, scope, writes }: Violation,
@@ -738,7 +739,7 @@ export function stretch(
   }
   const all = happenings.filter((it) => it.at >= since && it.at <= at && concerns(it))
   if (all.length <= STRETCH_LINES) return all
-  // Too much went on: the writes and leases themselves, and what happened to everybody.
+  // Too many events: keep only the writes and leases involved, and global events.
   return all.filter((it) => {
     if ('lease' in it) return writes.includes(it.lease)
     return !('write' in it) || writes.includes(it.write)

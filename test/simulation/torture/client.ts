@@ -15,10 +15,10 @@ export interface Plan {
   readonly token: string
   readonly method: 'PUT' | 'POST' | 'PATCH' | 'DELETE'
   readonly chunked: boolean
-  /** The body's parts, in bytes, with a pause before each. */
+  /** The sizes of the body's chunks in bytes, with a pause before each. */
   readonly parts: readonly number[]
   readonly pauseMs: number
-  /** After how many parts the client goes away, and how long after. Undefined: it stays. */
+  /** After how many chunks the client disconnects, and how long after. Undefined: it stays. */
   readonly leaves: { readonly afterParts: number; readonly afterMs: number } | undefined
   readonly conduct: Conduct
   readonly faults: readonly string[]
@@ -29,7 +29,7 @@ export interface Plan {
 export interface Told {
   readonly status: number
   readonly result: string
-  /** What a refusal said: its fields and its body. */
+  /** What a refusal said: its headers and its body. */
   readonly refusal: string | undefined
 }
 
@@ -57,7 +57,7 @@ export function plainWrite(port: number, id: string, scope: string, token: strin
   }
 }
 
-/** Writes to the sidecars and notes what comes of it. */
+/** Writes to the sidecars and records the outcomes. */
 export class Client {
   readonly #append: (happened: NewEvent) => void
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 16 })
@@ -66,7 +66,7 @@ export class Client {
     this.#append = append
   }
 
-  /** Resolves with the answer, or with undefined where none came or nobody waited for it. */
+  /** Resolves with the response, or with undefined where none came or nobody waited for it. */
   async write(plan: Plan): Promise<Told | undefined> {
     const { req, response } = this.#open(plan)
     response.expect()
@@ -74,7 +74,7 @@ export class Client {
     return response.told
   }
 
-  /** Sends the first `parts` of a write at once. The caller decides whether and when the client leaves. */
+  /** Sends the first `parts` of a write at once. The caller decides whether and when the client disconnects. */
   start(plan: Plan, parts = plan.parts.length): StartedWrite {
     const { req, response } = this.#open(plan)
     for (const bytes of plan.parts.slice(0, parts)) req.write(Buffer.alloc(bytes, 'w'))
@@ -181,8 +181,8 @@ export class Client {
         if (!res.complete) return
         const told = { status: res.statusCode ?? 0, result: resultOf(res) }
         const refusal = isRefused ? `${res.rawHeaders.join('\n')}\n${body}` : undefined
-        end({ kind: 'answered', write: id, ...told }, { ...told, refusal })
-        // What was answered before its body was sent is not continued.
+        end({ kind: 'received', write: id, ...told }, { ...told, refusal })
+        // An early response ends the upload.
         if (!req.writableEnded) req.destroy()
       })
     })
@@ -190,7 +190,7 @@ export class Client {
   }
 }
 
-/** What comes of a write, as far as its worker gets to know. */
+/** The outcome of a write, as its worker sees it. */
 interface PendingResponse {
   readonly told: Promise<Told | undefined>
   isOver: boolean
@@ -208,6 +208,6 @@ function inWords({ method, parts, chunked, leaves, conduct }: Plan, bytes: numbe
   const framing = chunked ? 'chunked' : 'with length'
   const upload = `${method}, ${bytes} bytes ${framing} in ${parts.length} parts`
   const stay = leaves === undefined ? '' : `; leaves after ${leaves.afterParts} of them`
-  const asked = `; asks to be applied after ${conduct.applyMs} ms, answered ${conduct.response} after ${conduct.responseMs} ms`
+  const asked = `; asks to be applied after ${conduct.applyMs} ms, response ${conduct.response} after ${conduct.responseMs} ms`
   return `${upload}${stay}${asked}`
 }

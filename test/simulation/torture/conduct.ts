@@ -1,11 +1,11 @@
 import type { Random } from './random.ts'
 import { APPLIED_WITHIN_MS, RESPONSE_TIMEOUT_MS, type FaultName } from './settings.ts'
 
-/** How the backend treats a write. The worker chooses it and sends it along as a field. */
+/** How the upstream treats a write. The worker chooses it and sends it in a header. */
 export interface Conduct {
   /** From the end of the body until the write is applied, whatever became of its connection. */
   readonly applyMs: number
-  /** From the end of the body until the answer, which waits for the write unless the API works on. */
+  /** From the end of the body until the response, which waits for the write unless the API works on. */
   readonly responseMs: number
   readonly response:
     | 'whole'
@@ -13,11 +13,11 @@ export interface Conduct {
     | 'dripping'
     /** 413, before the body is read. Nothing is applied. */
     | 'early'
-    /** No answer for longer than the sidecar waits. */
+    /** No response for longer than the sidecar waits. */
     | 'none'
     /** The connection is reset, perhaps before the write is applied. */
     | 'reset'
-    /** The connection is closed in the middle of the answer. */
+    /** The connection is closed in the middle of the response. */
     | 'truncated'
     /** This status comes at `responseMs`, and the API works on: it has queued the write, or its gateway gave up. */
     | 202
@@ -51,8 +51,8 @@ export function chooseConduct(
     return workingOn(random, random.pick<502 | 504>([502, 504]))
   }
   if (faults.has('work-after-202') && random.chance(0.04)) return workingOn(random, 202)
-  const resets = faults.has('reset-backend') && random.chance(0.06)
-  const stalls = faults.has('stall-backend') && random.chance(0.03)
+  const resets = faults.has('reset-upstream') && random.chance(0.06)
+  const stalls = faults.has('stall-upstream') && random.chance(0.03)
   const response: Conduct['response'] = resets
     ? random.pick<'reset' | 'truncated'>(['reset', 'reset', 'truncated'])
     : stalls
@@ -67,7 +67,7 @@ export function chooseConduct(
         ? 2 * RESPONSE_TIMEOUT_MS
         : random.between(0, isSlow ? SLOW_RESPONSE_MS[leaves ? 'leaves' : 'stays'] : 10),
     response,
-    // Now and then more than any buffer on the way holds: a client that does not read is felt.
+    // Now and then more than any buffer on the way holds: a client that does not read causes backpressure.
     responseBytes: random.chance(0.03) ? 4 * 1024 * 1024 : random.between(0, 2_000),
   }
 }
@@ -84,6 +84,6 @@ function workingOn(random: Random, status: 202 | 502 | 504): Conduct {
 /** The faults that a write is made with, for the report. */
 export function faultsOf({ response }: Conduct): FaultName[] {
   if (typeof response === 'number') return [response === 202 ? 'work-after-202' : 'gateway-timeout']
-  if (response === 'reset' || response === 'truncated') return ['reset-backend']
-  return response === 'none' ? ['stall-backend'] : []
+  if (response === 'reset' || response === 'truncated') return ['reset-upstream']
+  return response === 'none' ? ['stall-upstream'] : []
 }

@@ -17,7 +17,7 @@ export interface Targets {
   tellRelay(told: ToRelay): void
   /** Resolves when somebody takes a lease. */
   leaseTaken(): Promise<void>
-  /** Kills the backend and starts it again after a while. */
+  /** Kills the upstream and starts it again after a while. */
   restartUpstream(downMs: number): Promise<void>
   /** A new owner begins an upload through this sidecar that outlasts its session. Resolves soon after. */
   upload(through: number): Promise<void>
@@ -27,7 +27,7 @@ export interface Targets {
 
 interface Fault {
   /** Two faults of one place do not overlap. */
-  readonly place: 'sidecar' | 'disk' | 'link' | 'store' | 'network' | 'backend' | 'workers'
+  readonly place: 'sidecar' | 'disk' | 'link' | 'store' | 'network' | 'upstream' | 'workers'
   /** Resolves when the fault is over and everything works again. */
   inflict(targets: Targets, random: Random): Promise<void>
 }
@@ -39,16 +39,16 @@ const REST_MS: Record<Fault['place'], readonly [number, number]> = {
   link: [100, 1_500],
   store: [3_000, 8_000],
   network: [500, 3_000],
-  backend: [1_000, 4_000],
+  upstream: [1_000, 4_000],
   workers: [0, 500],
 }
 
 const WEATHER_MS = [200, 2 * RESPONSE_TIMEOUT_MS] as const
 
-/** Beyond it, a sidecar that the others do not hear of is buried. */
+/** After this time, a silent sidecar is evicted. */
 const EVICTED_AFTER_MS = SESSION_TTL_MS + SETTLE_MS
 
-/** Too short for a session to end, or so long that the sidecar is buried. */
+/** Too short for a session to end, or long enough for an eviction. */
 function silenceMs(random: Random, short = 0.3): number {
   return random.chance(short)
     ? random.between(100, SESSION_TTL_MS)
@@ -159,8 +159,8 @@ const FAULTS: Partial<Record<FaultName, Fault>> = {
       return Promise.resolve()
     },
   },
-  'kill-backend': {
-    place: 'backend',
+  'kill-upstream': {
+    place: 'upstream',
     inflict: ({ restartUpstream }, random) => restartUpstream(random.between(0, 400)),
   },
   'slow-link': ofLink('slow'),

@@ -31,7 +31,7 @@ export type NewEvent =
     }
   /** Not granted: another holds the scope. */
   | { readonly kind: 'held'; readonly lease: string; readonly scope: string }
-  /** The worker got no answer. The lease may have been granted, or may still be. */
+  /** The worker got no response. The lease may have been granted, or may still be. */
   | {
       readonly kind: 'lost'
       readonly lease: string
@@ -54,7 +54,7 @@ export type NewEvent =
       readonly scope: string
       readonly token: string
       readonly bytes: number
-      /** In words. */
+      /** A description for the report. */
       readonly how: string
       /** The faults that this write is made with. */
       readonly faults: readonly string[]
@@ -62,7 +62,7 @@ export type NewEvent =
       readonly stolen?: string
     }
   | {
-      readonly kind: 'answered'
+      readonly kind: 'received'
       readonly write: string
       readonly status: number
       readonly result: string
@@ -70,7 +70,7 @@ export type NewEvent =
   | { readonly kind: 'left'; readonly write: string }
   | { readonly kind: 'broken'; readonly write: string; readonly why: string }
   | { readonly kind: 'silent'; readonly write: string }
-  // The backend. It may see a write that nobody else knows of, if one was smuggled in.
+  // The upstream. It may see a write that nobody else knows of, if one was smuggled in.
   | {
       readonly kind: 'begun'
       readonly write: string
@@ -79,15 +79,15 @@ export type NewEvent =
       readonly port: number
     }
   | { readonly kind: 'applied'; readonly write: string; readonly bytes: number }
-  /** About to write the whole answer to the connection. */
+  /** About to write the whole response to the connection. */
   | {
       readonly kind: 'responded'
       readonly write: string
       /** The response shows that the write may still be applied, as a 202, 502 or 504 does. */
       readonly worksOn?: boolean
     }
-  // The network between sidecar and backend. A connection is identified by its port at the backend.
-  /** The sidecar's connection is broken or ended, by the network or because the backend did so. */
+  // The network between sidecar and upstream. A connection is identified by its port at the upstream.
+  /** The sidecar's connection is broken or ended, by the network or because the upstream did so. */
   | { readonly kind: 'cut'; readonly port: number }
   /** The sidecar has closed its connection, and sends no more. */
   | { readonly kind: 'closed'; readonly port: number }
@@ -99,7 +99,7 @@ export type NewEvent =
       readonly which?: number
       readonly does: 'starts' | 'runs' | 'pauses' | 'ends' | 'killed' | 'stopped cleanly'
     }
-  /** The marks that the sidecar answered with when it was asked at `since`. */
+  /** The marks that the sidecar returned when it was asked at `since`. */
   | {
       readonly kind: 'marks'
       readonly since: number

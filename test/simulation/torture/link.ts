@@ -12,7 +12,7 @@ import type { Random } from './random.ts'
  */
 export type LinkWeather = 'fair' | 'slow' | 'still' | 'cut' | 'late'
 
-/** What one sidecar reaches the store by. When the weather gets better, all that was sent arrives after all. */
+/** The link between one sidecar and the store. When it recovers, it delivers the delayed bytes. */
 export class Link {
   readonly #random: Random
   readonly #servers: Server[] = []

@@ -1,4 +1,4 @@
-/** Random numbers that a seed repeats. The generator is mulberry32, whose state is one 32-bit number. */
+/** Seeded random numbers. The generator is mulberry32, whose state is one 32-bit number. */
 export class Random {
   #state: number
 

@@ -1,5 +1,5 @@
 /**
- * The network between sidecar and backend. It passes bytes on, and can be told to be slow, to stand
+ * The network between sidecar and upstream. It passes bytes on, and can be told to be slow, to stand
  * still or to break. It is a program of its own, so that other work does not delay it. Arguments: the
  * history file, the port to listen on, and the seed.
  */
@@ -10,8 +10,8 @@ import { Random } from './random.ts'
 import { HELD_WITHIN_MS } from './settings.ts'
 
 export type ToRelay =
-  /** The port of the backend. If undefined, connections are refused. */
-  | { readonly say: 'backend'; readonly port: number | undefined }
+  /** The port of the upstream. If undefined, connections are refused. */
+  | { readonly say: 'upstream'; readonly port: number | undefined }
   | { readonly say: 'weather'; readonly weather: 'fair' | 'slow' | 'still' }
   /** Every connection is reset. */
   | { readonly say: 'cut' }
@@ -23,14 +23,14 @@ const lines = new Set<Line>()
 let weather: 'fair' | 'slow' | 'still' = 'fair'
 let upstreamPort: number | undefined
 
-type Direction = 'to backend' | 'to sidecar'
+type Direction = 'to upstream' | 'to sidecar'
 
 /** Delays the next bytes, for as long as the network holds them now. */
 async function hold(direction: Direction): Promise<void> {
   if (weather === 'slow') await delay(random.between(1, HELD_WITHIN_MS / 2))
   if (weather !== 'still') return
-  // Requests must reach the backend well within `settle`. Answers may take longer.
-  if (direction === 'to backend') await delay(random.between(1, HELD_WITHIN_MS))
+  // Requests must reach the upstream well within `settle`. Responses may take longer.
+  if (direction === 'to upstream') await delay(random.between(1, HELD_WITHIN_MS))
   else while (isStill()) await delay(20)
 }
 
@@ -38,7 +38,7 @@ function isStill(): boolean {
   return weather === 'still'
 }
 
-/** One connection of the sidecar with its continuation to the backend. */
+/** One connection of the sidecar with its continuation to the upstream. */
 class Line {
   readonly #sidecar: Socket
   readonly #upstream: Socket
@@ -51,10 +51,10 @@ class Line {
     this.#upstream = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
     sidecar.setNoDelay()
     this.#upstream.setNoDelay()
-    // Nothing passes before this, so that the port of every write at the backend is known.
+    // Nothing passes before this, so that the port of every write at the upstream is known.
     this.#upstream.once('connect', () => {
       this.#port = this.#upstream.localPort ?? 0
-      this.#carry(sidecar, this.#upstream, 'to backend')
+      this.#carry(sidecar, this.#upstream, 'to upstream')
       this.#carry(this.#upstream, sidecar, 'to sidecar')
     })
     sidecar.on('error', () => undefined)
@@ -71,7 +71,7 @@ class Line {
     this.#upstream.on('error', () => this.cut())
   }
 
-  /** Breaks the sidecar's connection. The backend may still receive what is on its way. */
+  /** Breaks the sidecar's connection. The upstream may still receive what is on its way. */
   cut(): void {
     if (this.#upstream.connecting) this.#upstream.destroy()
     if (this.#tellCut()) this.#sidecar.resetAndDestroy()
@@ -131,7 +131,7 @@ function listen(): void {
 
 process.on('message', (told: ToRelay) => {
   switch (told.say) {
-    case 'backend':
+    case 'upstream':
       upstreamPort = told.port
       if (upstreamPort === undefined) server.close()
       else listen()

@@ -36,14 +36,14 @@ export function tally(happenings: readonly Happening[]): Tally {
       case 'applied':
         counts.applied++
         break
-      case 'answered':
+      case 'received':
         count(results, it.result === 'accepted' ? `accepted (${it.status})` : it.result)
         break
       case 'left':
-        count(results, 'no answer: the worker left')
+        count(results, 'no response: the worker disconnected')
         break
       case 'broken':
-        count(results, 'no answer: the connection broke')
+        count(results, 'no response: the connection broke')
         break
       case 'begun': {
         const token = parseToken(it.token) ?? 0n
@@ -115,7 +115,7 @@ function explain(
   return [
     '',
     `VIOLATION of rule ${violation.rule} (${RULES[violation.rule]}):`,
-    `  ${violation.words}`,
+    `  ${violation.message}`,
     '',
     `What led to it${violation.scope === undefined ? '' : `, in ${violation.scope}`}:`,
     ...led.map((it) => `  ${((it.at - start) / 1000).toFixed(4).padStart(10)} s  ${told(it)}`),

@@ -191,7 +191,7 @@ async function createWorld(
   const relay = start('relay.js', history, String(upstreamPort), String(random.seed()))
   const tellRelay = (told: ToRelay) => void relay.send(told)
 
-  /** Writes that have not begun at the backend, and somebody waits for that. */
+  /** Writes that have not begun at the upstream, and somebody waits for that. */
   const unbegun = new Set<string>()
   let upstream: ChildProcess | undefined
   const startUpstream = async () => {
@@ -201,12 +201,12 @@ async function createWorld(
     })
     const told = once(upstream, 'message') as Promise<[{ port: number }]>
     const [{ port }] = await Promise.race([told, failed])
-    tellRelay({ say: 'backend', port })
+    tellRelay({ say: 'upstream', port })
   }
   await startUpstream()
   const restartUpstream = async (downMs: number) => {
     if (upstream !== undefined) await kill(upstream)
-    tellRelay({ say: 'backend', port: undefined })
+    tellRelay({ say: 'upstream', port: undefined })
     await delay(downMs)
     await startUpstream()
   }

@@ -4,8 +4,8 @@ export const RESPONSE_TIMEOUT_MS = 800
 export const SHUTDOWN_TIMEOUT_MS = 4_000
 
 /**
- * The promise covers only writes that are applied within `settle` after their outcome is unknown. So
- * the backend applies a write within the one time after its whole body, or never, and the network
+ * The guarantee covers only writes that are applied within `settle` after their outcome is unknown. So
+ * the upstream applies a write within the one time after its whole body, or never, and the network
  * delays requests by the other time at the most. Together they are well below `settle`.
  */
 export const APPLIED_WITHIN_MS = 150
@@ -39,7 +39,7 @@ export const TIMEOUTS: Timeouts = {
 /** Over a shared store, a newer owner also waits until a dead sidecar is evicted. */
 export const SHARED_TIMEOUTS: Timeouts = { ...TIMEOUTS, takeoverTimeoutMs: 4_000 }
 
-/** Longer than all of the above together. A request without an answer for so long was forgotten. */
+/** Longer than all of the above together. A request without a response after this time was forgotten. */
 export const SILENCE_SECONDS = 12
 
 /** What keeps the marks, as named by `--store`. Several sidecars need one that they can share. */
@@ -62,9 +62,9 @@ export const FAULTS = [
   'slow-network',
   'stall-network',
   'cut-network',
-  'reset-backend',
-  'stall-backend',
-  'kill-backend',
+  'reset-upstream',
+  'stall-upstream',
+  'kill-upstream',
   'gateway-timeout',
   'work-after-202',
   'slow-link',
@@ -83,7 +83,7 @@ export type FaultName = (typeof FAULTS)[number]
  * shared store by.
  */
 export function fits(fault: FaultName, store: StoreName, leases: Grantor): boolean {
-  // Only the sidecar's own tokens have a seal. Whoever knows a token from elsewhere can use it.
+  // Only the sidecar's own tokens have a seal. Anyone who knows a token from elsewhere can use it.
   if (fault === 'stolen-token') return leases === 'sidecar'
   if (fault.endsWith('-disk')) return store === 'sqlite'
   if (fault === 'lose-standby') return store === 'postgres'

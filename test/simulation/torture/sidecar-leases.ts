@@ -66,7 +66,7 @@ export class SidecarLeases {
     return held?.token === token ? held : undefined
   }
 
-  /** The answer, or undefined if none came. */
+  /** The response, or undefined if none came. */
   async #send(
     scope: string,
     method: string,
@@ -74,7 +74,7 @@ export class SidecarLeases {
     body?: object,
   ): Promise<HttpResponse | undefined> {
     const silence = afterSeconds(SILENCE_SECONDS, () => {
-      this.#append({ kind: 'stuck', scope, why: `${method} for a lease never got an answer` })
+      this.#append({ kind: 'stuck', scope, why: `${method} for a lease never got a response` })
       this.#agent.destroy()
     })
     try {
@@ -96,5 +96,5 @@ export class SidecarLeases {
 }
 
 function whyLost(response: HttpResponse | undefined): string {
-  return response === undefined ? 'no answer' : `answered ${response.status}`
+  return response === undefined ? 'no response' : `status ${response.status}`
 }

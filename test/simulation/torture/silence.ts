@@ -1,4 +1,4 @@
-/** Counts the time in which this process ran. While it is paused, a missing answer is nobody's fault. */
+/** Counts the time in which this process ran. While it is paused, a missing response is nobody's fault. */
 export function afterSeconds(seconds: number, then: () => void): { cancel: () => void } {
   let left = seconds
   const timer = setInterval(() => {

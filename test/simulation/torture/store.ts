@@ -14,7 +14,7 @@ import { SESSION_TTL_MS, type StoreName } from './settings.ts'
 
 export type ToStore =
   | { readonly do: 'link'; readonly of: number; readonly weather: LinkWeather }
-  /** For so long. */
+  /** The duration. */
   | { readonly do: 'pause' | 'kill' | 'lose standby'; readonly ms: number }
 
 export interface Asked {

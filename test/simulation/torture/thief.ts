@@ -17,7 +17,7 @@ export interface Readable {
 
 export interface Stolen {
   readonly token: string
-  /** Where it comes from, in words. */
+  /** Where it comes from, for the report. */
   readonly from: string
 }
 
@@ -61,7 +61,7 @@ export class Thief {
     return first === undefined ? undefined : { token: this.#random.pick([first, ...more]), from }
   }
 
-  /** There is no answer while the sidecar restarts. */
+  /** There is no response while the sidecar restarts. */
   async #read(where: 'ports' | 'adminPorts', path: string): Promise<string[]> {
     const port = this.#random.pick(this.#readable[where])
     const response = await request(port, { path }).catch(() => undefined)

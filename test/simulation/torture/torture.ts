@@ -1,6 +1,6 @@
 /**
- * `npm run torture`: runs a backend, workers and the real sidecar as separate processes, causes every
- * kind of fault, and checks the history. Exit codes: 0 no violation, 1 a violation, 2 a mistake in the
+ * `npm run torture`: runs an upstream, workers and the real sidecar as separate processes, causes every
+ * kind of fault, and checks the history. Exit codes: 0 no violation, 1 a violation, 2 an error in the
  * options, 3 the run itself failed and proves nothing.
  */
 import { parseArgs } from 'node:util'

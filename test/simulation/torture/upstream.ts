@@ -38,7 +38,7 @@ async function take(req: IncomingMessage, res: ServerResponse): Promise<void> {
   }
   let bytes = 0
   req.on('data', (chunk: Buffer) => (bytes += chunk.length))
-  // A body that was cut off never ends, and its write is never applied.
+  // A body that was aborted never ends, and its write is never applied.
   req.on('end', () => void apply(res, write, bytes, conduct))
 }
 

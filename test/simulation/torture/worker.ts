@@ -83,7 +83,7 @@ function plan(scope: string, token: string, isOld: boolean): Plan {
   const parts = Array.from({ length: random.between(0, isSlow ? 5 : 2) }, () =>
     random.between(1, random.chance(0.1) ? 100_000 : 1_000),
   )
-  // In the middle of the body, or while it waits for the answer.
+  // In the middle of the body, or while it waits for the response.
   const afterParts = random.chance(0.6) ? parts.length : random.between(0, parts.length)
   return {
     id: `${task.name}-${++written}`,

@@ -23,7 +23,7 @@ export interface Api {
   bind(pod: KubernetesObject, node: string): Promise<void>
   /** Says of a Pod what a kubelet would say when it runs and is ready. */
   reportReady(pod: KubernetesObject, ip: string): Promise<void>
-  /** The addresses and ports that a Service leads to, as a kube-proxy would see them. */
+  /** The addresses and ports that a Service routes to, as a kube-proxy would see them. */
   endpointsOf(namespace: string, service: string): Promise<string[]>
 }
 

@@ -28,7 +28,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
   const { minor, ask, create, list, patch, namespace, apply, podsOf, endpointsOf, flags } = cluster
   const manifest = (file: string) => readObjects(readFileSync(`deploy/kubernetes/${file}`, 'utf8'))
 
-  // Its own Pods are created, although no injector answers yet.
+  // Its own Pods are created, although no injector responds yet.
   const installation = await installInjector(t, cluster)
   const { responses } = installation
 
@@ -104,7 +104,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
   )
 
   await t.test(
-    'a Service leads to the sidecar that `inject -f` put before a port without a name',
+    'a Service routes to the sidecar that `inject -f` put before a port without a name',
     async () => {
       const name = await namespace('nameless')
       const text = readFileSync('deploy/kubernetes/annotated-deployment.yaml', 'utf8')
@@ -195,7 +195,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     assert.equal(parsePod((await podsOf(name, 'orders'))[0]).metadata?.uid, uid)
   })
 
-  await t.test('a denial reaches the user as the injector words it', async () => {
+  await t.test('a denial reaches the user with the message of the injector', async () => {
     const name = await namespace('denials')
     const unsteered = { inject: 'true', scope: '/jobs/{job}/**', 'allow-ephemeral-store': 'true' }
     const enough = { ...unsteered, steering: 'named-port' }

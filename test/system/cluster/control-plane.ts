@@ -25,7 +25,7 @@ export interface ControlPlane {
 export interface Reply {
   readonly status: number
   readonly body: KubernetesObject & { readonly message?: string; readonly items?: unknown[] }
-  /** What kubectl would print besides the answer. */
+  /** What kubectl would print besides the response. */
   readonly warnings: readonly string[]
 }
 
@@ -146,7 +146,7 @@ export async function startControlPlane(
   return { minor, kubeconfig, ask }
 }
 
-/** Reads the fields `299 - "text"`, in which quotes and backslashes are escaped (RFC 7234, section 5.5). */
+/** Reads the headers `299 - "text"`, in which quotes and backslashes are escaped (RFC 7234, section 5.5). */
 function warningsIn(rawHeaders: readonly string[]): string[] {
   return rawHeaders.flatMap((name, i) => {
     if (i % 2 === 1 || name.toLowerCase() !== 'warning') return []

@@ -15,7 +15,7 @@ export interface Node {
   /** Where the Pods' volumes are. */
   readonly folder: string
   readonly images: Readonly<Record<string, Image>>
-  /** What the cluster's DNS answers: addresses by name. */
+  /** The cluster's DNS records: addresses by name. */
   readonly hosts: Readonly<Record<string, string>>
 }
 

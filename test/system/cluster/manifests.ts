@@ -43,12 +43,12 @@ export async function testManifests(
   assert.ok(written.length >= 20)
   const args = ['apply', ...flags, '--dry-run=server', '--validate=strict', '-f', place]
   const output = await kubectl(...args).catch(String)
-  // Each mistake names the file.
+  // Each error names the file.
   const refused = written.filter(({ written }) => output.includes(written))
   assert.deepEqual(
     refused.map(({ name }) => name),
     Object.keys(unknown),
     output,
   )
-  for (const words of Object.values(unknown)) assert.match(output, words)
+  for (const message of Object.values(unknown)) assert.match(output, message)
 }

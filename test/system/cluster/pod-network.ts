@@ -15,7 +15,7 @@ export interface PodNetwork {
   readonly outside: string
   /** Makes the network namespace of a Pod. */
   add(): Promise<PodAddress>
-  /** Lets only these connections into the Pod. Undefined lets in all. */
+  /** Allows only these inbound connections. Undefined allows all. */
   restrict(pod: PodAddress, allowed: readonly Allowed[] | undefined): Promise<void>
   remove(pod: PodAddress): Promise<void>
 }
@@ -91,7 +91,7 @@ export async function createPodNetwork(t: Lifetime): Promise<PodNetwork> {
       const child = run('ip', ['netns', 'exec', name, 'iptables-restore'])
       child.child.stdin?.end(
         `*filter\n-A INPUT -i lo -j ACCEPT\n-A INPUT -s ${node} -j ACCEPT\n${accepted.join('')}` +
-          // Only new connections are refused, so that the Pod gets answers to its own.
+          // Only new connections are refused, so that the Pod gets responses to its own.
           '-A INPUT -p tcp --syn -j REJECT --reject-with tcp-reset\nCOMMIT\n',
       )
       await child

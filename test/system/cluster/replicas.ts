@@ -101,7 +101,7 @@ export async function testReplicas(t: TestContext, cluster: Cluster): Promise<vo
   })
 }
 
-/** An API that ends when it has answered a write. */
+/** An API that ends when it has responded to a write. */
 const ONCE = `
 require('node:http').createServer((request, response) => {
   response.end('done', () => request.method === 'PUT' && process.exit())
@@ -205,7 +205,7 @@ function assertInOrder(jobs: string): void {
 interface Load {
   /** How many newer owners have written so far. */
   takeovers(): number
-  /** Waits for the writes that are under way. Rejects if an owner got an answer that it must not get. */
+  /** Waits for the writes that are under way. Rejects if an owner got a response that it must not get. */
   stop(): Promise<void>
 }
 
@@ -223,7 +223,7 @@ function startOwners(t: TestContext, service: Service): Load {
     responses.set(kind, (responses.get(kind) ?? 0) + 1)
     return response
   }
-  /** What a client does with the answers, as the README says. */
+  /** What a client does with the responses, as the README says. */
   const writeAsOwner = async (job: number, token: number) => {
     for (;;) {
       const response = await send(job, token)
@@ -262,7 +262,7 @@ function startOwners(t: TestContext, service: Service): Load {
 }
 
 /**
- * Whether the README tells the owner to send the write again. A broken connection is like no answer, and
+ * Whether the README tells the owner to send the write again. A broken connection is like no response, and
  * the address of a Pod that has just gone may still be in use.
  */
 function isWorthAnotherTry({ status, result }: Response): boolean {

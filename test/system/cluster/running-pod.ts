@@ -19,7 +19,7 @@ export interface RunningPod {
   readonly labels: Readonly<Record<string, string>>
   /** The containers by name, as they run now. */
   readonly containers: ReadonlyMap<string, RunningContainer>
-  /** Lets only these connections in; undefined lets in all. */
+  /** Allows only these inbound connections; undefined allows all. */
   restrict(allowed: readonly Allowed[] | undefined): Promise<void>
   /** Gives the containers the Pod's grace period to end, then removes the Pod from the API server. */
   stop(): Promise<void>

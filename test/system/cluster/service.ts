@@ -83,7 +83,7 @@ function write(endpoint: string, from: string, job: number, token: number): Prom
       const reply = { status: response.statusCode ?? 0, result: result?.toString(), endpoint }
       response.on('end', () => resolve(reply)).on('error', ({ message }) => resolve({ ...reply, status: message })) // prettier-ignore
     })
-    request.on('timeout', () => request.destroy(new Error('no answer within a minute')))
+    request.on('timeout', () => request.destroy(new Error('no response within a minute')))
     request.on('error', (error: NodeJS.ErrnoException) =>
       resolve({ status: error.code ?? error.message, result: undefined, endpoint }),
     )

@@ -115,7 +115,7 @@ describe('the chart', { skip }, () => {
     await helm(...template, '--set', 'image.repository=fencing-proxy')
   })
 
-  test('takes null for every value, or says in words what is missing', async () => {
+  test('takes null for every value, or says what is missing', async () => {
     const values = parse(await readFile(`${CHART}/values.yaml`, 'utf8')) as Record<string, unknown>
     const nested = Object.entries(values).flatMap(([key, value]) =>
       typeof value === 'object' && !Array.isArray(value)
@@ -187,7 +187,7 @@ describe('the chart', { skip }, () => {
   })
 
   test('refuses values that are unknown or contradict each other', async () => {
-    const wrong: [settings: string[], words: RegExp][] = [
+    const wrong: [settings: string[], message: RegExp][] = [
       [['certificate.sauce=helm'], /'sauce' not allowed/],
       [['replicaCount=2'], /'replicaCount' not allowed/],
       [['replicas=0'], /minimum: got 0, want 1/],
@@ -198,7 +198,7 @@ describe('the chart', { skip }, () => {
       [['kubernetesVersion=latest'], /does not match pattern/],
       [['timeoutSeconds=31'], /maximum: got 31, want 30/],
     ]
-    for (const [settings, words] of wrong) await assert.rejects(render('1.36.2', ...settings), words)
+    for (const [settings, message] of wrong) await assert.rejects(render('1.36.2', ...settings), message)
     await assert.rejects(render('1.19.0'), /incompatible/)
   }) // prettier-ignore
 
@@ -384,7 +384,7 @@ describe('the injector, started as the chart says', { skip }, () => {
     return { objects, injector, pathOf }
   }
 
-  test('answers for Pods and workloads at the registered paths, with the release’s image', async (t) => {
+  test('responds for Pods and workloads at the registered paths, with the release’s image', async (t) => {
     const { injector, pathOf } = await start(t, 'image.repository=example/fence', 'image.tag=v7')
     const pod = podOf({ annotations: { steering: 'named-port' } })
     const kind = { group: '', version: 'v1', kind: 'Pod' }

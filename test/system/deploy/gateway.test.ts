@@ -33,13 +33,13 @@ const render = async (...settings: string[]) => {
   return readObjects(await helm('template', 'jobs-api-gateway', CHART, ...set))
 }
 
-/** What a manifest by hand says of an object, too. */
+/** What a static manifest says of an object, too. */
 function bare({ metadata, ...object }: KubernetesObject): object {
   return { ...object, name: metadata.name }
 }
 
 describe('the chart of the gateway', { skip }, () => {
-  test('makes what the manifest by hand has, which also leads the old Service to the gateway', async () => {
+  test('makes what the static manifest has, which also routes the old Service to the gateway', async () => {
     const rendered = await render('networkPolicy.enabled=true')
     const overrides = MANIFEST.filter(({ metadata }) => metadata.name !== 'jobs-api')
     const sorted = (objects: readonly KubernetesObject[]) =>
@@ -93,7 +93,7 @@ describe('the chart of the gateway', { skip }, () => {
   })
 
   test('refuses values that cannot work, and says what to do', async () => {
-    const wrong: [setting: string, words: RegExp][] = [
+    const wrong: [setting: string, message: RegExp][] = [
       ['image.repository=', /image\.repository is not set.*\n.*--set/],
       ['api.port=', /api\.port is not set/],
       ['api.selector=null', /api\.selector is not set/],
@@ -103,7 +103,7 @@ describe('the chart of the gateway', { skip }, () => {
       ['config.shutdownTimeout=60s', /look at the value shutdownSeconds/],
       ['replicas=2', /'replicas' not allowed/],
     ]
-    for (const [setting, words] of wrong) await assert.rejects(render(setting), words, setting)
+    for (const [setting, message] of wrong) await assert.rejects(render(setting), message, setting)
     const labels = JSON.stringify({ 'app.kubernetes.io/name': 'fencing-proxy' })
     const others = NEEDED.filter((setting) => !setting.startsWith('api.selector'))
     const itself = [...others.flatMap((setting) => ['--set', setting]), '--set-json', `api.selector=${labels}`] // prettier-ignore
@@ -139,7 +139,7 @@ async function startService(t: TestContext, ports: readonly number[]): Promise<n
   return listenOn(server)
 }
 
-/** Never answers a write to a path that ends in /held. */
+/** Never responds to a write to a path that ends in /held. */
 const respondWith =
   (text: string): Parameters<typeof startUpstream>[1] =>
   ({ url, res }) => {

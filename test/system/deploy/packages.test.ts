@@ -49,7 +49,7 @@ function provideSqlite(folder: string): void {
   )
 }
 
-/** Whoever reads a page of a package also gets what it links to. */
+/** A package contains every file that its docs link to. */
 function assertLinksLead(folder: string): void {
   const names = readdirSync(folder, { encoding: 'utf8', recursive: true })
   const pages = names.filter((name) => name.endsWith('.md') && !name.includes('node_modules'))

@@ -160,7 +160,7 @@ describe('sockets from systemd', { skip: lacking(['/usr/bin/python3'], 'python3'
     assert.ok(existsSync(file))
   })
 
-  test('that take no connections are refused in words', async (t) => {
+  test('that take no connections are refused with an explanation', async (t) => {
     for (const place of ['datagram', 'accepted']) {
       const program = await startWithSockets(t, `http=0,wrong=${place}`)
       await until(() => program.stderr() !== '', place, 60_000)

@@ -60,18 +60,18 @@ interface Server {
   stop(signal?: NodeJS.Signals): Promise<void>
 }
 
-/** Starts the command of the unit that contains `words`. */
-async function startUnit(t: TestContext, place: Place, words: string): Promise<Server> {
+/** Starts the command of the unit that contains `commandEnd`. */
+async function startUnit(t: TestContext, place: Place, commandEnd: string): Promise<Server> {
   const unit = readFileSync(path.join(SAMPLES, 'jobs-api.service'), 'utf8')
   const command = [...unit.matchAll(/^#?ExecStart=(.*)$/gm)].find(([, line = '']) =>
-    line.endsWith(words),
+    line.endsWith(commandEnd),
   )
   const umask = /^UMask=(\d+)$/m.exec(unit)?.[1]
-  assert.ok(command?.[1] !== undefined && umask !== undefined, words)
+  assert.ok(command?.[1] !== undefined && umask !== undefined, commandEnd)
   // As root, nginx would change to a user who cannot enter the folder of this test.
-  const user = words.includes('nginx') && userInfo().uid === 0 ? " -g 'user root;'" : ''
+  const user = commandEnd.includes('nginx') && userInfo().uid === 0 ? " -g 'user root;'" : ''
   const server = start(t, place, `umask ${umask}; exec ${place.local(command[1])}${user}`)
-  await until(() => server.hasMade(place.socket), `${words} makes its socket`)
+  await until(() => server.hasMade(place.socket), `${commandEnd} makes its socket`)
   return server
 }
 
@@ -122,10 +122,10 @@ function openPorts(group: number): string[] {
 async function checkFence(
   t: TestContext,
   place: Place,
-  words: string,
+  commandEnd: string,
   signal?: NodeJS.Signals,
 ): Promise<number> {
-  const api = await startUnit(t, place, words)
+  const api = await startUnit(t, place, commandEnd)
   const settings = parse(readFileSync(path.join(SAMPLES, 'fencing.yaml'), 'utf8')) as FileSettings
   const { port } = await startProgram(t, place.local(settings.upstream?.url ?? ''), {
     settings: { routes: settings.routes },
@@ -143,13 +143,13 @@ async function checkFence(
 
   await api.stop(signal)
   assert.equal((await write(port, 43)).headers['fencing-result'], 'unreachable')
-  await startUnit(t, place, words)
+  await startUnit(t, place, commandEnd)
   await until(async () => (await write(port, 43)).status === 200, 'the new socket is used')
   assert.equal(await read(), 'by 43')
   return port
 }
 
-/** A WebSocket that the API answers with what it hears. */
+/** A WebSocket on which the API echoes each message. */
 async function checkWebSocket(t: TestContext, port: number): Promise<void> {
   const headers = { 'Fencing-Token': '43' }
   const socket = new WebSocket(`ws://127.0.0.1:${port}/jobs/17/feed`, { headers })
@@ -214,7 +214,7 @@ test(
     const place = await makePlace(t, ['gunicorn.conf.py'])
     await writeFile(path.join(place.folder, 'app.py'), GUNICORN_APP)
     const port = await checkFence(t, place, 'app:app')
-    // An answer without an end.
+    // A response without an end.
     const client = await connect(t, port)
     client.send('GET /ticks HTTP/1.1\r\nHost: api\r\n\r\n')
     await until(() => client.received.split('tick').length > 3)
@@ -234,7 +234,7 @@ test(
 
     await app.stop()
     const { headers } = await write(port, 43)
-    assert.equal(headers['fencing-result'], 'unknown', 'an answer of nginx does not end a write')
+    assert.equal(headers['fencing-result'], 'unknown', 'a response of nginx does not end a write')
   },
 )
 

@@ -52,7 +52,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{/*
 Whether a Pod asks for a fence, in CEL. It must be true for exactly those Pods that the injector does
 not ignore. Known keys ask for nothing without inject. An unknown key may be a misspelt inject. The
-label without the annotation is a mistake, and the injector refuses it.
+label without the annotation is an error, and the injector refuses it.
 */}}
 {{- define "injector.asks" -}}
 has(object.metadata.annotations) && '{{ .Values.prefix }}/inject' in object.metadata.annotations

@@ -4,7 +4,7 @@ metadata:
   name: {{ include "injector.name" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "injector.labels" . | nindent 4 }}
-# The injector never calls the API server, so it has neither rights nor a token.
+# The injector never calls the API server, so it has neither permissions nor a token.
 automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
@@ -166,7 +166,7 @@ spec:
     # From everywhere, since the API server has no label to select it by.
     - ports:
         - { port: https, protocol: TCP }
-  # The injector connects to nobody, not even to the API server.
+  # The injector opens no connections, not even to the API server.
   egress: []
 {{- end }}
 {{- if (.Values.serviceMonitor).enabled }}

@@ -48,7 +48,7 @@ spec:
   isCA: true
   commonName: {{ $name }}-ca
   duration: 87600h
-  # With the same key, a renewed CA still vouches for the certificates that it signed before.
+  # With the same key, a renewed CA still validates the certificates that it signed before.
   privateKey: { algorithm: ECDSA, rotationPolicy: Never }
   issuerRef: { kind: Issuer, name: {{ $name }}-root }
 ---
@@ -98,7 +98,7 @@ webhooks:
         resources: [pods]
         operations: [CREATE]
         scope: Namespaced
-    # If the injector does not answer, a Pod that asks for a fence is refused, not started without one.
+    # If the injector does not respond, a Pod that asks for a fence is refused, not started without one.
     failurePolicy: Fail
     # Another webhook may change the Pod after us.
     reinvocationPolicy: IfNeeded
@@ -158,8 +158,8 @@ webhooks:
       matchExpressions:
         - { key: kubernetes.io/metadata.name, operator: NotIn, values: {{ toJson $namespaces }} }
     {{- if not $byLabel }}
-    # Other workloads never wait for the injector. Without matchConditions it has to see all of them, or
-    # nobody would be told that a Pod template lacks the label.
+    # Other workloads never wait for the injector. Without matchConditions it has to see all of them, to
+    # warn if a Pod template lacks the label.
     matchConditions:
       - name: mentions-the-fence
         expression: >-

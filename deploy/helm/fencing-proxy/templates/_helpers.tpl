@@ -20,7 +20,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- if kindIs "bool" .Values.openshift | ternary .Values.openshift (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}true{{ end }}
 {{- end }}
 
-{{/* Refuses values that cannot work, in words. */}}
+{{/* Rejects invalid values with an explanation. */}}
 {{- define "gateway.check" -}}
 {{- if not .Values.image.repository }}
 {{- fail "\n\nimage.repository is not set. Build the image, push it to a registry that your nodes can pull from, and name it:\n  --set image.repository=registry.example.com/fencing-proxy\n" }}

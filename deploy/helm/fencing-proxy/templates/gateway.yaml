@@ -11,7 +11,7 @@ data:
   config.yaml: {{ toYaml . | quote }}
 ---
 {{- end }}
-# Leads to the API's Pods, for the gateway.
+# The gateway's upstream: the API's Pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ spec:
   ports:
     - { name: http, port: 80, targetPort: {{ .Values.api.port }}, protocol: TCP }
 ---
-# Leads to the gateway, for clients.
+# The Service that clients use.
 apiVersion: v1
 kind: Service
 metadata:
@@ -162,7 +162,7 @@ spec:
   {{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
-# Nobody else reaches the API's Pods. If another policy lets somebody in, that one still counts, too.
+# Only the gateway may reach the API's Pods. Policies are additive, so another one can still allow more.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -22,7 +22,7 @@ spec:
   isCA: true
   commonName: fencing-proxy-injector-ca
   duration: 87600h
-  # With the same key, a renewed CA still vouches for the certificates that it signed before.
+  # With the same key, a renewed CA still validates the certificates that it signed before.
   privateKey: { algorithm: ECDSA, rotationPolicy: Never }
   issuerRef:
     kind: Issuer

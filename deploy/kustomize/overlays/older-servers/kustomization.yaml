@@ -13,7 +13,7 @@ patches:
       - op: add
         path: /webhooks/0/objectSelector
         value: { matchLabels: { fencing-proxy.io/inject: 'true' } }
-  # The injector sees all workloads, or nobody would be told that a Pod template lacks the label.
+  # The injector sees all workloads, to warn if a Pod template lacks the label.
   - target: { kind: ValidatingWebhookConfiguration }
     patch: |
       - op: remove

@@ -1,5 +1,5 @@
 # You supply the certificate: put tls.crt (for fencing-proxy-injector.fencing-proxy.svc), tls.key and
-# ca.crt beside this file. Do not commit tls.key: whoever has it can change what runs in this cluster.
+# ca.crt beside this file. Do not commit tls.key: anyone with it can change what runs in this cluster.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

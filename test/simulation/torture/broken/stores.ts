@@ -10,11 +10,11 @@ import {
 import type { Token } from '../../../../src/base/token.ts'
 import { withCalls } from '../../../support/store.ts'
 
-/** Engines with one mistake each. */
+/** Stores with one bug each. */
 
 type HttpResponse = Promise<Committed | Refused>
 
-/** Changes every commit on its way to the engine. */
+/** Changes every commit on its way to the store. */
 const withCommits = (change: (commit: Commit) => Commit) => (store: Store) =>
   withCalls(store, { commit: (commit) => store.commit(change(commit)) })
 
@@ -30,7 +30,7 @@ export const forgettingSpent = withRaises((raise) => ({ ...raise, spentBy: undef
 /** Keeps in memory alone which tokens were given back. */
 export const keepingSpent = withCommits((commit) => ({ ...commit, returns: [] }))
 
-/** Says that marks were raised before that is on disk. */
+/** Acknowledges a raise before it is durable. */
 export function respondingEarly(store: Store): Store {
   return withCalls(store, {
     commit(commit): HttpResponse {
@@ -69,9 +69,9 @@ export function keepingFloats(store: Store): Store {
 }
 
 /**
- * What was given up takes effect after a later commit. So it does if a client repeats what had no answer,
- * or if an engine does not look at the numbers. To show it soon, every second commit that leaves a scope has
- * no answer. It lands when the session is back in that scope.
+ * An abandoned commit takes effect after a later one. This happens if a client retries after a timeout,
+ * or if a store ignores commit numbers. To show it soon, every second commit that leaves a scope has no
+ * response. It lands when the session is back in that scope.
  */
 export function landingLate(store: Store): Store {
   let last = 0n
@@ -86,7 +86,7 @@ export function landingLate(store: Store): Store {
       if (commit.leaves.length > 0) isSecond = !isSecond
       if (commit.leaves.length > 0 && isSecond) {
         late = commit
-        throw new StoreError('no answer')
+        throw new StoreError('no response')
       }
       const next = (each: Commit) => {
         const number = ++last
@@ -114,7 +114,7 @@ export const forgettingSettleAtStop = withCommits((commit) => {
   return isStop ? { ...commit, tells: undefined, evicts: [{ session, number }] } : commit
 })
 
-/** Tells others that they may bury this session before its last writes have settled. */
+/** Tells others that they may evict this session before its last writes have settled. */
 export const evictedUnsettled = withCommits((commit) =>
   commit.opens === undefined ? commit : { ...commit, opens: withoutSettling(commit.opens) },
 )

@@ -18,8 +18,8 @@ import {
 } from './stores.ts'
 
 /**
- * Sidecars with one mistake each, such as careful people have made. The checker and the models must
- * find these mistakes. Otherwise it would prove nothing that they find none in the real sidecar.
+ * Sidecars with one plausible bug each. The checker and the models must
+ * find these bugs. Otherwise it would prove nothing that they find none in the real sidecar.
  */
 
 /** Sends every write at once. */
@@ -45,7 +45,7 @@ export class WithoutSettling extends Barrier {
 
 /** Lets writes go on when the session is over. */
 export class WithoutCut extends Barrier {
-  override cutOff(): void {
+  override aborted(): void {
     // Does nothing.
   }
 }
@@ -60,7 +60,7 @@ export class WithoutYielding extends Barrier {
   }
 }
 
-/** Lets a lease be answered at once. Writes still wait for older ones. */
+/** Grants a lease at once. Writes still wait for older ones. */
 class WithoutClearing extends Barrier {
   override enter(write: Write): boolean {
     if (write.route !== 'lease') return super.enter(write)
@@ -139,7 +139,7 @@ function grantingBeforeCommit(store: Store): Store {
 
 const BEHIND_MS = 60_000
 
-/** Takes every lease for one from before there were seals, so that its number alone opens the scope. */
+/** Treats every lease as unsealed, so that its number alone opens the scope. */
 function withoutSeals(store: Store): Store {
   return withCalls(store, {
     async lease(scope) {
@@ -149,7 +149,7 @@ function withoutSeals(store: Store): Store {
   })
 }
 
-/** Treats a write as ended when its client has left. */
+/** Treats a write as ended when its client has disconnected. */
 const endingWithClient = withSend((forwarder, outgoing) => {
   const exchange = forwarder.send(outgoing)
   const gone = new Promise<Outcome>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
@@ -182,7 +182,7 @@ const withInFlight = (
   build: (settings: () => BarrierSettings, clock: Clock) => Barrier,
 ): Partial<Builders> => ({ barrier: build })
 
-/** Looks at its session before it admits a write, and never again. */
+/** Checks its session before it admits a write, and never again. */
 const goingOnAlone: Partial<Builders> = {
   ...withInFlight((settings, clock) => new WithoutCut(settings, clock)),
   ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayContinue: undefined })),
@@ -192,7 +192,7 @@ export const BROKEN = {
   'barrier off': withInFlight((settings, clock) => new WithoutBarrier(settings, clock)),
   'commit after the forward': committingAfterForward(),
   'settling off': withInFlight((settings, clock) => new WithoutSettling(settings, clock)),
-  'slot released when the client leaves': endingWithClient,
+  'slot released when the client disconnects': endingWithClient,
   'no settling after a 202': endingWithStatus(202),
   'no settling after a 502': endingWithStatus(502),
   'no settling after a 504': endingWithStatus(504),
@@ -203,14 +203,14 @@ export const BROKEN = {
   'leases forgotten at a restart': withStore((store) =>
     withCalls(store, { leases: () => Promise.resolve([]) }),
   ),
-  'leases answered early': withInFlight((settings, clock) => new WithoutClearing(settings, clock)),
+  'leases granted early': withInFlight((settings, clock) => new WithoutClearing(settings, clock)),
   'seals off': withStore(withoutSeals),
   'http-proxy as forwarder': { forwarder: createKnownBad },
   // These show only where several sidecars share a store.
   'presence with the newest token': withStore(forgettingOlder),
   'late commits that count': withStore(landingLate),
   'no cut at the end of a session': goingOnAlone,
-  'buried before it has settled': withStore(evictedUnsettled),
+  'evicted before it has settled': withStore(evictedUnsettled),
   'own drain untold': withInFlight((settings, clock) => new WithoutYielding(settings, clock)),
 } as const satisfies Record<string, Partial<Builders>>
 

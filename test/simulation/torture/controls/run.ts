@@ -80,6 +80,6 @@ export async function runSchedule(
   const [a, b = a] = await Promise.all([start(1), store && start(2)])
   await schedule.run(a, b)
   const violation = check(history, { ...timeouts, isShared: store !== undefined })
-  const lines = [violation?.words ?? 'no violation', ...history.map((it) => JSON.stringify(it))]
+  const lines = [violation?.message ?? 'no violation', ...history.map((it) => JSON.stringify(it))]
   return { rule: violation?.rule, details: lines.join('\n') }
 }

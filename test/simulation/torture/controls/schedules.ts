@@ -39,7 +39,7 @@ const REPLICAS: readonly Schedule[] = [
   },
   {
     name: 'a replica dies during a write',
-    catches: { 'buried before it has settled': 1 },
+    catches: { 'evicted before it has settled': 1 },
     store: 'etcd',
     sessionTtlMs: SESSION_TTL_MS,
     async run(a, b) {
@@ -82,8 +82,8 @@ const BARRIER: readonly Schedule[] = [
     },
   },
   {
-    name: 'a takeover after the older client has left',
-    catches: { 'slot released when the client leaves': 1 },
+    name: 'a takeover after the older client has disconnected',
+    catches: { 'slot released when the client disconnects': 1 },
     async run(proxy) {
       const older = await proxy.hold('1')
       older.leave()
@@ -187,7 +187,7 @@ const LEASES: readonly Schedule[] = [
   },
   {
     name: 'a lease changes hands during a write',
-    catches: { 'leases answered early': 8 },
+    catches: { 'leases granted early': 8 },
     leases: 'sidecar',
     async run(proxy) {
       const token = await proxy.lease()
