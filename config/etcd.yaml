@@ -10,15 +10,16 @@ store:
   # All members of the cluster.
   endpoints: [https://etcd-0:2379, https://etcd-1:2379, https://etcd-2:2379]
 
-  # All keys begin with it. One prefix is one fence, so give each API its own. They may share a cluster.
+  # The prefix of all keys. One prefix is one fence, so give each API its own. They may share a cluster.
   prefix: /fencing/
 
   # Only for clusters with authentication. The file is read again when it changes.
   # username: fence
   # passwordFile: /run/secrets/etcd-password
 
-  # In place of these and of endpoints: the folder of a mounted Secret. Its files are endpoints (separated by
-  # commas), username and password. If it has ca.crt, or tls.crt and tls.key, they count as `tls`.
+  # The directory of a mounted Secret. It replaces endpoints, username and passwordFile. Its files are endpoints
+  # (separated by commas), username and password. If it has ca.crt, or tls.crt and tls.key, they are used for
+  # TLS.
   # secret: /run/secrets/etcd
 
   # The files for https. All keys may be left out. If the endpoints begin with http://, remove `tls`.

@@ -1,10 +1,10 @@
 # Every key, with its default. Only upstream.url and routes are required.
-# `fencing-proxy check --config FILE` prints the settings in effect, or every mistake.
+# `fencing-proxy check --config FILE` prints the settings in effect, or all errors.
 # Durations are written as 500ms, 5s, 2m or 1h. Environment variables and flags override the file:
 # FENCING_PROXY_FENCE_SETTLE sets fence.settle.
 
-# The data port. Clients send their requests here instead of to the backend.
-# With [::]:8080, it takes IPv6, too. A Unix socket is written as unix:/run/jobs/fence.sock.
+# The data port. Clients send their requests here instead of to the upstream.
+# [::]:8080 also accepts IPv6. A Unix socket is written as unix:/run/jobs/fence.sock.
 listen: 0.0.0.0:8080
 
 # TLS on the data port. With clientCa, clients need a certificate that it has signed. The files are PEM, and
@@ -21,11 +21,11 @@ listen: 0.0.0.0:8080
 # Health, readiness and metrics, for anyone who can reach it. Only this machine can see scopes.
 admin: 127.0.0.1:9901
 
-# Proxies in front of this one. What they say in X-Forwarded-For or Forwarded names the client in the log and
-# the holder of a lease. unix: stands for every client of a Unix socket. Nobody else is believed.
+# Proxies in front of this one. Only their X-Forwarded-For and Forwarded headers are trusted to name the client
+# in the log and the holder of a lease. 'unix:' trusts every client of a Unix socket.
 # trustedProxies: [10.0.0.0/8]
 
-# The longest wait for a request head, for the next part of a body, and for a client of a WebSocket that does not read.
+# The longest wait for a request head, for the next chunk of a body, or for a WebSocket client to read.
 clientTimeout: 30s
 
 # How long a stop waits for writes to end. If some take longer, the stop is not clean, and after the
@@ -34,19 +34,19 @@ clientTimeout: 30s
 shutdownTimeout: 30s
 
 upstream:
-  # Scheme, host and port of the backend. Clients must not be able to reach it in any other way.
+  # Scheme, host and port of the API. Clients must not be able to reach it in any other way.
   # A Unix socket that only the proxy can open is best, such as unix:/run/jobs/api.sock.
   url: http://127.0.0.1:9000
 
-  # For a url that begins with https://. The defaults are the authorities that the system trusts, no
-  # certificate of our own, and the name in url. The files are PEM, and are read again when they change.
+  # For a url that begins with https://. The defaults are the system's CAs, no client certificate, and the host
+  # name in url. The files are PEM, and are read again when they change.
   # tls:
   #   ca: /run/secrets/api-ca.crt
   #   cert: /run/secrets/proxy.crt
   #   key: /run/secrets/proxy.key
   #   serverName: api.example.org
 
-  # If the backend is silent for this long, the answer is 504, and a write's outcome is unknown.
+  # If the upstream is silent for this long, the client gets a 504, and a write's outcome is unknown.
   responseTimeout: 60s
 
   # Connections for writes. A write gets a 503 if none becomes free within responseTimeout.
@@ -59,13 +59,13 @@ upstream:
   # not count against the two limits above. Beyond this number, such a client gets 503 at once.
   maxPinnedConnections: 1024
 
-  # A connection that was idle for longer is not used again. Choose less than the time after which the
-  # backend closes idle connections (gunicorn: 2s). Otherwise a write may be sent just as the backend
-  # closes, and end as 502 with an unknown outcome.
+  # A connection that was idle for longer is not reused. Choose less than the upstream's idle timeout (gunicorn:
+  # 2s). Otherwise a write may be sent just as the upstream closes the connection, and end as a 502 with an
+  # unknown outcome.
   keepAlive: 1s
 
 token:
-  # The header field in which clients present the fencing token.
+  # The header in which clients send the fencing token.
   header: Fencing-Token
 
 store:
@@ -80,12 +80,12 @@ store:
   # and with it the loss of every mark.
   create: true
 
-# The folder for what the proxy keeps for itself: its history, and the socket for commands such as
-# `fencing-proxy scopes`. The default is the folder of store.path. The marks do not need it.
+# The data directory. It holds the history, and the admin socket for commands such as `fencing-proxy scopes`.
+# The default is the directory of store.path.
 data: data
 
-# Who held what when, and what was refused. What is older is deleted. If it does not fit, the oldest of what
-# happens most goes first. The history leaves as much of the disk free as it may take itself.
+# The record of owners and refusals. Entries older than `keep` are deleted. When the history is full, the oldest
+# entries of the most frequent event type are deleted first. It leaves maxSize of disk space free.
 history:
   keep: 30d
   maxSize: 64MB
@@ -119,7 +119,7 @@ fence:
 #   # How many clients may wait for one scope at the same time. The next one gets a 503.
 #   maxWaiting: 1024
 
-# For each write, the first route that matches its path and method counts.
+# Each write uses the first route that matches its path and method.
 routes:
   # {name} and * match one segment. ** at the end matches any number of segments, even none. {name**}
   # matches one or more, anywhere. There may be text around a name: /jobs/{job}.json.
@@ -131,8 +131,8 @@ routes:
     # the write is refused, and no later route is tried.
     # segments: { job: '[a-z0-9-]{1,40}' }
 
-    # By default the route takes every write: all methods except GET, HEAD, OPTIONS and TRACE. If the
-    # list has GET, then GET and HEAD count as writes, too.
+    # By default the route matches all methods except GET, HEAD, OPTIONS and TRACE. If the list has GET, then
+    # GET and HEAD count as writes, too.
     # methods: [PUT, POST]
 
     # The unit of ownership. It may also use {header.Name}, {query.name}, {query.name:int} and {host}.
@@ -157,10 +157,10 @@ routes:
     # upstream.responseTimeout to complete, while the new owner waits. WebSockets are always closed.
     # onTakeover: abort
 
-    # true for backends that treat /Jobs/17 and /jobs/17 as the same path.
+    # true for upstreams that treat /Jobs/17 and /jobs/17 as the same path.
     caseInsensitive: false
 
-    # Characters that may be part of a segment, such as ";". Only for backends that read them that way.
+    # Characters that may be part of a segment, such as ";". Only for upstreams that read them that way.
     allow: []
 
 # What happens to writes that no route covers. pass: they are forwarded unfenced.

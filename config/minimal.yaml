@@ -1,5 +1,5 @@
-# The smallest configuration: where the backend is, and what to fence. full.yaml explains all other settings. The
-# Debian package has it in /usr/share/doc/fencing-proxy/config.
+# The smallest configuration: where the upstream is, and what to fence. full.yaml explains all other settings.
+# The Debian package has it in /usr/share/doc/fencing-proxy/config.
 upstream:
   url: http://127.0.0.1:9000
 routes:

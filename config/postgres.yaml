@@ -7,15 +7,15 @@ routes:
 store:
   type: postgres
 
-  # With several hosts, the one that takes writes is used. What is missing here comes from PGHOST, PGUSER
-  # and so on, as for every client of PostgreSQL.
+  # With several hosts, the primary is used. Missing values come from PGHOST, PGUSER and so on, as in psql.
   url: postgres://fence@db1,db2/fence
 
   # Read for each new connection, so the password can change.
   passwordFile: /run/secrets/db-password
 
-  # In place of both: the folder of a mounted Secret, such as CloudNativePG's. Its files are uri (or host, port,
-  # dbname and username) and password. If it has ca.crt, or tls.crt and tls.key, they count as `tls`.
+  # The directory of a mounted Secret, such as CloudNativePG's. It replaces url and passwordFile. Its files are
+  # uri (or host, port, dbname and username) and password. If it has ca.crt, or tls.crt and tls.key, they are
+  # used for TLS.
   # secret: /run/secrets/db
 
   # Holds the tables. One schema is one fence, so give each API its own. They may share a database.

@@ -1,7 +1,7 @@
 /**
- * The schema of the configuration. It has the keys and units of the file, and it also gives the types,
- * the defaults, the names of environment variables and the messages. The program runs only with a
- * complete Config, and its parts never read a source of settings themselves.
+ * Loads the configuration. The schema uses the keys and units of the file, and defines the types, defaults,
+ * environment variable names and error messages. Components get a complete Config, and never read a source of
+ * settings themselves.
  */
 import { METHODS } from 'node:http'
 import { isIP } from 'node:net'
@@ -22,7 +22,7 @@ import {
   mapping,
   megabytes,
   origin,
-  place,
+  addressOrSocket,
   report,
   socketPathIn,
   yesOrNo,
@@ -39,8 +39,8 @@ export type Config = DeepReadonly<ReturnType<typeof complete>>
 export type Route = Config['routes'][number]
 
 /**
- * A Config in the keys and units of the file. Printed, it can be used as a file. Only a password in a
- * URL is missing.
+ * A Config in the keys and units of the file. It can be printed and loaded again, except that passwords in URLs
+ * are masked.
  */
 export type FileSettings = z.input<typeof Settings>
 
@@ -49,8 +49,8 @@ export type Loaded =
   | { readonly ok: false; readonly errors: readonly ConfigError[] }
 
 /**
- * Reads all sources, and reports every mistake at once. Flags override the environment, which
- * overrides the file, which overrides the defaults.
+ * Reads all sources, and reports all errors at once. Flags override the environment, which overrides the file,
+ * which overrides the defaults.
  */
 export function loadConfig(sources: Sources): Loaded {
   const { given, errors } = gather(sources, KEYS)
@@ -65,25 +65,25 @@ export function loadConfig(sources: Sources): Loaded {
   return {
     ok: true,
     config: complete(settings),
-    // Only people need them.
+    // Computed on demand, because it is only used for display.
     get settings() {
       return z.encode(Settings, hideSecrets(settings))
     },
   }
 }
 
-/** Otherwise zod would compile a parser first, which takes longer than to read one configuration. */
+/** Parse options. Without them zod compiles a parser, which takes longer than parsing one configuration. */
 const ONCE = { jitless: true }
 
-/** The folder in which a process keeps its data, and who says so. */
+/** The data directory of a process, and the source that set it. */
 export interface DataFolder {
   readonly path: string
   readonly from: string
 }
 
 /**
- * The folder of a process that was started with these sources, whatever mistakes they have elsewhere; undefined
- * if they do not name it. Returns the mistake if their file cannot be read.
+ * Finds the data directory in `sources`, ignoring errors in other settings. Returns undefined if they do not
+ * set it, or an error if the file cannot be read.
  */
 export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undefined {
   if (sources.flags.data !== undefined) return { path: sources.flags.data, from: '--data' }
@@ -97,7 +97,7 @@ export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undef
   return named('data') ?? (store && { ...store, path: dirname(store.path) })
 }
 
-/** The folder for what the process keeps, relative to the working directory. */
+/** The default data directory, relative to the working directory. */
 export const DATA = 'data'
 
 // Routes
@@ -147,10 +147,7 @@ const route = mapping({
   segments: z
     .record(z.string(), expression, { error: 'must have names from the path as its keys' })
     .optional(),
-  methods: list(
-    fencedMethod,
-    'must be a list of methods; leave it out to take every write',
-  ).optional(),
+  methods: list(fencedMethod, 'must be a list of methods; omit it to match every write').optional(),
   scope: scopeTemplate.optional(),
   missingToken: choice('reject', 'pass').default('reject'),
   repeat: choice('many', 'once').default('many'),
@@ -166,7 +163,7 @@ const route = mapping({
     .default([]),
 })
 
-/** What the checks across the keys of a route need. They run even if other keys are invalid. */
+/** The keys that the cross-key checks need. Those checks run even if other keys are invalid. */
 const Patterns = z.object({
   path: z.string(),
   segments: z.record(z.string(), z.unknown()).optional(),
@@ -249,8 +246,8 @@ function scopeOf({ path, scope }: RouteSettings): string {
 }
 
 /**
- * Whether `earlier` takes every write that `later` could. Only routes with equal paths are compared.
- * A wider path may hide a route on purpose for a while, so that is a warning of `check` instead.
+ * Whether `earlier` matches every write that `later` matches. Only routes with equal paths are compared. A
+ * wider path may shadow a route on purpose, so `check` only warns of that.
  */
 function covers(earlier: RouteSettings, later: RouteSettings): boolean {
   // Types make no difference: a value that does not fit is refused, and no later route is tried.
@@ -266,7 +263,7 @@ interface Methods {
   readonly methods?: readonly string[] | undefined
 }
 
-/** Whether `earlier` takes every method that `later` takes. */
+/** Whether `earlier` matches every method that `later` matches. */
 export function coversMethods(earlier: Methods, later: Methods): boolean {
   if (earlier.methods === undefined) return later.methods?.includes('GET') !== true
   return later.methods?.every((method) => earlier.methods?.includes(method)) ?? false
@@ -277,7 +274,7 @@ const routes = list(checkedRoute, ROUTES).superRefine((all, context) => {
   for (const [i, later] of all.entries()) {
     const first = all.findIndex((earlier) => covers(earlier, later))
     if (first === i) continue
-    const message = `never matches: routes[${first}] takes every write that this route could`
+    const message = `never matches: routes[${first}] already matches all of its writes`
     report(context, [i, 'path'], message)
   }
 })
@@ -308,11 +305,11 @@ const leases = mapping(
   }
 })
 
-// The whole
+// Top-level settings
 
 const ADDRESS = 'must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0.0:8080 for every address' // prettier-ignore
 const LISTEN = `${ADDRESS}; or a Unix socket, unix:/run/jobs/fence.sock, with a path of up to 107 bytes`
-const UPSTREAM = 'must be an origin, http://host:port or https://host:port, without path, query or credentials, because the target of each request is forwarded as it came; or a Unix socket, unix:/run/jobs/api.sock, with a path of up to 107 bytes' // prettier-ignore
+const UPSTREAM = 'must be an origin, http://host:port or https://host:port, without path, query or credentials, because the target of each request is forwarded unchanged; or a Unix socket, unix:/run/jobs/api.sock, with a path of up to 107 bytes' // prettier-ignore
 
 const PROXY =
   "must be an IP address or a network, such as 10.0.0.7 or 10.0.0.0/8, or 'unix:', in quotes, for every client of a Unix socket"
@@ -325,26 +322,26 @@ function isProxy(text: string): boolean {
   return bits === undefined || (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= (family === 4 ? 32 : 128)) // prettier-ignore
 }
 
-/** Fields that have another meaning and so cannot carry the token. */
-const TAKEN = [
+/** Headers that have another meaning, and so cannot carry the token. */
+const RESERVED_HEADERS = [
   ...['authorization', 'connection', 'content-.*', 'cookie', 'destination', 'expect'],
   ...['fencing-(result|scope)', 'host', 'keep-alive', 'max-forwards', 'proxy-.*', 'te', 'trailer'],
   ...['transfer-encoding', 'upgrade', 'via', 'x-forwarded-.*', 'x-request-id'],
 ]
-const IS_TAKEN = new RegExp(`^(${TAKEN.join('|')})$`, 'i')
-const HEADER = 'must be the name of a header field with no other meaning, such as Fencing-Token'
+const IS_RESERVED = new RegExp(`^(${RESERVED_HEADERS.join('|')})$`, 'i')
+const HEADER = 'must be the name of a header with no other meaning, such as Fencing-Token'
 
-const COLLECTOR = 'must be the origin of an OpenTelemetry collector that takes OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces there' // prettier-ignore
+const COLLECTOR = 'must be the origin of an OpenTelemetry collector that accepts OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces there' // prettier-ignore
 const FOLDER = 'must be the path of a folder'
 const ADVERTISED =
-  'must name one address at which the other replicas reach this one, such as 10.0.0.7:8080; without a port, that of listen counts'
+  'must name one address at which the other replicas reach this one, such as 10.0.0.7:8080; the port defaults to that of listen'
 
-/** Hosts that stand for every address of the machine: 0.0.0.0, :: and its longer forms. */
+/** Wildcard addresses: 0.0.0.0, :: and its longer forms. */
 const EVERY_ADDRESS = /^[0.:]+$/
 
 const SETTLE = 'must be given if replicas share the store: choose more than the longest time that the API works on one request, including the time in its queue' // prettier-ignore
 
-/** What a shared store needs. These also match if other settings are invalid. */
+/** These detect missing settings that a shared store requires, even if other settings are invalid. */
 const SharedStore = z.object({ type: z.enum(['postgres', 'etcd']) })
 const LacksSettle = z.object({
   store: SharedStore,
@@ -361,7 +358,7 @@ const LacksAdvertise = z.object({
 })
 
 const Settings = mapping({
-  listen: place(LISTEN).prefault('0.0.0.0:8080'),
+  listen: addressOrSocket(LISTEN).prefault('0.0.0.0:8080'),
   tls: serverTls.exactOptional(),
   admin: address(ADDRESS).prefault('127.0.0.1:9901'),
   advertise: addressOrIp(ADVERTISED)
@@ -382,7 +379,7 @@ const Settings = mapping({
   token: mapping({
     header: z
       .string({ error: HEADER })
-      .refine((name) => HEADER_NAME.test(name) && !IS_TAKEN.test(name), { error: HEADER })
+      .refine((name) => HEADER_NAME.test(name) && !IS_RESERVED.test(name), { error: HEADER })
       .default('Fencing-Token'),
   }).prefault({}),
   store: store.prefault({}),
@@ -466,7 +463,7 @@ function defaultTakeoverTimeoutMs(settings: z.output<typeof Settings>): number {
   return Math.min(Math.max(30_000, waitMs + 5_000), MAX_DURATION_MS)
 }
 
-/** `fillIn` leaves `settle` out: no configured value means the same as its default. */
+/** `fillIn` leaves `settle` unset, because no explicit value is equivalent to its default. */
 function settleOf({ settle, settleAfter }: z.output<typeof Settings>['fence']) {
   return {
     settleMs: settle ?? DEFAULT_SETTLE_MS,
@@ -491,22 +488,22 @@ function complete(settings: ReturnType<typeof fillIn>) {
     /** The files for TLS on the data port. Clients need a certificate if there is a `clientCa`. */
     tls: settings.tls,
     /**
-     * Where other replicas reach the data port. Port 0 stands for the port that `listen` has got.
-     * Undefined if there are none, or if they have no need to.
+     * Where other replicas reach the data port. Port 0 means the port that `listen` is bound to. Undefined if
+     * there are no other replicas, or if they do not need it.
      */
     advertise: settings.advertise,
     admin,
-    /** IP addresses and networks whose word about their clients is believed; `unix:` for Unix sockets. */
+    /** IP addresses and networks whose forwarding headers are trusted; `unix:` for Unix sockets. */
     trustedProxies: settings.trustedProxies ?? [],
-    /** For a request head to arrive, and between two parts of a body. */
+    /** The longest wait for a request head, and between two chunks of a body. */
     clientTimeoutMs: settings.clientTimeout,
     shutdownTimeoutMs: settings.shutdownTimeout,
     upstream: {
       /** An origin, such as `http://127.0.0.1:9000`. */
       url: socket === undefined ? upstream.url : 'http://localhost',
-      /** The path of the Unix socket that leads to the backend, if there is one. */
+      /** The upstream's Unix socket, if it has one. */
       socketPath: socket,
-      /** The files for TLS, if not all are the defaults. */
+      /** Undefined if all TLS settings are the defaults. */
       tls: upstream.tls,
       responseTimeoutMs: upstream.responseTimeout,
       /** Connections for writes. */
@@ -518,7 +515,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
     },
     token,
     store: completeStore(store),
-    /** The folder for what the process keeps for itself. */
+    /** The data directory. */
     data: settings.data,
     history: {
       keepMs: settings.history.keep,
@@ -540,10 +537,10 @@ function complete(settings: ReturnType<typeof fillIn>) {
       /** Per scope. */
       maxWaiting: leases.maxWaiting,
     },
-    /** The first match counts. `methods` are in upper case, and GET includes HEAD. */
+    /** The first match wins. `methods` are in upper case, and GET includes HEAD. */
     routes: settings.routes,
     unmatchedWrites,
-    /** Where spans go, as an origin. Undefined if there are none. */
+    /** The origin that receives spans. Undefined if tracing is off. */
     telemetry: settings.telemetry,
     log,
   }
@@ -559,14 +556,14 @@ type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonl
 
 // From the schema to names and words
 
-/** The schema inside of any default and `optional`. */
-function bare(schema: z.core.$ZodType): z.core.$ZodType {
+/** Removes any default and `optional` from a schema. */
+function unwrap(schema: z.core.$ZodType): z.core.$ZodType {
   const optional =
     schema instanceof z.ZodDefault ||
     schema instanceof z.ZodPrefault ||
     schema instanceof z.ZodOptional ||
     schema instanceof z.ZodExactOptional
-  return optional ? bare(schema.unwrap()) : schema
+  return optional ? unwrap(schema.unwrap()) : schema
 }
 
 function shapeOf(schema: z.core.$ZodType): Readonly<Record<string, z.core.$ZodType>> | undefined {
@@ -577,9 +574,9 @@ function shapeOf(schema: z.core.$ZodType): Readonly<Record<string, z.core.$ZodTy
   return schema instanceof $ZodObject ? schema._zod.def.shape : undefined
 }
 
-/** Every setting below `schema` that a variable can give. Lists of mappings are left out. */
+/** The settings below `schema` that an environment variable can set: all except lists of mappings. */
 function keysOf(schema: z.core.$ZodType, path: readonly string[] = []): Key[] {
-  const inner = bare(schema)
+  const inner = unwrap(schema)
   const shape = shapeOf(inner)
   if (shape !== undefined) {
     return Object.entries(shape).flatMap(([key, value]) => keysOf(value, [...path, key]))
@@ -588,7 +585,7 @@ function keysOf(schema: z.core.$ZodType, path: readonly string[] = []): Key[] {
   return [{ path, fromText: (text) => fromText(inner, text) }]
 }
 
-/** The value that the text of a variable stands for. */
+/** Converts the text of an environment variable to the type that `schema` expects. */
 function fromText(schema: z.core.$ZodType, text: string): unknown {
   if (schema instanceof z.ZodArray) {
     if (text === '[]') return []
@@ -609,8 +606,8 @@ function schemaBelow(schema: z.core.$ZodType, key: PropertyKey): z.core.$ZodType
 /** The keys of the mapping at `path`. */
 function namesAt(path: readonly PropertyKey[]): string[] {
   let schema: z.core.$ZodType | undefined = Settings
-  for (const key of path) schema = schema && schemaBelow(bare(schema), key)
-  return Object.keys((schema && shapeOf(bare(schema))) ?? {})
+  for (const key of path) schema = schema && schemaBelow(unwrap(schema), key)
+  return Object.keys((schema && shapeOf(unwrap(schema))) ?? {})
 }
 
 function explain(issue: z.core.$ZodIssue, given: RawSettings): ConfigError[] {

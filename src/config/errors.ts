@@ -1,4 +1,4 @@
-/** One wrong setting, as the person who wrote it needs to see it. */
+/** An invalid setting, described for the user. */
 export interface ConfigError {
   /** Which setting: `routes[2].scope`; empty if it concerns a source as a whole. */
   readonly path: string
@@ -10,7 +10,7 @@ export interface ConfigError {
   readonly allowed: string
 }
 
-/** Puts a mistake on one line. */
+/** Formats an error as one line. */
 export function formatConfigError({ path, from, found, allowed }: ConfigError): string {
   const setting = path === '' ? '' : `${path}: `
   const details = [found, from].filter((detail) => detail !== '').join(', ')
@@ -19,7 +19,7 @@ export function formatConfigError({ path, from, found, allowed }: ConfigError): 
 
 export const MISSING = 'missing'
 
-/** Describes a value briefly, on one line. Leaves out what may be a password in a URL. */
+/** Describes a value briefly, on one line. Masks anything that may be a password in a URL. */
 export function describeFound(value: unknown): string {
   if (value === undefined) return MISSING
   if (value === null) return 'found nothing'
@@ -38,7 +38,7 @@ export function formatPath(path: readonly PropertyKey[]): string {
     .replace(/^\./, '')
 }
 
-/** The entry of `names` that was probably meant by `name`: it differs little, or ends with `name`. */
+/** The entry of `names` that the user probably meant: one that is similar to `name`, or ends with it. */
 export function nearest(name: string, names: readonly string[]): string | undefined {
   const meant = name.toLowerCase()
   const ending = names.find((known) => /[._]/.test(known) && endsInWord(known.toLowerCase(), meant))

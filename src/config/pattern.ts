@@ -1,7 +1,6 @@
 /**
- * Parses the small languages of a route: path patterns (`/jobs/{job:int}/**`), scope templates
- * (`/jobs/{job}`) and the values that a name accepts. Pure. A result is either the parts of a text or
- * what is wrong with it.
+ * Parses path patterns (`/jobs/{job:int}/**`), scope templates (`/jobs/{job}`) and the values that a name
+ * accepts. Each parser returns a result or a `PatternError`. Pure.
  *
  * Patterns are written decoded (`/a b`, not `/a%20b`), because they are compared with decoded
  * segments.
@@ -41,7 +40,7 @@ export type Part =
   | { readonly kind: 'query'; readonly name: string; readonly type?: ValueType }
   | { readonly kind: 'host' }
 
-/** Why a text is not a valid pattern or template, for the person who wrote it. */
+/** Tells the user why a pattern or template is invalid. */
 export interface PatternError {
   readonly error: string
 }
@@ -84,7 +83,7 @@ export function parsePath(pattern: string): PathPattern | PatternError {
   return { segments, rest }
 }
 
-/** Names our placeholder, if the invalid `text` has that of another framework. */
+/** Suggests our syntax if the invalid `text` contains a placeholder of another framework. */
 function withHint(error: PatternError, text: string, form: 'inPath' | 'inScope'): PatternError {
   const placeholder = findPlaceholder(text)
   if (placeholder === undefined) return error
@@ -138,7 +137,7 @@ function parseName(inside: string): NamedSegment | PatternError {
   }
 }
 
-/** Why plain text never matches a segment. */
+/** Returns an error if this literal text can never match a segment. */
 function errorIn(text: string): PatternError | undefined {
   if (text === '.' || text === '..' || /[. ]$/.test(text)) {
     return { error: `"${text}" never matches: segments that end in a dot or a space are refused` }
@@ -155,7 +154,7 @@ function errorIn(text: string): PatternError | undefined {
 
 const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
 
-/** The name of a header field (RFC 9110, 5.1). */
+/** A header name (RFC 9110, 5.1). */
 export const HEADER_NAME = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
 
 export function parseScope(template: string): Part[] | PatternError {
@@ -165,7 +164,7 @@ export function parseScope(template: string): Part[] | PatternError {
     return { error: `a control character (${codePoint(character)}) cannot be in a scope` }
   }
   const parts: Part[] = []
-  // Even entries are plain text; odd ones stood in braces.
+  // Even entries are literal text. Odd entries were in braces.
   for (const [i, text] of template.split(/\{([^{}]*)\}/).entries()) {
     if (i % 2 === 1) {
       const value = parseValue(text)
@@ -210,14 +209,14 @@ export type ValueType = 'int' | 'uuid'
 export interface Values {
   /** Describes the values to clients, after "must be". */
   readonly words: string
-  /** The value in its only spelling; undefined if `text` is not such a value. */
+  /** Returns the canonical form of the value, or undefined if `text` is invalid. */
   read(text: string): string | undefined
 }
 
-/** No scope is longer. A long expression takes time for each character, so longer text is not read. */
+/** The maximum length of a scope. Longer text is rejected unmatched, because matching takes time per character. */
 const LONGEST = 1024
 
-// With one more digit, a backend that counts in 64 bits could read 2^64 + 17 as 17.
+// With one more digit, an upstream that uses 64-bit integers could read 2^64 + 17 as 17.
 const INT = /^(?:0|[1-9][0-9]{0,18})$/
 const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i
 

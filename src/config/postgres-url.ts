@@ -1,6 +1,6 @@
 /**
- * The URL of a PostgreSQL database, as PostgreSQL's own clients take it. Unlike other URLs, it may have
- * several hosts: `postgres://fence@db1:5432,db2:5433/fence`. Pure.
+ * PostgreSQL connection URLs, as libpq reads them. Unlike other URLs, they may have several hosts:
+ * `postgres://fence@db1:5432,db2:5433/fence`. Pure.
  */
 import { unescape } from 'node:querystring'
 import type { ConnectionParameters } from './postgres-parameters.ts'
@@ -8,10 +8,10 @@ import type { ConnectionParameters } from './postgres-parameters.ts'
 /** Scheme, user, password, hosts, database, parameters. */
 const PARTS = /^(postgres(?:ql)?:\/\/)(?:([^:@/?#\s]*)(:[^@/?#\s]*)?@)?([^@/?#\s]*)(\/[^@/?#\s]*)?(\?[^#\s]*)?$/ // prettier-ignore
 
-/** A name, an IP address or the encoded folder of a socket. Without any, it is this machine. */
+/** A host name, an IP address or the encoded directory of a socket. Empty means localhost. */
 const HOST = /^(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._%-]*)(?::([0-9]{0,5}))?$/
 
-/** The parameters that are secret (`sslpassword` is that of a key). */
+/** The secret parameters. `sslpassword` is the passphrase of the client key. */
 const SECRET_PARAMETERS =
   /([?&](?:(?:ssl)?password|oauth_client_secret|scram_(?:client|server)_key)=)[^&]*/gi
 

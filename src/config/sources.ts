@@ -1,7 +1,6 @@
 /**
- * Collects settings from a file, the environment and flags; each overrides the one before. Only paths with
- * unexpanded syntax are refused here; the schema checks the rest. The result remembers
- * where each of them was given.
+ * Collects settings from a file, the environment and flags; each overrides the one before. The result records
+ * the source of each setting. Only paths with unexpanded syntax are refused here; the schema checks the rest.
  */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
@@ -13,13 +12,13 @@ import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 export interface Sources {
   /** A YAML or JSON file. The default is the file that FENCING_PROXY_CONFIG names, or none. */
   readonly file?: string | undefined
-  /** The content of the file, if it was read already, or why that failed. */
+  /** The content of the file if the caller has already read it, or the error from that read. */
   readonly text?: string | Error | undefined
   readonly env: Readonly<Record<string, string | undefined>>
   readonly flags: Flags
   /** The directory that `file` is relative to. Default: the working directory. */
   readonly cwd?: string | undefined
-  /** Takes what can be read of a file whose syntax is wrong. */
+  /** Uses the readable part of a file that has syntax errors. */
   readonly lenient?: boolean | undefined
 }
 
@@ -29,13 +28,13 @@ export interface Flags {
   readonly scope?: readonly string[] | undefined
   readonly listen?: string | undefined
   readonly admin?: string | undefined
-  /** The folder of the process, and of its store if that is a file. */
+  /** The data directory, which then also holds the SQLite store. */
   readonly data?: string | undefined
   /** Turns the lease service on. Its other settings stay. */
   readonly leases?: boolean | undefined
 }
 
-/** A setting that an environment variable can give. */
+/** A setting that an environment variable can set. */
 export interface Key {
   readonly path: readonly string[]
   /** Converts text to the type that the file would have. Returns other text as it is. */
@@ -45,7 +44,7 @@ export interface Key {
 export interface RawSettings {
   /** All sources as one tree, in the shape of the file. Not checked. */
   readonly settings: unknown
-  /** Where the setting at `path`, or the innermost setting around it, was given. */
+  /** The source of the setting at `path`, or of its nearest ancestor. */
   from(path: readonly PropertyKey[]): string
 }
 
@@ -63,10 +62,12 @@ export function gather(
   const settings = file.settings ?? {}
   const origins = new Map<string, string>()
   const flags = fromFlags(sources.flags)
-  // If a flag turns leases on that the environment turns off, the file's settings for them still count.
-  const isOver = (path: string) => flags.some((flag) => formatPath(flag.path) === path)
-  leaveFormerStore(settings, environment.settings)
-  const environmentAlone = environment.settings.filter(({ path }) => !isOver(formatPath(path)))
+  // If the environment turns leases off and a flag turns them on, the file's lease settings still apply.
+  const isOverridden = (path: string) => flags.some((flag) => formatPath(flag.path) === path)
+  dropOverriddenStore(settings, environment.settings)
+  const environmentAlone = environment.settings.filter(
+    ({ path }) => !isOverridden(formatPath(path)),
+  )
   for (const { path, value, from } of [...environmentAlone, ...flags]) {
     put(settings, path, value)
     origins.set(formatPath(path), from)
@@ -113,19 +114,19 @@ function put(settings: unknown, path: readonly string[], value: unknown): void {
     if (!isMapping(mapping)) return
     mapping = mapping[key] === undefined ? (mapping[key] = {}) : mapping[key]
   }
-  // If the file has something else than a mapping here, it stays, so that it is reported.
+  // If the file has anything but a mapping here, keep it, so that the schema reports it.
   if (!isMapping(mapping)) return
   const key = path.at(-1) ?? ''
   if (value === undefined) Reflect.deleteProperty(mapping, key)
-  // An empty mapping turns a part on and must not remove its settings.
+  // An empty mapping enables a feature, and must not remove its settings.
   else if (!(isMapping(value) && isMapping(mapping[key]))) mapping[key] = value
 }
 
-/** How to reach a store, which `store.secret` says as a whole. */
+/** The connection settings that `store.secret` replaces. */
 const ACCESS = ['url', 'endpoints', 'username', 'passwordFile', 'tls']
 
-/** If the environment names another store than the file, nothing of the file's may mix with it. */
-function leaveFormerStore(settings: unknown, environment: readonly Setting[]): void {
+/** Drops the file's store settings if the environment selects a different store. */
+function dropOverriddenStore(settings: unknown, environment: readonly Setting[]): void {
   if (!isMapping(settings) || !isMapping(settings['store'])) return
   const { store } = settings
   const valueOf = (path: string) =>
@@ -155,7 +156,7 @@ function fromFlags(flags: Flags): Setting[] {
   if (leases === true) add('leases', ['leases'], {})
   if (data !== undefined) {
     add('data', ['data'], data)
-    // The store is in that folder then, whatever the other sources say.
+    // With --data, the store is in that directory, whatever the other sources say.
     add('data', ['store', 'path'], undefined)
   }
   return settings
@@ -174,7 +175,7 @@ function isFromKubernetes(name: string, value: string): boolean {
   return (
     /_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$/.test(name) ||
     /_PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$/.test(name) ||
-    // A plain number comes from a person who means FENCING_PROXY_LISTEN.
+    // A plain number is from a user who meant FENCING_PROXY_LISTEN.
     (name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value))
   )
 }
@@ -221,7 +222,7 @@ function variableOf(path: readonly string[]): string {
 }
 
 function unknownVariable(name: string, names: readonly string[]): ConfigError {
-  // All names share the prefix, so with it each would look similar.
+  // Compare without the prefix, which would make all names look similar.
   const near = nearest(
     name.slice(PREFIX.length),
     names.map((known) => known.slice(PREFIX.length)),
@@ -241,7 +242,7 @@ interface SettingsFile {
 const NO_FILE: SettingsFile = { settings: undefined, from: () => '' }
 
 function readFile(name: string, sources: Sources): SettingsFile | { errors: ConfigError[] } {
-  const wrong = (from: string, allowed: string): ConfigError => ({
+  const errorAt = (from: string, allowed: string): ConfigError => ({
     path: '',
     from,
     found: '',
@@ -252,7 +253,7 @@ function readFile(name: string, sources: Sources): SettingsFile | { errors: Conf
     if (sources.text instanceof Error) throw sources.text
     text = sources.text ?? readFileSync(resolve(sources.cwd ?? '', name), 'utf8')
   } catch (error) {
-    return { errors: [wrong('', `the configuration file ${name} ${reasonOf(error)}`)] }
+    return { errors: [errorAt('', `the configuration file ${name} ${reasonOf(error)}`)] }
   }
 
   const lines = new LineCounter()
@@ -271,8 +272,12 @@ function readFile(name: string, sources: Sources): SettingsFile | { errors: Conf
   const problems = reportableErrors([...document.errors, ...document.warnings])
   if (problems.length > 0 && sources.lenient !== true) {
     const errors = problems.map(({ code, message, pos }) => {
-      const { line, col, words } = yamlErrorOf(text, { code, message, ...lines.linePos(pos[0]) })
-      return wrong(`${name}:${line}:${col}`, words)
+      const { line, col, explanation } = yamlErrorOf(text, {
+        code,
+        message,
+        ...lines.linePos(pos[0]),
+      })
+      return errorAt(`${name}:${line}:${col}`, explanation)
     })
     return { errors }
   }
@@ -281,11 +286,11 @@ function readFile(name: string, sources: Sources): SettingsFile | { errors: Conf
     const settings: unknown = document.toJS({ maxAliasCount: 100 })
     return { settings, from: (path) => locate(document, path, at) ?? name }
   } catch (error) {
-    return { errors: [wrong(name, error instanceof Error ? error.message : String(error))] }
+    return { errors: [errorAt(name, error instanceof Error ? error.message : String(error))] }
   }
 }
 
-/** Where the node at `path` begins, or the innermost node around it. */
+/** The position of the node at `path`, or of its nearest ancestor. */
 function locate(
   document: Document.Parsed,
   path: readonly PropertyKey[],

@@ -5,7 +5,7 @@ import { parameterErrors } from './postgres-parameters.ts'
 import { isPostgresUrl, parsePostgresUrl, withoutPassword } from './postgres-url.ts'
 import { clientTls } from './tls.ts'
 
-/** What all stores have that replicas share. A session needs time for a commit that fails and one that succeeds. */
+/** The settings of all shared stores. A session must outlast one failed commit and its retry. */
 const shared = {
   passwordFile: file().exactOptional(),
   secret: file().exactOptional(),
@@ -13,7 +13,7 @@ const shared = {
   sessionTtl: duration(2_000).prefault('5s'),
 }
 
-/** The files in `secret` say all of `others`. */
+/** Refuses the settings in `others` if `secret` is set, because its files provide them. */
 function checkSecret(
   { secret, ...settings }: { secret?: string },
   others: readonly string[],
@@ -21,7 +21,11 @@ function checkSecret(
 ): void {
   if (secret === undefined) return
   for (const key of others.filter((other) => Object.hasOwn(settings, other))) {
-    report(context, [key], 'must not be given with secret, whose files say it; keep one of them')
+    report(
+      context,
+      [key],
+      'must not be given with secret, whose files provide it; keep one of them',
+    )
   }
 }
 

@@ -1,4 +1,4 @@
-/** Certificates and keys, by the paths of their files (PEM). */
+/** TLS settings. Certificates and keys are paths of PEM files. */
 import * as z from 'zod'
 import { file, mapping, report } from './values.ts'
 

@@ -1,4 +1,4 @@
-/** Kinds of values that settings have. Every message completes "<key>: …". */
+/** Schemas for the values of settings. Every message completes "<key>: …". */
 import { isIP, isIPv4, isIPv6 } from 'node:net'
 import * as z from 'zod'
 import { type Address, type SocketPath, formatAddress } from '../base/address.ts'
@@ -6,16 +6,16 @@ import { formatDays, formatDuration, parseDays, parseDuration } from '../base/du
 
 /** A value that is written as text in the file. */
 export function textValue<T>(
-  words: string,
+  error: string,
   parse: (text: string) => T | undefined,
   print: (value: T) => string,
 ) {
   // prettier-ignore
-  return z.codec(z.string({ error: words }), z.custom<T>(), {
+  return z.codec(z.string({ error: error }), z.custom<T>(), {
     decode: (text, context) => {
       const value = parse(text)
       if (value !== undefined) return value
-      context.issues.push({ code: 'custom', message: words, input: text })
+      context.issues.push({ code: 'custom', message: error, input: text })
       return z.NEVER
     },
     encode: print,
@@ -23,12 +23,12 @@ export function textValue<T>(
 }
 
 export function duration(atLeastMs: number) {
-  const words = `must be a duration such as 500ms, 5s, 2m or 1h, from ${formatDuration(atLeastMs)} to 596h` // prettier-ignore
+  const error = `must be a duration such as 500ms, 5s, 2m or 1h, from ${formatDuration(atLeastMs)} to 596h` // prettier-ignore
   const parse = (text: string) => {
     const ms = parseDuration(text)
     return ms !== undefined && ms >= atLeastMs ? ms : undefined
   }
-  return textValue(words, parse, formatDuration)
+  return textValue(error, parse, formatDuration)
 }
 
 export const days = () => textValue('must be a number of days, such as 30d', parseDays, formatDays)
@@ -37,20 +37,20 @@ const MB = 1_000_000
 
 /** Bytes, written in megabytes. */
 export function megabytes(atLeast: number) {
-  const words = `must be a number of megabytes, such as 64MB, from ${atLeast}MB to 99999MB`
+  const error = `must be a number of megabytes, such as 64MB, from ${atLeast}MB to 99999MB`
   const parse = (text: string) => {
     const [, number] = /^([1-9][0-9]{0,4})MB$/.exec(text) ?? []
     return number !== undefined && Number(number) >= atLeast ? Number(number) * MB : undefined
   }
-  return textValue(words, parse, (bytes) => `${bytes / MB}MB`)
+  return textValue(error, parse, (bytes) => `${bytes / MB}MB`)
 }
 
-export const address = (words: string) => textValue(words, parseAddress, formatAddress)
+export const address = (error: string) => textValue(error, parseAddress, formatAddress)
 
 /** An address, or an IP address alone (IPv6 without brackets), which has port 0. */
-export const addressOrIp = (words: string) =>
+export const addressOrIp = (error: string) =>
   textValue(
-    words,
+    error,
     (text) => (isIP(text) === 0 ? parseAddress(text) : { host: text, port: 0 }),
     formatAddress,
   )
@@ -66,9 +66,9 @@ function parseAddress(text: string): Address | undefined {
 }
 
 /** An address or a Unix socket. */
-export const place = (words: string) =>
+export const addressOrSocket = (error: string) =>
   textValue<Address | SocketPath>(
-    words,
+    error,
     (text) => {
       const path = socketPathIn(text)
       return path === undefined ? parseAddress(text) : { path }
@@ -76,18 +76,18 @@ export const place = (words: string) =>
     formatAddress,
   )
 
-/** The kernel takes paths of up to 107 bytes. */
+/** The kernel limits socket paths to 107 bytes. */
 export function socketPathIn(text: string): string | undefined {
   const [, path] = /^unix:(\/[^\0]*[^\0/])$/.exec(text) ?? []
   return path !== undefined && Buffer.byteLength(path) <= 107 ? path : undefined
 }
 
-export const origin = (words: string) => textValue(words, parseOrigin, (url) => url)
+export const origin = (error: string) => textValue(error, parseOrigin, (url) => url)
 
 /** An origin or a Unix socket, as text. */
-export const upstreamUrl = (words: string) =>
+export const upstreamUrl = (error: string) =>
   textValue(
-    words,
+    error,
     (text) => (socketPathIn(text) === undefined ? parseOrigin(text) : text),
     (url) => url,
   )
@@ -126,7 +126,7 @@ export function list<T extends z.core.SomeType>(items: T, error: string) {
   return z.array(items, { error }).min(1, { error })
 }
 
-/** Reports a mistake in the setting at `path`, relative to the setting that is being checked. */
+/** Reports an error at `path`, which is relative to the setting being checked. */
 export function report(context: z.RefinementCtx, path: PropertyKey[], message: string): void {
   context.addIssue({ code: 'custom', path, message })
 }

@@ -16,7 +16,7 @@ export function configWarnings(config: Config): string[] {
   ]
 }
 
-/** Such a path is only valid if it is in use already. */
+/** A path with unexpanded syntax is valid only if it is already in use. */
 function literalPaths(config: Config): string[] {
   const { store, data } = config
   const isStoreInData = store.type === 'sqlite' && resolve(dirname(store.path)) === resolve(data)

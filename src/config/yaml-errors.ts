@@ -1,18 +1,18 @@
 /**
- * Explains slips in the syntax of a YAML file to the person who wrote it. The parser only says what it
- * expected at the point where it noticed, and the mistake is often on another line.
+ * Explains YAML syntax errors. The parser only reports what it expected where it stopped, and the cause is
+ * often on another line.
  */
 import type { ErrorCode } from 'yaml'
 
-/** Where the slip is, and what to do about it. `line` and `col` count from 1. */
+/** The position of an error, and how to fix it. `line` and `col` start at 1. */
 export interface YamlError {
   readonly line: number
   readonly col: number
-  readonly words: string
+  readonly explanation: string
 }
 
 /** An error as the parser reports it. */
-interface Noticed {
+interface ParserError {
   readonly code: ErrorCode
   readonly message: string
   readonly line: number
@@ -22,24 +22,24 @@ interface Noticed {
 /** Errors that do not affect how the rest of the file is read. */
 const HARMLESS: readonly ErrorCode[] = ['DUPLICATE_KEY', 'TAG_RESOLVE_FAILED']
 
-/** The errors worth reporting. One slip in the structure causes many, so only the first of these counts. */
+/** The errors worth reporting. One structural error causes many more, so only the first is kept. */
 export function reportableErrors<T extends { readonly code: ErrorCode }>(
-  noticed: readonly T[],
+  reported: readonly T[],
 ): T[] {
-  const syntaxError = noticed.find(({ code }) => !HARMLESS.includes(code))
-  return syntaxError === undefined ? noticed.slice(0, 5) : [syntaxError]
+  const syntaxError = reported.find(({ code }) => !HARMLESS.includes(code))
+  return syntaxError === undefined ? reported.slice(0, 5) : [syntaxError]
 }
 
 const SAME_COLUMN =
   'begin the keys of one mapping, and the dashes of one list, in the same column, and indent with spaces'
 
-export function yamlErrorOf(text: string, noticed: Noticed): YamlError {
+export function yamlErrorOf(text: string, reported: ParserError): YamlError {
   const lines = text.split('\n')
-  const { code, message, line, col } = noticed
-  const here = (words: string): YamlError => ({ line, col, words })
-  const atIndent = (number: number, words: string): YamlError => {
+  const { code, message, line, col } = reported
+  const here = (explanation: string): YamlError => ({ line, col, explanation })
+  const atIndent = (number: number, explanation: string): YamlError => {
     const indent = /^[ \t]*/.exec(lines[number - 1] ?? '')?.[0].length ?? 0
-    return { line: number, col: indent + 1, words: `line ${number} ${words}` }
+    return { line: number, col: indent + 1, explanation: `line ${number} ${explanation}` }
   }
   const beginsLine = (lines[line - 1] ?? '').slice(0, col - 1).trim() === ''
 
@@ -62,8 +62,8 @@ export function yamlErrorOf(text: string, noticed: Noticed): YamlError {
   if (code === 'BLOCK_AS_IMPLICIT_KEY' || code === 'MULTILINE_IMPLICIT_KEY') {
     const deeper = deeperBelow(lines, line)
     if (!beginsLine && deeper !== undefined) {
-      const words = `is indented as if it belonged to line ${line}, which already has a value; ${SAME_COLUMN}`
-      return atIndent(deeper, words)
+      const explanation = `is indented as if it belonged to line ${line}, which already has a value; ${SAME_COLUMN}`
+      return atIndent(deeper, explanation)
     }
     if (!beginsLine) return here(`line ${line} has two colons; put quotes around the value`)
     if (!/:(\s|$)/.test(lines[line - 1] ?? '') && !/^\s*-/.test(lines[line - 1] ?? '')) {

@@ -30,8 +30,8 @@ interface Scope {
 }
 
 /**
- * The contract in its plainest form, for tests and for readers. Any number of sessions may share one
- * of these. Nothing survives the process.
+ * The reference implementation of the store contract, for tests and readers. Any number of sessions may share
+ * an instance. Nothing is persisted.
  */
 export class MemoryStore implements SharedStore {
   readonly maxRaises = 100
@@ -51,18 +51,18 @@ export class MemoryStore implements SharedStore {
     const refused = this.#begin(commit)
     if (refused !== undefined) return { refused }
     const { session, evicts, leads, leaves, returns, raises, keeps, forgets } = commit
-    let listeners = false
-    for (const each of evicts) if (this.#evict(each)) listeners = true
+    let shouldNotify = false
+    for (const each of evicts) if (this.#evict(each)) shouldNotify = true
     if (leads !== undefined && this.#isVacant(leads.over)) this.#leader = session
     const isLeader = this.#leader === session
-    for (const scope of leaves) if (this.#leave(scope, session)) listeners = true
+    for (const scope of leaves) if (this.#leave(scope, session)) shouldNotify = true
     for (const { scope, by } of returns) {
       const found = this.#scopes.get(scope)
       if (found?.spentBy === by) found.spentBy = undefined
     }
     const raised = raises.map((raise) => {
-      const { response, tells } = this.#raise(session, raise, isLeader)
-      if (tells) listeners = true
+      const { response, notifies } = this.#raise(session, raise, isLeader)
+      if (notifies) shouldNotify = true
       return response
     })
     for (const lease of isLeader ? keeps : []) {
@@ -73,7 +73,7 @@ export class MemoryStore implements SharedStore {
       const found = this.#scopes.get(scope)
       if (found?.lease?.token === token) found.lease = undefined
     }
-    if (listeners) for (const notify of this.#listeners) notify()
+    if (shouldNotify) for (const notify of this.#listeners) notify()
     return { raised, wanted: this.#wanted(session), sessions: this.#others(session), leader: this.#leader } // prettier-ignore
   }
 
@@ -143,7 +143,7 @@ export class MemoryStore implements SharedStore {
     return Promise.resolve()
   }
 
-  /** Checks and counts the commit. Returns why it is refused, if it is. */
+  /** Validates the commit and records its number. Returns the reason if it is refused. */
   #begin({ session, number, answered, opens, tells }: Commit): Refused['refused'] | undefined {
     if (this.#isHalted) return 'halted'
     if (opens !== undefined) {
@@ -174,7 +174,7 @@ export class MemoryStore implements SharedStore {
     return over?.session === this.#leader && over.number === number
   }
 
-  /** Returns whether somebody waited for that. */
+  /** Returns whether a newer owner was waiting for this presence. */
   #leave(name: string, session: string): boolean {
     const presences = this.#scopes.get(name)?.presences
     const wanted = presences?.get(session)?.wanted === true
@@ -182,7 +182,11 @@ export class MemoryStore implements SharedStore {
     return wanted
   }
 
-  #raise(session: string, raise: Raise, isLeader: boolean): { response: Raised; tells: boolean } {
+  #raise(
+    session: string,
+    raise: Raise,
+    isLeader: boolean,
+  ): { response: Raised; notifies: boolean } {
     const { scope: name, to, oldest, rises, spentBy, by: raisedBy } = raise
     const scope = this.#scopes.get(name)
     const from = highest(scope?.mark, this.#floor)
@@ -210,11 +214,11 @@ export class MemoryStore implements SharedStore {
     if (next.oldest < token) next.wanted = mine?.wanted === true
     present.presences.set(session, next)
     const older = [...present.presences].filter(([s, { oldest: o }]) => s !== session && o < token)
-    const untold = older.filter(([, { wanted }]) => !wanted)
-    for (const [, presence] of untold) presence.wanted = true
+    const unnotified = older.filter(([, { wanted }]) => !wanted)
+    for (const [, presence] of unnotified) presence.wanted = true
     return {
       response: { mark: token, from, older: older.length > 0, spent },
-      tells: becameNewer || untold.length > 0,
+      notifies: becameNewer || unnotified.length > 0,
     }
   }
 
@@ -242,8 +246,8 @@ export class MemoryStore implements SharedStore {
   }
 }
 
-function unchanged(mark: Token | undefined): { response: Raised; tells: boolean } {
-  return { response: { mark, from: mark, older: false, spent: false }, tells: false }
+function unchanged(mark: Token | undefined): { response: Raised; notifies: boolean } {
+  return { response: { mark, from: mark, older: false, spent: false }, notifies: false }
 }
 
 /** The token of a new lease, or undefined if the scope has used up its tokens. */

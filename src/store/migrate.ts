@@ -10,50 +10,50 @@ import {
   type Refused,
 } from './store.ts'
 
-/** What became of the marks and leases of the old store. */
+/** The result of a migration. */
 export interface Migrated {
   readonly marks: number
-  /** Of these, how many scopes had a higher mark in the new store already. It stays. */
+  /** How many scopes already had a higher mark in the new store, which is kept. */
   readonly ahead: number
   /** Leases that the new store did not have. */
   readonly leases: number
-  /** These leases were not carried over, because a running replica grants leases there. */
+  /** The leases were not copied, because a running replica is the leader of the new store. */
   readonly isTaken: boolean
-  /** Leases there whose tokens no longer pass, because the new store had a sealing key of its own already. */
+  /** How many leases have invalid tokens, because the new store already had another sealing key. */
   readonly voided: number
 }
 
 /**
- * Copies marks, leases and the sealing key to another store, which may be in use. Marks only rise there,
- * and a lease or a key that is there stays. So it can be repeated, and after a failure it has to be.
- * Nobody else may use `from`. Rejects with a `StoreError`.
+ * Copies marks, leases and the sealing key to another store, which may be in use. Its marks only rise, and its
+ * leases and key are kept. So a migration is idempotent, and must be repeated after a failure. No other process
+ * may use `from`. Rejects with a `StoreError`.
  *
- * Every token counts as spent afterwards, because a store does not list which of them are.
+ * Every token counts as spent afterwards, because a store cannot list the spent ones.
  *
- * @param settleMs how long writes may still take effect that a crash of the old proxy has left behind
- * @param tell gets a word now and then about how far it is
+ * @param settleMs how long writes may still take effect after a crash of the old proxy
+ * @param report receives progress messages
  */
 export async function migrate(
   from: Store,
   to: Store,
   settleMs: number,
-  tell: (words: string) => void,
+  report: (message: string) => void,
 ): Promise<Migrated> {
-  // What was left behind by a version that told nothing counts as if it had told this.
+  // Runs of versions that stored no session metadata inherit this metadata.
   const { sessions: leftBehind } = await new Session(from).begin(sessionInfoOf(settleMs))
   if (leftBehind.length > 0) {
     const waitMs = Math.max(settleMs, ...leftBehind.map(({ about }) => maxSilenceMsOf(about)))
-    tell(`the old proxy did not stop cleanly, so its writes get ${formatDuration(waitMs)} to end`)
+    report(`the old proxy did not stop cleanly, so its writes get ${formatDuration(waitMs)} to end`)
     await sleep(waitMs)
   }
 
   const session = new Session(to)
   const { sessions } = await session.begin(ABOUT)
-  // An earlier try that was interrupted. It never had a write under way.
+  // Evict the sessions of interrupted migrations. They never had writes in flight.
   await session.commit({ evicts: sessions.filter(({ about }) => about === ABOUT) })
-  // Comes first, because a replica that starts meanwhile makes a key if there is none.
+  // Copy the key first, because a replica that starts meanwhile creates one if there is none.
   const key = await from.sealingKey(randomBytes(KEY_BYTES))
-  const isSameKey = key.equals(await repeat(() => to.sealingKey(key)))
+  const isSameKey = key.equals(await retry(() => to.sealingKey(key)))
 
   const ahead = new Set<string>()
   let marks = 0
@@ -68,7 +68,7 @@ export async function migrate(
       if (raised[i]?.mark !== mark) ahead.add(scope)
     }
     marks += rows.length
-    if (marks % 10_000 < rows.length) tell(`${marks} marks so far`)
+    if (marks % 10_000 < rows.length) report(`${marks} marks so far`)
   }
 
   const { leader } = await session.commit({ leaves: present, leads: { over: undefined } })
@@ -80,7 +80,7 @@ export async function migrate(
   return { marks, ahead: ahead.size, leases, isTaken, voided: isSameKey || isTaken ? 0 : sealed }
 }
 
-/** Returns how many there were to carry, and how many have sealed tokens, also if they are there already. */
+/** Counts the leases to copy, and the sealed leases, including those that the target already has. */
 async function carryLeases(
   from: Store,
   to: Store,
@@ -106,17 +106,17 @@ async function carryLeases(
 const PAGE = 1_000
 const KEY_BYTES = 32
 
-/** Who has spent the tokens that were carried over. */
+/** Recorded as the spender of the copied tokens. */
 const SPENT_BY = 'store migrate'
 
-/** As a replica's session tells it. Replicas bury this one if it is silent for so long. */
+/** Session metadata in the replicas' format. They evict the session after `silenceMs` without a commit. */
 function sessionInfoOf(silenceMs: number): string {
   return JSON.stringify({ silenceMs, address: SPENT_BY })
 }
 
 const ABOUT = sessionInfoOf(30_000)
 
-/** For how long a session may be silent, by what it told about itself. */
+/** How long a session may be silent, according to its metadata. */
 export function maxSilenceMsOf(about: string): number {
   try {
     return Number((JSON.parse(about) as { silenceMs?: unknown }).silenceMs) || 0
@@ -125,7 +125,7 @@ export function maxSilenceMsOf(about: string): number {
   }
 }
 
-/** All rows, in pages. Each page is read when the one before it is done with. */
+/** Yields all rows in pages. Reads each page only after the previous one was processed. */
 async function* pages<Row extends { readonly scope: string }>(
   read: (after: string | undefined) => Promise<Row[]>,
 ): AsyncGenerator<Row[]> {
@@ -139,18 +139,19 @@ async function* pages<Row extends { readonly scope: string }>(
 const EMPTY = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
 
 const REFUSALS: Readonly<Record<Refused['refused'], string>> = {
-  buried: 'another "store migrate" has begun there, or this one was held up; run it again',
-  lost: 'the new store has lost commits that it had answered; look at its servers first',
-  halted: 'the new store has lost marks, and takes nothing before "fencing-proxy store resume"',
+  buried: 'another "store migrate" has begun there, or this one stalled; run it again',
+  lost: 'the new store has lost commits that it had acknowledged; check its servers first',
+  halted:
+    'the new store has lost marks, and refuses commits until you run "fencing-proxy store resume"',
 }
 
-/** How often something is tried. Replicated stores may need seconds to choose a new leader. */
+/** A replicated store may need several seconds to elect a new leader. */
 const MAX_TRIES = 6
 
-async function repeat<T>(ask: () => Promise<T>): Promise<T> {
+async function retry<T>(attempt: () => Promise<T>): Promise<T> {
   for (let tries = 1; ; tries++) {
     try {
-      return await ask()
+      return await attempt()
     } catch (error) {
       if (!(error instanceof StoreError) || error instanceof RefusedError) throw error
       if (tries === MAX_TRIES) throw error
@@ -159,7 +160,7 @@ async function repeat<T>(ask: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Numbers the commits of one session, and repeats those without an answer. So each must be repeatable. */
+/** Numbers the commits of one session, and retries those that fail. Each commit must be idempotent. */
 class Session {
   readonly #store: Store
   #name = ''
@@ -175,22 +176,22 @@ class Session {
   }
 
   begin(about: string): Promise<Committed> {
-    return repeat(() => {
-      // If an earlier try has taken effect after all, nobody goes on with that session.
+    return retry(() => {
+      // Use a new name, because a failed attempt may still have opened its session.
       this.#name = randomUUID()
       return this.#commit({ opens: about })
     })
   }
 
   commit(changes: Partial<Commit>): Promise<Committed> {
-    return repeat(() => this.#commit(changes))
+    return retry(() => this.#commit(changes))
   }
 
   async end(): Promise<void> {
     try {
       await this.#commit({ evicts: [{ session: this.#name, number: this.#number + 1n }] })
     } catch (error) {
-      // Then others bury it.
+      // The replicas will evict the session.
       if (!(error instanceof StoreError)) throw error
     }
   }
@@ -204,5 +205,5 @@ class Session {
   }
 }
 
-/** To try again would not help. */
+/** A refusal that a retry cannot fix. */
 class RefusedError extends StoreError {}

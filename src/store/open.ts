@@ -11,7 +11,7 @@ export interface OpenedStore {
   readonly store: Store | SharedStore
   /** The store is new and has no marks. */
   readonly created: boolean
-  /** The disk does not work. The engine opens the store once it does. */
+  /** The disk has failed. The store opens when it recovers. */
   readonly isLate?: boolean
 }
 
@@ -33,7 +33,7 @@ export async function openStore(
   return { store, created: store.created }
 }
 
-/** Opens a store that replicas share. It connects when it is needed. Its client is loaded only here. */
+/** Opens a shared store, which connects on demand. Its client library is loaded only here. */
 export async function openShared(
   config: SharedStoreConfig,
   events: StoreEvents,

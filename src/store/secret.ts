@@ -1,7 +1,7 @@
 /**
- * The folder of a Secret that says how to reach a store, with a file for each value, as Kubernetes mounts it.
- * The files have the names of the Service Binding specification, and of Secrets for TLS. They are read anew
- * for each connection, because passwords and certificates change.
+ * Reads connection settings from a mounted Kubernetes Secret, which has one file for each value. The file names
+ * follow the Service Binding specification and TLS Secrets. The files are read again for each connection,
+ * because passwords and certificates rotate.
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -15,7 +15,7 @@ export interface TlsFiles {
   readonly serverName?: string
 }
 
-/** Returns '' for a missing file. Leaves out line breaks at the end, which many files have by mistake. */
+/** Returns '' for a missing file. Strips trailing line breaks, which are usually accidental. */
 export async function readValue(folder: string, name: string): Promise<string> {
   try {
     return (await readFile(join(folder, name), 'utf8')).replace(/[\r\n]+$/, '')
@@ -25,7 +25,7 @@ export async function readValue(folder: string, name: string): Promise<string> {
   }
 }
 
-/** The files for TLS in the folder. Where `given` names one, that one counts. */
+/** Finds the TLS files in the folder. Those in `given` take precedence. */
 export async function findTlsFiles(folder: string, given: TlsFiles = {}): Promise<TlsFiles> {
   const has = async (name: string) => (await readValue(folder, name)) !== ''
   return {

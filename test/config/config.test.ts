@@ -39,11 +39,11 @@ function configOf(loaded: Loaded): Config {
 }
 
 function errorsOf(loaded: Loaded): readonly ConfigError[] {
-  assert.ok(!loaded.ok, 'no mistake was found')
+  assert.ok(!loaded.ok, 'no error was found')
   return loaded.errors
 }
 
-/** The only mistake in these settings. */
+/** The only error in these settings. */
 function errorOf(loaded: Loaded): ConfigError {
   const [error, ...others] = errorsOf(loaded)
   assert.ok(error !== undefined)
@@ -85,7 +85,7 @@ describe('settle', () => {
 })
 
 describe('defaults', () => {
-  test('a backend and a path are enough, and everything else has the documented default', () => {
+  test('an upstream and a path are enough, and everything else has the documented default', () => {
     assert.deepEqual(configOf(loadConfig({ env: {}, flags: FLAGS })), {
       listen: { host: '0.0.0.0', port: 8080 },
       tls: undefined,
@@ -295,7 +295,7 @@ describe('environment variables', () => {
     })
   })
 
-  test('an unknown one is a mistake that names the one that was meant', () => {
+  test('an unknown one is an error that names the one that was meant', () => {
     const meant = (name: string) => errorOf(load(NEEDED, { env: { [name]: '1' } })).allowed
     assert.match(meant('FENCING_PROXY_LISTNE'), /did you mean FENCING_PROXY_LISTEN\?/)
     assert.match(meant('FENCING_PROXY_SETTLE'), /did you mean FENCING_PROXY_FENCE_SETTLE\?/)
@@ -304,7 +304,7 @@ describe('environment variables', () => {
     assert.match(meant('FENCING_PROXY_PORT'), /known are FENCING_PROXY_LISTEN, .*FENCING_PROXY_CONFIG/) // prettier-ignore
   })
 
-  test('a wrong value is a mistake that names the variable, an empty one included', () => {
+  test('a wrong value is an error that names the variable, an empty one included', () => {
     const env = { FENCING_PROXY_FENCE_SETTLE: 'soon', FENCING_PROXY_LISTEN: '' }
     assert.deepEqual(errorsOf(load(NEEDED, { env })).map(formatConfigError), [
       'listen: must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0.0:8080 for every address; or a Unix socket, unix:/run/jobs/fence.sock, with a path of up to 107 bytes (found "", environment variable FENCING_PROXY_LISTEN)',
@@ -359,7 +359,7 @@ describe('environment variables', () => {
   })
 })
 
-describe('mistakes', () => {
+describe('errors', () => {
   test('all are reported at once, each with its path, its source, the value and what is allowed', () => {
     const content = `listen: 8080
 fense: { settle: 5s }
@@ -416,7 +416,7 @@ routes:
     assert.deepEqual(missing({ ...NEEDED, routes: [] }), ['routes found a list'])
   })
 
-  test('a key with nothing after it is a mistake', () => {
+  test('a key with nothing after it is an error', () => {
     for (const key of ['listen', 'fence', 'token', 'leases', 'log', 'routes']) {
       const error = errorOf(load({ ...NEEDED, [key]: null }))
       assert.equal(`${error.path} ${error.found}`, `${key} found nothing`)
@@ -430,7 +430,7 @@ routes:
     assert.match(formatConfigError(error), /^upstream: must have keys: url, .* \(found "http/)
     assert.match(errorOf(load({ ...NEEDED, leases: true })).allowed, /^must be {}/)
     assert.equal(errorsOf(load('[1, 2]'))[0]?.found, 'found a list')
-    assert.equal(errorsOf(load('just words'))[0]?.found, 'found "just words"')
+    assert.equal(errorsOf(load('just text'))[0]?.found, 'found "just text"')
   })
 
   test('a key at the wrong level is reported with the right one', () => {
@@ -588,7 +588,7 @@ describe('a store that replicas share', () => {
     }
   })
 
-  test('needs fence.settle, which is reported together with every other mistake', () => {
+  test('needs fence.settle, which is reported together with every other error', () => {
     const store = { type: 'postgres', schema: 'pg_x' }
     const paths = errorsOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(({ path }) => path) // prettier-ignore
     assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'fence.settle', 'listen', 'store.schema'])
@@ -654,7 +654,7 @@ describe('files', () => {
     assert.match(first?.from ?? '', /\.yaml:[23]:\d+$/)
   })
 
-  test('a wrong indentation is one mistake, which names the line that is wrong and what to do', () => {
+  test('a wrong indentation is one error, which names the line that is wrong and what to do', () => {
     const wrong: [string, RegExp][] = [
       ['upstream:\n  url: http://h\n routes:\n  - path: /a\n', /^line 3 is not indented like .*column.*:3:2\)$/],
       ['upstream:\n    url: http://h\n  responseTimeout: 3s\n', /^line 3 is not indented like .*:3:3\)$/],
@@ -667,14 +667,14 @@ describe('files', () => {
       ['listen: h:1\n  admin: h:2\nfence:\n  settle: 1s\n    maxWaiting: 1\n', /^line 2 is indented as if it belonged to line 1, .*:2:3\)$/],
       ['upstream:\n\turl: http://h\n', /^line 2 is indented with a tab; .*spaces.*:2:2\)$/],
     ] // prettier-ignore
-    for (const [text, words] of wrong) {
+    for (const [text, expected] of wrong) {
       const path = file(text)
       const error = formatConfigError(errorOf(loadConfig({ file: path, env: {}, flags: {} })))
-      assert.match(error.replace(path, ''), words, text)
+      assert.match(error.replace(path, ''), expected, text)
     }
   })
 
-  test('any other slip in the syntax is one mistake with its line and a remedy, too', () => {
+  test('any other syntax error is reported once, with its line and a remedy, too', () => {
     const wrong: [string, RegExp][] = [
       ['routes: [\n  a\n', /bracket, brace or quote that was opened before line \d is not closed/],
       ['upstream: {url: "http://h}\n', /bracket, brace or quote .* not closed/],
@@ -683,15 +683,15 @@ describe('files', () => {
       ['listen: a: b\n', /^line 1 has two colons; put quotes/],
       ['listen:1\nadmin: h:2\n', /^line 1 .*put a colon and a space/],
     ] // prettier-ignore
-    for (const [text, words] of wrong) assert.match(formatConfigError(errorOf(load(text))), words, text) // prettier-ignore
+    for (const [text, expected] of wrong) assert.match(formatConfigError(errorOf(load(text))), expected, text) // prettier-ignore
   })
 
-  test('a key given twice is a mistake', () => {
+  test('a key given twice is an error', () => {
     const error = errorOf(load(`${stringify(NEEDED)}upstream: { url: "http://other" }\n`))
     assert.match(formatConfigError(error), /unique .*:5:1\)/)
   })
 
-  test('a second document, an unknown tag, a merge key and an alias without anchor are mistakes', () => {
+  test('a second document, an unknown tag, a merge key and an alias without anchor are errors', () => {
     const needed = stringify(NEEDED)
     for (const content of [`${needed}---\n${needed}`, `${needed}listen: !x 127.0.0.1:1\n`]) {
       errorOf(load(content))
@@ -700,7 +700,7 @@ describe('files', () => {
     assert.match(errorOf(load(`${needed}listen: *a`)).allowed, /alias/)
   })
 
-  test('aliases that expand to gigabytes, and endless nesting, are mistakes and are found quickly', () => {
+  test('aliases that expand to gigabytes, and endless nesting, are errors and are found quickly', () => {
     const levels = Array.from({ length: 30 }, (_, i) => `k${i + 1}: &k${i + 1} [*k${i}, *k${i}]`)
     assert.match(errorOf(load(['k0: &k0 [x]', ...levels].join('\n'))).allowed, /alias/)
     assert.notEqual(errorsOf(load('['.repeat(20_000))).length, 0)
@@ -858,7 +858,7 @@ describe('values', () => {
     }
   })
 
-  test('the token must be in a field that has no other meaning', () => {
+  test('the token must be in a header that has no other meaning', () => {
     assert.ok(accepts({ token: { header: 'X-Lease_Epoch' } }))
     for (const header of [
       '',
@@ -903,7 +903,7 @@ describe('routes', () => {
     return `${error.path}: ${error.allowed}`
   }
 
-  test('an invalid path pattern is a mistake', () => {
+  test('an invalid path pattern is an error', () => {
     const wrong: [string, RegExp][] = [
       ['jobs', /must begin with \//],
       ['', /must begin with \//],
@@ -945,7 +945,7 @@ describe('routes', () => {
     configOf(load({ ...NEEDED, routes: [{ path: '/a;b', allow: [';'] }] }))
   })
 
-  test('an invalid scope template, or one with a name that the path lacks, is a mistake', () => {
+  test('an invalid scope template, or one with a name that the path lacks, is an error', () => {
     const wrong: [string, RegExp][] = [
       ['', /must not be empty/],
       ['/{job', /has no matching/],
@@ -975,7 +975,7 @@ describe('routes', () => {
     configOf(load({ ...NEEDED, routes: [{ path: '/a/*', scope: '/a' }] }))
   })
 
-  test('a route that an earlier one with the same path hides is a mistake', () => {
+  test('a route that an earlier one with the same path hides is an error', () => {
     const hidden = (first: object, second: object) =>
       !load({
         ...NEEDED,

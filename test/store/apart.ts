@@ -141,7 +141,7 @@ export class StoreApart {
 
   #onMessage(message: Say): void {
     switch (message.say) {
-      case 'answered':
+      case 'response':
         this.#waiting.get(message.id)?.resolve(message.response)
         this.#waiting.delete(message.id)
         return

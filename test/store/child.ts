@@ -30,7 +30,7 @@ export type Say =
   | { readonly say: 'refused'; readonly why: string }
   | { readonly say: 'committed'; readonly changes: number }
   | { readonly say: 'failed'; readonly why: string }
-  | { readonly say: 'answered'; readonly id: number; readonly response: unknown }
+  | { readonly say: 'response'; readonly id: number; readonly response: unknown }
   | { readonly say: 'rejected'; readonly id: number; readonly why: string }
 
 /** Longer than any test, so that what earlier runs have left behind stays. */
@@ -92,7 +92,7 @@ try {
   await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
   process.on('message', ({ id, ask }: { id: number; ask: Ask }) => {
     respond(store, replica, ask).then(
-      (value) => tell({ say: 'answered', id, response: value }),
+      (value) => tell({ say: 'response', id, response: value }),
       (error: unknown) => tell({ say: 'rejected', id, why: String(error) }),
     )
   })

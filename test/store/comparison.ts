@@ -14,9 +14,9 @@ import { joinToken, MAX_PART, type Token } from '../../src/base/token.ts'
 import { allLeases, compareBytes, LIMITS, Replica, terms } from './session.ts'
 
 /**
- * Gives an engine and `MemoryStore` the same random commits, one after the other, and compares each
- * answer, and the marks and leases in the end. There is a session on each of `stores`, and these share
- * a record. An embedded engine has `only` one session, which is open already.
+ * Gives a store and `MemoryStore` the same random commits, one after the other, and compares each
+ * response, and the marks and leases in the end. There is a session on each of `stores`, and these share
+ * a record. An embedded store has `only` one session, which is open already.
  */
 export function agreesWithMemory(stores: readonly Store[], only?: Replica): Promise<void> {
   return fc.assert(
@@ -89,16 +89,16 @@ const anyStep = fc.record({
 const anySteps = fc.array(anyStep, { minLength: 1, maxLength: 30, size: 'max' })
 type Step = typeof anyStep extends fc.Arbitrary<infer T> ? T : never
 
-/** Gives an engine and `MemoryStore` the same commits, and compares what they answer. */
+/** Gives a store and `MemoryStore` the same commits, and compares their responses. */
 class Comparison {
   readonly #stores: readonly Store[]
   readonly #model = new MemoryStore()
   readonly #prefix = randomUUID()
   /** The first token of a scope is near this one. */
   readonly #base: Token
-  /** The only session of an embedded engine. It goes on from run to run. */
+  /** The only session of an embedded store. It goes on from run to run. */
   readonly #only: Replica | undefined
-  /** Those that live, or do not know yet that they were buried. */
+  /** Those that live, or do not know yet that they were evicted. */
   readonly #sessions: (Replica | undefined)[]
 
   constructor(stores: readonly Store[], base: Token, only: Replica | undefined) {
@@ -158,7 +158,7 @@ class Comparison {
 
   async #both(store: Store, commit: Commit): Promise<HttpResponse> {
     const expected = await responseOf(this.#model, commit)
-    assert.deepEqual(await responseOf(store, commit), expected, `the answer to ${show(commit)}`)
+    assert.deepEqual(await responseOf(store, commit), expected, `the response to ${show(commit)}`)
     return expected
   }
 
@@ -215,7 +215,7 @@ function withoutTimes(lease: LeaseRow | undefined): Partial<LeaseRow> | undefine
 
 type HttpResponse = Committed | Refused | 'rejected'
 
-/** The answer without what the contract leaves open: the order of scopes and sessions. */
+/** The response without what the contract leaves open: the order of scopes and sessions. */
 async function responseOf(store: Store, commit: Commit): Promise<HttpResponse> {
   try {
     const response = await store.commit(commit)

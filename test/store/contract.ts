@@ -17,7 +17,7 @@ import { agreesWithMemory } from './comparison.ts'
 import { holdsInRaces } from './race.ts'
 import { allLeases, compareBytes, LIMITS, raise, terms, Replica, token } from './session.ts'
 
-// For the tests that an engine has for itself.
+// For the tests that a store has for itself.
 export { raise, Replica, terms, token }
 
 /** Connects a replica to a record. The suite closes what it gets. */
@@ -25,8 +25,8 @@ export type Connect = () => Store | Promise<Store>
 
 export interface Traits {
   /**
-   * One replica has the record to itself. It is always the master, and nobody buries or halts it. The
-   * suite closes its engine before it connects the next one.
+   * One replica has the record to itself. It is always the leader, and nobody evicts or halts it. The
+   * suite closes its store before it connects the next one.
    */
   readonly embedded?: boolean
   /** `count` is an estimate. */
@@ -34,7 +34,7 @@ export interface Traits {
 }
 
 /**
- * The tests that every engine has to pass. `open` makes a record for one test. Give each its own
+ * The tests that every store has to pass. `open` makes a record for one test. Give each its own
  * schema, prefix or file. Tests can share one, except the last: it halts the record, and then all marks are high.
  */
 export function storeContract(
@@ -67,7 +67,7 @@ export function storeContract(
     return { scope: `${randomUUID()}/jobs/1`, join }
   }
 
-  /** Begins with a session that is the master. */
+  /** Begins with a session that is the leader. */
   async function lead(t: TestContext) {
     const { scope, join } = await begin(t)
     const a = await join()
@@ -75,7 +75,7 @@ export function storeContract(
     return { scope, join, a }
   }
 
-  describe(`an engine: ${store}`, () => {
+  describe(`a store: ${store}`, () => {
     test('a scope without a mark takes any token, 0 too, and has it as its mark', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
@@ -154,7 +154,7 @@ export function storeContract(
       }
     })
 
-    test('one commit takes as many raises as the engine says, and answers in their order', async (t) => {
+    test('one commit takes as many raises as the store says, and responds in their order', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `${scope}/${(i * 7919) % 10007}`) // prettier-ignore
@@ -168,7 +168,7 @@ export function storeContract(
       assert.equal((await a.store.list(`${scope}/`, undefined, 1000)).length, scopes.length)
     })
 
-    test('what a session has left behind stays until the next one buries it', async (t) => {
+    test('what a session has left behind stays until the next one evicts it', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
@@ -284,7 +284,7 @@ export function storeContract(
       assert.deepEqual(await b.store.sealingKey(randomBytes(32)), key)
     })
 
-    test('whoever opens a session sees what an earlier one told last', async (t) => {
+    test('a new session sees the latest metadata of an earlier one', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.raise(scope, token('5'))
@@ -452,7 +452,7 @@ export function storeContract(
       else assert.equal(after - before, 3)
     })
 
-    test('a closed engine rejects, and can be closed again', async (t) => {
+    test('a closed store rejects, and can be closed again', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.store.close()
@@ -470,10 +470,10 @@ export function storeContract(
       for (const call of refused) await assert.rejects(call, StoreError)
     })
 
-    test('any sequence of commits agrees with the plainest engine', async (t) => {
+    test('any sequence of commits agrees with the reference store', async (t) => {
       const { join } = await begin(t)
       const connected = [await join(), ...(embedded ? [] : [await join(), await join()])]
-      // Only their engines are needed. The sessions would be in the way.
+      // Only their stores are needed. The sessions would be in the way.
       const stores = connected.map((session) => session.store)
       if (!embedded) for (const session of connected) await session.end()
       await agreesWithMemory(stores, embedded ? connected[0] : undefined)
@@ -498,7 +498,7 @@ export function storeContract(
       assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5'))
     })
 
-    test('a session that the engine does not know is lost', async (t) => {
+    test('a session that the store does not know is lost', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const stranger = new Replica(a.store)
@@ -507,7 +507,7 @@ export function storeContract(
       assert.equal(await a.store.read(scope), undefined)
     })
 
-    test('an engine that has forgotten commits which it answered refuses the session as lost', async (t) => {
+    test('a store that has forgotten commits which it acknowledged refuses the session as lost', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const { number } = await a.commit().then(() => a)
@@ -518,7 +518,7 @@ export function storeContract(
       assert.deepEqual(await a.raise(scope, token('5')), raised('5', undefined), 'nothing was done')
     })
 
-    test('a session that has buried itself is refused as buried', async (t) => {
+    test('a session that has evicted itself is refused as evicted', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.raise(scope, token('5'))
@@ -569,7 +569,7 @@ export function storeContract(
       assert.deepEqual(await c.raise(scope, token('6')), raised('6', '6'))
     })
 
-    test('whoever is stale, or only asked for a mark that there is not, is not present', async (t) => {
+    test('a session that is stale, or asked for a mark that does not exist, is not present', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       await a.raise(scope, token('5'))
@@ -637,7 +637,7 @@ export function storeContract(
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7'), 'gone, and stale')
     })
 
-    test('a session is buried by its number only, and with it go its presences', async (t) => {
+    test('a session is evicted by its number only, and with it go its presences', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
@@ -660,13 +660,13 @@ export function storeContract(
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '6'))
     })
 
-    test('bells ring for a session that is wanted, and for whoever waits for it', async (t) => {
+    test('notifications arrive for a session that is wanted, and for the one that waits for it', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b, c] = [await join(), await join(), await join()]
       const heard = { a: 0, b: 0 }
       a.store.listen(() => heard.a++)
       b.store.listen(() => heard.b++)
-      // Bells may be lost, above all before the engine listens. So the takeovers are repeated.
+      // Notifications may be lost, above all before the store listens. So the takeovers are repeated.
       let mark = 0n
       const takeOver = async (from: Replica, by: Replica) => {
         await from.raise(scope, joinToken(0n, ++mark))
@@ -675,11 +675,11 @@ export function storeContract(
       await until(async () => {
         await takeOver(b, a)
         return heard.b > 0
-      }, 'a bell for b')
+      }, 'a notification for b')
       await until(async () => {
         await takeOver(a, b)
         return heard.a > 0
-      }, 'a bell for a')
+      }, 'a notification for a')
       const letGo = [
         () => a.raise(scope, joinToken(0n, mark)),
         () => a.commit({ leaves: [scope] }),
@@ -690,11 +690,11 @@ export function storeContract(
         await a.commit()
         const before = heard.b
         await end()
-        await until(() => heard.b > before, `a bell after ${end.toString()}`)
+        await until(() => heard.b > before, `a notification after ${end.toString()}`)
       }
     })
 
-    test('only the master changes leases', async (t) => {
+    test('only the leader changes leases', async (t) => {
       const { scope, join, a } = await lead(t)
       const b = await join()
       await a.raise(scope, terms('one'))
@@ -715,7 +715,7 @@ export function storeContract(
       assert.deepEqual(await a.raise(scope, token('2')), raised('2', '1'), 'b is not present')
     })
 
-    test('a session becomes the master where there is none, or over one that is silent or buried', async (t) => {
+    test('a session becomes the leader where there is none, or over one that is silent or evicted', async (t) => {
       const { scope, join, a } = await lead(t)
       const [b, c] = [await join(), await join()]
       const leads = async (session: Replica, over?: { session: string; number: bigint }) =>
@@ -763,7 +763,7 @@ export function storeContract(
         assert.deepEqual(await session.ask({ raises }), { refused: 'halted' })
       }
       assert.deepEqual(await new Replica(b.store).ask({ opens: '' }), { refused: 'halted' })
-      assert.equal((await a.store.read(scope))?.mark, token('1'), 'people can still look')
+      assert.equal((await a.store.read(scope))?.mark, token('1'), 'reads still work')
       assert.equal(await a.store.read(other), undefined)
 
       await shared(b.store).resume(7n)
@@ -810,7 +810,7 @@ const ASCENDING = [
 /** Characters with a special meaning in SQL's LIKE and GLOB, in JSON, in UTF-16 or in C. */
 const ODD_CHARACTERS = ['a', 'b', '/', '%', '_', '*', '[', "'", '"', '\\', '\0', '\x7f', 'é', '\ud7ff', '\ue000', '\uffff', '\u{10000}', '\u{10ffff}'] // prettier-ignore
 
-/** What a raise is answered. */
+/** The result of a raise. */
 function raised(
   mark: string | undefined,
   from: string | undefined,
@@ -828,7 +828,7 @@ async function leasesOf({ store }: Replica, prefix: string): Promise<[string, st
 }
 
 function shared(store: Store): SharedStore {
-  assert.ok('halt' in store, 'a shared engine can be halted')
+  assert.ok('halt' in store, 'a shared store can be halted')
   return store as SharedStore
 }
 

@@ -27,7 +27,7 @@ class Liar extends MemoryStore {
   }
 }
 
-describe('the race of sessions finds an engine', () => {
+describe('the race of sessions finds a store', () => {
   const finds = (fault: string, store: MemoryStore, message: RegExp) =>
     test(fault, async () => {
       await assert.rejects(holdsInRaces([store, store, store]), ({ cause }: Error) =>

@@ -106,13 +106,13 @@ describe('a migration between stores', () => {
     assert.deepEqual(await leasesIn(to), [])
   })
 
-  test('goes on after a commit without an answer, and not after a refusal', async () => {
+  test('goes on after a commit without a response, and not after a refusal', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     let commits = 0
     const unsure = withCommit(to, async (commit) => {
       const response = await to.commit(commit)
-      if (++commits % 2 === 0) throw new StoreError('no answer')
+      if (++commits % 2 === 0) throw new StoreError('no response')
       return response
     })
     assert.equal((await migrate(from, unsure, 0, ignore)).leases, 1)
@@ -128,7 +128,7 @@ describe('a migration between stores', () => {
     const said: string[] = []
     const takes = async (settleMs: number) => {
       const since = performance.now()
-      await migrate(from, to, settleMs, (words) => said.push(words))
+      await migrate(from, to, settleMs, (message) => said.push(message))
       return performance.now() - since
     }
     assert.ok((await takes(300)) >= 299)
@@ -155,13 +155,13 @@ function withCommit(store: Store, commit: (commit: Commit) => Promise<Committed 
 }
 
 describe('the command store', () => {
-  test('says in words what is wrong with its arguments, and that the store is away', async (t) => {
-    const away = { type: 'etcd', endpoints: ['http://127.0.0.1:1'] }
+  test('explains what is wrong with its arguments, and that the store is unavailable', async (t) => {
+    const unreachable = { type: 'etcd', endpoints: ['http://127.0.0.1:1'] }
     const wrong: [object, string[], number, RegExp][] = [
-      [away, ['migrate'], 2, /--from <file>' not specified/],
-      [away, ['migrate', '--from', '/none.db'], 1, /there is no store \/none\.db; --from/],
-      [away, ['resume', '--generation', '0'], 2, /must be a whole number from 1 to/],
-      [away, ['resume', '--generation', '1'], 1, /127\.0\.0\.1:1/],
+      [unreachable, ['migrate'], 2, /--from <file>' not specified/],
+      [unreachable, ['migrate', '--from', '/none.db'], 1, /there is no store \/none\.db; --from/],
+      [unreachable, ['resume', '--generation', '0'], 2, /must be a whole number from 1 to/],
+      [unreachable, ['resume', '--generation', '1'], 1, /127\.0\.0\.1:1/],
       [
         {},
         ['resume', '--generation', '1'],
@@ -169,10 +169,10 @@ describe('the command store', () => {
         /store\.type is sqlite, which replicas cannot share/,
       ],
     ]
-    for (const [store, args, code, words] of wrong) {
+    for (const [store, args, code, expected] of wrong) {
       const { status, stdout, stderr } = await run(t, store, ...args)
       assert.deepEqual([status, stdout], [code, ''], args.join(' '))
-      assert.match(stderr, words)
+      assert.match(stderr, expected)
       assert.doesNotMatch(stderr, /\n\s+at /)
     }
   })

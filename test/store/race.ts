@@ -15,11 +15,11 @@ import { LIMITS, raise, Replica } from './session.ts'
 
 /**
  * Lets a session on each of `stores`, which share a record, commit at the same time in the same scopes,
- * and checks that the answers fit together:
+ * and checks that the responses fit together:
  * - Marks only rise, and each takeover names the one before it.
- * - Whoever is told that nobody older is present is right, and whoever is wanted is told.
+ * - A report that no older session is present is correct, and every wanted session is notified.
  * - A token is spent once.
- * - A session is buried only by who knows the number of its last commit.
+ * - A session is evicted only with the number of its last commit.
  * - In the end nobody is left in the way.
  *
  * A commit may reject, and is then sent again under the next number. But few may.
@@ -66,7 +66,7 @@ interface Presence {
   endSentAt: number
 }
 
-/** The answer to a raise whose token was the mark then. */
+/** The response to a raise whose token was the mark then. */
 interface Joined extends Raised {
   readonly racer: Racer
   readonly scope: string
@@ -79,7 +79,7 @@ class Race {
   readonly prefix = randomUUID()
   readonly presences: Presence[] = []
   readonly joined: Joined[] = []
-  /** The highest mark in any answer, by scope. */
+  /** The highest mark in any response, by scope. */
   readonly highest = new Map<string, Token>()
   readonly evictions: {
     readonly session: string
@@ -93,7 +93,7 @@ class Race {
   readonly #spent = new Set<string>()
   #now = 0
 
-  /** Counts what is sent and answered, in the order in which it happens. */
+  /** Counts what is sent and acknowledged, in the order in which it happens. */
   tick(): number {
     return ++this.#now
   }
@@ -129,7 +129,7 @@ class Race {
   }
 }
 
-/** One replica. If it is buried, it begins a new session. */
+/** One replica. If it is evicted, it begins a new session. */
 class Racer {
   readonly #store: Store
   readonly #race: Race
@@ -254,7 +254,7 @@ class Racer {
     this.#present.delete(scope)
   }
 
-  /** Whoever found this session in the way, before it sent this commit, has told it so. */
+  /** Every raise that this session blocked before it sent this commit has notified it. */
   #checkWanted({ wanted }: Committed, sentAt: number): void {
     for (const { racer, scope, mark, older, respondedAt } of this.#race.joined) {
       const oldest = this.#present.get(scope)?.oldest
@@ -267,7 +267,7 @@ class Racer {
   async #wasEvicted(): Promise<void> {
     const { session, answered } = this.#session
     const evictions = this.#race.evictions.filter((each) => each.session === session && each.number >= answered) // prettier-ignore
-    assert.ok(evictions.length > 0, 'only its last number buries a session')
+    assert.ok(evictions.length > 0, 'only its last number evicts a session')
     const sentAt = Math.min(...evictions.map((each) => each.sentAt))
     for (const scope of [...this.#present.keys()]) this.#end(scope, sentAt)
     await this.open()

@@ -13,13 +13,13 @@ import type {
 } from '../../src/store/store.ts'
 import { parseToken, type Token } from '../../src/base/token.ts'
 
-/** A replica as its engine sees it: one session. */
+/** A replica as its store sees it: one session. */
 export class Replica {
   readonly store: Store
   readonly session: string = randomUUID()
   /** Of the last commit that was drafted. */
   number = 0n
-  /** The number of the last commit that was answered. */
+  /** The number of the last commit that was acknowledged. */
   answered = 0n
 
   constructor(store: Store) {
@@ -51,7 +51,7 @@ export class Replica {
     return response
   }
 
-  /** Buries itself. */
+  /** Evicts itself. */
   end(): Promise<Committed | Refused> {
     return this.ask({ evicts: [{ session: this.session, number: this.number + 1n }] })
   }
@@ -87,7 +87,7 @@ export function compareBytes(a: string, b: string): number {
 /** For properties over real servers: slow ones do fewer runs. */
 export const LIMITS = { interruptAfterTimeLimit: 5_000, markInterruptAsFailure: false }
 
-/** For tests that do not look at what an engine reports. */
+/** For tests that ignore what a store reports. */
 export const QUIET: StoreEvents = {
   failed: () => undefined,
   warned: () => undefined,

@@ -10,17 +10,17 @@ export interface EtcdSettings {
   readonly prefix: string
   readonly username?: string
   readonly passwordFile?: string
-  /** A folder that says the same as the three above, in one file for each value. */
+  /** A directory with one file for each value. Replaces `endpoints`, `username` and `passwordFile`. */
   readonly secret?: string
   readonly tls?: TlsFiles
   /** A long session allows more time to connect. */
   readonly sessionTtlMs?: number
 }
 
-/** What the settings, or the files in `secret`, say at the moment. */
+/** The current endpoints and credentials, from the settings or from `secret`. */
 export interface Access {
   readonly endpoints: readonly string[]
-  /** Empty if nobody has to log in. */
+  /** Empty if no login is needed. */
   readonly username: string
   readonly password: string
   readonly tls: ConnectionOptions

@@ -10,16 +10,15 @@ import { StoreError } from '../store.ts'
 
 /** How long connecting and logging in may take, unless `sessionTtl` is longer. */
 const CONNECT_MS = 5_000
-/** How often a watch asks whether it still lives, and how long it may be silent. */
+/** How often a watch requests a progress report, and how long it may be silent. */
 const PROGRESS_MS = 2_000
 const SILENCE_MS = 5_000
 
 const CLOSED = 'the store is closed'
 
 /**
- * Speaks to one member of an etcd cluster at a time. After any failure it takes the next member, on
- * a new connection and with a new login. A member that hangs would hold up the next request as well,
- * and one that has restarted no longer knows who logged in.
+ * Uses one member of an etcd cluster at a time. After any failure, it connects to the next member and logs in
+ * again. A member that hangs would also block the next request, and one that has restarted has lost its logins.
  */
 export class EtcdConnection {
   readonly #settings: EtcdSettings
@@ -43,7 +42,7 @@ export class EtcdConnection {
    * Waits `timeoutMs` longer than expected for a link, and again for the response. If both shared
    * one limit, a slow connect would fail the request, and that would discard the new link.
    *
-   * Rejects with a `StoreError`. Then nobody knows what became of the transaction, unless it is a
+   * Rejects with a `StoreError`. The outcome of the transaction is then unknown, unless the error is a
    * `LoggedOutError`.
    */
   async txn(request: Txn, timeoutMs: number): Promise<TxnResponse> {
@@ -51,28 +50,28 @@ export class EtcdConnection {
     try {
       return await link.txn(request, timeoutMs)
     } catch (error) {
-      // Old revisions are gone everywhere.
-      if (ConnectError.from(error).code !== Code.OutOfRange) this.#leave(link)
+      // A compacted revision is missing on all members, so switching would not help.
+      if (ConnectError.from(error).code !== Code.OutOfRange) this.#disconnect(link)
       throw explain(error)
     }
   }
 
   /**
-   * Calls `take` with no events when the watch has begun, and then with all that change something
-   * from `key` up to `rangeEnd`. Rejects with a `StoreError` when it has ended. What happens until
-   * the next one begins goes unseen.
+   * Watches the keys from `key` up to `rangeEnd`. Calls `onEvents` with an empty list when the watch begins,
+   * and then with each batch of changes. Rejects with a `StoreError` when the watch ends. Changes between two
+   * watches are missed.
    */
   async watch(
     key: Uint8Array,
     rangeEnd: Uint8Array,
-    take: (events: readonly Event[]) => void,
+    onEvents: (events: readonly Event[]) => void,
   ): Promise<never> {
     const link = await this.#connected(SILENCE_MS)
     const end = new AbortController()
     const { signal } = end
-    // The server may forget a watch without a word. So it is asked for its progress.
+    // The server may drop a watch silently. Progress requests detect that.
     const silence = setTimeout(() => end.abort(), SILENCE_MS)
-    async function* asks(): AsyncGenerator<MessageInitShape<typeof WatchRequestSchema>> {
+    async function* requests(): AsyncGenerator<MessageInitShape<typeof WatchRequestSchema>> {
       yield { requestUnion: { case: 'createRequest', value: { key, rangeEnd } } }
       for (;;) {
         await sleep(PROGRESS_MS, undefined, { signal })
@@ -80,10 +79,10 @@ export class EtcdConnection {
       }
     }
     try {
-      for await (const response of link.watch.watch(asks(), { signal })) {
+      for await (const response of link.watch.watch(requests(), { signal })) {
         silence.refresh()
         if (response.canceled) throw new Error(response.cancelReason)
-        if (response.created || response.events.length > 0) take(response.events)
+        if (response.created || response.events.length > 0) onEvents(response.events)
       }
       throw new Error('the server ended the watch')
     } catch (error) {
@@ -91,22 +90,22 @@ export class EtcdConnection {
     } finally {
       clearTimeout(silence)
       end.abort()
-      this.#leave(link)
+      this.#disconnect(link)
     }
   }
 
-  /** Ends what is under way. */
+  /** Aborts all pending requests. */
   close(): void {
     this.#isClosed = true
     this.#dialing?.abort()
-    if (this.#link !== undefined) this.#leave(this.#link)
+    if (this.#link !== undefined) this.#disconnect(this.#link)
   }
 
   async #connected(timeoutMs: number): Promise<Link> {
     if (this.#isClosed) throw new StoreError(CLOSED)
     if (this.#link !== undefined) {
       if (this.#link.isOpen) return this.#link
-      this.#leave(this.#link)
+      this.#disconnect(this.#link)
     }
     this.#opening ??= this.#open().finally(() => (this.#opening = undefined))
     const timeout = new AbortController()
@@ -122,7 +121,7 @@ export class EtcdConnection {
     }
   }
 
-  #leave(link: Link): void {
+  #disconnect(link: Link): void {
     link.close()
     if (this.#link === link) this.#link = undefined
   }

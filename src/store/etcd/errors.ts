@@ -4,13 +4,13 @@ import { StoreError } from '../store.ts'
 /** Nothing was done, because the login is no longer valid. The next connection has a new one. */
 export class LoggedOutError extends StoreError {}
 
-/** etcd answers these before it does anything. A new login helps. */
+/** etcd returns these errors before it executes anything. A new login fixes them. */
 const LOGIN_NEEDED = /invalid auth token|revision of auth store is old|user name is empty/
 
-const WORDS: readonly (readonly [RegExp, string])[] = [
+const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
   [
     /database space exceeded/,
-    'etcd has used up its space quota and takes no writes. Compact and defragment it, then disarm its alarm',
+    'etcd has used up its space quota and accepts no writes. Compact and defragment it, then disarm its alarm',
   ],
   [/invalid user ID or password/, 'etcd refuses the user name or the password'],
   [
@@ -25,11 +25,11 @@ export function explain(error: unknown): StoreError {
   if (error instanceof StoreError) return error
   const { code, rawMessage } = ConnectError.from(error)
   if (LOGIN_NEEDED.test(rawMessage)) {
-    return new LoggedOutError('etcd wants a user name and a password', { cause: error })
+    return new LoggedOutError('etcd requires a user name and a password', { cause: error })
   }
-  const words =
+  const explanation =
     code === Code.DeadlineExceeded
-      ? 'etcd did not answer in time'
-      : WORDS.find(([message]) => message.test(rawMessage))?.[1]
-  return new StoreError(words ?? `etcd: ${rawMessage}`, { cause: error })
+      ? 'etcd did not respond in time'
+      : EXPLANATIONS.find(([message]) => message.test(rawMessage))?.[1]
+  return new StoreError(explanation ?? `etcd: ${rawMessage}`, { cause: error })
 }

@@ -24,12 +24,12 @@ import {
   type TxnResponse,
 } from './etcd_pb.ts'
 import {
-  askIssue,
-  askRaise,
+  buildIssue,
+  buildRaise,
   leave,
   refuseIssue,
   wantLater,
-  type AskedRaise,
+  type RaiseOp,
   type RaiseContext,
   type Seen,
 } from './raise.ts'
@@ -84,21 +84,20 @@ import { isHistoryKept, sweep } from './upkeep.ts'
 export type { EtcdSettings }
 
 /**
- * The contract over etcd 3.4 and later. `records.ts` says what is stored where.
+ * A store in etcd 3.4 or later. `records.ts` describes the keys.
  *
- * A commit is one transaction of etcd. It compares the session's number, so that a commit that comes
- * late does nothing. etcd can compare and write, but not reckon. Hence:
- * - A raise is a transaction within the transaction, with an outcome for each order of token and mark.
- * - The next token of a lease is reckoned here, from a mark that was read before. The raise compares
- *   that nobody has changed the mark since. If somebody has, it is asked again.
- * - What seldom changes (the state, the master) is remembered from the last answer, and compared.
+ * A commit is one etcd transaction. It compares the session's commit number, so a delayed commit has no effect.
+ * etcd can compare and write, but cannot compute. Therefore:
+ * - A raise is a nested transaction, with branches for a token below, at and above the mark.
+ * - A lease's next token is computed here, from a mark that was read earlier. The raise checks that the mark is
+ *   unchanged, and is retried otherwise.
+ * - The state and the leader seldom change. They are cached from the last response, and compared.
  *
- * etcd limits the size of a transaction. So a large commit is done in parts, and so is one that names
- * a scope twice. Each part is numbered between this commit and the next. If a later part fails, the
- * outcome of the commit is unknown, and some of it may be done. That is no worse than a commit without
- * an answer, because nothing in one scope depends on another.
+ * etcd limits the size of a transaction. So a large commit is split into parts, as is one that names a scope
+ * twice. Each part is numbered between this commit and the next. If a later part fails, the commit may be
+ * partly applied. That is no worse than a commit without a response, because scopes are independent.
  *
- * Nothing here uses etcd's own leases. A member that was deposed may go on to renew and to end them.
+ * etcd's own leases are not used, because a deposed etcd leader may continue to renew and revoke them.
  */
 export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedStore {
   return new EtcdStore(settings, events)
@@ -106,23 +105,23 @@ export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedSto
 
 /** How long etcd may take for each request of a commit. */
 const COMMIT_MS = 1_000
-/** How long one try of anything else may take. */
+/** The time limit for any other request. */
 const READ_MS = 2_000
-/** How often something is tried that had no effect. */
+/** The maximum number of attempts at a transaction that had no effect. */
 const MAX_TRIES = 5
 const PAGE = 1_000
 const WATCH_AGAIN_MS = 200
 
-const BUSY = 'others change the same records all the time'
+const BUSY = 'too many conflicts with concurrent changes to the same records'
 
 interface Part {
   readonly session: string
-  /** Its number, as it is recorded. */
+  /** The commit number and part index, as stored. */
   readonly stamp: string
-  /** The session's last number has to be this one or a later one. */
+  /** The session's stored number must be at least this. */
   readonly since: bigint
   readonly opens: boolean
-  /** What the session tells from now on, if that is new. */
+  /** The session's metadata, if it has changed. */
   readonly about: string | undefined
   readonly steps: readonly Step[]
 }
@@ -131,11 +130,11 @@ interface Done {
   readonly refused?: undefined
   readonly committed: Omit<Committed, 'raised'>
   readonly raised: ReadonlyMap<Raise, Raised>
-  /** They had no effect, because the mark has changed since it was read. */
+  /** Raises to retry, because the mark changed after it was read. */
   readonly again: readonly RaiseStep[]
 }
 
-/** What is remembered from the last answer. Each part compares that it is still so. */
+/** Values cached from the last response. Each part checks that they are still current. */
 interface View {
   /** Never halted. */
   readonly state: State
@@ -149,15 +148,15 @@ class EtcdStore implements SharedStore {
   readonly #events: StoreEvents
   readonly #keys: Keys
   readonly #commits: EtcdConnection
-  /** Reads and the watch have their own, so that their failures never cost a commit. */
+  /** Reads and the watch use a separate connection, so that their failures never fail a commit. */
   readonly #reads: EtcdConnection
   readonly #closing = new AbortController()
   #view: View = { state: {}, stateRevision: 0n, leader: undefined, leaderRevision: 0n }
-  /** All sessions of the last answer. */
+  /** All sessions in the last response. */
   #living: readonly string[] = []
-  /** The sessions that commit here. */
+  /** The sessions that commit through this instance. */
   readonly #own = new Set<string>()
-  /** Scopes in which they wait for others. */
+  /** The scopes in which our sessions wait for other sessions. */
   readonly #waiting = new Set<string>()
   readonly #listeners: (() => void)[] = []
 
@@ -182,7 +181,7 @@ class EtcdStore implements SharedStore {
         about: opens ?? tells,
         steps: takePart(steps),
       }
-      const done = await this.#do(part)
+      const done = await this.#commitPart(part)
       if (done.refused !== undefined) {
         if (index === 0) return done
         throw new StoreError(`a part of the commit was refused: ${done.refused}`)
@@ -203,7 +202,7 @@ class EtcdStore implements SharedStore {
   async read(scope: string): Promise<MarkRow | undefined> {
     const { state, marks, raisers } = this.#keys
     const gets = [get(state), get(marks + scope), get(raisers + scope)]
-    const { responses } = await this.#ask({ success: gets })
+    const { responses } = await this.#request({ success: gets })
     const [stateRow, row, raiser] = responses.map((response) => found(response)[0])
     const { floor } = stateOf(stateRow).state
     return row && readMark(scope, text(row.value), raiser && text(raiser.value), floor)
@@ -211,7 +210,7 @@ class EtcdStore implements SharedStore {
 
   async list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
     const { marks, raisers } = this.#keys
-    // Each raiser has a mark, so as many raisers reach at least as far as the marks.
+    // Every raiser has a mark, so a page of raisers covers at least the scopes of a page of marks.
     const { rows, others, floor } = await this.#page(marks, prefix, after, limit, raisers)
     const raisedBy = new Map(others)
     return rows.map(([scope, value]) => readMark(scope, value, raisedBy.get(scope), floor))
@@ -221,9 +220,9 @@ class EtcdStore implements SharedStore {
     const leases: LeaseRow[] = []
     for (let last = after; leases.length < limit;) {
       const { rows, floor, revision } = await this.#page(this.#keys.leases, '', last, PAGE)
-      // As the marks were when the leases were read, or a lease that is issued meanwhile is missed.
+      // Read the marks at the revision of the leases. Otherwise a lease issued in between would be missed.
       const gets = rows.map(([scope]) => get(this.#keys.marks + scope, revision))
-      const marks = ungrouped((await this.#ask({ success: inGroups(gets) })).responses)
+      const marks = ungrouped((await this.#request({ success: inGroups(gets) })).responses)
       rows.forEach(([scope, value], i) => {
         const lease = currentLease(scope, value, found(marks[i])[0], floor)
         if (lease !== undefined) leases.push(lease)
@@ -237,14 +236,14 @@ class EtcdStore implements SharedStore {
   async lease(scope: string): Promise<LeaseRow | undefined> {
     const { state, marks, leases } = this.#keys
     const gets = [get(state), get(marks + scope), get(leases + scope)]
-    const { responses } = await this.#ask({ success: gets })
+    const { responses } = await this.#request({ success: gets })
     const [stateRow, mark, row] = responses.map((response) => found(response)[0])
     return row && currentLease(scope, text(row.value), mark, stateOf(stateRow).state.floor)
   }
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
     const { sealing } = this.#keys
-    const { responses } = await this.#ask({
+    const { responses } = await this.#request({
       compare: [unchanged(sealing, 0n)],
       success: [put(sealing, fresh), get(sealing)],
       failure: [get(sealing)],
@@ -256,7 +255,7 @@ class EtcdStore implements SharedStore {
 
   async count(): Promise<number> {
     const { marks } = this.#keys
-    const reply = await this.#ask({
+    const reply = await this.#request({
       success: [range(bytes(marks), endOf(marks), { countOnly: true })],
     })
     const response = reply.responses[0]?.response
@@ -278,15 +277,15 @@ class EtcdStore implements SharedStore {
     return Promise.resolve()
   }
 
-  /** Does one part. Tries again only if it is certain that nothing was done. */
-  async #do(part: Part): Promise<Done | Refused> {
+  /** Commits one part. Retries only if the attempt certainly had no effect. */
+  async #commitPart(part: Part): Promise<Done | Refused> {
     for (let tries = 1; ; tries++) {
       try {
         const raises = await this.#compose(part)
         const request = this.#transaction(part, [...raises.values()])
         const response = await this.#commits.txn(request, COMMIT_MS)
         if (response.succeeded) return await this.#finish(part, raises, response)
-        const refused = this.#learn(part, response)
+        const refused = this.#handleConflict(part, response)
         if (refused !== undefined) return { refused }
         if (tries === MAX_TRIES) throw new StoreError(BUSY)
       } catch (error) {
@@ -295,10 +294,10 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  /** The raises of a part as operations. Where a lease is to be issued, the mark is read first. */
-  async #compose({ session, steps }: Part): Promise<Map<RaiseStep, AskedRaise>> {
+  /** Builds the operations for a part's raises. Issuing a lease needs a read of the mark first. */
+  async #compose({ session, steps }: Part): Promise<Map<RaiseStep, RaiseOp>> {
     const { state, leader } = this.#view
-    const evicted = new Set(steps.map((step) => (step.kind === 'bury' ? step.session : undefined)))
+    const evicted = new Set(steps.map((step) => (step.kind === 'evict' ? step.session : undefined)))
     const others = this.#living.filter((other) => other !== session && !evicted.has(other))
     const context: RaiseContext = {
       keys: this.#keys,
@@ -308,21 +307,21 @@ class EtcdStore implements SharedStore {
     }
     const raises = steps.filter((step) => step.kind === 'raise')
     const issues = leader === session ? raises.filter(needsLeader) : []
-    const seen = await this.#see(issues)
+    const seen = await this.#readScopes(issues)
     return new Map(
       raises.map((step) => {
         const { raise } = step
-        if (typeof raise.to === 'bigint') return [step, askRaise(step, raise.to, context)]
+        if (typeof raise.to === 'bigint') return [step, buildRaise(step, raise.to, context)]
         const before = seen.get(step)
         return [
           step,
-          before ? askIssue(step, raise.to, before, context) : refuseIssue(step, context),
+          before ? buildIssue(step, raise.to, before, context) : refuseIssue(step, context),
         ]
       }),
     )
   }
 
-  async #see(issues: readonly RaiseStep[]): Promise<Map<RaiseStep, Seen>> {
+  async #readScopes(issues: readonly RaiseStep[]): Promise<Map<RaiseStep, Seen>> {
     if (issues.length === 0) return new Map()
     const { marks, leases } = this.#keys
     const gets = issues.flatMap(({ scope }) => [get(marks + scope), get(leases + scope)])
@@ -338,7 +337,7 @@ class EtcdStore implements SharedStore {
     )
   }
 
-  #transaction(part: Part, raises: readonly AskedRaise[]): Txn {
+  #transaction(part: Part, raises: readonly RaiseOp[]): Txn {
     const { session, stamp, since, opens, about, steps } = part
     const keys = this.#keys
     const { stateRevision, leaderRevision } = this.#view
@@ -351,7 +350,7 @@ class EtcdStore implements SharedStore {
         ...(steps.some(needsLeader) ? [unchanged(keys.leader, leaderRevision)] : []),
       ],
       success: [
-        // etcd does not see a write within a transaction within this one when it enforces its quota.
+        // This put is at the top level, because etcd's quota check ignores writes in nested transactions.
         ends ? putEvicted(keys, session) : put(me, stamp),
         txn([], [
           ...(about === undefined ? [] : [put(keys.about + session, about)]),
@@ -367,14 +366,14 @@ class EtcdStore implements SharedStore {
     } // prettier-ignore
   }
 
-  /** All steps but raises. */
+  /** The operations for any step except a raise. */
   #write(session: string, step: Step): Op[] {
     const keys = this.#keys
     const isLeader = this.#view.leader === session
     switch (step.kind) {
       case 'raise':
         return []
-      case 'bury': {
+      case 'evict': {
         const { session: other, number } = step
         return [txn(is(keys.sessions + other, number), [...end(keys, other), putEvicted(keys, other)])] // prettier-ignore
       }
@@ -411,10 +410,10 @@ class EtcdStore implements SharedStore {
     return [txn([unchanged(sessions + leader, 0n)], lead, otherwise)]
   }
 
-  /** Reads the answer of a part that was done. */
+  /** Reads the response to a part that succeeded. */
   async #finish(
     { session, opens, steps }: Part,
-    raises: ReadonlyMap<RaiseStep, AskedRaise>,
+    raises: ReadonlyMap<RaiseStep, RaiseOp>,
     { responses }: TxnResponse,
   ): Promise<Done> {
     const keys = this.#keys
@@ -428,10 +427,10 @@ class EtcdStore implements SharedStore {
 
     const raised = new Map<Raise, Raised>()
     const again: RaiseStep[] = []
-    const untold: Op[] = []
+    const notifications: Op[] = []
     const replies = inner(raiseResponses).responses
-    for (const [i, [step, asked]] of [...raises].entries()) {
-      const response = asked.read(inner(replies[i]))
+    for (const [i, [step, raiseOp]] of [...raises].entries()) {
+      const response = raiseOp.read(inner(replies[i]))
       if (response === undefined) {
         again.push(step)
         continue
@@ -442,15 +441,15 @@ class EtcdStore implements SharedStore {
       if (older.length > 0) this.#waiting.add(step.scope)
       else this.#waiting.delete(step.scope)
       for (const other of older) {
-        if (mark !== undefined && !response.told.includes(other)) {
-          untold.push(wantLater(keys, step.scope, other, mark))
+        if (mark !== undefined && !response.notified.includes(other)) {
+          notifications.push(wantLater(keys, step.scope, other, mark))
         }
       }
     }
     for (const step of steps) if (step.kind === 'leave') this.#waiting.delete(step.scope)
-    if (untold.length > 0) await this.#tell(untold)
-    if (opens) void this.#lookAfter(true)
-    else if (steps.some(({ kind }) => kind === 'bury')) void this.#lookAfter(false)
+    if (notifications.length > 0) await this.#notify(notifications)
+    if (opens) void this.#maintain(true)
+    else if (steps.some(({ kind }) => kind === 'evict')) void this.#maintain(false)
 
     const { floor } = this.#view.state
     const sessions = [...numbers].flatMap(([other, stamp]) =>
@@ -474,8 +473,8 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  /** A part was not done. Returns why it is refused, or undefined if it was built upon an old view. */
-  #learn(
+  /** Handles a failed comparison. Returns the reason for a refusal, or undefined if the view was only outdated. */
+  #handleConflict(
     { opens, since, stamp }: Part,
     { responses }: TxnResponse,
   ): Refused['refused'] | undefined {
@@ -494,10 +493,10 @@ class EtcdStore implements SharedStore {
     return undefined
   }
 
-  /** Tells sessions that they are wanted. If it fails, the next raise does it. */
-  async #tell(untold: readonly Op[]): Promise<void> {
+  /** Notifies sessions that a newer owner waits for them. If this fails, the next raise repeats it. */
+  async #notify(notifications: readonly Op[]): Promise<void> {
     try {
-      await this.#commits.txn({ success: inGroups(untold) }, COMMIT_MS)
+      await this.#commits.txn({ success: inGroups(notifications) }, COMMIT_MS)
     } catch (error) {
       if (error instanceof StoreError) this.#events.failed(error)
     }
@@ -509,7 +508,7 @@ class EtcdStore implements SharedStore {
     while (!signal.aborted) {
       try {
         await this.#reads.watch(bytes(wanted), endOf(wanted), (events) => {
-          // Something may have happened before the watch began.
+          // An empty list means a new watch, which may have missed changes.
           if (events.length > 0 && !events.some((event) => this.#concerns(event))) return
           for (const notify of this.#listeners) notify()
         })
@@ -520,23 +519,23 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  /** Whether one of our sessions is wanted, or one that we wait for has left or become newer. */
+  /** Whether a newer owner now waits for one of our sessions, or older writes that we wait for have ended. */
   #concerns({ type, kv }: Event): boolean {
     if (kv === undefined) return false
     const { name: session, rest: scope } = splitMeasured(
       text(kv.key).slice(this.#keys.wanted.length),
     )
     if (type === Event_EventType.DELETE) return this.#waiting.has(scope)
-    // Who waits tells it again with each raise.
+    // The waiting session rewrites the key with each raise, so only its creation matters.
     return kv.version === 1n && this.#own.has(session)
   }
 
-  /** Nothing depends on this. What fails is done after the next session has begun. */
-  async #lookAfter(begins: boolean): Promise<void> {
-    const ask = (request: Txn) => this.#reads.txn(request, READ_MS)
+  /** Best-effort maintenance. After a failure, it runs again when the next session opens. */
+  async #maintain(begins: boolean): Promise<void> {
+    const send = (request: Txn) => this.#reads.txn(request, READ_MS)
     try {
-      await sweep(ask, this.#keys)
-      if (begins && (await isHistoryKept(ask, this.#keys))) {
+      await sweep(send, this.#keys)
+      if (begins && (await isHistoryKept(send, this.#keys))) {
         this.#events.warned(
           'etcd still has changes that are older than a day. Turn on its auto-compaction, or it runs out of space',
         )
@@ -551,7 +550,7 @@ class EtcdStore implements SharedStore {
     let before: KeyValue | undefined
     for (let tries = 0; tries < MAX_TRIES; tries++) {
       const { state, stateRevision } = stateOf(before)
-      const response = await this.#ask({
+      const response = await this.#request({
         compare: [unchanged(key, stateRevision)],
         success: [put(key, writeState(change(state)))],
         failure: [get(key)],
@@ -563,8 +562,8 @@ class EtcdStore implements SharedStore {
   }
 
   /**
-   * The rows whose names begin with `prefix` and come after the name `after`; and as many `others` of a
-   * second folder.
+   * Reads a page of rows whose names begin with `prefix` and sort after `after`. `others` is the same range of
+   * the folder `second`.
    */
   async #page(
     folder: string,
@@ -578,7 +577,7 @@ class EtcdStore implements SharedStore {
     floor: Token | undefined
     revision: bigint
   }> {
-    // etcd takes 0 for no limit.
+    // To etcd, 0 means no limit.
     if (limit === 0) return { rows: [], others: [], floor: undefined, revision: 0n }
     const pageOf = (of: string) => {
       const first = bytes(of + prefix)
@@ -586,7 +585,7 @@ class EtcdStore implements SharedStore {
       const from = Buffer.compare(first, next) > 0 ? first : next
       return range(from, endOf(of + prefix), { limit: BigInt(limit) })
     }
-    const response = await this.#ask({
+    const response = await this.#request({
       success: [
         get(this.#keys.state),
         pageOf(folder),
@@ -602,13 +601,13 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  /** Asks twice, the second time another member. So the request must be one that may be repeated. */
-  #ask(request: Txn): Promise<TxnResponse> {
+  /** Retries once, on the next member. The request must be idempotent. */
+  #request(request: Txn): Promise<TxnResponse> {
     return this.#reads.txn(request, READ_MS).catch(() => this.#reads.txn(request, READ_MS))
   }
 }
 
-/** The value begins with this number. */
+/** Checks that the value of `key` begins with `number`. */
 function is(key: string, number: bigint): Comparison[] {
   return [isAbove(key, digits(number)), isBelow(key, beyond(number))]
 }
@@ -646,7 +645,7 @@ function leaderOf(row: KeyValue | undefined): Pick<View, 'leader' | 'leaderRevis
   return { leader: text(row.value), leaderRevision: row.modRevision }
 }
 
-/** Names and values. */
+/** The keys in a range response, relative to `folder`, with their values. */
 function rowsBelow(folder: string, response: ResponseOp | undefined): [string, string][] {
   return found(response).map(({ key, value }) => [text(key).slice(folder.length), text(value)])
 }

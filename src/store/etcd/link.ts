@@ -70,15 +70,15 @@ export class Link {
     // The handshakes take at least two round trips.
     this.#roundTripMs = (performance.now() - start) / 2
     this.#token = await logIn(auth, access)
-    // A member that is cut off from its cluster still accepts connections, and must not win against
-    // a slower one that works. Like a login, a read needs a quorum.
+    // A member that is partitioned from its cluster still accepts connections, and must not win against a
+    // slower one that works. Like a login, a read needs a quorum.
     if (this.#token === '' && access.endpoints.length > 1) {
       await this.#kv.txn({ success: [get(prefix)] })
     }
   }
 }
 
-/** Returns '' if nobody has to log in. */
+/** Returns the auth token, or '' if no login is needed. */
 async function logIn(auth: Client<typeof Auth>, { username, password }: Access): Promise<string> {
   if (username === '') return ''
   try {

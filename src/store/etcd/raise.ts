@@ -31,17 +31,17 @@ import {
 } from './txn.ts'
 
 /** A raise as an operation of a transaction. */
-export interface AskedRaise {
+export interface RaiseOp {
   readonly op: Op
-  /** Undefined if nothing was done, because the mark or the lease is no longer what was seen. */
+  /** Returns undefined if the raise had no effect, because the mark or lease changed after it was read. */
   read(response: TxnResponse): RaiseResponse | undefined
 }
 
 export interface RaiseResponse extends Omit<Raised, 'older'> {
-  /** Who is present with older tokens. Some of them may be buried. */
+  /** The sessions that are present with older tokens. Some may already be evicted. */
   readonly older: readonly string[]
-  /** Who was told that it is wanted. */
-  readonly told: readonly string[]
+  /** The sessions that the raise itself has notified. */
+  readonly notified: readonly string[]
 }
 
 export interface RaiseContext {
@@ -49,20 +49,20 @@ export interface RaiseContext {
   readonly session: string
   /** No mark counts as lower than this. */
   readonly floor: Token | undefined
-  /** Other sessions that are told that they are wanted, if they are present with older tokens. */
+  /** The sessions to notify if they are present with older tokens. */
   readonly others: readonly string[]
 }
 
-/** What was read of a scope before a lease is issued there. */
+/** A scope's mark and lease, as read before a lease is issued. */
 export interface Seen {
   readonly mark: KeyValue | undefined
   readonly lease: KeyValue | undefined
 }
 
-export function askRaise(step: RaiseStep, token: Token, context: RaiseContext): AskedRaise {
+export function buildRaise(step: RaiseStep, token: Token, context: RaiseContext): RaiseOp {
   const { keys, floor } = context
   const { scope, raise } = step
-  if (floor !== undefined && token < floor) return askMark(step, context)
+  if (floor !== undefined && token < floor) return buildMarkRead(step, context)
   const mark = bytes(keys.marks + scope)
   const rises = raise.rises || token === floor
   const isPresent = present(step, token, context)
@@ -78,13 +78,13 @@ export function askRaise(step: RaiseStep, token: Token, context: RaiseContext): 
   }
 }
 
-/** Issues the next token of the scope, or the same again to who has it. Only the master may ask. */
-export function askIssue(
+/** Issues the scope's next token, or the same token again for the same lease id. Only for the leader. */
+export function buildIssue(
   step: RaiseStep,
   terms: LeaseTerms,
   seen: Seen,
   context: RaiseContext,
-): AskedRaise {
+): RaiseOp {
   const { keys, floor } = context
   const { scope, raise } = step
   const from = highest(seen.mark && tokenIn(text(seen.mark.value)), floor)
@@ -92,7 +92,7 @@ export function askIssue(
   const isHeld = lease?.id === terms.id && lease.token === from
   const token = isHeld ? from : from === undefined ? FIRST_ISSUED : nextToken(from)
   if (token === undefined) return refuseIssue(step, context)
-  if (!raise.rises && token !== from) return askMark(step, context)
+  if (!raise.rises && token !== from) return buildMarkRead(step, context)
   const now = Date.now()
   const { id, holder, ttlMs } = terms
   const row = { scope, token, id, holder, ttlMs, grantedAt: now, renewedAt: now, sealed: true }
@@ -109,16 +109,16 @@ export function askIssue(
   }
 }
 
-/** Answers that no lease is issued. */
-export function refuseIssue(step: RaiseStep, context: RaiseContext): AskedRaise {
+/** Reports that no lease was issued. */
+export function refuseIssue(step: RaiseStep, context: RaiseContext): RaiseOp {
   return {
     op: txn([], leaveIfAsked(step, context)),
-    read: () => ({ mark: undefined, from: undefined, older: [], told: [], spent: false }),
+    read: () => ({ mark: undefined, from: undefined, older: [], notified: [], spent: false }),
   }
 }
 
-/** Answers the mark, and raises nothing, whatever it is. */
-function askMark(step: RaiseStep, context: RaiseContext): AskedRaise {
+/** Reads the mark without raising it. */
+function buildMarkRead(step: RaiseStep, context: RaiseContext): RaiseOp {
   return {
     op: txn([], [get(context.keys.marks + step.scope), ...leaveIfAsked(step, context)]),
     read: ({ responses }) => readMarkOnly(responses, context.floor),
@@ -133,7 +133,7 @@ export function leave(keys: Keys, scope: string, session: string): Op[] {
   return [remove(keys.presencesIn(scope) + session), remove(keys.wantedOf(session) + scope)]
 }
 
-/** What is done if `token` is the mark, or becomes it. */
+/** The operations for a `token` that equals the mark or raises it. */
 function present({ raise, leaves }: RaiseStep, token: Token, context: RaiseContext): Op[] {
   const { scope, oldest = token, spentBy, by } = raise
   const { keys, session, floor, others } = context
@@ -149,7 +149,7 @@ function present({ raise, leaves }: RaiseStep, token: Token, context: RaiseConte
     joins.push(txn([unchanged(spent, 0n)], [put(spent, spentBy)]))
     rises.push(put(spent, spentBy))
   }
-  // The lowest mark counted before, whatever was recorded.
+  // The floor already counted as the mark, so a raise to it records no raiser.
   if (by !== undefined && token !== floor)
     rises.push(put(keys.raisers + scope, writeRaiser(token, by)))
   return [
@@ -157,14 +157,14 @@ function present({ raise, leaves }: RaiseStep, token: Token, context: RaiseConte
     put(there + session, oldest === token ? current : digits(oldest)),
     getAll(there),
     ...others.map((other) => want(keys, scope, other, current)),
-    // If it still has older writes, it stays wanted, and learns of the new mark.
+    // A session that still has older writes keeps its `wanted` key, updated to the new mark.
     oldest < token && !leaves
       ? txn([isBelow(wanted, current)], [put(wanted, current)])
       : remove(wanted),
   ]
 }
 
-/** Tells a session that it is wanted in a scope, if it is present there with older tokens than `mark`. */
+/** Notifies a session of a newer owner, if it is present in the scope with tokens below `mark`. */
 function want(keys: Keys, scope: string, session: string, mark: Text): Op {
   return txn(
     [isBelow(keys.presencesIn(scope) + session, mark)],
@@ -172,17 +172,17 @@ function want(keys: Keys, scope: string, session: string, mark: Text): Op {
   )
 }
 
-/** The same after the raise. Meanwhile the session may have been told of a higher mark. */
+/** Like `want`, in a later transaction. The key may hold a higher mark by then, which is kept. */
 export function wantLater(keys: Keys, scope: string, session: string, mark: Token): Op {
-  const told = keys.wantedOf(session) + scope
-  return txn([isAbove(told, digits(mark))], [], [want(keys, scope, session, digits(mark))])
+  const notified = keys.wantedOf(session) + scope
+  return txn([isAbove(notified, digits(mark))], [], [want(keys, scope, session, digits(mark))])
 }
 
 function readPresent(
   [first, , there]: TxnResponse['responses'],
   { scope, spentBy }: Raise,
   token: Token,
-  { keys, session, floor, others: told }: RaiseContext,
+  { keys, session, floor, others: notified }: RaiseContext,
 ): RaiseResponse {
   const { succeeded: joined, responses } = inner(first)
   const older = found(there)
@@ -191,11 +191,11 @@ function readPresent(
     .filter((other) => other !== session)
   if (joined) {
     const [spent] = found(responses[0])
-    return { mark: token, from: token, older, told, spent: spent !== undefined && text(spent.value) !== spentBy } // prettier-ignore
+    return { mark: token, from: token, older, notified, spent: spent !== undefined && text(spent.value) !== spentBy } // prettier-ignore
   }
   const before = replaced(responses[0])
   const from = highest(before === undefined ? undefined : tokenIn(before), floor)
-  return { mark: token, from, older, told, spent: false }
+  return { mark: token, from, older, notified, spent: false }
 }
 
 function readMarkOnly(
@@ -204,7 +204,7 @@ function readMarkOnly(
 ): RaiseResponse {
   const [row] = found(response)
   const mark = highest(row && tokenIn(text(row.value)), floor)
-  return { mark, from: mark, older: [], told: [], spent: false }
+  return { mark, from: mark, older: [], notified: [], spent: false }
 }
 
 function highest(a: Token | undefined, b: Token | undefined): Token | undefined {

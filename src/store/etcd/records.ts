@@ -3,27 +3,26 @@ import type { Token } from '../../base/token.ts'
 import { StoreError, type LeaseRow, type MarkRow } from '../store.ts'
 
 /**
- * Keys and values in etcd. Numbers and tokens are written with 32 hex digits, so that the order of
- * bytes is their order. Other text may follow them.
+ * Keys and values in etcd. Numbers and tokens are written as 32 hex digits, so that byte order equals numeric
+ * order. Other text may follow them.
  *
  * | key below the prefix       | value |
  * |----------------------------|-------|
  * | `marks/SCOPE`              | the token, and the time of the raise |
  * | `spent/SCOPE`              | who has spent the mark |
- * | `raisers/SCOPE`            | a token, and who has raised the mark to it; earlier versions do not know it |
+ * | `raisers/SCOPE`            | a token, and who has raised the mark to it; earlier versions ignore it |
  * | `leases/SCOPE`             | the token, and the lease as JSON |
- * | `presences/N/SCOPE/SESSION`| the oldest token that may be under way |
- * | `wanted/N/SESSION/SCOPE`   | the mark; somebody waits for this session's older writes |
+ * | `presences/N/SCOPE/SESSION`| the oldest token that may be in flight |
+ * | `wanted/N/SESSION/SCOPE`   | the mark; a newer owner waits for this session's older writes |
  * | `sessions/SESSION`         | the number of the last commit, and its part |
- * | `about/SESSION`            | what the session tells about itself |
- * | `buried/SESSION`           | when that was |
- * | `master`                   | the session that may change leases |
+ * | `about/SESSION`            | the session's metadata |
+ * | `buried/SESSION`           | the time of the eviction |
+ * | `master`                   | the leader: the session that may change leases |
  * | `state`                    | whether commits are refused, and the lowest generation |
  * | `sealing`                  | the key that seals tokens |
- * | `dated`                    | a time, for a look at how far back the history goes |
+ * | `dated`                    | a timestamp, to detect that etcd is never compacted |
  *
- * N is the length of the name behind it. Without it, what belongs to `/jobs/1` could not be told from
- * what belongs to `/jobs/1/2`.
+ * N is the length of the name that follows. It separates the keys of `/jobs/1` from those of `/jobs/1/2`.
  */
 export class Keys {
   readonly marks: string
@@ -56,12 +55,12 @@ export class Keys {
     this.raisers = `${prefix}raisers/`
   }
 
-  /** All presences in a scope. A session's name follows. */
+  /** The key prefix of a scope's presences. A session name follows it. */
   presencesIn(scope: string): string {
     return this.presences + measured(scope)
   }
 
-  /** Where a session is wanted. A scope follows. */
+  /** The key prefix of a session's notifications. A scope follows it. */
   wantedOf(session: string): string {
     return this.wanted + measured(session)
   }
@@ -71,7 +70,7 @@ function measured(name: string): string {
   return `${name.length}/${name}/`
 }
 
-/** The opposite: takes `N/NAME/REST` apart. */
+/** Parses `N/NAME/REST`. */
 export function splitMeasured(text: string): { name: string; rest: string } {
   const start = text.indexOf('/') + 1
   const end = start + Number(text.slice(0, start - 1))
@@ -85,7 +84,7 @@ export function digits(value: bigint): string {
   return value.toString(16).padStart(DIGITS, '0')
 }
 
-/** Comes after all values that begin with these digits. */
+/** A string that sorts after all values that begin with this number. */
 export function beyond(value: bigint): string {
   return `${digits(value)}~`
 }
@@ -107,7 +106,7 @@ export function writeRaiser(token: Token, by: string): string {
   return `${digits(token)} ${by}`
 }
 
-/** `raiser` is of an earlier mark if nobody said who raised this one. */
+/** Ignores a `raiser` that belongs to an earlier mark. */
 export function readMark(
   scope: string,
   value: string,
@@ -121,7 +120,7 @@ export function readMark(
   return { scope, mark, raisedAt, raisedBy: isRaiser ? raiser.slice(DIGITS + 1) : undefined }
 }
 
-/** The mark that counts. */
+/** The effective mark. */
 export function atLeast(mark: Token, floor: Token | undefined): Token {
   return floor !== undefined && floor > mark ? floor : mark
 }
@@ -137,7 +136,7 @@ const StoredLease = z.object({
   ttlMs: z.number(),
   grantedAt: z.number(),
   renewedAt: z.number(),
-  // Leases of earlier versions do not say it, and their tokens have no seal.
+  // Leases from earlier versions lack this key, and their tokens have no seal.
   sealed: z.boolean().default(false),
 })
 
@@ -146,7 +145,7 @@ export function readLease(scope: string, value: string): LeaseRow {
   return { scope, token: tokenIn(value), ...rest }
 }
 
-/** Whether commits are refused, and from where on tokens count. */
+/** Whether the store is halted, and the lowest token that it accepts. */
 export interface State {
   /** Why commits are refused. */
   readonly halted?: string

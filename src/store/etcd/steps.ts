@@ -1,27 +1,27 @@
 import type { Token } from '../../base/token.ts'
 import type { Commit, LeaseRow, Raise } from '../store.ts'
 
-/** How many raises a part has at most, and how many other steps. Raises leave no more of 128 operations. */
+/** The limit on a part's raises, and on its other steps. Nested operations need the rest of etcd's 128. */
 export const MAX_STEPS = 100
-/** etcd takes 1.5 MiB. */
+/** etcd limits a request to 1.5 MiB. */
 const MAX_BYTES = 1_000_000
 /**
- * A raise tells so many other sessions at once that they are wanted. The others are told after it.
- * Each costs 250 bytes of every raise, and etcd keeps its last 100,000 transactions in memory.
+ * A raise notifies at most this many sessions in its own transaction. The rest are notified afterwards. Each
+ * adds 250 bytes to every raise, and etcd keeps its last 100,000 transactions in memory.
  */
 export const MAX_NOTIFIED = 4
 
 /** One change of a commit. */
 export type Step =
-  | { readonly kind: 'bury'; readonly session: string; readonly number: bigint }
-  /** In place of no master, or of one that has this number still. */
+  | { readonly kind: 'evict'; readonly session: string; readonly number: bigint }
+  /** Becomes the leader if there is none, or if the leader still has the commit number in `over`. */
   | { readonly kind: 'lead'; readonly over: Commit['evicts'] }
   | { readonly kind: 'leave'; readonly scope: string }
   | RaiseStep
   | { readonly kind: 'forget'; readonly scope: string; readonly token: Token }
   | { readonly kind: 'keep'; readonly scope: string; readonly lease: LeaseRow }
   | { readonly kind: 'return'; readonly scope: string; readonly by: string }
-  /** The session buries itself. */
+  /** The session evicts itself. */
   | { readonly kind: 'end' }
 
 export interface RaiseStep {
@@ -41,7 +41,7 @@ export function stepsOf(commit: Commit): Step[] {
   const left = new Set(leaves)
   const over = [...(leads?.over === undefined ? [] : [leads.over]), ...others]
   return [
-    ...others.map((each) => ({ kind: 'bury' as const, ...each })),
+    ...others.map((each) => ({ kind: 'evict' as const, ...each })),
     ...(leads === undefined ? [] : [{ kind: 'lead' as const, over }]),
     ...[...left]
       .filter((scope) => !raised.has(scope))
@@ -57,17 +57,17 @@ export function stepsOf(commit: Commit): Step[] {
   ]
 }
 
-/** Takes the first steps out that fit into one transaction. */
+/** Removes and returns the leading steps that fit into one transaction. */
 export function takePart(steps: Step[]): Step[] {
   const names = new Set<string>()
   let raises = 0
   let size = 0
   let leads = false
   const end = steps.findIndex((step, i) => {
-    // Nothing can be written twice in a transaction.
+    // A transaction cannot write a key twice.
     const name = 'scope' in step ? step.scope : 'session' in step ? step.session : undefined
     if (name !== undefined && names.has(name)) return true
-    // Only the answer says whether the session has become the master.
+    // Only the response shows whether the session has become the leader.
     if (leads && needsLeader(step)) return true
     if (name !== undefined) names.add(name)
     if (step.kind === 'lead') leads = true
@@ -78,14 +78,14 @@ export function takePart(steps: Step[]): Step[] {
   return steps.splice(0, end === -1 ? steps.length : end)
 }
 
-/** An upper limit, in bytes. A raise names its scope up to 16 times, and twice for each session that it tells. */
+/** An upper bound in bytes. A raise names its scope up to 16 times, and twice for each session it notifies. */
 function sizeOf(step: Step): number {
   const scope = 'scope' in step ? Buffer.byteLength(step.scope) : 0
   if (step.kind !== 'raise') return 4 * (scope + 150)
   return (16 + 2 * MAX_NOTIFIED) * (scope + 150) + Buffer.byteLength(step.raise.by ?? '')
 }
 
-/** Only the master may do it. */
+/** Whether the step depends on which session is the leader. */
 export function needsLeader(step: Step): boolean {
   if (step.kind === 'raise') return typeof step.raise.to !== 'bigint'
   return step.kind === 'lead' || step.kind === 'forget' || step.kind === 'keep'

@@ -11,16 +11,15 @@ import {
 import { StoreError } from '../store.ts'
 
 /**
- * The parts of etcd's transactions. All comparisons are made before anything is done, those of
- * transactions within transactions, too. Then the operations run one after the other, and each sees
- * what was written before it.
+ * Builders for etcd transactions. etcd evaluates all comparisons first, including those of nested transactions.
+ * Then the operations run in order, and each sees the earlier writes.
  *
- * Limits: a transaction has at most 128 comparisons, and as many operations. What it contains has
- * only what is left of that. No two operations of a transaction may write the same key.
+ * Limits: a transaction has at most 128 comparisons and 128 operations. A nested transaction gets only what its
+ * parent leaves of that limit. No two operations may write the same key.
  */
 export type Op = MessageInitShape<typeof RequestOpSchema>
 export type Comparison = MessageInitShape<typeof CompareSchema>
-/** Where the same text is needed several times, its bytes are cheaper. */
+/** Pass bytes to avoid encoding the same text several times. */
 export type Text = string | Uint8Array
 
 export function put(key: Text, value: Text, prevKv = false): Op {
@@ -39,7 +38,7 @@ export function removeAll(folder: string): Op {
   return { request: { case: 'requestDeleteRange', value } }
 }
 
-/** With a revision, as it was then. */
+/** Reads a key, optionally at an earlier revision. */
 export function get(key: Text, revision?: bigint): Op {
   return range(bytes(key), bytes(''), revision === undefined ? {} : { revision })
 }
@@ -71,18 +70,18 @@ export function inGroups(ops: readonly Op[]): Op[] {
   return groups
 }
 
-/** The answers to them. */
+/** Flattens the responses to `inGroups`. */
 export function ungrouped(responses: readonly ResponseOp[]): ResponseOp[] {
   return responses.flatMap((response) => inner(response).responses)
 }
 
-/** The key was written last at `revision`. 0 if it is not there. */
+/** Checks that the key was last modified at `revision`. 0 means that it does not exist. */
 export function unchanged(key: Text, revision: bigint): Comparison {
   const targetUnion = { case: 'modRevision' as const, value: revision }
   return { key: bytes(key), target: Of.MOD, result: Is.EQUAL, targetUnion }
 }
 
-// Comparisons of values are false if the key is not there.
+// A comparison of values is false if the key does not exist.
 export function equals(key: Text, value: Text): Comparison {
   return compareValue(key, Is.EQUAL, value)
 }
@@ -102,13 +101,13 @@ function compareValue(key: Text, result: Is, value: Text): Comparison {
 
 export const MISMATCH = 'etcd sent a response that does not match the request'
 
-/** What a get or a getAll has found. */
+/** The result of `get` or `getAll`. */
 export function found(response: ResponseOp | undefined): readonly KeyValue[] {
   if (response?.response.case !== 'responseRange') throw new StoreError(MISMATCH)
   return response.response.value.kvs
 }
 
-/** What a transaction within a transaction has answered. */
+/** The response to a nested transaction. */
 export function inner(response: ResponseOp | undefined): TxnResponse {
   if (response?.response.case !== 'responseTxn') throw new StoreError(MISMATCH)
   return response.response.value
@@ -128,7 +127,7 @@ export function text(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString()
 }
 
-/** The first key after all that begin with `prefix`. UTF-8 has no byte 0xFF, so none is carried over. */
+/** The first key after all keys with `prefix`. UTF-8 has no byte 0xFF, so the increment never carries. */
 export function endOf(prefix: string): Uint8Array {
   const end = Buffer.from(prefix)
   end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1)

@@ -19,8 +19,8 @@ interface Link {
 }
 
 /**
- * A connection to the server that takes writes. It is made when it is needed, and again after it failed.
- * Queries take turns.
+ * A connection to the primary. It connects on demand, and reconnects after a failure. Queries run one at a
+ * time.
  *
  * One time limit cannot serve both a distant server and a prompt failover. So a query waits as long as
  * the login makes progress. If the login stalls, the query fails, and the next one tries all hosts again.
@@ -54,12 +54,12 @@ export class Connection {
    * Sends one statement in a transaction of its own, and returns its rows. Rejects with a `StoreError`
    * if the outcome is unknown, such as after `limitMs` and two round trips.
    */
-  ask<Row extends pg.QueryResultRow>(
+  query<Row extends pg.QueryResultRow>(
     text: string,
     values: unknown[],
     limitMs: number,
   ): Promise<Row[]> {
-    return this.#inTurn((link) => this.#ask<Row>(link, text, values, limitMs))
+    return this.#inTurn((link) => this.#query<Row>(link, text, values, limitMs))
   }
 
   /** Connects without a query. Rejects with a `StoreError`. */
@@ -83,7 +83,7 @@ export class Connection {
     return result
   }
 
-  async #ask<Row extends pg.QueryResultRow>(
+  async #query<Row extends pg.QueryResultRow>(
     link: Link,
     text: string,
     values: unknown[],
@@ -92,7 +92,7 @@ export class Connection {
     let timer: NodeJS.Timeout | undefined
     const late = new Promise<never>((_, reject) => {
       const waitMs = limitMs + Math.min(Math.round(2 * link.roundTripMs), MAX_ALLOWANCE_MS)
-      timer = setTimeout(() => reject(new Error(`no answer within ${limitMs} ms`)), waitMs)
+      timer = setTimeout(() => reject(new Error(`no response within ${limitMs} ms`)), waitMs)
     })
     try {
       return await Promise.race([query<Row>(link.client, text, values), late])
@@ -112,7 +112,7 @@ export class Connection {
     try {
       return await new Promise<Link>((resolve, reject) => {
         this.#onLink = resolve
-        const silent = new StoreError(`PostgreSQL: no answer within ${SILENCE_MS} ms while connecting`) // prettier-ignore
+        const silent = new StoreError(`PostgreSQL: no response within ${SILENCE_MS} ms while connecting`) // prettier-ignore
         timer = setTimeout(() => reject(this.#lateError ?? silent), SILENCE_MS)
         this.#attempt(abort, () => timer?.refresh()).catch((cause: unknown) => {
           const error = toStoreError(cause)

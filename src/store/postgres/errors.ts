@@ -37,7 +37,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
 /** Says what went wrong, and what to do about it. */
 export function explain(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
-  // Node.js tries all addresses of a name, and says nothing itself if all fail.
+  // Node.js tries all addresses of a name. If all fail, the AggregateError has no message of its own.
   if (error instanceof AggregateError) return error.errors.map(explain).join(', ')
   const remedy = error instanceof pg.DatabaseError ? REMEDIES[error.code ?? ''] : undefined
   return remedy === undefined ? error.message : `${error.message}. ${remedy}`

@@ -1,7 +1,7 @@
 /**
  * Finds the legacy database: the one that release 70fe8ff opened with the same settings. That release
  * ignored `dbname`, `hostaddr` and `service`, and let the URL's host and port win over the parameters.
- * This file repeats its reading, errors included.
+ * This file reproduces its parsing, bugs included.
  */
 import type pg from 'pg'
 import { parse } from 'pg-connection-string'

@@ -48,7 +48,7 @@ export async function loginAtAny<T>(
   attempt.signal.addEventListener('abort', () => closeAll())
   const results = logins.map(async ({ endpoint, abort }) => {
     const seconds = positive(endpoint.parameters.connect_timeout) ?? CONNECT_SECONDS
-    const late = new StoreError(`no answer within ${seconds} s (connect_timeout)`)
+    const late = new StoreError(`no response within ${seconds} s (connect_timeout)`)
     const timer = setTimeout(() => abort.abort(late), Math.min(seconds, 3_600) * 1_000)
     try {
       const client = await login(endpoint, { ...attempt, signal: abort.signal })

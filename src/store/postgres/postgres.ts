@@ -18,44 +18,44 @@ import { ImportedSeals } from './seals.ts'
 import type { PostgresSettings } from './settings.ts'
 import { UpgradeGate } from './upgrade.ts'
 
-/** Well below the time for which a session is valid. */
+/** Well below the session TTL. */
 const COMMIT_MS = 1_000
 const READ_MS = 5_000
-/** How often the connection that hears the bells is tried. It may be gone without a word. */
+/** How often the LISTEN connection is checked, because it can fail silently. */
 const HEARTBEAT_MS = 2_000
-/** As many tries are made to hear a bell before it counts as impossible. */
+/** How many test notifications are sent before a warning that none arrive. */
 const NOTIFICATION_TRIES = 3
 
-/** Returns at once. Connects when it is needed, and makes the tables if they are missing. */
+/** Returns at once. The store connects on demand, and creates the tables if they are missing. */
 export function openPostgres(settings: PostgresSettings, events: StoreEvents): SharedStore {
   return new PostgresStore(settings, events)
 }
 
 /**
- * The record in a PostgreSQL database. A commit is one call of a function there, which is in
- * schema.ts. So a commit is one round trip, and works through poolers, too.
+ * A store in a PostgreSQL database. A commit is one call of a stored function (schema.ts), so it takes one
+ * round trip and works through connection poolers.
  */
 class PostgresStore implements SharedStore {
   readonly maxRaises = 100
   readonly #events: StoreEvents
-  /** The schema, which is also the name of the channel on which bells ring. */
+  /** The quoted schema name, which also names the notification channel. */
   readonly #schema: string
   readonly #name: string
   readonly #assumeDurable: boolean
   readonly #gate: UpgradeGate
   readonly #commits: Connection
-  /** Hears the bells, and reads. */
+  /** For reads and notifications. */
   readonly #reader: Connection
   readonly #imported: ImportedSeals
   readonly #listeners: (() => void)[] = []
   readonly #warned = new Set<string>()
   #heartbeat: NodeJS.Timeout | undefined
-  /** The text that must be heard to know that bells arrive. */
-  readonly #test = `test ${randomUUID()}`
-  /** Whose bells tell nothing new here. */
+  /** The payload of the test notification. */
+  readonly #probePayload = `test ${randomUUID()}`
+  /** Our session. Its own notifications are ignored. */
   #session = ''
   #tries = 0
-  #hears = false
+  #receivesNotifications = false
 
   constructor(settings: PostgresSettings, events: StoreEvents) {
     this.#events = events
@@ -63,7 +63,7 @@ class PostgresStore implements SharedStore {
     this.#name = settings.schema
     this.#assumeDurable = settings.assumeDurable ?? false
     this.#gate = new UpgradeGate(settings, (message) => this.#warn(message))
-    this.#commits = new Connection(settings, this.#gate, (client) => this.#lookAtStandbys(client))
+    this.#commits = new Connection(settings, this.#gate, (client) => this.#checkStandbys(client))
     this.#reader = new Connection(settings, this.#gate, (client) => this.#subscribe(client))
     this.#imported = new ImportedSeals(this.#reader, settings.schema)
   }
@@ -74,22 +74,22 @@ class PostgresStore implements SharedStore {
 
   async commit(commit: Commit): Promise<Committed | Refused> {
     this.#session = encode(commit.session)
-    const call = `SELECT ${this.#schema}.commit($1) AS answer`
-    const [row] = await this.#commits.ask<{ answer: CommitResponse }>(
+    const call = `SELECT ${this.#schema}.commit($1) AS response`
+    const [row] = await this.#commits.query<{ response: CommitResponse }>(
       call,
       [write(commit, this.#assumeDurable)],
       COMMIT_MS,
     )
-    if (row === undefined) throw new StoreError('PostgreSQL: the commit has no answer')
-    const { answer } = row
-    if (answer.refused !== undefined) return { refused: answer.refused }
-    return read(answer)
+    if (row === undefined) throw new StoreError('PostgreSQL: the commit returned no result')
+    const { response } = row
+    if (response.refused !== undefined) return { refused: response.refused }
+    return read(response)
   }
 
   listen(notify: () => void): void {
     this.#listeners.push(notify)
     if (this.#heartbeat !== undefined) return
-    // A fault shows in the commits. The next beat connects again.
+    // Errors are ignored here, because commits report them. The next heartbeat reconnects.
     let pending: Promise<unknown> | undefined
     const beat = () => {
       const done = () => (pending = undefined)
@@ -122,7 +122,7 @@ class PostgresStore implements SharedStore {
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
     const call = `SELECT ${this.#schema}.sealing_key($1) AS key`
-    const [row] = await this.#reader.ask<{ key: Buffer }>(call, [fresh], COMMIT_MS)
+    const [row] = await this.#reader.query<{ key: Buffer }>(call, [fresh], COMMIT_MS)
     if (row === undefined) throw new StoreError('PostgreSQL: there is no sealing key')
     await this.#imported.refresh(COMMIT_MS)
     return row.key
@@ -144,12 +144,12 @@ class PostgresStore implements SharedStore {
   }
 
   async halt(why: string): Promise<void> {
-    await this.#reader.ask(`SELECT ${this.#schema}.halt($1, NULL)`, [encode(why)], COMMIT_MS)
+    await this.#reader.query(`SELECT ${this.#schema}.halt($1, NULL)`, [encode(why)], COMMIT_MS)
   }
 
   async resume(generation: bigint): Promise<void> {
     const floor = String(joinToken(generation, 0n))
-    await this.#reader.ask(`SELECT ${this.#schema}.halt(NULL, $1)`, [floor], COMMIT_MS)
+    await this.#reader.query(`SELECT ${this.#schema}.halt(NULL, $1)`, [floor], COMMIT_MS)
   }
 
   close(): Promise<void> {
@@ -161,7 +161,7 @@ class PostgresStore implements SharedStore {
   }
 
   #read<Row extends pg.QueryResultRow>(text: string, values: unknown[]): Promise<Row[]> {
-    return this.#reader.ask<Row>(text, values, READ_MS)
+    return this.#reader.query<Row>(text, values, READ_MS)
   }
 
   async #marks(condition: string, values: unknown[], limit: number): Promise<MarkRow[]> {
@@ -204,7 +204,7 @@ class PostgresStore implements SharedStore {
   }
 
   /** An asynchronous standby may lack marks when it becomes the primary. */
-  async #lookAtStandbys(client: pg.Client): Promise<void> {
+  async #checkStandbys(client: pg.Client): Promise<void> {
     const { rows } = await client.query(
       `SELECT FROM pg_stat_replication r
        WHERE current_setting('synchronous_standby_names') = '' AND coalesce(state, 'streaming') = 'streaming'
@@ -218,25 +218,29 @@ class PostgresStore implements SharedStore {
     client.on('notification', ({ payload }) => {
       // If this fails, the heartbeat repeats it.
       if (payload === MERGED) this.#imported.refresh(COMMIT_MS).catch(() => undefined)
-      if (payload === this.#test) this.#hears = true
+      if (payload === this.#probePayload) this.#receivesNotifications = true
       else if (payload !== this.#session) this.#notify()
     })
     await client.query(`LISTEN ${this.#schema}`)
-    // Bells may have been missed while nobody listened.
+    // Notifications may have been missed while disconnected.
     this.#notify()
   }
 
-  /** A pooler in transaction mode takes LISTEN without an error, and then nothing is heard. */
+  /** A pooler in transaction mode accepts LISTEN, but delivers no notifications. */
   async #probeNotifications(): Promise<void> {
     // Also proves that the connection is alive.
     await this.#imported.refresh(COMMIT_MS)
-    if (this.#hears || this.#tries > NOTIFICATION_TRIES) return
+    if (this.#receivesNotifications || this.#tries > NOTIFICATION_TRIES) return
     if (this.#tries++ === NOTIFICATION_TRIES) {
-      this.#warn('PostgreSQL takes LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode') // prettier-ignore
+      this.#warn('PostgreSQL accepts LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode') // prettier-ignore
       return
     }
-    // From another connection: a pooler may hand a client the bell that it rings itself.
-    await this.#commits.ask('SELECT pg_notify($1, $2)', [this.#name, this.#test], COMMIT_MS)
+    // Use the other connection, because a pooler may still deliver a client's own notifications.
+    await this.#commits.query(
+      'SELECT pg_notify($1, $2)',
+      [this.#name, this.#probePayload],
+      COMMIT_MS,
+    )
   }
 
   #notify(): void {
@@ -250,7 +254,7 @@ class PostgresStore implements SharedStore {
   }
 }
 
-/** What the function `commit` answers. Lists are null where they are empty. */
+/** The result of the stored function `commit`. Empty lists are null. */
 type CommitResponse =
   | { readonly refused: Refused['refused'] }
   | {
@@ -279,7 +283,7 @@ function readToken(text: string | null): Token | undefined {
   return text === null ? undefined : (BigInt(text) as Token)
 }
 
-/** The argument of the function `commit`. What is empty is left out. */
+/** The argument of the stored function `commit`. Empty lists are omitted. */
 function write(commit: Commit, assumeDurable: boolean): string {
   const { session, number, answered, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
   const steps = [
@@ -347,7 +351,7 @@ function ms(column: string): string {
   return `round(extract(epoch FROM ${column}) * 1000)::text`
 }
 
-/** PostgreSQL's texts cannot hold U+0000. This keeps their order, and which is a prefix of which. */
+/** Escapes U+0000, which PostgreSQL cannot store in text. Preserves sort order and prefixes. */
 function encode(text: string): string {
   return text.toWellFormed().replace(/[\0\x01]/g, (character) => (character === '\0' ? '\x01\x01' : '\x01\x02')) // prettier-ignore
 }

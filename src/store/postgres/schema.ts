@@ -4,11 +4,11 @@ import { FIRST_ISSUED, joinToken, MAX_PART } from '../../base/token.ts'
 const LAST_TOKEN = joinToken(MAX_PART, MAX_PART)
 
 /**
- * What `postgresSchema` makes. Raise it with every change that all proxies need. A store with a lower version is
- * then brought to this one at the next start, and older proxies refuse to connect to it.
+ * The version that `postgresSchema` creates. Increase it with every change that all proxies need. The next
+ * start upgrades an older store, and older proxies then refuse to connect to it.
  *
- * During a rolling update, older proxies go on over the connections that they have. So the functions
- * must still take what these send.
+ * During a rolling update, older proxies keep using their open connections. So the functions must still accept
+ * their arguments.
  *
  * Two parts of version 3 are optional: the table `imported_seals`, and `assumeDurable` in a commit. A
  * store that lacks them gets them when they are needed. Older proxies work with and without them.
@@ -19,18 +19,16 @@ export const SCHEMA_VERSION = 3
 export const RETIRED_VERSION = 1_000_000
 
 /**
- * The SQL that makes the tables and the function of one fence, or brings them to this version. It may
- * run again at any time, and it needs the right to create them. `role` gets the rights that the proxy
- * needs, unless it owns the schema.
+ * The SQL that creates or upgrades the tables and functions of one fence. It is idempotent, and needs the
+ * privilege to create them. It grants `role` the privileges that a proxy needs if it does not own the schema.
  *
- * Locks. Everything about a scope is changed under the lock of its mark, and a commit takes these locks
- * in the order of the scopes. Otherwise two commits could wait for each other. Before its first mark it
- * holds only rows that nobody waits for who has a mark: its session, sessions that it buries, and the
- * fence if it leads. After the marks it takes only what is free.
+ * Locks. All changes to a scope happen under the row lock of its mark. A commit locks marks in scope order, to
+ * avoid deadlocks. Before the marks, it locks only its session, the sessions that it evicts, and the fence row
+ * if it asks to lead. A commit that holds a mark never waits for those. After the marks, it skips locked rows.
  *
- * Snapshots. This has to be a function, not one SQL statement. In READ COMMITTED each statement of a
- * function sees what was committed before it began, and so all that happened while the statements
- * before it waited for their locks. One large statement would miss presences.
+ * Snapshots. A commit must be a function, not one SQL statement. In READ COMMITTED, each statement of a
+ * function takes a new snapshot, so it sees what was committed while earlier statements waited for locks. One
+ * large statement would miss presences.
  */
 export function postgresSchema(schema: string, role?: string): string {
   const s = pg.escapeIdentifier(schema)

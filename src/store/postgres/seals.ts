@@ -25,7 +25,7 @@ export class ImportedSeals {
   /** Costs one small query within `limitMs`, unless there was a merge. Rejects with a `StoreError`. */
   async refresh(limitMs: number): Promise<void> {
     const s = this.#schema
-    const { length: merges } = await this.#connection.ask(
+    const { length: merges } = await this.#connection.query(
       `SELECT FROM ${s}.sessions WHERE session LIKE $1 AND to_regclass($2) IS NOT NULL`,
       [recordOf('%'), `${s}.imported_seals`],
       limitMs,
@@ -33,7 +33,7 @@ export class ImportedSeals {
     if (merges === this.#merges) return
     const text = `SELECT scope, token::text, key FROM ${s}.imported_seals`
     type Row = Readonly<{ scope: string; token: string; key: Buffer }>
-    const rows = merges === 0 ? [] : await this.#connection.ask<Row>(text, [], READ_MS)
+    const rows = merges === 0 ? [] : await this.#connection.query<Row>(text, [], READ_MS)
     this.#byScope = new Map(rows.map((row) => [row.scope, row]))
     this.#merges = merges
   }

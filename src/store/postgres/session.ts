@@ -1,4 +1,4 @@
-/** A session at the server that takes writes, with the tables in place. */
+/** Prepares a database session: checks the server, and creates or upgrades the tables. */
 import pg from 'pg'
 import { codeOf, ReadOnlyError } from './errors.ts'
 import { postgresSchema, RETIRED_VERSION, SCHEMA_VERSION } from './schema.ts'
@@ -8,7 +8,7 @@ import { StoreError } from '../store.ts'
 /** The SQLSTATEs of an undefined table and of an undefined schema. */
 const ABSENT = ['42P01', '3F000']
 
-/** Rejects if the server is unfit. Brings the tables to this version. Returns the round-trip time in ms. */
+/** Rejects if the server is unsuitable. Upgrades the schema. Returns the round-trip time in ms. */
 export async function prepareSession(
   client: pg.Client,
   { schema, assumeDurable }: PostgresSettings,
@@ -20,7 +20,7 @@ export async function prepareSession(
   const roundTripMs = performance.now() - sentAt
   if (rows[0]?.replica !== false) {
     throw new ReadOnlyError(
-      'this server takes no writes: it is a read replica, or set to read-only',
+      'this server accepts no writes: it is a read replica, or set to read-only',
     )
   }
   if (!['UTF8', 'SQL_ASCII'].includes(rows[0].encoding)) {
@@ -73,13 +73,13 @@ export async function query<Row extends pg.QueryResultRow>(
 ): Promise<Row[]> {
   let warning: string | undefined
   const onNotice = (notice: { code?: string | undefined; message?: string | undefined }) => {
-    // Codes, because words are translated. This one is that of a mere notice.
+    // Compare the SQLSTATE, because messages are translated. 00000 is a plain notice.
     if (notice.code !== '00000') warning = notice.message
   }
   client.on('notice', onNotice)
   try {
     const { rows } = await client.query<Row>(text, values)
-    // Such as: somebody has cancelled the wait for the synchronous standby.
+    // For example, the wait for the synchronous standby was cancelled.
     if (warning !== undefined) throw new Error(warning)
     return rows
   } finally {

@@ -15,10 +15,10 @@ import { findTlsFiles, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../store.ts'
 
 export interface PostgresSettings {
-  /** As every PostgreSQL client takes it; it may name several hosts. What it leaves out comes from PGHOST and so on. */
+  /** A libpq URL, which may name several hosts. Missing values come from PGHOST and so on. */
   readonly url?: string
   readonly passwordFile?: string
-  /** A folder that says the same as `url` and `passwordFile`, in one file for each value. */
+  /** A directory with one file for each value. Replaces `url` and `passwordFile`. */
   readonly secret?: string
   /** Holds the tables of this fence, and nothing else. */
   readonly schema: string

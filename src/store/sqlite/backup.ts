@@ -7,26 +7,26 @@ import { codeOf } from '../../base/errors.ts'
 import { StoreError } from '../store.ts'
 import { draftOf, fsyncPath, MODE, nameDraft, removeDraft } from './file.ts'
 
-/** So many pages of 4 KiB are copied at a time, and commits wait for no more than these. */
+/** The number of 4 KiB pages copied in one step. A commit waits for at most one step. */
 const PAGES_AT_ONCE = 100
 const FLUSH_AGAIN_MS = 5
 
 /**
- * Copies an open store to a new file, in steps. Between these, `db` can be used. SQLite changes the copy, too,
- * when `db` changes, so the copy is the store as it was at the end. Rejects with a `StoreError`, and leaves
- * nothing behind.
+ * Copies an open store to a new file, in steps. `db` can be used between the steps. SQLite applies those
+ * changes to the copy too, so the copy shows the store at the end of the backup. Rejects with a `StoreError`,
+ * and then leaves no file behind.
  *
- * @param spareBytes what has to stay free on the disk, or a quarter of it if that is less
+ * @param spareBytes the space that must stay free, capped at a quarter of the disk
  */
 export async function backUp(db: Database, path: string, spareBytes = 0): Promise<void> {
   const draft = draftOf(path)
   try {
-    if (existsSync(path)) throw new StoreError(isThere(path))
-    checkRoom(db, path, spareBytes)
-    // After a failed checkpoint it may say otherwise.
+    if (existsSync(path)) throw new StoreError(alreadyExists(path))
+    checkSpace(db, path, spareBytes)
+    // A failed checkpoint may have left it at 0.
     db.exec('UPDATE run SET complete = 1 WHERE complete = 0')
     await copyTo(db, draft)
-    if (!nameDraft(draft, path)) throw new StoreError(isThere(path))
+    if (!nameDraft(draft, path)) throw new StoreError(alreadyExists(path))
     fsyncPath(dirname(path))
   } catch (error) {
     throw error instanceof StoreError ? error : new StoreError(explain(error, path))
@@ -35,7 +35,7 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
   }
 }
 
-function checkRoom(db: Database, path: string, spareBytes: number): void {
+function checkSpace(db: Database, path: string, spareBytes: number): void {
   const folder = dirname(path)
   const [pages, pageSize] = ['page_count', 'page_size'].map((name) => Number(db.pragma(name, { simple: true }))) // prettier-ignore
   const size = (pages ?? 0) * (pageSize ?? 0)
@@ -43,14 +43,14 @@ function checkRoom(db: Database, path: string, spareBytes: number): void {
   const needed = size + Math.min(spareBytes, (blocks * bsize) / 4)
   if (bavail * bsize >= needed) return
   const megabytes = Math.ceil(needed / 1e6)
-  throw new StoreError(`there is too little room in ${folder} for a copy of the store; ${megabytes} MB have to be free`) // prettier-ignore
+  throw new StoreError(`there is not enough space in ${folder} for a copy of the store; ${megabytes} MB have to be free`) // prettier-ignore
 }
 
 async function copyTo(db: Database, draft: string): Promise<void> {
-  // SQLite would let everybody read the file.
+  // SQLite would create the file world-readable.
   const file = await open(draft, 'wx', MODE)
   let isCopied = false
-  // Otherwise the last step would bring the whole file to the disk, and commits would wait for that.
+  // Otherwise the last step would sync the whole file, and block commits meanwhile.
   const flush = async () => {
     while (!isCopied) {
       await file.datasync()
@@ -65,8 +65,8 @@ async function copyTo(db: Database, draft: string): Promise<void> {
   }
 }
 
-function isThere(path: string): string {
-  return `${path} is there already, and is left as it is; choose another name for the backup`
+function alreadyExists(path: string): string {
+  return `${path} already exists, and was not changed; choose another name for the backup`
 }
 
 function explain(error: unknown, path: string): string {
@@ -78,7 +78,7 @@ function explain(error: unknown, path: string): string {
       return `the disk is full, so there is no backup ${path}; free some space, or choose another disk`
     case 'ENOENT':
     case 'ENOTDIR':
-      return `there is no folder ${dirname(path)} for the backup; make it, or choose another`
+      return `there is no folder ${dirname(path)} for the backup; create it, or choose another`
     default:
       return `the backup ${path} cannot be written (${cause})`
   }

@@ -13,17 +13,17 @@ import {
 } from '../store.ts'
 
 /**
- * How long an opening may take before the proxy starts without the store. A store of a million scopes takes
- * less than a second.
+ * How long to wait for the store before the proxy starts without it. A store of a million scopes opens in less
+ * than a second.
  */
 const OPENS_WITHIN_MS = 10_000
 
-/** When to try again after the disk has failed. */
+/** The retry interval after a disk error. */
 const TRY_AGAIN_MS = 1_000
 
-const SILENT = 'the disk of the store does not answer; look at the disk and at the kernel log'
+const SILENT = 'the disk of the store does not respond; check the disk and the kernel log'
 
-/** What an operator is told of a store that has just been made. */
+/** The warning for a newly created store. */
 export const IS_NEW =
   'a new store was created, without marks. If there was a store before, its marks are lost'
 
@@ -32,11 +32,11 @@ interface Opened extends EmbeddedStore {
 }
 
 /**
- * Opens a store, or, if its disk does not work now, stands for it until it does. Reads need no store, so they do
- * not have to wait until somebody mends a disk. Every call fails meanwhile and says why, so nothing is admitted.
+ * Opens a store. If its disk fails or hangs, returns a `DeferredStore` that keeps trying. Reads need no store,
+ * so the proxy can serve them meanwhile. Every store call fails with the cause, so no write is admitted.
  *
- * `open` rejects with a `DiskError` if another attempt may succeed. After any other error nobody can go on: before
- * this returns, it rejects with that; later, the store dies.
+ * `open` rejects with a `DiskError` if a retry may succeed. Any other error is fatal: this function rejects
+ * with it, or reports it through `events.died` if it has already returned.
  */
 export async function openOrWait<E extends Opened>(
   open: () => Promise<E>,
@@ -61,7 +61,7 @@ export class DeferredStore implements EmbeddedStore {
   readonly #open: () => Promise<Opened>
   readonly #events: StoreEvents
   #store: EmbeddedStore | undefined
-  /** Why there is no engine. */
+  /** Why the store is not open yet. */
   #problem: StoreError
   #notify: () => void = () => undefined
   #isClosed = false
@@ -104,27 +104,27 @@ export class DeferredStore implements EmbeddedStore {
   }
 
   commit(commit: Commit): Promise<Committed | Refused> {
-    return this.#ask((store) => store.commit(commit))
+    return this.#call((store) => store.commit(commit))
   }
 
   read(scope: string): Promise<MarkRow | undefined> {
-    return this.#ask((store) => store.read(scope))
+    return this.#call((store) => store.read(scope))
   }
 
   list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
-    return this.#ask((store) => store.list(prefix, after, limit))
+    return this.#call((store) => store.list(prefix, after, limit))
   }
 
   leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
-    return this.#ask((store) => store.leases(after, limit))
+    return this.#call((store) => store.leases(after, limit))
   }
 
   lease(scope: string): Promise<LeaseRow | undefined> {
-    return this.#ask((store) => store.lease(scope))
+    return this.#call((store) => store.lease(scope))
   }
 
   sealingKey(fresh: Buffer): Promise<Buffer> {
-    return this.#ask((store) => store.sealingKey(fresh))
+    return this.#call((store) => store.sealingKey(fresh))
   }
 
   importedKey(scope: string, token: Token): Buffer | undefined {
@@ -132,20 +132,20 @@ export class DeferredStore implements EmbeddedStore {
   }
 
   count(): Promise<number> {
-    return this.#ask((store) => store.count())
+    return this.#call((store) => store.count())
   }
 
   backup(path: string): Promise<void> {
-    return this.#ask((store) => store.backup(path))
+    return this.#call((store) => store.backup(path))
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
-    // An opening that hangs may hang for ever.
+    // Do not wait for a pending open, which may hang for ever.
     await this.#store?.close()
   }
 
-  #ask<T>(question: (store: EmbeddedStore) => Promise<T>): Promise<T> {
-    return this.#store === undefined ? Promise.reject(this.#problem) : question(this.#store)
+  #call<T>(call: (store: EmbeddedStore) => Promise<T>): Promise<T> {
+    return this.#store === undefined ? Promise.reject(this.#problem) : call(this.#store)
   }
 }

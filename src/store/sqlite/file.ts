@@ -25,18 +25,17 @@ import { codeOf } from '../../base/errors.ts'
 import { DiskError, StoreError } from '../store.ts'
 
 /**
- * The file that holds the marks: how it is created, how it is checked before it is trusted, and how
- * its main part and its `-wal` stay together. Everything here blocks, and runs in the store's thread.
+ * Creates, verifies and opens the store file, and detects the loss of its `-wal`. Everything here blocks, and
+ * runs in the store's thread.
  *
- * A store that has lost its `-wal` looks whole to SQLite, but lacks its latest marks. So the main file
- * says whether it can stand alone (`run.complete`). Before each checkpoint we set it to 0, and
- * the checkpoint copies that to the main file. After it we set it to 1, which is in the `-wal` only,
- * until SQLite moves everything over when the store is closed. A main file that says 0 does not open
- * without its `-wal`. Copies made through SQLite, such as our backups, say 1. A plain copy of the
- * main file of a running or crashed store says 0.
+ * A store that has lost its `-wal` looks intact to SQLite, but lacks its latest marks. So `run.complete`
+ * records whether the main file is sufficient alone. We set it to 0 before each checkpoint, which copies the 0
+ * to the main file. Afterwards we set it to 1, which stays in the `-wal` until the store is closed. A main file
+ * with 0 does not open without its `-wal`. Copies made through SQLite, such as our backups, have 1. A plain
+ * copy of the main file of a running or crashed store has 0.
  *
- * The file is opened through SQLite only. To close any other descriptor of it would drop the locks of
- * the whole process (fcntl(2), "Record locking").
+ * The file is opened only through SQLite. Closing any other descriptor for it would release all of the
+ * process's locks on it (fcntl(2), "Record locking").
  */
 
 /** "fenc" */
@@ -46,7 +45,7 @@ const SCHEMA = 6
 /** Only its owner may read the store, because it holds the sealing key. */
 export const MODE = 0o600
 
-/** For each older schema, what brings a store to the next one. */
+/** The SQL that upgrades each older version to the next. */
 const MIGRATIONS: Readonly<Record<number, string>> = {
   1: `
     CREATE TABLE leases (
@@ -59,9 +58,9 @@ const MIGRATIONS: Readonly<Record<number, string>> = {
       granted_at INTEGER NOT NULL
     ) STRICT, WITHOUT ROWID;
   `,
-  // Nobody knows which of the old marks were spent, so all count as spent.
+  // Version 2 did not record which tokens were spent, so all count as spent.
   2: 'ALTER TABLE marks ADD COLUMN spent INTEGER NOT NULL DEFAULT 1',
-  // After an unclean stop, nobody knows which scopes were in use, so all count as used.
+  // Version 3 did not record which scopes were in use, so after an unclean stop all count as used.
   3: `
     ALTER TABLE marks RENAME COLUMN overlapping TO presence;
     UPDATE marks SET presence = iif((SELECT clean FROM run), 0, presence + 1);
@@ -77,7 +76,7 @@ const MIGRATIONS: Readonly<Record<number, string>> = {
     ) STRICT, WITHOUT ROWID;
     ALTER TABLE run RENAME COLUMN probes TO renewals;
   `,
-  // Nobody knows what the earlier runs told, so their `about` is empty.
+  // Version 4 did not record session metadata, so earlier runs get an empty `about`.
   4: `
     ALTER TABLE leases ADD COLUMN sealed INTEGER NOT NULL DEFAULT 0;
     ALTER TABLE run ADD COLUMN about TEXT;
@@ -89,9 +88,9 @@ const MIGRATIONS: Readonly<Record<number, string>> = {
 }
 
 /**
- * `marks.presence` says of which writes some may be under way: 0 of none, 1 of those with the mark, 2 of
- * older ones, too. `left_behind` has the oldest token of which an earlier run may have left writes
- * behind. `earlier_runs` has what these runs told about themselves, each text once.
+ * `marks.presence` records which writes may be in flight: 0 none, 1 writes with the mark, 2 older writes too.
+ * `left_behind` has the oldest token with which an earlier run may have left writes in flight. `earlier_runs`
+ * has the distinct session metadata of those runs.
  */
 const NEW_STORE = `
   BEGIN;
@@ -136,8 +135,8 @@ const NEW_STORE = `
 `
 
 /**
- * Begins a run. What was under way when the last one ended is left behind now. Where an even earlier run
- * has left something behind, that is older still, unless the last one knew of older writes, too.
+ * Begins a run after an unclean stop, by moving the last run's presences to `left_behind`. An existing row has
+ * an older token and is kept. If the last run had older writes too, their token is unknown, and 0 is used.
  */
 const BEGIN_RUN = `
   INSERT INTO left_behind (scope, generation, number)
@@ -152,7 +151,7 @@ const BEGIN_RUN = `
   UPDATE marks SET presence = 0 WHERE presence <> 0;
 `
 
-/** What is wrong with a store, if it is not the disk. */
+/** Why a store file cannot be opened, other than a disk error. */
 export type FileProblem =
   | 'missing'
   | 'damaged'
@@ -172,10 +171,10 @@ export class StoreFileError extends StoreError {
   }
 }
 
-/** Runs that may have left writes behind, and told the same about themselves. */
+/** A group of runs that have the same session metadata, and may have left writes in flight. */
 export interface EarlierRuns {
   readonly id: number
-  /** Null if they were of a version that did not record it. */
+  /** Null if their version did not record it. */
   readonly about: string | null
 }
 
@@ -185,14 +184,13 @@ export interface OpenedFile {
   readonly path: string
   readonly created: boolean
   readonly earlier: readonly EarlierRuns[]
-  /** The store can be used, but not as it should be. */
+  /** A problem that does not prevent using the store. */
   readonly warning: string | undefined
 }
 
 /**
- * Opens the file and locks it, so that no other process can use it. When this returns, it is on disk
- * that a run is under way. If it cannot open the file, it throws a `StoreError` and leaves the file as
- * it was.
+ * Opens the file, locks it against other processes, and durably records the start of a run. On failure, it
+ * throws a `StoreError` and leaves the file unchanged.
  */
 export function openFile(path: string, create: boolean): OpenedFile {
   let created = true
@@ -201,7 +199,7 @@ export function openFile(path: string, create: boolean): OpenedFile {
     return { created, ...openExisting(realpathSync(path)) }
   } catch (error) {
     const cause = openErrorOf(error, path)
-    // A disk that cannot take a new store has probably never been the right one.
+    // If a new store cannot be created, the path is probably wrong, so do not retry.
     throw created && cause instanceof DiskError ? new StoreError(cause.message) : cause
   }
 }
@@ -212,11 +210,11 @@ export function openErrorOf(error: unknown, path: string): StoreError {
   const code = codeOf(error) ?? ''
   const why = explain(error, path)
   if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) return new StoreFileError('damaged', why)
-  return OF_THE_DISK.test(code) ? new DiskError(why) : new StoreError(why)
+  return DISK_ERRORS.test(code) ? new DiskError(why) : new StoreError(why)
 }
 
 /** The disk is full, fails, or has become read-only. */
-const OF_THE_DISK = /^(SQLITE_(FULL|IOERR)|ENOSPC|EDQUOT|EIO|EROFS)/
+const DISK_ERRORS = /^(SQLITE_(FULL|IOERR)|ENOSPC|EDQUOT|EIO|EROFS)/
 
 function createIfMissing(path: string, create: boolean): boolean {
   const found = statSync(path, { throwIfNoEntry: false })
@@ -250,15 +248,15 @@ function createIfMissing(path: string, create: boolean): boolean {
 }
 
 /**
- * Builds the store under another name, so that a crash leaves no half store behind. Returns false if
- * another process was faster; its store stays.
+ * Builds the store under a temporary name, so that a crash leaves no partial store. Returns false if another
+ * process created the store first.
  */
 function createFile(path: string): boolean {
   const folder = dirname(path)
   const topmost = makeFolder(folder)
   const draft = draftOf(path)
   try {
-    // SQLite would let everybody read it. It gives the `-wal` the mode of the store.
+    // SQLite would create it world-readable. The `-wal` inherits this mode.
     closeSync(openSync(draft, 'wx', MODE))
     const db = new Database(draft)
     try {
@@ -280,7 +278,7 @@ function createFile(path: string): boolean {
   return true
 }
 
-/** A name for a file that is not finished yet. */
+/** A temporary name for a file that is still being written. */
 export function draftOf(path: string): string {
   return `${path}.new-${randomUUID()}`
 }
@@ -289,12 +287,12 @@ export function removeDraft(draft: string): void {
   for (const suffix of ['', ...AUXILIARY_SUFFIXES]) rmSync(draft + suffix, { force: true })
 }
 
-/** What SQLite may keep beside its file. */
+/** The files that SQLite may keep beside the main file. */
 export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal']
 
 /**
- * Makes a folder and the missing ones above it. Returns the topmost that it made. Node's recursive
- * `mkdir` will not do: below a folder that takes no new ones (/proc) it never returns.
+ * Creates a directory and its missing parents, and returns the topmost one created. Node's recursive `mkdir`
+ * never returns below a directory that allows no new entries, such as /proc.
  */
 export function makeFolder(folder: string): string | undefined {
   if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true) return undefined
@@ -303,14 +301,14 @@ export function makeFolder(folder: string): string | undefined {
     mkdirSync(folder)
   } catch (error) {
     // Another process may have been faster.
-    const isThere = statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
-    if (!isThere) throw error
+    const exists = statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
+    if (!exists) throw error
   }
   return topmost ?? folder
 }
 
 /**
- * Gives the draft its name. Returns false if there is a file with that name. Links it, because a rename
+ * Gives the draft its final name. Returns false if that name exists. It uses a hard link, because a rename
  * would replace the store of a process that started at the same time.
  */
 export function nameDraft(draft: string, path: string): boolean {
@@ -349,13 +347,13 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
   const db = new Database(path, { fileMustExist: true, timeout: 0 })
   try {
     db.pragma('locking_mode = EXCLUSIVE')
-    checkOwner(db, path)
+    checkFormat(db, path)
     db.pragma('journal_mode = WAL')
     db.pragma('synchronous = FULL')
     // Only `checkpoint` below may move pages to the main file, because it keeps `run.complete` right.
     db.pragma('wal_autocheckpoint = 0')
     db.pragma('cache_size = -16384')
-    checkWhole(db, path)
+    checkIntegrity(db, path)
     const { clean, complete } = readRun(db)
     if (!complete && !hasWal) {
       throw new StoreFileError(
@@ -363,7 +361,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
         `the store ${path} has lost ${walOf(path)}, and with it its latest marks; put both files back as they were, or restore a backup (fencing-proxy restore FILE). If you know that no mark is missing, run: echo complete > '${walOf(path)}'`,
       )
     }
-    const warning = hide(path)
+    const warning = restrictAccess(path)
     db.transaction(() => {
       migrate(db)
       if (!clean) db.exec(BEGIN_RUN)
@@ -381,7 +379,7 @@ export function readEarlierRuns(db: Database.Database): EarlierRuns[] {
   return db.prepare<[], EarlierRuns>('SELECT id, about FROM earlier_runs').all()
 }
 
-function checkOwner(db: Database.Database, path: string): void {
+function checkFormat(db: Database.Database, path: string): void {
   if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) {
     throw new StoreFileError(
       'foreign',
@@ -396,7 +394,7 @@ function checkOwner(db: Database.Database, path: string): void {
   )
 }
 
-/** Brings the store to the present schema. */
+/** Upgrades the store to the current schema. */
 function migrate(db: Database.Database): void {
   const schema = Number(db.pragma('user_version', { simple: true }))
   if (schema === SCHEMA) return
@@ -405,10 +403,10 @@ function migrate(db: Database.Database): void {
 }
 
 /**
- * Lets only its owner read the store. Earlier versions let everybody, and so do many copies that are put
- * back. Returns a warning if everybody still can.
+ * Makes the store readable only by its owner. Stores of earlier versions, and many restored copies, are
+ * world-readable. Returns a warning if it stays so.
  */
-function hide(path: string): string | undefined {
+function restrictAccess(path: string): string | undefined {
   for (const each of [path, walOf(path)]) {
     const { mode } = statSync(each)
     if ((mode & 0o077) === 0) continue
@@ -424,7 +422,7 @@ function hide(path: string): string | undefined {
 }
 
 /** Reads every page, so that damage is found now and not during the run. Takes about 0.2 s for 10^6 scopes. */
-function checkWhole(db: Database.Database, path: string): void {
+function checkIntegrity(db: Database.Database, path: string): void {
   const found: unknown = db.pragma('quick_check(1)', { simple: true })
   if (found !== 'ok') throw new StoreFileError('damaged', damaged(path, String(found)))
 }
@@ -444,13 +442,12 @@ export function checkpoint(db: Database.Database): void {
   }
 }
 
-/** Room for about 1000 pages, which is what comes between two checkpoints. */
+/** Space for about 1000 pages, the amount written between two checkpoints. */
 const WAL_BYTES = 4 * 1024 * 1024
 
 /**
- * Fills the `-wal` with zeros to its full length. SQLite takes them for the end of its log. While a file grows, each
- * sync has to record the new length as well, which is a second write that the disk has to finish. Where little
- * is free, that is left to those who need it now.
+ * Preallocates the `-wal` with zeros, which SQLite reads as the end of the log. While a file grows, each sync
+ * must also record its new length, which costs a second disk write. Does nothing if the disk is nearly full.
  */
 export function reserveWal(path: string): void {
   try {
@@ -465,7 +462,7 @@ export function reserveWal(path: string): void {
       closeSync(fd)
     }
   } catch {
-    // This only saves time. If the disk is full or fails, the next commit says so.
+    // This is only an optimization. If the disk is full or fails, the next commit reports it.
   }
 }
 
@@ -487,7 +484,7 @@ export function explain(error: unknown, path: string): string {
       return `the disk of the store ${path} is full; free some space (${cause})`
     case 'SQLITE_IOERR':
     case 'EIO':
-      return `the disk of the store ${path} failed; look at the disk and at the kernel log (${cause})`
+      return `the disk of the store ${path} failed; check the disk and the kernel log (${cause})`
     case 'SQLITE_READONLY':
     case 'SQLITE_CANTOPEN':
     case 'SQLITE_PERM':
@@ -496,12 +493,12 @@ export function explain(error: unknown, path: string): string {
     case 'EROFS':
       return `the store ${path} cannot be written${asUser()}; the file, its -wal and its folder must be writable (${cause})`
     case 'ENOENT':
-      return `the store ${path} cannot be made, because no folder can be made there; choose another folder (--data, store.path)`
+      return `the store ${path} cannot be created, because no folder can be created there; choose another folder (--data, store.path)`
     case 'ENOTDIR':
     case 'EEXIST':
-      return `the store ${path} cannot be made, because ${blockerOf(path)} is a file, not a folder; choose another folder (--data, store.path)`
+      return `the store ${path} cannot be created, because ${blockerOf(path)} is a file, not a folder; choose another folder (--data, store.path)`
     default:
-      // npm gets SQLite for one version of Node.js, and only if it may run the script that does so.
+      // The addon is built for one version of Node.js, and only if npm may run its install script.
       if (code === 'ERR_DLOPEN_FAILED' || message.startsWith('Could not locate the bindings file'))
         return `SQLite is missing, or made for another version of Node.js; install fencing-proxy again, with npm's option --allow-scripts=better-sqlite3`
       return `the store ${path} cannot be used (${cause})`
@@ -512,7 +509,7 @@ function damaged(path: string, cause: string): string {
   return `the store ${path} is damaged, or is not a store, and is left as it is; restore a backup, or move it and its -wal away to start without marks (${cause})`
 }
 
-/** The file that stands where `path` needs a folder. */
+/** The ancestor of `path` that is a file instead of a directory. */
 function blockerOf(path: string): string {
   const above = dirname(path)
   return above === dirname(above) || existsSync(above) ? above : blockerOf(above)
@@ -523,7 +520,7 @@ function asUser(word = 'by'): string {
   return uid === undefined ? '' : ` ${word} user ${uid}`
 }
 
-/** Names the process that has locked a file. Only Linux tells (proc(5), /proc/locks). */
+/** Names the process that has locked a file. Works only on Linux (proc(5), /proc/locks). */
 function holderOf(path: string): string {
   try {
     const { ino } = statSync(path)

@@ -40,7 +40,7 @@ export function mergeStores(target: Database, source: Database): number {
 /** By scope: the token of a merged lease, and the key of the store that sealed it. */
 export type ImportedKeys = ReadonlyMap<string, { readonly token: Token; readonly key: Uint8Array }>
 
-/** Leaves out the leases that have ended, as all have after a restore. */
+/** Omits leases that have ended. A restore ends all leases. */
 export function readImportedKeys(db: Database): ImportedKeys {
   const table = db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'imported_keys'").get()
   if (table === undefined) return new Map()

@@ -1,12 +1,11 @@
 /**
- * Puts a backup in place of a store that is not in use.
+ * Restores a backup into a store that is not in use.
  *
- * Marks only rise, so what the store there still knows is never given up: where it can be read, the marks of the
- * backup are added to it, in one transaction. Only a store that is damaged or gone is replaced. So after a crash
- * there is the old store or the new one.
+ * Marks must only rise. So if the existing store is readable, the backup's marks are merged into it in one
+ * transaction. Only a damaged or missing store is replaced. A crash leaves either the old store or the new one.
  *
- * Leases end, and so does the sealing key. The next start makes another one, so that no token issued before
- * passes. Otherwise the tokens that were issued after the backup would pass again, once as many were issued anew.
+ * All leases and the sealing key are deleted. The next start creates a new key, which invalidates all issued
+ * tokens. Otherwise a token issued after the backup would pass again when its number is reissued.
  */
 import {
   accessSync,
@@ -50,27 +49,27 @@ export interface Restored {
   readonly marks: number
   /** When the newest of them was raised, in ms since 1970. Undefined if there are none. */
   readonly newest: number | undefined
-  /** What was wrong with the store there. Undefined if it could be read. */
+  /** What was wrong with the existing store. Undefined if it was readable. */
   readonly flaw: FileProblem | undefined
-  /** Marks of the store there that are higher than in the backup, or missing there. They stay. */
+  /** How many existing marks were kept, because the backup has a lower mark or none. */
   readonly kept: number
-  /** Marks may be missing that rose after the backup. */
+  /** Whether marks that were raised after the backup may be missing. */
   readonly isLossy: boolean
-  /** Where the store is now that was there. Undefined if there was none. */
+  /** Where the previous store was saved. Undefined if there was none. */
   readonly aside: string | undefined
 }
 
 /**
- * Restores the store at `path` from `file`. Rejects with a `StoreError`, and then the store there is as it was.
+ * Restores the store at `path` from `file`. Rejects with a `StoreError`, and then the store is unchanged.
  *
- * @param settleMs how long writes may still take effect that a run has left behind of which nothing is known
- * @param tell gets a word about what takes long
+ * @param settleMs how long the writes of a run without session metadata may still take effect
+ * @param report receives progress messages
  */
 export async function restore(
   file: string,
   path: string,
   settleMs: number,
-  tell: (words: string) => void,
+  report: (message: string) => void,
 ): Promise<Restored> {
   const location = locateStore(path)
   const store = existsSync(location.path) ? realpathSync(location.path) : resolve(location.path)
@@ -80,27 +79,27 @@ export async function restore(
     checkReadable(file)
     makeFolder(dirname(store))
     const backup = copyMarks(file, draft)
-    let there = openThere(location, tell)
-    if (typeof there === 'string') {
-      // Nobody knows what its last run has left behind. So that settles now, and not after the next start.
+    let target = openTarget(location, report)
+    if (typeof target === 'string') {
+      // The writes that its last run left in flight are unknown. Let them settle now, before the next start.
       const waitMs = Math.max(settleMs, backup.silenceMs)
-      tell(`the store ${path} is ${there}; waits ${formatDuration(waitMs)}, until its last writes have settled`) // prettier-ignore
+      report(`the store ${path} is ${target}; waits ${formatDuration(waitMs)}, until its last writes have settled`) // prettier-ignore
       await sleep(waitMs)
-      there = openThere(location, tell)
+      target = openTarget(location, report)
     }
-    if (typeof there !== 'string') {
+    if (typeof target !== 'string') {
       try {
-        await backUp(there, aside)
-        const { taken, kept } = takeMarks(there, draft)
+        await backUp(target, aside)
+        const { taken, kept } = takeMarks(target, draft)
         return { ...backup, flaw: undefined, kept, isLossy: taken > 0, aside }
       } finally {
-        closeStore(there)
+        closeStore(target)
       }
     }
-    const kept = there === 'incomplete' ? salvage(store, draft) : 0
+    const kept = target === 'incomplete' ? salvage(store, draft) : 0
     const isMoved = replace(store, draft, aside)
     if (location.root !== undefined) mergeWithoutLeases(location)
-    return { ...backup, flaw: there, kept, isLossy: true, aside: isMoved ? aside : undefined }
+    return { ...backup, flaw: target, kept, isLossy: true, aside: isMoved ? aside : undefined }
   } catch (error) {
     throw error instanceof StoreError ? error : new StoreError(explain(error, store))
   } finally {
@@ -120,10 +119,13 @@ function checkReadable(file: string): void {
 }
 
 /** Opens the store that is to be restored, or says why its marks cannot be read. */
-function openThere(location: StoreLocation, tell: (words: string) => void): Database | FileProblem {
+function openTarget(
+  location: StoreLocation,
+  report: (message: string) => void,
+): Database | FileProblem {
   try {
     const { db, warning } = openLocated(location, false)
-    if (warning !== undefined) tell(warning)
+    if (warning !== undefined) report(warning)
     return db
   } catch (error) {
     const isLost =
@@ -143,15 +145,15 @@ function mergeWithoutLeases(location: StoreLocation): void {
   }
 }
 
-/** What a run had under way is recorded as left behind when its store is opened. So this one was clean. */
+/** Records a clean stop. Opening the store has already moved all presences to `left_behind`. */
 function closeStore(db: Database): void {
   db.exec('UPDATE run SET clean = 1, complete = 1')
   db.close()
 }
 
 /**
- * Makes a store at `draft` with the marks of `file`, and nothing else. The tokens count as spent, because they may
- * have been since. `file` is only read.
+ * Creates a store at `draft` with only the marks of `file`, which is not changed. All tokens count as spent,
+ * because they may have been spent since the backup.
  */
 function copyMarks(file: string, draft: string, isIncomplete = false) {
   copyFileSync(file, draft)
@@ -222,7 +224,7 @@ const COUNT_KEPT = `
   SELECT count(*) FROM main.marks AS m LEFT JOIN other.marks AS o USING (scope)
   WHERE o.scope IS NULL OR (m.generation, m.number) > (o.generation, o.number)`
 
-/** Adds what a store still has that has lost its `-wal`. Returns how many marks were higher there. */
+/** Merges the marks of a store that has lost its `-wal` into the draft. Returns how many were higher. */
 function salvage(store: string, draft: string): number {
   const rest = draftOf(store)
   try {
@@ -239,21 +241,22 @@ function salvage(store: string, draft: string): number {
 }
 
 /**
- * Puts the draft in place of a store that cannot be opened, and moves that aside. Returns whether there was one. At
- * every moment there is something that the proxy opens as the new store, or refuses as the old one.
+ * Replaces a store that cannot be opened with the draft, and moves the old files aside. Returns whether there
+ * were any. After a crash at any step, the proxy either opens the new store or refuses the old one.
  */
 function replace(store: string, draft: string, aside: string): boolean {
   const folder = dirname(store)
-  const isThere = existsSync(store)
+  const exists = existsSync(store)
   const beside = AUXILIARY_SUFFIXES.filter((suffix) => existsSync(store + suffix))
-  giveTo(isThere ? store : folder, draft)
-  if (!isThere && beside.length === 0) {
-    if (!nameDraft(draft, store)) throw new StoreError(`another process has made the store ${store} meanwhile; stop it, and try again`) // prettier-ignore
+  giveTo(exists ? store : folder, draft)
+  if (!exists && beside.length === 0) {
+    if (!nameDraft(draft, store)) throw new StoreError(`another process has created the store ${store} meanwhile; stop it, and try again`) // prettier-ignore
     fsyncPath(folder)
     return false
   }
-  // Both files are never away together, because the proxy would then begin without marks. It refuses an empty one.
-  if (isThere) keep(store, aside)
+  // If the main file and `-wal` were both missing, the proxy would start without marks. It refuses an empty
+  // file.
+  if (exists) keep(store, aside)
   else closeSync(openSync(store, 'wx', MODE))
   // SQLite would apply them to the new file.
   for (const suffix of beside) renameSync(store + suffix, aside + suffix)

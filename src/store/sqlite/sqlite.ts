@@ -23,21 +23,20 @@ import type {
   ToThread,
 } from './worker.ts'
 
-type Opened = Extract<FromThread, { say: 'opened' }>
+type Opened = Extract<FromThread, { kind: 'opened' }>
 
-/** Somebody who waits for an answer of the thread. */
+/** A call that awaits the thread's response. */
 interface Waiting {
   readonly resolve: (result: never) => void
   readonly reject: (error: StoreError) => void
 }
 
 /**
- * Keeps the record in an SQLite file, which only one process at a time can open. All work is done in a
- * thread, which answers in the order of the calls.
+ * A store in an SQLite file, which only one process can open at a time. A worker thread does all the work, and
+ * responds in the order of the calls.
  *
- * So there is never another session to wait for, but those of earlier runs that ended without a word and
- * have left something behind. The lock of the file proves that they are dead. Those that told the same
- * about themselves count as one silent session, and the replica buries it as it would any other.
+ * The only other sessions are earlier runs that may have left writes in flight. The file lock proves that they
+ * are dead. Runs with the same metadata appear as one silent session, which the replica evicts like any other.
  */
 export class SqliteStore implements EmbeddedStore {
   readonly maxRaises = 1000
@@ -47,21 +46,21 @@ export class SqliteStore implements EmbeddedStore {
   readonly #thread: Worker
   readonly #events: StoreEvents
   readonly #waiting: Waiting[] = []
-  /** Wait for backups. */
+  /** Pending backups. They have their own queue, because later calls may finish first. */
   readonly #backups: Waiting[] = []
   #earlier: readonly EarlierRuns[]
-  /** What the session told when it opened. */
+  /** The metadata with which the session opened. */
   #about = ''
-  /** Whether that has to be recorded yet. */
-  #isUntold = false
+  /** Whether that metadata still has to be stored. */
+  #isAboutPending = false
   /** Why later calls fail; undefined while the store is open. */
   #ended: StoreError | undefined
   #closing: Promise<void> | undefined
   #onExit: (() => void) | undefined
 
   /**
-   * Rejects with a `StoreError` that says what is wrong with the file and what to do about it. It is a
-   * `DiskError` if the file may be as it should be.
+   * Rejects with a `StoreError` that names the problem and its remedy. A `DiskError` means that the file itself
+   * may be intact.
    */
   static open({ path, create }: StoreFile, events: StoreEvents): Promise<SqliteStore> {
     const thread = takeStoreThread()
@@ -72,9 +71,9 @@ export class SqliteStore implements EmbeddedStore {
       thread.once('exit', fail)
       thread.once('message', (first: FromThread) => {
         thread.off('error', fail).off('exit', fail)
-        if (first.say === 'opened') resolve(new SqliteStore(thread, first, events))
-        else if (first.say !== 'refused') reject(deathOf(first.say))
-        else if (!first.mayPass) reject(new StoreError(first.why))
+        if (first.kind === 'opened') resolve(new SqliteStore(thread, first, events))
+        else if (first.kind !== 'refused') reject(deathOf(first.kind))
+        else if (!first.isRetryable) reject(new StoreError(first.why))
         else {
           keepStoreThread(thread)
           reject(new DiskError(first.why))
@@ -99,26 +98,26 @@ export class SqliteStore implements EmbeddedStore {
   async commit(commit: Commit): Promise<Committed> {
     const { session, opens } = commit
     if (opens !== undefined) {
-      // The lock of the file has begun the session. What it tells is recorded with its first change:
-      // before that it has nothing to leave behind.
+      // Locking the file has already begun the session. Its metadata is stored with its first change, because
+      // until then it has no writes in flight.
       this.#about = opens
-      this.#isUntold = true
+      this.#isAboutPending = true
       return this.#result(session, [])
     }
     const isEvicted = (name: string) => commit.evicts.some((each) => each.session === name)
     const evicted = this.#earlier.filter((runs) => isEvicted(nameOf(runs)))
     const { leaves, returns, forgets, keeps, raises } = commit
-    const raised = await this.#ask('commit', {
+    const raised = await this.#call('commit', {
       leaves,
       returns,
       forgets,
       keeps,
       raises: raises.map(tupleOf),
-      about: commit.tells ?? (this.#isUntold ? this.#about : undefined),
+      about: commit.tells ?? (this.#isAboutPending ? this.#about : undefined),
       evicts: evicted.map(({ id }) => id),
       evictsSelf: isEvicted(session),
     })
-    this.#isUntold = false
+    this.#isAboutPending = false
     if (evicted.length > 0) this.#earlier = this.#earlier.filter((runs) => !evicted.includes(runs))
     return this.#result(session, raised)
   }
@@ -137,27 +136,27 @@ export class SqliteStore implements EmbeddedStore {
   }
 
   listen(): void {
-    // Nobody else uses the store, so nobody rings.
+    // No other process uses the store, so there are no notifications.
   }
 
   read(scope: string): Promise<MarkRow | undefined> {
-    return this.#ask('read', scope)
+    return this.#call('read', scope)
   }
 
   list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
-    return this.#ask('list', [prefix, after, limit])
+    return this.#call('list', [prefix, after, limit])
   }
 
   leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
-    return this.#ask('leases', [after, limit])
+    return this.#call('leases', [after, limit])
   }
 
   lease(scope: string): Promise<LeaseRow | undefined> {
-    return this.#ask('lease', scope)
+    return this.#call('lease', scope)
   }
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
-    return Buffer.from(await this.#ask('sealingKey', fresh))
+    return Buffer.from(await this.#call('sealingKey', fresh))
   }
 
   importedKey(scope: string, token: Token): Buffer | undefined {
@@ -166,11 +165,11 @@ export class SqliteStore implements EmbeddedStore {
   }
 
   count(): Promise<number> {
-    return this.#ask('count', undefined)
+    return this.#call('count', undefined)
   }
 
   backup(path: string): Promise<void> {
-    return this.#send(this.#backups, { ask: 'backup', about: path })
+    return this.#send(this.#backups, { method: 'backup', payload: path })
   }
 
   close(): Promise<void> {
@@ -181,15 +180,18 @@ export class SqliteStore implements EmbeddedStore {
       }
       this.#ended = new StoreError('the store is closed')
       this.#onExit = resolve
-      this.#thread.postMessage({ ask: 'close', about: undefined } satisfies ToThread)
+      this.#thread.postMessage({ method: 'close', payload: undefined } satisfies ToThread)
     }))
   }
 
-  #ask<Kind extends keyof Requests>(ask: Kind, about: Requests[Kind]): Promise<Responses[Kind]> {
-    return this.#send(this.#waiting, { ask, about })
+  #call<Kind extends keyof Requests>(
+    method: Kind,
+    payload: Requests[Kind],
+  ): Promise<Responses[Kind]> {
+    return this.#send(this.#waiting, { method, payload })
   }
 
-  #send<CommitResponse>(queue: Waiting[], message: object): Promise<CommitResponse> {
+  #send<Result>(queue: Waiting[], message: object): Promise<Result> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) {
         reject(this.#ended)
@@ -201,8 +203,8 @@ export class SqliteStore implements EmbeddedStore {
   }
 
   #onMessage(message: FromThread): void {
-    switch (message.say) {
-      case 'answered':
+    switch (message.kind) {
+      case 'response':
         this.#waiting.shift()?.resolve(message.response as never)
         return
       case 'failed':
@@ -214,12 +216,12 @@ export class SqliteStore implements EmbeddedStore {
         else waiting?.reject(new StoreError(message.why))
         return
       }
-      case 'troubled':
+      case 'checkpointFailed':
         this.#events.failed(new StoreError(message.why))
         return
       case 'opened':
       case 'refused':
-        throw new Error(`the store's thread said '${message.say}' twice`)
+        throw new Error(`the store's thread sent '${message.kind}' twice`)
       default:
         message satisfies never
     }

@@ -4,8 +4,8 @@ import { SQLITE_WORKER } from '../../base/paths.ts'
 let spare: Worker | undefined
 
 /**
- * Starts the store's thread before it is known which file it shall open. Node takes as long to start a thread as
- * the process needs to load its code and to read its configuration.
+ * Starts the store's thread before the path of the file is known. Starting a thread takes about as long as
+ * loading the code and the configuration, so the two run in parallel.
  */
 export function startStoreThread(): void {
   keepStoreThread(new Worker(SQLITE_WORKER))
@@ -15,7 +15,7 @@ export function startStoreThread(): void {
 export function keepStoreThread(thread: Worker): void {
   dismissStoreThread()
   spare = thread
-  // The process may end before it needs the thread. If the thread dies, the next one tells why.
+  // The process may exit without using the thread. If the thread dies, its replacement reports the cause.
   thread.unref()
   if (thread.listenerCount('error') === 0) thread.on('error', () => undefined)
 }
@@ -34,5 +34,5 @@ export function takeStoreThread(): Worker {
   return thread
 }
 
-/** Node's number of threads that have ended. */
+/** The `threadId` of a thread that has exited. */
 const DEAD = -1

@@ -20,7 +20,7 @@ import { readImportedKeys, type ImportedKeys } from './merge.ts'
 export type RaiseTuple = readonly [
   scope: string,
   to: Token | LeaseTerms,
-  /** Whether older writes may be under way. */
+  /** Whether older writes may be in flight. */
   hasOlder: boolean,
   rises: boolean,
   spentBy: string | undefined,
@@ -36,14 +36,14 @@ export type RaisedTuple = readonly [
 
 interface Changes extends Pick<Commit, 'leaves' | 'returns' | 'forgets' | 'keeps'> {
   readonly raises: readonly RaiseTuple[]
-  /** What the session tells about itself, if that is new. */
+  /** The session's metadata, if it has changed. */
   readonly about: string | undefined
   /** The ids of earlier runs. */
   readonly evicts: readonly number[]
   readonly evictsSelf: boolean
 }
 
-/** What can be asked of the thread. */
+/** The payload of each request to the thread. */
 export interface Requests {
   readonly commit: Changes
   readonly read: string
@@ -64,29 +64,29 @@ export interface Responses {
   readonly count: number
 }
 
-type Ask = {
-  readonly [Kind in keyof Requests]: { readonly ask: Kind; readonly about: Requests[Kind] }
+type Call = {
+  readonly [Kind in keyof Requests]: { readonly method: Kind; readonly payload: Requests[Kind] }
 }[keyof Requests]
 
 export type ToThread =
-  | Ask
-  /** To a file of this name. */
-  | { readonly ask: 'backup'; readonly about: string }
-  | { readonly ask: 'close'; readonly about: undefined }
+  | Call
+  /** The payload is the path of the backup. */
+  | { readonly method: 'backup'; readonly payload: string }
+  | { readonly method: 'close'; readonly payload: undefined }
 
 export type FromThread =
-  | ({ readonly say: 'opened'; readonly importedKeys: ImportedKeys } & Pick<
+  | ({ readonly kind: 'opened'; readonly importedKeys: ImportedKeys } & Pick<
       OpenedFile,
       'created' | 'earlier' | 'warning'
     >)
-  /** `mayPass`: only the disk is at fault. */
-  | { readonly say: 'refused'; readonly why: string; readonly mayPass: boolean }
-  | { readonly say: 'answered'; readonly response: Responses[keyof Responses] }
-  | { readonly say: 'failed'; readonly why: string }
-  /** A backup is done, or `why` it is not. Other answers may come before it. */
-  | { readonly say: 'backedUp'; readonly why: string | undefined }
+  /** `isRetryable`: the disk failed, and the file may be intact. */
+  | { readonly kind: 'refused'; readonly why: string; readonly isRetryable: boolean }
+  | { readonly kind: 'response'; readonly response: Responses[keyof Responses] }
+  | { readonly kind: 'failed'; readonly why: string }
+  /** A backup has ended. `why` is set if it failed. Responses to later requests may arrive first. */
+  | { readonly kind: 'backedUp'; readonly why: string | undefined }
   /** A checkpoint failed. No call is affected, and it is tried again later. */
-  | { readonly say: 'troubled'; readonly why: string }
+  | { readonly kind: 'checkpointFailed'; readonly why: string }
 
 /** The first message for the thread. */
 export interface StoreFile {
@@ -100,7 +100,7 @@ export interface StoreFile {
  */
 const CHECKPOINT_AFTER = 1000
 
-/** What the column `presence` says of the writes that may be under way in a scope. */
+/** The values of the column `presence`: which writes may be in flight in a scope. */
 const NONE = 0n
 const OF_THE_MARK = 1n
 const OLDER_TOO = 2n
@@ -120,34 +120,34 @@ class Marks {
     this.#scopes = this.#sql.count.get() ?? 0
   }
 
-  handle({ ask, about }: Ask): Responses[keyof Responses] {
-    switch (ask) {
+  handle({ method, payload }: Call): Responses[keyof Responses] {
+    switch (method) {
       case 'commit':
-        return this.#commit(about)
+        return this.#commit(payload)
       case 'read': {
-        const row = this.#sql.read.get(about)
+        const row = this.#sql.read.get(payload)
         return row && markRow(row)
       }
       case 'list': {
-        const [prefix, after, limit] = about
+        const [prefix, after, limit] = payload
         const rows = this.#sql.list.all({ prefix, after: after ?? null, limit })
         return rows.map(markRow).filter(({ scope }) => scope.startsWith(prefix))
       }
       case 'leases': {
-        const [after, limit] = about
+        const [after, limit] = payload
         return this.#sql.leases.all({ after: after ?? null, limit }).map(leaseRow)
       }
       case 'lease': {
-        const row = this.#sql.lease.get(about)
+        const row = this.#sql.lease.get(payload)
         return row && leaseRow(row)
       }
       case 'sealingKey':
-        this.#sql.makeKey.run(about)
-        return this.#sql.sealingKey.get() ?? about
+        this.#sql.makeKey.run(payload)
+        return this.#sql.sealingKey.get() ?? payload
       case 'count':
         return this.#scopes
       default:
-        return ask satisfies never
+        return method satisfies never
     }
   }
 
@@ -188,7 +188,7 @@ class Marks {
     const { about, evicts, evictsSelf, leaves, returns, raises, forgets, keeps } = changes
     const rows = leaves.length + returns.length + raises.length + forgets.length + keeps.length
     this.#rowsSinceCheckpoint += rows + 1
-    if (about !== undefined) this.#sql.tell.run(about)
+    if (about !== undefined) this.#sql.setAbout.run(about)
     for (const id of evicts) this.#sql.evict.run(id)
     if (evicts.length > 0) this.#sql.clearLeftBehind.run()
     for (const scope of leaves) this.#sql.leave.run(scope)
@@ -304,14 +304,14 @@ function prepare(db: Database) {
       )
       .raw()
       .safeIntegers(),
-    tell: db.prepare<[string]>('UPDATE run SET about = ?'),
+    setAbout: db.prepare<[string]>('UPDATE run SET about = ?'),
     evict: db.prepare<[number]>('DELETE FROM earlier_runs WHERE id = ?'),
-    // Nobody knows which run has left what behind, so all of it stays until the last one is buried.
+    // The rows do not record which run left them, so all stay until the last run is evicted.
     clearLeftBehind: db.prepare(
       'DELETE FROM left_behind WHERE NOT EXISTS (SELECT 1 FROM earlier_runs)',
     ),
     anyLeftBehind: db.prepare('SELECT 1 FROM left_behind LIMIT 1'),
-    // Counts up because SQLite does not write a page that stays as it is.
+    // Increments a counter, because SQLite does not write an unchanged page.
     renew: db.prepare('UPDATE run SET renewals = renewals + 1'),
     recordStop: db.prepare('UPDATE run SET clean = 1, renewals = renewals + 1'),
     read: db
@@ -320,7 +320,7 @@ function prepare(db: Database) {
       )
       .raw()
       .safeIntegers(),
-    // Scopes that begin with `prefix` come first among those from `prefix` on.
+    // Scopes that begin with `prefix` sort first in this range. The caller filters out the rest.
     list: db
       .prepare<[{ prefix: string; after: string | null; limit: number }], RowColumns>(
         `SELECT scope, generation, number, raised_at, raised_by FROM marks
@@ -364,7 +364,7 @@ function prepare(db: Database) {
   }
 }
 
-/** A lease whose token is no longer the mark is over. */
+/** A lease whose token is no longer the mark has ended. */
 const SELECT_LEASES = `
   SELECT scope, id, generation, number, holder, ttl_ms, granted_at, renewed_at, sealed
   FROM leases JOIN marks USING (scope, generation, number)`
@@ -393,64 +393,64 @@ function leaseRow(columns: LeaseColumns): LeaseRow {
   }
 }
 
-function whyOf(error: unknown): string {
+function messageOf(error: unknown): string {
   if (!(error instanceof StoreError)) throw error
   return error.message
 }
 
 /**
- * A backup leaves this much of the disk free. While it was full, new owners would be refused, and the history would
- * give way.
+ * A backup leaves this much disk space free. On a full disk, new owners would be refused and history would be
+ * deleted.
  */
 const SPARE_BYTES = 64 * 1024 * 1024
 
 async function run(port: MessagePort, { path, create }: StoreFile): Promise<void> {
-  const tell = (message: FromThread) => port.postMessage(message)
+  const send = (message: FromThread) => port.postMessage(message)
   await preloadSqliteDriver()
   let opened: OpenedFile
   try {
     opened = openLocated(locateStore(path), create)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
-    const mayPass = error instanceof DiskError
-    if (mayPass) waitForFile(port)
-    tell({ say: 'refused', why: error.message, mayPass })
+    const isRetryable = error instanceof DiskError
+    if (isRetryable) waitForFile(port)
+    send({ kind: 'refused', why: error.message, isRetryable })
     return
   }
   const marks = new Marks(opened)
-  /** One after the other, so that they are answered in their order. */
+  /** Backups run one at a time, so that their responses are in order. */
   let backups = Promise.resolve()
   port.on('message', (message: ToThread) => {
-    if (message.ask === 'close') {
+    if (message.method === 'close') {
       port.close()
       marks.close()
       return
     }
-    if (message.ask === 'backup') {
+    if (message.method === 'backup') {
       backups = backups
-        .then(() => backUp(opened.db, message.about, SPARE_BYTES))
+        .then(() => backUp(opened.db, message.payload, SPARE_BYTES))
         .then(
-          () => tell({ say: 'backedUp', why: undefined }),
-          (error: unknown) => tell({ say: 'backedUp', why: whyOf(error) }),
+          () => send({ kind: 'backedUp', why: undefined }),
+          (error: unknown) => send({ kind: 'backedUp', why: messageOf(error) }),
         )
       return
     }
     try {
-      tell({ say: 'answered', response: marks.handle(message) })
+      send({ kind: 'response', response: marks.handle(message) })
     } catch (error) {
-      tell({ say: 'failed', why: explain(error, opened.path) })
+      send({ kind: 'failed', why: explain(error, opened.path) })
     }
-    // Comes after the answer, so that no caller waits for it.
+    // Runs after the response, so that the caller does not wait for it.
     if (!marks.isCheckpointDue) return
     try {
       marks.checkpoint()
     } catch (error) {
-      tell({ say: 'troubled', why: explain(error, opened.path) })
+      send({ kind: 'checkpointFailed', why: explain(error, opened.path) })
     }
   })
   const { created, earlier, warning } = opened
-  tell({ say: 'opened', created, earlier, warning, importedKeys: readImportedKeys(opened.db) })
-  // The process goes on with its start meanwhile.
+  send({ kind: 'opened', created, earlier, warning, importedKeys: readImportedKeys(opened.db) })
+  // The main thread continues its start meanwhile.
   reserveWal(opened.path)
 }
 

@@ -39,7 +39,7 @@ export class EtcdMember {
     this.#child = spawn('etcd', [...this.place, ...this.#args], { stdio: 'ignore' })
   }
 
-  /** SIGSTOP: its connections stay open, and nothing is answered. */
+  /** SIGSTOP: its connections stay open, and it never responds. */
   pause(): void {
     this.#child?.kill('SIGSTOP')
   }
@@ -122,7 +122,7 @@ export class EtcdCluster {
     await this.ctl('snapshot', 'restore', snapshot, '--data-dir', member.folder, ...member.place)
   }
 
-  /** Resolves when all members answer, or one. */
+  /** Resolves when all members respond, or one. */
   async ready(members: readonly EtcdMember[] = this.members): Promise<void> {
     const endpoints = members.map(({ endpoint }) => endpoint).join()
     const isReady = () =>
@@ -130,10 +130,10 @@ export class EtcdCluster {
         () => true,
         () => false,
       )
-    await until(isReady, `etcd answers at ${endpoints}`, 30_000)
+    await until(isReady, `etcd responds at ${endpoints}`, 30_000)
   }
 
-  /** The member that leads the others now. Those that do not answer are not asked to the end. */
+  /** The member that leads the others now. Those that do not respond are not awaited. */
   async leader(): Promise<EtcdMember> {
     let leader: EtcdMember | undefined
     await until(

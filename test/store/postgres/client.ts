@@ -22,14 +22,14 @@ export function open(t: TestContext, settings: PostgresSettings) {
   return { store, warnings, failures }
 }
 
-/** Opens a session of a new engine. */
+/** Opens a session of a new store. */
 export async function join(t: TestContext, settings: PostgresSettings): Promise<Replica> {
   const replica = new Replica(open(t, settings).store)
   await replica.commit({ opens: '' })
   return replica
 }
 
-/** The words with which a call fails. */
+/** The message with which a call fails. */
 export async function refusal(call: Promise<unknown>): Promise<string> {
   const error = await call.then(() => assert.fail('it succeeded'), (reason: unknown) => reason) // prettier-ignore
   assert.ok(error instanceof StoreError, String(error))

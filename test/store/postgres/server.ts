@@ -31,7 +31,7 @@ export interface PostgresServer {
   log(): string
   /** Runs SQL as the superuser, and returns the rows of the last statement that has any. */
   sql(text: string, database?: string): Promise<Record<string, unknown>[]>
-  /** Hangs: it takes connections, and says no word. Resolves when nothing of it runs any more. */
+  /** Hangs: it accepts connections, and never responds. Resolves when nothing of it runs any more. */
   pause(): Promise<void>
   resume(): void
   /** Dies at once, as with the power of its machine. */

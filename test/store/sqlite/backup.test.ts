@@ -30,7 +30,7 @@ async function storeWith(marks: number): Promise<OpenFile> {
 }
 
 describe('a backup of an SQLite store in use', () => {
-  test('has every mark that was answered before it began, while others rise all the time', async () => {
+  test('has every mark that was acknowledged before it began, while others rise all the time', async () => {
     const store = await storeWith(20_000)
     const copies = newFolder()
     let isDone = false
@@ -72,17 +72,17 @@ describe('a backup of an SQLite store in use', () => {
     const outcomes = await Promise.allSettled(names.map((name) => store.backup(name)))
     assert.deepEqual(outcomes.map(({ status }) => status), ['fulfilled', 'fulfilled', 'rejected']) // prettier-ignore
     const [, , taken] = outcomes
-    assert.match(String(taken?.status === 'rejected' && taken.reason), /is there already/)
+    assert.match(String(taken?.status === 'rejected' && taken.reason), /already exists/)
     assert.deepEqual(readdirSync(copies), ['a', 'b'])
     await store.close(true)
   })
 
-  test('without a folder it is refused in words', async () => {
+  test('without a folder it is refused with a clear message', async () => {
     const store = await storeWith(1_000)
     const path = join(folder, 'none', 'fence.db')
     await assert.rejects(store.backup(path), (error) => {
       assert.ok(error instanceof StoreError)
-      assert.match(error.message, /there is no folder .*none for the backup; make it/)
+      assert.match(error.message, /there is no folder .*none for the backup; create it/)
       return true
     })
     await store.close(true)

@@ -31,13 +31,13 @@ function newPath(): string {
   return join(inside, 'fence.db')
 }
 
-/** Checks that the store at `path` does not open, with all of `words` in the message, and that the file stays as it is. */
-async function refuses(path: string, words: RegExp[], create = true): Promise<void> {
+/** Checks that the store at `path` does not open, with all of `patterns` in the message, and that the file stays as it is. */
+async function refuses(path: string, patterns: RegExp[], create = true): Promise<void> {
   const isFile = existsSync(path) && statSync(path).isFile()
   const before = isFile ? readFileSync(path) : undefined
   await assert.rejects(open(path, { create }), (error) => {
     assert.ok(error instanceof StoreError)
-    for (const word of [/store/, ...words]) assert.match(error.message, word)
+    for (const pattern of [/store/, ...patterns]) assert.match(error.message, pattern)
     assert.ok(error.message.includes(path), `names ${path}: ${error.message}`)
     return true
   })
@@ -136,9 +136,9 @@ describe('an SQLite store does not open, and says why', () => {
     const file = newPath()
     writeFileSync(file, 'not a folder')
     for (const path of [join(file, 'fence.db'), join(file, 'deep', 'er', 'fence.db')]) {
-      const words = `because ${file} is a file, not a folder; choose another folder (--data, store.path)`
+      const expected = `because ${file} is a file, not a folder; choose another folder (--data, store.path)`
       await assert.rejects(open(path), ({ message }: Error) => {
-        assert.equal(message, `the store ${path} cannot be made, ${words}`)
+        assert.equal(message, `the store ${path} cannot be created, ${expected}`)
         return true
       })
       await refuses(path, [/is a file, not a folder/], false)
@@ -152,7 +152,7 @@ describe('an SQLite store does not open, and says why', () => {
     async () => {
       for (const path of ['/proc/fencing/fence.db', '/proc/fencing/deep/er/fence.db']) {
         await refuses(path, [
-          /cannot be made, because no folder can be made there/,
+          /cannot be created, because no folder can be created there/,
           /choose another/,
         ])
       }

@@ -168,14 +168,14 @@ describe('a restored store', () => {
     rmSync(path)
     const said: string[] = []
     const since = performance.now()
-    await restore(backup, path, 300, (words) => said.push(words))
+    await restore(backup, path, 300, (message) => said.push(message))
     assert.ok(performance.now() - since >= 299)
     assert.match(said.join(), /is missing; waits 300ms, until its last writes have settled/)
     assert.equal((await open(path)).leftBehind, false)
   })
 
   test(
-    'belongs to who had it before, whoever restores it',
+    'keeps its owner when another user restores it',
     { skip: process.getuid?.() !== 0 },
     async () => {
       const { backup } = await makeBoth({ '/a': '2' }, {})
@@ -228,11 +228,11 @@ describe('nothing is restored, and nothing changes', () => {
       [() => change('PRAGMA user_version = 99'), /other\.db is of a version .* does not know/],
       [() => change('UPDATE run SET complete = 0'), /other\.db lacks the newest marks/],
     ]
-    for (const [make, words] of cases) {
+    for (const [make, expected] of cases) {
       make()
       await assert.rejects(restoreNow(file, path), (error) => {
         assert.ok(error instanceof StoreError)
-        assert.match(error.message, words)
+        assert.match(error.message, expected)
         return true
       })
       assert.deepEqual(contentOf(path), before)
@@ -344,12 +344,12 @@ describe('a proxy with its backup', () => {
       [{ type: 'postgres' }, /PostgreSQL.* pg_restore .*store resume --generation N/],
       [{ type: 'etcd', endpoints: ['http://h:1'] }, /etcd.* etcdutl snapshot restore.*store resume/], // prettier-ignore
     ]
-    const tell = async ([store, words]: [object, RegExp]) => {
+    const tell = async ([store, expected]: [object, RegExp]) => {
       const file = join(dirname(newPath()), 'config.json')
       writeFileSync(file, JSON.stringify({ ...settings, store }))
       const { code, stderr } = await run('restore', file, '--config', file)
       assert.equal(code, 2)
-      assert.match(stderr, words)
+      assert.match(stderr, expected)
     }
     await Promise.all(cases.map(tell))
   })

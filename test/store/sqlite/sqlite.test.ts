@@ -171,16 +171,16 @@ describe('an SQLite store over several runs', () => {
     await store.close(true)
   })
 
-  test('a run leaves the scopes behind that it was present in, unless it has buried itself', async () => {
+  test('a run leaves the scopes behind that it was present in, unless it has evicted itself', async () => {
     const path = newPath()
     const found: boolean[] = []
-    for (const ending of ['unused', 'used', 'left', 'buried', '']) {
+    for (const ending of ['unused', 'used', 'left', 'evicted', '']) {
       const store = await open(path)
       found.push(store.leftBehind)
       await store.evictEarlier()
       if (ending !== 'unused') await store.raise('a', token('1'))
       if (ending === 'left') await store.commit({ leaves: ['a'] })
-      await store.close(ending === 'buried')
+      await store.close(ending === 'evicted')
     }
     assert.deepEqual(found, [false, false, true, false, false])
   })
@@ -218,7 +218,7 @@ describe('an SQLite store over several runs', () => {
     assert.deepEqual(found, [[], ['1'], ['1'], ['1', '3, changed'], ['1', '3, changed']])
   })
 
-  test('what runs have left behind stays until the last of them is buried, over a restart, too', async () => {
+  test('what runs have left behind stays until the last of them is evicted, over a restart, too', async () => {
     const path = newPath()
     for (const about of ['1', '2', '3']) {
       const store = await open(path, { about })
@@ -291,7 +291,7 @@ describe('an SQLite store over several runs', () => {
     await third.close(true)
   })
 
-  test('every mark that was answered is there after kill -9 in the middle of a stream', async () => {
+  test('every mark that was acknowledged is there after kill -9 in the middle of a stream', async () => {
     const path = newPath()
     const acknowledged = new Map<string, bigint>()
     for (let round = 1; round <= 12; round++) {
@@ -353,7 +353,7 @@ describe('an SQLite store and its thread', () => {
     await store.close(true)
   })
 
-  test('if the thread dies, what was asked and what is asked later fails, in words', async () => {
+  test('if the thread dies, what was asked and what is asked later fails, with a clear message', async () => {
     const deaths: StoreError[] = []
     const started = once(process, 'worker')
     const events = { ...QUIET, died: (error: StoreError) => void deaths.push(error) }
@@ -365,7 +365,7 @@ describe('an SQLite store and its thread', () => {
     const isDeath = (error: unknown) =>
       error instanceof StoreError && /thread of the store died/.test(error.message)
     for (const outcome of await outcomes) {
-      // The first ones may have been answered in time.
+      // The first ones may have been acknowledged in time.
       if (outcome.status === 'rejected') assert.ok(isDeath(outcome.reason))
     }
     await assert.rejects(store.raise('a', token('2')), isDeath)

@@ -24,7 +24,7 @@ import {
 } from '../../../store/etcd/server.ts'
 import { createEtcdTls } from '../../../store/etcd/tls.ts'
 
-/** A replica over etcd, with what its engine has told. */
+/** A replica over etcd, with what its store has told. */
 class EtcdReplica extends Replica {
   readonly failures: string[]
   readonly warnings: string[]
@@ -35,7 +35,7 @@ class EtcdReplica extends Replica {
     this.warnings = warnings
   }
 
-  /** Commits until there is an answer, each time with a new number, as a replica does. */
+  /** Commits until there is a response, each time with a new number, as a replica does. */
   async insist(changes: Partial<Commit> = {}): Promise<Committed> {
     let response: Committed | undefined
     await until(
@@ -47,7 +47,7 @@ class EtcdReplica extends Replica {
         })
         return response !== undefined
       },
-      `a commit is answered: ${this.failures.at(-1)}`,
+      `a commit is acknowledged: ${this.failures.at(-1)}`,
       30_000,
     )
     return response as Committed
@@ -84,7 +84,7 @@ async function startRelay(t: TestContext, endpoint: string) {
   const held: (() => void)[] = []
   const relay = {
     url: '',
-    holds: undefined as 'requests' | 'answers' | undefined,
+    holds: undefined as 'requests' | 'responses' | undefined,
     /** How often something was kept back. */
     get held() {
       return held.length
@@ -104,7 +104,7 @@ async function startRelay(t: TestContext, endpoint: string) {
       else upstream.write(bytes)
     })
     upstream.on('data', (bytes) => {
-      if (relay.holds === 'answers') held.push(() => client.write(bytes))
+      if (relay.holds === 'responses') held.push(() => client.write(bytes))
       else client.write(bytes)
     })
     // What is held back outlives its client, as on a real network.
@@ -221,7 +221,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     assert.equal(issued.size, 10)
   })
 
-  test('what buried sessions have left is deleted, and burials are remembered for 30 days', async (t) => {
+  test('what evicted sessions have left is deleted, and evictions are remembered for 30 days', async (t) => {
     const etcd = await startEtcd(t)
     const [a, b] = [await join(t, etcd), await join(t, etcd)]
     const scopes = Array.from({ length: 250 }, (_, i) => `/jobs/${i}`)
@@ -273,32 +273,35 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     },
   )
 
-  testFault('bells ring again after etcd was away, and after a compaction', async (t, start) => {
-    const etcd = await start()
-    const [a, b] = [await join(t, etcd), await join(t, etcd)]
-    let notifications = 0
-    a.store.listen(() => notifications++)
-    await until(() => notifications > 0, 'the watch begins with a bell')
-    const [member] = etcd.members
-    for (const scope of ['/jobs/1', '/jobs/2']) {
-      await a.insist({ raises: [raise(scope, token('1'))] })
-      const before = notifications
-      await b.insist({ raises: [raise(scope, token('2'))] })
-      await until(() => notifications > before, 'somebody waits for a')
-      assert.equal((await a.commit({})).wanted.at(-1)?.scope, scope)
+  testFault(
+    'notifications arrive again after etcd was unavailable, and after a compaction',
+    async (t, start) => {
+      const etcd = await start()
+      const [a, b] = [await join(t, etcd), await join(t, etcd)]
+      let notifications = 0
+      a.store.listen(() => notifications++)
+      await until(() => notifications > 0, 'the watch begins with a notification')
+      const [member] = etcd.members
+      for (const scope of ['/jobs/1', '/jobs/2']) {
+        await a.insist({ raises: [raise(scope, token('1'))] })
+        const before = notifications
+        await b.insist({ raises: [raise(scope, token('2'))] })
+        await until(() => notifications > before, 'somebody waits for a')
+        assert.equal((await a.commit({})).wanted.at(-1)?.scope, scope)
 
-      const revision = await etcd.revision()
-      await member?.stop()
-      const whileAway = notifications
-      member?.start()
-      await etcd.ready()
-      await etcd.ctl('compact', String(revision))
-      await until(() => notifications > whileAway, 'something may have happened meanwhile')
-    }
-  })
+        const revision = await etcd.revision()
+        await member?.stop()
+        const whileAway = notifications
+        member?.start()
+        await etcd.ready()
+        await etcd.ctl('compact', String(revision))
+        await until(() => notifications > whileAway, 'something may have happened meanwhile')
+      }
+    },
+  )
 
   testFault(
-    'a watch that has died without a word is replaced; one that only hears nothing is not',
+    'a watch that has died silently is replaced; one that only hears nothing is not',
     async (t, start) => {
       const etcd = await start()
       const relay = await startRelay(t, etcd.endpoints[0] ?? '')
@@ -311,13 +314,13 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       // Longer than a watch may be silent.
       await delay(6_000)
       assert.deepEqual(notifications, before)
-      relay.holds = 'answers'
+      relay.holds = 'responses'
       await until(() => notifications.cut > before.cut, 'a new watch', 15_000)
     },
   )
 
   testFault(
-    'when its space is used up, etcd says so in words; it goes on once there is space again',
+    'when its space is used up, etcd reports that; it goes on once there is space again',
     async (t, start) => {
       const etcd = await start({ args: ['--quota-backend-bytes', '1000000'] })
       const a = await join(t, etcd)
@@ -542,14 +545,14 @@ describe('etcd, three members', { skip: NO_ETCD }, () => {
       const endpoints = [...followers, leader].map(({ endpoint }) => endpoint)
       const a = await join(t, etcd, { endpoints })
       first?.pause()
-      await assert.rejects(a.raise('/jobs/1', token('1')), /did not answer in time/)
+      await assert.rejects(a.raise('/jobs/1', token('1')), /did not respond in time/)
       await a.raise('/jobs/1', token('1'))
       first?.resume()
     },
   )
 
   testFault(
-    'when the leader dies, commits are answered again after the election',
+    'when the leader dies, commits are acknowledged again after the election',
     async (t, start) => {
       const etcd = await start({ members: 3 })
       const a = await join(t, etcd)
@@ -557,7 +560,7 @@ describe('etcd, three members', { skip: NO_ETCD }, () => {
       await leader.stop('SIGKILL')
       const since = performance.now()
       await a.insist({ raises: [raise('/jobs/1', token('1'))] })
-      t.diagnostic(`answered ${Math.round(performance.now() - since)} ms after the death`)
+      t.diagnostic(`responded ${Math.round(performance.now() - since)} ms after the death`)
       const hung = await etcd.leader()
       hung.pause()
       leader.start()

@@ -44,7 +44,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await Promise.all(Array.from({ length: 5 }, () => until(opens)))
   })
 
-  test('several fences share a database, and hear only their own bells', async (t) => {
+  test('several fences share a database, and receive only their own notifications', async (t) => {
     const [here, there] = [newSettings(), newSettings()]
     const [a, b, c] = [await join(t, here), await join(t, here), await join(t, there)]
     const heard = { a: 0, c: 0 }
@@ -54,12 +54,12 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const before = { ...heard }
     await a.raise('/jobs/1', token('5'))
     await b.raise('/jobs/1', token('6'))
-    await until(() => heard.a > before.a, 'a bell')
+    await until(() => heard.a > before.a, 'a notification')
     assert.equal(heard.c, before.c)
     assert.equal(await c.store.read('/jobs/1'), undefined)
   })
 
-  test('only a commit for which somebody waits rings', async (t) => {
+  test('a commit notifies only if a session waits for it', async (t) => {
     const { url, schema } = newSettings()
     const [a, b] = [await join(t, { url: server.url, schema }), await join(t, { url: server.url, schema })] // prettier-ignore
     const reader = new pg.Client(url)
@@ -83,7 +83,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     assert.equal(notifications, 2)
   })
 
-  test('bells are heard again after their connection was swallowed', async (t) => {
+  test('notifications arrive again after their connection was swallowed', async (t) => {
     const wire = await startWire(t, server.port)
     const { schema } = newSettings()
     const a = await join(t, { url: server.url.replace(`${server.port}`, `${wire.port}`), schema })
@@ -93,7 +93,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await until(() => notifications > 0, 'it listens')
     wire.hold()
     const before = notifications
-    // Bells of `b` alone: what `a` waits for changes.
+    // Notifications of `b` alone: what `a` waits for changes.
     let mark = 0n
     await until(async () => {
       await b.raise('/jobs/1', joinToken(0n, ++mark))
@@ -104,7 +104,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
   })
 
   for (const mode of ['session', 'transaction'] as const) {
-    test(`through PgBouncer in ${mode} mode, commits work, and ${mode === 'session' ? 'bells ring' : 'a warning tells that bells are not heard'}`, async (t) => {
+    test(`through PgBouncer in ${mode} mode, commits work, and ${mode === 'session' ? 'notifications arrive' : 'a warning tells that notifications do not arrive'}`, async (t) => {
       const url = await startPgbouncer(t, server, mode)
       const { schema } = newSettings()
       const { store, warnings } = open(t, { url, schema })
@@ -131,7 +131,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     })
   }
 
-  test('a server that would lose marks, or see too little, is refused in words', async (t) => {
+  test('a server that would lose marks, or see too little, is refused with a clear message', async (t) => {
     const settings = newSettings()
     const a = await join(t, settings)
     const { role, url } = await newRole('SUPERUSER')
@@ -288,9 +288,9 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     assert.equal(await readRows(), 100_000)
   })
 
-  test('a read replica is refused in words', async (t) => {
+  test('a read replica is refused with a clear message', async (t) => {
     const standby = await server.addStandby(false)
-    assert.match(await refusal(opening({ url: standby.url, schema: newName() }, t)), /takes no writes: it is a read replica/) // prettier-ignore
+    assert.match(await refusal(opening({ url: standby.url, schema: newName() }, t)), /accepts no writes: it is a read replica/) // prettier-ignore
   })
 
   /** A role that has to show its password, which is "right". */
@@ -409,7 +409,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     assert.equal(await size(), before)
   })
 
-  test('a session with very many presences is buried in no time, and they go a few at a time', async (t) => {
+  test('a session with very many presences is evicted in no time, and they go a few at a time', async (t) => {
     const settings = newSettings()
     const { schema } = settings
     const [a, b] = [await join(t, settings), await join(t, settings)]
@@ -431,7 +431,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     assert.equal(await count('sessions'), 3)
   })
 
-  test('a scope that is too long for the database is refused in words', async (t) => {
+  test('a scope that is too long for the database is refused with a clear message', async (t) => {
     const a = await join(t, newSettings())
     const digits = new Random(1)
     const random = Array.from({ length: 4_000 }, () => digits.between(0, 35).toString(36)).join('') // prettier-ignore

@@ -98,7 +98,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const b = await join(t, direct)
     await a.raise('/jobs/1', token('5'))
     wire.hold()
-    assert.match(await refusal(a.commit({ leaves: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] })), /no answer within/) // prettier-ignore
+    assert.match(await refusal(a.commit({ leaves: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] })), /no response within/) // prettier-ignore
     await a.commit()
     wire.release()
     await until(async () => server.log().includes('a later commit of the session came first'))
@@ -111,7 +111,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.pause()
     try {
       for (let i = 0; i < 3; i++) {
-        assert.match(await refusal(a.commit()), /no answer within 1[0-9]{3} ms/)
+        assert.match(await refusal(a.commit()), /no response within 1[0-9]{3} ms/)
       }
     } finally {
       server.resume()
@@ -129,7 +129,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
   })
 
-  test('what was answered survives a crash of the server, and the next commits reach the new one', async (t) => {
+  test('what was acknowledged survives a crash of the server, and the next commits reach the new one', async (t) => {
     const a = await join(t, newSettings())
     await a.raise('/jobs/1', token('5'))
     await server.kill()
@@ -177,13 +177,13 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
   })
 
-  test('a commit is not done while its synchronous standby is away, even if somebody cancels the wait', async (t) => {
+  test('a commit is not done while its synchronous standby is unavailable, even if somebody cancels the wait', async (t) => {
     // These would hide the truth: the first does not wait, the second keeps the warning back.
     const { url } = await newRole('synchronous_commit = off', 'client_min_messages = error')
     const settings = { url, schema: newName() }
     const [a, b] = [await join(t, settings), await join(t, settings)]
     await awaitNobody(t)
-    assert.match(await refusal(a.commit({ raises: [raise('/jobs/1', token('5'))] })), /no answer/)
+    assert.match(await refusal(a.commit({ raises: [raise('/jobs/1', token('5'))] })), /no response/)
     const commit = refusal(b.commit({ raises: [raise('/jobs/2', token('5'))] }))
     await until(async () => (await waiting()).length === 2)
     await server.sql(`SELECT pg_cancel_backend(pid) FROM (${COMMITS}) AS c`)

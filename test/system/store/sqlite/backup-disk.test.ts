@@ -15,7 +15,7 @@ describe('a backup to a faulty disk', { skip: noFaultyDisk }, () => {
   const disk = createFaultyDisk('faulty')
   after(() => disk.remove())
 
-  for (const [fault, words] of [
+  for (const [fault, expected] of [
     ['enospc-write', /the disk is full, so there is no backup .*; free some space/],
     ['eio-fsync', /the backup .* cannot be written \(.*\)/],
   ] as const) {
@@ -24,7 +24,7 @@ describe('a backup to a faulty disk', { skip: noFaultyDisk }, () => {
       await store.raise('a', token('1'))
       const copies = newFolder('faulty')
       disk.fail(fault)
-      await assert.rejects(store.backup(join(copies, 'fence.db')), words)
+      await assert.rejects(store.backup(join(copies, 'fence.db')), expected)
       assert.deepEqual(readdirSync(copies), [])
       assert.equal((await store.raise('a', token('2'))).mark, token('2'))
       disk.heal()
@@ -38,7 +38,7 @@ describe('a backup to a faulty disk', { skip: noFaultyDisk }, () => {
     const store = await openApart(join(newFolder(), 'fence.db'), { env: disk.env })
     const copies = newFolder('faulty')
     disk.fail({ freeKiB: 10_000 })
-    await assert.rejects(store.backup(join(copies, 'fence.db')), /there is too little room in .*; \d+ MB have to be free/) // prettier-ignore
+    await assert.rejects(store.backup(join(copies, 'fence.db')), /there is not enough space in .*; \d+ MB have to be free/) // prettier-ignore
     disk.heal()
     await store.close(true)
   })

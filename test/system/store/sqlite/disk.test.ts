@@ -20,13 +20,13 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
 
   const faults: [Extract<DiskFault, string>, RegExp][] = [
     ['enospc-write', /the disk of the store .* is full; free some space/],
-    ['eio-fsync', /the disk of the store .* failed; look at the disk/],
+    ['eio-fsync', /the disk of the store .* failed; check the disk/],
   ]
   test('does not fill a disk on which little is free', async () => {
     const path = newPath()
     const walBytes = async () => {
       const store = await open(path)
-      // The thread answers this once it has reserved what it wants.
+      // The thread responds once it has reserved what it wants.
       await store.raise('a', token('5'))
       const { size } = statSync(`${path}-wal`)
       await store.close(true)
@@ -38,8 +38,8 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
     assert.ok((await walBytes()) > 4_000_000)
   })
 
-  for (const [fault, words] of faults) {
-    test(`fails closed on ${fault}, in words, and goes on once it is over`, async () => {
+  for (const [fault, expected] of faults) {
+    test(`fails closed on ${fault}, with a clear message, and goes on once it is over`, async () => {
       const path = newPath()
       const store = await open(path)
       await store.raise('a', token('5'))
@@ -48,13 +48,13 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       disk.fail(fault)
       for (const text of ['5', '4']) {
         const { mark } = await store.raise('b', token(text))
-        assert.equal(mark, token('5'), 'what needs nothing written is answered')
+        assert.equal(mark, token('5'), 'a call that writes nothing succeeds')
       }
       const refused = [store.raise('a', token('6')), store.raise('new', token('1'))]
-      for (const call of refused) await assert.rejects(call, words)
+      for (const call of refused) await assert.rejects(call, expected)
       // Nobody knows what is on the disk before a commit has succeeded.
-      await assert.rejects(store.raise('b', token('5')), words)
-      for (let i = 0; i < 20; i++) await assert.rejects(store.raise('a', token('7')), words)
+      await assert.rejects(store.raise('b', token('5')), expected)
+      for (let i = 0; i < 20; i++) await assert.rejects(store.raise('a', token('7')), expected)
       assert.ok(store.failures.length > 0)
 
       disk.heal()
@@ -84,7 +84,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
         store.forget('held', token('1')),
         store.raise('a', token('6')),
       ]
-      for (const call of refused) await assert.rejects(call, words)
+      for (const call of refused) await assert.rejects(call, expected)
       const ids = async (open: typeof store) => (await open.leases()).map(({ id }) => id)
       assert.deepEqual(await ids(store), ['one'])
 
@@ -99,12 +99,12 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       await after.close(true)
     })
 
-    test(`a raise refused on ${fault} does not come back with a crash, once another commit was answered`, async () => {
+    test(`a raise refused on ${fault} does not come back with a crash, once another commit was acknowledged`, async () => {
       const path = newPath()
       const store = await open(path)
       await store.raise('a', token('41'))
       disk.fail(fault)
-      await assert.rejects(store.raise('a', token('42')), words)
+      await assert.rejects(store.raise('a', token('42')), expected)
       disk.heal()
       assert.equal((await store.raise('a', token('41'))).mark, token('41'))
       await store.kill()
@@ -117,7 +117,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       const path = newPath()
       mkdirSync(dirname(path), { recursive: true })
       disk.fail(fault)
-      await assert.rejects(open(path), words)
+      await assert.rejects(open(path), expected)
       assert.deepEqual(readdirSync(dirname(path)), [])
       disk.heal()
       const store = await open(path)
@@ -126,7 +126,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       await store.close(true)
 
       disk.fail(fault)
-      await assert.rejects(open(path), words)
+      await assert.rejects(open(path), expected)
       disk.heal()
       const again = await open(path)
       assert.equal(again.leftBehind, false)
@@ -139,7 +139,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       const store = await open(path)
       await store.raise('a', token('1'))
       disk.fail(fault)
-      await assert.rejects(store.close(true), words)
+      await assert.rejects(store.close(true), expected)
       disk.heal()
       const again = await open(path)
       // After a failed fsync, the record of a clean stop may be on disk all the same. It is true.
@@ -149,7 +149,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
     })
   }
 
-  test('whatever the disk did, no answered mark is lost', async () => {
+  test('whatever the disk did, no responseed mark is lost', async () => {
     const path = newPath()
     const acknowledged = new Map<string, bigint>()
     let store = await open(path)
@@ -190,7 +190,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
     const store = await open(newPath())
     disk.fail({ slowFsyncMs: 500 })
     const { ticks, ms } = await store.raiseTicking('a', token('1'))
-    assert.ok(ms >= 500, `answered after ${ms} ms`)
+    assert.ok(ms >= 500, `responded after ${ms} ms`)
     assert.ok(ticks >= 20, `${ticks} ticks`)
     disk.heal()
     await store.close(true)
