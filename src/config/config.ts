@@ -3,12 +3,10 @@
  * environment variable names and error messages. Components get a complete Config, and never read a source of
  * settings themselves.
  */
-import { METHODS } from 'node:http'
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
-import { $ZodArray, $ZodDiscriminatedUnion, $ZodObject } from 'zod/v4/core'
 import { formatDuration, MAX_DURATION_MS } from '../base/duration.ts'
 import {
   address,
@@ -21,19 +19,23 @@ import {
   list,
   mapping,
   megabytes,
+  ONCE,
   origin,
   addressOrSocket,
   report,
   socketPathIn,
-  yesOrNo,
 } from './values.ts'
-import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
-import { HEADER_NAME, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
+import type { ConfigError } from './errors.ts'
+import { explain, keysOf, storeType, valueAt } from './introspect.ts'
+import { HEADER_NAME, parseScope } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
+import { routes, scopeOf, statuses } from './routes.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
-import { gather, type RawSettings, type Key, type Sources } from './sources.ts'
-import { store, STORE_TYPES, STORES } from './store.ts'
+import { gather, type Sources } from './sources.ts'
+import { store } from './store.ts'
 import { clientTls, serverTls } from './tls.ts'
+
+export { coversMethods, READS } from './routes.ts'
 
 export type Config = DeepReadonly<ReturnType<typeof complete>>
 export type Route = Config['routes'][number]
@@ -57,7 +59,7 @@ export function loadConfig(sources: Sources): Loaded {
   if (given === undefined) return { ok: false, errors }
   const parsed = Settings.safeParse(given.settings, ONCE)
   if (!parsed.success) {
-    const found = parsed.error.issues.flatMap((issue) => explain(issue, given))
+    const found = parsed.error.issues.flatMap((issue) => explain(Settings, issue, given))
     return { ok: false, errors: [...errors, ...found] }
   }
   if (errors.length > 0) return { ok: false, errors }
@@ -71,9 +73,6 @@ export function loadConfig(sources: Sources): Loaded {
     },
   }
 }
-
-/** Parse options. Without them zod compiles a parser, which takes longer than parsing one configuration. */
-const ONCE = { jitless: true }
 
 /** The data directory of a process, and the source that set it. */
 export interface DataFolder {
@@ -99,185 +98,6 @@ export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undef
 
 /** The default data directory, relative to the working directory. */
 export const DATA = 'data'
-
-// Routes
-
-const pathPattern = z
-  .string({ error: 'must be a path pattern such as /jobs/{job}/**' })
-  .superRefine((path, context) => {
-    const pattern = parsePath(path)
-    if ('error' in pattern) context.addIssue(pattern.error)
-  })
-
-const scopeTemplate = z
-  .string({ error: 'must be a scope such as /jobs/{job}' })
-  .superRefine((scope, context) => {
-    const parts = parseScope(scope)
-    if ('error' in parts) context.addIssue(parts.error)
-  })
-
-/** Methods that only read, unless a route lists GET. */
-export const READS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
-const WRITES = METHODS.filter((method) => method !== 'CONNECT' && !READS.has(method))
-const FENCED_METHOD = 'must be a method that writes, such as PUT, DELETE or MKCOL, or GET if GET and HEAD write here, too; OPTIONS and TRACE are never fenced, and CONNECT is always refused' // prettier-ignore
-const fencedMethod = z
-  .string({ error: FENCED_METHOD })
-  .toUpperCase()
-  .refine((method) => method === 'GET' || WRITES.includes(method), { error: FENCED_METHOD })
-
-/** Characters that servers read differently in a path, or that RFC 3986 does not allow there unencoded. */
-const ALLOWABLE = Array.from('/\\;?#%"<>[]^`{|}')
-
-/** Characters that are refused even if they are encoded, unless the route allows them. */
-const REFUSED = ['\\', ';', '?', '#']
-
-const EXPRESSION = 'must be a regular expression, such as [a-z0-9-]{1,40}'
-const expression = z.string({ error: EXPRESSION }).superRefine((text, context) => {
-  const values = valuesLike(text)
-  if ('error' in values) context.addIssue(values.error)
-})
-
-const STATUS = 'must be a status from 200 to 599'
-const statuses = z.array(z.int({ error: STATUS }).min(200, STATUS).max(599, STATUS), {
-  error: 'must be a list of statuses, such as [202, 502, 504], or [] for none',
-})
-
-const route = mapping({
-  path: pathPattern,
-  segments: z
-    .record(z.string(), expression, { error: 'must have names from the path as its keys' })
-    .optional(),
-  methods: list(fencedMethod, 'must be a list of methods; omit it to match every write').optional(),
-  scope: scopeTemplate.optional(),
-  missingToken: choice('reject', 'pass').default('reject'),
-  repeat: choice('many', 'once').default('many'),
-  mode: choice('enforce', 'observe', 'pass').default('enforce'),
-  settle: duration(0).optional(),
-  settleAfter: statuses.optional(),
-  onTakeover: choice('abort', 'finish').optional(),
-  caseInsensitive: yesOrNo().default(false),
-  allow: z
-    .array(z.enum(ALLOWABLE, { error: `must be one of ${ALLOWABLE.join(' ')}` }), {
-      error: `must be a list of single characters from ${ALLOWABLE.join(' ')}`,
-    })
-    .default([]),
-})
-
-/** The keys that the cross-key checks need. Those checks run even if other keys are invalid. */
-const Patterns = z.object({
-  path: z.string(),
-  segments: z.record(z.string(), z.unknown()).optional(),
-  scope: z.string().optional(),
-  allow: z.array(z.string()),
-})
-
-const checkedRoute = route.superRefine(
-  (settings, context) => {
-    const pattern = parsePath(settings.path)
-    if ('error' in pattern) return
-    const names = new Map<string, NamedSegment>()
-    for (const segment of pattern.segments)
-      if (segment.kind === 'name') names.set(segment.name, segment)
-    checkCharacters(settings, context)
-    checkUnfenced(settings, context)
-    checkSegments(settings, names, context)
-    if (settings.scope !== undefined) checkScope(settings.scope, names, context)
-    else if (settings.mode !== 'pass' && pattern.segments.some(({ kind }) => kind === 'any')) {
-      const message = 'must be given, because the path has a *, which has no name that a scope could use' // prettier-ignore
-      report(context, ['scope'], message)
-    }
-  },
-  { when: ({ value }) => Patterns.safeParse(value, ONCE).success },
-)
-
-type Names = ReadonlyMap<string, NamedSegment>
-
-function checkCharacters({ path, allow }: RouteSettings, context: z.RefinementCtx): void {
-  for (const character of REFUSED) {
-    // Types and names contain none of these.
-    if (!path.includes(character) || allow.includes(character)) continue
-    const message = `never matches: a target with ${character} is refused, unless allow lists it`
-    report(context, ['path'], message)
-  }
-}
-
-function checkUnfenced(settings: RouteSettings, context: z.RefinementCtx): void {
-  if (settings.mode !== 'pass') return
-  for (const key of ['settle', 'settleAfter', 'onTakeover'] as const) {
-    if (settings[key] === undefined) continue
-    report(context, [key], 'has no effect with mode: pass, which fences nothing; remove it')
-  }
-}
-
-function checkSegments(
-  { segments = {} }: RouteSettings,
-  names: Names,
-  context: z.RefinementCtx,
-): void {
-  for (const name of Object.keys(segments)) {
-    const type = names.get(name)?.type
-    if (!names.has(name)) report(context, ['segments', name], unknownName(name, names))
-    else if (type !== undefined) {
-      const message = `must not name {${name}:${type}}, which already has a type in the path`
-      report(context, ['segments', name], message)
-    }
-  }
-}
-
-function checkScope(scope: string, names: Names, context: z.RefinementCtx): void {
-  const parts = parseScope(scope)
-  if ('error' in parts) return
-  for (const part of parts) {
-    if (part.kind !== 'path' || names.has(part.name)) continue
-    report(context, ['scope'], unknownName(part.name, names))
-  }
-}
-
-function unknownName(name: string, names: Names): string {
-  const known = names.size === 0 ? 'has none' : `has {${[...names.keys()].join('}, {')}}`
-  return `{${name}} is not a name in the path, which ${known}`
-}
-
-type RouteSettings = z.output<typeof route>
-
-/** The scope of a route. The default is its path without the types of names and without a final `/**`. */
-function scopeOf({ path, scope }: RouteSettings): string {
-  return scope ?? (path.replace(/\/\*\*$/, '').replace(/\{([^}:*]*)[^}]*\}/g, '{$1}') || '/')
-}
-
-/**
- * Whether `earlier` matches every write that `later` matches. Only routes with equal paths are compared. A
- * wider path may shadow a route on purpose, so `check` only warns of that.
- */
-function covers(earlier: RouteSettings, later: RouteSettings): boolean {
-  // Types make no difference: a value that does not fit is refused, and no later route is tried.
-  const shape = ({ path }: RouteSettings) => path.replace(/\{[^}*]*(\**)\}/g, '*$1')
-  return (
-    shape(earlier) === shape(later) &&
-    earlier.caseInsensitive === later.caseInsensitive &&
-    coversMethods(earlier, later)
-  )
-}
-
-interface Methods {
-  readonly methods?: readonly string[] | undefined
-}
-
-/** Whether `earlier` matches every method that `later` matches. */
-export function coversMethods(earlier: Methods, later: Methods): boolean {
-  if (earlier.methods === undefined) return later.methods?.includes('GET') !== true
-  return later.methods?.every((method) => earlier.methods?.includes(method)) ?? false
-}
-
-const ROUTES = 'must be a list of at least one route, each with a path such as /jobs/{job}/**'
-const routes = list(checkedRoute, ROUTES).superRefine((all, context) => {
-  for (const [i, later] of all.entries()) {
-    const first = all.findIndex((earlier) => covers(earlier, later))
-    if (first === i) continue
-    const message = `never matches: routes[${first}] already matches all of its writes`
-    report(context, [i, 'path'], message)
-  }
-})
 
 // Leases
 
@@ -427,6 +247,8 @@ const Settings = mapping({
     when: ({ value }) => LacksAdvertise.safeParse(value, ONCE).success,
   })
 
+const KEYS = keysOf(Settings)
+
 /** Fills in the defaults that depend on other settings. */
 function fillIn(settings: z.output<typeof Settings>) {
   const { listen } = settings
@@ -553,107 +375,3 @@ function completeStore(store: ReturnType<typeof fillIn>['store']) {
 }
 
 type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T
-
-// From the schema to names and words
-
-/** Removes any default and `optional` from a schema. */
-function unwrap(schema: z.core.$ZodType): z.core.$ZodType {
-  const optional =
-    schema instanceof z.ZodDefault ||
-    schema instanceof z.ZodPrefault ||
-    schema instanceof z.ZodOptional ||
-    schema instanceof z.ZodExactOptional
-  return optional ? unwrap(schema.unwrap()) : schema
-}
-
-function shapeOf(schema: z.core.$ZodType): Readonly<Record<string, z.core.$ZodType>> | undefined {
-  if (schema instanceof $ZodDiscriminatedUnion) {
-    const options = schema._zod.def.options.map((option) => Object.entries(shapeOf(option) ?? {}))
-    return Object.fromEntries(options.flat())
-  }
-  return schema instanceof $ZodObject ? schema._zod.def.shape : undefined
-}
-
-/** The settings below `schema` that an environment variable can set: all except lists of mappings. */
-function keysOf(schema: z.core.$ZodType, path: readonly string[] = []): Key[] {
-  const inner = unwrap(schema)
-  const shape = shapeOf(inner)
-  if (shape !== undefined) {
-    return Object.entries(shape).flatMap(([key, value]) => keysOf(value, [...path, key]))
-  }
-  if (inner instanceof z.ZodArray && shapeOf(inner.element) !== undefined) return []
-  return [{ path, fromText: (text) => fromText(inner, text) }]
-}
-
-/** Converts the text of an environment variable to the type that `schema` expects. */
-function fromText(schema: z.core.$ZodType, text: string): unknown {
-  if (schema instanceof z.ZodArray) {
-    if (text === '[]') return []
-    return text.split(',').map((item) => fromText(schema.element, item.trim()))
-  }
-  if (schema instanceof z.ZodNumber && /^[0-9]+$/.test(text)) return Number(text)
-  if (schema instanceof z.ZodBoolean && /^(true|false)$/.test(text)) return text === 'true'
-  return text
-}
-
-const KEYS = keysOf(Settings)
-
-function schemaBelow(schema: z.core.$ZodType, key: PropertyKey): z.core.$ZodType | undefined {
-  if (schema instanceof $ZodArray) return schema._zod.def.element
-  return shapeOf(schema)?.[String(key)]
-}
-
-/** The keys of the mapping at `path`. */
-function namesAt(path: readonly PropertyKey[]): string[] {
-  let schema: z.core.$ZodType | undefined = Settings
-  for (const key of path) schema = schema && schemaBelow(unwrap(schema), key)
-  return Object.keys((schema && shapeOf(unwrap(schema))) ?? {})
-}
-
-function explain(issue: z.core.$ZodIssue, given: RawSettings): ConfigError[] {
-  if (issue.code === 'unrecognized_keys') {
-    return issue.keys.map((key) => unknownKey([...issue.path, key], given))
-  }
-  const value = valueAt(given.settings, issue.path)
-  return [
-    {
-      path: formatPath(issue.path),
-      from: value === undefined ? '' : given.from(issue.path),
-      found: describeFound(value),
-      allowed: issue.message,
-    },
-  ]
-}
-
-function unknownKey(path: readonly PropertyKey[], given: RawSettings): ConfigError {
-  const key = String(path.at(-1))
-  const isOfStore = path.length === 2 && path[0] === 'store'
-  const owners = isOfStore
-    ? STORE_TYPES.filter((type) => Object.hasOwn(STORES[type].shape, key))
-    : []
-  if (owners.length > 0) {
-    const allowed = `belongs to type ${owners.join(' or ')}; remove it, or change store.type, which is ${storeType(given)}`
-    return { path: formatPath(path), from: given.from(path), found: '', allowed }
-  }
-  const names = isOfStore ? Object.keys(STORES[storeType(given)].shape) : namesAt(path.slice(0, -1))
-  const elsewhere = KEYS.map((known) => formatPath(known.path))
-  const near = nearest(key, names) ?? nearest(key, elsewhere)
-  const hint = near === undefined ? '' : `did you mean ${near}? `
-  const allowed = `unknown key; ${hint}known here are ${names.join(', ')}`
-  return { path: formatPath(path), from: given.from(path), found: '', allowed }
-}
-
-function storeType({ settings }: RawSettings): keyof typeof STORES {
-  const type = valueAt(settings, ['store', 'type'])
-  return STORE_TYPES.find((known) => known === type) ?? 'sqlite'
-}
-
-function valueAt(settings: unknown, path: readonly PropertyKey[]): unknown {
-  let value = settings
-  for (const key of path) value = isIndexable(value) ? value[key] : undefined
-  return value
-}
-
-function isIndexable(value: unknown): value is Record<PropertyKey, unknown> {
-  return typeof value === 'object' && value !== null
-}

@@ -4,6 +4,9 @@ import * as z from 'zod'
 import { type Address, type SocketPath, formatAddress } from '../base/address.ts'
 import { formatDays, formatDuration, parseDays, parseDuration } from '../base/duration.ts'
 
+/** Parse options. Without them zod compiles a parser, which takes longer than parsing one configuration. */
+export const ONCE = { jitless: true }
+
 /** A value that is written as text in the file. */
 export function textValue<T>(
   error: string,

@@ -1,0 +1,182 @@
+/** The section `routes` of the configuration: the keys of a route, and the checks across keys and routes. */
+import { METHODS } from 'node:http'
+import * as z from 'zod'
+import { parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
+import { choice, duration, list, mapping, ONCE, report, yesOrNo } from './values.ts'
+
+const pathPattern = z
+  .string({ error: 'must be a path pattern such as /jobs/{job}/**' })
+  .superRefine((path, context) => {
+    const pattern = parsePath(path)
+    if ('error' in pattern) context.addIssue(pattern.error)
+  })
+
+const scopeTemplate = z
+  .string({ error: 'must be a scope such as /jobs/{job}' })
+  .superRefine((scope, context) => {
+    const parts = parseScope(scope)
+    if ('error' in parts) context.addIssue(parts.error)
+  })
+
+/** Methods that only read, unless a route lists GET. */
+export const READS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
+const WRITES = METHODS.filter((method) => method !== 'CONNECT' && !READS.has(method))
+const FENCED_METHOD = 'must be a method that writes, such as PUT, DELETE or MKCOL, or GET if GET and HEAD write here, too; OPTIONS and TRACE are never fenced, and CONNECT is always refused' // prettier-ignore
+const fencedMethod = z
+  .string({ error: FENCED_METHOD })
+  .toUpperCase()
+  .refine((method) => method === 'GET' || WRITES.includes(method), { error: FENCED_METHOD })
+
+/** Characters that servers read differently in a path, or that RFC 3986 does not allow there unencoded. */
+const ALLOWABLE = Array.from('/\\;?#%"<>[]^`{|}')
+
+/** Characters that are refused even if they are encoded, unless the route allows them. */
+const REFUSED = ['\\', ';', '?', '#']
+
+const EXPRESSION = 'must be a regular expression, such as [a-z0-9-]{1,40}'
+const expression = z.string({ error: EXPRESSION }).superRefine((text, context) => {
+  const values = valuesLike(text)
+  if ('error' in values) context.addIssue(values.error)
+})
+
+const STATUS = 'must be a status from 200 to 599'
+export const statuses = z.array(z.int({ error: STATUS }).min(200, STATUS).max(599, STATUS), {
+  error: 'must be a list of statuses, such as [202, 502, 504], or [] for none',
+})
+
+const route = mapping({
+  path: pathPattern,
+  segments: z
+    .record(z.string(), expression, { error: 'must have names from the path as its keys' })
+    .optional(),
+  methods: list(fencedMethod, 'must be a list of methods; omit it to match every write').optional(),
+  scope: scopeTemplate.optional(),
+  missingToken: choice('reject', 'pass').default('reject'),
+  repeat: choice('many', 'once').default('many'),
+  mode: choice('enforce', 'observe', 'pass').default('enforce'),
+  settle: duration(0).optional(),
+  settleAfter: statuses.optional(),
+  onTakeover: choice('abort', 'finish').optional(),
+  caseInsensitive: yesOrNo().default(false),
+  allow: z
+    .array(z.enum(ALLOWABLE, { error: `must be one of ${ALLOWABLE.join(' ')}` }), {
+      error: `must be a list of single characters from ${ALLOWABLE.join(' ')}`,
+    })
+    .default([]),
+})
+
+/** The keys that the cross-key checks need. Those checks run even if other keys are invalid. */
+const Patterns = z.object({
+  path: z.string(),
+  segments: z.record(z.string(), z.unknown()).optional(),
+  scope: z.string().optional(),
+  allow: z.array(z.string()),
+})
+
+const checkedRoute = route.superRefine(
+  (settings, context) => {
+    const pattern = parsePath(settings.path)
+    if ('error' in pattern) return
+    const names = new Map<string, NamedSegment>()
+    for (const segment of pattern.segments)
+      if (segment.kind === 'name') names.set(segment.name, segment)
+    checkCharacters(settings, context)
+    checkUnfenced(settings, context)
+    checkSegments(settings, names, context)
+    if (settings.scope !== undefined) checkScope(settings.scope, names, context)
+    else if (settings.mode !== 'pass' && pattern.segments.some(({ kind }) => kind === 'any')) {
+      const message = 'must be given, because the path has a *, which has no name that a scope could use' // prettier-ignore
+      report(context, ['scope'], message)
+    }
+  },
+  { when: ({ value }) => Patterns.safeParse(value, ONCE).success },
+)
+
+type Names = ReadonlyMap<string, NamedSegment>
+
+function checkCharacters({ path, allow }: RouteSettings, context: z.RefinementCtx): void {
+  for (const character of REFUSED) {
+    // Types and names contain none of these.
+    if (!path.includes(character) || allow.includes(character)) continue
+    const message = `never matches: a target with ${character} is refused, unless allow lists it`
+    report(context, ['path'], message)
+  }
+}
+
+function checkUnfenced(settings: RouteSettings, context: z.RefinementCtx): void {
+  if (settings.mode !== 'pass') return
+  for (const key of ['settle', 'settleAfter', 'onTakeover'] as const) {
+    if (settings[key] === undefined) continue
+    report(context, [key], 'has no effect with mode: pass, which fences nothing; remove it')
+  }
+}
+
+function checkSegments(
+  { segments = {} }: RouteSettings,
+  names: Names,
+  context: z.RefinementCtx,
+): void {
+  for (const name of Object.keys(segments)) {
+    const type = names.get(name)?.type
+    if (!names.has(name)) report(context, ['segments', name], unknownName(name, names))
+    else if (type !== undefined) {
+      const message = `must not name {${name}:${type}}, which already has a type in the path`
+      report(context, ['segments', name], message)
+    }
+  }
+}
+
+function checkScope(scope: string, names: Names, context: z.RefinementCtx): void {
+  const parts = parseScope(scope)
+  if ('error' in parts) return
+  for (const part of parts) {
+    if (part.kind !== 'path' || names.has(part.name)) continue
+    report(context, ['scope'], unknownName(part.name, names))
+  }
+}
+
+function unknownName(name: string, names: Names): string {
+  const known = names.size === 0 ? 'has none' : `has {${[...names.keys()].join('}, {')}}`
+  return `{${name}} is not a name in the path, which ${known}`
+}
+
+type RouteSettings = z.output<typeof route>
+
+/** The scope of a route. The default is its path without the types of names and without a final `/**`. */
+export function scopeOf({ path, scope }: RouteSettings): string {
+  return scope ?? (path.replace(/\/\*\*$/, '').replace(/\{([^}:*]*)[^}]*\}/g, '{$1}') || '/')
+}
+
+/**
+ * Whether `earlier` matches every write that `later` matches. Only routes with equal paths are compared. A
+ * wider path may shadow a route on purpose, so `check` only warns of that.
+ */
+function covers(earlier: RouteSettings, later: RouteSettings): boolean {
+  // Types make no difference: a value that does not fit is refused, and no later route is tried.
+  const shape = ({ path }: RouteSettings) => path.replace(/\{[^}*]*(\**)\}/g, '*$1')
+  return (
+    shape(earlier) === shape(later) &&
+    earlier.caseInsensitive === later.caseInsensitive &&
+    coversMethods(earlier, later)
+  )
+}
+
+interface Methods {
+  readonly methods?: readonly string[] | undefined
+}
+
+/** Whether `earlier` matches every method that `later` matches. */
+export function coversMethods(earlier: Methods, later: Methods): boolean {
+  if (earlier.methods === undefined) return later.methods?.includes('GET') !== true
+  return later.methods?.every((method) => earlier.methods?.includes(method)) ?? false
+}
+
+const ROUTES = 'must be a list of at least one route, each with a path such as /jobs/{job}/**'
+export const routes = list(checkedRoute, ROUTES).superRefine((all, context) => {
+  for (const [i, later] of all.entries()) {
+    const first = all.findIndex((earlier) => covers(earlier, later))
+    if (first === i) continue
+    const message = `never matches: routes[${first}] already matches all of its writes`
+    report(context, [i, 'path'], message)
+  }
+})
