@@ -61,11 +61,11 @@ export type FileProblem =
   | 'unknown'
 
 export class StoreFileError extends StoreError {
-  readonly flaw: FileProblem
+  readonly problem: FileProblem
 
-  constructor(flaw: FileProblem, message: string) {
+  constructor(problem: FileProblem, message: string) {
     super(message)
-    this.flaw = flaw
+    this.problem = problem
   }
 }
 

@@ -115,7 +115,7 @@ function openFormer(former: string, path: string): OpenedFile | undefined {
     if (found?.isSymbolicLink() === true && readlinkSync(former) === NESTED) return undefined
     return isSameFile(former, path) ? undefined : openFile(former, false)
   } catch (error) {
-    if (error instanceof StoreFileError && error.flaw === 'foreign') return undefined
+    if (error instanceof StoreFileError && error.problem === 'foreign') return undefined
     const cause = openErrorOf(error, former)
     // It must not stay a `StoreFileError`, or a restore would replace the intact store at `path`.
     const message = `an earlier store has to be merged into ${path}, but ${cause.message}`

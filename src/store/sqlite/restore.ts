@@ -50,7 +50,7 @@ export interface Restored {
   /** When the newest of them was raised, in ms since 1970. Undefined if there are none. */
   readonly newest: number | undefined
   /** What was wrong with the existing store. Undefined if it was readable. */
-  readonly flaw: FileProblem | undefined
+  readonly problem: FileProblem | undefined
   /** How many existing marks were kept, because the backup has a lower mark or none. */
   readonly kept: number
   /** Whether marks that were raised after the backup may be missing. */
@@ -91,7 +91,7 @@ export async function restore(
       try {
         await backUp(target, aside)
         const { taken, kept } = takeMarks(target, draft)
-        return { ...backup, flaw: undefined, kept, isLossy: taken > 0, aside }
+        return { ...backup, problem: undefined, kept, isLossy: taken > 0, aside }
       } finally {
         closeStore(target)
       }
@@ -99,7 +99,7 @@ export async function restore(
     const kept = target === 'incomplete' ? salvage(store, draft) : 0
     const isMoved = replace(store, draft, aside)
     if (location.root !== undefined) mergeWithoutLeases(location)
-    return { ...backup, flaw: target, kept, isLossy: true, aside: isMoved ? aside : undefined }
+    return { ...backup, problem: target, kept, isLossy: true, aside: isMoved ? aside : undefined }
   } catch (error) {
     throw error instanceof StoreError ? error : new StoreError(explain(error, store))
   } finally {
@@ -129,8 +129,8 @@ function openTarget(
     return db
   } catch (error) {
     const isLost =
-      error instanceof StoreFileError && error.flaw !== 'foreign' && error.flaw !== 'unknown'
-    if (isLost) return error.flaw
+      error instanceof StoreFileError && error.problem !== 'foreign' && error.problem !== 'unknown'
+    if (isLost) return error.problem
     throw error
   }
 }
@@ -183,7 +183,7 @@ function openCopy(file: string, draft: string) {
   try {
     return openFile(draft, false)
   } catch (error) {
-    throw error instanceof StoreFileError ? new StoreError(`${file} ${UNFIT[error.flaw]}; nothing was changed`) : error // prettier-ignore
+    throw error instanceof StoreFileError ? new StoreError(`${file} ${UNFIT[error.problem]}; nothing was changed`) : error // prettier-ignore
   }
 }
 

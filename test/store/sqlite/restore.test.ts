@@ -118,8 +118,8 @@ describe('a restored store', () => {
     const fresh = await open(path)
     await raiseAll(fresh, { '/a': '6', '/b': '1' })
     await fresh.close(false)
-    const { marks, newest, kept, isLossy, flaw } = await restoreNow(backup, path)
-    assert.deepEqual([marks, kept, isLossy, flaw], [3, 1, true, undefined])
+    const { marks, newest, kept, isLossy, problem } = await restoreNow(backup, path)
+    assert.deepEqual([marks, kept, isLossy, problem], [3, 1, true, undefined])
     assert.ok(newest !== undefined && Math.abs(Date.now() - newest) < 60_000)
     const store = await open(path)
     assert.equal(store.leftBehind, true, 'what was under way in the store there')
@@ -134,20 +134,20 @@ describe('a restored store', () => {
     const marks = { '/a': '2' }
     const { path, backup } = await makeBoth(marks, { '/a': '3' })
     const wal = readFileSync(join(dirname(backup), 'fence.db-wal'))
-    for (const flaw of ['damaged', 'missing', 'gone']) {
-      if (flaw === 'gone') rmSync(path)
-      else harm(path, backup, flaw === 'missing' ? undefined : NO_STORE)
+    for (const problem of ['damaged', 'missing', 'gone']) {
+      if (problem === 'gone') rmSync(path)
+      else harm(path, backup, problem === 'missing' ? undefined : NO_STORE)
       const restored = await restoreNow(backup, path)
       assert.deepEqual(
-        [restored.flaw, restored.kept, restored.isLossy],
-        [flaw === 'damaged' ? flaw : 'missing', 0, true],
+        [restored.problem, restored.kept, restored.isLossy],
+        [problem === 'damaged' ? problem : 'missing', 0, true],
       )
       assert.equal(statSync(path).mode & 0o777, 0o600)
       assert.deepEqual(await marksAt(path), { ...marks, '/leased': '1' })
       const { aside } = restored
-      if (flaw === 'gone') assert.equal(aside, undefined)
-      if (flaw === 'missing') assert.deepEqual(readFileSync(`${aside}-wal`), wal)
-      if (flaw === 'damaged') assert.ok(statSync(aside ?? '').isFile())
+      if (problem === 'gone') assert.equal(aside, undefined)
+      if (problem === 'missing') assert.deepEqual(readFileSync(`${aside}-wal`), wal)
+      if (problem === 'damaged') assert.ok(statSync(aside ?? '').isFile())
     }
     assert.equal(readdirSync(dirname(path)).filter((name) => name.includes('.new-')).length, 0)
   })
@@ -158,8 +158,8 @@ describe('a restored store', () => {
     await killed.raise('/lost', token('1'))
     await killed.kill()
     rmSync(`${path}-wal`)
-    const { flaw, kept, isLossy } = await restoreNow(backup, path)
-    assert.deepEqual([flaw, kept, isLossy], ['incomplete', 2, true])
+    const { problem, kept, isLossy } = await restoreNow(backup, path)
+    assert.deepEqual([problem, kept, isLossy], ['incomplete', 2, true])
     assert.deepEqual(await marksAt(path), { '/a': '3', '/b': '1', '/leased': '1' })
   })
 
