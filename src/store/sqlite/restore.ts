@@ -9,6 +9,7 @@
  */
 import {
   accessSync,
+  chmodSync,
   closeSync,
   constants,
   copyFileSync,
@@ -156,9 +157,9 @@ function closeStore(db: Database): void {
  * because they may have been spent since the backup.
  */
 function copyMarks(file: string, draft: string, isIncomplete = false) {
-  copyFileSync(file, draft)
+  copyWritable(file, draft)
   if (isIncomplete) writeFileSync(`${draft}-wal`, 'complete')
-  else if (existsSync(`${file}-wal`)) copyFileSync(`${file}-wal`, `${draft}-wal`)
+  else if (existsSync(`${file}-wal`)) copyWritable(`${file}-wal`, `${draft}-wal`)
   const { db, earlier } = openCopy(file, draft)
   try {
     const [marks, newest] = db.prepare<[], [number, number | null]>('SELECT count(*), max(raised_at) FROM marks').raw().get() ?? [0, null] // prettier-ignore
@@ -177,6 +178,12 @@ function copyMarks(file: string, draft: string, isIncomplete = false) {
   } finally {
     closeStore(db)
   }
+}
+
+/** A plain copy would inherit the mode of a read-only backup. */
+function copyWritable(from: string, to: string): void {
+  copyFileSync(from, to)
+  chmodSync(to, MODE)
 }
 
 function openCopy(file: string, draft: string) {

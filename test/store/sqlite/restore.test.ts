@@ -163,6 +163,15 @@ describe('a restored store', () => {
     assert.deepEqual(await marksAt(path), { '/a': '3', '/b': '1', '/leased': '1' })
   })
 
+  test('from a read-only backup gives a writable store', async () => {
+    const { path, backup } = await makeBoth({ '/a': '2' }, {})
+    rmSync(path)
+    chmodSync(backup, 0o400)
+    await restoreNow(backup, path)
+    assert.equal(statSync(path).mode & 0o777, 0o600)
+    assert.deepEqual(await marksAt(path), { '/a': '2', '/leased': '1' })
+  })
+
   test('whose last run is unknown waits until the writes of that have settled', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, {})
     rmSync(path)
