@@ -12,6 +12,7 @@ import { parsePath, parseScope } from '../../src/config/pattern.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { STORES } from '../../src/config/store.ts'
 import { crashSettleMs } from '../../src/config/settle.ts'
+import { findUnexpanded } from '../../src/config/unexpanded.ts'
 import { configWarnings } from '../../src/config/warnings.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'fencing-config-'))
@@ -1153,7 +1154,9 @@ test('any valid configuration stays the same when it is printed and loaded again
     token: maybe(fc.record({ header: fc.constantFrom('X-Epoch', "a'b", '~', 'null', '5') })),
     store: maybe(
       fc.record({
-        path: fc.string({ minLength: 1, unit: 'grapheme' }).filter((path) => path.trim() !== ''),
+        path: fc
+          .string({ minLength: 1, unit: 'grapheme' })
+          .filter((path) => path.trim() !== '' && findUnexpanded(path) === undefined),
         create: maybe(fc.boolean()),
       }),
     ),
