@@ -37,12 +37,18 @@ export function keysOf(schema: z.core.$ZodType, path: readonly string[] = []): K
 /** Converts the text of an environment variable to the type that `schema` expects. */
 function fromText(schema: z.core.$ZodType, text: string): unknown {
   if (schema instanceof z.ZodArray) {
-    if (text === '[]') return []
-    return text.split(',').map((item) => fromText(schema.element, item.trim()))
+    return splitList(text).map((item) => fromText(schema.element, item))
   }
   if (schema instanceof z.ZodNumber && /^[0-9]+$/.test(text)) return Number(text)
   if (schema instanceof z.ZodBoolean && /^(true|false)$/.test(text)) return text === 'true'
   return text
+}
+
+/** Splits `a,b` or `[a, "b"]`. Only `[]` is an empty list, because an empty variable is probably an accident. */
+function splitList(text: string): string[] {
+  const [, inBrackets] = /^\[(.*)\]$/s.exec(text.trim()) ?? []
+  if (inBrackets?.trim() === '') return []
+  return (inBrackets ?? text).split(',').map((item) => item.trim().replace(/^(["'])(.*)\1$/, '$2'))
 }
 
 function schemaBelow(schema: z.core.$ZodType, key: PropertyKey): z.core.$ZodType | undefined {

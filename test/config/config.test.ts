@@ -79,6 +79,20 @@ describe('settle', () => {
     assert.equal(errorOf(withRoutes({ mode: 'pass', settle: '1s' })).path, 'routes[0].settle')
   })
 
+  test('a list in a variable may have brackets and quotes, as in the file', () => {
+    const loadStatuses = (text: string) =>
+      load(NEEDED, { env: { FENCING_PROXY_FENCE_SETTLE_AFTER: text } })
+    for (const text of ['502,504', '[502, 504]', ' [ 502,504 ]\n']) {
+      assert.deepEqual(configOf(loadStatuses(text)).fence.settleAfter, [502, 504], text)
+    }
+    assert.deepEqual(configOf(loadStatuses('[ ]')).fence.settleAfter, [])
+    for (const text of ['', '[502', '502]', '[502 504]', '[502,,504]', '[[502]]']) {
+      assert.match(errorOf(loadStatuses(text)).path, /^fence\.settleAfter/, text)
+    }
+    const env = { FENCING_PROXY_TRUSTED_PROXIES: `[::1, "10.0.0.0/8", 'unix:']` }
+    assert.deepEqual(configOf(load(NEEDED, { env })).trustedProxies, ['::1', '10.0.0.0/8', 'unix:'])
+  })
+
   test('a variable can list no status', () => {
     const env = { FENCING_PROXY_FENCE_SETTLE_AFTER: '[]' }
     assert.deepEqual(configOf(load(NEEDED, { env })).fence.settleAfter, [])
