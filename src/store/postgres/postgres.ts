@@ -74,14 +74,14 @@ class PostgresStore implements SharedStore {
 
   async commit(commit: Commit): Promise<Committed | Refused> {
     this.#session = encode(commit.session)
-    const call = `SELECT ${this.#schema}.commit($1) AS response`
-    const [row] = await this.#commits.query<{ response: CommitResponse }>(
+    const call = `SELECT ${this.#schema}.commit($1) AS answer`
+    const [row] = await this.#commits.query<{ answer: CommitResponse }>(
       call,
       [write(commit, this.#assumeDurable)],
       COMMIT_MS,
     )
     if (row === undefined) throw new StoreError('PostgreSQL: the commit returned no result')
-    const { response } = row
+    const response = row.answer
     if (response.refused !== undefined) return { refused: response.refused }
     return read(response)
   }

@@ -149,7 +149,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
     })
   }
 
-  test('whatever the disk did, no responseed mark is lost', async () => {
+  test('whatever the disk did, no acknowledged mark is lost', async () => {
     const path = newPath()
     const acknowledged = new Map<string, bigint>()
     let store = await open(path)
