@@ -1,13 +1,13 @@
 /**
- * The time that rules depend on. It is monotonic, so that a change of the wall clock cannot end
- * settling early. Rules get their clock from outside, so that tests can control time.
+ * A monotonic clock, so that a change of the wall clock cannot end settling early. It is injected, so
+ * that tests can control time.
  */
 export interface Clock {
   /** Milliseconds since some fixed moment. Never goes backwards. */
   now(): number
   /** Calls `then` once, no earlier than `ms` from now. The returned function cancels that. */
   after(ms: number, then: () => void): () => void
-  /** Calls `then` once, when all that has already arrived was read. */
+  /** Calls `then` once, after pending I/O has been processed. */
   afterReading(then: () => void): void
 }
 

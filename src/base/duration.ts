@@ -1,4 +1,4 @@
-/** Durations as people write them: `500ms`, `5s`, `2m`, `1h`, and days for what no timer waits for. Pure. */
+/** Parses and formats durations: `500ms`, `5s`, `2m`, `1h`. Days are only for periods without a timer. */
 
 const UNITS = { h: 3_600_000, m: 60_000, s: 1000, ms: 1 } as const
 const DAY_MS = 24 * UNITS.h
@@ -23,7 +23,7 @@ export function formatDuration(ms: number): string {
   return `${ms}ms`
 }
 
-/** Milliseconds in a number of days, such as `30d`; undefined if `text` is anything else, or no day at all. */
+/** Parses a positive number of days, such as `30d`, into milliseconds. Otherwise returns undefined. */
 export function parseDays(text: string): number | undefined {
   const [, days] = /^([1-9][0-9]{0,3})d$/.exec(text) ?? []
   return days === undefined ? undefined : Number(days) * DAY_MS

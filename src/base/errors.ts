@@ -1,4 +1,3 @@
-/** Whatever was thrown, as the cause of an ending. */
 export function asError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown))
 }

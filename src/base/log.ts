@@ -1,7 +1,7 @@
 import pino, { type DestinationStream, type Logger } from 'pino'
 
 /**
- * The log: JSON lines on stdout, each with an `event`. Callers name every field that they log. They
+ * The log: JSON lines on stdout, each with an `event`. Callers list every property that they log. They
  * never pass whole requests, headers or bodies, so there is nothing to redact.
  */
 export type Log = Logger
@@ -20,8 +20,8 @@ export function createLog(level: string, destination: DestinationStream): Log {
 }
 
 /**
- * The time as pino's `isoTime` has it. It is written out once for each millisecond, because that takes a
- * quarter of the time for a whole line, and a storm of takeovers has many lines in each.
+ * Like pino's `isoTime`, but cached for each millisecond. Formatting the time is a quarter of the cost
+ * of a line, and a burst of takeovers logs many lines per millisecond.
  */
 function times(): () => string {
   let last = NaN
@@ -34,27 +34,27 @@ function times(): () => string {
   }
 }
 
-/** How long the process waits at its end until its last lines are written. */
+/** How long an exiting process waits for its last lines to be written. */
 const FLUSH_WITHIN_MS = 1_000
 
-/** Lines are gathered until there are this many characters, or for `PASS_WITHIN_MS`. */
-const PIECE = 16_384
-const PASS_WITHIN_MS = 100
+/** Lines are buffered up to this many characters, or for `BUFFER_MS`. */
+const BUFFER_SIZE = 16_384
+const BUFFER_MS = 100
 
 /** How many bytes are kept in memory while nobody reads stdout. */
 const MAX_UNREAD = 16 * 1024 * 1024
 
 /**
- * A log on stdout that does not block the event loop. It writes in pieces of about 16 KiB, and each
- * line within a tenth of a second, because one write for each line would cost more than a refusal.
- * Wait for `flush` before the process exits. It takes a second at most, even if nobody reads.
+ * A log on stdout that does not block the event loop. It buffers about 16 KiB for at most 100 ms,
+ * because a system call for each line would cost more than refusing a request. Await `flush` before the
+ * process exits. It takes at most a second, even if stdout is blocked.
  *
- * If the log cannot be written (its reader is gone or hangs, or the disk is full), lines are lost.
- * The fence goes on.
+ * If the log cannot be written (its reader is gone or hangs, or the disk is full), lines are dropped
+ * and the proxy keeps running.
  */
 export function stdoutLog(level: string): { log: Log; flush: () => Promise<void> } {
   // Reading `process.stdout` makes Node open it, and a pipe then no longer blocks. If nobody read a
-  // blocking pipe, a write would hold its thread for ever and keep the process from exiting.
+  // blocking pipe, a write would hold its thread forever and keep the process from exiting.
   const dest = process.stdout.fd
   const destination = pino.destination({
     dest,
@@ -64,23 +64,22 @@ export function stdoutLog(level: string): { log: Log; flush: () => Promise<void>
     maxLength: MAX_UNREAD,
   })
   destination.on('error', () => undefined)
-  // pino calls this at the exit. If nobody reads, it would try for ever.
+  // pino calls this at the exit. If nobody reads, it would try forever.
   destination.flushSync = () => undefined
-  // Lines are gathered here. The destination could do it, but recounts all its content for each
-  // line.
-  let piece = ''
+  // The destination could buffer the lines itself, but it measures its whole buffer for each line.
+  let buffer = ''
   let passing: NodeJS.Timeout | undefined
   const pass = () => {
     clearTimeout(passing)
     passing = undefined
-    if (piece !== '') destination.write(piece)
-    piece = ''
+    if (buffer !== '') destination.write(buffer)
+    buffer = ''
   }
   const lines: DestinationStream = {
     write(line) {
-      piece += line
-      if (piece.length >= PIECE) pass()
-      else passing ??= setTimeout(pass, PASS_WITHIN_MS)
+      buffer += line
+      if (buffer.length >= BUFFER_SIZE) pass()
+      else passing ??= setTimeout(pass, BUFFER_MS)
     },
   }
   const flush = () =>

@@ -27,24 +27,24 @@ export type UnsentReason =
   | 'left'
   | 'client-timeout'
   | 'stopping'
-  /** The proxy can no longer say that the write is in order. */
+  /** The fence can no longer guarantee the order of the write. */
   | 'unavailable'
 
 export type UnknownReason =
-  /** The connection broke, or the response was cut short or was not HTTP. */
+  /** The connection failed, or the response was truncated or was not HTTP. */
   | 'reset'
   /**
-   * The backend was silent for `responseTimeout`. While a newer owner waits, the whole rest of the
+   * The upstream was silent for `responseTimeout`. While a newer owner waits, the whole rest of the
    * response has to arrive within that time.
    */
   | 'timeout'
-  /** A newer owner took over before the request was sent whole. */
+  /** A newer owner took over before the request was completely sent. */
   | 'overtaken'
-  /** The client left in the middle of its body. */
+  /** The client disconnected in the middle of its body. */
   | 'left'
   /** The client stopped sending in the middle of its body. */
   | 'client-timeout'
-  /** The proxy is stopping and broke the exchange off. */
+  /** Aborted, because the proxy is stopping. */
   | 'stopping'
-  /** The proxy could no longer say that the write is in order, and broke the exchange off. */
+  /** Aborted, because the fence could no longer guarantee the order of the write. */
   | 'unavailable'

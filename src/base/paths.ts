@@ -4,11 +4,11 @@
  */
 import { existsSync } from 'node:fs'
 
-/** The threads' programs. */
+/** The entry points of the worker threads. */
 export const SQLITE_WORKER = new URL('../store/sqlite/worker.js', import.meta.url)
 export const HISTORY_WORKER = new URL('../telemetry/history/worker.js', import.meta.url)
 
-/** The folder of the operator's page. */
+/** The folder of the web UI. */
 export const PAGE = new URL('../page/', import.meta.url)
 
 /** `package.json` is one level above `dist`, and two above the folder that tests build to. */

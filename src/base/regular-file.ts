@@ -1,8 +1,8 @@
 import { readFile, stat } from 'node:fs/promises'
 
 /**
- * Reads a file while the process runs. A pipe could stay silent, and a device never end. One of the few
- * threads that Node has would then wait for it for ever, and the process could not end. So they are refused.
+ * Reads a file, but rejects pipes and character devices. Reading those could block a thread of Node's
+ * small pool forever, and keep the process from exiting.
  */
 export async function readRegularFile(path: string): Promise<string> {
   const found = await stat(path)

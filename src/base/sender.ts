@@ -6,7 +6,7 @@ export interface Client {
   readonly remote: string
   /** The identity in the certificate of the connection. If a proxy opened the connection, it is the proxy's. */
   readonly client: string | undefined
-  /** The trace that the request belongs to. Whoever sends it may have invented it. */
+  /** The request's trace id. It comes from the client, and is not verified. */
   readonly traceId: string | undefined
 }
 
@@ -16,7 +16,7 @@ export interface WriteInfo {
   readonly route: string
   readonly scope?: string
   readonly token?: Token
-  /** The route takes each token once, and this write has used its token up. */
+  /** This write has spent its token on a `repeat: once` route. */
   readonly once?: boolean
 }
 

@@ -29,7 +29,7 @@ export function parseToken(text: string): Token | undefined {
   return generation > MAX_PART ? undefined : joinToken(generation, number)
 }
 
-/** Writes a token as in fields, answers and logs: `N` in generation 0, `G.N` in the others. */
+/** Formats a token for headers, responses and logs: `N` in generation 0, otherwise `G.N`. */
 export function formatToken(token: Token): string {
   if (token <= MAX_PART) return token.toString()
   const { generation, number } = splitToken(token)

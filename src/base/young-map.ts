@@ -1,9 +1,9 @@
 /**
- * A map for entries that come and go all the time.
+ * A map for short-lived entries.
  *
- * When a `Map` needs another table, V8 links the old one to the new one. Once a table has got into the old generation,
- * it keeps all later ones alive, with everything that was in them, until the next full collection. So entries that
- * are long gone are moved about and fill the memory. This map begins a new `Map` before that can happen.
+ * When a `Map` is rehashed, V8 links the old table to the new one. A table that has reached the old
+ * generation keeps all later tables and their entries alive until the next full collection. Deleted
+ * entries then cost memory and copying time. This class switches to a new `Map` before that happens.
  */
 export class YoungMap<Key, Value> {
   #entries = new Map<Key, Value>()
@@ -33,7 +33,7 @@ export class YoungMap<Key, Value> {
     this.#deleted = 0
   }
 
-  /** Entries that are deleted meanwhile may still come. */
+  /** May still yield entries that are deleted during the iteration. */
   [Symbol.iterator](): Iterator<[Key, Value]> {
     return this.#entries[Symbol.iterator]()
   }

@@ -1,8 +1,8 @@
-/** The longest answer that is read. Real answers are about a hundred times shorter. */
-const MOST_BYTES = 64 * 1024
+/** The longest response that is read. Real responses are about a hundred times shorter. */
+const MAX_BYTES = 64 * 1024
 
 /**
- * Reads the body of an answer as text. Rejects with the reason of `ending` if that is aborted before
+ * Reads the body of a response as text. Rejects with the reason of `ending` if that is aborted before
  * the body ends, and with a `RangeError` if the body is too long.
  *
  * The signal passed to `fetch` is not enough. In Node (undici 6 and 7) a request holds the controller
@@ -14,9 +14,9 @@ export async function readText(response: Response, ending: AbortSignal): Promise
   const body: ReadableStream<Uint8Array> | null = response.body
   if (body === null) return ''
   const reader = body.getReader()
-  // This also ends a `read` that is under way.
-  const leave = () => void reader.cancel().catch(() => undefined)
-  ending.addEventListener('abort', leave)
+  // This also ends a pending `read`.
+  const cancel = () => void reader.cancel().catch(() => undefined)
+  ending.addEventListener('abort', cancel)
   try {
     const decoder = new TextDecoder()
     let text = ''
@@ -27,11 +27,11 @@ export async function readText(response: Response, ending: AbortSignal): Promise
       ending.throwIfAborted()
       if (done) return text + decoder.decode()
       length += value.byteLength
-      if (length > MOST_BYTES) throw new RangeError(`an answer of more than ${MOST_BYTES} bytes`)
+      if (length > MAX_BYTES) throw new RangeError(`a response of more than ${MAX_BYTES} bytes`)
       text += decoder.decode(value, { stream: true })
     }
   } finally {
-    ending.removeEventListener('abort', leave)
-    leave()
+    ending.removeEventListener('abort', cancel)
+    cancel()
   }
 }

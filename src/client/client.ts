@@ -16,19 +16,19 @@ export type { LossReason, Problem } from './errors.ts'
  * A client of the lease service, for Node and browsers. It renews a lease in the background until the
  * lease is released or lost. Once a lease is lost, the client sends nothing more under it.
  *
- * This alone does not make a write safe, because a process can be paused for any time between looking
- * at the clock and the write's arrival. The token makes it safe, at the sidecar. The client lets a
+ * This alone does not make a write safe, because a process can be paused for any time between reading
+ * the clock and the write's arrival. The token makes it safe, at the sidecar. The client lets a
  * worker notice early that it should stop.
  */
 
 export interface ClientOptions {
   /** The path of the service: `leases.prefix` of the sidecar. Default: `/_fencing`. */
   readonly prefix?: string | undefined
-  /** The header field for the token: `token.header` of the sidecar. Default: `Fencing-Token`. */
+  /** The token header: `token.header` of the sidecar. Default: `Fencing-Token`. */
   readonly tokenHeader?: string | undefined
   /**
-   * `fence.takeoverTimeout` of the sidecar. So long a lease may wait for older writes to end, also
-   * without a `wait`, before the service answers. Default: `70s`.
+   * `fence.takeoverTimeout` of the sidecar. An acquire may wait this long for older writes to end, even
+   * without a `wait`. Default: `70s`.
    */
   readonly takeoverTimeout?: string | undefined
   /** Sends all requests. Default: the global `fetch`. */
@@ -41,7 +41,7 @@ export interface LeaseTerms {
   readonly scope: string
   /** How long the lease lasts without a renewal. Default: the service's `defaultTtl`. */
   readonly ttl?: string | undefined
-  /** A name for this worker, for people to read. Default: the address that the request comes from. */
+  /** A display name for this worker. Default: the client's address. */
   readonly holder?: string | undefined
   /** How long to queue while another holds the scope. Default: not at all. */
   readonly wait?: string | undefined
@@ -52,7 +52,7 @@ export interface LeaseTerms {
 /** A lease that this process holds or has held. */
 export interface Lease {
   readonly scope: string
-  /** Sent with each write, whole. It is a secret: whoever knows it can write as this worker. */
+  /** Sent unchanged with each write. Keep it secret: it authorizes writes as this worker. */
   readonly token: string
   /**
    * Aborted when the lease is lost; its reason is a `LeaseLostError`. Reading this property checks the
@@ -66,18 +66,18 @@ export interface Lease {
   /**
    * Like the global `fetch`, but sends the token. Relative targets are resolved against the client's
    * URL. Redirects are returned, not followed. Once the lease is lost, nothing more is sent, and
-   * requests under way are aborted with an unknown outcome. A release does the same, so read the
-   * body of an answer first.
+   * requests in flight are aborted with an unknown outcome. A release does the same, so read the
+   * body of a response first.
    *
-   * @throws LeaseLostError if the lease is lost before the answer arrives. This write itself may
+   * @throws LeaseLostError if the lease is lost before the response arrives. This write itself may
    *   reveal the loss, by a 409 `stale` or `superseded` for the lease's own scope. For another scope
    *   such a 409 is returned. TypeError if the target has another origin than the client.
    */
   fetch(input: string | URL | Request, init?: RequestInit): Promise<Response>
   /**
-   * Aborts requests under way and gives the lease back. Further calls have no effect.
+   * Aborts requests in flight and releases the lease. Further calls have no effect.
    *
-   * @throws LeaseUnavailableError if the service did not answer within a few seconds. The lease then
+   * @throws LeaseUnavailableError if the service did not respond within a few seconds. The lease then
    *   ends by itself, after its TTL.
    */
   release(): Promise<void>
@@ -121,7 +121,7 @@ export class FencingClient {
    * queue at its end.
    *
    * @throws LeaseHeldError, LeaseRequestError, LeaseUnavailableError; LeaseLostError if the lease was
-   *   over before its answer arrived; the reason of `signal` if that is aborted.
+   *   over before its response arrived; the reason of `signal` if that is aborted.
    */
   async acquire(terms: LeaseTerms): Promise<Lease> {
     const { signal } = terms
@@ -175,21 +175,21 @@ export class FencingClient {
   async #refresh(issued: IssuedLease, signal: AbortSignal | undefined): Promise<IssuedLease> {
     const { ttlMs, until } = issued
     if (until - performance.now() > (ttlMs * 2) / 3) return issued
-    const renewed = await insist(ttlMs, ttlMs, signal, () => this.#sidecar.renew(issued, signal))
+    const renewed = await retry(ttlMs, ttlMs, signal, () => this.#sidecar.renew(issued, signal))
     if (renewed === undefined) throw new LeaseLostError(issued, 'over')
     return renewed
   }
 }
 
-/** How long a release is retried if the service does not answer. */
+/** How long a release is retried if the service does not respond. */
 const RELEASE_WITHIN_MS = 3_000
 
 class HeldLease implements Lease {
   readonly #sidecar: Sidecar
   readonly #lost = new AbortController()
-  /** One for each request whose answer has not begun. */
-  readonly #unanswered = new Set<AbortController>()
-  /** Aborts the bodies of answers that have begun. */
+  /** One for each request whose response has not begun. */
+  readonly #pending = new Set<AbortController>()
+  /** Aborts the bodies of responses that have begun. */
   readonly #bodies = new AbortController()
   #issued: IssuedLease
   #renewal: Timer
@@ -238,24 +238,24 @@ class HeldLease implements Lease {
   async #release(): Promise<void> {
     this.#lose('released')
     const { ttlMs } = this.#issued
-    await insist(ttlMs, RELEASE_WITHIN_MS, undefined, () => this.#sidecar.release(this.#issued))
+    await retry(ttlMs, RELEASE_WITHIN_MS, undefined, () => this.#sidecar.release(this.#issued))
   }
 
   async #send(input: string | URL | Request, init: RequestInit): Promise<Response> {
-    const unanswered = new AbortController()
-    this.#unanswered.add(unanswered)
+    const pending = new AbortController()
+    this.#pending.add(pending)
     try {
-      const signals = [unanswered.signal, this.#bodies.signal]
+      const signals = [pending.signal, this.#bodies.signal]
       return await this.#sidecar.send(input, init, this.token, signals)
     } catch (error) {
       this.#lost.signal.throwIfAborted()
       throw error
     } finally {
-      this.#unanswered.delete(unanswered)
+      this.#pending.delete(pending)
     }
   }
 
-  /** The head is enough to know that the lease is lost. The body only explains, and may arrive late. */
+  /** The headers prove that the lease is lost. The body only explains why, and may arrive late. */
   async #refused(why: LossReason, response: Response): Promise<LeaseLostError> {
     this.#stop(why)
     const problem = await explanationOf(response)
@@ -275,7 +275,7 @@ class HeldLease implements Lease {
     clearTimeout(this.#end)
     const loss = new LeaseLostError(this.#issued, why, { cause })
     this.#lost.abort(loss)
-    for (const request of this.#unanswered) request.abort(loss)
+    for (const request of this.#pending) request.abort(loss)
   }
 
   #renewLater(ms: number): Timer {
@@ -286,7 +286,7 @@ class HeldLease implements Lease {
     const { ttlMs } = this.#issued
     try {
       const renewed = await this.#sidecar.renew(this.#issued, this.#lost.signal)
-      // An answer that arrives after the lease has ended does not bring it back.
+      // A response that arrives after the lease has ended does not bring it back.
       if (this.signal.aborted) return
       if (renewed === undefined) {
         this.#lose('over')
@@ -323,7 +323,7 @@ function background(ms: number, then: () => void): Timer {
 }
 
 /** Repeats `attempt` while the service is unavailable. The last try begins after `withinMs`. */
-async function insist<T>(
+async function retry<T>(
   ttlMs: number,
   withinMs: number,
   signal: AbortSignal | undefined,

@@ -1,6 +1,6 @@
 /** The errors that can occur with a lease. Each has its own class, so that a program can tell them apart. */
 
-/** How the sidecar explains a refusal (RFC 9457). Fields that do not apply are missing. */
+/** How the sidecar explains a refusal (RFC 9457). Members that do not apply are omitted. */
 export interface Problem {
   readonly type?: string
   readonly title?: string
@@ -24,7 +24,7 @@ export abstract class LeaseError extends Error {
 /** Another worker holds the scope, and did not give it up while the request waited. */
 export class LeaseHeldError extends LeaseError {
   override readonly name = 'LeaseHeldError'
-  /** Who holds the scope and for how long, for people to read. */
+  /** Who holds the scope and for how long, for display. */
   readonly detail: string
   /** The time until the other lease ends, in ms, unless it is renewed. */
   readonly retryAfterMs: number
@@ -38,9 +38,9 @@ export class LeaseHeldError extends LeaseError {
 
 /**
  * - `expired`: by the clock of this process, its TTL passed before a renewal succeeded.
- * - `over`: the service answered 410, because the lease had expired there or was released.
+ * - `over`: the service returned 410, because the lease had expired there or was released.
  * - `stale`: a write was refused, because the scope has a newer owner.
- * - `superseded`: a newer owner cut off a write before it was sent completely.
+ * - `superseded`: a newer owner aborted a write before it was sent completely.
  * - `released`: by `release()`, or at the end of `withLease`.
  */
 export type LossReason = 'expired' | 'over' | 'stale' | 'superseded' | 'released'
@@ -49,17 +49,17 @@ const LOSSES: Readonly<Record<LossReason, string>> = {
   expired: 'its TTL passed before a renewal succeeded',
   over: 'the service says that it has ended',
   stale: 'a write was refused, because the scope has a newer owner',
-  superseded: 'a newer owner cut off a write',
+  superseded: 'a newer owner aborted a write',
   released: 'it was released',
 }
 
 /** This process no longer holds the lease and must stop working on its scope. The reason of `lease.signal`. */
 export class LeaseLostError extends LeaseError {
   override readonly name = 'LeaseLostError'
-  /** The number of its token. Errors are logged, and whoever reads the rest could write with it. */
+  /** The token's number. The seal is omitted, because it is secret and errors get logged. */
   readonly token: string
   readonly why: LossReason
-  /** The sidecar's answer. Only set in the error of the write that was refused. */
+  /** The sidecar's response. Only set in the error of the write that was refused. */
   readonly problem: Problem | undefined
 
   constructor(
@@ -89,10 +89,10 @@ export class LeaseRequestError extends LeaseError {
   }
 }
 
-/** There was no answer, or a 5xx. The request may have taken effect. It can be tried again. */
+/** There was no response, or a 5xx. The request may have taken effect. It can be tried again. */
 export class LeaseUnavailableError extends LeaseError {
   override readonly name = 'LeaseUnavailableError'
-  /** Undefined if there was no answer. */
+  /** Undefined if there was no response. */
   readonly status: number | undefined
 
   constructor(scope: string, message: string, status?: number, options?: ErrorOptions) {

@@ -22,7 +22,7 @@ export interface IssuedLease {
 
 type Fetch = typeof globalThis.fetch
 
-/** Sends a client's requests to its sidecar and interprets the answers. */
+/** Sends a client's requests to its sidecar and interprets the responses. */
 export class Sidecar {
   readonly #base: URL
   readonly #leases: string
@@ -49,7 +49,7 @@ export class Sidecar {
     const { scope, wait } = request
     const sentAt = performance.now()
     const timeoutMs = acquireTimeoutMs(wait, this.#takeoverTimeoutMs)
-    const response = await this.#ask(scope, 'POST', '', timeoutMs, signal, request)
+    const response = await this.#request(scope, 'POST', '', timeoutMs, signal, request)
     if (response.status === 409) {
       const { detail = '' } = problemOf(response.body)
       const retryAfterMs = parseRetryAfterMs(response.headers.get('Retry-After'))
@@ -58,14 +58,14 @@ export class Sidecar {
     return issuedLease(response, scope, sentAt)
   }
 
-  /** Resolves to the lease with its whole TTL again; undefined if it is over. Rejects like `acquire`. */
+  /** Resolves to the renewed lease, or to undefined if it has ended. Rejects like `acquire`. */
   async renew(
     { scope, id, ttlMs }: IssuedLease,
     signal: AbortSignal | undefined,
   ): Promise<IssuedLease | undefined> {
     const sentAt = performance.now()
     const path = `/${encodeURIComponent(id)}/renew`
-    const response = await this.#ask(scope, 'POST', path, renewalTimeoutMs(ttlMs), signal)
+    const response = await this.#request(scope, 'POST', path, renewalTimeoutMs(ttlMs), signal)
     if (response.status === 410) return undefined
     const renewed = issuedLease(response, scope, sentAt)
     if (renewed.id !== id) throw unusable(scope, response.status)
@@ -75,7 +75,7 @@ export class Sidecar {
   /** Succeeds even if the lease was already over. Rejects with a `LeaseError`. */
   async release({ scope, id, ttlMs }: IssuedLease): Promise<void> {
     const path = `/${encodeURIComponent(id)}`
-    const response = await this.#ask(scope, 'DELETE', path, renewalTimeoutMs(ttlMs), undefined)
+    const response = await this.#request(scope, 'DELETE', path, renewalTimeoutMs(ttlMs), undefined)
     if (response.status !== 410 && response.status !== 204) refuse(response, scope)
   }
 
@@ -100,7 +100,7 @@ export class Sidecar {
     return this.#fetch(target, {
       ...init,
       headers,
-      // A followed redirect could take the token to another origin, because fetch keeps such fields.
+      // Following a redirect could leak the token to another origin: fetch keeps custom headers.
       redirect: init.redirect === 'error' ? 'error' : 'manual',
       // `fetch` leaves a listener on its signal until garbage is collected. A signal that lives as long
       // as the lease would gather thousands of them, so each request gets a new one.
@@ -108,8 +108,8 @@ export class Sidecar {
     })
   }
 
-  /** Resolves to any answer below 500. Rejects like `acquire`. */
-  async #ask(
+  /** Resolves to any response below 500. Rejects like `acquire`. */
+  async #request(
     scope: string,
     method: string,
     path: string,
@@ -120,10 +120,11 @@ export class Sidecar {
     // The timer and the caller's signal hold this controller. `AbortSignal.any` and
     // `AbortSignal.timeout` would hold theirs only weakly.
     const ending = new AbortController()
-    const leave = () => ending.abort(signal?.reason)
-    const giveUp = () => ending.abort(new Error(`no answer within ${Math.round(timeoutMs)} ms`))
-    const timer = setTimeout(giveUp, timeoutMs)
-    signal?.addEventListener('abort', leave)
+    const onAbort = () => ending.abort(signal?.reason)
+    const onTimeout = () =>
+      ending.abort(new Error(`no response within ${Math.round(timeoutMs)} ms`))
+    const timer = setTimeout(onTimeout, timeoutMs)
+    signal?.addEventListener('abort', onAbort)
     try {
       signal?.throwIfAborted()
       const response = await this.#fetch(`${this.#leases}${path}`, {
@@ -143,16 +144,20 @@ export class Sidecar {
       }
       if (status < 500) return reply
       const { detail = '' } = problemOf(reply.body)
-      throw new LeaseUnavailableError(scope, `Answered with ${status}. ${detail}`.trimEnd(), status)
+      throw new LeaseUnavailableError(
+        scope,
+        `Responded with ${status}. ${detail}`.trimEnd(),
+        status,
+      )
     } catch (error) {
       signal?.throwIfAborted()
       if (error instanceof LeaseUnavailableError) throw error
       const cause = ending.signal.aborted ? (ending.signal.reason as unknown) : error
-      const message = `No answer from the lease service at ${this.#leases}.`
+      const message = `No response from the lease service at ${this.#leases}.`
       throw new LeaseUnavailableError(scope, message, undefined, { cause })
     } finally {
       clearTimeout(timer)
-      signal?.removeEventListener('abort', leave)
+      signal?.removeEventListener('abort', onAbort)
     }
   }
 }
@@ -167,8 +172,8 @@ interface HttpResponse {
 function issuedLease(response: HttpResponse, scope: string, sentAt: number): IssuedLease {
   const { status, body } = response
   if (status >= 400) refuse(response, scope)
-  const said: Partial<Record<string, unknown>> = isObject(body) ? body : {}
-  const { lease: id, token, scope: granted, ttl } = said
+  const members: Partial<Record<string, unknown>> = isObject(body) ? body : {}
+  const { lease: id, token, scope: granted, ttl } = members
   const ttlMs = typeof ttl === 'string' ? parseDuration(ttl) : undefined
   if (
     typeof id !== 'string' ||
@@ -186,17 +191,17 @@ function refuse({ status, body }: HttpResponse, scope: string): never {
   throw new LeaseRequestError(scope, status, problemOf(body))
 }
 
-/** The answer does not come from a lease service. */
+/** The response does not come from a lease service. */
 function unusable(scope: string, status: number): LeaseUnavailableError {
   return new LeaseUnavailableError(
     scope,
-    `Answered with ${status}, but not as a lease service does.`,
+    `Responded with ${status}, but not as a lease service does.`,
     status,
   )
 }
 
 /**
- * Whether an answer says that `scope` has a newer owner, and how. The scopes are compared, because a
+ * Whether a response says that `scope` has a newer owner, and how. The scopes are compared, because a
  * client may also use its token for another scope. A refusal there does not end the lease.
  */
 export function refusalOf(

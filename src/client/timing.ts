@@ -1,16 +1,16 @@
-/** Calculates when leases are renewed and requests are given up. Pure. */
+/** Pure calculations of renewal intervals and request timeouts. */
 
 const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }
 
 /** The longest delay of `setTimeout` (24.8 days). A longer one would fire at once. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1
 
-/** How long to wait for an answer before it counts as lost. */
+/** How long to wait for a response before it counts as lost. */
 export const RESPONSE_TIMEOUT_MS = 10_000
 
 /**
- * How long a request for a lease waits for its answer. The service waits first: for the holder to give
- * the scope back, and for older writes to end.
+ * The timeout of an acquire. It allows for the service's own waits: for the holder to release the
+ * scope, and for older writes to end.
  */
 export function acquireTimeoutMs(wait: string | undefined, takeoverTimeoutMs: number): number {
   return Math.max(parseDuration(wait ?? '') ?? 0, takeoverTimeoutMs) + RESPONSE_TIMEOUT_MS
@@ -42,15 +42,15 @@ export function retryAfterMs(ttlMs: number, random: number): number {
   return (Math.min(ttlMs, 60_000) / 8) * (1 - random / 2)
 }
 
-/** How long a renewal waits for its answer. If the answer is lost, there is time for two more tries. */
+/** How long a renewal waits for its response. If the response is lost, there is time for two more tries. */
 export function renewalTimeoutMs(ttlMs: number): number {
   return Math.min(ttlMs / 6, RESPONSE_TIMEOUT_MS)
 }
 
-/** Node's `fetch` gives up after 300 s without an answer. */
+/** Node's `fetch` gives up after 300 s without a response. */
 const LONGEST_WAIT_MS = 240_000
 
-/** Splits a long wait into those of several requests. Returns text that is not a duration as it is. */
+/** Splits a long wait across several requests. Text that is not a duration is returned unchanged. */
 export function waitsOf(wait: string | undefined): readonly (string | undefined)[] {
   let restMs = wait === undefined ? undefined : parseDuration(wait)
   if (restMs === undefined || restMs <= LONGEST_WAIT_MS) return [wait]

@@ -4,40 +4,44 @@ import { YoungMap } from '../base/young-map.ts'
 import { Write, type Place, OUTSIDE, type WaitResult } from './write.ts'
 
 /**
- * The barrier knows which writes of a scope are in flight, which wait for them, and what settles.
+ * The barrier holds a write back until every admitted write with an older token in its scope has ended.
  *
  * Checking a token before forwarding is not enough. Suppose that 41 is checked and forwarded, but is
- * slow on its way. Then 42 is checked, forwarded and applied, and 41 lands after it. So a write is
- * sent only when every admitted write of an older token in its scope has ended.
+ * delayed. Then 42 is checked, forwarded and applied, and 41 overwrites it.
  *
- * Everything here is synchronous. A write enters in the same turn of the event loop in which its
- * token was compared, so that no newer mark can come in between.
+ * A write passes through `enter`, `turn` and `end`. Writes with the same token run concurrently. If the
+ * upstream may still apply a write after its exchange, for example after a timeout, the write settles:
+ * it blocks newer tokens for some more time.
+ *
+ * All state changes are synchronous. A write enters in the same turn of the event loop in which its
+ * token was compared, so the mark cannot rise in between.
  */
 
 const SENDING: Place = { at: 'sending' }
 
-/** Until the clock reads `until`, writes of `token` may still be applied, and newer ones wait. */
+/** The upstream may apply writes of `token` up to the time `until`, so newer tokens wait. */
 export interface Settling {
   readonly token: Token
   readonly until: number
 }
 
 /**
- * These are lists and not Sets. A Set to which writes are added and deleted all the time leaves its
- * outgrown tables in V8's old generation. They keep every write in them alive until a full collection.
+ * The writes of one scope. They are in arrays, because a Set with constant insertions and deletions
+ * leaves its discarded tables in V8's old generation. Those keep their writes alive until a full
+ * garbage collection.
  */
 class Scope {
-  /** The newest token that entered. Writes in `sending` and `waiting` have this one. */
+  /** The newest known token. All writes in `sending` and `waiting` have it. */
   newest: Token
   sending: Write[] = []
   /** Writes that were being sent when a newer token came, and have not ended yet. */
   readonly older: Write[] = []
-  /** In the order of their arrival. */
+  /** In arrival order. */
   readonly waiting: Write[] = []
   settling: Settling[] = []
-  /** Older writes are, or may be, under way at other replicas. */
+  /** Other replicas may have older writes in flight. */
   elsewhere = false
-  /** Called when nothing older is under way here any more. */
+  /** Called when this replica's older writes have ended and settled. */
   onYielded: (() => void)[] = []
   cancelWake: (() => void) | undefined
 
@@ -51,11 +55,11 @@ export interface BarrierSettings {
   readonly maxWaiting: number
 }
 
-/** What is under way in one scope, for people who look. */
+/** A snapshot of one scope, for diagnosis. */
 export interface BarrierState {
-  /** Being sent to the backend, the oldest owners first. */
+  /** The writes being sent to the upstream, oldest token first. */
   readonly writes: readonly Write[]
-  /** In the order of their arrival. */
+  /** In arrival order. */
   readonly waits: readonly { readonly write: Write; readonly since: number }[]
   readonly settling: readonly Settling[]
 }
@@ -77,11 +81,11 @@ export class Barrier {
   }
 
   /**
-   * Lets a write enter whose token is the mark of its scope. It is in flight from then on. The
-   * caller has to call `turn` next, and `end` once the write was sent. Returns false if too many
-   * writes wait in the scope already.
+   * Registers a write whose token is the mark of its scope. It is in flight from then on. The caller
+   * must call `turn` next and, if that yields `go`, `end` after the exchange. Returns false if too many
+   * writes are already waiting in the scope.
    *
-   * `elsewhere`: older writes may be under way at other replicas. The write waits until `clear`.
+   * `elsewhere`: other replicas may have older writes in flight, so the write also waits for `clear`.
    */
   enter(write: Write, elsewhere = false): boolean {
     if (write.place.at !== 'outside') throw new Error('a write enters once')
@@ -98,7 +102,7 @@ export class Barrier {
     return true
   }
 
-  /** The scope has a newer owner. Older writes that wait are stale; those being sent are told. */
+  /** Applies a takeover: older writes become stale if they are waiting, and are notified if being sent. */
   overtake(name: string, token: Token): void {
     const scope = this.#scopes.get(name)
     if (scope === undefined || token <= scope.newest) return
@@ -109,17 +113,17 @@ export class Barrier {
     }
     for (const write of scope.sending) scope.older.push(write)
     scope.sending = []
-    // An earlier takeover may have told them already. They still learn the newest token.
+    // Each exchange is notified only once, but `overtakenBy` follows every takeover.
     for (const write of [...scope.older]) {
       const first = write.overtakenBy === undefined
       write.overtakenBy = token
       if (first) write.exchange?.overtake()
     }
-    // The writes that waited for other replicas may have been all.
+    // The scope is now empty if all its writes were waiting for other replicas.
     this.#closeIfEmpty(name, scope)
   }
 
-  /** Nothing older is under way at other replicas any more, and never will be again. */
+  /** Stops waiting for other replicas: their older writes have ended, and they can admit no more. */
   clear(name: string): void {
     const scope = this.#scopes.get(name)
     if (scope?.elsewhere !== true) return
@@ -127,7 +131,7 @@ export class Barrier {
     this.#advance(name, scope)
   }
 
-  /** Resolves when nothing older than the newest token is under way here any more. */
+  /** Resolves when no write older than the newest token is in flight or settling at this replica. */
   whenYielded(name: string): Promise<void> {
     const scope = this.#scopes.get(name)
     if (scope === undefined || !this.#hasOlder(scope)) return Promise.resolve()
@@ -135,8 +139,8 @@ export class Barrier {
   }
 
   /**
-   * Ends every write. Those that wait end, too: when their turn comes, others may have taken the scope
-   * over unnoticed.
+   * Aborts every write, because the session has lapsed. Waiting writes are refused too: by their turn,
+   * another replica may have taken the scope over unnoticed.
    */
   cutOff(): void {
     for (const [name, scope] of this.#scopes) {
@@ -146,7 +150,7 @@ export class Barrier {
     }
   }
 
-  /** Breaks off the writes of `routes` that are being sent. */
+  /** Aborts the writes of `routes` that are being sent. */
   cutRoutes(routes: ReadonlySet<string>): void {
     for (const [, { sending, older }] of this.#scopes) {
       for (const { route, exchange } of [...sending, ...older])
@@ -155,8 +159,8 @@ export class Barrier {
   }
 
   /**
-   * Waits until nothing older is in flight or settling. Returns a promise only if there is something
-   * to wait for. If the turn is not `go`, the write has ended.
+   * Waits until no older write is in flight or settling. Returns a promise only if it has to wait. With
+   * any result but `go`, the write has ended.
    */
   turn(write: Write): WaitResult | Promise<WaitResult> {
     const place = write.place
@@ -182,15 +186,15 @@ export class Barrier {
     }
   }
 
-  /** The client of a write has left. If the write waits, it is dropped; if it is being sent, it goes on. */
+  /** Handles a client disconnect. A waiting write is dropped; one that is being sent continues. */
   leave(write: Write): void {
     write.left = true
     if (write.place.at === 'waiting') this.#refuse(write, 'left')
   }
 
   /**
-   * The write was sent, and its exchange with the backend is over. Newer tokens wait for another
-   * `settleMs`, which is 0 unless the upstream may still be working.
+   * Ends a write after its exchange with the upstream. Newer tokens wait for another `settleMs`, which
+   * is 0 unless the upstream may still be working.
    */
   end(write: Write, settleMs: number): void {
     if (write.place.at !== 'sending') throw new Error('a write ends once, after its turn')
@@ -216,7 +220,7 @@ export class Barrier {
     for (const [, { cancelWake }] of this.#scopes) cancelWake?.()
   }
 
-  /** The process is about to end. From now on every write that enters waits, for ever. */
+  /** The process is about to exit. Writes that enter from now on never get their turn. */
   halt(): void {
     this.#halted = true
   }
@@ -225,12 +229,12 @@ export class Barrier {
     return this.#halted
   }
 
-  /** Whether a write of the scope is in flight, waits or settles. */
+  /** Whether the scope has writes that are being sent, waiting or settling. */
   has(name: string): boolean {
     return this.#scopes.has(name)
   }
 
-  /** Whether writes of an older token than the newest are in flight or settle here. */
+  /** Whether writes older than the newest token are in flight or settling at this replica. */
   hasOlder(name: string): boolean {
     const scope = this.#scopes.get(name)
     return scope !== undefined && this.#hasOlder(scope)
@@ -243,8 +247,8 @@ export class Barrier {
   }
 
   /**
-   * The oldest token of which a write is in flight, waits or settles. One that waits counts, because its
-   * turn may come at any time.
+   * The oldest token with a write that is being sent, waiting or settling. Waiting writes count,
+   * because their turn may come at any time.
    */
   oldest(name: string): Token | undefined {
     const scope = this.#scopes.get(name)
@@ -270,7 +274,7 @@ export class Barrier {
     }
   }
 
-  /** The scopes in which writes wait, or settle, or have been on their way since before `sentBefore`. */
+  /** The scopes with writes that are waiting, settling, or unfinished and sent before `sentBefore`. */
   *busyScopes(sentBefore: number): Iterable<string> {
     for (const [name, { older, sending, waiting, settling }] of this.#scopes) {
       const isSlow = ({ sentAt }: Write) => sentAt < sentBefore
@@ -280,7 +284,6 @@ export class Barrier {
     }
   }
 
-  /** How many scopes settle. */
   get settlingScopes(): number {
     return this.#settlingScopes
   }
@@ -290,17 +293,16 @@ export class Barrier {
     return this.#settlesBegun
   }
 
-  /** The time until no scope settles any more. */
+  /** The time until all scopes have settled. */
   get settlingMs(): number {
     return Math.max(0, this.#settledAt - this.#clock.now())
   }
 
-  /** Whether nothing is in flight, waits or settles. */
+  /** Whether no write is being sent, waiting or settling. */
   get idle(): boolean {
     return this.#scopes.size === 0
   }
 
-  /** Resolves as soon as `idle` holds. */
   whenIdle(): Promise<void> {
     if (this.idle) return Promise.resolve()
     return new Promise((resolve) => this.#onIdle.push(resolve))
@@ -326,7 +328,6 @@ export class Barrier {
     return this.#refusesLongWaits && (elsewhere || settling.some(({ token }) => token < newest))
   }
 
-  /** Whether older writes are in flight or settle here. */
   #hasOlder({ older, settling, newest }: Scope): boolean {
     return older.length > 0 || settling.some(({ token }) => token < newest)
   }
@@ -341,7 +342,7 @@ export class Barrier {
     scope.settling.push({ token, until })
   }
 
-  /** Something ended. Lets the waiting writes go if nothing older is left, and forgets an empty scope. */
+  /** Releases the waiting writes if nothing blocks them any more, and deletes the scope if it is empty. */
   #advance(name: string, scope: Scope): void {
     if (scope.settling.length > 0) {
       const now = this.#clock.now()

@@ -10,66 +10,66 @@ import { YoungMap } from '../base/young-map.ts'
 import type { Write } from './write.ts'
 
 /**
- * The fence decides each write. It compares the write's token with the mark of its scope, which is
- * the highest token recorded there:
- * - Lower: the write is stale. It is refused, and nothing of it reaches the backend.
+ * The fence admits or refuses each write. It compares the write's token with the mark of its scope,
+ * which is the highest token recorded there:
+ * - Lower: the write is stale. It is refused, and nothing reaches the upstream.
  * - Equal: the write is admitted.
  * - Higher: the scope has a new owner. The mark rises, and the write is admitted.
  *
- * Where the lease service issues the tokens, only a grant raises a mark. The mark is then the highest
- * token that was issued. A write above it carries an invented token, and is refused.
+ * An admitted write then waits at the barrier (barrier.ts) until all older writes have ended.
  *
- * No write is admitted or refused because of a mark that a crash could take back. And no write is
- * admitted before the store says that writes of its token may be under way here: after a crash, and at
- * other replicas, newer owners have to know. So a scope is in one of three states:
- * - Clear: this replica is present with the mark, and nothing older is under way elsewhere. Its owner's
- *   writes are admitted at once.
- * - Not clear, or unknown: the store compares the token, raises the mark and notes the presence, in one
- *   step. If older writes are under way at other replicas, the barrier waits for these, too.
- * - Asked about: the store has not answered yet. Every write of the scope waits for the outcome.
+ * With leases on, writes never raise a mark. A token above the mark was never issued, and is refused.
  *
- * A token below a mark that was seen once is stale for ever, and needs no question.
+ * Two facts must be durable before a write is admitted. One is the mark, so that a crash cannot undo a
+ * decision. The other is this replica's presence: a record that it may have writes in flight in the
+ * scope. Newer owners wait for that presence, at other replicas and after a crash. So a scope is in one
+ * of three states:
+ * - Clear: this replica is present with the mark, and no other replica has older writes. The owner's
+ *   writes are admitted from memory.
+ * - Not clear, or not cached: one commit compares the token, raises the mark and records the presence.
+ *   If other replicas have older writes, the barrier waits for those too.
+ * - Pending: that commit has not returned yet. All writes of the scope wait for it.
  *
- * If the store fails, scopes that are clear go on, and stale writes are refused. Any other write is
- * refused as `unavailable`. The mark may have risen all the same, so the next write asks again.
+ * Marks only rise, so a token below a cached mark is refused without a commit.
  *
- * A route may take each token once (`repeat: once`). Its first write of a token spends the mark, and
- * that is on disk before the write is admitted. Writes of other routes spend nothing.
+ * If the store fails, clear scopes keep working while the replica's session is valid, and tokens below
+ * a cached mark are still stale. Any other write is refused as `unavailable`. A failed commit may still
+ * have raised the mark, so the next write of that scope queries the store again.
+ *
+ * On a `repeat: once` route, the first write with a token spends it. That too is durable before the
+ * write is admitted. Writes on other routes spend nothing.
  */
 
 export type Decision =
-  /** In flight from now on. The caller goes on with `inflight.turn`. */
+  /** The write is now in flight. After `decide`, the caller must call `Barrier.turn`. */
   | { readonly verdict: 'admitted' }
   /** The token is lower than the mark, which is `highest`. */
   | { readonly verdict: 'stale'; readonly highest: Token }
-  /** The token equals the mark, and was spent on a route that takes each token once. */
+  /** The token equals the mark, but was already spent on a `repeat: once` route. */
   | { readonly verdict: 'repeated'; readonly highest: Token }
   /** The token is higher than any issued for the scope. `highest` is undefined if none was. */
   | { readonly verdict: 'unissued'; readonly highest: Token | undefined }
-  /** The store failed, or did not answer in time, or too many writes wait for its answer. */
+  /** The store failed or timed out, or too many writes are waiting for it. */
   | { readonly verdict: 'unavailable' }
-  /** Too many writes wait in this scope. */
+  /** Too many writes of this scope are waiting at the barrier. */
   | { readonly verdict: 'busy' }
-  /** The client left before the decision. */
+  /** The client disconnected before the decision. */
   | { readonly verdict: 'left' }
 
 export interface FenceSettings {
-  /** How long a write waits for its mark to reach the disk. */
+  /** How long a write waits for the store. */
   readonly commitTimeoutMs: number
   readonly maxWaiting: number
   /** Whether only `grant` issues tokens. */
   readonly leases: boolean
   /** How many marks are kept in memory. */
   readonly cachedMarks: number
-  /** The replica leaves a scope that it has not used for so long. */
+  /** The replica may delete its presence in a scope that has been idle for this long. */
   readonly idleMs: number
 }
 
 export interface FenceEvents {
-  /**
-   * This write raised the mark of its scope. `from` is the mark before, if there was one. `sender` has sent
-   * the write.
-   */
+  /** `write` raised the mark of its scope. `from` is the previous mark, if any. */
   takeover(write: Write, from: Token | undefined, sender: Sender | undefined): void
 }
 
@@ -79,11 +79,11 @@ interface PendingWrite {
   /** Whether it enters the barrier once it is admitted. False in observe mode. */
   readonly enters: boolean
   readonly resolve: (decision: Decision) => void
-  /** When it stops waiting, by the fence's clock. */
+  /** Its deadline, on the fence's clock. */
   readonly until: number
 }
 
-/** Raises the mark without a write: for a lease, or by hand. */
+/** A request to raise the mark without a write: a lease grant or a manual override. */
 interface PendingGrant {
   readonly to: LeaseTerms | Token
   /** See `Raise.by`. */
@@ -93,19 +93,19 @@ interface PendingGrant {
 }
 
 export interface Granted {
-  /** The mark now. */
+  /** The mark after the raise. */
   readonly token: Token
-  /** The mark of the scope before, or undefined if it had none. */
+  /** The previous mark, if any. */
   readonly from: Token | undefined
 }
 
-/** What waits in a scope while the store raises or reads its mark. */
+/** The work that is queued in a scope while the store raises or reads its mark. */
 interface Pending {
-  /** In the order of their arrival. */
+  /** In arrival order. */
   readonly writes: PendingWrite[]
-  /** In the order of their arrival, too. They come before the writes. */
+  /** In arrival order. Grants are processed before writes. */
   readonly grants: PendingGrant[]
-  /** The store has to be asked once more about the known mark. */
+  /** Commit the cached mark again, even if no write is waiting. See `#refresh`. */
   again: boolean
 }
 
@@ -121,8 +121,8 @@ export class Fence implements PeerHooks {
   /** By scope. */
   readonly #pending = new YoungMap<string, Pending>()
   #cancelTimeout: (() => void) | undefined
-  /** Scopes in which older writes were under way at other replicas. */
-  readonly #heldUp = new Set<string>()
+  /** Scopes in which the store reported older writes at other replicas. */
+  readonly #blocked = new Set<string>()
   /** Scopes in which another replica waits for older writes of this one. */
   readonly #yielding = new Set<string>()
   /** Scopes whose presence in the store names an older token than the mark. */
@@ -145,30 +145,30 @@ export class Fence implements PeerHooks {
   }
 
   /**
-   * Decides a write. An admitted write enters the barrier in the same turn of the event loop, so
-   * that no newer mark can come in between. Returns a promise only if the store has to be asked.
+   * Decides a write. An admitted write enters the barrier in the same turn of the event loop as the
+   * comparison, so the mark cannot rise in between. Returns a promise only if it needs the store.
    */
   decide(write: Write): Decision | Promise<Decision> {
     return this.#decide(write, true)
   }
 
-  /** Decides and records like `decide`, for a route that only observes: no write enters the barrier. */
+  /** Like `decide`, for a route in observe mode: marks rise, but no write enters the barrier. */
   observe(write: Write): Decision | Promise<Decision> {
     return this.#decide(write, false)
   }
 
   /**
-   * Gives the scope a new owner: raises its mark to the next token and stores the lease, in one
-   * commit. Older owners are stale from then on. Rejects with a `StoreError` if nothing could be
-   * recorded; the scope then keeps its owner. `by` is kept with the mark, as `Raise.by`.
+   * Gives the scope a new owner: one commit raises the mark to the next token and stores the lease.
+   * Older owners are stale from then on. For `by`, see `Raise.by`. Rejects with a `StoreError`; the
+   * mark may still have risen.
    */
   grant(scope: string, lease: LeaseTerms, by: string): Promise<Granted> {
     return this.#raiseFor(scope, lease, by)
   }
 
   /**
-   * Raises the mark of a scope by hand, if it is lower than `to`. Older owners are stale from then on.
-   * Rejects with a `StoreError`; the mark may have risen all the same.
+   * Manually raises the mark of a scope to `to`, if it is lower. Older owners are stale from then on.
+   * Rejects with a `StoreError`; the mark may still have risen.
    */
   raise(scope: string, to: Token, by: string): Promise<Granted> {
     return this.#raiseFor(scope, to, by)
@@ -178,15 +178,16 @@ export class Fence implements PeerHooks {
     return new Promise((resolve, reject) => {
       const grant: PendingGrant = { to, by, resolve, reject }
       const pending = this.#pending.get(scope)
-      if (pending === undefined) this.#ask(scope, { writes: [], grants: [grant], again: false })
+      if (pending === undefined)
+        this.#startQuery(scope, { writes: [], grants: [grant], again: false })
       else pending.grants.push(grant)
     })
   }
 
   /**
-   * Nothing of an admitted write was sent after all, so a `repeat: once` route may take its token
-   * again. Resolves once that is on disk, or once the disk has failed or takes too long: the token
-   * may then count as spent after a restart.
+   * Makes a token usable again on `repeat: once` routes, because the write that spent it was never
+   * sent. Resolves once that is durable. Also resolves if the store fails or times out; the token may
+   * then count as spent after a restart.
    */
   async giveBack({ scope, token, spentBy }: Write): Promise<void> {
     if (spentBy === undefined) return
@@ -198,21 +199,21 @@ export class Fence implements PeerHooks {
     forget(undefined)
     const recorded = this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
     await within(this.#clock, this.#settings().commitTimeoutMs, recorded)
-    // Another write may have asked just before the token was given back, and found it spent. If it has
-    // spent the token anew, under the same name, the token stays spent.
+    // A concurrent write may have read the token as spent just before this commit, and cached that. If
+    // it has instead spent the token again, `spentBy` is set and the token stays spent.
     forget(undefined)
   }
 
-  /** Leaves every scope in which nothing is under way. Nothing may be decided after that. */
+  /** Deletes the presence in every idle scope. No write may be decided afterwards. */
   close(): void {
     this.#cancelRotation?.()
-    // Stays defined, so that there is no later rotation.
+    // Must stay defined, or `#startQuery` would schedule another rotation.
     this.#cancelRotation = () => undefined
     for (const [scope, mark] of this.#marks.entries()) this.#isUsed(scope, mark)
     this.#refreshPresences()
   }
 
-  // What other replicas want.
+  // PeerHooks
 
   wanted(scope: string, mark: Token): void {
     const known = this.#marks.get(scope)
@@ -226,9 +227,9 @@ export class Fence implements PeerHooks {
   }
 
   notified(): void {
-    for (const scope of this.#heldUp) {
-      if (this.#barrier.waitsElsewhere(scope)) this.#askAgain(scope)
-      else this.#heldUp.delete(scope)
+    for (const scope of this.#blocked) {
+      if (this.#barrier.waitsElsewhere(scope)) this.#refresh(scope)
+      else this.#blocked.delete(scope)
     }
   }
 
@@ -242,15 +243,15 @@ export class Fence implements PeerHooks {
       mark.present = false
       mark.isClear = false
     }
-    // A commit that was answered too late may have admitted writes after the session was cut off.
+    // A late commit response may have admitted writes after the session lapsed.
     this.#barrier.cutOff()
   }
 
-  /** Older writes of this replica have ended. Tells the replicas that wait for it. */
+  /** Records that this replica's older writes have ended, which unblocks the other replicas. */
   #yield(scope: string): void {
     this.#yielding.delete(scope)
     const mark = this.#marks.get(scope)
-    if (this.#barrier.has(scope) || this.#pending.has(scope)) this.#askAgain(scope)
+    if (this.#barrier.has(scope) || this.#pending.has(scope)) this.#refresh(scope)
     else if (mark !== undefined) this.#leave(scope, mark)
   }
 
@@ -266,18 +267,18 @@ export class Fence implements PeerHooks {
     // The owner's writes would wait for a store that does not respond.
     if (this.#replica.failure !== undefined) return
     for (const scope of this.#overlapped) {
-      if (!this.#barrier.hasOlder(scope)) this.#askAgain(scope)
+      if (!this.#barrier.hasOlder(scope)) this.#refresh(scope)
     }
   }
 
-  /** Whether something is under way in the scope. If not, leaves it. */
+  /** Whether the scope has admitted, settling or pending writes. If not, deletes the presence there. */
   #isUsed(scope: string, mark: KnownMark): boolean {
     if (this.#barrier.has(scope) || this.#pending.has(scope)) return true
     if (mark.present) this.#leave(scope, mark)
     return false
   }
 
-  /** Forgets marks that were not used for a while, again and again, as long as there are any. */
+  /** Periodically drops idle marks, until the cache is empty. */
   #rotateLater(): void {
     this.#cancelRotation = this.#clock.after(this.#settings().idleMs, () => {
       this.#cancelRotation = undefined
@@ -290,7 +291,7 @@ export class Fence implements PeerHooks {
   #decide(write: Write, enters: boolean): Decision | Promise<Decision> {
     const pending = this.#pending.get(write.scope)
     if (pending !== undefined) {
-      // Not `busy`: that is for writes whose token is recorded.
+      // Not `busy`, which implies that the token was recorded.
       if (pending.writes.length >= this.#settings().maxWaiting) return { verdict: 'unavailable' }
       return this.#waitIn(pending.writes, write, enters)
     }
@@ -299,13 +300,13 @@ export class Fence implements PeerHooks {
       return this.#compare(write, enters, mark)
     const writes: PendingWrite[] = []
     const decision = this.#waitIn(writes, write, enters)
-    this.#ask(write.scope, { writes, grants: [], again: false })
+    this.#startQuery(write.scope, { writes, grants: [], again: false })
     return decision
   }
 
-  /** Whether the write can be decided without asking the store. */
+  /** Whether the cached mark is enough to decide the write. */
   #isCertain(write: Write, mark: KnownMark): boolean {
-    // Marks only rise, so what was stale once is stale for ever.
+    // Marks only rise, so a stale token stays stale.
     if (write.token !== mark.token) return write.token < mark.token
     return mark.isClear && this.#replica.isValid && !spends(write, mark)
   }
@@ -318,7 +319,7 @@ export class Fence implements PeerHooks {
     })
   }
 
-  /** One timer serves all scopes: every write waits equally long, so the first to come times out first. */
+  /** One timer serves all scopes: all writes have the same timeout, so they expire in arrival order. */
   #timeOutAt(until: number): void {
     this.#cancelTimeout = this.#clock.after(until - this.#clock.now(), () => {
       this.#cancelTimeout = undefined
@@ -334,21 +335,21 @@ export class Fence implements PeerHooks {
     })
   }
 
-  /** Asks anew about a mark that is known here. */
-  #askAgain(scope: string): void {
+  /** Commits the cached mark again, to update the presence and recheck for older writes elsewhere. */
+  #refresh(scope: string): void {
     const pending = this.#pending.get(scope)
-    if (pending === undefined) this.#ask(scope, { writes: [], grants: [], again: true })
+    if (pending === undefined) this.#startQuery(scope, { writes: [], grants: [], again: true })
     else pending.again = true
   }
 
-  #ask(scope: string, pending: Pending): void {
+  #startQuery(scope: string, pending: Pending): void {
     this.#pending.set(scope, pending)
     if (this.#cancelRotation === undefined) this.#rotateLater()
-    void this.#askUntilDecided(scope, pending)
+    void this.#drain(scope, pending)
   }
 
-  /** Asks the store until no write and no grant waits in the scope. */
-  async #askUntilDecided(scope: string, pending: Pending): Promise<void> {
+  /** Sends one raise at a time, until nothing is queued in the scope. */
+  async #drain(scope: string, pending: Pending): Promise<void> {
     while (pending.writes.length > 0 || pending.grants.length > 0 || pending.again) {
       const { writes, again } = pending
       const grant = pending.grants.shift()
@@ -357,7 +358,6 @@ export class Fence implements PeerHooks {
         if (grant === undefined) await this.#raiseByWrite(scope, writes, again)
         else {
           const granted = await this.#raiseByGrant(scope, writes, grant)
-          // The new owner's first write may come at once. It need not ask if nothing else waits here.
           if (granted !== undefined) grant.resolve(granted)
           else grant.reject(new StoreError(`no lease can be issued for ${scope}`))
         }
@@ -374,27 +374,27 @@ export class Fence implements PeerHooks {
   }
 
   /**
-   * Raises the mark to the highest token that waits. The lower ones are stale then, so that many
-   * new owners cost one commit.
+   * Raises the mark to the highest waiting token. That makes the lower ones stale, so many new owners
+   * cost only one commit.
    *
-   * Where only grants raise marks, it joins the mark and raises nothing. The highest token may be an
-   * invented one then. So the known mark comes first if that is asked about `again`, and then the write
-   * that has waited longest. Otherwise whoever goes on inventing tokens would hold up the owner for ever.
+   * With leases on, it only records a presence, and the highest token may be forged. So it sends the
+   * cached mark if `again` is set, and otherwise the token that has waited longest. A stream of forged
+   * tokens therefore cannot starve the owner.
    */
   async #raiseByWrite(scope: string, writes: PendingWrite[], again: boolean): Promise<void> {
     const { leases } = this.#settings()
-    const asked = leases && again ? [] : [...writes]
+    const queried = leases && again ? [] : [...writes]
     const known = this.#marks.get(scope)
-    const newest = asked.reduce<Write | undefined>(
+    const newest = queried.reduce<Write | undefined>(
       (a, { write }) => (a === undefined || (!leases && write.token > a.token) ? write : a),
       undefined,
     )
     const token = newest?.token ?? known?.token
     if (token === undefined) return
-    const isSpending = asked.some(({ write }) => write.once && write.token === token)
-    // With the same name it can spend a token again that it failed to give back.
-    const name = known?.token === token ? known.spentBy : undefined
-    const spentBy = isSpending ? (name ?? randomUUID()) : undefined
+    const isSpending = queried.some(({ write }) => write.once && write.token === token)
+    // Reusing the spender id lets this replica spend a token again after `giveBack` has failed.
+    const knownSpender = known?.token === token ? known.spentBy : undefined
+    const spentBy = isSpending ? (knownSpender ?? randomUUID()) : undefined
     const mayRise = known?.token !== token && !this.#settings().leases
     const sender = mayRise ? newest?.sender?.() : undefined
     const raised = await this.#raise({
@@ -413,13 +413,13 @@ export class Fence implements PeerHooks {
     const isSpender = spentBy !== undefined && mark?.spentBy === spentBy
     const isDecided = (pending: PendingWrite) => {
       const { write } = pending
-      // What came later may have a token that was issued after the store answered.
-      if (mark === undefined || write.token > mark.token) return asked.includes(pending)
+      // A write that arrived during the commit may have a token that was issued after it.
+      if (mark === undefined || write.token > mark.token) return queried.includes(pending)
       if (write.token < mark.token) return true
       return mark.token === token && (isSpender || !spends(write, mark))
     }
     this.#decideBy(mark, takeOut(writes, isDecided))
-    // The write that was to spend the token timed out meanwhile, or its client left.
+    // The write that was to spend the token has timed out, or its client has disconnected.
     if (isSpender && !mark.spent) this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
   }
 
@@ -443,8 +443,8 @@ export class Fence implements PeerHooks {
   }
 
   /**
-   * If the store fails, the mark may have risen all the same. Then nothing is admitted in the scope
-   * before the store has said again what its mark is.
+   * A failed commit may still have raised the mark. The scope is then no longer clear, so nothing is
+   * admitted there until the store has reported its mark again.
    */
   async #raise(raise: Raise): Promise<Raised> {
     try {
@@ -456,7 +456,7 @@ export class Fence implements PeerHooks {
       const mark = this.#marks.get(raise.scope)
       if (mark !== undefined && raise.rises && raise.to !== mark.token) mark.isClear = false
       const { scope, spentBy } = raise
-      // No write was admitted under a name that is new. So if the token was spent, it is given back.
+      // The commit may have spent the token, but no write was admitted under this new spender id.
       if (spentBy !== undefined && spentBy !== mark?.spentBy && !this.#replica.isValid) {
         this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
       }
@@ -464,20 +464,20 @@ export class Fence implements PeerHooks {
     }
   }
 
-  /** Keeps in memory what the store answered to a raise to `token`. */
+  /** Applies the result of a raise to `token` to the cache and the barrier. */
   #learn(scope: string, token: Token, raised: Raised, spentBy?: string): KnownMark | undefined {
     const { mark, older, spent } = raised
     if (mark === undefined) return undefined
     const known = this.#marks.get(scope)
     const isPresent = mark === token
-    // Another replica may have been heard of meanwhile.
+    // `wanted` may have reported a higher mark during the commit.
     if (known !== undefined && known.token > mark) {
       known.present ||= isPresent
       return known
     }
     this.#barrier.overtake(scope, mark)
-    // An answer to another token says nothing of older writes.
-    if (isPresent && older) this.#heldUp.add(scope)
+    // `older` is meaningful only if `token` is the mark.
+    if (isPresent && older) this.#blocked.add(scope)
     else if (isPresent) this.#barrier.clear(scope)
     return this.#marks.set(scope, {
       token: mark,
@@ -498,7 +498,7 @@ export class Fence implements PeerHooks {
     }
   }
 
-  /** The oldest token below `token` of which writes are, or may be, under way here. */
+  /** The oldest token below `token` that has writes in flight or settling at this replica. */
   #oldest(scope: string, token: Token): Token | undefined {
     const oldest = this.#barrier.oldest(scope)
     return oldest === undefined || oldest >= token ? undefined : oldest
@@ -518,23 +518,23 @@ export class Fence implements PeerHooks {
   }
 }
 
-/** Whether this write would spend the mark. That has to be on disk before it is admitted. */
+/** Whether this write would spend the token. That must be durable before it is admitted. */
 function spends({ once, token }: Write, mark: KnownMark): boolean {
   return once && !mark.spent && token === mark.token
 }
 
-/** Who raises a mark, as the mark keeps it. */
+/** The value of `Raise.by` for a write. */
 function raiserOf({ requestId, remote, client, traceId }: Sender): string {
   return JSON.stringify({ requestId, remote, client, traceId })
 }
 
-/** Removes and returns the writes for which `goes` holds. The others keep their order. */
+/** Removes and returns the matching writes. The others keep their order. */
 function takeOut(
   writes: PendingWrite[],
-  goes: (write: PendingWrite) => boolean,
+  matches: (write: PendingWrite) => boolean,
 ): readonly PendingWrite[] {
-  const taken = writes.filter(goes)
-  const left = writes.filter((write) => !goes(write))
+  const taken = writes.filter(matches)
+  const left = writes.filter((write) => !matches(write))
   writes.splice(0, writes.length, ...left)
   return taken
 }

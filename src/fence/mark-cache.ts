@@ -1,32 +1,32 @@
 import type { Token } from '../base/token.ts'
 
-/** What is known of a scope, in memory. */
+/** The cached state of a scope. */
 export interface KnownMark {
   /** The mark, or a lower one if another replica has raised it since. */
   readonly token: Token
-  /** The others know that this replica may have writes under way here. */
+  /** The store has this replica's presence in the scope. */
   present: boolean
   /**
-   * This replica is present with this very token, and nothing older is under way at others. So writes
-   * with this token are admitted without asking.
+   * This replica is present with `token`, and no other replica has older writes. So writes with `token`
+   * are admitted without a commit.
    */
   isClear: boolean
-  /** A route that takes each token once has admitted a write of this one. */
+  /** A `repeat: once` route has admitted a write with `token`. */
   spent: boolean
-  /** Who has spent the token, or will, if it was this replica. */
+  /** The spender id, if this replica has spent the token or is about to. */
   spentBy: string | undefined
 }
 
 /**
- * The marks used last, `limit` at the most. There are two maps and no linked list: once the young
- * one is full, it becomes the old one. A mark that is not asked for until that happens again is
- * dropped, unless `isUsed` says that it must stay.
+ * An approximate LRU cache of `limit` marks, in two generations. When the young map is full, it becomes
+ * the old one. A mark that is not read before the next rotation is dropped, unless `isUsed` returns
+ * true for it.
  */
 export class MarkCache {
   #young = new Map<string, KnownMark>()
   #old = new Map<string, KnownMark>()
   readonly #half: number
-  /** How many marks the last rotation had to keep. They do not count, or every new mark would rotate. */
+  /** How many marks the last rotation kept. If they counted, every new mark could cause a rotation. */
   #kept = 0
   readonly #isUsed: (scope: string, mark: KnownMark) => boolean
 

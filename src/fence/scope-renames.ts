@@ -1,26 +1,25 @@
 import { within, type Clock } from '../base/clock.ts'
 import type { BarrierSettings, Barrier } from './barrier.ts'
 
-/** How each route names its scopes: a digest by the label of the route. */
+/** A digest of how each route names its scopes, by route label. */
 export type Digests = Readonly<Record<string, string>>
 
 /**
- * The names that scopes may have, and how many writes each route has under way.
+ * Keeps the guarantee when a reload changes how routes name their scopes.
  *
- * Marks belong to names. If the configuration is read again and names the scopes of a route differently,
- * the fence cannot see that a write under the new name and one under the old name lead to the same
- * resource. So the writes of such a route are held until every write on a route that is gone or changed
- * has ended, and until the other replicas know the new names.
+ * Marks are stored by scope name. The fence cannot see that an old and a new name refer to the same
+ * resource. So writes on a renamed route are held until all writes on removed or changed routes have
+ * ended, and the other replicas know the new names.
  */
 export class ScopeRenames {
   readonly #settings: () => BarrierSettings
   readonly #clock: Clock
   readonly #barrier: Pick<Barrier, 'cutRoutes'>
-  /** What the configuration says now. */
+  /** The names in the current configuration. */
   #wanted: Digests
-  /** Writes may be under way under these names only, and the other replicas know them. */
+  /** The only names under which writes may be in flight. The other replicas know them. */
   #free: Digests
-  /** The routes of which `#free` lacks the wanted name. */
+  /** The routes whose wanted name is not in `#free` yet. */
   #held: ReadonlySet<string> = new Set()
   #released: Promise<void> = Promise.resolve()
   #release: () => void = () => undefined
@@ -44,17 +43,17 @@ export class ScopeRenames {
   begin(route: string): void {
     const writes = this.#writes.get(route)
     if (writes === undefined)
-      this.#writes.set(route, { underWay: 1, settledAt: -Infinity, onNone: [] })
-    else writes.underWay++
+      this.#writes.set(route, { inFlight: 1, settledAt: -Infinity, onNone: [] })
+    else writes.inFlight++
   }
 
   /** The write may still take effect for `settleMs`. */
   end(route: string, settleMs = 0): void {
     const writes = this.#writes.get(route)
-    if (writes === undefined || writes.underWay === 0) throw new Error('a write ends once')
+    if (writes === undefined || writes.inFlight === 0) throw new Error('a write ends once')
     if (settleMs > 0) writes.settledAt = Math.max(writes.settledAt, this.#clock.now() + settleMs)
-    writes.underWay--
-    if (writes.underWay > 0) return
+    writes.inFlight--
+    if (writes.inFlight > 0) return
     for (const resolve of writes.onNone.splice(0)) resolve()
   }
 
@@ -63,20 +62,16 @@ export class ScopeRenames {
     return this.#held.has(route)
   }
 
-  /**
-   * Resolves to true when no route is held any more, or when the configuration was read again. Resolves to
-   * false if that takes too long.
-   */
+  /** Resolves to true when no route is held any more, or at the next reload; to false on timeout. */
   released(): Promise<boolean> {
     return within(this.#clock, this.#settings().takeoverTimeoutMs, this.#released)
   }
 
   /**
-   * The configuration was read again. From now on writes may begin under its names only. Returns the routes
-   * whose writes wait because others are gone or changed.
+   * Applies a reload. From now on, writes may begin only under the new names. Returns the routes that
+   * must wait for writes on removed or changed routes.
    *
-   * `tell` tells the other replicas. They take it as a promise that nothing is under way any more on a route
-   * that is gone or changed.
+   * `tell` announces the names. Other replicas take that as a guarantee that those writes have ended.
    */
   follow(digests: Digests, tell: () => Promise<void>): readonly string[] {
     const gone = changedIn(this.#free, digests)
@@ -94,7 +89,8 @@ export class ScopeRenames {
     await this.#endOf(gone, digests)
     if (this.#wanted !== digests) return
     const kept = Object.entries(this.#free).filter(([route, digest]) => digests[route] === digest)
-    // Comes first: once the others know, nothing may begin under the old names, even if they come back.
+    // Must precede `tell`: after it, no write may begin under an old name, even if a reload restores
+    // it.
     this.#free = Object.fromEntries(kept)
     await tell()
     if (this.#wanted !== digests) return
@@ -102,7 +98,7 @@ export class ScopeRenames {
     this.#hold()
   }
 
-  /** Those who wait look again. */
+  /** Recomputes the held routes, and wakes waiting writes so that they check again. */
   #hold(): void {
     this.#release()
     this.#held = new Set(changedIn(this.#wanted, this.#free))
@@ -110,23 +106,23 @@ export class ScopeRenames {
   }
 
   /**
-   * Resolves when no write of `routes` is under way or settles. They have `takeoverTimeout` to end. Then they are
-   * broken off, or a connection that stays open could hold the others up for ever.
+   * Resolves when no write of `routes` is in flight or settling. Aborts them after `takeoverTimeout`,
+   * because an open connection could otherwise block the held routes forever.
    */
   async #endOf(routes: readonly string[], digests: Digests): Promise<void> {
     const gone = new Set(routes)
-    const cutIn = (ms: number) =>
+    const abortIn = (ms: number) =>
       this.#clock.after(ms, () => {
-        // The old names may have come back.
+        // A later reload may have restored the old names.
         if (this.#wanted !== digests) return
         this.#barrier.cutRoutes(gone)
-        // Some may have waited for their turn until now.
-        cancel = cutIn(CUT_AGAIN_MS)
+        // Repeat for writes that are still waiting at the barrier.
+        cancel = abortIn(ABORT_AGAIN_MS)
       })
-    let cancel = cutIn(this.#settings().takeoverTimeoutMs)
+    let cancel = abortIn(this.#settings().takeoverTimeoutMs)
     for (const route of routes) {
       const writes = this.#writes.get(route)
-      if (writes === undefined || writes.underWay === 0) continue
+      if (writes === undefined || writes.inFlight === 0) continue
       await new Promise<void>((resolve) => writes.onNone.push(resolve))
     }
     cancel()
@@ -136,10 +132,10 @@ export class ScopeRenames {
   }
 }
 
-const CUT_AGAIN_MS = 1_000
+const ABORT_AGAIN_MS = 1_000
 
 interface Writes {
-  underWay: number
+  inFlight: number
   /** Until then, writes that have ended may still take effect. */
   settledAt: number
   /** Called when the last one has ended. */

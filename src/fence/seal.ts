@@ -11,9 +11,9 @@ import { formatToken, parseToken, type Token } from '../base/token.ts'
 import { UnsealedLeases } from './unsealed.ts'
 
 /**
- * Sealed tokens. The lease service issues tokens such as `43~mB0x…`: the number, `~`, and a seal that
- * only this fence can make, for this number in this scope. Everybody may know the numbers. A worker that
- * sends the number of its successor is refused, because it does not know the seal.
+ * Sealed tokens. The lease service issues tokens such as `43~mB0x…`: the number, `~`, and a seal. The
+ * seal is an HMAC of the number and the scope, under this fence's key. So numbers can be public: a
+ * worker that sends its successor's number lacks the seal, and is refused.
  */
 
 /** A token as a client sent it. */
@@ -39,35 +39,38 @@ export type TokenRejection =
       /** What the client can do. */
       readonly detail: string
     }
-  /** The store cannot say whether the token is right. */
+  /** The token cannot be verified, because the store is unavailable. */
   | { readonly verdict: 'unavailable' }
 
 const BARE: TokenRejection = {
   verdict: 'unissued',
   highest: undefined,
   detail:
-    'The token is only a number. Nothing was forwarded. Send the token of your lease whole, with the "~" and what follows it.',
+    'The token is only a number. Nothing was forwarded. Send the complete token of your lease, with the "~" and what follows it.',
 }
 
 const FOREIGN: TokenRejection = {
   verdict: 'unissued',
   highest: undefined,
   detail:
-    'The token belongs to another scope, or was never issued. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token whole.',
+    'The token belongs to another scope, or was never issued. Nothing was forwarded. Acquire a lease for exactly this scope, and send its complete token.',
 }
 
 const UNAVAILABLE: TokenRejection = { verdict: 'unavailable' }
 
 /** How many scopes have their seal in memory. */
-const REMEMBERED = 50_000
+const CACHED_SEALS = 50_000
 
-/** What a seal is for. One that was made for one purpose is worth nothing for another. */
+/** Domain separation: a signature for one purpose is invalid for any other. */
 type Purpose = 'token' | ReplicaPurpose
 
-/** `relay`: a request for a lease is passed on. `question`, `answer`: replicas talk to each other. */
+/**
+ * `relay` signs a relayed lease request; `question` and `answer` sign a peer request and its response.
+ * These strings are HMAC inputs, so all versions must agree on them.
+ */
 type ReplicaPurpose = 'relay' | 'question' | 'answer'
 
-/** Makes and checks seals, under the key that all replicas of the fence share. */
+/** Creates and verifies seals, with the key that all replicas share. */
 export class Seals {
   readonly #store: Store
   readonly #clock: Clock
@@ -76,9 +79,9 @@ export class Seals {
   #key: KeyObject | undefined
   #fetching: Promise<KeyObject> | undefined
   readonly #unsealed: UnsealedLeases
-  #recent = new RecentSeals(REMEMBERED)
+  #recent = new RecentSeals(CACHED_SEALS)
 
-  /** A write waits for the store for `responseTimeoutMs`. */
+  /** `responseTimeoutMs` limits how long a write waits for the store. */
   constructor(store: Store, clock: Clock, responseTimeoutMs: number) {
     this.#store = store
     this.#clock = clock
@@ -93,7 +96,7 @@ export class Seals {
   forgetKey(): void {
     this.#key = undefined
     this.#fetching = undefined
-    this.#recent = new RecentSeals(REMEMBERED)
+    this.#recent = new RecentSeals(CACHED_SEALS)
   }
 
   /** Resolves to a function that writes a token with its seal. Rejects with a `StoreError`. */
@@ -103,41 +106,40 @@ export class Seals {
   }
 
   /**
-   * Looks for a flaw in the token that a client sent for a write in `scope`. Returns undefined if the
-   * token was issued for this scope. Returns a promise only if the store has to be asked; it never
-   * rejects.
+   * Verifies the token of a write. Returns undefined if it was issued for `scope`. Returns a promise
+   * only if it needs the store. Never rejects.
    */
   flawOf(
     scope: string,
     { token, seal }: PresentedToken,
   ): TokenRejection | undefined | Promise<TokenRejection | undefined> {
-    if (seal === undefined) return this.#inTime(this.#flawOfBare(scope, token))
+    if (seal === undefined) return this.#withTimeout(this.#verifyBare(scope, token))
     const recent = this.#recent.get(scope)
     if (recent?.token === token) {
       return isSame(seal, recent.seal) ? undefined : this.#compareImported(scope, token, seal)
     }
     if (this.#key !== undefined) return this.#compare(this.#key, scope, token, seal)
-    return this.#inTime(this.#fetchKey().then((key) => this.#compare(key, scope, token, seal)))
+    return this.#withTimeout(this.#fetchKey().then((key) => this.#compare(key, scope, token, seal)))
   }
 
-  /** Proves to the other replicas that `words` come from one of them. Rejects with a `StoreError`. */
-  async prove(words: readonly string[], purpose: ReplicaPurpose = 'relay'): Promise<string> {
-    return hmac(await this.#fetchKey(), purpose, words)
+  /** Signs `values`, to prove that they come from a replica. Rejects with a `StoreError`. */
+  async prove(values: readonly string[], purpose: ReplicaPurpose = 'relay'): Promise<string> {
+    return hmac(await this.#fetchKey(), purpose, values)
   }
 
-  /** Whether `proof` was made by a replica, for exactly these words. Rejects with a `StoreError`. */
+  /** Whether `proof` is a replica's signature of `values`. Rejects with a `StoreError`. */
   async isProven(
     proof: string,
-    words: readonly string[],
+    values: readonly string[],
     purpose: ReplicaPurpose = 'relay',
   ): Promise<boolean> {
-    return isSame(proof, await this.prove(words, purpose))
+    return isSame(proof, await this.prove(values, purpose))
   }
 
   #compare(key: KeyObject, scope: string, token: Token, given: string): TokenRejection | undefined {
     const seal = sealOf(key, scope, token)
     if (!isSame(given, seal)) return this.#compareImported(scope, token, given)
-    // Only what was issued is remembered. So invented tokens, however many, push no owner out.
+    // Only valid seals are cached, so forged tokens cannot displace an owner's entry.
     this.#recent.add(scope, { token, seal })
     return undefined
   }
@@ -148,8 +150,8 @@ export class Seals {
     return isSame(given, sealOf(createSecretKey(key), scope, token)) ? undefined : FOREIGN
   }
 
-  /** A lease from before there were seals goes on until it ends, and its holder knows only the number. */
-  async #flawOfBare(scope: string, token: Token): Promise<TokenRejection | undefined> {
+  /** A lease granted by a version without seals stays valid, and its holder knows only the number. */
+  async #verifyBare(scope: string, token: Token): Promise<TokenRejection | undefined> {
     return (await this.#unsealed.tokenOf(scope)) === token ? undefined : BARE
   }
 
@@ -167,11 +169,13 @@ export class Seals {
     return (this.#fetching = fetching)
   }
 
-  async #inTime(looking: Promise<TokenRejection | undefined>): Promise<TokenRejection | undefined> {
-    let flaw: TokenRejection | undefined = UNAVAILABLE
-    const found = looking.then((it) => void (flaw = it)).catch(ignoreFailure)
+  async #withTimeout(
+    verifying: Promise<TokenRejection | undefined>,
+  ): Promise<TokenRejection | undefined> {
+    let rejection: TokenRejection | undefined = UNAVAILABLE
+    const found = verifying.then((it) => void (rejection = it)).catch(ignoreFailure)
     await within(this.#clock, this.#responseTimeoutMs, found)
-    return flaw
+    return rejection
   }
 }
 
@@ -181,8 +185,8 @@ interface Sealed {
 }
 
 /**
- * The seals of the scopes used last. Once the young map is full, it becomes the old one. A seal that is
- * not asked for until that happens again is forgotten.
+ * An approximate LRU cache of seals, by scope. When the young map is full, it becomes the old one. A
+ * seal that is not read before the next rotation is dropped.
  */
 class RecentSeals {
   readonly #half: number
@@ -220,13 +224,13 @@ function sealOf(key: KeyObject, scope: string, token: Token): string {
   return hmac(key, 'token', [formatToken(token), scope])
 }
 
-/** 22 characters of base64url. As JSON, no two lists of words are the same text. */
-function hmac(key: KeyObject, purpose: Purpose, words: readonly string[]): string {
-  const text = JSON.stringify([purpose, ...words])
+/** Returns 22 characters of base64url. JSON keeps the boundaries between the values unambiguous. */
+function hmac(key: KeyObject, purpose: Purpose, values: readonly string[]): string {
+  const text = JSON.stringify([purpose, ...values])
   return createHmac('sha256', key).update(text).digest().toString('base64url', 0, 16)
 }
 
-/** Takes the same time whether they differ early, late or not at all. */
+/** Compares in constant time. */
 function isSame(given: string, right: string): boolean {
   const [a, b] = [Buffer.from(given), Buffer.from(right)]
   return a.length === b.length && timingSafeEqual(a, b)

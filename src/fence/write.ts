@@ -1,27 +1,27 @@
 import type { Sender } from '../base/sender.ts'
 import type { Token } from '../base/token.ts'
 
-/** One write, from its decision to its end. The proxy creates it; Fence and Barrier move it on. */
+/** One write, from its decision to its end. The proxy creates it; Fence and Barrier update it. */
 export class Write {
   readonly scope: string
   readonly token: Token
   /** The route's label, for metrics and logs. */
   readonly route: string
-  /** The route takes each token once (`repeat: once`). */
+  /** The route has `repeat: once`. */
   readonly once: boolean
-  /** For the log. Called only for a line that is written. */
+  /** For logs and `Raise.by`. Computed on demand, because most writes never need it. */
   readonly sender: (() => Sender) | undefined
-  /** The client has left. If the write was not sent yet, it must not be. */
+  /** The client has disconnected. If the write was not sent yet, it must not be. */
   left = false
   /** The newest token that has taken the scope over from this write. */
   overtakenBy: Token | undefined
-  /** What carries the write to the backend, while it is being sent. */
+  /** The exchange with the upstream, while the write is being sent. */
   exchange: Carrier | undefined
-  /** Newer owners wait this long if the exchange times out. For people to read. */
+  /** Newer owners wait this long if the exchange times out. For display only. */
   settleMs: number | undefined
   /** When the exchange began. */
   sentAt = Infinity
-  /** On a route that takes each token once: who has spent the token, if it was this write. */
+  /** The spender id, if this write spent its token on a `repeat: once` route. */
   spentBy: string | undefined
   /** Changed by Barrier only. */
   place: Place = OUTSIDE
@@ -35,13 +35,13 @@ export class Write {
   }
 }
 
-/** What the barrier asks of an exchange with the backend. */
+/** The barrier's view of an exchange with the upstream. */
 export interface Carrier {
   /** A newer owner waits. Called once. */
   overtake(): void
-  /** The write may not go on, whatever has become of it. */
+  /** Aborts the write, however far it has progressed. */
   cut(): void
-  /** When it gives up, if the backend stays silent until then. Undefined if nothing limits it. */
+  /** When it times out if the upstream stays silent. Undefined if it has no deadline. */
   readonly endsBy?: number | undefined
 }
 
@@ -58,7 +58,11 @@ export type Place =
 export const OUTSIDE: Place = { at: 'outside' }
 
 /**
- * Why the wait ended: the write may be sent, or a newer token came, or time ran out, or its client left,
- * or this replica may not act any more.
+ * Why the wait at the barrier ended.
+ * - `go`: the write may be sent.
+ * - `stale`: a newer token arrived.
+ * - `busy`: the wait timed out.
+ * - `left`: the client disconnected.
+ * - `unavailable`: the session has lapsed, or the proxy is stopping.
  */
 export type WaitResult = 'go' | 'stale' | 'busy' | 'left' | 'unavailable'

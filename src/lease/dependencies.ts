@@ -9,7 +9,7 @@ import type { Leases } from './leases.ts'
 import type { Relay } from './relay.ts'
 
 export interface LeaseEndpointSettings {
-  /** The path under which the service lies, such as `/_fencing`. */
+  /** The path prefix of the lease API, such as `/_fencing`. */
   readonly prefix: string
   readonly minTtlMs: number
   readonly maxTtlMs: number
@@ -22,8 +22,8 @@ export interface LeaseEndpointDependencies {
   readonly leases: Leases
   readonly scopes: LeasableScopes
   /**
-   * Resolves to false if writes may still be under way for which this scope had another name. Its lease has
-   * to wait for them, too. The configuration may have been read again meanwhile.
+   * Waits for writes that began before a reload renamed this scope. Resolves to false if they may still
+   * be in flight. Another reload may happen during the wait.
    */
   readonly whenNamed: (scope: string) => Promise<boolean>
   readonly seals: Seals
@@ -32,6 +32,6 @@ export interface LeaseEndpointDependencies {
   readonly log: Log
   readonly refusals: ThrottledLog
   readonly history: History
-  /** For when another replica decides the leases. */
+  /** Used while another replica is the leader. */
   readonly relay?: Relay | undefined
 }

@@ -2,22 +2,22 @@ import type { LeaseRow } from '../store/store.ts'
 import type { Token } from '../base/token.ts'
 
 /**
- * The rules of leases: who holds a scope, who waits for it, and when that changes. They are pure
- * functions: an event and the time come in, the new state and its effects go out. All times are
- * milliseconds of one monotonic clock.
+ * The lease state machine: who holds a scope, who waits for it, and when that changes. Pure functions
+ * take an event and the time, and return the new state and its effects. All times are milliseconds on
+ * one monotonic clock.
  *
- * A lease only says whose turn it is. An old holder is kept from writing by the mark, which each grant
- * raises. So a mistake in these rules could cost time, but would let no stale write through.
+ * A lease only says whose turn it is. The mark, which each grant raises, is what stops an old holder.
+ * So a bug here could cause delays, but could not let a stale write through.
  */
 
-/** A request for the lease of a scope. It is identified by this object. */
+/** A request for the lease of a scope. Compared by identity. */
 export interface AcquireRequest {
   /** The id of the lease, if it is granted. */
   readonly id: string
   readonly holder: string
   readonly ttlMs: number
   readonly askedAt: number
-  /** How long it waits while another holds the scope. Equals `askedAt` if it does not wait. */
+  /** Its deadline in the queue. Equals `askedAt` if it does not wait. */
   readonly waitsUntil: number
   readonly requestId: string
   readonly traceId?: string | undefined
@@ -30,7 +30,7 @@ export interface Lease {
   readonly ttlMs: number
   /** Its holder was given the token with a seal. */
   readonly sealed: boolean
-  /** For people to read only. */
+  /** For display only. */
   readonly grantedAt: number
   /** When it expires, unless it is renewed before. */
   readonly until: number
@@ -46,8 +46,8 @@ export interface LeaseState {
 type Holding =
   | { readonly is: 'free' }
   /**
-   * The grant is on its way to the disk. The request waits until `until`. `left` says that the client
-   * is gone, or was told that the grant failed. Nobody can use the lease then.
+   * The grant is being committed. `until` is the request's deadline. `left` means that the client has
+   * disconnected or was sent an error, so the lease will never be used.
    */
   | {
       readonly is: 'granting'
@@ -56,9 +56,9 @@ type Holding =
       readonly left: boolean
     }
   /**
-   * The grant is on disk, but older writes of the scope may not have ended. Nobody hears of the lease
-   * before they have. Otherwise its holder could read, then an older write would land, and then the
-   * holder would write what it made of its read.
+   * The grant is durable, but older writes of the scope may not have ended. The response waits for
+   * them. Otherwise the holder could read, an older write could land, and the holder would then write
+   * based on an outdated read.
    */
   | {
       readonly is: 'clearing'
@@ -71,8 +71,8 @@ type Holding =
 
 export type Event =
   | { readonly is: 'asked'; readonly request: AcquireRequest }
-  // What a grant comes to. `id` is that of its lease. It may belong to an earlier time in which this
-  // replica decided the leases, and then it changes nothing.
+  // The next four events report the progress of the grant with lease id `id`. They are ignored if that
+  // grant belongs to an earlier term of this replica as the leader.
   /** The grant is on disk. `from` is the mark of the scope before it. */
   | {
       readonly is: 'granted'
@@ -84,13 +84,13 @@ export type Event =
   | { readonly is: 'failed'; readonly id: string }
   /** Every older write of the scope has ended. */
   | { readonly is: 'cleared'; readonly id: string }
-  /** A newer mark has overtaken the lease, or this replica may no longer decide, or it is stopping. */
+  /** A newer mark has overtaken the lease, or this replica has lost the leadership or is stopping. */
   | { readonly is: 'dropped'; readonly id: string }
-  /** The client left before it had an answer. */
+  /** The client disconnected before the response. */
   | { readonly is: 'left'; readonly request: AcquireRequest }
   | { readonly is: 'renewed' }
   | { readonly is: 'released' }
-  /** The lease was granted, but the answer did not reach the client. */
+  /** The lease was granted, but the response did not reach the client. */
   | { readonly is: 'abandoned' }
   | { readonly is: 'time passed' }
 
@@ -106,35 +106,35 @@ export type Effect =
       /** How long it waited for older writes. */
       readonly clearedMs: number
     }
-  | { readonly do: 'answer'; readonly to: AcquireRequest; readonly response: LeaseResult }
+  | { readonly do: 'respond'; readonly to: AcquireRequest; readonly response: LeaseResult }
   | { readonly do: 'end'; readonly lease: Lease; readonly why: End }
 
 export type LeaseResult =
   | { readonly is: 'granted'; readonly lease: Lease }
-  /** Another holds the scope. `lease` is undefined as long as nobody has learned of it. */
+  /** The scope is taken. `lease` is undefined while it is still being granted. */
   | { readonly is: 'held'; readonly lease: Lease | undefined }
   /** Too many requests wait for this scope. */
   | { readonly is: 'full' }
   /** An older write of the scope did not end in time. */
   | { readonly is: 'busy' }
-  /** The grant could not be made durable, or was overtaken, or this replica no longer decides. */
+  /** The grant could not be committed or was overtaken, or this replica is no longer the leader. */
   | { readonly is: 'unavailable' }
 
 /** Why a lease ended. `abandoned`: before its client learned of it. */
 export type End = 'expired' | 'released' | 'abandoned'
 
-export const NOBODY: LeaseState = { now: { is: 'free' }, queue: [] }
+export const FREE: LeaseState = { now: { is: 'free' }, queue: [] }
 
-/** Renewals of a longer lease are recorded. */
+/** Renewals are stored only for leases with a TTL above this. */
 export const SHORT_MS = 60_000
 
-/** What is left of a long lease at the least, so that its holder has the time to renew it. */
-const LEAST_LEFT_MS = 30_000
+/** The minimum remaining time of a restored long lease, so that its holder can renew it. */
+const MIN_REMAINING_MS = 30_000
 
 /**
- * The state of a scope whose lease was found in the store, after a restart or at another replica. Its
- * holder could not renew it meanwhile. So a short lease has its whole time again. A longer one has what
- * was left of it, by the wall clock `wallNow`, or its scope could stand still for a day.
+ * Restores a stored lease after a restart or a change of leader. Its holder could not renew it
+ * meanwhile, so a short lease gets its full TTL again. A long lease gets only its remaining time, by
+ * the wall clock `wallNow`. Otherwise a dead holder could block the scope for another day.
  */
 export function restored(
   { id, token, holder, ttlMs, sealed, grantedAt, renewedAt }: LeaseRow,
@@ -146,7 +146,7 @@ export function restored(
     ...{ id, token, holder, ttlMs, sealed },
     // The wall clock may have been set back meanwhile.
     grantedAt: now - Math.max(0, wallNow - grantedAt),
-    until: now + Math.min(ttlMs, Math.max(LEAST_LEFT_MS, leftMs)),
+    until: now + Math.min(ttlMs, Math.max(MIN_REMAINING_MS, leftMs)),
   }
   return { now: { is: 'held', lease }, queue: [] }
 }
@@ -155,8 +155,8 @@ export interface Limits {
   /** How many requests may wait for one scope. */
   readonly maxWaiting: number
   /**
-   * How long a request has, from its arrival, until its grant is on disk and older writes have ended.
-   * It has longer if it asks for a longer wait.
+   * The time from a request's arrival by which its grant must be durable and older writes must have
+   * ended. A longer `wait` extends it.
    */
   readonly takeoverTimeoutMs: number
   /** A request has at least this long once it is its turn. */
@@ -200,10 +200,10 @@ function apply(
         if (queue.length < Math.max(limits.maxWaiting, holding.is === 'free' ? 1 : 0)) {
           return { now: holding, queue: [...queue, request] }
         }
-        effects.push({ do: 'answer', to: request, response: { is: 'full' } })
+        effects.push({ do: 'respond', to: request, response: { is: 'full' } })
       } else {
         effects.push({
-          do: 'answer',
+          do: 'respond',
           to: request,
           response: { is: 'held', lease: leaseOf(holding) },
         })
@@ -226,28 +226,28 @@ function apply(
       return { now: { is: 'clearing', to, until, lease, from: event.from }, queue }
     }
     case 'cleared': {
-      // It may have taken too long, or the client has left.
+      // The request may have timed out, or its client may have disconnected.
       if (holding.is !== 'clearing' || holding.lease.id !== event.id) return state
       const { to, from, lease: waited } = holding
       const lease: Lease = { ...waited, grantedAt: now, until: now + waited.ttlMs }
       const clearedMs = now - waited.grantedAt
       effects.push(
         { do: 'begin', lease, request: to, from, clearedMs },
-        { do: 'answer', to, response: { is: 'granted', lease } },
+        { do: 'respond', to, response: { is: 'granted', lease } },
       )
       return { now: { is: 'held', lease }, queue }
     }
     case 'dropped':
       if (holding.is !== 'clearing' || holding.lease.id !== event.id) return state
       effects.push(
-        { do: 'answer', to: holding.to, response: { is: 'unavailable' } },
+        { do: 'respond', to: holding.to, response: { is: 'unavailable' } },
         { do: 'end', lease: holding.lease, why: 'abandoned' },
       )
       return { now: { is: 'free' }, queue }
     case 'failed':
       if (holding.is !== 'granting' || holding.to.id !== event.id) return state
       if (!holding.left) {
-        effects.push({ do: 'answer', to: holding.to, response: { is: 'unavailable' } })
+        effects.push({ do: 'respond', to: holding.to, response: { is: 'unavailable' } })
       }
       return { now: { is: 'free' }, queue }
     case 'left':
@@ -276,7 +276,7 @@ function apply(
   }
 }
 
-/** Applies what is due by `now`: ends an expired lease, grants a free scope, answers requests that have waited long enough. */
+/** Applies what is due by `now`: expires the lease, grants a free scope, and times out requests. */
 function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[]): LeaseState {
   let { now: holding, queue } = state
   if (holding.is === 'held' && holding.lease.until <= now) {
@@ -285,12 +285,12 @@ function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[])
   }
   if (holding.is === 'granting' && !holding.left && holding.until <= now) {
     // The grant may still reach the disk. The lease is then ended at once.
-    effects.push({ do: 'answer', to: holding.to, response: { is: 'unavailable' } })
+    effects.push({ do: 'respond', to: holding.to, response: { is: 'unavailable' } })
     holding = { ...holding, left: true }
   }
   if (holding.is === 'clearing' && holding.until <= now) {
     effects.push(
-      { do: 'answer', to: holding.to, response: { is: 'busy' } },
+      { do: 'respond', to: holding.to, response: { is: 'busy' } },
       { do: 'end', lease: holding.lease, why: 'abandoned' },
     )
     holding = { is: 'free' }
@@ -308,7 +308,7 @@ function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[])
   }
   if (queue.some(({ waitsUntil }) => waitsUntil <= now)) {
     for (const to of queue.filter(({ waitsUntil }) => waitsUntil <= now)) {
-      effects.push({ do: 'answer', to, response: { is: 'held', lease: leaseOf(holding) } })
+      effects.push({ do: 'respond', to, response: { is: 'held', lease: leaseOf(holding) } })
     }
     queue = queue.filter(({ waitsUntil }) => waitsUntil > now)
   }

@@ -8,7 +8,7 @@ import { Write, type WaitResult } from '../fence/write.ts'
 import { StoreError, type LeaseRow } from '../store/store.ts'
 import { nextToken, type Token } from '../base/token.ts'
 import {
-  NOBODY,
+  FREE,
   SHORT_MS,
   dueAt,
   restored,
@@ -25,8 +25,8 @@ import {
 
 export interface LeaseEvents {
   /**
-   * The client is about to be told. `from` is the mark of the scope before the grant. `clearedMs` is how
-   * long the lease waited for older writes to end.
+   * Called just before the response. `from` is the previous mark. `clearedMs` is how long the lease
+   * waited for older writes to end.
    */
   granted(
     scope: string,
@@ -41,11 +41,11 @@ export interface LeaseEvents {
 export interface Acquiring {
   /** Never rejects. */
   readonly response: Promise<LeaseResult>
-  /** The client has left. It loses its place in the queue, or the lease that it was being granted. */
+  /** Call when the client disconnects. It loses its place in the queue, or its pending grant. */
   leave(): void
 }
 
-/** A lease that was ended by hand. */
+/** The result of a manual override. */
 export interface Overridden {
   readonly granted: Granted
   /** The lease that has ended, if there was one. */
@@ -53,10 +53,10 @@ export interface Overridden {
 }
 
 /** How many leases are read from the store at a time. */
-const RESTORED_AT_ONCE = 1000
+const PAGE_SIZE = 1000
 
-/** A lease that the barrier turned away asks again after this time. */
-const ASK_AGAIN_MS = 100
+/** The delay before a grant that the barrier rejected is retried. */
+const RETRY_MS = 100
 
 /** A scope that is held, or about to be. */
 interface Entry {
@@ -67,14 +67,14 @@ interface Entry {
 }
 
 /**
- * The current leases, in memory, while this replica decides them. A grant is on disk, and every older
- * write of the scope has ended, before anybody learns of it. A release is on disk before it is confirmed.
+ * The leader's in-memory table of leases. A client gets its lease only after the grant is durable and
+ * all older writes of the scope have ended. A release is durable before it is confirmed.
  *
- * Nobody waits for the rest to be written. Renewals of short leases are not recorded at all: whoever
- * reads the leases next gives them their whole time again. A long lease is stored as a short one until
- * its client is told, so that one of which nobody has learned is soon over. An expiry is written after
- * the fact. If a crash comes in between, the lease returns for a while. That delays others, but lets no
- * stale write through.
+ * No response waits for any other change to be stored:
+ * - Renewals of short leases are not stored at all. The next leader restarts their TTL.
+ * - A long lease is stored with a short TTL until the response, so an undelivered one expires soon.
+ * - An expiry is stored afterwards. A crash in between revives the lease for a while. That delays other
+ *   clients, but lets no stale write through.
  */
 export class Leases implements Leader {
   readonly #fence: Fence
@@ -86,9 +86,9 @@ export class Leases implements Leader {
   readonly #scopes = new Map<string, Entry>()
   /** The scopes that are held, by the id of their lease. */
   readonly #byId = new Map<string, string>()
-  /** Requests that have no answer yet. */
+  /** Requests that have no response yet. */
   readonly #responses = new Map<AcquireRequest, (response: LeaseResult) => void>()
-  /** What waits at the barrier for each lease that nobody has learned of, by the id of the lease. */
+  /** The placeholder write with which each pending grant waits at the barrier, by lease id. */
   readonly #clearing = new Map<string, Write>()
   /** Defined once the leases are being read, or are known. */
   #restoring: Promise<void> | undefined
@@ -110,14 +110,14 @@ export class Leases implements Leader {
     this.#events = events
   }
 
-  /** Only now is it certain that no other replica changes the leases while they are read. */
+  /** Reloads the leases. Until now, another replica could have changed them. */
   lead(): void {
     this.resign()
-    // Whoever asks for a lease tries again.
+    // After a failure, the next lease request retries.
     this.restore().catch(ignoreFailure)
   }
 
-  /** Forgets every lease. In the store they go on, for the replica that decides next. */
+  /** Drops all leases from memory. They remain in the store for the next leader. */
   resign(): void {
     this.#restoring = undefined
     for (const { cancelWake } of this.#scopes.values()) cancelWake?.()
@@ -128,8 +128,8 @@ export class Leases implements Leader {
   }
 
   /**
-   * Whether this replica decides the leases. Ask before everything else. Resolves when the leases are
-   * known, and rejects with a `StoreError` if they cannot be read.
+   * Whether this replica is the leader. Call it before any lease operation. Resolves when the leases
+   * are loaded, and rejects with a `StoreError` if they cannot be read.
    */
   async decides(): Promise<boolean> {
     if (this.#replica.isLeading) await this.restore()
@@ -150,10 +150,10 @@ export class Leases implements Leader {
     const rows: LeaseRow[] = []
     let page: readonly LeaseRow[]
     do {
-      page = await this.#replica.leases(rows.at(-1)?.scope, RESTORED_AT_ONCE)
-      if (!isWanted()) throw new StoreError('another replica may decide the leases now')
+      page = await this.#replica.leases(rows.at(-1)?.scope, PAGE_SIZE)
+      if (!isWanted()) throw new StoreError('this replica is no longer the leader')
       rows.push(...page)
-    } while (page.length === RESTORED_AT_ONCE)
+    } while (page.length === PAGE_SIZE)
     for (const row of rows) {
       const state = restored(row, this.#clock.now(), Date.now())
       const entry: Entry = { state, wakesAt: Infinity, cancelWake: undefined }
@@ -163,10 +163,7 @@ export class Leases implements Leader {
     }
   }
 
-  /**
-   * Asks for the lease of `scope`. The answer may take as long as `waitMs`, or `takeoverTimeoutMs` if
-   * that is longer.
-   */
+  /** Requests the lease of `scope`. The response may take the longer of `waitMs` and `takeoverTimeoutMs`. */
   acquire(
     scope: string,
     terms: Pick<AcquireRequest, 'holder' | 'ttlMs' | 'requestId' | 'traceId'> & { waitMs: number },
@@ -188,34 +185,34 @@ export class Leases implements Leader {
     }
   }
 
-  /** Gives a lease its whole time again. Returns undefined if the lease is over or never existed. */
+  /** Restarts the TTL of a lease. Returns undefined if the lease has ended or never existed. */
   renew(id: string): { scope: string; lease: Lease } | undefined {
     const now = this.#clock.now()
     const scope = this.#scopeOf(id, now)
     if (scope === undefined) return undefined
     this.#apply(scope, { is: 'renewed' }, now)
-    const lease = this.#look(scope, now)
+    const lease = this.#findAt(scope, now)
     if (lease === undefined) return undefined
     this.#record(scope, lease)
     return { scope, lease }
   }
 
   /**
-   * Ends a lease. Resolves to true once that is on disk, or to false if the lease was over before or
-   * never existed. Rejects with a `StoreError`, and the lease then goes on.
+   * Ends a lease. Resolves to true once that is durable, or to false if the lease had already ended or
+   * never existed. If it rejects with a `StoreError`, the lease stays active.
    */
   async release(id: string): Promise<boolean> {
     const asked = this.#clock.now()
     const scope = this.#scopeOf(id, asked)
-    const lease = scope === undefined ? undefined : this.#look(scope, asked)
+    const lease = scope === undefined ? undefined : this.#findAt(scope, asked)
     if (scope === undefined || lease === undefined) return false
     return this.#end(scope, lease)
   }
 
   /**
-   * Raises the mark of a scope by hand, and ends a lease that is stale then. Without `to`, it ends the lease
-   * that there is, and returns undefined if there is none. Who waits for the scope gets it next. Rejects with
-   * a `StoreError`; the mark may have risen all the same.
+   * Manually raises the mark of a scope, and ends the lease if that makes it stale. Without `to`, ends
+   * the current lease, or returns undefined if there is none. The next waiting request gets the scope.
+   * Rejects with a `StoreError`; the mark may still have risen.
    */
   async override(
     scope: string,
@@ -225,7 +222,7 @@ export class Leases implements Leader {
     const found = this.find(scope)
     const next = to ?? (found && nextToken(found.token))
     if (next === undefined) return undefined
-    // The mark comes first. So the next holder, who may get the lease at once, is safe from this one.
+    // Raise the mark first, to fence this holder before the next one can get the lease.
     const granted = await this.#fence.raise(scope, next, by)
     const lease = this.find(scope)
     if (lease === undefined || lease.token >= granted.token) return { granted, lease: undefined }
@@ -235,15 +232,15 @@ export class Leases implements Leader {
 
   async #end(scope: string, { id, token }: Lease): Promise<boolean> {
     await this.#replica.forget(scope, token)
-    // The store deletes nothing for a replica that no longer decides.
-    if (!this.#replica.isLeading) throw new StoreError('another replica may decide the leases now')
+    // The store ignores the deletion if this replica is no longer the leader.
+    if (!this.#replica.isLeading) throw new StoreError('this replica is no longer the leader')
     const now = this.#clock.now()
     if (this.#scopeOf(id, now) === undefined) return false
     this.#apply(scope, { is: 'released' }, now)
     return true
   }
 
-  /** Ends a lease at once, because the answer that named it did not reach the client. */
+  /** Ends a lease at once, because its response did not reach the client. */
   abandon(id: string): void {
     const now = this.#clock.now()
     const scope = this.#scopeOf(id, now)
@@ -252,17 +249,17 @@ export class Leases implements Leader {
 
   /** The current lease of `scope`. */
   find(scope: string): Lease | undefined {
-    return this.#look(scope, this.#clock.now())
+    return this.#findAt(scope, this.#clock.now())
   }
 
-  #look(scope: string, now: number): Lease | undefined {
+  #findAt(scope: string, now: number): Lease | undefined {
     if (!this.#scopes.has(scope)) return undefined
     this.#apply(scope, { is: 'time passed' }, now)
     const holding = this.#scopes.get(scope)?.state.now
     return holding?.is === 'held' ? holding.lease : undefined
   }
 
-  /** Who waits for the lease of `scope`, first come first. Whoever is about to get it counts, too. */
+  /** The pending requests for `scope` in arrival order, including the one being granted. */
   asking(scope: string): readonly AcquireRequest[] {
     const state = this.#scopes.get(scope)?.state
     if (state === undefined) return []
@@ -270,12 +267,12 @@ export class Leases implements Leader {
     return now.is === 'granting' || now.is === 'clearing' ? [now.to, ...queue] : queue
   }
 
-  /** The scopes whose lease somebody waits for. */
+  /** The scopes with pending requests. */
   *wantedScopes(): Iterable<string> {
     for (const scope of this.#scopes.keys()) if (this.asking(scope).length > 0) yield scope
   }
 
-  /** The scopes that somebody holds, as far as this replica decides the leases. */
+  /** The scopes that are held. Empty unless this replica is the leader. */
   heldScopes(): Iterable<string> {
     return this.#byId.values()
   }
@@ -300,7 +297,7 @@ export class Leases implements Leader {
     return now - oldest
   }
 
-  /** Refuses requests that wait and those that still come. Leases no longer expire from then on. */
+  /** Refuses waiting and future requests, and cancels the expiry timers. */
   stop(): void {
     this.#stopped = true
     for (const entry of this.#scopes.values()) {
@@ -315,8 +312,8 @@ export class Leases implements Leader {
   /** The scope of a lease, or undefined if the lease is over at `now`. */
   #scopeOf(id: string, now: number): string | undefined {
     const scope = this.#byId.get(id)
-    // `#look` ends the lease if that is due.
-    return scope !== undefined && this.#look(scope, now)?.id === id ? scope : undefined
+    // `#findAt` ends the lease if that is due.
+    return scope !== undefined && this.#findAt(scope, now)?.id === id ? scope : undefined
   }
 
   /**
@@ -325,7 +322,7 @@ export class Leases implements Leader {
    */
   #apply(scope: string, event: Event, now = this.#clock.now()): void {
     const entry = this.#scopes.get(scope) ?? {
-      state: NOBODY,
+      state: FREE,
       wakesAt: Infinity,
       cancelWake: undefined,
     }
@@ -356,7 +353,7 @@ export class Leases implements Leader {
         this.#events.granted(scope, lease, request, from, clearedMs)
         return
       }
-      case 'answer':
+      case 'respond':
         this.#respond(effect.to, effect.response)
         return
       case 'end': {
@@ -389,7 +386,7 @@ export class Leases implements Leader {
     }
   }
 
-  /** Records that the holder of a long lease has its whole time from now on. Nobody waits for that. */
+  /** Stores the renewal time of a long lease, in the background. */
   #record(scope: string, { id, token, holder, ttlMs, sealed, grantedAt }: Lease): void {
     if (ttlMs <= SHORT_MS) return
     const renewedAt = Date.now()
@@ -409,12 +406,12 @@ export class Leases implements Leader {
       if (this.#stopped) this.#barrier.leave(write)
       if (verdict === 'admitted') turn = await this.#barrier.turn(write)
       else turn = verdict === 'stale' || verdict === 'left' ? verdict : 'busy'
-      // The barrier lets nobody wait for longer than `takeoverTimeout`. The client may want to.
-      if (turn === 'busy') await this.#pause(ASK_AGAIN_MS)
+      // A wait at the barrier ends after `takeoverTimeout`, but the client's `wait` may be longer.
+      if (turn === 'busy') await this.#pause(RETRY_MS)
     } while (turn === 'busy' && !write.left)
     if (turn === 'go') this.#barrier.end(write, 0)
     this.#clearing.delete(id)
-    // The process may have been paused, and then another replica decides.
+    // Another replica may have become the leader while this process was paused.
     const isCleared = turn === 'go' && this.#replica.isLeading
     this.#apply(scope, { is: isCleared ? 'cleared' : 'dropped', id })
   }

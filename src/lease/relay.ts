@@ -6,23 +6,22 @@ import type { Replica } from '../fence/replica/replica.ts'
 import type { Seals } from '../fence/seal.ts'
 
 /**
- * Says that a replica has passed the request on. It is then answered or refused, and never passed on
- * again, so that no request goes in circles. If the request asks for a lease, the value is `HOLDER~PROOF`:
- * what to call the client, in base64url, and what only a replica can make. Anybody may send this field, and
- * without the proof it says nothing about the client.
+ * The header that marks a relayed request. Such a request is never relayed again, which prevents loops.
+ * For an acquire, the value is `HOLDER~PROOF`: the holder's name in base64url, and a replica's
+ * signature. Any client can send this header, so the name counts only with a valid signature.
  */
 export const RELAYED = 'fencing-relayed'
 
-/** How long an answer may take, unless the client asks for a lease and may have to wait. */
+/** Does not apply to an acquire, which may wait in the queue. */
 const RESPONSE_TIMEOUT_MS = 10_000
 
-/** How often it looks whether another replica decides the leases now. */
-const LOOK_MS = 250
+/** How often a relayed request checks whether the leader has changed. */
+const LEADER_CHECK_MS = 250
 
-/** What is copied from the other replica's answer. This one adds the rest. */
+/** The headers copied from the leader's response. This replica adds the rest. */
 const RESPONSE_HEADERS = ['content-type', 'location', 'retry-after'] as const
 
-/** What a client asks for, and what to call it. */
+/** The holder's name and the body of an acquire. */
 export interface RelayRequest {
   readonly holder: string
   readonly body: object
@@ -34,7 +33,7 @@ export interface Relayed {
   readonly body: Buffer
 }
 
-/** Passes requests for leases on to the replica that decides them. */
+/** Relays lease requests to the leader. */
 export class Relay {
   readonly #replica: Replica
   readonly #refusals: ThrottledLog
@@ -52,38 +51,35 @@ export class Relay {
     this.#agent.useTls(tls)
   }
 
-  /**
-   * What to call the client that asks for a lease, if another replica has passed the request on and proves
-   * it. Rejects with a `StoreError`.
-   */
+  /** The holder's name in a relayed acquire, if the signature is valid. Rejects with a `StoreError`. */
   async holderOf(request: FastifyRequest): Promise<string | undefined> {
     const [, name, proof] = /^([\w-]+)~([\w-]+)$/.exec(String(request.headers[RELAYED])) ?? []
     if (name === undefined || proof === undefined) return undefined
-    const isProven = await this.#seals.isProven(proof, wordsOf(request, name, request.body))
+    const isProven = await this.#seals.isProven(proof, signedValues(request, name, request.body))
     return isProven ? Buffer.from(name, 'base64url').toString() : undefined
   }
 
   /**
-   * Sends a request on, once. `asked` is for one that asks for a lease. Returns undefined if there is no
-   * answer: nobody decides the leases, or the replica that does cannot be reached, or is silent until
-   * another one takes its place. Rejects with a `StoreError` if it cannot prove who asked.
+   * Relays a request, without retries. `acquire` is set for an acquire. Returns undefined if there is no
+   * leader, or if the leader is unreachable or is replaced before it responds. Rejects with a
+   * `StoreError` if the request cannot be signed.
    */
   async pass(
     request: FastifyRequest,
     reply: FastifyReply,
-    asked?: RelayRequest,
+    acquire?: RelayRequest,
   ): Promise<Relayed | undefined> {
     const { id, method, url, headers } = request
     if (headers[RELAYED] !== undefined) return undefined
-    const relayed = asked === undefined ? 'yes' : await this.#vouch(request, asked)
+    const relayed = acquire === undefined ? 'yes' : await this.#sign(request, acquire)
     const address = this.#replica.leaderAddress
     if (address === undefined) return undefined
-    const vain = new AbortController()
-    const giveUp = () => vain.abort()
-    const look = setInterval(() => {
-      if (this.#replica.leaderAddress !== address) giveUp()
-    }, LOOK_MS)
-    reply.raw.once('close', giveUp)
+    const controller = new AbortController()
+    const abort = () => controller.abort()
+    const leaderCheck = setInterval(() => {
+      if (this.#replica.leaderAddress !== address) abort()
+    }, LEADER_CHECK_MS)
+    reply.raw.once('close', abort)
     try {
       const response = await this.#agent.request(address, {
         path: url,
@@ -94,12 +90,12 @@ export class Relay {
           traceparent: headers['traceparent'],
           [RELAYED]: relayed,
         },
-        body: asked === undefined ? null : JSON.stringify(asked.body),
-        headersTimeout: asked === undefined ? RESPONSE_TIMEOUT_MS : 0,
-        signal: vain.signal,
+        body: acquire === undefined ? null : JSON.stringify(acquire.body),
+        headersTimeout: acquire === undefined ? RESPONSE_TIMEOUT_MS : 0,
+        signal: controller.signal,
       })
-      // From here on there may be a lease, and it has to be given back if the client is gone.
-      reply.raw.off('close', giveUp)
+      // A lease may exist now. Read on even if the client disconnects, so that it can be released.
+      reply.raw.off('close', abort)
       const headerList = RESPONSE_HEADERS.map((name) => [name, response.headers[name]])
       return {
         status: response.statusCode,
@@ -107,15 +103,15 @@ export class Relay {
         body: Buffer.from(await response.body.arrayBuffer()),
       }
     } catch (error) {
-      if (!vain.signal.aborted) this.#report(address, error)
+      if (!controller.signal.aborted) this.#report(address, error)
       return undefined
     } finally {
-      reply.raw.off('close', giveUp)
-      clearInterval(look)
+      reply.raw.off('close', abort)
+      clearInterval(leaderCheck)
     }
   }
 
-  /** Gives a lease back whose answer did not reach the client. `location` is where the lease is. */
+  /** Releases the lease at `location`, because its response did not reach the client. */
   async release(location: string): Promise<void> {
     const address = this.#replica.leaderAddress
     if (address === undefined) return
@@ -128,13 +124,13 @@ export class Relay {
     }
   }
 
-  /** Says who asks, and proves that a replica says so. */
-  async #vouch(request: FastifyRequest, { holder, body }: RelayRequest): Promise<string> {
+  /** Returns the value of the `RELAYED` header for an acquire. */
+  async #sign(request: FastifyRequest, { holder, body }: RelayRequest): Promise<string> {
     const name = Buffer.from(holder).toString('base64url')
-    return `${name}~${await this.#seals.prove(wordsOf(request, name, body))}`
+    return `${name}~${await this.#seals.prove(signedValues(request, name, body))}`
   }
 
-  /** Breaks off what is under way. */
+  /** Aborts pending requests. */
   async close(): Promise<void> {
     await this.#agent.close()
   }
@@ -142,12 +138,16 @@ export class Relay {
   #report(address: string, err: unknown): void {
     this.#refusals.warn(
       { event: 'leader_unreachable', address, err },
-      'the replica that decides the leases did not answer; if this lasts, check its setting `advertise`, and that this replica reaches that address',
+      'the leader did not respond; if this persists, check its `advertise` setting, and that this replica can reach that address',
     )
   }
 }
 
-/** What a proof is for. It is worth nothing with any other request. */
-function wordsOf({ method, url, id }: FastifyRequest, holder: string, body: unknown): string[] {
+/** The values that bind a signature to one request. */
+function signedValues(
+  { method, url, id }: FastifyRequest,
+  holder: string,
+  body: unknown,
+): string[] {
   return [method, url, id, holder, JSON.stringify(body)]
 }

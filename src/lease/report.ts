@@ -9,10 +9,10 @@ import type { LeaseEvents } from './leases.ts'
 const WHY: Readonly<Record<End, string>> = {
   expired: 'a lease was not renewed in time',
   released: 'a lease was released',
-  abandoned: 'a lease ended before its client could learn of it',
+  abandoned: 'a lease ended before its client received it',
 }
 
-/** Counts leases, and says who held what and when. Nobody learns the ids of leases, because they are secret. */
+/** Reports leases to the metrics, the log and the history. Omits lease ids, which are secret. */
 export function reportLeases(metrics: Metrics, log: Log, history: History): LeaseEvents {
   return {
     granted(scope, { token, holder, ttlMs, grantedAt }, request, from, clearedMs) {
@@ -55,15 +55,15 @@ export function reportLeases(metrics: Metrics, log: Log, history: History): Leas
   }
 }
 
-/** Logs which of several replicas decides the leases. */
+/** Logs when this replica gains or loses the leadership. */
 export function reportLeader(leader: Leader, log: Log): Leader {
   return {
     lead() {
-      log.info({ event: 'leads' }, 'this replica decides the leases from now on')
+      log.info({ event: 'leads' }, 'this replica is now the leader, and grants the leases')
       leader.lead()
     },
     resign() {
-      log.info({ event: 'resigned' }, 'another replica may decide the leases now')
+      log.info({ event: 'resigned' }, 'this replica is no longer the leader')
       leader.resign()
     },
   }

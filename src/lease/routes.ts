@@ -88,9 +88,9 @@ export async function createLeaseRoutes(
       take = handler
       return createServer()
     },
-    // The client is told of its mistakes. They are not corrected silently.
+    // Reject invalid input instead of correcting it silently.
     ajv: { customOptions: { removeAdditional: false, coerceTypes: false, useDefaults: false } },
-    schemaErrorFormatter: inWords,
+    schemaErrorFormatter: schemaError,
     frameworkErrors: (error, request, reply) => void fail(request, reply, error, log),
   })
   app.setErrorHandler<FastifyError>((error, request, reply) => fail(request, reply, error, log))
@@ -112,7 +112,7 @@ export async function createLeaseRoutes(
   takeJsonOnly(app)
   app.addHook('preHandler', async (request, reply) => {
     if (request.is404 || (await leases.decides())) return
-    await passOn(relay, clients, request, reply)
+    await relayToLeader(relay, clients, request, reply)
   })
 
   app.post<{ Body: AcquireBody }>(`${prefix}/leases`, { schema: ACQUIRE }, (request, reply) =>
@@ -144,8 +144,8 @@ export async function createLeaseRoutes(
   }
 }
 
-/** Lets the replica answer that decides the leases. */
-async function passOn(
+/** Relays the request to the leader, and sends its response to the client. */
+async function relayToLeader(
   relay: Relay | undefined,
   clients: Clients,
   request: FastifyRequest,
@@ -154,13 +154,13 @@ async function passOn(
   const { method, routeOptions, raw } = request
   const isAcquire = method === 'POST' && routeOptions.schema === ACQUIRE
   const body = request.body as AcquireBody
-  // The other replica does not see the client.
+  // The leader cannot see the client's address or certificate.
   const terms = isAcquire ? { holder: clients.holder(raw, body.holder), body } : undefined
   const stopWatching = onDisconnect(raw.socket, () => raw.socket.destroy())
   const response = await relay?.pass(request, reply, terms)
   stopWatching()
   if (response === undefined) {
-    await refuse(request, reply, 'lease-unavailable', { detail: NOBODY_DECIDES })
+    await refuse(request, reply, 'lease-unavailable', { detail: NO_LEADER })
     return
   }
   const { location } = response.headers
@@ -168,12 +168,11 @@ async function passOn(
   await reply.code(response.status).headers(response.headers).send(response.body)
 }
 
-const NOBODY_DECIDES =
-  'The replica that decides the leases does not answer, and another one may be about to take its place. Try again.'
+const NO_LEADER = 'The leader is not responding. Another replica may take over soon. Try again.'
 
-/** Calls `then` if the answer, which is about to be sent, does not reach the client. */
+/** Calls `then` if the response, which is about to be sent, does not reach the client. */
 function ifUnsent({ raw }: FastifyRequest, reply: FastifyReply, then: () => void): void {
-  // A closed socket needs its own check, because Node counts an answer that is written to it as
+  // A closed socket needs its own check, because Node counts a response that is written to it as
   // finished.
   if (raw.socket.destroyed) then()
   else {
@@ -189,7 +188,7 @@ async function acquire(
   request: FastifyRequest<{ Body: AcquireBody }>,
   reply: FastifyReply,
 ) {
-  // Comes first: a lease whose token cannot be sealed is of no use to anybody.
+  // Fetch the key before the grant: a lease whose token cannot be sealed is useless.
   const seal = await seals.sealer()
   const { body, raw } = request
   const holder = (await relay?.holderOf(request)) ?? clients.holder(raw, body.holder)
@@ -209,7 +208,7 @@ async function acquire(
   const acquiring = leases.acquire(scope, { ...terms, ...about })
   reply.raw.once('close', () => acquiring.leave())
   const { socket } = request.raw
-  // A client that has left gets no answer. If it only ended its side, it would stay connected.
+  // Destroy the socket on a disconnect, because a half-closed one would stay open.
   const stopWatching = onDisconnect(socket, () => socket.destroy())
   const response = await acquiring.response
   stopWatching()
@@ -321,7 +320,7 @@ function isText(text: string): boolean {
   return text.isWellFormed() && !/\p{Cc}/u.test(text)
 }
 
-/** A lease, as its holder is told. Nobody else learns the seal. */
+/** The response body for the holder. No other response contains the seal. */
 function described(
   scope: string,
   { id, token, ttlMs }: Lease,
@@ -349,7 +348,7 @@ function refuse(
   return reply.send(Buffer.from(body))
 }
 
-/** Logs a refusal, but not its path, which holds the id of the lease: that is a secret. */
+/** Logs a refusal. Omits the path, which contains the secret lease id. */
 function reportRefusal(
   { refusals, history, clients }: LeaseEndpointDependencies,
   request: FastifyRequest,
@@ -360,23 +359,23 @@ function reportRefusal(
   if (status === 410 && request.method === 'POST') {
     refusals.warn(
       { event: 'lease_renewal_failed', ...about },
-      'a holder tried to renew a lease that is over, and was told so',
+      'a holder tried to renew a lease that has ended',
       client,
     )
     return
   }
   const line = { event: 'lease_refused', ...about, method: request.method }
-  // Refusals because of who holds the scope are normal, and so no warnings.
+  // Contention is normal, so it is not logged as a warning.
   if (status === 409) {
     const { scope, holder } = request.body as AcquireBody
     const asking = clients.holder(request.raw, holder)
-    // The replica that has passed it on knows the client, and notes it.
+    // A relayed request is recorded by the replica that knows the client.
     if (request.headers[RELAYED] === undefined) {
       history.note({ event: 'lease_refused', scope, holder: asking })
     }
     refusals.info(
       { ...line, scope },
-      'a lease was refused, because another holds the scope',
+      'a lease was refused, because another client holds the scope',
       client,
     )
   } else if (status === 404 || status === 410) {
@@ -384,7 +383,7 @@ function reportRefusal(
   } else refusals.warn(line, 'a request to the lease service was refused', client)
 }
 
-/** Answers with what an error means to the client. */
+/** Maps an error to a problem response. */
 function fail(request: FastifyRequest, reply: FastifyReply, error: FastifyError, log: Log) {
   if (error instanceof StoreError) return refuse(request, reply, 'lease-unavailable')
   const { statusCode: status = 500 } = error
@@ -424,22 +423,17 @@ function takeJsonOnly(app: FastifyInstance): void {
   })
 }
 
-/** Words the first mistake that a schema has found in a request. */
-function inWords([first]: FastifySchemaValidationError[], where: string): Error {
-  const {
-    keyword = '',
-    instancePath = '',
-    message = 'is not as it should be',
-    params,
-  } = first ?? {}
+/** Describes the first schema violation in a request. */
+function schemaError([first]: FastifySchemaValidationError[], where: string): Error {
+  const { keyword = '', instancePath = '', message = 'is invalid', params } = first ?? {}
   const whole = where === 'body' ? 'The body' : 'The query'
   const subject = instancePath === '' ? whole : instancePath.slice(1)
-  const words: Readonly<Record<string, string>> = {
+  const messages: Readonly<Record<string, string>> = {
     additionalProperties: `has ${JSON.stringify(params?.['additionalProperty'])}, which is unknown`,
     required: `lacks ${JSON.stringify(params?.['missingProperty'])}`,
     minLength: 'must not be empty',
     maxLength: 'is too long',
     type: instancePath === '' ? 'must be a JSON object' : 'must be a string, in quotes',
   }
-  return new Error(`${subject} ${words[keyword] ?? message}`)
+  return new Error(`${subject} ${messages[keyword] ?? message}`)
 }

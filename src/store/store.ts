@@ -1,45 +1,48 @@
 import type { Token } from '../base/token.ts'
 
 /**
- * What replicas share: a durable record with one transaction, `commit`, and a bell. `src/fence/replica/replica.ts` is
- * its only user, and holds the protocol that stands over it.
+ * The durable state of a fence: marks, leases, sessions and presences. Replicas change it through one
+ * transaction, `commit`. `memory.ts` is the simplest implementation, and `src/fence/replica/` runs the
+ * protocol on top (docs/design/replica-protocol.md).
  *
- * Words: a session is one run of one replica. It numbers its commits. A presence says which writes of
- * a scope a session may have under way. A session that falls silent is buried by the others.
+ * Terms:
+ * - A mark is the highest token recorded for a scope.
+ * - A session is a replica's registration in the store. It numbers its commits. If it stops committing,
+ *   other sessions evict it.
+ * - A presence records that a session may have writes in flight in a scope, and their oldest token.
  *
- * Order: commits take effect one after the other, whoever sent them, and each sees all that came
- * before.
+ * Order: the commits of all sessions take effect one at a time, and each sees all earlier ones.
  *
- * Durability: when `commit` resolves, all of it is on disk, and survives a crash and a loss of power.
- * Where the record has copies, it survives the loss of one, too.
+ * Durability: a commit that has resolved survives a crash and a power loss. In a replicated store, it
+ * also survives the loss of one copy.
  *
- * Failure: `commit` rejects with a `StoreError` if nobody knows what became of it. It may have taken
- * effect, or may still do so later, until a commit of the same session with a higher number has. So
- * the next commit of a session always has a new number.
+ * Failure: if `commit` rejects with a `StoreError`, its outcome is unknown. It may have been applied.
+ * It may also be applied later, but not after a commit of the same session with a higher number. So a
+ * session never reuses a number.
  *
- * Scopes are well-formed Unicode. A lone surrogate has no form in UTF-8, so scopes that differ only
+ * Scopes must be well-formed Unicode. UTF-8 cannot encode a lone surrogate, so scopes that differ only
  * in lone surrogates may share a mark.
  */
 export interface Store {
-  /** How many changes one commit may have: raises and all others, except burials, together. */
+  /** The maximum number of changes in one commit. All kinds count, except evictions. */
   readonly maxRaises: number
 
   /** Connects ahead of a commit, which would otherwise do that itself. Rejects with a `StoreError`. */
   connect?(): Promise<void>
 
   /**
-   * Does everything in `commit`, or nothing. A session may have one commit under way at a time. An
-   * engine that others share has a time limit of its own for it, of about a second.
+   * Applies all of `commit`, or nothing. A session may have only one commit pending. A shared store
+   * enforces its own timeout, of about a second.
    *
-   * `Refused` means that nothing was done and nothing will be. A commit that arrives after one with the
-   * same or a higher number does nothing either, and rejects.
+   * `Refused` means that the commit was not applied, and never will be. A commit that arrives after one
+   * with the same or a higher number has no effect either, and rejects.
    */
   commit(commit: Commit): Promise<Committed | Refused>
 
   /**
-   * Calls `notify` when the next commit may tell something new: somebody waits for a presence of this
-   * session, or one that it waits for has changed. Bells may be late, doubled or lost. They save time,
-   * and nothing depends on them.
+   * Calls `notify` when a commit may return something new: another session is waiting for a presence of
+   * this one, or a presence that this one waits for has changed. Notifications may be late, duplicated
+   * or lost. They only reduce latency.
    */
   listen(notify: () => void): void
 
@@ -47,106 +50,101 @@ export interface Store {
   read(scope: string): Promise<MarkRow | undefined>
 
   /**
-   * The first `limit` marks whose scope begins with `prefix` and comes after the scope `after`, if
-   * that is given. The order is that of the scopes' bytes in UTF-8. Rejects with a `StoreError`.
+   * Returns up to `limit` marks whose scope starts with `prefix` and sorts after `after`, if given.
+   * Scopes sort by their UTF-8 bytes. Rejects with a `StoreError`.
    */
   list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]>
 
   /**
-   * The leases that were issued and not forgotten, in pages as in `list`. Leaves out a lease whose
-   * token is no longer the mark of its scope. Rejects with a `StoreError`.
+   * Returns the stored leases, paginated like `list`. Omits leases whose token is no longer the mark of
+   * their scope. Rejects with a `StoreError`.
    */
   leases(after: string | undefined, limit: number): Promise<LeaseRow[]>
 
-  /** The lease of one scope, under the same conditions. Rejects with a `StoreError`. */
+  /** The lease of one scope, if its token is still the mark. Rejects with a `StoreError`. */
   lease(scope: string): Promise<LeaseRow | undefined>
 
   /**
-   * The key that seals tokens, the same for all who use the engine. If there is none yet, it is `fresh`
-   * from now on. Resolves when the key is on disk. Rejects with a `StoreError`.
+   * Returns the key with which all replicas seal tokens. Stores `fresh` as the key if there is none
+   * yet. Resolves when the key is durable. Rejects with a `StoreError`.
    */
   sealingKey(fresh: Buffer): Promise<Buffer>
 
   /**
-   * If the lease of `token` was carried over from a store with another sealing key: that key. It counts
-   * for this token only, beside the store's own. Available once `sealingKey` has resolved.
+   * Returns the sealing key of the store from which the lease of `token` was imported, if any. It is
+   * valid for this token only, in addition to this store's key. Available once `sealingKey` has
+   * resolved.
    */
   importedKey?(scope: string, token: Token): Buffer | undefined
 
   /** How many scopes have a mark. May be an estimate. Rejects with a `StoreError`. */
   count(): Promise<number>
 
-  /** Later calls reject. Calls under way may still take effect. Never rejects. */
+  /** Later calls reject. Pending calls may still take effect. Never rejects. */
   close(): Promise<void>
 }
 
-/**
- * One transaction. Its parts take effect in the order of these fields. Each commit has all arrays;
- * most of them are empty.
- */
+/** One transaction. Its operations are applied in the order in which they are declared here. */
 export interface Commit {
   readonly session: string
-  /** Higher than in every earlier commit of the session, whatever became of that. */
+  /** Higher than in every earlier commit of the session, including failed ones. */
   readonly number: bigint
-  /** The number of the session's last commit that was answered. 0 if none was. */
+  /** The number of the session's last acknowledged commit, or 0. It reveals a store that lost data. */
   readonly answered: bigint
   /**
-   * Begins the session. Only its first commit has this, and nothing else. The text is what the session
-   * tells the others about itself. The engine does not read it.
+   * Opens the session with this metadata, which is opaque to the store. Only the first commit has it,
+   * and that commit has no other operation.
    */
   readonly opens?: string | undefined
-  /**
-   * Replaces what the session tells the others about itself. Whoever opens a session later, and every
-   * commit after this one, sees the new text.
-   */
+  /** Replaces the session's metadata. Every later commit of any session sees the new text. */
   readonly tells?: string | undefined
   /**
-   * Ends sessions with all their presences, if their number is still this one. For 30 days the engine
-   * remembers that they were buried. A session may also bury itself: then its number is that of this
-   * commit, which has nothing else, and it has no later one.
+   * Deletes these sessions and their presences, each only if its commit number is still `number`. The
+   * store remembers an eviction for 30 days.
+   *
+   * A session closes by evicting itself, with the number of this commit. The commit must be its last,
+   * and have no other operation.
    */
   readonly evicts: readonly { readonly session: string; readonly number: bigint }[]
   /**
-   * Makes this session the master, which is the only one that may change leases. Takes effect if there
-   * is no master, or it was buried, or it is `over` and has that number still.
+   * Makes this session the leader, which alone may change leases. Succeeds if there is no leader, if
+   * the leader was evicted, or if the leader's session and commit number still match `over`.
    */
   readonly leads?:
     { readonly over: { readonly session: string; readonly number: bigint } | undefined } | undefined
-  /** Scopes that the session has nothing under way in any more. Deletes its presences there. */
+  /** Deletes the session's presences in these scopes, where all its writes have ended. */
   readonly leaves: readonly string[]
-  /** Gives tokens back that `by` has spent. */
+  /** Makes tokens that `by` has spent usable again. */
   readonly returns: readonly { readonly scope: string; readonly by: string }[]
   /** At most one for each scope. */
   readonly raises: readonly Raise[]
-  /** Writes leases as they are, if their token is the mark of the scope. The last one for a scope counts. */
+  /** Stores each lease whose token is the mark of its scope. The last one for a scope wins. */
   readonly keeps: readonly LeaseRow[]
-  /** Deletes leases, if their token is still that of the scope's lease. The marks stay. */
+  /** Deletes each scope's lease, if it still has this token. The marks stay. */
   readonly forgets: readonly { readonly scope: string; readonly token: Token }[]
 }
 
 /**
- * Raises the mark of `scope`, if there is none or a lower one. If the mark is then the token of the
- * raise, the session is present in the scope.
+ * Raises the mark of `scope` to a token, unless it is already as high. If the mark then equals the
+ * token, also records the session's presence in the scope.
  */
 export interface Raise {
   readonly scope: string
   /**
-   * With `LeaseTerms`, the next token is issued (1 if there is no mark), and the lease is stored in
-   * place of an earlier one. If the mark is that of a lease with this id, it is issued again.
+   * The token. With `LeaseTerms`, the store issues the next token (1 if there is no mark) and replaces
+   * the scope's lease. A retry is idempotent: if the mark belongs to a lease with this id, the store
+   * returns the same token.
    */
   readonly to: Token | LeaseTerms
-  /** The oldest token of which the session may have writes under way; undefined if that is `to`. */
+  /** The oldest token with which the session may have writes in flight. Undefined if that is `to`. */
   readonly oldest: Token | undefined
-  /** If false, the session only joins: a lower mark, or none, stays as it is. */
+  /** If false, the mark is neither created nor raised; at most the presence is recorded. */
   readonly rises: boolean
-  /**
-   * For routes that take each token once: a name for who spends the token, if it is the mark then and
-   * nobody has spent it.
-   */
+  /** For `repeat: once` routes: spends the token under this id, if it is the mark and still unspent. */
   readonly spentBy: string | undefined
   /**
-   * Who raises the mark, if it rises: JSON of up to 1000 characters, kept with the mark. For people to read
-   * only. The engine does not read it.
+   * Identifies who raised the mark, and is stored only if the mark rises. JSON of up to 1000
+   * characters, opaque to the store and for display only.
    */
   readonly by?: string | undefined
 }
@@ -155,66 +153,65 @@ export interface Committed {
   readonly refused?: undefined
   /** In the order of the commit's raises. */
   readonly raised: readonly Raised[]
-  /** Scopes in which this session is present and another waits for its older writes, with their marks. */
+  /** The scopes in which another session is waiting for this one's older writes, with their marks. */
   readonly wanted: readonly { readonly scope: string; readonly mark: Token }[]
-  /** All other sessions that live, as far as the engine knows. */
+  /** All other sessions in the store, including dead ones that are not yet evicted. */
   readonly sessions: readonly Session[]
-  /** The session that may change leases. Undefined if there is none, or if it was buried. */
+  /** The session that may change leases. Undefined if there is none, or if it was evicted. */
   readonly leader: string | undefined
 }
 
 /** If `mark` is not the token of the raise, `older` and `spent` are false. */
 export interface Raised {
   /**
-   * The scope's mark after the raise. Undefined if it has none, because the raise may not make one.
-   * Undefined also if no lease could be issued: the session is not the master, or the scope has used
-   * up its tokens.
+   * The scope's mark after the raise. Undefined if there is none and `rises` was false. Also undefined
+   * if no lease could be issued: the session is not the leader, or the scope has run out of tokens.
    */
   readonly mark: Token | undefined
   /** The scope's mark before the raise. Undefined if it had none, or if `mark` is undefined. */
   readonly from: Token | undefined
-  /** Whether other sessions are present with tokens older than `mark`. They are told that they are wanted. */
+  /** Whether other sessions are present with tokens below `mark`. They get the scope in `wanted`. */
   readonly older: boolean
-  /** Whether the token is spent, by another than the raise's `spentBy`. */
+  /** Whether the token was spent under an id other than the raise's `spentBy`. */
   readonly spent: boolean
 }
 
 export interface Session {
   readonly session: string
-  /** Of its last commit. */
+  /** The number of its last commit. */
   readonly number: bigint
-  /** What it told when it opened. */
+  /** Its metadata, from `Commit.opens` or the latest `Commit.tells`. */
   readonly about: string
 }
 
 /**
  * Why a commit was refused.
- * - `buried`: others have ended the session.
- * - `lost`: the engine does not know the session and has not buried it, or it has forgotten commits
- *   that it answered. It was put back to an earlier state, and marks are missing.
- * - `halted`: a replica has found that marks are missing. Nobody may commit until `resume`.
+ * - `buried`: the session was evicted.
+ * - `lost`: the store was rolled back, so marks are missing. Either it has no record of the session or
+ *   its eviction, or it lacks commits that it acknowledged.
+ * - `halted`: a replica has detected missing marks. All commits are refused until `resume`.
  */
 export interface Refused {
   readonly refused: 'buried' | 'lost' | 'halted'
 }
 
-/** An engine that only one process can use. */
+/** A store that only one process can use. */
 export interface EmbeddedStore extends Store {
   /**
-   * Writes a whole, consistent copy to the new file `path`, which only this user may read. Commits go on
-   * meanwhile. Rejects with a `StoreError`, and nothing is left of the copy then.
+   * Writes a consistent snapshot to the new file `path`, readable only by this user. Does not block
+   * commits. On failure, removes the file and rejects with a `StoreError`.
    */
   backup(path: string): Promise<void>
 }
 
-/** An engine that several replicas share. */
+/** A store that several replicas share. */
 export interface SharedStore extends Store {
   /** Refuses every commit from now on, because marks are missing. Rejects with a `StoreError`. */
   halt(why: string): Promise<void>
 
   /**
-   * Allows commits again. From then on no mark is below the first token of `generation`, whatever is
-   * recorded. This holds for scopes without a mark, too. Rejects with a `StoreError`.
+   * Allows commits again. From then on, every scope's mark is at least the first token of `generation`,
+   * even if a lower mark or none is recorded. Rejects with a `StoreError`.
    */
   resume(generation: bigint): Promise<void>
 }
@@ -222,17 +219,17 @@ export interface SharedStore extends Store {
 export interface MarkRow {
   readonly scope: string
   readonly mark: Token
-  /** Wall-clock time of the raise, in ms since 1970. For people to read only. */
+  /** Wall-clock time of the raise, in ms since 1970. For display only. */
   readonly raisedAt: number
-  /** What the raise said about who made it. Marks from before that was recorded have none. */
+  /** See `Raise.by`. Missing in marks written by older versions. */
   readonly raisedBy?: string | undefined
 }
 
-/** What a lease was issued with. */
+/** The parameters of a lease grant. */
 export interface LeaseTerms {
-  /** A secret: whoever knows it may renew and release the lease. */
+  /** A secret that authorizes renewing and releasing the lease. */
   readonly id: string
-  /** What the holder calls itself. For people to read only. */
+  /** The holder's name. For display only. */
   readonly holder: string
   readonly ttlMs: number
 }
@@ -240,28 +237,28 @@ export interface LeaseTerms {
 export interface LeaseRow extends LeaseTerms {
   readonly scope: string
   readonly token: Token
-  /** Wall-clock time of the grant, in ms since 1970. For people to read only. */
+  /** Wall-clock time of the grant, in ms since 1970. For display only. */
   readonly grantedAt: number
   /** Wall-clock time of the last renewal that was recorded, or of the grant. */
   readonly renewedAt: number
-  /** The holder was given its token with a seal. Leases from before there were seals have none. */
+  /** Whether the holder got a sealed token. False for leases granted by versions without seals. */
   readonly sealed: boolean
 }
 
-/** What an engine reports while it works, for metrics and logs. */
+/** Background events of a store, for metrics and logs. */
 export interface StoreEvents {
-  /** Something failed that nobody waits for. */
+  /** A background operation failed. */
   failed(error: StoreError): void
-  /** The engine works, but not as it should. The message says what an operator can do about it. */
+  /** The store is degraded. The message tells an operator what to do. */
   warned(message: string): void
-  /** The engine has ended unexpectedly. No later call can succeed. */
+  /** The store has terminated unexpectedly. No later call can succeed. */
   died(error: StoreError): void
 }
 
-/** The store could not do what was asked. `message` tells an operator why, and what to do. */
+/** A store operation failed. `message` tells an operator why, and what to do. */
 export class StoreError extends Error {
   override readonly name = 'StoreError'
 }
 
-/** The store is as it should be, but its disk is full, read-only or fails. It may be opened later. */
+/** The store is intact, but its disk is full, read-only or failing. Opening it may succeed later. */
 export class DiskError extends StoreError {}

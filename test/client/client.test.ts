@@ -53,7 +53,7 @@ async function startSite(
   response?: Parameters<typeof startUpstream>[1],
 ): Promise<Site> {
   const upstreamServer = await startUpstream(t, response)
-  // A backend that does not answer stays silent for longer than a test may take.
+  // An upstream that does not respond stays silent for longer than a test may take.
   const upstream = { responseTimeoutMs: 120_000 }
   const proxy = await startProxy(t, upstreamServer.url, { leases: {}, upstream })
   const relay = await startRelay(t, proxy.port)
@@ -68,7 +68,7 @@ async function isHeld(port: number): Promise<boolean> {
 }
 
 /** Ends the lease at the service, as if it had expired there. The client is not told. */
-async function takeAway({ relay, proxy }: Site): Promise<void> {
+async function takeOver({ relay, proxy }: Site): Promise<void> {
   await until(() => relay.requests.some((line) => line.endsWith('/renew')), 'a renewal')
   const [, id = ''] = /leases\/([^/]+)\/renew/.exec(relay.requests.join('\n')) ?? []
   const { status } = await request(proxy.port, {
@@ -113,7 +113,7 @@ function endless(): Readable {
   })
 }
 
-function unanswered(error: unknown): error is LeaseUnavailableError {
+function isNoResponse(error: unknown): error is LeaseUnavailableError {
   assert.ok(error instanceof LeaseUnavailableError, String(error))
   return true
 }
@@ -168,7 +168,7 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
     await lease.release()
   })
 
-  test('release is idempotent, aborts requests under way, and nothing starts after it', async (t) => {
+  test('release is idempotent, aborts requests in flight, and nothing starts after it', async (t) => {
     const { client, upstream, proxy, relay } = await startSite(t, () => undefined)
     const lease = await client.acquire({ scope: SCOPE })
     const writing = lease.fetch('/jobs/17', { method: 'PUT', body: 'x' })
@@ -213,7 +213,7 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
     await assert.rejects(failing, error)
   })
 
-  test('an explicit release that the service does not answer fails with its own type of error', async (t) => {
+  test('an explicit release without a response fails with its own type of error', async (t) => {
     const { client, proxy } = await startSite(t)
     const lease = await client.acquire({ scope: SCOPE, ttl: '400ms' })
     await proxy.close()
@@ -232,11 +232,11 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
 })
 
 describe('a lease that is lost', { timeout: 60_000 }, () => {
-  test('410 on renewal: the signal and requests under way are aborted', async (t) => {
+  test('410 on renewal: the signal and requests in flight are aborted', async (t) => {
     const site = await startSite(t, () => undefined)
     const lease = await site.client.acquire({ scope: SCOPE, ttl: '1500ms' })
     const writing = assert.rejects(lease.fetch('/jobs/17', { method: 'PUT' }), lost('over'))
-    await takeAway(site)
+    await takeOver(site)
     const error = await loss(lease)
     assert.equal(error.why, 'over')
     assert.equal(error.scope, SCOPE)
@@ -250,7 +250,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
   test('a write that is refused as stale loses the lease, and the error has the explanation of the sidecar', async (t) => {
     const site = await startSite(t)
     const lease = await site.client.acquire({ scope: SCOPE, ttl: '3s' })
-    await takeAway(site)
+    await takeOver(site)
     const next = await site.other.acquire({ scope: SCOPE })
     await assert.rejects(lease.fetch('/jobs/17', { method: 'PUT', body: 'late' }), (error) => {
       assert.ok(error instanceof LeaseLostError)
@@ -272,7 +272,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const writing = lease.fetch('/jobs/17', { method: 'PUT', body, duplex: 'half' })
     const rejected = assert.rejects(writing, lost('superseded'))
     await until(() => site.upstream.seen.length === 1)
-    await takeAway(site)
+    await takeOver(site)
     const next = await site.other.acquire({ scope: SCOPE })
     const write = await next.fetch('/jobs/17', { method: 'PUT', body: 'new' })
     assert.equal(write.status, 200)
@@ -281,7 +281,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     await next.release()
   })
 
-  test('other 409s, and refusals that do not mean a newer owner, are ordinary answers', async (t) => {
+  test('other 409s, and refusals that do not mean a newer owner, are ordinary responses', async (t) => {
     const { client } = await startSite(t, ({ res }) => {
       res.writeHead(409, { 'Fencing-Result': 'stale' }).end('conflict')
     })
@@ -295,7 +295,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     await lease.release()
   })
 
-  test('a write to another scope is refused, does not affect this lease, and the answer is returned', async (t) => {
+  test('a write to another scope is refused, does not affect this lease, and the response is returned', async (t) => {
     const { client, proxy } = await startSite(t)
     const lease = await client.acquire({ scope: SCOPE })
     const elsewhere = await lease.fetch('/jobs/18', { method: 'PUT' })
@@ -351,7 +351,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     })
   }
 
-  test('after a lost answer the renewal is tried again, and the lease lives on', async (t) => {
+  test('after a lost response the renewal is tried again, and the lease lives on', async (t) => {
     const { client, relay, proxy } = await startSite(t)
     const lease = await client.acquire({ scope: SCOPE, ttl: '2s' })
     await until(() => relay.requests.length > 1, 'the first renewal')
@@ -364,7 +364,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     await lease.release()
   })
 
-  test('if no answer arrives, the client’s own clock ends the lease, though the service still counts it as held', async (t) => {
+  test('if no response arrives, the client’s own clock ends the lease, though the service still counts it as held', async (t) => {
     const { client, relay, proxy } = await startSite(t, () => undefined)
     const acquiring = performance.now()
     const lease = await client.acquire({ scope: SCOPE, ttl: '1200ms' })
@@ -375,11 +375,11 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     assert.equal(error.why, 'expired')
     assert.ok(error.cause instanceof LeaseUnavailableError, 'it says why no renewal succeeded')
     assert.ok(heldMs >= 1_195, `${heldMs} ms`)
-    assert.ok(await isHeld(proxy.port), 'renewed there by requests whose answers were lost')
+    assert.ok(await isHeld(proxy.port), 'renewed there by requests whose responses were lost')
     await writing
   })
 
-  test('an answer after the end does not bring the lease back', async (t) => {
+  test('a response after the end does not bring the lease back', async (t) => {
     const held = gate()
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { leases: {} })
@@ -388,7 +388,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
       const response = await fetch(...args)
       if (!response.url.endsWith('/renew')) return response
       renewals++
-      // The answer is already complete, so no signal can abort it.
+      // The response is already complete, so no signal can abort it.
       const whole = Response.json(await response.json())
       await held.promise
       return whole
@@ -403,7 +403,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     await lease.release()
   })
 
-  test('an answer from something other than the service does not prolong a lease', async (t) => {
+  test('a response from something other than the service does not prolong a lease', async (t) => {
     const proxied = await startSite(t)
     const elsewhere: typeof fetch = async (input, init) => {
       const response = await fetch(input, init)
@@ -484,7 +484,7 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
     await until(async () => !(await isHeld(proxy.port)), 'free')
   })
 
-  test('a refused request is explained in the words of the service', async (t) => {
+  test('a refused request carries the service’s message', async (t) => {
     const { client, proxy } = await startSite(t)
     await assert.rejects(client.acquire({ scope: SCOPE, ttl: '15' }), (error) => {
       assert.ok(error instanceof LeaseRequestError)
@@ -529,7 +529,7 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
 })
 
 describe('a lease that waits for older writes', { timeout: 60_000, concurrency: true }, () => {
-  test('the client waits for the answer as long as the service does', async (t) => {
+  test('the client waits for the response as long as the service does', async (t) => {
     const responses: ServerResponse[] = []
     const upstream = await startUpstream(t, ({ res }) => void responses.push(res))
     const fence = { takeoverTimeoutMs: 30_000 }
@@ -560,7 +560,7 @@ describe('a lease that waits for older writes', { timeout: 60_000, concurrency: 
 })
 
 describe(
-  'an answer of which only the head is complete',
+  'a response of which only the head is complete',
   { timeout: 60_000, concurrency: true },
   () => {
     const BODIES: Readonly<Record<string, (res: ServerResponse) => void>> = {
@@ -588,23 +588,23 @@ describe(
         const client = new FencingClient(upstream.url, { takeoverTimeout: '0s' })
         const areBroken = () =>
           upstream.seen.every(({ res, broken }) => res.writableEnded || broken)
-        await assert.rejects(client.acquire({ scope: SCOPE }), unanswered)
-        await until(areBroken, 'cut off', 2_000)
+        await assert.rejects(client.acquire({ scope: SCOPE }), isNoResponse)
+        await until(areBroken, 'aborted', 2_000)
         isWell = true
         const lease = await client.acquire({ scope: SCOPE, ttl })
         isWell = false
         const { why, cause } = await loss(lease)
         assert.equal(why, 'expired')
-        assert.ok(unanswered(cause))
+        assert.ok(isNoResponse(cause))
         if (name === 'never ends') assert.ok(cause.cause instanceof RangeError, 'by its size')
-        await assert.rejects(lease.release(), unanswered)
-        await until(areBroken, 'cut off', 2_000)
+        await assert.rejects(lease.release(), isNoResponse)
+        await until(areBroken, 'aborted', 2_000)
       })
     }
   },
 )
 
-describe('odd answers', { timeout: 60_000 }, () => {
+describe('odd responses', { timeout: 60_000 }, () => {
   test('a signal ends a request even while its body stalls', async (t) => {
     const upstream = await startUpstream(t, ({ res }) => void res.writeHead(200).write(' '))
     const leaving = new AbortController()
@@ -658,7 +658,7 @@ describe('odd answers', { timeout: 60_000 }, () => {
       else res.writeHead(201).end(JSON.stringify({ ...grant(SCOPE, '1s'), token }))
     })
     const client = new FencingClient(upstream.url)
-    await assert.rejects(client.acquire({ scope: SCOPE }), unanswered)
+    await assert.rejects(client.acquire({ scope: SCOPE }), isNoResponse)
     for (token of ['7', '2.7', '43~mB0xT-_q9', '007']) {
       const lease = await client.acquire({ scope: SCOPE })
       assert.equal(lease.token, token)
@@ -682,7 +682,7 @@ describe('odd answers', { timeout: 60_000 }, () => {
 })
 
 describe('lease.fetch', { timeout: 60_000 }, () => {
-  test('takes whatever fetch takes: URL objects, requests, and the caller’s own fields and signals', async (t) => {
+  test('takes whatever fetch takes: URL objects, requests, and the caller’s own headers and signals', async (t) => {
     const { client, relay, upstream } = await startSite(t, ({ url, res }) => {
       if (!url.endsWith('/slow')) res.end('done')
     })

@@ -34,7 +34,7 @@ async function inTurn(t: TestContext, url: string) {
 }
 
 describe('a client', { timeout: 60_000 }, () => {
-  for (const habit of ['looks', 'writes']) {
+  for (const habit of ['checks', 'writes']) {
     test(`that was paused for longer than its TTL and ${habit} next finds its lease lost before any timer has run, and starts nothing`, async (t) => {
       const upstream = await startUpstream(t)
       const proxy = await startProxy(t, upstream.url, { leases: {} })
@@ -53,7 +53,7 @@ describe('a client', { timeout: 60_000 }, () => {
       await until(() => worker.lines.length === 2, 'it wakes')
       assert.deepEqual(JSON.parse(worker.lines[1] ?? ''), {
         before: false,
-        ...(habit === 'looks' ? { after: true } : {}),
+        ...(habit === 'checks' ? { after: true } : {}),
         outcome: 'lost: expired',
       })
       assert.deepEqual(
@@ -90,7 +90,7 @@ describe('a client', { timeout: 60_000 }, () => {
     await second.kill()
   })
 
-  test('whose sidecar stays away for longer than the TTL learns of the loss', async (t) => {
+  test('whose sidecar stays unavailable for longer than the TTL learns of the loss', async (t) => {
     const upstream = await startUpstream(t)
     const { client, start } = await inTurn(t, upstream.url)
     const sidecar = await start()

@@ -2,12 +2,12 @@ import net from 'node:net'
 import type { TestContext } from 'node:test'
 import { listenOn } from '../support/harness.ts'
 
-/** The network between a client and its sidecar, which can lose answers. */
+/** The network between a client and its sidecar, which can lose responses. */
 export interface Relay {
   readonly url: string
   /** Request lines in the order in which they came, such as `DELETE /_fencing/leases/abc`. */
   readonly requests: string[]
-  /** Whether to lose the answer to a request. */
+  /** Whether to lose the response to a request. */
   loses: (requestLine: string) => boolean
 }
 

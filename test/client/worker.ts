@@ -1,9 +1,9 @@
 /**
  * A worker with a lease in its own process, so that it can be paused. Arguments: the URL of the
- * sidecar, the TTL, a file, and `looks` or `writes`.
+ * sidecar, the TTL, a file, and `checks` or `writes`.
  *
  * It writes once. Then it works without a break until the file exists, so that none of its timers can
- * run. A worker that `looks` then checks its lease. Both kinds try to write again. The results are JSON
+ * run. A worker that `checks` then reads its lease's signal. Both kinds try to write again. The results are JSON
  * lines on stdout.
  */
 import { existsSync, writeSync } from 'node:fs'
@@ -24,10 +24,10 @@ const sleeper = new Int32Array(new SharedArrayBuffer(4))
 while (!existsSync(file)) Atomics.wait(sleeper, 0, 0, 10)
 
 const before = keptSignal.aborted
-const after = habit === 'looks' ? lease.signal.aborted : undefined
+const after = habit === 'checks' ? lease.signal.aborted : undefined
 const write = lease.fetch('/jobs/17/state', { method: 'PUT', body: 'second' })
 const outcome = await write.then(
-  ({ status }) => `answered ${status}`,
+  ({ status }) => `responded ${status}`,
   (error: unknown) => (error instanceof LeaseLostError ? `lost: ${error.why}` : String(error)),
 )
 tell({ before, after, outcome })

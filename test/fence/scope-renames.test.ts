@@ -24,7 +24,7 @@ import {
 } from '../support/harness.ts'
 
 /**
- * A reload that names scopes differently. No write under a new name may begin at the backend while one of an
+ * A reload that names scopes differently. No write under a new name may begin at the upstream while one of an
  * older token for the same resource, under its old name, has not ended.
  */
 
@@ -34,7 +34,7 @@ const RENAMED: Route = { ...ROUTE, scope: '/{job}' }
 const RENAMED_AGAIN: Route = { ...ROUTE, scope: '/job-{job}' }
 const HELD = { path: '/jobs/17/held' }
 
-/** A proxy whose route can be renamed, in front of a backend that answers `/held` when told. */
+/** A proxy whose route can be renamed, in front of an upstream that responds to `/held` when told. */
 async function start(t: TestContext, overrides: Overrides = {}, builders: Partial<Builders> = {}) {
   /** Writes in the order in which they began to arrive. */
   const begun: { token: number; scope: string; at: number }[] = []
@@ -62,11 +62,11 @@ async function start(t: TestContext, overrides: Overrides = {}, builders: Partia
     held,
     proxy,
     port,
-    /** Sends a write that the backend holds. */
+    /** Sends a write that the upstream holds. */
     async hold(token: number) {
       const before = held.length
       const response = write(port, token, HELD)
-      await until(() => held.length > before, 'the backend holds the write')
+      await until(() => held.length > before, 'the upstream holds the write')
       return { response }
     },
     rename: (...routes: Route[]) => running.reload({ ...config, routes: [USERS, ...routes] }),
@@ -84,7 +84,7 @@ const jobs = (begun: { token: number; scope: string }[]) =>
   begun.filter(({ scope }) => !scope.startsWith('/users')).map(({ token, scope }) => `${token} ${scope}`) // prettier-ignore
 
 describe('a write under a new name waits until the older one, under its old name,', () => {
-  test('was answered; newer and older tokens wait alike, and other routes go on', async (t) => {
+  test('got a response; newer and older tokens wait alike, and other routes go on', async (t) => {
     const { hold, rename, port, begun, held, othersGoOn, waiting, proxy } = await start(t)
     const old = await hold(41)
     await rename(RENAMED)
@@ -104,7 +104,7 @@ describe('a write under a new name waits until the older one, under its old name
     assert.deepEqual(jobs(begun).slice(0, 2), ['41 /jobs/17', '42 /17'])
   })
 
-  test('has settled, if its client left in the middle of it', async (t) => {
+  test('has settled, if its client disconnected in the middle of it', async (t) => {
     const { rename, port, begun, waiting } = await start(t)
     const client = await connect(t, port)
     client.send(head(41, 'Content-Length: 100000') + 'x'.repeat(30_000))
@@ -119,7 +119,7 @@ describe('a write under a new name waits until the older one, under its old name
     assert.ok(second !== undefined && second.at - leftAt >= SETTLE_MS)
   })
 
-  test('has settled, if the backend reset the connection before the reload', async (t) => {
+  test('has settled, if the upstream reset the connection before the reload', async (t) => {
     const { hold, rename, port, begun, held } = await start(t)
     const old = await hold(41)
     const resetAt = performance.now()
@@ -131,7 +131,7 @@ describe('a write under a new name waits until the older one, under its old name
     assert.ok(second !== undefined && second.at - resetAt >= SETTLE_MS)
   })
 
-  test('has settled, if the backend was silent for too long', async (t) => {
+  test('has settled, if the upstream was silent for too long', async (t) => {
     const upstream = { responseTimeoutMs: 300 }
     const { hold, rename, port, begun } = await start(t, { upstream })
     const old = await hold(41)
@@ -175,7 +175,7 @@ describe('a write under a new name waits until the older one, under its old name
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '42 /17'])
   })
 
-  test('was broken off after takeoverTimeout, because its body does not end', async (t) => {
+  test('was aborted after takeoverTimeout, because its body does not end', async (t) => {
     const { rename, port, begun } = await start(t, { fence: { takeoverTimeoutMs: 500 } })
     const client = await connect(t, port)
     client.send(head(41, 'Transfer-Encoding: chunked') + '1\r\nx\r\n')
@@ -194,7 +194,7 @@ describe('a write under a new name waits until the older one, under its old name
   })
 })
 
-/** Opens a WebSocket, and waits until the backend has it. */
+/** Opens a WebSocket, and waits until the upstream has it. */
 async function openSocket(
   t: TestContext,
   { upstream, port }: Awaited<ReturnType<typeof start>>,
@@ -290,7 +290,7 @@ describe('several changes', () => {
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '42 /job-17'])
   })
 
-  test('a client that leaves while its write is held is never heard of at the backend', async (t) => {
+  test('a client that disconnects while its write is held is never heard of at the upstream', async (t) => {
     const { hold, rename, port, begun, held, waiting } = await start(t)
     const old = await hold(41)
     await rename(RENAMED)

@@ -94,11 +94,11 @@ describe('a seal', () => {
   test('of a token proves nothing between replicas, and the other way round', async () => {
     const seals = sealsOver()
     const text = (await seals.sealer())('/a', token('43'))
-    const words = ['43', '/a']
-    const proof = await seals.prove(words)
-    assert.equal(await seals.isProven(proof, words), true)
+    const values = ['43', '/a']
+    const proof = await seals.prove(values)
+    assert.equal(await seals.isProven(proof, values), true)
     assert.equal(await seals.isProven(proof, ['43/a']), false)
-    assert.equal(await seals.isProven(text.replace(/.*~/, ''), words), false)
+    assert.equal(await seals.isProven(text.replace(/.*~/, ''), values), false)
     assert.equal(await flawOf(seals, '/a', `43~${proof}`), 'unissued')
   })
 })
@@ -133,7 +133,7 @@ test('the next write of a token costs no HMAC, however many invented tokens come
   assert.equal(await writeAll(), 0)
 })
 
-describe('a store that does not answer', () => {
+describe('a store that does not respond', () => {
   test('makes the token unavailable, not wrong; the key is asked for again, and then never more', async () => {
     const store = new MemoryStore()
     const text = (await sealsOver(store).sealer())('/a', token('43'))

@@ -32,7 +32,7 @@ export async function leased(port: number, body: Record<string, unknown>): Promi
   return JSON.parse(response.body) as Leased
 }
 
-/** A token without its seal, as the backend gets it. */
+/** A token without its seal, as the upstream gets it. */
 export function numberOf(token: string): string {
   return token.replace(/~.*/s, '')
 }

@@ -51,7 +51,7 @@ async function stateOf(adminPort: number): Promise<Record<string, unknown>> {
   return JSON.parse(body) as Record<string, unknown>
 }
 
-/** A backend that answers a write when the test says so, and records the tokens that began to arrive. */
+/** An upstream that responds to a write when the test says so, and records the tokens that began to arrive. */
 async function heldUpstream(t: TestContext) {
   const held: ServerResponse[] = []
   const begun: string[] = []
@@ -128,7 +128,7 @@ describe('sharper than a mark that rises with writes', () => {
     return { proxy, port, folder, held, begun, first, old, client }
   }
 
-  test('a lease is answered when the write of the old holder has ended, and not before', async (t) => {
+  test('a lease is granted when the write of the old holder has ended, and not before', async (t) => {
     const { proxy, port, held, begun, first, old, client } = await contested(t)
     assert.equal((await write(port, first.token)).status, 409, 'the old holder is stale already')
     assert.equal((await lookUp(port, SCOPE)).status, 404, 'nobody holds the scope yet')
@@ -174,7 +174,7 @@ describe('sharper than a mark that rises with writes', () => {
     await until(() => client.received.includes('"number":"2"'))
   })
 
-  test('a client that leaves while its lease waits for older writes holds nothing, and the next one has its turn', async (t) => {
+  test('a client that disconnects while its lease waits for older writes holds nothing, and the next one has its turn', async (t) => {
     const { proxy, port, held, old, client } = await contested(t)
     const next = acquire(port, { scope: SCOPE, wait: '1m' })
     client.socket.destroy()
@@ -196,7 +196,7 @@ describe('sharper than a mark that rises with writes', () => {
     assert.equal((await leased(again.port, { scope: SCOPE })).number, '3')
   })
 
-  test('an upload of the old holder is cut off by the grant alone', async (t) => {
+  test('an upload of the old holder is aborted by the grant alone', async (t) => {
     const { url, begun } = await heldUpstream(t)
     const { port, events } = await startProxy(t, url, { leases: {} })
     const first = await leased(port, { scope: SCOPE })
@@ -309,7 +309,7 @@ function start(t: TestContext, url: string, folder: string, settings: object = {
 }
 
 describe('leases over kill -9', () => {
-  test('a lease after the crash is answered when what was in flight has settled', async (t) => {
+  test('a lease after the crash is granted when what was in flight has settled', async (t) => {
     const settleMs = 4_000
     const { url, held, begun } = await heldUpstream(t)
     const folder = await temporaryFolder(t)

@@ -44,7 +44,7 @@ function isRefusal(response: HttpResponse, what: string): Record<string, unknown
 
 const DEEP = `${'['.repeat(16_000)}${']'.repeat(16_000)}`
 
-const BODIES: readonly [what: string, body: string | Buffer, words: RegExp][] = [
+const BODIES: readonly [what: string, body: string | Buffer, message: RegExp][] = [
   ['nothing', '', /body/i],
   ['no JSON', 'scope=/a', /JSON/],
   ['half of JSON', '{"scope":"/a"', /JSON/],
@@ -95,10 +95,10 @@ test('every body that is no acquire is a 4xx that says what is wrong, and change
   const { proxy, port } = await start(t)
   await leased(port, { scope: '/jobs/held' })
   const before = await everything(proxy)
-  for (const [what, body, words] of BODIES) {
+  for (const [what, body, message] of BODIES) {
     const response = await acquire(port, '', { body })
     const { detail } = isRefusal(response, what)
-    assert.match(String(detail), words, what)
+    assert.match(String(detail), message, what)
   }
   assert.deepEqual(await everything(proxy), before)
 })
@@ -177,7 +177,7 @@ test('a body that does not arrive in time is a 408', async (t) => {
   assert.equal(closed.clean, true)
 })
 
-test('a client that leaves in the middle of its body changes nothing', async (t) => {
+test('a client that disconnects in the middle of its body changes nothing', async (t) => {
   const { proxy, port } = await start(t)
   const before = await everything(proxy)
   const client = await connect(t, port)
@@ -260,7 +260,7 @@ function rightScope(body: string): string | undefined {
   return right ? scope : undefined
 }
 
-test('any text is either an acquire or a 4xx in words that changes nothing', async (t) => {
+test('any text is either an acquire or an explained 4xx that changes nothing', async (t) => {
   const { proxy, port } = await start(t)
   const seen = { taken: 0, refused: 0 }
   await fc.assert(

@@ -50,7 +50,7 @@ import {
 } from './asks.ts'
 import { SILENT } from '../simulation/world.ts'
 
-/** A proxy with leases, in front of a backend that answers at once. */
+/** A proxy with leases, in front of an upstream that responds at once. */
 async function start(t: TestContext, overrides: Overrides = {}, folder?: string) {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url, { leases: {}, ...overrides }, {}, folder)
@@ -138,7 +138,7 @@ describe('the interface of leases', () => {
     assert.equal((await waiting).status, 201)
   })
 
-  test('renew: 200 with the same fields and the whole time again; 410 when it is over', async (t) => {
+  test('renew: 200 with the same properties and the whole time again; 410 when it is over', async (t) => {
     const { port } = await start(t)
     const lease = await leased(port, { scope: SCOPE, ttl: '300ms' })
     const until300 = performance.now() + 300
@@ -201,7 +201,7 @@ describe('the interface of leases', () => {
     assert.equal(written.status, 200)
   })
 
-  test('a scope that no route makes gets no lease, and whoever asks learns the one that was meant', async (t) => {
+  test('a scope that no route makes gets no lease, and a client that asks learns the one that was meant', async (t) => {
     const { port } = await start(t)
     for (const scope of ['/jobs/17/', 'jobs/17', '/jobs/17/state', 'http://api/jobs/17?x=1']) {
       const { detail } = isProblem(await acquire(port, { scope }), 400, 'lease-request')
@@ -219,7 +219,7 @@ describe('the interface of leases', () => {
     assert.equal(upstream.seen.length, 1)
   })
 
-  test('an X-Request-Id is kept, or made, on every answer', async (t) => {
+  test('an X-Request-Id is kept, or made, on every response', async (t) => {
     const { port } = await start(t)
     const headers = { 'Content-Type': 'application/json', 'X-Request-Id': 'mine' }
     const response = await acquire(port, { scope: SCOPE }, { headers })
@@ -231,7 +231,7 @@ describe('the interface of leases', () => {
 })
 
 describe('where the service lies', () => {
-  test('what is not there is a 404 in words, whatever the method, and nothing of it reaches the backend', async (t) => {
+  test('what is not there is an explained 404, whatever the method, and nothing of it reaches the upstream', async (t) => {
     const { port, upstream } = await start(t)
     const { lease } = await leased(port, { scope: SCOPE })
     const asks = [
@@ -257,7 +257,7 @@ describe('where the service lies', () => {
     ] as const
     for (const [method, path] of asks) {
       const { status, headers } = await request(port, { method, path, token: 1 })
-      // Node answers no TRACE and no unknown method in the framework's router.
+      // Node handles no TRACE and no unknown method in the framework's router.
       assert.ok(status === 404 || status === 410, `${method} ${path}: ${status}`)
       assert.equal(headers['content-type'], 'application/problem+json', `${method} ${path}`)
     }
@@ -267,7 +267,7 @@ describe('where the service lies', () => {
     assert.equal((await renew(port, lease)).status, 200, 'and the lease lives')
   })
 
-  test('HEAD is answered as GET is, without the body', async (t) => {
+  test('HEAD is handled like GET, without the body', async (t) => {
     const { port } = await start(t)
     const ask = { method: 'HEAD', path: `/_fencing/leases?scope=${SCOPE}` }
     assert.equal((await request(port, ask)).status, 404)
@@ -276,7 +276,7 @@ describe('where the service lies', () => {
     assert.deepEqual([status, body], [200, ''])
   })
 
-  test('paths that only resemble the prefix belong to the backend, as any other', async (t) => {
+  test('paths that only resemble the prefix belong to the upstream, as any other', async (t) => {
     const { port, upstream } = await start(t)
     for (const path of ['/_fencingx', '/_fencin', '/_Fencing/leases', '/x/_fencing/leases']) {
       const response = await request(port, { path })
@@ -286,12 +286,12 @@ describe('where the service lies', () => {
     for (const path of ['/%5ffencing/leases', '/x/../_fencing/leases', '//_fencing/leases']) {
       const { status, headers } = await request(port, { method: 'POST', path, token: 1 })
       assert.ok(status === 400 || status === 403, `${path}: ${status}`)
-      assert.notEqual(headers['fencing-result'], undefined, 'the fence has answered')
+      assert.notEqual(headers['fencing-result'], undefined, 'the fence has responded')
     }
     assert.equal((await lookUp(port, SCOPE)).status, 404)
   })
 
-  test('the prefix is configurable; then /_fencing is the backend’s', async (t) => {
+  test('the prefix is configurable; then /_fencing is the upstream’s', async (t) => {
     const { port, upstream } = await start(t, { leases: { prefix: '/locks/v1' } })
     const response = await acquire(port, { scope: SCOPE }, { path: '/locks/v1/leases' })
     assert.equal(response.status, 201)
@@ -305,7 +305,7 @@ describe('where the service lies', () => {
     assert.match(String(detail), /POST and GET \/locks\/v1\/leases/)
   })
 
-  test('without leases the prefix is the backend’s and tokens come from elsewhere', async (t) => {
+  test('without leases the prefix is the upstream’s and tokens come from elsewhere', async (t) => {
     const upstream = await startUpstream(t)
     const { port, metric } = await startProxy(t, upstream.url)
     assert.equal((await request(port, { path: '/_fencing/leases?scope=x' })).body, 'done')
@@ -325,7 +325,7 @@ describe('where the service lies', () => {
 })
 
 describe('on the wire', () => {
-  test('Expect: 100-continue is answered before the body is sent', async (t) => {
+  test('Expect: 100-continue gets a response before the body is sent', async (t) => {
     const { port } = await start(t)
     const client = await connect(t, port)
     const bytes = acquireBytes({ scope: SCOPE }, 'Expect: 100-continue')
@@ -336,7 +336,7 @@ describe('on the wire', () => {
     await until(() => client.received.includes('"number":"1"'))
   })
 
-  test('an absolute-form target is the service’s, whatever host it names, and reaches no backend', async (t) => {
+  test('an absolute-form target is the service’s, whatever host it names, and reaches no upstream', async (t) => {
     const { port, upstream } = await start(t)
     const origins = [upstream.url, 'http://example.org', 'HTTPS://[::1]:9']
     const ask = async (line: string, body = ''): Promise<[string, string]> => {
@@ -364,11 +364,11 @@ describe('on the wire', () => {
     assert.equal(upstream.seen.length, 0)
   })
 
-  test('pipelined requests are answered in their order', async (t) => {
+  test('pipelined requests get their responses in order', async (t) => {
     const { port } = await start(t)
     const client = await connect(t, port)
-    const look = `GET /_fencing/leases?scope=${SCOPE} HTTP/1.1\r\nHost: api\r\n\r\n`
-    const asks = [acquireBytes({ scope: SCOPE }), look, acquireBytes({ scope: SCOPE }), look]
+    const lookup = `GET /_fencing/leases?scope=${SCOPE} HTTP/1.1\r\nHost: api\r\n\r\n`
+    const asks = [acquireBytes({ scope: SCOPE }), lookup, acquireBytes({ scope: SCOPE }), lookup]
     client.send(asks.join(''))
     const statuses = () => [...client.received.matchAll(/HTTP\/1\.1 (\d+)/g)].map(([, s]) => s)
     await until(() => statuses().length === 4)
@@ -418,7 +418,7 @@ async function waitingClient(t: TestContext, proxy: TestProxy, body: object): Pr
 }
 
 describe('the queue', () => {
-  test('whoever waits has the scope in the order of asking', async (t) => {
+  test('waiting clients get the scope in arrival order', async (t) => {
     const { port, proxy } = await start(t)
     let { lease } = await leased(port, { scope: SCOPE, holder: 'a' })
     const clients: RawClient[] = []
@@ -461,7 +461,7 @@ describe('the queue', () => {
     })
   }
 
-  test('a client that half-closes right behind its request waits on, and gets its answer', async (t) => {
+  test('a client that half-closes right behind its request waits on, and gets its response', async (t) => {
     const { port, proxy } = await start(t)
     const { lease } = await leased(port, { scope: SCOPE })
     const client = await connect(t, port)
@@ -472,7 +472,7 @@ describe('the queue', () => {
     assert.match(client.received, /"number":"2"/)
   })
 
-  test('a client that leaves during the commit holds nothing: its lease ends as soon as it is there', async (t) => {
+  test('a client that disconnects during the commit holds nothing: its lease ends as soon as it is there', async (t) => {
     const { promise, open } = gate()
     let grants = 0
     const { port, proxy } = await startOver(t, (commit) =>
@@ -493,7 +493,7 @@ describe('the queue', () => {
     await until(async () => (await proxy.metric('fencing_leases_active')) === 1)
   })
 
-  test('a client that has left before the service looks at it holds up nothing, and takes nothing', async (t) => {
+  test('a client that has disconnected before the service handles it holds up nothing, and takes nothing', async (t) => {
     const { service, store } = await startService(t, {})
     const handled = gate()
     const server = createServer((req, res) => {
@@ -507,7 +507,7 @@ describe('the queue', () => {
     assert.equal(await store.count(), 0)
   })
 
-  test('a client that leaves between the grant and the answer holds nothing: the lease is given back', async (t) => {
+  test('a client that disconnects between the grant and the response holds nothing: the lease is given back', async (t) => {
     const sockets: Socket[] = []
     const ends: End[] = []
     const { service, leases } = await startService(t, {
@@ -529,7 +529,7 @@ describe('the queue', () => {
     assert.equal((await leased(port, { scope: SCOPE })).number, '2')
   })
 
-  test('a client that is gone before it reads its answer holds the scope for its TTL, and no longer', async (t) => {
+  test('a client that is gone before it reads its response holds the scope for its TTL, and no longer', async (t) => {
     const { port, proxy } = await start(t)
     const gone = await connect(t, port)
     gone.socket.pause()
@@ -679,7 +679,7 @@ describe('a stop', () => {
     assert.equal((await write(again.port, lease.token)).status, 200)
   })
 
-  test('a request that comes on a kept connection while it stops is answered, and closes it', async (t) => {
+  test('a request that comes on a kept connection while it stops gets a response, and closes it', async (t) => {
     const held = gate()
     const upstream = await startUpstream(
       t,

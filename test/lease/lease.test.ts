@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import {
-  NOBODY,
+  FREE,
   dueAt,
   restored,
   step,
@@ -19,7 +19,7 @@ const LIMITS = { maxWaiting: 3, takeoverTimeoutMs: 40, commitTimeoutMs: 20 }
 
 /** One scope, with time and disk controlled by the test. */
 class Scope {
-  state: LeaseState = NOBODY
+  state: LeaseState = FREE
   now = 1_000
   #asked = 0
   #issued = 0n
@@ -70,7 +70,7 @@ class Scope {
     return now.is === 'clearing' ? this.happens({ is: 'cleared', id: now.lease.id }) : []
   }
 
-  /** The grant is on disk, and no older write is under way. */
+  /** The grant is on disk, and no older write is in flight. */
   granted(): Effect[] {
     return [...this.recorded(), ...this.cleared()]
   }
@@ -96,12 +96,12 @@ class Scope {
 
 function responsesIn(effects: readonly Effect[]): [AcquireRequest, LeaseResult][] {
   return effects.flatMap((effect) =>
-    effect.do === 'answer' ? [[effect.to, effect.response] as [AcquireRequest, LeaseResult]] : [],
+    effect.do === 'respond' ? [[effect.to, effect.response] as [AcquireRequest, LeaseResult]] : [],
   )
 }
 
 describe('the rules of leases', () => {
-  test('a free scope is granted to whoever asks, and the lease counts from its answer', () => {
+  test('a free scope is granted to a client that asks, and the lease counts from its response', () => {
     const scope = new Scope()
     const a = scope.request('a', { ttlMs: 70 })
     assert.deepEqual(scope.asks(a), [{ do: 'grant', to: a }])
@@ -115,7 +115,7 @@ describe('the rules of leases', () => {
     }
     assert.deepEqual(scope.cleared(), [
       { do: 'begin', lease, request: a, from: undefined, clearedMs: 10 },
-      { do: 'answer', to: a, response: { is: 'granted', lease } },
+      { do: 'respond', to: a, response: { is: 'granted', lease } },
     ])
     assert.deepEqual(scope.state, { now: { is: 'held', lease }, queue: [] })
   })
@@ -135,7 +135,7 @@ describe('the rules of leases', () => {
     assert.deepEqual(responsesIn(scope.asks(b)), [[b, { is: 'held', lease: undefined }]])
   })
 
-  test('nobody hears of a lease while older writes are under way', () => {
+  test('nobody hears of a lease while older writes are in flight', () => {
     const scope = new Scope()
     const a = scope.request('a')
     scope.asks(a)
@@ -175,7 +175,7 @@ describe('the rules of leases', () => {
     assert.equal(dueAt(scope.state), scope.now + LIMITS.commitTimeoutMs)
   })
 
-  test('who leaves while its lease waits for older writes holds nothing, and the next one has its turn', () => {
+  test('a client that disconnects while its lease waits for older writes holds nothing, and the next one has its turn', () => {
     const scope = new Scope()
     const a = scope.request('a')
     const b = scope.request('b', { waitMs: 1_000 })
@@ -193,14 +193,14 @@ describe('the rules of leases', () => {
     assert.equal(scope.lease.holder, 'b')
   })
 
-  test('a lease that is overtaken before its answer is refused, and ended', () => {
+  test('a lease that is overtaken before its response is refused, and ended', () => {
     const scope = new Scope()
     const a = scope.request('a')
     scope.asks(a)
     scope.recorded()
     const effects = scope.happens({ is: 'dropped', id: a.id })
     assert.deepEqual(responsesIn(effects), [[a, { is: 'unavailable' }]])
-    assert.deepEqual(scope.state, NOBODY)
+    assert.deepEqual(scope.state, FREE)
   })
 
   test('those who wait are served in the order in which they came', () => {
@@ -216,7 +216,7 @@ describe('the rules of leases', () => {
     }
   })
 
-  test('who leaves the queue loses its place, and nobody else does', () => {
+  test('a client that leaves the queue loses its place, and nobody else does', () => {
     const scope = new Scope()
     scope.held(scope.request('a'))
     const [b, c, d] = ['b', 'c', 'd'].map((name) => scope.request(name, { waitMs: 1_000 })) as [
@@ -230,7 +230,7 @@ describe('the rules of leases', () => {
     assert.deepEqual(scope.happens({ is: 'released' }).slice(1), [{ do: 'grant', to: c }])
   })
 
-  test('a grant whose client left meanwhile ends as soon as it is there, and the next one has its turn', () => {
+  test('a grant whose client disconnected meanwhile ends as soon as it is there, and the next one has its turn', () => {
     const scope = new Scope()
     const a = scope.request('a')
     const b = scope.request('b', { waitMs: 1_000 })
@@ -252,7 +252,7 @@ describe('the rules of leases', () => {
     const lease = scope.held(scope.request('a', { ttlMs: 100 }))
     assert.deepEqual(scope.passes(99.9), [])
     assert.deepEqual(scope.passes(0.1), [{ do: 'end', lease, why: 'expired' }])
-    assert.deepEqual(scope.state, NOBODY)
+    assert.deepEqual(scope.state, FREE)
   })
 
   test('a renewal gives the whole time again, from the renewal on', () => {
@@ -274,7 +274,7 @@ describe('the rules of leases', () => {
     }
   })
 
-  test('time decides, not the timer: whoever asks after the end gets the scope, however late the timer is', () => {
+  test('time decides, not the timer: a client that asks after the end gets the scope, however late the timer is', () => {
     const scope = new Scope()
     const lease = scope.held(scope.request('a', { ttlMs: 100 }))
     scope.now += 100
@@ -310,7 +310,7 @@ describe('the rules of leases', () => {
     assert.deepEqual(responsesIn(scope.passes(20)), [[b, { is: 'held', lease }]])
   })
 
-  test('no more than maxWaiting wait; nobody is turned away from a free scope, even with 0', () => {
+  test('no more than maxWaiting wait; nobody is refused a free scope, even with 0', () => {
     const scope = new Scope()
     scope.held(scope.request('a'))
     for (const name of ['b', 'c', 'd']) scope.asks(scope.request(name, { waitMs: 50 }))
@@ -331,7 +331,7 @@ describe('the rules of leases', () => {
     scope.asks(b)
     const effects = scope.fails()
     assert.deepEqual(effects, [
-      { do: 'answer', to: a, response: { is: 'unavailable' } },
+      { do: 'respond', to: a, response: { is: 'unavailable' } },
       { do: 'grant', to: b },
     ])
   })
@@ -344,19 +344,19 @@ describe('the rules of leases', () => {
     assert.deepEqual(responsesIn(scope.passes(40)), [[a, { is: 'unavailable' }]])
     assert.equal(dueAt(scope.state), undefined)
     const b = scope.request('b', { waitMs: 1_000 })
-    assert.deepEqual(scope.asks(b), [], 'two grants are never under way')
+    assert.deepEqual(scope.asks(b), [], 'two grants are never in flight')
     const effects = scope.granted()
     assert.deepEqual(
       effects.map((effect) => (effect.do === 'end' ? `end ${effect.why}` : effect.do)),
       ['end abandoned', 'grant'],
     )
-    assert.deepEqual(responsesIn(effects), [], 'a was answered already')
+    assert.deepEqual(responsesIn(effects), [], 'a already has its response')
   })
 
   const MINUTE = 60_000
   const HOUR = 60 * MINUTE
 
-  /** What a lease that was granted and renewed so long ago has left when it is found again. */
+  /** What a lease that was granted and renewed this long ago has left when it is found again. */
   function leftOf(ttlMs: number, grantedAgoMs: number, renewedAgoMs: number): [number, number] {
     const wallNow = Date.now()
     const [grantedAt, renewedAt] = [wallNow - grantedAgoMs, wallNow - renewedAgoMs]
@@ -430,11 +430,11 @@ const move: fc.Arbitrary<Move> = fc.oneof(
   { weight: 5, arbitrary: fc.record({ do: fc.constant('pass' as const), ms: fc.constantFrom(...TIMES), noticed: fc.boolean() }) },
 ) // prettier-ignore
 
-/** What can be seen from outside: who asked, who was answered, and whose lease is current. */
+/** What can be seen from outside: who asked, who got a response, and whose lease is current. */
 class Witness {
   readonly scope = new Scope()
-  /** Those without an answer who have not left, in the order of their arrival. */
-  readonly unanswered: AcquireRequest[] = []
+  /** Those without a response who have not left, in the order of their arrival. */
+  readonly pending: AcquireRequest[] = []
   readonly #responded = new Set<AcquireRequest>()
   readonly #gone = new Set<AcquireRequest>()
   /** `lease` is there once the grant is on disk. */
@@ -447,7 +447,7 @@ class Witness {
     switch (move.do) {
       case 'ask': {
         const by = scope.request('h', move)
-        this.unanswered.push(by)
+        this.pending.push(by)
         this.#see(scope.asks(by), 'asked')
         break
       }
@@ -470,12 +470,12 @@ class Witness {
         break
       }
       case 'leave': {
-        const who = this.unanswered[move.index]
+        const who = this.pending[move.index]
         if (who === undefined) return
-        // What was due before the client left comes first, and that may be an answer.
+        // What was due before the client disconnected comes first, and that may be a response.
         this.#see(scope.happens({ is: 'left', request: who }), 'left')
         this.#gone.add(who)
-        if (this.unanswered.includes(who)) this.unanswered.splice(this.unanswered.indexOf(who), 1)
+        if (this.pending.includes(who)) this.pending.splice(this.pending.indexOf(who), 1)
         break
       }
       case 'renew':
@@ -511,7 +511,7 @@ class Witness {
         case 'grant':
           assert.equal(this.granting, undefined, 'one grant at a time')
           assert.equal(this.live, undefined, 'nobody holds the scope')
-          assert.equal(effect.to, this.unanswered[0], 'first come, first served')
+          assert.equal(effect.to, this.pending[0], 'first come, first served')
           this.granting = { to: effect.to, since: now }
           break
         case 'clear':
@@ -530,15 +530,15 @@ class Witness {
           this.granting = undefined
           this.live = { lease: effect.lease, until: effect.lease.until }
           break
-        case 'answer': {
+        case 'respond': {
           const { to, response } = effect
-          assert.ok(!this.#responded.has(to), 'answered once')
-          assert.ok(!this.#gone.has(to), 'who has left is not answered')
+          assert.ok(!this.#responded.has(to), 'one response')
+          assert.ok(!this.#gone.has(to), 'a disconnected client gets no response')
           this.#responded.add(to)
-          this.unanswered.splice(this.unanswered.indexOf(to), 1)
+          this.pending.splice(this.pending.indexOf(to), 1)
           if (response.is === 'granted') assert.deepEqual(this.live?.lease, response.lease)
           if (response.is === 'held') {
-            assert.ok(to.waitsUntil <= now, 'nobody is turned away before its time')
+            assert.ok(to.waitsUntil <= now, 'nobody is rejected before its time')
             assert.equal(response.lease?.id, this.live?.lease.id, 'the holder is named')
             assert.equal(response.lease?.until, this.live?.until, 'with what it has left')
           }
@@ -548,9 +548,9 @@ class Witness {
         case 'end':
           if (effect.why === 'abandoned') {
             assert.equal(effect.lease.id, this.granting?.to.id, 'nobody had learned of it')
-            const at = this.unanswered.findIndex(({ id }) => id === effect.lease.id)
+            const at = this.pending.findIndex(({ id }) => id === effect.lease.id)
             assert.ok(at === -1 || because === 'left', 'nobody waits for what is abandoned')
-            if (at !== -1) this.unanswered.splice(at, 1)
+            if (at !== -1) this.pending.splice(at, 1)
             this.granting = undefined
             break
           }
@@ -566,7 +566,7 @@ class Witness {
   }
 
   get #waiting(): number {
-    return this.unanswered.filter((by) => by !== this.granting?.to).length
+    return this.pending.filter((by) => by !== this.granting?.to).length
   }
 
   /** Checks that the state agrees with the effects, and that nothing due is left. */
@@ -575,7 +575,7 @@ class Witness {
     const { now: holding, queue } = state
     assert.deepEqual(
       queue,
-      this.unanswered.filter((by) => by !== this.granting?.to),
+      this.pending.filter((by) => by !== this.granting?.to),
     )
     assert.ok(queue.length <= LIMITS.maxWaiting)
     if (holding.is === 'free') {
@@ -590,7 +590,7 @@ class Witness {
       assert.equal(holding.lease.until, this.live?.until)
       assert.ok(holding.lease.until > now, 'no lease outlives its time')
     }
-    for (const by of this.unanswered) {
+    for (const by of this.pending) {
       const turn = by === this.granting?.to ? this.granting.since : undefined
       const limit =
         turn === undefined ? by.waitsUntil : Math.max(by.waitsUntil, by.askedAt + 40, turn + 20)
@@ -601,7 +601,7 @@ class Witness {
     assert.ok((dueAt(state) ?? Infinity) > now, 'what is due is done')
   }
 
-  /** Checks that without further events all are answered and the scope becomes free, even if the disk hangs. */
+  /** Checks that without further events all get a response and the scope becomes free, even if the disk hangs. */
   runOut(disk: 'works' | 'hangs'): void {
     for (let i = 0; i < 100; i++) {
       if (disk === 'works') {
@@ -612,12 +612,12 @@ class Witness {
       if (due === undefined) break
       this.play({ do: 'pass', ms: due - this.scope.now, noticed: true })
     }
-    assert.deepEqual(this.unanswered, [], 'nobody waits for ever')
-    if (disk === 'works') assert.deepEqual(this.scope.state, NOBODY)
+    assert.deepEqual(this.pending, [], 'nobody waits forever')
+    if (disk === 'works') assert.deepEqual(this.scope.state, FREE)
   }
 }
 
-test('in every history: one holder at most, first come first served, each answered once, time alone ends a lease', () => {
+test('in every history: one holder at most, first come first served, one response each, time alone ends a lease', () => {
   const histories = fc.array(move, { maxLength: 60, size: 'max' })
   fc.assert(
     fc.property(histories, fc.constantFrom('works', 'hangs'), (moves, disk) => {

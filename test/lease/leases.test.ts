@@ -20,7 +20,7 @@ const FENCE = { takeoverTimeoutMs: 60_000, settleMs: 50, maxWaiting: 100 }
 const LAST = joinToken(MAX_PART, MAX_PART)
 const LIMITS = { maxWaiting: 100, takeoverTimeoutMs: 60_000, commitTimeoutMs: 1_000 }
 
-/** The lease service over an engine that nobody shares, with its own clock. */
+/** The lease service over a store that nobody shares, with its own clock. */
 class Service {
   readonly clock: ManualClock
   readonly replica: Replica
@@ -80,7 +80,7 @@ function tokenOf(response: LeaseResult): string | undefined {
   return response.is === 'granted' ? formatToken(response.lease.token) : undefined
 }
 
-/** The answer, if it is there already. */
+/** The response, if it is there already. */
 async function soon(response: Promise<LeaseResult>): Promise<LeaseResult | undefined> {
   await calm()
   return Promise.race([response, Promise.resolve(undefined)])
@@ -106,7 +106,7 @@ const STORES: Record<string, (t: TestContext) => Promise<Store>> = {
 }
 
 for (const [store, open] of Object.entries(STORES)) {
-  describe(`leases over an engine: ${store}`, () => {
+  describe(`leases over a store: ${store}`, () => {
     test('a scope is granted, held, renewed and released, each time by a higher token', async (t) => {
       const service = await started(await open(t))
       const first = await service.acquire('/jobs/17')
@@ -176,7 +176,7 @@ for (const [store, open] of Object.entries(STORES)) {
       )
     })
 
-    test('a token is never issued twice: not after release, expiry, or when a client left', async (t) => {
+    test('a token is never issued twice: not after release, expiry, or when a client disconnected', async (t) => {
       const store = await open(t)
       const service = await started(store)
       const tokens: string[] = []
@@ -315,7 +315,7 @@ async function slow(limits = LIMITS) {
   const decide = async (...fates: Fate[]) => {
     for (const fate of fates) {
       await calm()
-      assert.equal(link.pending, 1, 'one commit is under way')
+      assert.equal(link.pending, 1, 'one commit is in flight')
       await link.decide(fate)
     }
     await calm()
@@ -344,7 +344,7 @@ async function calm(): Promise<void> {
   for (let i = 0; i < 100; i++) await Promise.resolve()
 }
 
-describe('a lease that is ended by hand', () => {
+describe('a lease that is ended manually', () => {
   test('its holder is stale before anybody else gets the scope, and the first who waits gets it', async () => {
     const service = await started(embeddedMemory())
     const { token } = await service.acquire('/a', { ttlMs: 86_400_000 })
@@ -375,7 +375,7 @@ describe('a lease that is ended by hand', () => {
     assert.ok(service.leases.renew(id))
   })
 
-  test('whoever is about to get the lease asks for it, too', async () => {
+  test('a request that is being granted still counts as pending', async () => {
     const { service, work } = await slow()
     const { response } = service.ask('/a', { holder: 'first' })
     service.ask('/a', { holder: 'second', waitMs: 60_000 })
@@ -388,7 +388,7 @@ describe('a lease that is ended by hand', () => {
   })
 })
 
-describe('leases while older writes are under way', () => {
+describe('leases while older writes are in flight', () => {
   /** The old holder's write is in flight, and `ask` has got the next token. */
   async function contested(fence: typeof FENCE, waitMs: number) {
     const service = await new Service(embeddedMemory(), LIMITS, new ManualClock(), fence).start()
@@ -409,11 +409,11 @@ describe('leases while older writes are under way', () => {
     service.clock.advance(1)
     assert.equal(tokenOf(await response), '2')
     assert.equal(service.granted[1]?.clearedMs, 50)
-    assert.equal(service.leases.oldestMs, 0, 'its time begins with the answer')
+    assert.equal(service.leases.oldestMs, 0, 'its time begins with the response')
     assert.ok(service.barrier.idle)
   })
 
-  test('a lease outlasts a barrier that lets nobody wait for so long, or nobody at all', async () => {
+  test('a lease outlasts a barrier that allows only a shorter wait, or none', async () => {
     for (const limits of [
       { takeoverTimeoutMs: 0 },
       { takeoverTimeoutMs: 5_000 },
@@ -550,7 +550,7 @@ describe('leases while the disk is slow or fails', () => {
     assert.equal(tokenOf(await second.response), '2')
   })
 
-  test('a client that leaves during the commit leaves nothing behind', async () => {
+  test('a client that disconnects during the commit leaves nothing behind', async () => {
     const { service, decide, work, tokens } = await slow()
     const first = service.ask('/a')
     const second = service.ask('/a', { waitMs: 500 })
@@ -565,7 +565,7 @@ describe('leases while the disk is slow or fails', () => {
     assert.equal(await soon(first.response), undefined)
   })
 
-  test('a stop refuses those who wait and those who come, lets a grant under way end, and keeps every lease', async () => {
+  test('a stop refuses those who wait and those who come, lets a grant in flight end, and keeps every lease', async () => {
     const { service, work, granted, tokens } = await slow()
     await granted()
     const waiting = service.ask('/a', { waitMs: 500 })
@@ -584,12 +584,12 @@ describe('leases while the disk is slow or fails', () => {
 
 /** A clock that moves on with each reading, as the real one does. */
 class RunningClock extends ManualClock {
-  #looks = 0
-  #perLook = 0
+  #reads = 0
+  #perRead = 0
   #skipped = 0
 
   override now(): number {
-    return super.now() + this.#skipped + this.#perLook * this.#looks++
+    return super.now() + this.#skipped + this.#perRead * this.#reads++
   }
 
   /** Lets time pass without any timer firing. */
@@ -598,20 +598,20 @@ class RunningClock extends ManualClock {
   }
 
   run(msPerLook: number): void {
-    this.#perLook = msPerLook
-    this.#looks = 0
+    this.#perRead = msPerLook
+    this.#reads = 0
   }
 }
 
 test('a lease whose time runs out in the middle of a renewal or a release is either over or not', async () => {
-  for (const perLook of [1, 2, 3, 5, 10]) {
+  for (const perRead of [1, 2, 3, 5, 10]) {
     for (let left = 0; left <= 12; left++) {
       for (const act of ['renew', 'release'] as const) {
         const clock = new RunningClock()
         const service = await new Service(embeddedMemory(), LIMITS, clock).start()
         const { id } = await service.acquire('/a', { ttlMs: 100 })
         clock.skip(100 - left)
-        clock.run(perLook)
+        clock.run(perRead)
         if (act === 'renew') service.leases.renew(id)
         else await service.leases.release(id)
         clock.run(0)

@@ -17,7 +17,7 @@ import { acquire, isProblem, release } from './asks.ts'
 
 const SCOPE = '/jobs/17'
 
-/** Two replicas with these certificates. The first one decides the leases. */
+/** Two replicas with these certificates. The first one is the leader. */
 async function startTwo(t: TestContext, authority: Certificate, ...certificates: Certificate[]) {
   const storage = new MemoryStore()
   const store = () =>
@@ -63,7 +63,7 @@ async function ask(
   return response
 }
 
-test('replicas that share a certificate accept each other, whoever has signed it and for what purpose', async (t) => {
+test('replicas that share a certificate accept each other, no matter who has signed it and for what purpose', async (t) => {
   const authority = await selfSigned(await temporaryFolder(t), 'DNS:authority')
   const another = await selfSignedBy('/CN=another', await temporaryFolder(t))
   const shared = await signedBy(another, await temporaryFolder(t), ['DNS:fence.test'], 'serverAuth')

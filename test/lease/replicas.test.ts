@@ -35,12 +35,12 @@ import {
   type Leased,
 } from './asks.ts'
 
-/** Replicas that share an engine: one of them decides the leases, and the others pass requests on. */
+/** Replicas that share a store: one of them is the leader, and the others pass requests on. */
 
 const SCOPE = '/jobs/17'
 const SESSION_TTL_MS = 2_000
 
-/** One replica's way to the engine that they share. */
+/** One replica's way to the store that they share. */
 class Link {
   isCut = false
   /** Commits take effect only after this. */
@@ -56,7 +56,7 @@ class Link {
   get builders(): Partial<Builders> {
     const store = this.#store
     const reach = <T>(call: () => Promise<T>): Promise<T> =>
-      this.isCut ? Promise.reject(new StoreError('the engine is out of reach')) : call()
+      this.isCut ? Promise.reject(new StoreError('the store is out of reach')) : call()
     const link: Store = {
       maxRaises: store.maxRaises,
       commit: (commit) =>
@@ -97,7 +97,7 @@ async function startNode(t: TestContext, store: MemoryStore, upstream: Upstream)
   return Object.assign(proxy, { link })
 }
 
-/** Two replicas in this process. The first one decides the leases. */
+/** Two replicas in this process. The first one is the leader. */
 async function startTwo(t: TestContext, upstream?: Upstream) {
   const store = new MemoryStore()
   const api = upstream ?? (await startUpstream(t))
@@ -109,7 +109,7 @@ async function startTwo(t: TestContext, upstream?: Upstream) {
 }
 
 describe('requests for leases at a replica that does not decide them', () => {
-  test('every request is answered as at the one that does', async (t) => {
+  test('every request gets the same response as at the leader', async (t) => {
     const { leader, other } = await startTwo(t)
     const agent = new Agent({ localAddress: '127.0.0.2' })
     const traceId = 'a'.repeat(32)
@@ -151,7 +151,7 @@ describe('requests for leases at a replica that does not decide them', () => {
     assert.ok(!all.includes(lease ?? ''), 'no id of a lease is logged')
   })
 
-  test('who waits there has its turn, and who leaves has lost it', async (t) => {
+  test('a client that waits there gets its turn, unless it disconnects', async (t) => {
     const { leader, other } = await startTwo(t)
     const first = await leased(leader.port, { scope: SCOPE })
     const leaving = await connect(t, other.port)
@@ -169,7 +169,7 @@ describe('requests for leases at a replica that does not decide them', () => {
     assert.equal(holders.at(-1), 'next')
   })
 
-  test('a request is passed on once, whoever says that it was', async (t) => {
+  test('a request is passed on once, no matter who says that it was', async (t) => {
     const { other } = await startTwo(t)
     const headers = { 'Content-Type': 'application/json', 'Fencing-Relayed': '1' }
     const refused = await acquire(other.port, { scope: SCOPE }, { headers })
@@ -208,7 +208,7 @@ describe('requests for leases at a replica that does not decide them', () => {
   })
 })
 
-/** A session that decides the leases and then says nothing more to the engine. */
+/** A session that becomes the leader and then says nothing more to the store. */
 async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number): Promise<void> {
   const address = `127.0.0.1:${port}`
   const opens = JSON.stringify({
@@ -223,7 +223,7 @@ async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number):
   await store.commit({ ...session, number: 2n, leads: { over: undefined } })
 }
 
-describe('a replica that decides the leases, but does not answer as it should', () => {
+describe('a leader that does not respond correctly', () => {
   async function startBehind(t: TestContext, sessionTtlMs: number) {
     const asked: { method: string | undefined; url: string | undefined; res: ServerResponse }[] = []
     const server = createServer(({ method, url }, res) => void asked.push({ method, url, res }))
@@ -239,7 +239,7 @@ describe('a replica that decides the leases, but does not answer as it should', 
     return { asked, node, server }
   }
 
-  test('if it falls silent, whoever waits for it gets a 503 as soon as another takes its place', async (t) => {
+  test('if it falls silent, a client that waits for it gets a 503 as soon as another takes its place', async (t) => {
     const { asked, node } = await startBehind(t, 1_000)
     const waiting = acquire(node.port, { scope: SCOPE, wait: '1m' })
     await until(() => asked.length === 1)
@@ -247,7 +247,7 @@ describe('a replica that decides the leases, but does not answer as it should', 
     assert.equal((await leased(node.port, { scope: SCOPE })).number, '1')
   })
 
-  test('if it cannot be reached, the answer is a 503 at once, and the log names its address', async (t) => {
+  test('if it cannot be reached, the response is a 503 at once, and the log names its address', async (t) => {
     const { node, server } = await startBehind(t, 60_000)
     server.close()
     const refused = await acquire(node.port, { scope: SCOPE })
@@ -257,7 +257,7 @@ describe('a replica that decides the leases, but does not answer as it should', 
     assert.match(String(line?.['address']), /^127\.0\.0\.1:/)
   })
 
-  test('a lease is given back if its client leaves while the answer is on its way', async (t) => {
+  test('a lease is given back if its client disconnects while the response is on its way', async (t) => {
     const { asked, node } = await startBehind(t, 60_000)
     const client = await connect(t, node.port)
     client.send(acquireBytes({ scope: SCOPE }))
@@ -276,7 +276,7 @@ describe('a replica that decides the leases, but does not answer as it should', 
   })
 })
 
-describe('when another replica comes to decide the leases', () => {
+describe('when another replica becomes the leader', () => {
   test('leases go on, their scopes stay taken, and no token is issued twice', async (t) => {
     const { leader, other } = await startTwo(t)
     const kept = await leased(leader.port, { scope: SCOPE, ttl: '5s' })
@@ -384,7 +384,7 @@ test('a long lease has what was left of it at the next replica, and a minute whi
   assert.ok(leftMs <= HOUR - SESSION_TTL_MS / 2 && leftMs > HOUR - 60_000, remaining)
 })
 
-test('a replica whose commits are always full comes to decide the leases all the same', async () => {
+test('a replica whose commits are always full becomes the leader all the same', async () => {
   const store = new MemoryStore()
   const ignore = () => undefined
   let changes = 0
@@ -420,7 +420,7 @@ test('a lease that was asked for in a session that is over is not asked for agai
       times++
       asked.open()
       await promise
-      throw new StoreError('no answer')
+      throw new StoreError('no response')
     },
   })
   const session = { sessionTtlMs: SESSION_TTL_MS, settleMs: 0, leads: true }

@@ -20,7 +20,7 @@ import {
 import { QUIET, Replica, terms } from '../store/session.ts'
 import { acquire, leased, lookUp, release, renew, type Leased } from './asks.ts'
 
-/** Who may write with leases on: whoever was given the token, and nobody who has read it somewhere. */
+/** Who may write with leases on: a client that was given the token, and nobody who has read it somewhere. */
 
 const SCOPE = '/jobs/17'
 
@@ -76,13 +76,13 @@ test('a refusal says what to send instead', async (t) => {
   }
   assert.match(
     await detailOf('1'),
-    /Send the token of your lease whole, with the "~" and what follo/,
+    /Send the complete token of your lease, with the "~" and what follo/,
   )
   assert.match(await detailOf(token, { path: '/jobs/18/state' }), /belongs to another scope/)
   assert.match(await detailOf('x~y'), /A token is N or G\.N/)
 })
 
-test('nobody but its holder is shown the seal: no log, metric, page, refusal or backend', async (t) => {
+test('nobody but its holder is shown the seal: no log, metric, page, refusal or upstream', async (t) => {
   const at = (path: string) => ({ ...ROUTE, path: `${path}/{job}/**`, scope: `${path}/{job}` })
   const routes = [
     ROUTE,
@@ -179,7 +179,7 @@ describe('a lease from before there were seals', () => {
     assert.equal((await write(port, 2)).status, 403, 'the next one has a seal')
   })
 
-  test('a client that leaves while the store is asked about its number has written nothing', async (t) => {
+  test('a client that disconnects while the store is asked about its number has written nothing', async (t) => {
     const folder = await leaveLease(t)
     const asked = gate()
     const { promise, open } = gate()

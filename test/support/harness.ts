@@ -188,7 +188,7 @@ export function portOf(address: string): number {
   return Number(address.slice(address.lastIndexOf(':') + 1))
 }
 
-/** One request as a backend saw it. */
+/** One request as an upstream saw it. */
 export interface Seen {
   readonly method: string
   readonly url: string
@@ -197,7 +197,7 @@ export interface Seen {
   body: string
   /** The whole body arrived. */
   complete: boolean
-  /** The connection broke before the answer was written. */
+  /** The connection broke before the response was written. */
   broken: boolean
   readonly req: IncomingMessage
   readonly res: ServerResponse
@@ -213,7 +213,7 @@ export interface Upstream {
   connections: number
 }
 
-/** A real HTTP backend. `response` gets each request as soon as its body is whole; by default it answers 200. */
+/** A real HTTP upstream. `response` gets each request as soon as its body is whole; by default it returns 200. */
 export async function startUpstream(
   t: TestContext,
   respond: (seen: Seen, upstream: Upstream) => void = (seen) => void seen.res.end('done'),
@@ -254,7 +254,7 @@ export async function startUpstream(
   return Object.assign(upstream, { port, url: `http://127.0.0.1:${port}` })
 }
 
-/** A backend of raw bytes: `take` gets each connection. */
+/** An upstream of raw bytes: `take` gets each connection. */
 export async function startRawUpstream(
   t: TestContext,
   take: (socket: net.Socket) => void,
@@ -273,7 +273,7 @@ export async function startRawUpstream(
   return { url: `http://127.0.0.1:${port}`, port, sockets }
 }
 
-/** The servers of this process by port, so that a test can put another door before one. */
+/** The servers of this process by port, so that a test can put another listener in front of one. */
 export const servers = new Map<number, net.Server>()
 
 export function listenOn(server: net.Server): Promise<number> {
@@ -305,7 +305,7 @@ export interface Ask {
   readonly tls?: tls.ConnectionOptions | undefined
 }
 
-/** One request on a connection of its own. Rejects where no whole answer comes. */
+/** One request on a connection of its own. Rejects where no whole response comes. */
 export function request(port: number, ask: Ask): Promise<HttpResponse> {
   return new Promise((resolve, reject) => {
     const { method = 'GET', path: target = '/', token, headers = {}, body, agent } = ask
@@ -408,7 +408,7 @@ export async function connect(
   return client
 }
 
-/** The head of a PUT to /jobs/17/state with the given token and further field lines. */
+/** The head of a PUT to /jobs/17/state with the given token and further header lines. */
 export function head(token: string | number, ...lines: string[]): string {
   return [
     'PUT /jobs/17/state HTTP/1.1',

@@ -3,9 +3,9 @@ import type { Commit, Store } from '../../src/store/store.ts'
 import { MemoryStore } from '../../src/store/memory.ts'
 import { openStore } from '../../src/store/open.ts'
 
-/** Engines that a test changes. */
+/** Stores that a test changes. */
 
-/** Wraps an engine, and replaces some of its calls. */
+/** Wraps a store, and replaces some of its calls. */
 export function withCalls(store: Store, calls: Partial<Store>): Store {
   const get = (target: Store, key: keyof Store): unknown => {
     if (key in calls) return calls[key]
@@ -15,7 +15,7 @@ export function withCalls(store: Store, calls: Partial<Store>): Store {
   return new Proxy(store, { get: (target, key) => get(target, key as keyof Store) })
 }
 
-/** Changes the engine behind the proxy. */
+/** Changes the store behind the proxy. */
 export function withStore(change: (store: Store) => Store): Partial<Builders> {
   return {
     async store(config, events) {
@@ -42,7 +42,7 @@ export function isGrant({ raises }: Commit): boolean {
   return raises.some(({ to }) => typeof to !== 'bigint')
 }
 
-/** An engine in memory that nobody shares: its first session is the master. */
+/** A store in memory that nobody shares: its first session is the leader. */
 export function embeddedMemory(): Store {
   const store = new MemoryStore()
   const leads = { over: undefined }

@@ -1,6 +1,6 @@
 import type { SessionInfo } from './peers.ts'
 
-/** What this replica tells the others about itself, and how much of that the store has. */
+/** This replica's session metadata: the desired version, and the one in the store. */
 export class Announcement {
   #wanted: SessionInfo
   #stored: SessionInfo | undefined
@@ -22,7 +22,7 @@ export class Announcement {
     return this.#stored !== this.#wanted
   }
 
-  /** Resolves when the store has this change, and all later ones so far. */
+  /** Resolves when the store has caught up with the desired version. */
   update(change: Partial<SessionInfo>): Promise<void> {
     this.#wanted = { ...this.#wanted, ...change }
     return new Promise((resolve) => this.#onStored.push(resolve))

@@ -1,7 +1,7 @@
 import type { Commit, LeaseRow, Raise, Raised, StoreError } from '../../store/store.ts'
 import type { Token } from '../../base/token.ts'
 
-/** Something that is to be committed, and who waits for it. */
+/** A change to commit, with its caller's callbacks. */
 export type Change =
   | {
       readonly do: 'raise'
@@ -9,14 +9,14 @@ export type Change =
       readonly resolve: (raised: Raised) => void
       readonly reject: (error: StoreError) => void
     }
-  | (Small & { readonly resolve: () => void; readonly reject: (error: StoreError) => void })
+  | (SimpleChange & { readonly resolve: () => void; readonly reject: (error: StoreError) => void })
 
-export type Small =
+export type SimpleChange =
   | { readonly do: 'forget'; readonly scope: string; readonly token: Token }
   | { readonly do: 'keep'; readonly lease: LeaseRow }
   | { readonly do: 'return'; readonly scope: string; readonly by: string }
 
-/** What shares a commit. */
+/** A batch of changes, written in one transaction. */
 export interface Batch {
   readonly changes: readonly Change[]
   readonly leaves: readonly string[]
@@ -24,29 +24,28 @@ export interface Batch {
 
 export const NO_CHANGES: Batch = { changes: [], leaves: [] }
 
-/** What waits for a commit. `replica.ts` decides when there is one, and whether it may have changes. */
+/** The queue of uncommitted changes. `replica.ts` decides when to take a batch. */
 export class Changes {
-  /** In the order of their arrival. */
+  /** In arrival order. */
   readonly #queue: Change[] = []
-  /** Scopes to leave. They can wait, and the others go first. */
+  /** Presences to delete. All other changes have priority. */
   readonly #leaves = new Set<string>()
-  /** How many changes a commit may have at the most. */
-  readonly #most: number
-  /** How many the next one may have. */
+  readonly #maxSize: number
+  /** The size limit of the next batch. It shrinks after a failure, and grows after a success. */
   #limit: number
-  /** Failed although it had a commit for itself. */
+  /** A change that failed alone in its batch. It is rejected if it fails again. */
   #suspect: Change | undefined
 
-  constructor(most: number) {
-    this.#most = most
-    this.#limit = most
+  constructor(maxSize: number) {
+    this.#maxSize = maxSize
+    this.#limit = maxSize
   }
 
   get isEmpty(): boolean {
     return this.#queue.length + this.#leaves.size === 0
   }
 
-  /** Whether somebody waits. Nobody waits for a scope to be left. */
+  /** Whether a caller is waiting for a change. None waits for `leave`. */
   get isAwaited(): boolean {
     return this.#queue.length > 0
   }
@@ -60,7 +59,7 @@ export class Changes {
     this.#leaves.add(scope)
   }
 
-  /** Takes what the next commit has. Call `succeeded` or `failed` with it. */
+  /** Dequeues the next batch. Call `succeeded` or `failed` with it. */
   take(): Batch {
     const changes = this.#queue.splice(0, this.#limit)
     const leaves: string[] = []
@@ -72,10 +71,10 @@ export class Changes {
     return { changes, leaves }
   }
 
-  /** `raised` is what the engine has answered to the raises among the changes, in their order. */
+  /** `raised` has the results of the batch's raises, in order. */
   succeeded({ changes }: Batch, raised: readonly Raised[]): void {
     if (changes.length === 0) return
-    this.#limit = Math.min(2 * this.#limit, this.#most)
+    this.#limit = Math.min(2 * this.#limit, this.#maxSize)
     let next = 0
     for (const change of changes) {
       if (change.do === 'raise') change.resolve(raised[next++] as Raised)
@@ -84,24 +83,23 @@ export class Changes {
   }
 
   /**
-   * Nobody knows what became of the commit. Its changes are asked for again, in halves, so that one which
-   * always fails does not take the others with it. Scopes that were to be left are dropped.
+   * The outcome of the commit is unknown. Its changes are retried in halves, to isolate one that always
+   * fails. Its `leaves` are dropped.
    */
-  failed({ changes }: Batch, error: StoreError, mayAskAgain: boolean): void {
+  failed({ changes }: Batch, error: StoreError, mayRetry: boolean): void {
     const [first] = changes
     this.#limit = Math.ceil(changes.length / 2)
-    if (first === this.#suspect || !mayAskAgain) for (const { reject } of changes) reject(error)
+    if (first === this.#suspect || !mayRetry) for (const { reject } of changes) reject(error)
     else this.#queue.unshift(...changes)
     this.#suspect = changes.length === 1 ? first : undefined
   }
 
-  /** Gives up what waits, but not the scopes that are to be left. */
+  /** Rejects all queued changes. Presence deletions stay queued. */
   rejectAll(error: StoreError): void {
     for (const { reject } of this.#queue.splice(0)) reject(error)
   }
 }
 
-/** The changes in the form of a commit. */
 export function toCommit({ changes, leaves }: Batch) {
   const raises: Raise[] = []
   const forgets: Commit['forgets'][number][] = []

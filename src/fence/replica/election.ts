@@ -4,7 +4,7 @@ import { NO_CHANGES, toCommit } from './batch.ts'
 import type { Peers, SessionInfo } from './peers.ts'
 import type { Session } from './session.ts'
 
-/** Decides the leases of all replicas, while this one is the leader. */
+/** The component that manages the leases while this replica is the leader. */
 export interface Leader {
   /** This replica is the leader now. What it knew of the leases may be out of date. */
   lead(): void
@@ -12,7 +12,7 @@ export interface Leader {
   resign(): void
 }
 
-/** Elects the replica that decides the leases. Bids and results travel with ordinary commits. */
+/** Elects the leader. Bids and results travel with ordinary commits. */
 export class Election {
   readonly #session: Session
   readonly #peers: Peers

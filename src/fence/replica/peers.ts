@@ -1,14 +1,14 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Session } from '../../store/store.ts'
 
-/** What a session tells the others about itself. */
+/** The metadata that a session publishes. It is stored as JSON, and other versions read it. */
 export interface SessionInfo {
   readonly sessionTtlMs: number
-  /** How long it may be silent before the others bury it. */
+  /** How long it may be silent before the others evict it. */
   readonly silenceMs: number
   /** Where others reach its data port: `host:port`, or `https://host:port`. */
   readonly address?: string | undefined
-  /** How each route names its scopes: a digest by the label of the route. */
+  /** A digest of how each route names its scopes, by route label. */
   readonly names: Readonly<Record<string, string>>
   /** It has stopped cleanly while writes were settling. `silenceMs` is the time that they had left. */
   readonly stopped?: true
@@ -23,31 +23,31 @@ export interface Peer {
 }
 
 /**
- * What this replica has seen of the other sessions. A session lives as long as its number rises. How long
- * a number has stood still is measured here, by this replica's own clock, and no other clock counts.
+ * Tracks the other sessions. A session is alive while its commit number keeps rising. Silence is
+ * measured only on this replica's clock, so clocks need not be synchronized.
  */
 export class Peers {
   #me: SessionInfo
   readonly #clock: Clock
   #all = new Map<string, Peer>()
-  /** Routes whose scopes an elder names differently. */
+  /** Routes whose scopes a predecessor names differently. */
   #disputed: ReadonlySet<string> = new Set()
   /**
-   * By route: the sessions that were there when this one told the name that its scopes have now. Whoever
-   * tells a name later waits for this session.
+   * By route: the sessions that existed when this one announced the route's current digest. Sessions
+   * that announce a different digest later wait for this one.
    */
-  readonly #elders = new Map<string, Set<string>>()
-  /** The next answer is the first since this session has told its names. */
-  #isNews = true
+  readonly #predecessors = new Map<string, Set<string>>()
+  /** The next commit response is the first since this session announced its digests. */
+  #justAnnounced = true
 
   constructor(me: SessionInfo, clock: Clock) {
     this.#me = me
     this.#clock = clock
   }
 
-  /** Notes what an answer of the engine says. Returns false if a session has gone back in time. */
+  /** Records the sessions of a commit response. Returns false if a commit number has decreased. */
   meet(sessions: readonly Session[]): boolean {
-    if (sessions.length === 0 && this.#all.size === 0 && !this.#isNews) return true
+    if (sessions.length === 0 && this.#all.size === 0 && !this.#justAnnounced) return true
     const now = this.#clock.now()
     const met = new Map<string, Peer>()
     for (const { session, number, about } of sessions) {
@@ -62,47 +62,47 @@ export class Peers {
       met.set(session, peer)
     }
     this.#all = met
-    // Only the first answer tells who was there before. What others have changed before that does not count.
-    if (this.#isNews) {
-      this.#isNews = false
+    // Only the first response after an announcement shows which sessions came before it.
+    if (this.#justAnnounced) {
+      this.#justAnnounced = false
       for (const route of Object.keys(this.#me.names)) {
-        if (!this.#elders.has(route)) this.#elders.set(route, new Set(met.keys()))
+        if (!this.#predecessors.has(route)) this.#predecessors.set(route, new Set(met.keys()))
       }
     }
     this.#compareNames()
     return true
   }
 
-  /** The engine has what this session tells now. Comes before the answer to that is noted by `meet`. */
+  /** The store now has this metadata. Call it before passing that commit's response to `meet`. */
   told(about: SessionInfo): void {
     for (const [route, name] of Object.entries(this.#me.names)) {
-      if (about.names[route] !== name) this.#elders.delete(route)
+      if (about.names[route] !== name) this.#predecessors.delete(route)
     }
     this.#me = about
-    this.#isNews = true
+    this.#justAnnounced = true
   }
 
-  /** A session that has given a route another name has ended its writes under the old one. */
+  /** A session that announces a new digest for a route has ended its writes under the old one. */
   #compare(before: Peer, now: Peer): void {
-    for (const [route, elders] of this.#elders) {
-      if (before.about.names[route] !== now.about.names[route]) elders.delete(now.session)
+    for (const [route, predecessors] of this.#predecessors) {
+      if (before.about.names[route] !== now.about.names[route]) predecessors.delete(now.session)
     }
   }
 
-  /** This session has ended. What the next one finds was there before it. */
+  /** This session has ended. All sessions that the next one finds are its predecessors. */
   forget(): void {
-    this.#elders.clear()
-    this.#isNews = true
+    this.#predecessors.clear()
+    this.#justAnnounced = true
     this.#disputed = new Set()
   }
 
-  /** The engine was put back in time, so what was seen before no longer counts. */
+  /** The store was rolled back, so all earlier observations are invalid. */
   forgetAll(): void {
     this.#all = new Map()
     this.forget()
   }
 
-  /** Where the others are reached. Undefined for those that do not say it. */
+  /** The addresses of the other replicas. Undefined for those that advertise none. */
   get addresses(): readonly (string | undefined)[] {
     return this.#notStopped.map(({ about }) => about.address)
   }
@@ -120,18 +120,18 @@ export class Peers {
     return session === undefined ? undefined : this.#all.get(session)
   }
 
-  /** Sessions that have been silent for so long that they may be buried. */
+  /** The sessions that have been silent long enough to be evicted. */
   silentAt(now: number): readonly Peer[] {
     if (this.#all.size === 0) return []
     return [...this.#all.values()].filter((peer) => evictionOf(peer) <= now)
   }
 
-  /** When the next session may be buried, if it stays silent. */
+  /** When the next session may be evicted, if it stays silent. */
   get nextEviction(): number {
     return Math.min(Infinity, ...[...this.#all.values()].map(evictionOf))
   }
 
-  /** How long it takes until every session can be buried that has been silent for `silentMs` already. */
+  /** The time until all sessions that have already been silent for `silentMs` can be evicted. */
   settlingMs(silentMs: number): number {
     const now = this.#clock.now()
     const silent = [...this.#all.values()].filter(({ since }) => now - since >= silentMs)
@@ -139,30 +139,30 @@ export class Peers {
   }
 
   /**
-   * Whether an older session names the scopes of a route differently. So it is during a rolling update,
-   * until the last replica with the old configuration has ended.
+   * Whether an older session names the scopes of a route differently. This happens during a rolling
+   * update, until the last replica with the old configuration has stopped.
    */
   disputes(route: string): boolean {
     return this.#disputed.has(route)
   }
 
   #compareNames(): void {
-    const isDisputed = ([route, elders]: [string, ReadonlySet<string>]) =>
-      [...elders].some((session) => {
-        const elder = this.#all.get(session)
-        return elder !== undefined && elder.about.names[route] !== this.#me.names[route]
+    const isDisputed = ([route, predecessors]: [string, ReadonlySet<string>]) =>
+      [...predecessors].some((session) => {
+        const predecessor = this.#all.get(session)
+        return predecessor !== undefined && predecessor.about.names[route] !== this.#me.names[route]
       })
-    const disputed = [...this.#elders].filter(isDisputed).map(([route]) => route)
+    const disputed = [...this.#predecessors].filter(isDisputed).map(([route]) => route)
     this.#disputed = new Set(disputed)
   }
 
-  /** Reads what a session tells about itself. Its version may be another one. */
+  /** Parses a session's metadata, which another version may have written. */
   #read(text: string): SessionInfo {
     const unknown = { ...this.#me, address: undefined, names: {} }
     try {
       const about = { ...unknown, ...(JSON.parse(text) as Partial<SessionInfo>) }
       if (!isWellFormed(about)) return unknown
-      // An earlier run over the same file. If its settings were replaced by longer times, these count.
+      // For a crashed earlier run on the same file, the longer of its settle time and ours applies.
       const isReplaced = this.#me.sessionTtlMs === 0 && about.stopped !== true
       return isReplaced && about.silenceMs < this.#me.silenceMs
         ? { ...about, silenceMs: this.#me.silenceMs }

@@ -12,7 +12,14 @@ import {
   type Store,
 } from '../../store/store.ts'
 import { Announcement } from './announcement.ts'
-import { Changes, NO_CHANGES, toCommit, type Batch, type Change, type Small } from './batch.ts'
+import {
+  Changes,
+  NO_CHANGES,
+  toCommit,
+  type Batch,
+  type Change,
+  type SimpleChange,
+} from './batch.ts'
 import { Election, type Leader } from './election.ts'
 import { Peers, type Peer, type SessionInfo } from './peers.ts'
 import { CLOCK_ERROR, Session, type SessionSettings } from './session.ts'
@@ -22,8 +29,8 @@ import { CLOCK_ERROR, Session, type SessionSettings } from './session.ts'
  * commit also renews the session, evicts silent replicas and takes part in the leader election.
  * docs/design/replica-protocol.md has the protocol and its safety argument.
  *
- * A commit that failed may still apply. So the next one only renews: its higher number shuts the failed one
- * out. Then the changes are sent again.
+ * A commit that failed may still apply. So the next one only renews: its higher number invalidates the
+ * failed one. Then the changes are sent again.
  *
  * With a store that is not shared, the session never expires, and the only peers are earlier runs.
  */
@@ -31,9 +38,9 @@ import { CLOCK_ERROR, Session, type SessionSettings } from './session.ts'
 export interface ReplicaSettings extends SessionSettings {
   /** How long a write may still take effect after its replica is gone. */
   readonly settleMs: number
-  /** Whether leases are on, so that one of the replicas has to decide them. */
+  /** Whether leases are on, so that the replicas must elect a leader. */
   readonly leads?: boolean
-  /** How each route names its scopes: a digest by the label of the route. */
+  /** A digest of how each route names its scopes, by route label. */
   readonly names?: Readonly<Record<string, string>>
 }
 
@@ -62,7 +69,7 @@ export interface ReplicaEvents {
   readonly recovered: () => void
   /** This replica has evicted a session that was silent for too long. */
   readonly evicted: (address: string | undefined) => void
-  /** The store has lost marks. No replica may go on until an operator has decided. */
+  /** The store has lost marks. No replica may continue until an operator resumes the store. */
   readonly halted: () => void
 }
 
@@ -99,7 +106,7 @@ export class Replica {
   /** The messages of the failures since the last success. If there are any, a commit may still apply. */
   readonly #failures = new Set<string>()
   /** Why changes are rejected while the session is not valid. */
-  #lastError = new StoreError('the store has not answered yet')
+  #lastError = new StoreError('the store has not responded yet')
   #hooks: PeerHooks | undefined
   #hasBegun = false
   #isStopping = false
@@ -151,7 +158,7 @@ export class Replica {
     return this.#announcement.update({ address })
   }
 
-  /** Lets another replica decide the leases, while this one still ends its writes. */
+  /** Gives up the leadership for good. Writes in flight continue. */
   resign(): void {
     if (!this.#isShared) return
     this.#election.resign()
@@ -178,8 +185,8 @@ export class Replica {
   }
 
   /**
-   * Changes what the other replicas know. Resolves when the store has it, and `disputes` goes by it. Never
-   * rejects: it is retried until then.
+   * Updates the session metadata. Resolves when it is stored and `disputes` reflects it. Retries until
+   * then, and never rejects.
    */
   tell({ settleMs, names }: { settleMs: number } & Pick<SessionInfo, 'names'>): Promise<void> {
     const silenceMs = this.#announcement.wanted.sessionTtlMs + settleMs
@@ -199,7 +206,7 @@ export class Replica {
     return this.#session.isValid
   }
 
-  /** Whether this replica decides the leases. */
+  /** Whether this replica is the leader, and its session is valid. */
   get isLeading(): boolean {
     return this.#election.isLeader && this.isValid
   }
@@ -236,12 +243,12 @@ export class Replica {
     return this.#lastError.message
   }
 
-  /** Why the store records nothing now. Undefined if it works. */
+  /** The current store error. Undefined if the store is healthy. */
   get failure(): string | undefined {
     if (this.#failures.size > 0) return this.lastError
     const silentMs = this.#clock.now() - this.#sentAt
     if (silentMs <= SLOW_MS) return undefined
-    return `the store has not answered for ${Math.floor(silentMs / 1000)} s`
+    return `the store has not responded for ${Math.floor(silentMs / 1000)} s`
   }
 
   /** How long newer owners may still have to wait for the writes of silent sessions. */
@@ -256,7 +263,7 @@ export class Replica {
 
   // Changes. Each resolves when it is on disk, or rejects with a `StoreError`.
 
-  /** Raises a mark or joins it; one at a time for a scope. After a rejection, the mark may have risen. */
+  /** At most one raise may be pending for a scope. After a rejection, the mark may still have risen. */
   raise(raise: Raise): Promise<Raised> {
     return new Promise((resolve, reject) => this.#add({ do: 'raise', raise, resolve, reject }))
   }
@@ -297,7 +304,7 @@ export class Replica {
     return this.#store.leases(after, limit)
   }
 
-  #change(what: Small): Promise<void> {
+  #change(what: SimpleChange): Promise<void> {
     return new Promise((resolve, reject) => this.#add({ ...what, resolve, reject }))
   }
 
@@ -519,7 +526,7 @@ export class Replica {
 }
 
 const WAS_EVICTED =
-  'this replica was silent for so long that the others went on without it; it has begun again'
+  'this replica was unresponsive, so the others evicted it; it is opening a new session'
 
 const MARKS_MISSING =
-  'the store has lost marks, so writes of old owners could pass; see that it has its latest data, then let every token source begin a new generation and run: fencing-proxy store resume --generation N'
+  'the store has lost marks, so stale writes could pass; make sure that it has its latest data, start a new generation at every token source, then run: fencing-proxy store resume --generation N'

@@ -2,9 +2,9 @@ import { uptime } from 'node:os'
 
 /** Sources of time, in milliseconds. */
 export interface Clocks {
-  /** Stands still while the machine sleeps. */
+  /** Stops while the machine is suspended. */
   monotonic(): number
-  /** Goes on meanwhile. */
+  /** Keeps running while the machine is suspended. */
   uptime(): number
 }
 
@@ -14,15 +14,15 @@ const CLOCKS: Clocks = {
 }
 
 /**
- * The uptime has a resolution of 10 ms on Linux, and of a second elsewhere and where /proc cannot be
- * read. What is shorter is not taken for sleep.
+ * The uptime has a resolution of 10 ms on Linux, and of a second elsewhere or without /proc. Smaller
+ * differences do not count as a suspend.
  */
 const RESOLUTION_MS = 1_000
 
 /**
- * Notices that the machine has slept: a laptop whose lid was closed, or a suspended virtual machine.
- * The monotonic clock misses that time, so a session would seem to be valid for longer than it is.
- * A virtual machine that is frozen without being told misses the time, too, and nothing here helps.
+ * Detects that the machine was suspended. The monotonic clock misses that time, so an expired session
+ * would still seem valid. It cannot detect a virtual machine that is frozen without the guest's
+ * knowledge, because both clocks stop then.
  */
 export class SuspendMeter {
   readonly #clocks: Clocks
@@ -36,8 +36,8 @@ export class SuspendMeter {
   }
 
   /**
-   * How long the machine has slept in all since the meter was made. Never goes back, and never rises
-   * while the machine is awake. A call takes about 30 µs, so ask every 100 ms, not for each request.
+   * The total time suspended since the meter was created. Never decreases, and is constant while the
+   * machine is awake. A call takes about 30 µs, so poll it every 100 ms, not for each request.
    */
   sleptMs(): number {
     // In this order, a pause of the process between the two lines does not look like sleep.

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { play } from '../../simulation/steps.ts'
 import { World } from '../../simulation/world.ts'
 
-test('a write that a late answer admits does not outlive the burial of its session', async () => {
+test('a write that a late response admits does not outlive the eviction of its session', async () => {
   const world = new World({ replicas: 2 })
   await play(world, [
     { do: 'pass', ms: 0 },

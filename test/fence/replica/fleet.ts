@@ -6,7 +6,7 @@ import { startProgram, type Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
 
-/** Replicas as processes of their own, over a real server, in front of a backend that outlives them. */
+/** Replicas as processes of their own, over a real server, in front of an upstream that outlives them. */
 
 export type SharedStore = Extract<FileSettings['store'], { type: 'postgres' | 'etcd' }>
 
@@ -14,7 +14,7 @@ export type SharedStore = Extract<FileSettings['store'], { type: 'postgres' | 'e
 export interface Server {
   /** The settings of a store of its own. */
   store(name: string): SharedStore
-  /** It hangs: connections stay open, and nothing is answered. */
+  /** It hangs: connections stay open, and nothing gets a response. */
   pause(): Promise<void>
   resume(): void
   kill(): Promise<void>
@@ -85,11 +85,11 @@ export interface Fleet {
   readonly upstream: Upstream
   /** Writes in the order in which they began to arrive. */
   readonly begun: Begun[]
-  /** Answers for `/held`, which the test gives. */
+  /** Responses for `/held`, which the test gives. */
   readonly held: ServerResponse[]
   /** Starts a replica, and waits until it is ready. */
   join(settings?: Partial<FileSettings>): Promise<Started>
-  /** Starts a replica while the server may be away. */
+  /** Starts a replica while the server may be unavailable. */
   start(settings?: Partial<FileSettings>): Promise<Started>
 }
 

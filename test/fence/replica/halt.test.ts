@@ -16,7 +16,7 @@ class LossyStore extends MemoryStore {
   }
 
   override halt(): Promise<void> {
-    if (this.failures-- > 0) return Promise.reject(new StoreError('no answer'))
+    if (this.failures-- > 0) return Promise.reject(new StoreError('no response'))
     return super.halt()
   }
 }

@@ -5,14 +5,14 @@ import type { Commit, Committed, Refused } from '../../../src/store/store.ts'
 import { MemoryStore } from '../../../src/store/memory.ts'
 import { ManualClock } from '../../simulation/world.ts'
 
-test('a bell that rings while a commit is answered is not lost', async () => {
+test('a notification that arrives while a commit is acknowledged is not lost', async () => {
   let response: (() => void) | undefined
   let commits = 0
   let notify: () => void = () => undefined
   class Slow extends MemoryStore {
     override async commit(commit: Commit): Promise<Committed | Refused> {
       const committed = await super.commit(commit)
-      // The answer to the second commit is on its way for a while.
+      // The response to the second commit is on its way for a while.
       if (++commits === 2) await new Promise<void>((resolve) => (response = resolve))
       return committed
     }

@@ -76,7 +76,7 @@ test('of two replicas that rename a route at the same time, the first one goes o
   second.meet([session('first', OLD)])
   first.told(NEW)
   first.meet([session('second', OLD)])
-  // It learns of the first one's change by the same answer that has its own.
+  // It learns of the first one's change by the same response that has its own.
   second.told(third)
   second.meet([session('first', NEW, 2n)])
   first.meet([session('second', third, 2n)])
@@ -84,7 +84,7 @@ test('of two replicas that rename a route at the same time, the first one goes o
   assert.deepEqual(waits, [false, true])
 })
 
-/** What the engine holds of the replicas: it counts their commits, and answers each with all others. */
+/** What the store holds of the replicas: it counts their commits, and responds to each with all others. */
 class Sessions {
   readonly #told = new Map<string, { number: bigint; about: SessionInfo }>()
 
@@ -109,9 +109,9 @@ class Renaming {
   #session: string
   #about: SessionInfo
   #peers: Peers
-  /** Under which name writes of a route may be under way; undefined while the route is held. */
+  /** Under which name writes of a route may be in flight; undefined while the route is held. */
   #free: Readonly<Record<string, string>>
-  /** An answer on its way. */
+  /** A response on its way. */
   #response: (() => void) | undefined
 
   constructor(sessions: Sessions, session: string, names: Readonly<Record<string, string>>) {
@@ -123,7 +123,7 @@ class Renaming {
     this.tell()
   }
 
-  /** Ends all writes of the routes that change, and tells the new names. The answer comes later. */
+  /** Ends all writes of the routes that change, and tells the new names. The response comes later. */
   rename(names: Readonly<Record<string, string>>): void {
     this.listen()
     const kept = Object.entries(this.#free).filter(([route, name]) => names[route] === name)
@@ -132,7 +132,7 @@ class Renaming {
     this.tell()
   }
 
-  /** `isLost`: the engine has it, but its answer does not arrive. */
+  /** `isLost`: the store has it, but its response does not arrive. */
   tell(isLost = false): void {
     this.listen()
     const about = this.#about
@@ -152,7 +152,7 @@ class Renaming {
     this.#response = () => assert.ok(this.#peers.meet(sessions))
   }
 
-  /** The answer to the last commit arrives. */
+  /** The response to the last commit arrives. */
   listen(): void {
     const response = this.#response
     this.#response = undefined

@@ -11,7 +11,7 @@ import { temporaryFolder, until } from '../../support/harness.ts'
 import { QUIET, raise, terms, token } from '../../store/session.ts'
 import { linkTo, ManualClock, SILENT } from '../../simulation/world.ts'
 
-/** One replica with an engine that nobody else uses. */
+/** One replica with a store that nobody else uses. */
 
 const SETTLE_MS = 50
 const ALONE = { sessionTtlMs: Infinity, settleMs: SETTLE_MS }
@@ -73,7 +73,7 @@ describe('commits', () => {
     replica.leave('d')
     for (let i = 0; i < 2; i++) {
       await calm()
-      assert.equal(link.pending, 1, 'one commit is under way at a time')
+      assert.equal(link.pending, 1, 'one commit is in flight at a time')
       await link.decide('answered')
     }
     await Promise.all(changes)
@@ -100,7 +100,7 @@ describe('commits', () => {
     meanwhile = () => {
       meanwhile = ignore
       arrive('c')
-      // Is read after the answer.
+      // Is read after the response.
       setImmediate(() => arrive('d'))
     }
     setImmediate(() => arrive('a'))
@@ -154,7 +154,7 @@ describe('commits', () => {
     ])
   })
 
-  test('a commit has no more changes than the engine takes', async () => {
+  test('a commit has no more changes than the store takes', async () => {
     const { replica, commits } = await start(embeddedMemory())
     const scopes = Array.from({ length: 250 }, (_, i) => `${i}`)
     await Promise.all(scopes.map((scope) => replica.raise(raise(scope, token('1')))))
@@ -213,7 +213,7 @@ describe('commits that fail', () => {
     assert.deepEqual(later, [first + 1n, first + 2n])
   })
 
-  test('a raise whose answer was lost has not spent its token for itself, and a late one changes nothing', async () => {
+  test('a raise whose response was lost has not spent its token for itself, and a late one changes nothing', async () => {
     const store = new MemoryStore()
     const link = linkTo(store)
     const { replica } = await start(link)
@@ -269,7 +269,7 @@ describe('commits that fail', () => {
 })
 
 describe('a run and the next one', () => {
-  test('what a run has left behind is buried once it has settled, and whoever waits is told', async (t) => {
+  test('what a run has left behind is evicted once it has settled, and waiting writes are notified', async (t) => {
     const path = join(await temporaryFolder(t), 'fence.db')
     const clock = new ManualClock()
     const open = async () => {
@@ -299,7 +299,7 @@ describe('a run and the next one', () => {
     assert.equal((await third.replica.raise(raise('a', token('3')))).older, false)
   })
 
-  test('nothing is committed after a stop, even if a bell rings at the last moment', async () => {
+  test('nothing is committed after a stop, even if a notification arrives at the last moment', async () => {
     const memory = new MemoryStore()
     const commits: Commit[] = []
     let notify: () => void = ignore

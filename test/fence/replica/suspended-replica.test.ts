@@ -9,18 +9,18 @@ import { ManualClock } from '../../simulation/world.ts'
 
 const TTL_MS = 1_000
 
-/** Answers commits when it is told to. */
+/** Acknowledges commits when it is told to. */
 class SlowStore extends MemoryStore {
-  isAway = false
+  isUnavailable = false
   #held: (() => void)[] = []
 
   override async commit(commit: Commit): Promise<Committed | Refused> {
-    if (this.isAway) await new Promise<void>((resolve) => this.#held.push(resolve))
+    if (this.isUnavailable) await new Promise<void>((resolve) => this.#held.push(resolve))
     return super.commit(commit)
   }
 
   response(): void {
-    this.isAway = false
+    this.isUnavailable = false
     for (const resolve of this.#held.splice(0)) resolve()
   }
 }
@@ -33,7 +33,7 @@ async function awake() {
   const neighbour: PeerHooks = {
     wanted: () => undefined,
     notified: () => undefined,
-    cutOff: () => seen.push('cut off'),
+    cutOff: () => seen.push('aborted'),
     evicted: () => undefined,
   }
   const events: ReplicaEvents = {
@@ -58,25 +58,25 @@ async function awake() {
 
 const settled = () => new Promise((resolve) => setImmediate(resolve))
 
-test('a session is over when the machine wakes after its end, and what was under way is cut off soon', async () => {
+test('a session is over when the machine wakes after its end, and what was in flight is aborted soon', async () => {
   const { store, replica, seen, pass, sleep } = await awake()
   await pass(500)
   assert.ok(replica.isValid)
-  store.isAway = true
+  store.isUnavailable = true
   sleep(60_000)
   await pass(110)
   assert.equal(replica.isValid, false)
   await pass(TTL_MS / 5)
-  assert.deepEqual(seen, ['lapsed', 'cut off'])
+  assert.deepEqual(seen, ['lapsed', 'aborted'])
   store.response()
   await pass(TTL_MS)
-  assert.deepEqual(seen, ['lapsed', 'cut off', 'recovered'])
+  assert.deepEqual(seen, ['lapsed', 'aborted', 'recovered'])
   assert.ok(replica.isValid)
 })
 
-test('an answer that was on its way while the machine slept does not renew the session', async () => {
+test('a response that was on its way while the machine slept does not renew the session', async () => {
   const { store, replica, pass, sleep } = await awake()
-  store.isAway = true
+  store.isUnavailable = true
   await pass(TTL_MS / 5)
   sleep(60_000)
   await pass(110)
@@ -88,12 +88,12 @@ test('an answer that was on its way while the machine slept does not renew the s
   assert.ok(replica.isValid)
 })
 
-test('after a long sleep, the session still ends in time when the store goes away', async () => {
+test('after a long sleep, the session still ends in time when the store becomes unavailable', async () => {
   const { store, seen, pass, sleep } = await awake()
   sleep(3_600_000)
   await pass(2 * TTL_MS)
   seen.splice(0)
-  store.isAway = true
+  store.isUnavailable = true
   await pass(TTL_MS)
-  assert.deepEqual(seen, ['lapsed', 'cut off'])
+  assert.deepEqual(seen, ['lapsed', 'aborted'])
 })
