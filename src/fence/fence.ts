@@ -4,7 +4,13 @@ import type { Sender } from '../base/sender.ts'
 import type { Barrier } from './barrier.ts'
 import { type KnownMark, MarkCache } from './mark-cache.ts'
 import type { PeerHooks, Replica } from './replica/replica.ts'
-import { StoreError, type LeaseTerms, type Raise, type Raised } from '../store/store.ts'
+import {
+  ignoreStoreError,
+  StoreError,
+  type LeaseTerms,
+  type Raise,
+  type Raised,
+} from '../store/store.ts'
 import type { Token } from '../base/token.ts'
 import { YoungMap } from '../base/young-map.ts'
 import type { Write } from './write.ts'
@@ -197,7 +203,7 @@ export class Fence implements PeerHooks {
     }
     forget(spentBy)
     forget(undefined)
-    const recorded = this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
+    const recorded = this.#replica.giveBack(scope, spentBy).catch(ignoreStoreError)
     await within(this.#clock, this.#settings().commitTimeoutMs, recorded)
     // A concurrent write may have read the token as spent just before this commit, and cached that. If
     // it has instead spent the token again, `spentBy` is set and the token stays spent.
@@ -420,7 +426,7 @@ export class Fence implements PeerHooks {
     }
     this.#decideBy(mark, takeOut(writes, isDecided))
     // The write that was to spend the token has timed out, or its client has disconnected.
-    if (isSpender && !mark.spent) this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
+    if (isSpender && !mark.spent) this.#replica.giveBack(scope, spentBy).catch(ignoreStoreError)
   }
 
   /** Returns undefined if no lease can be issued. */
@@ -458,7 +464,7 @@ export class Fence implements PeerHooks {
       const { scope, spentBy } = raise
       // The commit may have spent the token, but no write was admitted under this new spender id.
       if (spentBy !== undefined && spentBy !== mark?.spentBy && !this.#replica.isValid) {
-        this.#replica.giveBack(scope, spentBy).catch(ignoreFailure)
+        this.#replica.giveBack(scope, spentBy).catch(ignoreStoreError)
       }
       throw error
     }
@@ -540,7 +546,3 @@ function takeOut(
 }
 
 const UNKNOWN = { present: false, isClear: false, spent: false, spentBy: undefined }
-
-function ignoreFailure(error: unknown): void {
-  if (!(error instanceof StoreError)) throw error
-}

@@ -6,7 +6,7 @@ import {
   type KeyObject,
 } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
-import { StoreError, type Store } from '../store/store.ts'
+import { ignoreStoreError, type Store } from '../store/store.ts'
 import { formatToken, parseToken, type Token } from '../base/token.ts'
 import { UnsealedLeases } from './unsealed.ts'
 
@@ -173,7 +173,7 @@ export class Seals {
     verifying: Promise<TokenRejection | undefined>,
   ): Promise<TokenRejection | undefined> {
     let rejection: TokenRejection | undefined = UNAVAILABLE
-    const found = verifying.then((it) => void (rejection = it)).catch(ignoreFailure)
+    const found = verifying.then((it) => void (rejection = it)).catch(ignoreStoreError)
     await within(this.#clock, this.#responseTimeoutMs, found)
     return rejection
   }
@@ -234,8 +234,4 @@ function hmac(key: KeyObject, purpose: Purpose, values: readonly string[]): stri
 function isSame(given: string, right: string): boolean {
   const [a, b] = [Buffer.from(given), Buffer.from(right)]
   return a.length === b.length && timingSafeEqual(a, b)
-}
-
-function ignoreFailure(error: unknown): void {
-  if (!(error instanceof StoreError)) throw error
 }

@@ -5,7 +5,7 @@ import type { Barrier } from '../fence/barrier.ts'
 import type { Leader } from '../fence/replica/election.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import { Write, type WaitResult } from '../fence/write.ts'
-import { StoreError, type LeaseRow } from '../store/store.ts'
+import { ignoreStoreError, StoreError, type LeaseRow } from '../store/store.ts'
 import { nextToken, type Token } from '../base/token.ts'
 import {
   FREE,
@@ -114,7 +114,7 @@ export class Leases implements Leader {
   lead(): void {
     this.resign()
     // After a failure, the next lease request retries.
-    this.restore().catch(ignoreFailure)
+    this.restore().catch(ignoreStoreError)
   }
 
   /** Drops all leases from memory. They remain in the store for the next leader. */
@@ -365,7 +365,7 @@ export class Leases implements Leader {
         // The store reports a failure itself. The next grant of the scope replaces the lease. A renewal
         // of a long lease may have been recorded after its release.
         if (why !== 'released' || lease.ttlMs > SHORT_MS)
-          this.#replica.forget(scope, lease.token).catch(ignoreFailure)
+          this.#replica.forget(scope, lease.token).catch(ignoreStoreError)
         return
       }
       default:
@@ -381,7 +381,7 @@ export class Leases implements Leader {
       const { token, from } = await this.#fence.grant(scope, { id, holder, ttlMs }, by)
       this.#apply(scope, { is: 'granted', id, token, from })
     } catch (error) {
-      ignoreFailure(error)
+      ignoreStoreError(error)
       this.#apply(scope, { is: 'failed', id })
     }
   }
@@ -392,7 +392,7 @@ export class Leases implements Leader {
     const renewedAt = Date.now()
     const since = Math.round(renewedAt - (this.#clock.now() - grantedAt))
     const row = { scope, id, token, holder, ttlMs, grantedAt: since, renewedAt, sealed }
-    this.#replica.keep(row).catch(ignoreFailure)
+    this.#replica.keep(row).catch(ignoreStoreError)
   }
 
   /** Waits at the barrier as the first write of the new owner would, but sends nothing. */
@@ -435,8 +435,4 @@ export class Leases implements Leader {
       this.#apply(scope, { is: 'time passed' })
     })
   }
-}
-
-function ignoreFailure(error: unknown): void {
-  if (!(error instanceof StoreError)) throw error
 }

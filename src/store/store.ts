@@ -262,3 +262,8 @@ export class StoreError extends Error {
 
 /** The store is intact, but its disk is full, read-only or failing. Opening it may succeed later. */
 export class DiskError extends StoreError {}
+
+/** For `catch`, where a store failure needs no handling. Any other error is a bug, and is rethrown. */
+export function ignoreStoreError(error: unknown): void {
+  if (!(error instanceof StoreError)) throw error
+}
