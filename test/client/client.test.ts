@@ -68,7 +68,7 @@ async function isHeld(port: number): Promise<boolean> {
 }
 
 /** Ends the lease at the service, as if it had expired there. The client is not told. */
-async function takeOver({ relay, proxy }: Site): Promise<void> {
+async function revoke({ relay, proxy }: Site): Promise<void> {
   await until(() => relay.requests.some((line) => line.endsWith('/renew')), 'a renewal')
   const [, id = ''] = /leases\/([^/]+)\/renew/.exec(relay.requests.join('\n')) ?? []
   const { status } = await request(proxy.port, {
@@ -236,7 +236,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const site = await startSite(t, () => undefined)
     const lease = await site.client.acquire({ scope: SCOPE, ttl: '1500ms' })
     const writing = assert.rejects(lease.fetch('/jobs/17', { method: 'PUT' }), lost('over'))
-    await takeOver(site)
+    await revoke(site)
     const error = await loss(lease)
     assert.equal(error.why, 'over')
     assert.equal(error.scope, SCOPE)
@@ -250,7 +250,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
   test('a write that is refused as stale loses the lease, and the error has the explanation of the sidecar', async (t) => {
     const site = await startSite(t)
     const lease = await site.client.acquire({ scope: SCOPE, ttl: '3s' })
-    await takeOver(site)
+    await revoke(site)
     const next = await site.other.acquire({ scope: SCOPE })
     await assert.rejects(lease.fetch('/jobs/17', { method: 'PUT', body: 'late' }), (error) => {
       assert.ok(error instanceof LeaseLostError)
@@ -272,7 +272,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     const writing = lease.fetch('/jobs/17', { method: 'PUT', body, duplex: 'half' })
     const rejected = assert.rejects(writing, lost('superseded'))
     await until(() => site.upstream.seen.length === 1)
-    await takeOver(site)
+    await revoke(site)
     const next = await site.other.acquire({ scope: SCOPE })
     const write = await next.fetch('/jobs/17', { method: 'PUT', body: 'new' })
     assert.equal(write.status, 200)

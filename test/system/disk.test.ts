@@ -113,7 +113,7 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
     const takeover = write(program.port, 42, at(18))
     const body = async () => (await request(program.adminPort, { path: '/readyz' })).body
     await until(async () => (await body()).includes('trouble'))
-    await assertServes(program, /the store has not answered for \d+ s/)
+    await assertServes(program, /the store has not responded for \d+ s/)
     assert.equal((await write(program.port, 41)).headers['fencing-result'], 'accepted')
     disk.heal()
     await takeover

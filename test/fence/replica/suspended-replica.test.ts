@@ -19,7 +19,7 @@ class SlowStore extends MemoryStore {
     return super.commit(commit)
   }
 
-  response(): void {
+  respond(): void {
     this.isUnavailable = false
     for (const resolve of this.#held.splice(0)) resolve()
   }
@@ -30,7 +30,7 @@ async function awake() {
   const store = new SlowStore()
   let sleptMs = 0
   const seen: string[] = []
-  const neighbour: PeerHooks = {
+  const hooks: PeerHooks = {
     wanted: () => undefined,
     notified: () => undefined,
     cutOff: () => seen.push('aborted'),
@@ -46,7 +46,7 @@ async function awake() {
   }
   const settings = { sessionTtlMs: TTL_MS, settleMs: 500, sleptMs: () => sleptMs }
   const replica = new Replica(store, settings, clock, events)
-  await replica.start(neighbour)
+  await replica.start(hooks)
   const pass = async (ms: number) => {
     for (let passed = 0; passed < ms; passed += 10) {
       clock.advance(10)
@@ -68,7 +68,7 @@ test('a session is over when the machine wakes after its end, and what was in fl
   assert.equal(replica.isValid, false)
   await pass(TTL_MS / 5)
   assert.deepEqual(seen, ['lapsed', 'aborted'])
-  store.response()
+  store.respond()
   await pass(TTL_MS)
   assert.deepEqual(seen, ['lapsed', 'aborted', 'recovered'])
   assert.ok(replica.isValid)
@@ -81,7 +81,7 @@ test('a response that was on its way while the machine slept does not renew the 
   sleep(60_000)
   await pass(110)
   assert.equal(replica.isValid, false)
-  store.response()
+  store.respond()
   await settled()
   assert.equal(replica.isValid, false, 'the others have waited long enough')
   await pass(TTL_MS / 5)
