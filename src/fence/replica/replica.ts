@@ -137,7 +137,9 @@ export class Replica {
     this.#peers = new Peers(info, clock)
     this.#session = new Session(settings, clock, {
       lapsed: () => this.#onLapsed(),
-      recovered: () => events.recovered(),
+      recovered: () => {
+        if (!this.#isStopping) events.recovered()
+      },
     })
     this.#election = new Election(this.#session, this.#peers)
     this.#changes = new Changes(store.maxRaises)
