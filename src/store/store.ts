@@ -31,8 +31,9 @@ export interface Store {
   connect?(): Promise<void>
 
   /**
-   * Applies all of `commit`, or nothing. A session may have only one commit pending. A shared store
-   * enforces its own timeout, of about a second.
+   * Applies `commit` atomically, with one exception: etcd splits a commit that is large or names a scope
+   * twice, so a rejected one may be partly applied. A session may have only one commit pending. A shared
+   * store enforces its own timeout, of about a second.
    *
    * `Refused` means that the commit was not applied, and never will be. A commit that arrives after one
    * with the same or a higher number has no effect either, and rejects.

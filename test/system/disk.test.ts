@@ -59,7 +59,7 @@ async function assertServes({ port, adminPort }: Started, problem: RegExp): Prom
 describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
   const faults: [DiskFault & string, RegExp][] = [
     ['enospc-write', /is full; free some space/],
-    ['eio-fsync', /failed; look at the disk/],
+    ['eio-fsync', /failed; check the disk/],
   ]
   for (const [fault, words] of faults) {
     test(`${fault}: what needs a commit is refused and not forwarded, owners go on; once it is over, all goes on without a restart`, async (t) => {
@@ -122,7 +122,7 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
   const problems: [DiskFault & string, RegExp][] = [
     ...faults,
     ['read-only', /cannot be written/],
-    ['hang', /does not answer/],
+    ['hang', /does not respond/],
   ]
   for (const [fault, words] of problems) {
     test(`${fault} at the start: reads are served, writes refused; once it is over, the fence is what it was`, async (t) => {
