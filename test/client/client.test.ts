@@ -87,7 +87,7 @@ function grantOf(scope: string, ttl: string): string {
   return JSON.stringify(grant(scope, ttl))
 }
 
-/** A lease from a service that grants every request and leaves all others to `response`. */
+/** A lease from a service that grants every request and leaves all others to `respond`. */
 async function grantedBy(
   t: TestContext,
   scope: string,

@@ -213,7 +213,7 @@ export interface Upstream {
   connections: number
 }
 
-/** A real HTTP upstream. `response` gets each request as soon as its body is whole; by default it returns 200. */
+/** A real HTTP upstream. `respond` gets each request as soon as its body is whole; by default it returns 200. */
 export async function startUpstream(
   t: TestContext,
   respond: (seen: Seen, upstream: Upstream) => void = (seen) => void seen.res.end('done'),

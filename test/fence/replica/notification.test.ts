@@ -6,14 +6,14 @@ import { MemoryStore } from '../../../src/store/memory.ts'
 import { ManualClock } from '../../simulation/world.ts'
 
 test('a notification that arrives while a commit is acknowledged is not lost', async () => {
-  let response: (() => void) | undefined
+  let respond: (() => void) | undefined
   let commits = 0
   let notify: () => void = () => undefined
   class Slow extends MemoryStore {
     override async commit(commit: Commit): Promise<Committed | Refused> {
       const committed = await super.commit(commit)
       // The response to the second commit is on its way for a while.
-      if (++commits === 2) await new Promise<void>((resolve) => (response = resolve))
+      if (++commits === 2) await new Promise<void>((resolve) => (respond = resolve))
       return committed
     }
 
@@ -35,10 +35,10 @@ test('a notification that arrives while a commit is acknowledged is not lost', a
   replica.leave('/a')
   const settled = () => new Promise((resolve) => setImmediate(resolve))
   await settled()
-  assert.ok(response !== undefined)
+  assert.ok(respond !== undefined)
   notified = 0
   notify()
-  response()
+  respond()
   await settled()
   assert.deepEqual([commits, notified], [3, 1])
 })
