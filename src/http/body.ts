@@ -1,14 +1,13 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 
-/** An unread body of up to this length is read and dropped, so that its connection can be kept. */
+/** An unread body up to this size is read and discarded, so that its connection can be reused. */
 const WORTH_READING = 64 * 1024
-/** How long a client may go on sending after the last answer on its connection. */
+/** How long a client may keep sending after the last response on its connection. */
 export const LINGER_MS = 2_000
 
 /**
- * Deals with a body that an early answer leaves unread. A small one is read and dropped. Otherwise
- * the connection ends with this answer, and the listener lets the client go on sending for a
- * moment.
+ * Handles a body that an early response leaves unread. A small one is read and discarded. Otherwise
+ * the response closes the connection, and the client may keep sending for LINGER_MS.
  */
 export function discardBody(req: IncomingMessage, res: ServerResponse): void {
   const length = Number(req.headers['content-length'] ?? 0)
@@ -17,9 +16,9 @@ export function discardBody(req: IncomingMessage, res: ServerResponse): void {
   const { socket } = req
   const keep = !chunked && length <= WORTH_READING && req.headers.expect === undefined
   if (!keep) res.shouldKeepAlive = false
-  // Not at 'finish', which Node itself listens for. Once V8 has seen arrays of two listeners live
-  // long, it puts each new one into the old generation. That keeps the whole request in memory
-  // until a full collection.
+  // Avoids 'finish', which Node also listens for. Once V8 has seen long-lived arrays of two
+  // listeners, it allocates new ones in the old generation. That retains the whole request until a
+  // full garbage collection.
   res.once('close', () => {
     req.resume()
     if (!keep) return

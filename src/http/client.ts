@@ -1,14 +1,13 @@
 /**
- * Who sent a request, for the log and for the names of lease holders.
+ * Identifies the sender of a request, for the log and for the names of lease holders.
  *
- * A proxy in front of this one appends the address of its client to `X-Forwarded-For` or to `Forwarded`
- * (RFC 7239). So both are read from their end, for as long as the one who speaks is trusted. Everything
- * before that may be invented.
+ * A proxy in front of this one appends its client's address to `X-Forwarded-For` or `Forwarded` (RFC
+ * 7239). Both are read from right to left, while the reporting hop is trusted. Earlier entries may be
+ * forged.
  *
- * Most proxies append to one of the two fields, and pass the other on as the client sent it. If either
- * was believed alone, a client could choose its address in the field that its proxy ignores. So if both
- * are there, only what both say is believed. A client can then make its address unknown, but never
- * take another's.
+ * Most proxies append to one of the two headers and forward the other unchanged. A client could forge
+ * its address in the header that its proxy ignores. So if both are present, they must agree. A client
+ * can then hide its address, but cannot assume another's.
  */
 import type { IncomingMessage } from 'node:http'
 import { BlockList, SocketAddress, isIP, type Socket } from 'node:net'
@@ -25,7 +24,7 @@ interface Peer {
 /** The setting `trustedProxies`, compiled. */
 interface Trust {
   readonly source: readonly string[]
-  /** Undefined if there are none: checking an empty list would cost more than all else here. */
+  /** Undefined if there are none, because even an empty BlockList is slow to check. */
   readonly networks: BlockList | undefined
   readonly sockets: boolean
 }
@@ -51,10 +50,10 @@ export class Clients {
   }
 
   /**
-   * Remembers who is at the other end of a connection. Has to be called while the connection is open,
-   * because Node forgets the certificate when it closes.
+   * Returns the peer of a connection, and caches it. The first call must come while the connection is
+   * open, because Node forgets the certificate when it closes.
    */
-  meet(socket: Socket): Peer {
+  peerOf(socket: Socket): Peer {
     let peer = this.#peers.get(socket)
     if (peer === undefined) {
       const address = peerAddress(socket)
@@ -64,21 +63,21 @@ export class Clients {
     return peer
   }
 
-  /** Takes time that grows with the length of the header, so call it only for what is really logged. */
+  /** The cost grows with the length of the headers, so call this only for requests that are logged. */
   of(req: IncomingMessage): Client {
     return {
       remote: this.#addressOf(req),
-      client: this.meet(req.socket).identity,
+      client: this.peerOf(req.socket).identity,
       traceId: traceIdOf(req),
     }
   }
 
   /**
-   * What to call a client that holds a lease. `name` is the name that it gave itself. A certificate's
-   * identity stands before that, so that nobody can take another's name.
+   * The name of a lease holder. `name` is the one that the client chose. The certificate's identity
+   * is prepended, so that no client can impersonate another.
    */
   holder(req: IncomingMessage, name?: string): string {
-    const { address, identity } = this.meet(req.socket)
+    const { address, identity } = this.peerOf(req.socket)
     const remote = this.#addressOf(req)
     if (identity === undefined) return name ?? remote
     // Behind a proxy, the certificate is the proxy's.
@@ -87,7 +86,7 @@ export class Clients {
   }
 
   #addressOf({ socket, headers }: IncomingMessage): string {
-    let { address } = this.meet(socket)
+    let { address } = this.peerOf(socket)
     if (!this.#trusts(address)) return address
     const chains = [
       chainIn(headers['x-forwarded-for'], addressIn),
@@ -120,9 +119,9 @@ function listOf(proxies: readonly string[]): BlockList {
 const UNIX = 'unix:'
 
 /**
- * The address at the other end of a connection. It is `unix:` for a Unix socket, as nginx says it, and
- * not `unknown`: a backend that trusts Unix sockets can then believe what stands before it. A socket that
- * takes both families shows 127.0.0.1 as ::ffff:127.0.0.1, which many backends do not know.
+ * The remote address of a connection. A Unix socket is `unix:`, as in nginx, so an upstream that
+ * trusts Unix sockets can also trust the preceding hop. IPv4-mapped addresses (::ffff:127.0.0.1) are
+ * unmapped, because many upstreams do not recognize them.
  */
 export function peerAddress({ remoteAddress, localAddress, destroyed }: Socket): string {
   if (remoteAddress !== undefined) return remoteAddress.replace(/^::ffff:(?=.*\.)/, '')
@@ -131,14 +130,14 @@ export function peerAddress({ remoteAddress, localAddress, destroyed }: Socket):
 }
 
 /**
- * Who the client is by its certificate: its SPIFFE ID, else its common name, else its first DNS name. Else it
- * is the certificate's fingerprint, because a client without an identity could take any name as a lease holder.
- * Undefined if it showed no certificate that was verified.
+ * The identity in a verified client certificate: its SPIFFE ID, else its common name, else its first
+ * DNS name. The fingerprint is the fallback, because a client without an identity could choose any
+ * holder name. Undefined without a verified certificate.
  */
 function identityOf(socket: Socket): string | undefined {
   if (!isTls(socket) || !socket.authorized) return undefined
   const { subject, subjectaltname = '', fingerprint256 } = socket.getPeerCertificate()
-  // Node escapes a comma within a name, so no name can pass for two.
+  // Node escapes commas within a name, so this split is safe.
   const alternatives = subjectaltname.split(', ')
   const spiffe = alternatives.find((name) => name.startsWith('URI:spiffe://'))
   const dns = alternatives.find((name) => name.startsWith('DNS:'))
@@ -148,7 +147,7 @@ function identityOf(socket: Socket): string | undefined {
   return shortened(names.find((name) => name.trim() !== '') ?? fingerprint256)
 }
 
-/** The name without characters that nobody sees, or that change how others look. */
+/** Replaces invisible and formatting characters with spaces. */
 function visible(name = ''): string {
   return name.replace(/[\p{C}\p{Z}]/gu, ' ')
 }
@@ -163,7 +162,7 @@ function shortened(name: string): string {
 /** No real chain of proxies is longer. */
 const MAX_HOPS = 32
 
-/** Whom the proxies name in a field, from the last proxy on. `undefined` stands for one that names nobody. */
+/** The addresses in a forwarding header, last hop first. An item without an address is `undefined`. */
 function chainIn(
   header: string | string[] = '',
   read: (item: string) => string | undefined,
@@ -172,11 +171,11 @@ function chainIn(
   return header === '' ? [] : items.map((item) => read(item.trim()))
 }
 
-/** What an element of `Forwarded` says about the client. Undefined if anything in it is malformed. */
+/** The client address in an element of `Forwarded`. Undefined if the element is malformed. */
 function forwardedFor(element: string): string | undefined {
   const pairs = [...element.matchAll(FORWARDED_PAIR)]
-  // A comma in a quoted host also ends an element here. Then its last part lacks a quotation mark, and
-  // nothing of it is believed.
+  // The caller also splits at a comma within quotes. The remainder then has an unbalanced quote, and
+  // is rejected.
   if (pairs.map(([pair]) => pair).join('') !== element) return undefined
   const [client, ...more] = pairs.filter(([, name]) => name?.toLowerCase() === 'for')
   return more.length > 0 ? undefined : addressIn(client?.[2] ?? client?.[3] ?? '')
@@ -194,7 +193,7 @@ function addressIn(node: string): string | undefined {
   return node === UNIX ? node : plainAddress(ipv6 ?? ipv4 ?? node)
 }
 
-/** An IP address in its one plain spelling: IPv4 as such, and IPv6 as short as possible, without a zone. */
+/** The canonical form of an IP address: unmapped IPv4, or the shortest IPv6 form without a zone. */
 function plainAddress(address: string): string | undefined {
   if (isIP(address) === 0) return undefined
   const plain = new SocketAddress({ address, family: familyOf(address) }).address

@@ -1,12 +1,12 @@
 /**
  * Refuses what Node's HTTP parser accepts but a proxy must not. If two servers can disagree on where
  * a request ends, a client can smuggle a second, unfenced request past the proxy. So the head is
- * checked strictly against RFC 9112, and the forwarded message is framed anew.
+ * checked strictly against RFC 9112, and the forwarded message is reframed.
  */
 import type { RequestHeaders } from './headers.ts'
 import { authorityOf } from './target.ts'
 
-/** How the request's body is framed: there is none, by its length in bytes, or in chunks. */
+/** How the request body is delimited. */
 export type Framing =
   | { readonly kind: 'none' }
   | { readonly kind: 'length'; readonly bytes: number }
@@ -19,9 +19,9 @@ export type HeadProblem = {
 }
 
 /**
- * A request with more fields is refused. The parser is configured to keep all fields, because by
+ * A request with more headers is refused. The parser is configured to keep all headers, because by
  * default Node 20 drops those beyond about 1000 and still frames by them (CVE-2026-58044). The limit
- * is well below what backends accept, and leaves room for the fields that the proxy adds.
+ * is well below what upstreams accept, and leaves room for the headers that the proxy adds.
  */
 export const MAX_HEADERS = 256
 
@@ -45,19 +45,19 @@ export function checkHead(
     return {
       kind: 'refused',
       problem: 'too-many-fields',
-      detail: `The request has more than ${MAX_HEADERS} header fields.`,
+      detail: `The request has more than ${MAX_HEADERS} headers.`,
     }
   }
   for (let i = 1; i < headers.raw.length; i += 2) {
     // Obsolete line folding and stray control characters (RFC 9112, 5.2; RFC 9110, 5.5).
     if (CONTROL.test(headers.raw[i] as string)) {
-      return bad(`The field ${headers.raw[i - 1]} contains a control character or a folded line.`)
+      return bad(`The header ${headers.raw[i - 1]} contains a control character or a folded line.`)
     }
   }
   const twin = headers.framingTwin
   if (twin !== undefined) {
-    // Dropping it is not enough: a client that sends such a field either attacks or is misread.
-    return bad(`Some servers read ${twin} as a field that frames the request. Leave it out.`)
+    // Dropping the header is not enough: its sender is either an attacker or would be misunderstood.
+    return bad(`Some servers read ${twin} as a header that frames the request. Leave it out.`)
   }
   return checkHost(httpVersion, target, headers) ?? checkFraming(httpVersion, headers)
 }
@@ -77,8 +77,8 @@ function checkHost(
   }
   const hosts = headers.all('host')
   if (hosts.length === 0 && httpVersion === '1.0') return undefined
-  if (hosts.length !== 1) return bad('A request must have exactly one Host field (RFC 9112, 3.2).')
-  if (!HOST.test(hosts[0] as string)) return bad('The Host field is not a host name and port.')
+  if (hosts.length !== 1) return bad('A request must have exactly one Host header (RFC 9112, 3.2).')
+  if (!HOST.test(hosts[0] as string)) return bad('The Host header is not a host name and port.')
   return undefined
 }
 

@@ -1,13 +1,16 @@
 /**
- * The header fields of one request, as they came. Node's own `headers` object joins, drops or
- * overwrites repeated fields, but a proxy has to see each of them.
+ * The headers of one request, as received. Node's `headers` object joins, drops or overwrites
+ * repeated headers, but a proxy has to see each of them.
+ *
+ * A *twin* is a different name that some servers read as the same header, such as `X_Job` for
+ * `X-Job`.
  */
 export class RequestHeaders {
-  /** Names and values in turn: the shape of `IncomingMessage.rawHeaders`. */
+  /** Alternating names and values: the shape of `IncomingMessage.rawHeaders`. */
   readonly raw: readonly string[]
   /** The names in lower case, in order. A list, because searching a dozen is cheaper than building a map. */
   readonly names: readonly string[]
-  /** Names with a character other than letters, digits and hyphens. They are rare; every twin is one. */
+  /** Names with characters other than letters, digits and hyphens. They are rare, and include all twins. */
   readonly #oddNames: readonly string[]
   #connectionOptions: ReadonlySet<string> | undefined
 
@@ -18,7 +21,7 @@ export class RequestHeaders {
     this.#oddNames = names.every(isPlainName) ? NONE : names.filter((name) => !isPlainName(name))
   }
 
-  /** Every value of the field `name` (lower case), in order; empty if the request has no such field. */
+  /** Every value of the header `name` (lower case), in order; empty if the request has no such header. */
   all(name: string): readonly string[] {
     let at = this.names.indexOf(name)
     if (at === -1) return NONE
@@ -33,7 +36,7 @@ export class RequestHeaders {
   }
 
   /**
-   * The name of another field of this request that a CGI, WSGI or Rack backend cannot tell from
+   * The name of another header of this request that a CGI, WSGI or Rack upstream cannot tell from
    * `name` (lower case).
    */
   twinOf(name: string): string | undefined {
@@ -42,7 +45,7 @@ export class RequestHeaders {
     return this.#oddNames.find((odd) => odd !== name && foldName(odd) === folded)
   }
 
-  /** Every value of the field `name` (lower case) and of its twins, in order. */
+  /** Every value of the header `name` (lower case) and of its twins, in order. */
   allWithTwins(name: string): readonly string[] {
     if (this.#oddNames.length === 0) return this.all(name)
     const folded = foldName(name)
@@ -52,15 +55,15 @@ export class RequestHeaders {
   }
 
   /**
-   * The name of a field that some backend may read as one that frames the message or controls the
-   * connection: `Transfer_Encoding`, `Content.Length`, `Host_`. Backends differ in how they fold
+   * The name of a header that some upstream may read as one that frames the message or controls the
+   * connection: `Transfer_Encoding`, `Content.Length`, `Host_`. Upstreams differ in how they fold
    * such names, so only letters and digits are compared here.
    */
   get framingTwin(): string | undefined {
     return this.#oddNames.find((odd) => BARE_FRAMING_NAMES.has(bareName(odd)))
   }
 
-  /** The fields that `Connection` names, in lower case. They end at this hop (RFC 9110, 7.6.1). */
+  /** The headers that `Connection` lists, in lower case. They are hop-by-hop (RFC 9110, 7.6.1). */
   get connectionOptions(): ReadonlySet<string> {
     return (this.#connectionOptions ??= connectionOptions(this.all('connection')))
   }
@@ -68,7 +71,7 @@ export class RequestHeaders {
 
 const NONE: readonly string[] = []
 
-/** The names of a message's fields in lower case, in order. */
+/** The names of a message's headers in lower case, in order. */
 export function namesOf(raw: readonly string[]): string[] {
   const names: string[] = []
   for (let i = 0; i + 1 < raw.length; i += 2) names.push((raw[i] as string).toLowerCase())
@@ -88,7 +91,7 @@ function bareName(name: string): string {
   return foldName(name).replaceAll('_', '')
 }
 
-/** The items of a comma-separated field (RFC 9110, 5.6.1), in lower case, without empty ones. */
+/** The items of a comma-separated header (RFC 9110, 5.6.1), in lower case, without empty ones. */
 export function listItems(values: readonly string[]): string[] {
   return values
     .flatMap((value) => value.split(','))
@@ -96,7 +99,7 @@ export function listItems(values: readonly string[]): string[] {
     .filter((item) => item !== '')
 }
 
-/** Fields for one hop only (RFC 9110, 7.6.1), including framing, which each hop does anew. */
+/** Hop-by-hop headers (RFC 9110, 7.6.1), including those for framing. */
 const HOP_BY_HOP = new Set([
   'connection',
   'keep-alive',
@@ -110,16 +113,15 @@ const HOP_BY_HOP = new Set([
   'upgrade',
 ])
 
-/** Fields that only this proxy may send to the next hop. */
+/** Headers that only this proxy may send to the next hop. */
 const BARE_FRAMING_NAMES = new Set(
   [...HOP_BY_HOP, 'content-length', 'expect', 'host', 'http2-settings'].map(bareName),
 )
 
 /**
- * The fields of a message that go on to the next hop: names and values in turn, in order, with
- * repeated fields kept apart. Leaves out hop-by-hop fields, the fields that `Connection` names, and
- * those for which `drops` returns true. `names` are the names in `raw` in lower case; `drops` gets
- * these.
+ * The headers to forward, as alternating names and values. Order and repetitions are kept. Omits
+ * hop-by-hop headers, those that `Connection` lists, and those for which `drops` returns true.
+ * `names` are the lower-case names in `raw`; `drops` is called with these.
  */
 export function endToEnd(
   raw: readonly string[],
@@ -139,7 +141,7 @@ export function endToEnd(
   return kept.filter((_, i) => !named.includes((kept[i - (i % 2)] as string).toLowerCase()))
 }
 
-/** Nearly every message has one of these values. They name no field. */
+/** Nearly every message has one of these values. They name no header. */
 const USUAL_CONNECTION = new Set(['keep-alive', 'Keep-Alive', 'close'])
 const NO_OPTIONS: ReadonlySet<string> = new Set()
 

@@ -4,23 +4,20 @@ import { discardBody } from './body.ts'
 import { formatToken, type Token } from '../base/token.ts'
 
 /**
- * The proxy's own answers: a table of them, and the function that writes them as problem details
- * (RFC 9457). `detail` says what the client can do next.
+ * The proxy's own error responses, written as problem details (RFC 9457). `detail` tells the client
+ * what to do next.
  */
 
-/**
- * How the fence decided on a write: the values of the field `Fencing-Result`, and of a metrics
- * label.
- */
+/** The fence's decision on a write: the value of the `Fencing-Result` header and of a metric label. */
 export type Result = 'accepted' | Refusal
 export type Refusal = keyof typeof REFUSALS
-/** Why a request failed that was not for the fence. Its answer has no `Fencing-Result`. */
+/** An error that is not a fencing decision. Its response has no `Fencing-Result`. */
 export type Problem = keyof typeof PROBLEMS
 
 interface Entry {
   readonly status: number
   readonly title: string
-  /** What happened and what to do next, unless the caller knows something more specific. */
+  /** What happened and what to do next. The caller may override it. */
   readonly detail: string
   /** In seconds, if waiting helps. */
   readonly retryAfter?: number
@@ -44,8 +41,8 @@ export const REFUSALS = {
   },
   superseded: {
     status: 409,
-    title: 'A newer owner took over before this write was sent whole',
-    detail: 'The write was cut off. Stop working on this scope; it has a newer owner.',
+    title: 'A newer owner took over before this write was fully sent',
+    detail: 'The write was aborted. Stop working on this scope; it has a newer owner.',
   },
   missing: {
     status: 428,
@@ -56,7 +53,7 @@ export const REFUSALS = {
     status: 400,
     title: 'Not a fencing token',
     detail:
-      'A token is N or G.N: decimal, each part from 0 to 9223372036854775807, without sign, space or leading zero, in exactly one field. Nothing was forwarded.',
+      'A token is N or G.N: decimal, each part from 0 to 9223372036854775807, without sign, space or leading zero, in exactly one header. Nothing was forwarded.',
   },
   ambiguous: {
     status: 400,
@@ -101,27 +98,27 @@ export const REFUSALS = {
   },
   unreachable: {
     status: 502,
-    title: 'The backend could not be reached',
-    detail: 'No connection to the backend. Nothing was sent. Try again.',
+    title: 'The upstream could not be reached',
+    detail: 'No connection to the upstream. Nothing was sent. Try again.',
   },
   unknown: {
     status: 502,
-    title: 'It is unknown whether the backend applied this write',
+    title: 'It is unknown whether the upstream applied this write',
     detail:
-      'The write was sent at least in part, and no whole answer came. It may or may not have been applied. You may try again at once with the same token.',
+      'The write was sent at least in part, and no complete response arrived. It may or may not have been applied. You may try again at once with the same token.',
   },
 } as const satisfies Record<string, Entry>
 
 /** The detail of `unknown` on a `repeat: once` route, where the token cannot be used again. */
 export const UNKNOWN_ONCE =
-  'The write was sent at least in part, and no whole answer came. It may or may not have been applied. This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'
+  'The write was sent at least in part, and no complete response arrived. It may or may not have been applied. This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'
 
 const PROBLEMS = {
   'bad-request': { status: 400, title: 'The request is not well formed', detail: 'See RFC 9112.' },
   'too-many-fields': {
     status: 431,
-    title: 'The request has too many header fields',
-    detail: 'Send fewer or shorter header fields.',
+    title: 'The request has too many headers',
+    detail: 'Send fewer or shorter headers.',
   },
   'http-version': {
     status: 505,
@@ -136,19 +133,19 @@ const PROBLEMS = {
   'connect-refused': {
     status: 405,
     title: 'CONNECT is not supported',
-    detail: 'This proxy forwards to one backend only and opens no tunnels to other servers.',
+    detail: 'This proxy forwards to one upstream only and opens no tunnels to other servers.',
     allow: ALLOW,
   },
   'trace-refused': {
     status: 405,
-    title: 'This proxy does not answer TRACE',
-    detail: 'Only the backend does, and Max-Forwards kept the request from getting there.',
+    title: 'This proxy does not respond to TRACE',
+    detail: 'Only the upstream does, and Max-Forwards kept the request from getting there.',
     allow: ALLOW,
   },
   'not-a-replica': {
     status: 403,
     title: 'Only replicas of this proxy may send this request',
-    detail: 'Send it without the field Fencing-Replica.',
+    detail: 'Send it without the Fencing-Replica header.',
   },
   'client-timeout': {
     status: 408,
@@ -157,23 +154,23 @@ const PROBLEMS = {
   },
   'read-unreachable': {
     status: 502,
-    title: 'The backend could not be reached',
-    detail: 'No connection to the backend. Try again.',
+    title: 'The upstream could not be reached',
+    detail: 'No connection to the upstream. Try again.',
   },
   'read-busy': {
     status: 503,
-    title: 'Every connection to the backend is in use',
-    detail: 'No connection to the backend was free in time. Try again.',
+    title: 'Every connection to the upstream is in use',
+    detail: 'No connection to the upstream was free in time. Try again.',
     retryAfter: 1,
   },
   'read-failed': {
     status: 502,
-    title: 'The backend did not answer properly',
-    detail: 'Its answer was cut short or not HTTP. This was a read; it can be tried again.',
+    title: 'The upstream sent an invalid response',
+    detail: 'The response was truncated or not HTTP. This was a read; it can be tried again.',
   },
   'read-timeout': {
     status: 504,
-    title: 'The backend did not answer in time',
+    title: 'The upstream did not respond in time',
     detail: 'This was a read; it can be tried again.',
   },
   'leases-off': {
@@ -233,18 +230,18 @@ const PROBLEMS = {
 
 export interface ResponseDetails {
   readonly requestId: string
-  /** Replaces the table's. */
+  /** Overrides the default. */
   readonly detail?: string | undefined
-  /** Replaces the table's if one result has several (`unknown`: 502, 504 or 408). */
+  /** Overrides the default, for a result with several statuses (`unknown`: 502, 504 or 408). */
   readonly status?: number | undefined
   readonly scope?: string | undefined
   /** The token of the request, never another: a client that reads a newer token could send it. */
   readonly token?: Token | undefined
-  /** In seconds. Replaces the table's. */
+  /** In seconds. Overrides the default. */
   readonly retryAfter?: number | undefined
 }
 
-/** Answers a write that was refused. Does nothing if an answer has already begun. */
+/** Responds to a refused write. Does nothing if a response has already begun. */
 export function refuse(
   req: IncomingMessage,
   res: ServerResponse,
@@ -254,7 +251,7 @@ export function refuse(
   write(req, res, result, REFUSALS[result], details, fencingHeaders(result, details.scope))
 }
 
-/** Answers a request that was not for the fence. Does nothing if an answer has already begun. */
+/** Responds with a `Problem`. Does nothing if a response has already begun. */
 export function fail(
   req: IncomingMessage,
   res: ServerResponse,
@@ -264,7 +261,7 @@ export function fail(
   write(req, res, problem, PROBLEMS[problem], details, [])
 }
 
-/** The text of a whole response, for a connection whose request could not be parsed. */
+/** The text of a complete response, for a connection whose request could not be parsed. */
 export function rawFailure(problem: Problem, detail: string): string {
   const { status, title } = PROBLEMS[problem]
   const body = asciiJson({ type: typeOf(problem), title, status, detail })
@@ -279,15 +276,15 @@ export function rawFailure(problem: Problem, detail: string): string {
 }
 
 /**
- * The fields `Fencing-Result` and, if the scope is known, `Fencing-Scope`: names and values in
- * turn.
+ * The headers `Fencing-Result` and, if the scope is known, `Fencing-Scope`: alternating names and
+ * values.
  */
 export function fencingHeaders(result: Result, scope: string | undefined): string[] {
   if (scope === undefined) return ['Fencing-Result', result]
   return ['Fencing-Result', result, 'Fencing-Scope', encodeScope(scope)]
 }
 
-/** A scope as a field value. Everything that is not plain in a path is percent-encoded as UTF-8. */
+/** A scope as a header value. Characters not allowed in a path are percent-encoded as UTF-8. */
 export function encodeScope(scope: string): string {
   return PLAIN.test(scope)
     ? scope
@@ -301,7 +298,7 @@ function typeOf(name: string): string {
   return `urn:fencing-proxy:problem:${name}`
 }
 
-/** A problem as plain values, for parts that answer through a framework. */
+/** A problem as plain values, for endpoints that respond through a framework. */
 export function problemOf(
   problem: Problem,
   details: ResponseDetails,
@@ -335,8 +332,8 @@ function document(
 }
 
 /**
- * A line of JSON in ASCII only. Its length in bytes is its length in characters, so nothing has to be
- * encoded. Without its end, a terminal would show the next prompt behind it.
+ * A line of ASCII-only JSON, so that its length in bytes equals its length in characters. The newline
+ * keeps a terminal's next prompt on its own line.
  */
 function asciiJson(value: object): string {
   const json = JSON.stringify(value)
@@ -366,8 +363,8 @@ function write(
 }
 
 /**
- * Ends an answer with a text in which each character stands for one byte. If `end` gets the text, Node
- * sends an empty part behind it to learn when all is sent. That costs more than a microsecond.
+ * Ends a response with a latin1 string. With `res.end(text)`, Node would write an extra empty chunk
+ * to detect completion, which costs more than a microsecond.
  */
 export function endWith(res: ServerResponse, text: string): void {
   if (text !== '') {

@@ -1,22 +1,21 @@
 /**
- * Reads request targets. The result is what every server reads in the target, or the reason why
- * servers disagree. Pure; targets are given as they came, one character per byte.
+ * Parses request targets. The result is the interpretation that all servers share, or the reason why
+ * they disagree. Pure; targets are given as received, one character per byte.
  *
- * The fence protects resources, but a target is only bytes, and servers read them differently: some
- * read `/a;x/b` as `/a/b`, decode `%2f` before they split the path, decode twice, resolve `..` after
- * decoding, or open a file whose name loses its trailing dots. An owner who can write to a resource
- * under two scopes is not fenced. So a target with two known readings is refused, and any other is
+ * The fence protects resources, but servers map a target to a resource in different ways. Some read
+ * `/a;x/b` as `/a/b`, decode `%2f` before they split the path, decode twice, resolve `..` after
+ * decoding, or strip trailing dots from a file name. An owner that can write to one resource under
+ * two scopes is not fenced. So a target with two known interpretations is refused, and any other is
  * decoded once.
  *
- * Text is normalized to Unicode's form NFC, because some file systems compose or decompose names and
- * then see one file where the bytes differ. If these are two resources after all, they share a
- * scope: that costs them some independence, not their safety. Delimiters are searched for in the
- * compatibility form NFKC, because servers that convert to a Windows code page turn a full-width
- * `／` into `/`.
+ * Text is normalized to NFC, because some file systems treat composed and decomposed names as one
+ * file. If they are two resources after all, they share a scope, which is safe. Delimiters are
+ * searched for in NFKC, because servers that convert to a Windows code page turn a full-width `／`
+ * into `/`.
  */
 import { foldName } from './headers.ts'
 
-/** Why a request has no scope, in words for its client: what is wrong, and what to do. */
+/** Why a request has no scope. `detail` tells the client the cause and the fix. */
 export interface TargetError {
   readonly result: 'ambiguous' | 'unscoped'
   readonly detail: string
@@ -31,13 +30,13 @@ export function unscoped(detail: string): TargetError {
 }
 
 export interface Target {
-  /** The path and query as they came, in origin-form. This is what is forwarded. */
+  /** The path and query as received, in origin-form. This is what is forwarded. */
   readonly path: string
   /** The authority of an absolute-form target. */
   readonly authority: string | undefined
 }
 
-/** What an absolute-form target has before its path (RFC 9112, 3.2.2). */
+/** The scheme and authority of an absolute-form target (RFC 9112, 3.2.2). */
 const ORIGIN = /^https?:\/\/([^/?#]*)/i
 
 /** The host and port in an absolute-form target; undefined for every other form. */
@@ -45,14 +44,14 @@ export function authorityOf(target: string): string | undefined {
   return target.startsWith('/') ? undefined : ORIGIN.exec(target)?.[1]
 }
 
-/** An absolute-form target from its path on; every other form as it is. */
+/** Strips the scheme and authority from an absolute-form target. Other forms are unchanged. */
 export function withoutOrigin(target: string): string {
   return target.startsWith('/') ? target : target.replace(ORIGIN, '')
 }
 
 /**
- * The path of a target, for people to read, without what may be secret: the query, and the id of a lease. A
- * misspelt path to the lease service may have one, too.
+ * The path of a target for display, without the query and lease ids, which are secret. Also redacts
+ * the id in a misspelt path to the lease service.
  */
 export function readablePath(target: string): string {
   return withoutOrigin(target)
@@ -87,18 +86,18 @@ export interface Path {
 
 /** A segment that servers may read differently, because of characters that a route can allow. */
 export interface Ambiguity {
-  /** Which segment of the path. */
+  /** The index of the segment in the path. */
   readonly index: number
-  /** What the segment begins with in every reading, in compatibility form. */
+  /** The prefix that all interpretations of the segment share, in compatibility form. */
   readonly prefix: string
   readonly characters: readonly string[]
-  /** Whether some reading ends the path here, or splits the segment. */
+  /** Whether some interpretation ends the path here, or splits the segment. */
   readonly shifts: boolean
 }
 
 const NO_DISPUTES: readonly Ambiguity[] = []
 
-// Most paths have nothing to decode or dispute. No segment ends in a dot, so none is . or ..
+// Matches the usual path: nothing encoded or ambiguous, and no segment that ends in a dot.
 const PLAIN_PATH = /^(?:\/[\w.~!$&'()*+,=:@-]*[\w~!$&'()*+,=:@-])+\/?$/
 
 /** Reads an origin-form target. */
@@ -131,7 +130,7 @@ export function readPath(target: string): Path | TargetError {
 const FRAGMENT = ambiguous('A request target cannot have a fragment (#). Leave it out.') // prettier-ignore
 const EMPTY = ambiguous('The path has a segment that is empty, or that some servers read as empty. Leave it out.') // prettier-ignore
 const DOTS = ambiguous('The path has a segment that some servers read as "." or "..". Send the path that you mean.') // prettier-ignore
-const ENDS_BADLY = ambiguous('A segment of the path ends in a dot or a space, which some servers cut off. Choose another name.') // prettier-ignore
+const ENDS_BADLY = ambiguous('A segment of the path ends in a dot or a space, which some servers strip. Choose another name.') // prettier-ignore
 const RAW = ambiguous('The path has spaces, control characters or 8-bit characters. Percent-encode it as UTF-8.') // prettier-ignore
 const NOT_TEXT = ambiguous('The path has a % without two hex digits, or bytes that are not UTF-8. Percent-encode it as UTF-8.') // prettier-ignore
 const CONTROLS = ambiguous('The path has an encoded control character, and some servers end the path there. Leave it out.') // prettier-ignore
@@ -155,17 +154,17 @@ function readSegment(text: string): string | TargetError {
 }
 
 const DELIMITER = /[/\\;?#]/
-// What a server decodes in decoded text if it decodes twice or knows %uXXXX (IIS). A lone % is safe:
-// decoding `100%` again changes nothing.
+// Escapes that remain after decoding. They matter to a server that decodes twice or supports %uXXXX
+// (IIS). A lone % is safe: decoding `100%` again changes nothing.
 const ENCODING = /%(?:[0-9a-f]{2}|u[0-9a-f]{4})/i
-// Those of them that are not printable ASCII, such as overlong dots and NUL.
+// Remaining escapes that are not printable ASCII, such as overlong dots and NUL.
 const NEVER_DECODED = /%(?:[0189a-f][0-9a-f]|7f|u[0-9a-f]{4})/i
 const DISPUTED = /[/\\;?#]|%(?=[0-9a-f]{2}|u[0-9a-f]{4})/gi
-// RFC 3986 does not allow these in a path. Some parsers encode them, others refuse them or cut there.
+// RFC 3986 does not allow these in a path. Parsers encode them, reject them, or truncate the path.
 const NOT_PCHAR = /["<>[\]^`{|}]/g
 const SHIFTING = /[/\\?#%]/
 
-/** What servers may read differently in `segment`, which was sent as `text`. */
+/** Finds the ambiguous characters in `segment`, which was sent as `text`. */
 function disputeIn(
   segment: string,
   text: string,
@@ -175,7 +174,7 @@ function disputeIn(
   const characters = [...(shape.match(DISPUTED) ?? []), ...(text.match(NOT_PCHAR) ?? [])]
   if (characters.length === 0) return undefined
 
-  // No route can allow these: readings that remove segments, or that decode yet another time.
+  // No route can allow an interpretation that removes segments or decodes a third time.
   if (NEVER_DECODED.test(shape)) return ENCODED_TWICE
   const again = shape.replace(/%([0-9a-f]{2})/gi, (_, hex: string) =>
     String.fromCharCode(parseInt(hex, 16)),
@@ -205,12 +204,11 @@ export function disputed(characters: readonly string[]): TargetError {
 }
 
 /**
- * Everything that any server could read in a path, as one text. It also decodes double encodings,
- * overlong UTF-8 and IIS's %uXXXX. A server's reading may leave out some of this text but adds
- * nothing, so a resource whose name is not in it cannot be meant. Undefined if the path is encoded
- * too many times to tell.
+ * Decodes a path as far as any server might, including double encodings, overlong UTF-8 and IIS's
+ * %uXXXX. A server may ignore some of the result but adds nothing, so the path cannot address a
+ * resource whose name is absent from it. Undefined if there are too many layers of encoding.
  */
-export function mostReadings(path: string): string | undefined {
+export function decodeFully(path: string): string | undefined {
   let text = path
   for (let round = 0; round < 4; round++) {
     const decoded = text
@@ -278,7 +276,7 @@ function readingsOf(key: string): string[] {
 
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** The text of a field value that came as one character per byte; undefined if it is not plain text. */
+/** Decodes a latin1 header value as UTF-8. Undefined if it is invalid, or has spaces or controls. */
 export function headerText(value: string): string | undefined {
   if (/^[\x21-\x7e]*$/.test(value)) return value
   if (!/^[\x21-\x7e\x80-\xff]*$/.test(value)) return undefined
@@ -311,9 +309,9 @@ export function compatibilityForm(text: string): string {
     .normalize('NFKC')
 }
 
-/** Text in one case. It also unites what Unicode only relates: ß and ss, k and the kelvin sign. */
+/** Unicode case folding. It also equates ß with ss, and k with the kelvin sign. */
 export function foldCase(text: string): string {
-  // Upper case alone does not unite İ and ẞ with their counterparts, and it decomposes letters.
+  // Upper-casing alone does not fold İ and ẞ, and it decomposes letters.
   const folded = text.normalize('NFKC').toLowerCase().toUpperCase().toLowerCase()
   return folded.normalize('NFKC')
 }

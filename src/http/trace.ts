@@ -1,4 +1,4 @@
-/** The trace that a request belongs to, by its field `traceparent` (W3C Trace Context, level 2). */
+/** Reads and writes the `traceparent` header (W3C Trace Context, level 2). */
 import type { IncomingMessage } from 'node:http'
 
 interface Parent {
@@ -8,8 +8,8 @@ interface Parent {
 }
 
 /**
- * What the client says that the request is part of. Undefined if it says nothing, or nothing valid. If the
- * field was sent twice, Node joins the two, and that is not valid either.
+ * The parent span of a request. Undefined if the header is missing or invalid. Node joins a repeated
+ * header, which makes it invalid.
  */
 export function parentOf({ headers }: IncomingMessage): Parent | undefined {
   const [, traceId, spanId, flags = ''] =
@@ -22,19 +22,21 @@ export function traceIdOf(req: IncomingMessage): string | undefined {
   return parentOf(req)?.traceId
 }
 
-/** `VERSION-TRACE-PARENT-FLAGS`. Versions later than 00 may add more behind that. */
+/** `VERSION-TRACE-PARENT-FLAGS`. Versions after 00 may append more. */
 const TRACEPARENT =
   /^(?!ff)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(?:$|(?<!^00.*)-)/
 
-/**
- * Changes the request as if it had come with this `traceparent`. `tracestate` stays only if the client's
- * trace goes on, because it belongs to that.
- */
-export function replaceTrace(req: IncomingMessage, traceparent: string, goesOn: boolean): void {
+/** Replaces the request's `traceparent`. Keeps `tracestate` only if the client's trace continues. */
+export function replaceTrace(
+  req: IncomingMessage,
+  traceparent: string,
+  continuesTrace: boolean,
+): void {
   const { headers, rawHeaders } = req
   for (let i = rawHeaders.length - 2; i >= 0; i -= 2) {
     const name = rawHeaders[i]?.toLowerCase()
-    if (name === 'traceparent' || (name === 'tracestate' && !goesOn)) rawHeaders.splice(i, 2)
+    if (name === 'traceparent' || (name === 'tracestate' && !continuesTrace))
+      rawHeaders.splice(i, 2)
   }
   rawHeaders.push('traceparent', traceparent)
   headers['traceparent'] = traceparent

@@ -8,7 +8,7 @@ import type { Exchange, Forwarder, Outgoing } from './upstream/exchange.ts'
 import { upstreamHeaders } from './upstream/headers.ts'
 import { WaitGroup } from './wait-group.ts'
 
-/** A read has none of these. */
+/** Options for writes. Reads pass none. */
 interface SendOptions extends Partial<Pick<Outgoing, 'mayContinue' | 'onTakeover'>> {
   readonly write?: WriteInfo
   /** For `Fencing-Result`. Undefined if the fence has not decided yet. */

@@ -20,13 +20,13 @@ export interface ListenerSettings {
 
 export interface Listener {
   readonly server: Server
-  /** Shows another certificate to those who connect from now on. Open connections stay open. */
+  /** Uses another certificate for new connections. Open connections stay open. */
   renew(tls: ServerTls): void
-  /** Changes how long it waits for clients, from now on. */
-  setTimes(clientTimeoutMs: number): void
+  /** Applies a new `clientTimeout`. */
+  setClientTimeout(clientTimeoutMs: number): void
   /**
-   * Takes no more connections. Requests that still come on open ones are answered, and each answer
-   * closes its connection. Resolves when no connection is idle any more, after DRAIN_MS at the latest.
+   * Stops accepting connections. Requests on open connections are still handled, and each response
+   * closes its connection. Resolves when no idle connection remains, or after DRAIN_MS.
    */
   drain(): Promise<void>
   /** Closes every connection at once. */
@@ -34,23 +34,22 @@ export interface Listener {
 }
 
 /**
- * How long an idle connection may stay open while the listener drains. A request that was sent before
- * its client could know of the stop arrives within a round trip. And a busy client uses each of its
- * connections within this time, and so is told to close it.
+ * How long an idle connection may stay open during a drain. A request sent just before the stop
+ * arrives within one round trip. A busy client also uses each of its connections within this time,
+ * and so receives `Connection: close` on each.
  */
 const DRAIN_MS = 1_000
 
-/** How often `drain` looks whether a connection is still idle. */
-const DRAIN_LOOK_MS = 20
+/** How often `drain` checks for idle connections. */
+const DRAIN_POLL_MS = 20
 
 /**
- * The data port: a plain Node HTTP server, over TLS if there is a certificate, with nothing between its
- * parser and the proxy. The settings stop Node from hiding things from the proxy, or deciding them in
- * its place.
+ * The data port: a plain Node HTTP or HTTPS server, with no framework between its parser and the
+ * proxy. The options keep Node from hiding input from the proxy, or rejecting it first.
  *
- * Every connection is closed in the same way. After the last answer the proxy ends its side. It
- * then reads and drops what the client still sends, because a reset could overtake the answer (RFC
- * 9112, 9.6). If the client has not closed the connection after LINGER_MS, `closeOverdue` does.
+ * Every connection closes in the same way. After the last response, the proxy half-closes it. The
+ * proxy then reads and discards further input, because a reset could overtake the response (RFC 9112,
+ * 9.6). If the client has not closed the connection after LINGER_MS, `closeOverdue` does.
  */
 export function createListener(
   proxy: Pick<Proxy, 'handle'>,
@@ -58,18 +57,18 @@ export function createListener(
   { clientTimeoutMs, tls }: ListenerSettings,
 ): Listener {
   /** The open connections, without the upgraded ones that the proxy is handling. */
-  const connections = new Map<Duplex, Connection>()
+  const connections = new Map<Duplex, ClientConnection>()
   const options = {
     IncomingMessage: class extends UpgradableRequest {
       protected get isAlone(): boolean {
         const connection = connections.get(this.socket)
-        return connection !== undefined && connection.takesMore && !connection.owesResponse
+        return connection !== undefined && connection.acceptsRequests && !connection.owesResponse
       }
     },
-    // A large upload may take as long as it needs. The proxy itself ends one that stalls.
+    // A large upload has no overall time limit. The proxy aborts an upload that stalls.
     requestTimeout: 0,
     connectionsCheckingInterval: Math.min(1_000, Math.ceil(clientTimeoutMs / 4)),
-    // The proxy checks Host itself, and says what is wrong with it.
+    // The proxy validates Host itself, with a more specific error.
     requireHostHeader: false,
   }
   let forReplicas = tls && contextForReplicas(tls)
@@ -81,88 +80,88 @@ export function createListener(
       requestCert: tls.clientCa !== undefined,
       SNICallback: (name, use) => use(null, name === REPLICA ? forReplicas : undefined),
       handshakeTimeout: clientTimeoutMs,
-      // curl --http1.0 offers nothing else than http/1.0.
+      // curl --http1.0 offers only http/1.0.
       ALPNProtocols: ['http/1.1', 'http/1.0'],
       allowHalfOpen: true,
     })
   const server: Server = secure ?? createServer(options)
-  /** The event that brings a connection on which HTTP is spoken. */
+  /** The event that fires when a connection is ready for HTTP. */
   const opened = secure === undefined ? 'connection' : 'secureConnection'
-  const setTimes = (clientTimeoutMs: number) => {
+  const setClientTimeout = (clientTimeoutMs: number) => {
     server.headersTimeout = clientTimeoutMs
     server.keepAliveTimeout = Math.max(clientTimeoutMs, 5_000)
   }
-  setTimes(clientTimeoutMs)
-  // Keep all fields. By default Node drops those beyond a limit, but frames the body by them.
+  setClientTimeout(clientTimeoutMs)
+  // Keep all headers. By default Node drops those beyond a limit, but still uses them for framing.
   server.maxHeadersCount = 0
-  // A client that ends its side after the request still gets its answer. Node's types lack this.
+  // A client that half-closes after its request still gets a response. Node's types lack this option.
   Object.assign(server, { httpAllowHalfOpen: true })
 
-  /** Every open connection. Those over TLS are here as TCP connections. */
+  /** Every open connection. For TLS, this is the underlying socket. */
   const sockets = new Set<Socket>()
-  /** TCP connections on which the TLS handshake is not over, by their addresses. */
+  /** TCP connections with a pending TLS handshake, by `connectionKey`. */
   const handshakes = new Map<string, Socket>()
   server.on('connection', (socket: Socket) => {
     if (sockets.has(socket)) return
     sockets.add(socket)
-    const ends = endsOf(socket)
-    if (secure !== undefined && socket.remoteAddress !== undefined) handshakes.set(ends, socket)
+    const key = connectionKey(socket)
+    if (secure !== undefined && socket.remoteAddress !== undefined) handshakes.set(key, socket)
     socket.once('close', () => {
       sockets.delete(socket)
-      if (handshakes.get(ends) === socket) handshakes.delete(ends)
+      if (handshakes.get(key) === socket) handshakes.delete(key)
     })
   })
 
   server.on('listening', () => {
-    const timer = setInterval(() => closeOverdue(connections, server.headersTimeout), LOOK_MS)
+    const timer = setInterval(
+      () => closeOverdue(connections, server.headersTimeout),
+      OVERDUE_POLL_MS,
+    )
     timer.unref()
     server.once('close', () => clearInterval(timer))
   })
   server.on(opened, (socket: Socket) => {
     if (!connections.has(socket)) {
       socket.once('close', () => connections.delete(socket))
-      handshakes.delete(endsOf(socket))
+      handshakes.delete(connectionKey(socket))
     }
-    connections.set(socket, new Connection(socket))
+    connections.set(socket, new ClientConnection(socket))
     stopParsingAtUpgrades(socket)
-    // Node calls this after the last answer, and would close the connection at once.
+    // Node calls this after the last response, and would close the connection at once.
     socket.destroySoon = () => socket.end()
   })
 
-  const take = (req: IncomingMessage, res: ServerResponse) => {
+  const onRequest = (req: IncomingMessage, res: ServerResponse) => {
     const connection = connections.get(req.socket)
-    // After an answer that closes the connection, further requests get none and must not be carried
-    // out (RFC 9112, 9.6). The client may send them again on another connection.
-    if (connection === undefined || !connection.takesMore) {
+    // Requests that follow a closing response must not be processed (RFC 9112, 9.6). The client may
+    // retry them on another connection.
+    if (connection === undefined || !connection.acceptsRequests) {
       req.resume()
       return
     }
     if (res.socket === null && !connection.mayPipeline(res)) return
     connection.newest = res
     if (req instanceof UpgradableRequest && req.saysUpgrade === true) {
-      // The upgrade was not granted, but the client may already be using the new protocol. And Node
-      // has dropped what it read behind the request.
-      connection.takeNoMore()
+      // The upgrade was declined, but the client may already be using the new protocol. Node has also
+      // discarded the bytes that followed the request.
+      connection.stopAccepting()
       res.shouldKeepAlive = false
     }
-    // The server is closing: do not keep this connection.
     if (!server.listening) res.shouldKeepAlive = false
     void proxy.handle(req, res)
   }
-  server.on('request', take)
-  server.on('checkContinue', take)
-  server.on('checkExpectation', take)
+  server.on('request', onRequest)
+  server.on('checkContinue', onRequest)
+  server.on('checkExpectation', onRequest)
 
-  /**
-   * For an upgrade or a CONNECT. Node gives up the connection, so the answer needs a new response.
-   */
+  /** Handles an upgrade or a CONNECT. Node hands over the socket without a `ServerResponse`. */
   const takeSocket = async (req: IncomingMessage, head: Buffer) => {
     const { socket } = req
     const connection = connections.get(socket)
     const destroy = () => socket.destroy()
     socket.on('error', destroy)
     const res = closingResponse(req)
-    // A tunnel may be silent for as long as its ends like.
+    // A tunnel has no idle timeout.
     connections.delete(socket)
     await proxy.handle(req, res, head)
     if (connection === undefined || socket.destroyed) return
@@ -175,7 +174,7 @@ export function createListener(
   }
   server.on('upgrade', (req, _socket, head) => {
     if (req instanceof UpgradableRequest && !req.asksForConnection)
-      reloadConfig(req, head, () => server.emit(opened, req.socket))
+      reparseWithoutUpgrade(req, head, () => server.emit(opened, req.socket))
     else void takeSocket(req, head)
   })
   server.on('connect', (req, _socket, head) => void takeSocket(req, head))
@@ -184,8 +183,8 @@ export function createListener(
     const connection = connections.get(socket)
     if (connection === undefined) reportHandshake(refusals, error, socket)
     if (connection === undefined || error.code === 'ECONNRESET') socket.destroy()
-    else if (connection.takesMore) {
-      connection.takeNoMore()
+    else if (connection.acceptsRequests) {
+      connection.stopAccepting()
       if (connection.owesResponse) connection.endAfterResponses()
       else socket.end(rawFailure(...reasonOf(error)))
     }
@@ -194,23 +193,23 @@ export function createListener(
   const idle = () => [...connections.values()].filter((connection) => connection.isIdle)
   return {
     server,
-    setTimes,
+    setClientTimeout,
     renew(renewed) {
       secure?.setSecureContext(contextOf(renewed))
       forReplicas = contextForReplicas(renewed)
     },
     async drain() {
-      // The method of http.Server also closes idle connections, and with them requests on their way.
+      // http.Server's own `close` also closes idle connections, which loses requests in transit.
       net.Server.prototype.close.call(server)
-      // Answers that have not begun can still tell their clients to use another connection.
+      // Responses that have not begun can still carry `Connection: close`.
       for (const { newest } of connections.values()) {
         if (newest?.headersSent === false) newest.shouldKeepAlive = false
       }
       const deadline = performance.now() + DRAIN_MS
       while (performance.now() < deadline && (handshakes.size > 0 || idle().length > 0)) {
-        await sleep(DRAIN_LOOK_MS)
+        await sleep(DRAIN_POLL_MS)
       }
-      // If the process was busy, there may be requests that arrived in time.
+      // If the process was busy, requests that arrived in time may still be unread.
       await afterReading()
       for (const { socket } of idle()) socket.end()
       for (const socket of handshakes.values()) socket.destroy()
@@ -226,23 +225,23 @@ function contextOf({ cert, key, clientCa }: ServerTls): SecureContextOptions {
   return { cert, key, ca: clientCa, minVersion: 'TLSv1.2' }
 }
 
-/** Both ends of a TCP connection, which no other open one has. Over TLS they are the same. */
-function endsOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+/** Identifies an open TCP connection. A TLS socket has the same key as its underlying socket. */
+function connectionKey({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`
 }
 
-/** What is wrong, and what to do, by the codes of OpenSSL. */
-const HANDSHAKES: Readonly<Record<string, string>> = {
-  ERR_SSL_HTTP_REQUEST: 'a client spoke plain HTTP: give it a URL that begins with https://',
+/** Cause and fix, by OpenSSL error code. */
+const HANDSHAKE_ERRORS: Readonly<Record<string, string>> = {
+  ERR_SSL_HTTP_REQUEST: 'a client sent plain HTTP: give it a URL that begins with https://',
   ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-    'a client showed no certificate: give it one that tls.clientCa has signed',
+    'a client presented no certificate: give it one that tls.clientCa has signed',
   ERR_SSL_TLSV1_ALERT_UNKNOWN_CA:
-    'a client does not trust tls.cert: give it the certificate of the authority that signed that',
+    'a client does not trust tls.cert: give it the certificate of the issuing CA',
 }
 
 /**
- * Logs why a TLS connection did not come about. Health checks that only connect, and clients that
- * change their mind, look like a reset, and are left out.
+ * Logs a failed TLS handshake. Resets are not logged: they come from TCP health checks and from
+ * clients that disconnect.
  */
 function reportHandshake(
   refusals: ThrottledLog,
@@ -250,25 +249,25 @@ function reportHandshake(
   socket: Duplex,
 ): void {
   if (!isTls(socket)) return
-  // What is wrong with the client's certificate: a code, which Node's types take for an error.
-  const flaw = socket.authorizationError as Error | null
-  if (error.code === 'ECONNRESET' && flaw === null) return
-  const result = String(flaw ?? error.code)
+  // Why the client certificate was rejected. It is a code, although Node types it as an Error.
+  const certificateError = socket.authorizationError as Error | null
+  if (error.code === 'ECONNRESET' && certificateError === null) return
+  const result = String(certificateError ?? error.code)
   refusals.warn(
-    // Node has closed the connection already if the certificate is wrong. Then only its carrier still knows.
+    // Node has already closed a TLS socket with a bad certificate. Only its transport has the address.
     { event: 'handshake_failed', result, remote: transportOf(socket).remoteAddress },
-    flaw === null
-      ? (HANDSHAKES[result] ?? 'a client could not connect over TLS')
+    certificateError === null
+      ? (HANDSHAKE_ERRORS[result] ?? 'a client could not connect over TLS')
       : "a client's certificate was refused: it must be valid, and signed by tls.clientCa",
   )
 }
 
 /**
- * Lets the server read a request again, without the `Upgrade` that is ignored. Node stops reading at
- * such a field, and `head` is what came behind it. Otherwise Node would drop that, and take the rest
- * of a body for a request.
+ * Makes the server parse a request again, without its ignored `Upgrade` header. Node stops parsing
+ * after such a request's head, and passes the following bytes as `head`. Without this step they would
+ * be lost, and the rest of a body would be parsed as a request.
  */
-function reloadConfig(req: IncomingMessage, head: Buffer, open: () => void): void {
+function reparseWithoutUpgrade(req: IncomingMessage, head: Buffer, open: () => void): void {
   const { method, url, httpVersion, rawHeaders, socket } = req
   let text = `${method} ${url} HTTP/${httpVersion}\r\n`
   for (let i = 0; i + 1 < rawHeaders.length; i += 2) {
@@ -279,7 +278,7 @@ function reloadConfig(req: IncomingMessage, head: Buffer, open: () => void): voi
   open()
 }
 
-/** A response on a connection that Node has given up. By default it is the last one there. */
+/** A response on a socket that Node has handed over. By default it closes the connection. */
 function closingResponse(req: IncomingMessage): ServerResponse {
   const res = new ServerResponse(req)
   res.assignSocket(req.socket)
@@ -292,13 +291,13 @@ interface RequestParser {
   onIncoming: (req: UpgradableRequest, keepAlive: boolean) => number
 }
 
-/** Tells llhttp to parse nothing behind the head. */
+/** Tells llhttp to stop after the head. */
 const STOP_AFTER_HEAD = 2
 
 /**
- * Makes every Node give up the connection right behind the head of an upgrade. Node 26 would consume the
- * body first, and `reloadConfig` needs its raw bytes. Declining the upgrade is no alternative: Node then drops
- * what it has read behind the request, so the connection could not be kept.
+ * Makes every Node version hand over the socket right after the head of an upgrade. Node 26 would
+ * consume the body first, and `reparseWithoutUpgrade` needs its raw bytes. Declining the upgrade does
+ * not help: Node then discards the bytes after the request, so the connection is unusable.
  */
 function stopParsingAtUpgrades(socket: Socket): void {
   const parser = Reflect.get(socket, 'parser') as RequestParser
@@ -310,22 +309,22 @@ function stopParsingAtUpgrades(socket: Socket): void {
   }
 }
 
-/** How many requests may wait on one connection for earlier answers. */
+/** How many requests may wait on one connection for earlier responses. */
 const MAX_PIPELINED = 100
 
-/** How often `closeOverdue` looks. */
-const LOOK_MS = 500
+/** How often `closeOverdue` runs. */
+const OVERDUE_POLL_MS = 500
 
-/** What Node's server does not say about a connection. */
-class Connection {
+/** The state of a client connection that Node's server does not expose. */
+class ClientConnection {
   readonly socket: Socket
-  /** The answer to the newest request. */
+  /** The response to the newest request. */
   newest: ServerResponse | undefined
-  /** The newest request is the last one that is carried out. */
+  /** No request after the newest one is processed. */
   #last = false
-  /** How many requests wait for earlier answers. */
+  /** How many requests wait for earlier responses. */
   #waiting = 0
-  /** How many bytes had been sent at the last look, and when that number last changed. */
+  /** The bytes sent at the last check, and when that number last changed. */
   #sentBytes = 0
   #changedAt = performance.now()
 
@@ -333,34 +332,31 @@ class Connection {
     this.socket = socket
   }
 
-  /** Whether a further request would be carried out. */
-  get takesMore(): boolean {
+  /** Whether another request would be processed. */
+  get acceptsRequests(): boolean {
     return !this.#last && this.socket.writable
   }
 
-  takeNoMore(): void {
+  stopAccepting(): void {
     this.#last = true
   }
 
   /**
-   * Whether an answer is not written yet, or Node has not finished with it. Answers are written in
-   * order, so once the newest is closed, all are.
+   * Whether a response is pending. Responses are written in order, so all are closed once the newest
+   * is.
    */
   get owesResponse(): boolean {
     return this.newest?.closed === false
   }
 
-  /** Whether the client may send a request, and has sent none that is not answered. */
+  /** Whether the connection accepts requests and has none pending. */
   get isIdle(): boolean {
-    return this.takesMore && !this.owesResponse
+    return this.acceptsRequests && !this.owesResponse
   }
 
-  /**
-   * Counts a request that arrived before the previous one was answered. If too many wait, closes
-   * the connection and returns false.
-   */
+  /** Counts a pipelined request. If too many are waiting, closes the connection and returns false. */
   mayPipeline(res: ServerResponse): boolean {
-    // Requests that were read in one piece still arrive after the connection was closed.
+    // Node still emits the remaining requests of a read after the connection has closed.
     if (this.socket.destroyed || this.#waiting >= MAX_PIPELINED) {
       this.socket.destroy()
       return false
@@ -371,8 +367,8 @@ class Connection {
   }
 
   /**
-   * Ends the connection after the answers that are due, because what follows cannot be parsed. If
-   * the newest request itself is incomplete, it gets no answer.
+   * Closes the connection after the pending responses, because further input cannot be parsed. If the
+   * newest request is itself incomplete, it gets no response.
    */
   endAfterResponses(): void {
     const { newest, socket } = this
@@ -385,10 +381,7 @@ class Connection {
     } else socket.destroy()
   }
 
-  /**
-   * For how long the client has not taken what waits for it: an answer, or the end of the
-   * connection.
-   */
+  /** How long the client has failed to read pending output, or to close after our half-close. */
   stalledMs(now: number): number {
     const { bytesWritten, writableLength, writableEnded } = this.socket
     const sentBytes = bytesWritten - writableLength
@@ -400,10 +393,8 @@ class Connection {
   }
 }
 
-/**
- * Closes the connection if a client does not read its answer, or does not close after the last one.
- */
-function closeOverdue(connections: Map<Duplex, Connection>, clientTimeoutMs: number): void {
+/** Closes connections whose clients do not read their responses, or do not close after the last one. */
+function closeOverdue(connections: Map<Duplex, ClientConnection>, clientTimeoutMs: number): void {
   const now = performance.now()
   for (const connection of connections.values()) {
     const { socket } = connection
@@ -414,25 +405,25 @@ function closeOverdue(connections: Map<Duplex, Connection>, clientTimeoutMs: num
 }
 
 function reasonOf({ code }: NodeJS.ErrnoException): Parameters<typeof rawFailure> {
-  const detail = 'The request is not HTTP/1.1 (RFC 9112), or its head is too long or too late.'
+  const detail =
+    'The request is not HTTP/1.1 (RFC 9112), or its headers are too large or did not arrive in time.'
   if (code === 'HPE_HEADER_OVERFLOW') return ['too-many-fields', detail]
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return ['client-timeout', detail]
   return ['bad-request', detail]
 }
 
 /**
- * Decides for which requests Node gives up their connection. Only a WebSocket handshake or a CONNECT
- * takes it over; those with another `Upgrade` (h2c) are read again without it. The request has to be
- * alone on the connection, because Node would lose earlier answers that are not written yet. Otherwise
- * it is handled as an ordinary request (RFC 9110, 7.8), and as the last one.
+ * Decides for which requests Node hands over the socket. Only a WebSocket handshake or a CONNECT
+ * keeps it; a request with another `Upgrade` (h2c) is parsed again without that header.
+ *
+ * No earlier response may be pending, because Node would lose it. If one is, the request is handled
+ * as an ordinary one (RFC 9110, 7.8), and is the last on its connection.
  */
 abstract class UpgradableRequest extends IncomingMessage {
-  /**
-   * Declared only: the constructor of IncomingMessage sets it before fields of this class exist.
-   */
+  /** Only declared: IncomingMessage's constructor sets it before this class's initializers run. */
   declare saysUpgrade: boolean | null
 
-  /** Whether all earlier requests are answered and the connection takes another. */
+  /** Whether no earlier response is pending and the connection accepts another request. */
   protected abstract get isAlone(): boolean
 
   get asksForConnection(): boolean {
@@ -443,7 +434,7 @@ abstract class UpgradableRequest extends IncomingMessage {
     return this.headers.upgrade?.toLowerCase() === 'websocket'
   }
 
-  /** Node's parser sets this, and reads it again before it gives up the connection. */
+  /** Node's parser sets this, and reads it back before it hands over the socket. */
   get upgrade(): boolean {
     return this.saysUpgrade === true && this.isAlone
   }

@@ -24,7 +24,7 @@ export class Proxy {
   readonly #forWrites: WriteDependencies
   readonly #readAhead = new ReadAhead()
   readonly #requests = new WaitGroup()
-  /** The connections of earlier settings that requests still use. */
+  /** The upstream connections of earlier snapshots that are still in use. */
   readonly #retired = new Set<Upstream>()
   #isStopping = false
 
@@ -42,7 +42,7 @@ export class Proxy {
   }
 
   /**
-   * Handles a request until it is over. `upgradeHead` holds the bytes behind the head of an upgrade; it is
+   * Handles a request to its end. `upgradeHead` holds the bytes after the head of an upgrade; it is
    * undefined for other requests. Never rejects.
    */
   async handle(req: IncomingMessage, res: ServerResponse, upgradeHead?: Buffer): Promise<void> {
@@ -64,7 +64,7 @@ export class Proxy {
     }
   }
 
-  /** These settings were replaced. Their connections close when the requests that use them have ended. */
+  /** Retires a replaced snapshot. Its connections close when the requests that use them have ended. */
   async retire({ upstream }: ProxySettings): Promise<void> {
     this.#unfenced.limitNewlyFenced(this.#settings())
     this.#retired.add(upstream)
@@ -73,7 +73,7 @@ export class Proxy {
     this.#retired.delete(upstream)
   }
 
-  /** Refuses every new request. Resolves when those under way have ended. */
+  /** Refuses every new request. Resolves when those in progress have ended. */
   stop(): Promise<void> {
     this.#isStopping = true
     // Upgraded connections would not end by themselves.
@@ -81,12 +81,12 @@ export class Proxy {
     return this.whenIdle()
   }
 
-  /** Resolves when no request is under way. */
+  /** Resolves when no request is in progress. */
   whenIdle(): Promise<void> {
     return this.#requests.whenIdle()
   }
 
-  /** Aborts what is under way, and closes every upstream connection. */
+  /** Aborts all exchanges, and closes every upstream connection. */
   async close(): Promise<void> {
     await Promise.all(this.#upstreams.map((upstream) => upstream.close()))
   }

@@ -34,11 +34,11 @@ type Counted =
   | 'read'
   /** For the lease service. */
   | 'lease'
-  /** The client left before there was an answer. */
+  /** The client disconnected before the response. */
   | 'left'
   /** Refused before the fence, such as a malformed request. */
   | 'refused'
-  /** Answered by the proxy itself, such as `OPTIONS *`. */
+  /** Handled by the proxy itself, such as `OPTIONS *`. */
   | 'answered'
 
 export interface ReportDependencies {
@@ -51,8 +51,8 @@ export interface ReportDependencies {
 }
 
 /**
- * Tells the client, the log, the metrics and the history what became of a request. The decisions are made
- * in `proxy.ts` and `write.ts`.
+ * Reports the result of a request to the client, the log, the metrics and the history. The decisions
+ * are made in `proxy.ts` and `write.ts`.
  */
 export class Report {
   readonly settle: SettleWarnings
@@ -73,9 +73,9 @@ export class Report {
     this.#tracing = tracing
   }
 
-  /** Notes who the client is. Node forgets that when the connection closes. */
+  /** Records the client's identity, which Node forgets when the connection closes. */
   received(req: IncomingMessage): void {
-    this.#clients.meet(req.socket)
+    this.#clients.peerOf(req.socket)
   }
 
   begin(req: IncomingMessage): void {
@@ -119,7 +119,7 @@ export class Report {
     }
   }
 
-  /** Who has sent a request, for people to read later. Takes time, as `Clients.of`. */
+  /** Describes the sender for the log and the history. Expensive: see `Clients.of`. */
   senderOf({ req, id }: Request): Sender {
     const { method = '', url = '' } = req
     return { requestId: id, method, path: readablePath(url), ...this.#clients.of(req) }
@@ -130,10 +130,7 @@ export class Report {
     this.#tracing?.tell(req, info, result)
   }
 
-  /**
-   * Refuses a request before the fence. The path is not logged, because it may hold the key of a
-   * lease.
-   */
+  /** Rejects a request before the fence. The path is not logged, because it may contain a lease id. */
   reject(
     req: IncomingMessage,
     res: ServerResponse,
@@ -155,7 +152,7 @@ export class Report {
     fail(req, res, problem, details)
   }
 
-  /** Refuses a write. `event` names the line in the log if the cause has a name of its own. */
+  /** Refuses a write. `event` overrides the default log event. */
   refuse(
     request: Request,
     refusal: Refusal,
@@ -174,8 +171,8 @@ export class Report {
     const { route, scope, token } = info
     this.count(req, info, refusal)
     if (!NOTED_BEFORE.has(refusal)) {
-      const happened = { event, route, scope, token, result: refusal }
-      this.#history.note(happened, () => this.senderOf(request))
+      const entry = { event, route, scope, token, result: refusal }
+      this.#history.note(entry, () => this.senderOf(request))
     }
     if (!LOGGED_BEFORE.has(refusal)) {
       this.#refusals.warn(
@@ -186,25 +183,25 @@ export class Report {
           scope,
           token: token === undefined ? undefined : formatToken(token),
           reason: detail,
-          ...asked(request),
+          ...loggedRequest(request),
         },
         REFUSALS[refusal].title,
         () => this.#clients.of(req),
       )
     }
-    // Drops what was read ahead of the body. `refuse` deals with the rest.
+    // Discards the buffered body. `refuse` handles the unread rest.
     upload?.destroy()
     refuse(req, res, refusal, { requestId: id, scope, token, detail, status })
   }
 
-  /** The client has left and gets no answer. If it only ended its side, it would stay connected. */
-  clientLeft({ req, upload }: Request, info: WriteInfo): void {
+  /** The client disconnected and gets no response. Closes the socket, which may be only half-closed. */
+  clientDisconnected({ req, upload }: Request, info: WriteInfo): void {
     this.count(req, info, 'left')
     upload?.destroy()
     req.socket.destroy()
   }
 
-  /** Logs a token that is not the scope's: an old owner's, or an invented one. */
+  /** Reports a stale or unissued token. */
   badToken(
     request: Request,
     mode: 'enforce' | 'observe',
@@ -226,10 +223,10 @@ export class Report {
       {
         event: `${verdict}_write`,
         mode,
-        ...logged(write),
+        ...loggedWrite(write),
         highest: highest === undefined ? undefined : formatToken(highest),
         reason: detail,
-        ...asked(request),
+        ...loggedRequest(request),
       },
       mode === 'observe'
         ? `a write with ${WITH_ARTICLE[verdict]} token was forwarded: this route only observes`
@@ -238,7 +235,7 @@ export class Report {
     )
   }
 
-  /** Answers a write that the fence did not admit. */
+  /** Responds to a write that the fence did not admit. */
   notAdmitted(
     request: Request,
     write: Write,
@@ -246,7 +243,7 @@ export class Report {
   ): void {
     const { verdict } = decision
     if (verdict === 'left') {
-      this.clientLeft(request, write)
+      this.clientDisconnected(request, write)
       return
     }
     if (verdict === 'stale' || verdict === 'unissued') {
@@ -255,7 +252,7 @@ export class Report {
     this.refuse(request, verdict, write, 'detail' in decision ? { detail: decision.detail } : {})
   }
 
-  /** Answers a write that was admitted and then not let through by the barrier. */
+  /** Responds to an admitted write that did not pass the barrier. */
   refusedAtBarrier(request: Request, write: Write, turn: Exclude<WaitResult, 'go'>): void {
     switch (turn) {
       case 'stale':
@@ -269,19 +266,19 @@ export class Report {
         this.refuse(request, turn, write)
         return
       case 'left':
-        this.clientLeft(request, write)
+        this.clientDisconnected(request, write)
         return
       default:
         turn satisfies never
     }
   }
 
-  /** Measures an exchange with the backend that is over. It `began` by `performance.now()`. */
+  /** Records a finished upstream exchange. `began` is a `performance.now()` time. */
   exchanged({ req, id }: Request, route: string, began: number, outcome: Outcome): void {
     if (outcome.kind === 'unsent' && outcome.why === 'unreachable') {
       this.#refusals.warn(
         { event: 'backend_unreachable', route, requestId: id, err: outcome.cause },
-        'no connection to the backend',
+        'no connection to the upstream',
         () => this.#clients.of(req),
       )
     }
@@ -289,7 +286,7 @@ export class Report {
     this.#metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
   }
 
-  /** Reports a read that is over, and answers it if the backend did not. */
+  /** Reports a finished read, and responds if the upstream did not. */
   readEnded(request: Request, route: string, outcome: Outcome): void {
     const { req, res, id } = request
     this.count(req, { route }, 'read')
@@ -300,14 +297,14 @@ export class Report {
     } else fail(req, res, READ_PROBLEMS[outcome.why], { requestId: id })
   }
 
-  /** Reports a write of the owner that the backend has answered. */
+  /** Reports an owner's write to which the upstream has responded. */
   accepted(req: IncomingMessage, write: Write): void {
     const { route, scope, token, sender } = write
     this.count(req, write, 'accepted')
     this.#history.note({ event: 'write', route, scope, token }, sender)
   }
 
-  /** Reports an admitted write that is over, and answers it if the backend did not. */
+  /** Reports the end of an admitted write, and responds if the upstream did not. */
   writeEnded(request: Request, write: Write, outcome: Outcome): void {
     if (outcome.kind === 'answered') {
       this.accepted(request.req, write)
@@ -323,13 +320,13 @@ export class Report {
       this.#log.warn(
         {
           event: 'outcome_unknown',
-          ...logged(write),
+          ...loggedWrite(write),
           reason: outcome.why,
           requestId: request.id,
           ...this.#clients.of(request.req),
           err: outcome.cause,
         },
-        'it is unknown whether the backend applied this write; newer owners wait until it has settled',
+        'it is unknown whether the upstream applied this write; newer owners wait until it has settled',
       )
     }
     if (outcome.why === 'overtaken') {
@@ -338,18 +335,18 @@ export class Report {
       this.#log.info(
         {
           event: 'superseded',
-          ...logged(write),
+          ...loggedWrite(write),
           highest: write.overtakenBy === undefined ? undefined : formatToken(write.overtakenBy),
           requestId: request.id,
           ...this.#clients.of(request.req),
         },
-        'a newer owner took over before this write was sent whole',
+        'a newer owner took over before this write was fully sent',
       )
     }
     this.respondToOutcome(request, outcome, write)
   }
 
-  /** Answers a write that the backend did not answer. */
+  /** Responds to a write that got no upstream response. */
   respondToOutcome(
     request: Request,
     outcome: Exclude<Outcome, { kind: 'answered' }>,
@@ -357,7 +354,7 @@ export class Report {
   ): void {
     switch (outcome.why) {
       case 'left':
-        this.clientLeft(request, info)
+        this.clientDisconnected(request, info)
         return
       case 'overtaken':
         this.refuse(request, 'superseded', info)
@@ -388,18 +385,18 @@ export class Report {
   }
 }
 
-/** For what is answered before the fence. */
+/** For requests that have no route. */
 export const UNROUTED: WriteInfo = { route: 'none' }
 
-/** Refusals that have an entry of their own in the history, which says more. */
+/** Refusals that already have a more detailed history entry. */
 const NOTED_BEFORE: ReadonlySet<Refusal> = new Set(['stale', 'unissued', 'superseded', 'unknown'])
 
-/** Refusals that have a log line of their own. */
+/** Refusals that already have a log line. */
 const LOGGED_BEFORE: ReadonlySet<Refusal> = new Set([...NOTED_BEFORE, 'unreachable'])
 
 const WITH_ARTICLE = { stale: 'a stale', unissued: 'an unissued' } as const
 
-const NO_CONNECTION = 'No connection to the backend was free in time. Nothing was sent. Try again.'
+const NO_CONNECTION = 'No connection to the upstream was free in time. Nothing was sent. Try again.'
 
 const READ_PROBLEMS = {
   unreachable: 'read-unreachable',
@@ -412,11 +409,14 @@ const READ_PROBLEMS = {
   unavailable: 'read-failed',
 } as const
 
-/** What was asked for, for the log. */
-function asked({ req, id }: Request) {
+function loggedRequest({ req, id }: Request) {
   return { method: req.method, path: readablePath(req.url ?? ''), requestId: id }
 }
 
-function logged({ route, scope, token }: Write): { route: string; scope: string; token: string } {
+function loggedWrite({ route, scope, token }: Write): {
+  route: string
+  scope: string
+  token: string
+} {
   return { route, scope, token: formatToken(token) }
 }

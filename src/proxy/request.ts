@@ -18,7 +18,7 @@ export interface Request {
   /** The body, if it is streamed. */
   readonly upload: Upload | undefined
   readonly upgrade: Outgoing['upgrade']
-  /** It has not waited for anything yet. */
+  /** The request has not waited yet. See `onDisconnect`. */
   isNew: boolean
 }
 
@@ -27,7 +27,7 @@ interface Invalid {
   readonly details: ResponseDetails
 }
 
-/** `upgradeHead` holds the bytes behind the head of an upgrade; it is undefined for other requests. */
+/** `upgradeHead` holds the bytes after the head of an upgrade; it is undefined for other requests. */
 export function readRequest(
   req: IncomingMessage,
   res: ServerResponse,

@@ -29,10 +29,10 @@ export class SettleWarnings {
   }
 
   /** `durationMs` is the time from the last bytes of the request to the end of the exchange. */
-  observe(route: string, rule: SettleRule, ending: Outcome, durationMs: number): void {
+  observe(route: string, rule: SettleRule, outcome: Outcome, durationMs: number): void {
     if (!rule.isConfigured) {
-      if (ending.kind === 'answered' && ending.status === 202) this.#warnOf202(route, rule)
-    } else if (durationMs > rule.afterEndMs && waitedForUpstream(ending)) {
+      if (outcome.kind === 'answered' && outcome.status === 202) this.#warnOf202(route, rule)
+    } else if (durationMs > rule.afterEndMs && waitedForUpstream(outcome)) {
       this.#warnOfSlowWrite(route, rule.afterEndMs, Math.ceil(durationMs))
     }
   }
@@ -62,8 +62,8 @@ export class SettleWarnings {
   }
 }
 
-/** In other endings, the time may have been spent waiting for the client's body. */
-function waitedForUpstream(ending: Outcome): boolean {
-  if (ending.kind !== 'unknown') return ending.kind === 'answered'
-  return ending.why === 'timeout' || ending.why === 'unavailable'
+/** With other outcomes, the time may have been spent waiting for the client's body. */
+function waitedForUpstream(outcome: Outcome): boolean {
+  if (outcome.kind !== 'unknown') return outcome.kind === 'answered'
+  return outcome.why === 'timeout' || outcome.why === 'unavailable'
 }

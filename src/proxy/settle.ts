@@ -7,12 +7,12 @@ import type { SettleRule } from '../config/settle.ts'
  *
  * @param sinceSentMs the time since the last bytes of the request were sent
  */
-export function settleMsAfter(ending: Outcome, rule: SettleRule, sinceSentMs: number): number {
-  if (ending.kind === 'unsent') return 0
-  if (ending.kind === 'answered' && ending.early !== true) {
-    if (!rule.statuses.includes(ending.status)) return 0
+export function settleMsAfter(outcome: Outcome, rule: SettleRule, sinceSentMs: number): number {
+  if (outcome.kind === 'unsent') return 0
+  if (outcome.kind === 'answered' && outcome.early !== true) {
+    if (!rule.statuses.includes(outcome.status)) return 0
     // The upstream has queued the work. `responseTimeout` says nothing about that queue.
-    if (ending.status < 400) return rule.afterEndMs
+    if (outcome.status < 400) return rule.afterEndMs
   }
   return Math.max(rule.afterEndMs, rule.afterSendMs - sinceSentMs)
 }

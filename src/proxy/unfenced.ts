@@ -9,7 +9,7 @@ import type { Exchange } from './upstream/exchange.ts'
 /** Forwards the requests that skip the barrier: reads, and writes that the configuration lets pass. */
 export class Unfenced {
   readonly #report: Report
-  /** The open exchanges that a reload may come to fence. */
+  /** Open exchanges that the settings after a reload might fence. */
   readonly #open = new Map<Exchange, { request: Request; timer?: NodeJS.Timeout | undefined }>()
 
   constructor(report: Report) {
@@ -58,8 +58,8 @@ export class Unfenced {
   }
 
   /**
-   * Call this after a reload. An open write that the new settings would fence has `takeoverTimeout` to end.
-   * Otherwise the WebSocket of a stale owner could go on for ever.
+   * Call this after a reload. An open write that the new settings would fence has `takeoverTimeout`
+   * to end. Otherwise the WebSocket of a stale owner could stay open indefinitely.
    */
   limitNewlyFenced(settings: ProxySettings): void {
     const { takeoverTimeoutMs } = settings.config.fence

@@ -20,7 +20,7 @@ import { resolve, type ProxySettings } from './settings.ts'
 import { settleMsAfter } from './settle.ts'
 import type { Unfenced } from './unfenced.ts'
 
-/** What decides a write. */
+/** The components that decide whether a write may pass. */
 export interface Fencing {
   readonly fence: Fence
   readonly barrier: Barrier
@@ -64,11 +64,11 @@ export async function handleWrite(
   const write = new Write(scope, presented.token, route.label, repeat === 'once', sender)
   if (mode === 'observe') return observeWrite(deps, settings, request, target, write, presented)
 
-  // 2. Make sure that no write to this resource is under way under another scope name.
+  // 2. Make sure that no write to this resource is in progress under another scope name.
   if (renames.holds(write.route)) {
     const isReleased = await wait(deps, request, write, 'barrier', renames.released())
     if (write.left || !isReleased) {
-      if (write.left) report.clientLeft(request, write)
+      if (write.left) report.clientDisconnected(request, write)
       else report.refuse(request, 'busy', write, { detail: RENAMED })
       return
     }
@@ -85,7 +85,7 @@ export async function handleWrite(
     // 3. Compare the token with the mark. A newer token is admitted only when it is on disk.
     let decision = decide(deps, write, presented, 'decide')
     if (decision instanceof Promise) {
-      settings.routes.lookForLooseNames(route, path)
+      settings.routes.checkLooseNames(route, path)
       decision = await wait(deps, request, write, 'commit', decision)
     }
     if (decision.verdict !== 'admitted') {
@@ -118,7 +118,7 @@ export async function handleWrite(
         report.exchanged(request, write.route, write.sentAt, outcome)
       } else outcome = { kind: 'unsent', why: 'overtaken' }
     } finally {
-      // 6. Leave the barrier. Newer owners wait on if the upstream may still be working.
+      // 6. Leave the barrier. Newer owners keep waiting if the upstream may still be working.
       const rule = currentSettleRule(deps, settings, request, target)
       settleMs = settleMsAfter(outcome, rule, sinceSentMs)
       write.exchange = undefined
@@ -152,7 +152,7 @@ async function observeWrite(
     return verdict === 'admitted' || verdict === 'left' ? 'accepted' : verdict
   }
   const decision = decide(deps, write, presented, 'observe')
-  if (decision instanceof Promise) settings.routes.lookForLooseNames(route, path)
+  if (decision instanceof Promise) settings.routes.checkLooseNames(route, path)
   const pending = decision instanceof Promise ? decision.then(resultOf) : resultOf(decision)
 
   const info = { route: write.route, scope: write.scope, token: write.token }
@@ -203,7 +203,7 @@ async function wait<T>(
   }
 }
 
-/** A reload may have changed the rule while the write was under way. */
+/** A reload may have changed the rule while the write was in progress. */
 function currentSettleRule(
   { currentSettings }: WriteDependencies,
   settings: ProxySettings,

@@ -1,10 +1,10 @@
 /**
- * Decides which scopes a lease can have: those that a route can make. If one worker could lease
- * `/jobs/17` and another `/jobs/17/`, both would hold "the" lease, and nothing would ever compare
- * their tokens.
+ * Decides which scopes can be leased: those that a route can produce. If one worker could lease
+ * `/jobs/17` and another `/jobs/17/`, both would hold "the" lease, and their tokens would never be
+ * compared.
  *
- * A scope template is applied backwards. Its values are read from the text, a request with these
- * values is made up, and the route has to make the same text of that request.
+ * The check inverts a scope template. It extracts the values from the text and builds a request from
+ * them. The route must produce the same text for that request.
  */
 import { RE2JS } from 're2js'
 import { RequestHeaders } from '../http/headers.ts'
@@ -21,7 +21,7 @@ export class LeasableScopes {
     this.#routes = routes
   }
 
-  /** Compiled on first use. That takes long, and without leases they are rarely needed. */
+  /** Compiled on first use, because compiling is slow and rarely needed without leases. */
   get #templates(): readonly Template[] {
     const routes = this.#routes()
     if (this.#compiled?.routes !== routes)
@@ -29,24 +29,24 @@ export class LeasableScopes {
     return this.#compiled.templates
   }
 
-  /** `text` as writes have it for their scope, perhaps in another Unicode form; undefined if none can. */
+  /** The scope `text`, in the Unicode form that writes use. Undefined if no route produces it. */
   find(text: string): string | undefined {
     for (const template of this.#templates) {
       const made = madeBy(template, text.normalize('NFC'))
       if (made === undefined) continue
-      this.#routes().lookForLooseNames(template.route, made.path)
+      this.#routes().checkLooseNames(template.route, made.path)
       return made.scope
     }
     return undefined
   }
 
-  /** The labels of all routes whose writes can have `text` for their scope. */
+  /** The labels of all routes that can produce the scope `text`. */
   routesOf(text: string): string[] {
     const makers = this.#templates.filter((each) => madeBy(each, text.normalize('NFC')))
     return makers.map(({ route }) => route.label)
   }
 
-  /** Why there is no lease for `text`, which no route makes, and what to ask for instead. */
+  /** The error message for a scope that no route produces, with a suggestion. */
   explain(text: string): string {
     const meant = this.meant(text)
     if (meant !== undefined) return `No write can have this scope. Ask for ${meant}.`
@@ -59,8 +59,8 @@ export class LeasableScopes {
     const path = text.replace(/^[a-z]+:\/\/[^/]*/i, '').split('/').filter((segment) => segment !== '') // prettier-ignore
     const spellings = [path, path.map(encode)].map((segments) => `/${segments.join('/')}`)
     for (const target of spellings) {
-      const place = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
-      if (place.kind === 'write') return place.scope
+      const resolution = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
+      if (resolution.kind === 'write') return resolution.scope
     }
     return undefined
   }
@@ -85,7 +85,7 @@ function invert(route: CompiledRoute): Template {
   return { route, expression: RE2JS.compile(parts.join(''), RE2JS.DOTALL) }
 }
 
-/** Only says where a value can end. Whether the value is valid is checked later. */
+/** A pattern that only delimits a value. The value is validated later. */
 function anyOf(
   part: Exclude<ScopePart, { kind: 'text' }>,
   { shape, allow }: CompiledRoute,

@@ -3,17 +3,17 @@ import type { Route } from '../config/config.ts'
 import { parsePath, type Segment } from '../config/pattern.ts'
 
 /**
- * How each route names its scopes: a digest by the path of the route. It also covers the earlier routes
- * that may take the same requests. If one of them changes, the same write may have another scope.
+ * A digest of each route's scope naming rules, by route path. It includes earlier routes that may
+ * match the same requests, because changing one of those can give a write another scope.
  *
- * `leases` says who issues the tokens. A replica without leases would let any writer take a leased scope
- * over, and so would one of an older version, which takes tokens without a seal.
+ * It also includes `leases`, which decides who issues tokens. A replica without leases would let any
+ * writer take over a leased scope. So would an older version that accepts unsealed tokens.
  */
 export function namingOf(routes: readonly Route[], leases: boolean): Record<string, string> {
   const digest = (route: Route, index: number) => {
     const rules = routes
       .slice(0, index + 1)
-      .filter(({ path }) => mayMeet(path, route.path))
+      .filter(({ path }) => mayOverlap(path, route.path))
       .map(({ path, methods, scope, segments, caseInsensitive: folds }) => [path, methods, scope, segments, folds]) // prettier-ignore
     return createHash('sha256')
       .update(JSON.stringify([leases && 'sealed', rules]))
@@ -23,8 +23,8 @@ export function namingOf(routes: readonly Route[], leases: boolean): Record<stri
   return Object.fromEntries(routes.map((route, index) => [route.path, digest(route, index)]))
 }
 
-/** Whether one path may fit both patterns. In doubt, true. */
-function mayMeet(one: string, other: string): boolean {
+/** Whether some path may match both patterns. True if in doubt. */
+function mayOverlap(one: string, other: string): boolean {
   const [a, b] = [parsePath(one), parsePath(other)]
   if ('error' in a || 'error' in b) return true
   for (let i = 0; ; i++) {

@@ -1,7 +1,6 @@
 /**
- * Header fields, and a query parameter, that make a backend see another method, path or host than the
- * request line and Host say, or that hide a field from it. The fence has to judge the write that the
- * backend will see.
+ * Some headers and one query parameter override the method, path or host that an upstream sees, or
+ * hide a header from it. The fence has to check the write as the upstream will see it.
  */
 import { METHODS } from 'node:http'
 import { listItems, type RequestHeaders } from '../http/headers.ts'
@@ -18,13 +17,13 @@ const METHOD_OVERRIDES = ['x-http-method-override', 'x-http-method', 'x-method-o
 const METHOD = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
 
 // prettier-ignore
-const TWO_OVERRIDES = ambiguous('The fields and query parameters that override the method do not name exactly one. Send one of them, with one method.')
+const TWO_OVERRIDES = ambiguous('The headers and query parameters that override the method do not name exactly one. Send one of them, with one method.')
 // prettier-ignore
 const TWO_HOSTS = ambiguous('The scope uses the host, but Host, X-Forwarded-Host and Forwarded do not name the same one. Send only Host.')
 
 /**
- * The method, in upper case, that the request asks a backend to use instead of its own. `path` is the
- * target in origin-form.
+ * The method, in upper case, that the request asks an upstream to use instead of its own. `path` is
+ * the target in origin-form.
  */
 export function methodOverride(
   path: string,
@@ -61,25 +60,28 @@ function methodsInQuery(path: string): readonly string[] {
 
 const NONE: readonly string[] = []
 
-/** IIS, Symfony and Laminas read X-Original-URL and X-Rewrite-URL. gunicorn cuts SCRIPT_NAME off the path. */
+/**
+ * IIS, Symfony and Laminas read X-Original-URL and X-Rewrite-URL. gunicorn strips SCRIPT_NAME from
+ * the path.
+ */
 const PATH_OVERRIDES = ['x-original-url', 'x-rewrite-url', 'script-name']
 
-/** The flaw of a request that asks a backend to use another path. */
+/** Returns an error if the request asks the upstream to use another path. */
 export function pathOverride(headers: RequestHeaders): TargetError | undefined {
   const override = PATH_OVERRIDES.find(
     (name) => headers.has(name) || headers.twinOf(name) !== undefined,
   )
   if (override === undefined) return undefined
-  return ambiguous(`The field ${override} names another path. Leave it out.`)
+  return ambiguous(`The header ${override} names another path. Leave it out.`)
 }
 
-/** The name of the request's host, if every field that names one agrees. */
+/** The name of the request's host, if every header that names one agrees. */
 export function agreedHost({ authority }: Target, headers: RequestHeaders): string | TargetError {
   const hosts = authority === undefined ? headers.all('host') : [authority]
   const [host = ''] = hosts
   if (hosts.length > 1 || host === '') return unscoped('The scope uses the host. Name exactly one.')
   const name = hostName(host)
-  // Backends that trust their proxy may take the host from these fields, as Rails does.
+  // Upstreams that trust their proxy may take the host from these headers, as Rails does.
   const claims = [...headers.all('x-forwarded-host')]
   for (const forwarded of headers.all('forwarded')) {
     for (const [, claim = ''] of forwarded.matchAll(/host\s*=\s*"?([^",;]*)/gi)) claims.push(claim)
@@ -89,11 +91,11 @@ export function agreedHost({ authority }: Target, headers: RequestHeaders): stri
   return name === undefined || others.length > 0 || twin !== undefined ? TWO_HOSTS : name
 }
 
-/** The flaw of a request whose field `name` (lower case) the backend would not see, or would see twice. */
+/** Returns an error if the upstream would not see the header `name` (lower case), or would see it twice. */
 export function hiddenHeader(headers: RequestHeaders, name: string): TargetError | undefined {
   const twin = headers.twinOf(name)
   if (twin !== undefined) {
-    return ambiguous(`Some servers read the field ${twin} as ${name}. Leave it out.`)
+    return ambiguous(`Some servers read the header ${twin} as ${name}. Leave it out.`)
   }
   if (!headers.has('connection') || !headers.connectionOptions.has(name)) return undefined
   return ambiguous(`Connection names ${name}, so it would not be forwarded. Remove it from there.`)

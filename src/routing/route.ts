@@ -1,9 +1,9 @@
 /**
  * Finds the route and the scope of a request, or the reason why it has none.
  *
- * Every spelling of a resource has to have the same scope. Two resources may share one, because case
- * is folded or because `{a}-{b}` can be filled in two ways. They are then fenced together: that costs
- * them some independence, not their safety.
+ * Every spelling of a resource must have the same scope. Two resources may share a scope, because
+ * case is folded or because `{a}-{b}` can be filled in two ways. They are then fenced together, which
+ * is safe.
  */
 import { READS, type Route } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
@@ -15,7 +15,7 @@ import {
   ambiguous,
   disputed,
   hostName,
-  mostReadings,
+  decodeFully,
   readPath,
   splitTarget,
   type TargetError,
@@ -23,17 +23,17 @@ import {
   type Target,
 } from '../http/target.ts'
 
-export type Resolution = Read | Place
+export type Resolution = Read | WriteResolution
 
-/** Is forwarded unfenced. */
+/** A request that is forwarded unfenced. */
 export interface Read {
   readonly kind: 'read'
-  /** What is forwarded: the target as it came, in origin-form. The same holds below. */
+  /** The target to forward: as received, in origin-form. The same holds for the types below. */
   readonly path: string
 }
 
-/** Where a write leads. */
-export type Place = Covered | Passed | Unmatched | Refused
+/** The result of routing a write. */
+export type WriteResolution = Covered | Passed | Unmatched | Refused
 
 export interface Covered {
   readonly kind: 'write'
@@ -42,7 +42,7 @@ export interface Covered {
   readonly scope: string
 }
 
-/** Its route forwards everything unfenced. */
+/** A write on a route with `mode: pass`. */
 export interface Passed {
   readonly kind: 'pass'
   readonly path: string
@@ -60,23 +60,23 @@ export interface Refused extends TargetError {
   readonly kind: 'refused'
   /** Undefined if the target names nothing that could be forwarded. */
   readonly path: string | undefined
-  /** The route that matched. If several may have, one that enforces, if there is any. */
+  /** The route that matched. If several may match, an enforcing one is preferred. */
   readonly route: CompiledRoute | undefined
 }
 
 /** 017, 17.json, 17-title: Rails, Django or PHP may read each of them as 17. */
 const LOOSE = /^(?:0[0-9]+|[0-9]+\.[a-z]+|[0-9]+-[a-z].*)$/i
 
-/** The `{name}` of a route received `text`, which the backend may read as another value. */
+/** The `{name}` of a route received `text`, which the upstream may read as another value. */
 export type OnLooseName = (route: CompiledRoute, name: string, text: string) => void
 
 export class Routes {
-  /** In the order of the configuration. The first one that matches counts. */
+  /** In configuration order. The first match wins. */
   readonly all: readonly CompiledRoute[]
   /** The routes for which GET and HEAD are writes. */
   readonly #fencingReads: readonly CompiledRoute[]
   readonly #tokenHeader: string
-  /** Routes that may still receive a loose name for the first time. */
+  /** Routes with an untyped `{name}` for which `onLooseName` has not been called yet. */
   readonly #unreported: Set<CompiledRoute>
   readonly #onLooseName: OnLooseName | undefined
 
@@ -97,7 +97,7 @@ export class Routes {
     this.#tokenHeader = tokenHeader
   }
 
-  /** `target` is as it came, one character per byte. */
+  /** `target` is as received, one character per byte. */
   resolve(method: string, target: string, headers: RequestHeaders): Resolution {
     const split = splitTarget(target)
     const override = methodOverride(split?.path ?? '', headers)
@@ -109,20 +109,20 @@ export class Routes {
     }
     const plain = this.#resolveAs(method, split, headers)
     if (override === undefined) return plain
-    // The backend may use either method. So both must lead to the same place, unless one only reads.
+    // The upstream may use either method, so both must resolve alike, unless one is a read.
     const other = this.#resolveAs(override, split, headers)
     if (other.kind === 'read') return plain
     if (plain.kind === 'read') return other
-    if (samePlace(plain, other)) return plain
-    const flaw = [plain, other].find((one) => one.kind === 'refused') ?? TWO_METHODS
-    return refused(flaw, split.path, strictest(routesOf([plain, other])))
+    if (sameResolution(plain, other)) return plain
+    const error = [plain, other].find((one) => one.kind === 'refused') ?? TWO_METHODS
+    return refused(error, split.path, strictest(routesOf([plain, other])))
   }
 
   /**
    * Reports a `{name}` without a type that receives `017`: the framework may read it as 17, which has
    * another scope. Call this with the target of a write whose scope is new.
    */
-  lookForLooseNames(route: CompiledRoute, target: string): void {
+  checkLooseNames(route: CompiledRoute, target: string): void {
     if (!this.#unreported.has(route)) return
     const path = readPath(target)
     if ('detail' in path) return
@@ -144,55 +144,63 @@ export class Routes {
       : this.#write(method, target, headers)
   }
 
-  /** A read is fenced if a route lists GET, and refused if some reading of its path leads to such a route. */
-  #read(method: string, target: Target, headers: RequestHeaders): Read | Place {
+  /**
+   * A read is fenced if a route lists GET, and refused if some interpretation of its path leads to
+   * such a route.
+   */
+  #read(method: string, target: Target, headers: RequestHeaders): Read | WriteResolution {
     const read = { kind: 'read', path: target.path } as const
     const fencing = this.#fencingReads
     if (fencing.length === 0 || method === 'OPTIONS' || method === 'TRACE') return read
-    const place = this.#write(method, target, headers)
-    if (place.kind === 'unmatched') return read
-    if (place.kind !== 'refused' || flawOf(target, headers) !== undefined) return place
-    return fencing.some(({ shape }) => couldLeadTo(shape, target.path)) ? place : read
+    const resolution = this.#write(method, target, headers)
+    if (resolution.kind === 'unmatched') return read
+    if (resolution.kind !== 'refused' || targetErrorOf(target, headers) !== undefined)
+      return resolution
+    return fencing.some(({ shape }) => couldLeadTo(shape, target.path)) ? resolution : read
   }
 
   /** An upgrade is a write, whatever its method is. Any route that matches its path covers it. */
-  resolveUpgrade(target: string, headers: RequestHeaders): Place {
+  resolveUpgrade(target: string, headers: RequestHeaders): WriteResolution {
     const split = splitTarget(target)
     return split === undefined
       ? refused(NO_PATH, undefined)
       : this.#write(undefined, split, headers)
   }
 
-  #write(method: string | undefined, target: Target, headers: RequestHeaders): Place {
-    const flaw = flawOf(target, headers)
-    if (flaw !== undefined) return refused(flaw, target.path)
-    const place = this.#locate(method, target, headers)
-    if (place.kind === 'refused') return place
+  #write(method: string | undefined, target: Target, headers: RequestHeaders): WriteResolution {
+    const error = targetErrorOf(target, headers)
+    if (error !== undefined) return refused(error, target.path)
+    const resolution = this.#locate(method, target, headers)
+    if (resolution.kind === 'refused') return resolution
     const hidden = hiddenHeader(headers, this.#tokenHeader)
     if (hidden !== undefined) {
-      return refused(hidden, target.path, place.kind === 'unmatched' ? undefined : place.route)
+      return refused(
+        hidden,
+        target.path,
+        resolution.kind === 'unmatched' ? undefined : resolution.route,
+      )
     }
     const hasDestination = method === 'MOVE' || method === 'COPY'
-    return hasDestination ? this.#withDestination(method, place, target, headers) : place
+    return hasDestination ? this.#withDestination(method, resolution, target, headers) : resolution
   }
 
-  /** Where a write leads by its target alone. Without a `method` it may have any. */
-  #locate(method: string | undefined, target: Target, headers: RequestHeaders): Place {
+  /** Routes a write by its target alone. An undefined `method` stands for any write method. */
+  #locate(method: string | undefined, target: Target, headers: RequestHeaders): WriteResolution {
     const path = readPath(target.path)
     if ('detail' in path) return refused(path, target.path)
     if (path.disputes.length > 0) return this.#locateDisputed(method, path, target, headers)
     for (const route of this.all) {
-      if (!takes(route, method)) continue
+      if (!coversMethod(route, method)) continue
       const span = spanIn(route.shape, path.segments)
-      if (span !== 0) return placeIn(route, span, path, target, headers)
+      if (span !== 0) return resolveIn(route, span, path, target, headers)
     }
     const detail = `No configured route covers ${method ?? 'a write'} on this path. Nothing was forwarded.`
     return { kind: 'unmatched', path: target.path, detail }
   }
 
   /**
-   * By allowing a character, a route says that its backend reads it as part of the segment. But the
-   * character may decide which route the path belongs to: if `;` begins a parameter, `/logs;x/17` is
+   * By allowing a character, a route declares that its upstream reads it as part of the segment. But
+   * the character may decide which route matches: if `;` begins a parameter, `/logs;x/17` is
    * `/logs/17`. So every route that some server might choose has to allow it.
    */
   #locateDisputed(
@@ -200,10 +208,10 @@ export class Routes {
     path: Path,
     target: Target,
     headers: RequestHeaders,
-  ): Place {
+  ): WriteResolution {
     const firsts: CompiledRoute[] = []
     for (const route of this.all) {
-      const readings = takes(route, method) ? readingsIn(route.shape, path) : 'none'
+      const readings = coversMethod(route, method) ? readingsIn(route.shape, path) : 'none'
       if (readings !== 'none') firsts.push(route)
       if (readings === 'all') break
     }
@@ -211,7 +219,7 @@ export class Routes {
     const allowed = firsts.every(({ allow }) => characters.every((c) => allow.has(c)))
     const route = firsts.find(({ shape }) => spanIn(shape, path.segments) !== 0)
     if (route !== undefined && allowed) {
-      return placeIn(route, spanIn(route.shape, path.segments), path, target, headers)
+      return resolveIn(route, spanIn(route.shape, path.segments), path, target, headers)
     }
     return refused(disputed(characters), target.path, strictest(firsts))
   }
@@ -219,13 +227,13 @@ export class Routes {
   /** MOVE and COPY write to their Destination (RFC 4918, 9.8 and 9.9), so it must be in the same scope. */
   #withDestination(
     method: string,
-    source: Exclude<Place, Refused>,
+    source: Exclude<WriteResolution, Refused>,
     target: Target,
     headers: RequestHeaders,
-  ): Place {
+  ): WriteResolution {
     const values = headers.all('destination')
     const [value] = values
-    // Without a Destination the backend refuses the request.
+    // Without a Destination the upstream refuses the request.
     if (value === undefined) return source
     const split = values.length === 1 ? splitTarget(value) : undefined
     if (split === undefined || !namesHost(split)) return refused(NO_DESTINATION, target.path)
@@ -233,36 +241,36 @@ export class Routes {
     let destination = this.#locate(method, there, headers)
     // A resource that is fenced only for other methods must not be written by this one either.
     if (destination.kind === 'unmatched') destination = this.#locate(undefined, there, headers)
-    let flaw = ELSEWHERE
-    if (destination.kind === 'refused') flaw = ambiguous(`Destination: ${destination.detail}`)
+    let error = ELSEWHERE
+    if (destination.kind === 'refused') error = ambiguous(`Destination: ${destination.detail}`)
     else if (sameScope(source, destination)) return source
-    return refused(flaw, target.path, strictest(routesOf([source, destination])))
+    return refused(error, target.path, strictest(routesOf([source, destination])))
   }
 }
 
-/** Whether the scope is made of a name in the path that takes any text. */
+/** Whether the scope uses a path `{name}` that accepts any text. */
 function hasLooseName({ scope }: CompiledRoute): boolean {
   return scope.some((part) => part.kind === 'name' && part.name.values === undefined)
 }
 
 /**
- * Whether a route covers a method; without one, whether it covers any write. A route that passes only
- * some methods unfenced does not cover the others, so it does not count then.
+ * Whether a route covers `method`. An undefined method stands for any write. It skips a `pass` route
+ * that lists methods, because that route does not cover the others.
  */
-function takes({ methods, config }: CompiledRoute, method: string | undefined): boolean {
+function coversMethod({ methods, config }: CompiledRoute, method: string | undefined): boolean {
   if (method === undefined) return methods === undefined || config.mode !== 'pass'
   // GET and HEAD are the only reads that get here.
   return methods?.has(method) ?? (method !== 'GET' && method !== 'HEAD')
 }
 
-/** Where a write leads by its route. `span` is what `spanIn` returned for the path. */
-function placeIn(
+/** Resolves a write on a matching route. `span` is what `spanIn` returned for the path. */
+function resolveIn(
   route: CompiledRoute,
   span: number | 'unclear',
   path: Path,
   target: Target,
   headers: RequestHeaders,
-): Place {
+): WriteResolution {
   if (span === 'unclear') return refused(TWO_CUTS, target.path, route)
   for (const name of route.others) {
     const value = valueIn(route.shape, name, path.segments, span)
@@ -274,19 +282,17 @@ function placeIn(
   return { kind: 'write', path: target.path, route, scope }
 }
 
-/** Whether any server, however odd, could read a path of this shape in `path`. */
+/** Whether any server could interpret `path` as having this shape. */
 function couldLeadTo({ wanted }: Shape, path: string): boolean {
-  const readings = mostReadings(path)
+  const readings = decodeFully(path)
   const texts = wanted.flatMap((one) =>
     typeof one === 'object' ? [one.before, one.after] : (one ?? ''),
   )
-  return (
-    readings === undefined || texts.every((text) => readings.includes(mostReadings(text) ?? ''))
-  )
+  return readings === undefined || texts.every((text) => readings.includes(decodeFully(text) ?? ''))
 }
 
-/** What keeps a write from having a scope under any route. */
-function flawOf(target: Target, headers: RequestHeaders): TargetError | undefined {
+/** An error that prevents a write from having a scope on any route. */
+function targetErrorOf(target: Target, headers: RequestHeaders): TargetError | undefined {
   return namesHost(target) ? pathOverride(headers) : NO_HOST
 }
 
@@ -307,28 +313,32 @@ const ELSEWHERE = ambiguous('Destination is in another scope than the target, an
 // prettier-ignore
 const TWO_CUTS = ambiguous('The path fits its route in two ways, which may lead to two scopes. Choose other names.')
 
-function refused(flaw: TargetError, path: string | undefined, route?: CompiledRoute): Refused {
-  return { kind: 'refused', result: flaw.result, detail: flaw.detail, path, route }
+function refused(error: TargetError, path: string | undefined, route?: CompiledRoute): Refused {
+  return { kind: 'refused', result: error.result, detail: error.detail, path, route }
 }
 
-function samePlace(one: Place, other: Place): boolean {
+function sameResolution(one: WriteResolution, other: WriteResolution): boolean {
   if (one.kind === 'refused' || other.kind === 'refused') return false
   return routesOf([one])[0] === routesOf([other])[0] && sameScope(one, other)
 }
 
-function sameScope(one: Exclude<Place, Refused>, other: Exclude<Place, Refused>): boolean {
+function sameScope(
+  one: Exclude<WriteResolution, Refused>,
+  other: Exclude<WriteResolution, Refused>,
+): boolean {
   if (one.kind !== 'write' || other.kind !== 'write') return one.kind === other.kind
   return one.scope === other.scope
 }
 
-function routesOf(places: readonly Place[]): (CompiledRoute | undefined)[] {
-  return places.flatMap((place) => (place.kind === 'unmatched' ? [] : [place.route]))
+function routesOf(resolutions: readonly WriteResolution[]): (CompiledRoute | undefined)[] {
+  return resolutions.flatMap((resolution) =>
+    resolution.kind === 'unmatched' ? [] : [resolution.route],
+  )
 }
 
 /**
- * The route that a refusal is attributed to, if several may match. A route that only observes forwards
- * even a flawed write, so a route that enforces comes first. A route that passes everything
- * counts only if all do.
+ * The route that a refusal is attributed to, if several may match. An `observe` route forwards even
+ * an ambiguous write, so an `enforce` route comes first. A `pass` route counts only if all are.
  */
 function strictest(routes: readonly (CompiledRoute | undefined)[]): CompiledRoute | undefined {
   const fencing = routes.filter((route) => route?.config.mode !== 'pass')

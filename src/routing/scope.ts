@@ -1,4 +1,4 @@
-/** One route, ready for use: which writes it covers, and the scope that it makes of each. Pure. */
+/** A compiled route: which writes it covers, and how it derives their scopes. Pure. */
 import type { Route } from '../config/config.ts'
 import { parseScope, valuesOf, type Part, type Values } from '../config/pattern.ts'
 import type { RequestHeaders } from '../http/headers.ts'
@@ -33,7 +33,7 @@ export type ScopePart =
   | { readonly kind: 'name'; readonly name: Name }
   | { readonly kind: 'query'; readonly name: string; readonly values: Values | undefined }
 
-/** In UTF-8. Scopes are keys on disk and are sent in header fields. */
+/** In UTF-8. Scopes are keys on disk and are sent in headers. */
 export const MAX_SCOPE_BYTES = 1024
 
 // prettier-ignore
@@ -44,7 +44,7 @@ export function compileRoute(config: Route): CompiledRoute {
   const scope = config.mode === 'pass' ? [] : compileScope(config, shape)
   const isInScope = (name: Name) => scope.some((part) => part.kind === 'name' && part.name === name)
   const methods = config.methods && new Set(config.methods)
-  // Backends run the code for GET to answer a HEAD.
+  // Servers run their GET handler for a HEAD.
   if (methods?.has('GET')) methods.add('HEAD')
   return {
     config,
@@ -71,10 +71,7 @@ function compileScope({ scope = '' }: Route, shape: Shape): ScopePart[] {
   })
 }
 
-/**
- * The scope that a route makes of a request whose path has its shape. `span` is what `spanIn`
- * returned for the path.
- */
+/** The scope of a request whose path has the route's shape. `span` is what `spanIn` returned for it. */
 export function scopeIn(
   route: CompiledRoute,
   span: number,
@@ -126,10 +123,10 @@ function headerValue(name: string, headers: RequestHeaders): string | TargetErro
   const [value = ''] = values
   // A server that expects a list reads two values where there is a comma (RFC 9110, 5.3).
   if (values.length > 1 || value === '' || value.includes(',')) {
-    return unscoped(`The scope uses the field ${name}. Send it once, with one value.`)
+    return unscoped(`The scope uses the header ${name}. Send it once, with one value.`)
   }
   return (
     headerText(value) ??
-    ambiguous(`The scope uses the field ${name}. Its value must be visible ASCII or UTF-8.`)
+    ambiguous(`The scope uses the header ${name}. Its value must be visible ASCII or UTF-8.`)
   )
 }

@@ -1,9 +1,9 @@
 /**
- * Compares paths with the pattern of a route. Pure.
+ * Matches paths against the pattern of a route. Pure.
  *
- * A path has the *shape* of a pattern if it has the pattern's fixed texts in their places. A segment
- * may still not fit the type of its name: `/jobs/017` has the shape of `/jobs/{job:int}`. Such a path
- * is refused, and no later route is tried, because the backend may read it as job 17.
+ * A path has the *shape* of a pattern if all the pattern's literals match. A segment may still have
+ * the wrong type: `/jobs/017` has the shape of `/jobs/{job:int}`. Such a path is refused, and no
+ * later route is tried, because the upstream may read it as job 17.
  */
 import type { Route } from '../config/config.ts'
 import { parsePath, valuesLike, valuesOf, type Values } from '../config/pattern.ts'
@@ -77,7 +77,7 @@ export function spanIn(shape: Shape, segments: readonly string[]): number | 'unc
   return found
 }
 
-/** Whether the segments fit `wanted` between two of its indexes. The segments are `shift` further on. */
+/** Whether `wanted[i]` matches `segments[i + shift]` for every `i` in [from, to). */
 function agrees(
   shape: Shape,
   segments: readonly string[],
@@ -122,19 +122,20 @@ export function valueIn(
     : (values.read(text) ?? misspelt(`The path's {${name}}`, values))
 }
 
-/** The refusal of a value such as `17.json`, which the backend may read as 17, another scope. */
+/** The refusal of a value such as `17.json`, which the upstream may read as 17, another scope. */
 export function misspelt(what: string, { words }: Values): TargetError {
-  const remedy = 'Other spellings are refused, because the backend may read them as the same value.'
+  const remedy =
+    'Other spellings are refused, because the upstream may read them as the same value.'
   return ambiguous(`${what} must be ${words}. ${remedy}`)
 }
 
-/** Whether a path has the shape in all of its readings, in some, or in none. In doubt, 'some'. */
+/** Whether a path has the shape in all of its interpretations, in some, or in none. In doubt, 'some'. */
 export function readingsIn(shape: Shape, { segments, disputes }: Path): 'all' | 'some' | 'none' {
   const { wanted, long, rest } = shape
   let readings: 'all' | 'some' = 'all'
   for (const [i, segment] of segments.entries()) {
     if (i >= wanted.length) return rest ? readings : 'none'
-    // Where it ends depends on everything after it.
+    // The end of a `{name**}` depends on all later segments.
     if (i === long) return 'some'
     const text = wanted[i]
     const dispute = disputes.find(({ index }) => index === i)
@@ -148,7 +149,7 @@ export function readingsIn(shape: Shape, { segments, disputes }: Path): 'all' | 
   return segments.length === wanted.length ? readings : 'none'
 }
 
-/** Whether a segment fits `wanted` in some reading. `prefix`: that of its dispute, if it has one. */
+/** Whether a segment matches `wanted` in some interpretation. `prefix` is set if it is ambiguous. */
 function mayBe(
   shape: Shape,
   wanted: string | Around,
@@ -185,7 +186,7 @@ export function hides(earlier: Shape, later: Shape): boolean {
   return true
 }
 
-/** Folds text for backends that ignore case. They also tend to unite compatible characters. */
+/** Folds text for case-insensitive upstreams, which also tend to equate compatibility characters. */
 export function fold({ caseInsensitive }: { caseInsensitive: boolean }, text: string): string {
   return caseInsensitive ? foldCase(text) : text
 }

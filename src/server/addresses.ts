@@ -9,7 +9,7 @@ export function listenAddressesOf(config: Config, inherited: readonly InheritedS
   const data = inherited.filter(({ name }) => name !== 'admin')
   const [admin = config.admin, another] = inherited.filter(({ name }) => name === 'admin')
   if (another !== undefined) {
-    throw new StartError('systemd hands over several sockets with the name admin; keep one')
+    throw new StartError('systemd passed several sockets with the name admin; keep one')
   }
   return { data: data.length > 0 ? data : [config.listen], admin }
 }

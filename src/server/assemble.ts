@@ -43,7 +43,7 @@ interface Host {
   readonly inheritedSockets: readonly InheritedSocket[]
   readonly reloadConfig: (() => Promise<Reloaded>) | undefined
   readonly isStopping: () => boolean
-  /** The process cannot go on. */
+  /** Reports a fatal error. */
   readonly die: (error: Error) => void
 }
 

@@ -8,7 +8,7 @@ import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { ReplicaEvents } from '../fence/replica/replica.ts'
 import { formatToken } from '../base/token.ts'
 
-/** Reports takeovers, replica events and reloads. */
+/** Reports takeovers to the log, the metrics and the history. */
 
 export function reportTakeovers(metrics: Metrics, log: Log, history: History): FenceEvents {
   return {
@@ -47,11 +47,11 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
     lapsed() {
       log.error(
         { event: 'session_over' },
-        'the store has been away for too long: writes are cut off and refused until it answers; reads pass',
+        'the store has been unavailable for too long: writes are aborted and refused until it responds; reads pass',
       )
     },
     recovered() {
-      log.info({ event: 'session_renewed' }, 'the store answers again, and writes pass')
+      log.info({ event: 'session_renewed' }, 'the store is available again, and writes pass')
     },
     evicted(address) {
       log.warn(
@@ -77,17 +77,17 @@ export function logReload(
   held: readonly string[],
   needsRestart: readonly string[],
 ): void {
-  log.info({ event: 'reloaded' }, 'the configuration was read again')
+  log.info({ event: 'reloaded' }, 'the configuration was reloaded')
   if (held.length > 0) {
     log.warn(
       { event: 'scopes_renamed', routes: held },
-      'these routes name their scopes differently now: marks and leases under the old names do not count for the new ones, and new writes wait until the older ones have ended',
+      'these routes name their scopes differently now: marks and leases under the old names do not apply to the new ones, and new writes wait until the older ones have ended',
     )
   }
   if (needsRestart.length > 0) {
     log.warn(
       { event: 'restart_needed', settings: needsRestart },
-      'these settings have changed, but count only after a restart',
+      'these settings have changed, but take effect only after a restart',
     )
   }
 }

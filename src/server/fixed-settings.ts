@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Config } from '../config/config.ts'
 
-/** What only a start applies. */
+/** The settings that take effect only at startup. */
 function fixedIn(config: Config) {
   const { listen, tls, admin, advertise, store, data, history, telemetry, leases } = config
   return {
@@ -13,7 +13,7 @@ function fixedIn(config: Config) {
   }
 }
 
-/** The settings in which `wanted` differs from `running` and which only a start applies. */
+/** The names of the changed settings that need a restart. */
 export function needingRestart(wanted: Config, running: Config): string[] {
   const fixed: Readonly<Record<string, unknown>> = fixedIn(running)
   const differs = ([key, value]: [string, unknown]) => !isDeepStrictEqual(value, fixed[key])
@@ -22,7 +22,7 @@ export function needingRestart(wanted: Config, running: Config): string[] {
     .map(([key]) => key)
 }
 
-/** The configuration `wanted`, as far as it can be applied while the proxy runs. */
+/** `wanted`, with the running values of the settings that need a restart. */
 export function withFixed(wanted: Config, running: Config): Config {
   const { listen, admin, advertise, store, data, history, telemetry, leases } = running
   const asksClients = (tls: Config['tls']) => tls?.clientCa !== undefined

@@ -13,7 +13,7 @@ import { LEAST_COMMIT_MS } from './settings.ts'
 /** How long a stop waits for the trace collector. */
 const LAST_SPANS_MS = 1_000
 
-/** A stop waits for a settle time up to this long. A longer one is recorded in the store. */
+/** The longest settle time that a stop waits for. A longer one is recorded in the store. */
 const SHORT_SETTLE_MS = 2_000
 
 /** As `host:port` or `unix:/path`. The data port may have several, separated by commas. */
@@ -35,7 +35,7 @@ export async function start(components: Components): Promise<Addresses> {
   try {
     if (!isShared)
       sessionOpened = replica.start(fence, leasing?.leases).then(() => logSettling(components))
-    // In the other cases, the leases are read when this replica becomes the leader.
+    // With a shared or late store, the leases are read when this replica becomes the leader.
     if (!isShared && !isStoreLate) {
       await sessionOpened
       await leasing?.leases.restore()
@@ -108,12 +108,12 @@ export function halt(components: Components): void {
   void components.history.close()
 }
 
-/** Waits for the requests under way, for `shutdownTimeout` at most. */
+/** Waits for the requests in progress, for `shutdownTimeout` at most. */
 async function drain(components: Components): Promise<void> {
   const { settings, replica, listeners, leasing, proxy, barrier, clock, log } = components
   log.info(
     { event: 'stopping' },
-    'stopping: no more connections are taken, and requests under way are finished',
+    'stopping: accepting no new connections, and finishing the requests in progress',
   )
   const deadline = clock.now() + settings.current.config.shutdownTimeoutMs
   const inTime = (done: Promise<void>) => within(clock, deadline - clock.now(), done)

@@ -10,11 +10,12 @@ import { Reloader, type Applied } from './reload.ts'
 export interface Running {
   readonly log: Log
   readonly addresses: Addresses
-  /** Resolves if the process cannot go on. */
+  /** Resolves on a fatal error. */
   readonly died: Promise<Error>
   /**
-   * Refuses new requests, and waits for those under way, for `shutdownTimeout` at most. Then records in the
-   * store whether all had ended and what still settles, and closes. A second call returns the same promise.
+   * Refuses new requests, and waits for those in progress, for `shutdownTimeout` at most. Then
+   * records in the store whether all had ended and what still settles, and closes. A second call
+   * returns the same promise.
    */
   close(): Promise<Stopped>
   /**
@@ -23,8 +24,8 @@ export interface Running {
    */
   reload(config: Config): Promise<Applied>
   /**
-   * For a process that cannot go on. When this returns, nothing more is admitted or forwarded. The next start
-   * treats it as a crash.
+   * Stops after a fatal error. When this returns, nothing more is admitted or forwarded. The next
+   * start treats it as a crash.
    */
   halt(): void
 }

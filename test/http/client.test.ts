@@ -30,7 +30,7 @@ import { acquire } from '../lease/asks.ts'
 
 type RequestHeaders = http.OutgoingHttpHeaders
 
-/** What is logged of a client at 127.0.0.1 that sends these fields. */
+/** What is logged of a client at 127.0.0.1 that sends these headers. */
 async function remoteOf(
   t: TestContext,
   trusted: string[],
@@ -56,7 +56,7 @@ const CASES: Record<string, [trusted: string[], headers: RequestHeaders, remote:
     [['10.0.0.0/8', '127.0.0.2', 'unix:'], xff('192.0.2.1'), LOCAL],
     [['10.0.0.0/8'], forwarded('for=192.0.2.1'), LOCAL],
   ],
-  'a trusted proxy names its client in either field': [
+  'a trusted proxy names its client in either header': [
     [TRUSTING, xff('192.0.2.1'), '192.0.2.1'],
     [TRUSTING, forwarded('for=192.0.2.1;proto=https;by=203.0.113.43'), '192.0.2.1'],
     [TRUSTING, forwarded('proto=http; For="192.0.2.1:4711"'), '192.0.2.1'],
@@ -109,8 +109,8 @@ const CASES: Record<string, [trusted: string[], headers: RequestHeaders, remote:
     [TRUSTING, forwarded('for=192.0.2.1;host="a,for=6.6.6.6;b=\\"c"'), LOCAL],
     [TRUSTING, forwarded('for=192.0.2.1;host="a,for=6.6.6.6,b"'), LOCAL],
   ],
-  // The proxy has appended 192.0.2.1 to one of the fields. The other is as the client sent it.
-  'a client cannot choose its address in the field that its proxy passes on': [
+  // The proxy has appended 192.0.2.1 to one of the headers. The other is as the client sent it.
+  'a client cannot choose its address in the header that its proxy passes on': [
     [TRUSTING, { ...xff('6.6.6.6, 192.0.2.1'), ...forwarded('for=6.6.6.6') }, LOCAL],
     [TRUSTING, { ...xff('6.6.6.6'), ...forwarded('for=6.6.6.6, for=192.0.2.1') }, LOCAL],
     [TRUSTING, { ...xff('192.0.2.1'), ...forwarded('x') }, LOCAL],
@@ -121,7 +121,7 @@ const CASES: Record<string, [trusted: string[], headers: RequestHeaders, remote:
     ],
     [TRUSTING, { ...xff('192.0.2.1, 10.0.0.7'), ...forwarded('for=10.0.0.7') }, '10.0.0.7'],
   ],
-  'a proxy that writes both fields is believed': [
+  'a proxy that writes both headers is believed': [
     [
       TRUSTING,
       { ...xff('6.6.6.6, 192.0.2.1'), ...forwarded('for=6.6.6.7, for=192.0.2.1') },
@@ -157,7 +157,7 @@ describe('the address of a client', () => {
     assert.equal((JSON.parse(body) as Client).remote, '192.0.2.1')
   })
 
-  test('stands in the log and in the name of a lease holder; the backend gets the whole chain', async (t) => {
+  test('stands in the log and in the name of a lease holder; the upstream gets the whole chain', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { trustedProxies: [LOCAL], leases: {} })
     const headers = xff('6.6.6.6, 192.0.2.1')
@@ -178,7 +178,7 @@ describe('the address of a client', () => {
     assert.equal(upstream.seen[0]?.headers['x-forwarded-for'], '6.6.6.6, 192.0.2.1, 127.0.0.1')
   })
 
-  test('of a new owner is logged, even if it has left by then', async (t) => {
+  test('of a new owner is logged, even if it has disconnected by then', async (t) => {
     const upstream = await startUpstream(t)
     const disk = gate()
     let waiting = 0

@@ -4,18 +4,18 @@ import fc from 'fast-check'
 import { RequestHeaders } from '../../src/http/headers.ts'
 import { checkHead } from '../../src/http/framing.ts'
 
-/** Fields that frame a message or control the connection. */
+/** Headers that frame a message or control the connection. */
 const FRAMING = [
   ...['Content-Length', 'Transfer-Encoding', 'Connection', 'Keep-Alive', 'Proxy-Connection'],
   ...['TE', 'Trailer', 'Upgrade', 'Expect', 'Host', 'HTTP2-Settings'],
 ]
-/** The characters that a field name can have besides letters, digits and hyphens (RFC 9110, 5.6.2). */
+/** The characters that a header name can have besides letters, digits and hyphens (RFC 9110, 5.6.2). */
 const ODD = ['!', '#', '$', '%', '&', "'", '*', '+', '.', '^', '_', '`', '|', '~']
 
 const check = (...headers: string[]) =>
   checkHead('1.1', '/', new RequestHeaders(['Host', 'api', ...headers]))
 
-test('a field that a server may read as a framing field is refused in every spelling', () => {
+test('a header that a server may read as a framing header is refused in every spelling', () => {
   const spelling = fc
     .tuple(
       fc.constantFrom(...FRAMING),
@@ -40,7 +40,7 @@ test('a field that a server may read as a framing field is refused in every spel
   )
 })
 
-test('other fields may have odd names', () => {
+test('other headers may have odd names', () => {
   for (const name of ['X_Request_Id', 'user_id', 'X.Y', 'Content_Language', 'hostname_', 'a_te']) {
     assert.equal(check(name, '1').kind, 'none', name)
   }

@@ -24,7 +24,7 @@ function segments(target: string): readonly string[] {
   return segments
 }
 
-function flaw(value: Path | string | TargetError): TargetError {
+function errorOf(value: Path | string | TargetError): TargetError {
   assert.ok(typeof value === 'object' && 'result' in value, JSON.stringify(value))
   assert.match(value.detail, /^[A-Z].*\.$/)
   return value
@@ -123,7 +123,7 @@ describe('the segments of a path', () => {
     '/a/%EF%BC%8E%EF%BC%8E/b', '/a%EF%BC%8E', '/a/%E2%80%A5/b', '/a%C2%A0', '/a/x%EF%BC%8F..',
   ]) {
     test(`of ${JSON.stringify(target)} are read in more than one way, whatever a route allows`, () => {
-      assert.equal(flaw(readPath(target)).result, 'ambiguous')
+      assert.equal(errorOf(readPath(target)).result, 'ambiguous')
     })
   } // prettier-ignore
 
@@ -156,8 +156,8 @@ describe('the segments of a path', () => {
   }
 
   test('a refusal says what is wrong', () => {
-    assert.match(flaw(readPath('/a/../b')).detail, /"\.\."/)
-    assert.match(flaw(readPath('/a/b.')).detail, /ends in a dot/)
+    assert.match(errorOf(readPath('/a/../b')).detail, /"\.\."/)
+    assert.match(errorOf(readPath('/a/b.')).detail, /ends in a dot/)
   })
 
   test('a dispute names the index of its segment', () => {
@@ -232,25 +232,25 @@ describe('a value in a query', () => {
 
   for (const query of [undefined, '', 'a=1', 'job', 'job=', 'job=1&job=1', 'job=1&job=2', 'job=1&%6aob=2', 'job=1&JOB=2', 'Job=1', 'job=1&job[]=2', 'job[]=1', 'job=1&job[x]=1', 'job=1&%20job=2', 'job=1&job', 'job=1&%EF%BD%8Aob=2']) {
     test(`is missing or not alone in ${JSON.stringify(query)}`, () => {
-      assert.equal(flaw(queryValue(query, 'job')).result, 'unscoped')
+      assert.equal(errorOf(queryValue(query, 'job')).result, 'unscoped')
     })
   } // prettier-ignore
 
   for (const query of ['job=a+b', 'job=1;job=2', 'job=1&x=a+b', 'job=1;x', 'job=%zz', 'x=%ff&job=1', 'job=%', '%=1&job=1', 'job=\xe9', 'job=a\tb', 'job=a%00', 'job=%252541', 'job=%2541', '%256aob=2&job=1', 'job%00=2&job=1', 'job=1&x=\0', 'job=%c0%af', 'job=%u0031']) {
     test(`is read in more than one way in ${JSON.stringify(query)}`, () => {
-      assert.equal(flaw(queryValue(query, 'job')).result, 'ambiguous')
+      assert.equal(errorOf(queryValue(query, 'job')).result, 'ambiguous')
     })
   } // prettier-ignore
 
   test('names that PHP cannot tell apart count as one name', () => {
     assert.equal(queryValue('a.b=1', 'a.b'), '1')
-    assert.equal(flaw(queryValue('a.b=1&a_b=2', 'a.b')).result, 'unscoped')
-    assert.equal(flaw(queryValue('a_b=1&a[b=2', 'a_b')).result, 'unscoped')
+    assert.equal(errorOf(queryValue('a.b=1&a_b=2', 'a.b')).result, 'unscoped')
+    assert.equal(errorOf(queryValue('a_b=1&a[b=2', 'a_b')).result, 'unscoped')
   })
 
   test('so do names that Rack 2 cannot tell apart', () => {
     for (const name of ['[job]', 'job]', '[job', '][job']) {
-      assert.equal(flaw(queryValue(`job=1&${name}=2`, 'job')).result, 'unscoped', name)
+      assert.equal(errorOf(queryValue(`job=1&${name}=2`, 'job')).result, 'unscoped', name)
     }
   })
 
@@ -268,7 +268,7 @@ describe('a value in a query', () => {
   })
 })
 
-describe('the text of a field', () => {
+describe('the text of a header', () => {
   test('is visible ASCII or UTF-8, in NFC', () => {
     assert.equal(headerText('a/b;c'), 'a/b;c')
     assert.equal(headerText('\xc3\xa9'), 'é')

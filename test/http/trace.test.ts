@@ -48,7 +48,7 @@ const MALFORMED = [
   [traceparent, traceparent],
 ]
 
-test('a valid traceparent puts the trace into the log, and another one does not; the backend gets each as it came', async (t) => {
+test('a valid traceparent puts the trace into the log, and another one does not; the upstream gets each as it came', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url)
   let token = 1

@@ -30,15 +30,15 @@ import {
 } from '../support/harness.ts'
 
 /**
- * Every way in which a write can end. The next owner's write must begin at the backend only after
- * that. The backend is real, and notes when each write began to arrive.
+ * Every way in which a write can end. The next owner's write must begin at the upstream only after
+ * that. The upstream is real, and notes when each write began to arrive.
  */
 
 for (const [name, check] of Object.entries(endings)) {
   test(name, (t) => check(t, startProxy))
 }
 
-test('a newer write begins only after the older one was answered', async (t) => {
+test('a newer write begins only after the older one got its response', async (t) => {
   const { proxy, begun, release } = await holding(t)
   const old = write(proxy.port, 41)
   await until(() => begun.length === 1)
@@ -122,7 +122,7 @@ test('after a client left in mid-body the outcome is unknown: newer owners wait 
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'left' }), 1)
 })
 
-test('a client that leaves before its small body is whole: never sent, the next owner does not wait', async (t) => {
+test('a client that disconnects before its small body is complete: never sent, the next owner does not wait', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url, { fence: { settleMs: 60_000 } })
   const client = await connect(t, proxy.port)
@@ -158,7 +158,7 @@ test('a newer owner overtakes a write whose small body is not whole: 409 superse
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
 })
 
-test('a client that stops sending before its small body is whole: 408 after clientTimeout, nothing settles', async (t) => {
+test('a client that stops sending before its small body is complete: 408 after clientTimeout, nothing settles', async (t) => {
   const upstream = await startUpstream(t)
   const overrides = { clientTimeoutMs: 2_000, fence: { settleMs: 60_000 } }
   const proxy = await startProxy(t, upstream.url, overrides)
@@ -179,7 +179,7 @@ test('a client that stops sending before its small body is whole: 408 after clie
   assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
 })
 
-test('a small body that arrives in parts reaches the backend once, in one piece with its head', async (t) => {
+test('a small body that arrives in chunks reaches the upstream once, in one piece with its head', async (t) => {
   const received: string[] = []
   const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', (bytes: Buffer) => {
@@ -199,7 +199,7 @@ test('a small body that arrives in parts reaches the backend once, in one piece 
   assert.match(received[1] ?? '', /\r\ncontent-length: 3\r\n(?:[^]*\n)?\r\nten$/i)
 })
 
-test('a small body that is cut off on a route with repeat: once: nothing was sent, so the token can be used again', async (t) => {
+test('a small body that is aborted on a route with repeat: once: nothing was sent, so the token can be used again', async (t) => {
   const upstream = await startUpstream(t)
   const routes = [{ ...ROUTE, repeat: 'once' as const }]
   const proxy = await startProxy(t, upstream.url, { routes })
@@ -226,7 +226,7 @@ test('a stop waits for small bodies that are not whole: they arrive or time out,
   assert.equal(upstream.seen.length, 1)
 })
 
-test('a client that leaves in the middle of a chunked body, however small: unknown, settles', async (t) => {
+test('a client that disconnects in the middle of a chunked body, however small: unknown, settles', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
@@ -238,7 +238,7 @@ test('a client that leaves in the middle of a chunked body, however small: unkno
   await settlesBefore42(proxy, endedAt, () => upstream.seen)
 })
 
-test('a client that leaves while its write waits at the barrier: never sent', async (t) => {
+test('a client that disconnects while its write waits at the barrier: never sent', async (t) => {
   const { proxy, begun, release } = await holding(t)
   const old = write(proxy.port, 41)
   await until(() => begun.length === 1)
@@ -261,7 +261,7 @@ for (const [name, framing, wrap] of [
   ['of a known length', 'Content-Length: 500000', (body: string) => body],
   ['in chunks', 'Transfer-Encoding: chunked', (body: string) => `7a120\r\n${body}\r\n0\r\n\r\n`],
 ] as const) {
-  test(`a client that leaves while its write with a large body ${name} waits at the barrier: never sent`, async (t) => {
+  test(`a client that disconnects while its write with a large body ${name} waits at the barrier: never sent`, async (t) => {
     const { proxy, begun, release } = await holding(t)
     const old = write(proxy.port, 41)
     await until(() => begun.length === 1)
@@ -297,7 +297,7 @@ test('bodies that were read ahead for clients that left are forgotten: later dep
     await until(() => client.socket.writableLength === 0)
     await afterHalfClose()
     client.socket.end()
-    await until(waiting(proxy, 0), `client ${i} has left`, 3_000)
+    await until(waiting(proxy, 0), `client ${i} has disconnected`, 3_000)
   }
   release()
   await old
@@ -319,7 +319,7 @@ test('a client that ends its side while its write waits, and never closes: the p
   assert.equal(begun.length, 1)
 })
 
-test('an endless answer whose client has left does not keep its connection to the backend', async (t) => {
+test('an endless response whose client has disconnected does not keep its connection to the upstream', async (t) => {
   const upstreamServer = await startUpstream(t, ({ url, res }) => {
     if (url !== '/jobs/17/state') return void res.end('done')
     const drip = setInterval(() => res.write('.'), 20)
@@ -349,7 +349,7 @@ test('a large body that was read while its write waited arrives whole, as it was
   assert.equal(upstream.seen[1]?.headers['content-length'], String(body.length))
 })
 
-test('a client that half-closes after its request still gets its answer', async (t) => {
+test('a client that half-closes after its request still gets its response', async (t) => {
   const { proxy, begun, release } = await holding(t)
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Content-Length: 4') + 'body')
@@ -360,7 +360,7 @@ test('a client that half-closes after its request still gets its answer', async 
   assert.match(client.received, /^HTTP\/1\.1 200 [^]*done at last/)
 })
 
-test('a backend that refuses the connection: 502 unreachable, nothing unknown, no settling', async (t) => {
+test('an upstream that refuses the connection: 502 unreachable, nothing unknown, no settling', async (t) => {
   const { url } = await startRawUpstream(t, () => undefined)
   const dead = await startUpstream(t)
   const proxy = await startProxy(t, url.replace(/\d+$/, '1'), { fence: { settleMs: 60_000 } })
@@ -372,7 +372,7 @@ test('a backend that refuses the connection: 502 unreachable, nothing unknown, n
   assert.equal(dead.seen.length, 0)
 })
 
-test('a backend that resets before it answers: 502 unknown, one attempt, settles', async (t) => {
+test('an upstream that resets before it responds: 502 unknown, one attempt, settles', async (t) => {
   let endedAt = 0
   const upstream = await startUpstream(t, ({ headers, url, req, res }) => {
     if (headers['fencing-token'] !== '41' || !url.endsWith('state')) return void res.end('done')
@@ -387,7 +387,7 @@ test('a backend that resets before it answers: 502 unknown, one attempt, settles
   await settlesBefore42(proxy, endedAt, () => upstream.seen)
 })
 
-test('a backend that resets a kept-alive connection: also exactly one attempt', async (t) => {
+test('an upstream that resets a kept-alive connection: also exactly one attempt', async (t) => {
   const upstream = await startUpstream(t, ({ url, req, res }) => {
     if (url.endsWith('reset')) req.socket.resetAndDestroy()
     else res.end('done')
@@ -404,7 +404,7 @@ test('a backend that resets a kept-alive connection: also exactly one attempt', 
   )
 })
 
-test('a backend that closes a kept-alive connection just as a request arrives: one attempt', async (t) => {
+test('an upstream that closes a kept-alive connection just as a request arrives: one attempt', async (t) => {
   let requests = 0
   const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () => {
@@ -434,7 +434,7 @@ test('a 103 before the 200: the 200 arrives intact', async (t) => {
   assert.equal(response.body, 'ok')
 })
 
-test('a silent backend: 504 unknown at responseTimeout, settles', async (t) => {
+test('a silent upstream: 504 unknown at responseTimeout, settles', async (t) => {
   const { upstream, proxy } = await holding(t, { upstream: { responseTimeoutMs: 200 } })
   const endedAt = performance.now() + 200
   const response = await write(proxy.port, 41)
@@ -447,7 +447,7 @@ test('a silent backend: 504 unknown at responseTimeout, settles', async (t) => {
 })
 
 for (const [name, length] of Object.entries({ small: SMALL, large: LARGE })) {
-  test(`a silent backend: 504 at responseTimeout, however long a ${name} body was waited for`, async (t) => {
+  test(`a silent upstream: 504 at responseTimeout, however long a ${name} body was waited for`, async (t) => {
     const upstream = await startUpstream(t, () => undefined)
     const responseTimeoutMs = 200
     const proxy = await startProxy(t, upstream.url, {
@@ -466,7 +466,7 @@ for (const [name, length] of Object.entries({ small: SMALL, large: LARGE })) {
   })
 }
 
-test('a newer owner cuts off an upload that is not sent whole: 409 superseded, then settles', async (t) => {
+test('a newer owner aborts an upload that is not fully sent: 409 superseded, then settles', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)
@@ -478,7 +478,10 @@ test('a newer owner cuts off an upload that is not sent whole: 409 superseded, t
   assert.match(client.received, /^HTTP\/1\.1 409 [^]*Fencing-Result: superseded/)
   await until(() => upstream.seen[0]?.broken === true)
   assert.equal((await newer).status, 200)
-  assert.ok(performance.now() - started >= SETTLE_MS, 'what the backend had of it could still land')
+  assert.ok(
+    performance.now() - started >= SETTLE_MS,
+    'what the upstream had of it could still land',
+  )
   assert.equal(proxy.events('superseded').length, 1)
 })
 
@@ -546,7 +549,7 @@ test('a write that waits and is overtaken: 409 stale, never sent', async (t) => 
   )
 })
 
-test('a backend that is killed during many writes: each is counted once, in flight returns to 0', async (t) => {
+test('an upstream that is killed during many writes: each is counted once, in flight returns to 0', async (t) => {
   const upstream = await startUpstream(t, () => undefined)
   const proxy = await startProxy(t, upstream.url)
   const many = Array.from({ length: 40 }, (_, i) => write(proxy.port, 41, { path: `/jobs/${i}` }))
@@ -579,7 +582,7 @@ for (const second of [
   'CONNECT api:80 HTTP/1.1\r\nHost: api:80\r\n\r\n',
   'GET /jobs/17/x HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
 ]) {
-  test(`a ${second.slice(0, 7)} pipelined behind an unanswered request does not take its answer, and ends the connection`, async (t) => {
+  test(`a ${second.slice(0, 7)} pipelined behind a pending request does not take its response, and ends the connection`, async (t) => {
     const { proxy, begun, release } = await holding(t)
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0') + second)
@@ -604,7 +607,7 @@ test('a connection may pipeline a hundred requests, not a hundred thousand', asy
   assert.equal((await proxy.close()).clean, true)
 })
 
-test('pipelined writes are handled one after the other and answered in order', async (t) => {
+test('pipelined writes are handled one after the other and served in order', async (t) => {
   const { proxy, begun, release } = await holding(t)
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Content-Length: 2') + 'ab' + head(42, 'Content-Length: 2') + 'cd')

@@ -17,7 +17,7 @@ import {
 } from '../support/harness.ts'
 
 /**
- * Framing, smuggling and header fields that are known to break proxies, as exact bytes over real
+ * Framing, smuggling and headers that are known to break proxies, as exact bytes over real
  * sockets. A number refers to a public report.
  */
 
@@ -38,9 +38,9 @@ async function refusedWithout(
   assert.equal(
     client.received.match(/^HTTP\/1\.1/gm)?.length,
     1,
-    'one answer, then the connection closes',
+    'one response, then the connection closes',
   )
-  assert.equal(upstream.seen.length, 0, 'the backend saw nothing')
+  assert.equal(upstream.seen.length, 0, 'the upstream saw nothing')
   return upstream
 }
 
@@ -78,7 +78,7 @@ describe('smuggling', () => {
     })
   }
 
-  test('a GET with 1500 small fields, then a length and a body that is a request: 431 (CVE-2026-58044)', async (t) => {
+  test('a GET with 1500 small headers, then a length and a body that is a request: 431 (CVE-2026-58044)', async (t) => {
     const headers = Array.from({ length: 1500 }, (_, i) => `a${i}:b\r\n`).join('')
     const bytes = `GET /x HTTP/1.1\r\nHost: api\r\n${headers}Content-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`
     await refusedWithout(t, bytes, '431')
@@ -109,12 +109,12 @@ describe('smuggling', () => {
     'Transfer-Encoding gzip, chunked': ['Transfer-Encoding: gzip, chunked'],
     'Transfer-Encoding twice': ['Transfer-Encoding: chunked', 'Transfer-Encoding: chunked'],
     'Transfer-Encoding with a control character': ['Transfer-Encoding: \x0bchunked'],
-    'a field name with a blank': ['Content-Length : 3'],
-    'a field name with a blank in it': ['X Y: 3', 'Content-Length: 3'],
+    'a header name with a blank': ['Content-Length : 3'],
+    'a header name with a blank in it': ['X Y: 3', 'Content-Length: 3'],
     'a folded line': ['X-A: 1', ' folded', 'Content-Length: 3'],
-    'a NUL in a field': ['X-A: a\0b', 'Content-Length: 3'],
-    'a control character in a field': ['X-A: a\x01b', 'Content-Length: 3'],
-    'a bare CR in a field': ['X-A: a\rb', 'Content-Length: 3'],
+    'a NUL in a header': ['X-A: a\0b', 'Content-Length: 3'],
+    'a control character in a header': ['X-A: a\x01b', 'Content-Length: 3'],
+    'a bare CR in a header': ['X-A: a\rb', 'Content-Length: 3'],
   }
   for (const [name, given] of Object.entries(lines)) {
     test(`${name}: 400, and the connection closes`, async (t) => {
@@ -159,7 +159,7 @@ describe('smuggling', () => {
     )
   })
 
-  test('a chunk size that breaks in mid-body: the backend never sees a complete request', async (t) => {
+  test('a chunk size that breaks in mid-body: the upstream never sees a complete request', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     const client = await connect(t, proxy.port)
@@ -172,7 +172,7 @@ describe('smuggling', () => {
   })
 
   const hosts: Record<string, string> = {
-    'two Host fields': 'Host: a\r\nHost: a',
+    'two Host headers': 'Host: a\r\nHost: a',
     'an empty Host': 'Host:',
     'a list of hosts': 'Host: a, b',
     'a user in Host': 'Host: u@h',
@@ -185,7 +185,7 @@ describe('smuggling', () => {
     })
   }
 
-  test('HTTP/0.9 with fields, HTTP/2.0 and lower-case http on this port: refused', async (t) => {
+  test('HTTP/0.9 with headers, HTTP/2.0 and lower-case http on this port: refused', async (t) => {
     await refusedWithout(t, 'PUT /jobs/17\nFencing-Token: 1\nContent-Length: 0\n\n', /400|505/)
     await refusedWithout(
       t,
@@ -246,7 +246,7 @@ describe('smuggling', () => {
     })
   }
 
-  test('a client that stops in the middle of a refused body gets its answer, and two seconds to send the rest', async (t) => {
+  test('a client that stops in the middle of a refused body gets its response, and two seconds to send the rest', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 42)
@@ -259,7 +259,7 @@ describe('smuggling', () => {
     )
     for (const client of [small, large]) assert.match(client.received, /^HTTP\/1\.1 409 /)
     assert.equal(small.ended, false)
-    // While it goes on sending, the connection is not reset before it could read its answer.
+    // While it goes on sending, the connection is not reset before it could read its response.
     await until(() => {
       large.send('x')
       return large.closed && small.ended
@@ -268,7 +268,7 @@ describe('smuggling', () => {
     assert.equal(upstream.seen.length, 1)
   })
 
-  test('a framing error behind a request that is under way does not cost its answer, and ends the connection after it', async (t) => {
+  test('a framing error behind a request that is in progress does not cost its response, and ends the connection after it', async (t) => {
     const responded = gate()
     const upstream = await startUpstream(t, ({ res }) => {
       void responded.promise.then(() => res.end('done'))
@@ -278,7 +278,7 @@ describe('smuggling', () => {
     client.send(head(1, 'Content-Length: 0'))
     await until(() => upstream.seen.length === 1)
     client.send('garbage\r\n\r\n')
-    // When another connection has its answer, the proxy has read the garbage.
+    // When another connection has its response, the proxy has read the garbage.
     await request(proxy.port, { method: 'OPTIONS', path: '*' })
     responded.open()
     await until(() => client.closed || client.ended)
@@ -287,8 +287,8 @@ describe('smuggling', () => {
   })
 })
 
-describe('fields', () => {
-  test('hop-by-hop fields and those that Connection names end here, in both directions (node-http-proxy #446, #1488)', async (t) => {
+describe('headers', () => {
+  test('hop-by-hop headers and those that Connection names end here, in both directions (node-http-proxy #446, #1488)', async (t) => {
     const upstream = await startUpstream(t, ({ res }) => {
       res.writeHead(200, [
         'Connection', 'X-Hop-Back', 'X-Hop-Back', '1', 'Proxy-Authenticate', 'Basic', 'Keep-Alive', 'timeout=9',
@@ -324,13 +324,13 @@ describe('fields', () => {
     assert.deepEqual(
       response.headers['set-cookie'],
       ['a=1', 'b=2'],
-      'repeated fields stay apart (node-http-proxy #1151)',
+      'repeated headers stay apart (node-http-proxy #1151)',
     )
     assert.equal(response.headers['fencing-result'], 'accepted')
     assert.equal(response.headers['fencing-other'], undefined)
   })
 
-  test('the backend gets the token and the scope that the proxy decided on, and learns where the request came from', async (t) => {
+  test('the upstream gets the token and the scope that the proxy decided on, and learns where the request came from', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, '0.7', {
@@ -353,7 +353,7 @@ describe('fields', () => {
     assert.equal(seen.headers['x-request-id'], 'r-1')
   })
 
-  test('a request id is kept or created, and is in the answer', async (t) => {
+  test('a request id is kept or created, and is in the response', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     const kept = await request(proxy.port, { headers: { 'X-Request-Id': 'mine' } })
@@ -365,7 +365,7 @@ describe('fields', () => {
     assert.match(String(odd.headers['x-request-id']), /^[0-9a-f-]{36}$/)
   })
 
-  test('two token fields, equal or not: 400 malformed (node-v0.x-archive #1604)', async (t) => {
+  test('two token headers, equal or not: 400 malformed (node-v0.x-archive #1604)', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     for (const second of ['7', '8']) {
@@ -380,7 +380,7 @@ describe('fields', () => {
     assert.equal(upstream.seen.length, 0)
   })
 
-  test('Expect: 100-continue is answered once the write is admitted; a stale upload never sends its body (node-http-proxy #1219)', async (t) => {
+  test('Expect: 100-continue is acknowledged once the write is admitted; a stale upload never sends its body (node-http-proxy #1219)', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     const current = await connect(t, proxy.port)
@@ -397,7 +397,7 @@ describe('fields', () => {
     assert.equal((await request(proxy.port, { headers: { Expect: 'other' } })).status, 417)
   })
 
-  test('OPTIONS with Max-Forwards 0 and OPTIONS * are answered by the proxy, CONNECT is refused', async (t) => {
+  test('OPTIONS with Max-Forwards 0 and OPTIONS * are handled by the proxy, CONNECT is refused', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     assert.equal(
@@ -415,7 +415,7 @@ describe('fields', () => {
     assert.equal(upstream.seen[0]?.headers['max-forwards'], '2')
   })
 
-  test('after an answer without a body, the next answer on the connection is readable', async (t) => {
+  test('after a response without a body, the next response on the connection is readable', async (t) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.on('data', (data) => {
         const text = data.toString()
@@ -454,7 +454,7 @@ describe('fields', () => {
     ['a control character', 'a\x01b', 'Bad Request'],
     ['nothing', '', ''],
   ] as const) {
-    test(`a reason phrase with ${name} does not cost the answer; fields pass byte for byte`, async (t) => {
+    test(`a reason phrase with ${name} does not cost the response; headers pass byte for byte`, async (t) => {
       const { url } = await startRawUpstream(t, (socket) =>
         socket.once('data', () =>
           socket.write(
@@ -474,7 +474,7 @@ describe('fields', () => {
     })
   }
 
-  test('an answer that ends with its connection is passed on whole', async (t) => {
+  test('a response that ends with its connection is passed on whole', async (t) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end('HTTP/1.0 200 OK\r\n\r\nto the end')),
     )
@@ -484,7 +484,7 @@ describe('fields', () => {
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   })
 
-  test('a request in HTTP/1.0 without Host gets one, even if another field has this word as its value', async (t) => {
+  test('a request in HTTP/1.0 without Host gets one, even if another header has this word as its value', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     const client = await connect(t, proxy.port)

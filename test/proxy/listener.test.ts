@@ -15,7 +15,7 @@ import { descriptors, descriptorsAtRest, startProgram, type Started } from '../s
 import { Random } from '../simulation/torture/random.ts'
 
 /**
- * Connections of the data port: whatever clients do, answers arrive and descriptors are released.
+ * Connections of the data port: whatever clients do, responses arrive and descriptors are released.
  */
 
 const UPGRADE = 'Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13'
@@ -37,7 +37,7 @@ interface Received {
   readonly status: number
 }
 
-/** The answers in `bytes`. Each of them has to be whole. */
+/** The responses in `bytes`. Each of them has to be whole. */
 function responsesIn(bytes: string): Received[] {
   const responses: Received[] = []
   for (let at = 0; at < bytes.length;) {
@@ -49,10 +49,10 @@ function responsesIn(bytes: string): Received[] {
     const length = header('Content-Length')
     if (header('Transfer-Encoding') === 'chunked') {
       const end = bytes.indexOf('0\r\n\r\n', at)
-      assert.notEqual(end, -1, 'a chunked body is whole')
+      assert.notEqual(end, -1, 'a chunked body is complete')
       at = end + 5
     } else at += Number(length ?? 0)
-    assert.ok(at <= bytes.length, 'a body is whole')
+    assert.ok(at <= bytes.length, 'a body is complete')
     responses.push({ id: header('X-Request-Id') ?? '', status: Number(response.slice(9, 12)) })
   }
   return responses
@@ -115,7 +115,7 @@ async function pipeline(t: TestContext, port: number, chance: Random): Promise<v
   client.socket.destroy()
 }
 
-test('an upgrade or CONNECT behind other requests costs none of their answers, and no descriptor', async (t) => {
+test('an upgrade or CONNECT behind other requests costs none of their responses, and no descriptor', async (t) => {
   const upstream = await startPaced(t)
   const program = await startProgram(t, upstream.url)
   const before = await descriptorsAtRest(program)
@@ -144,7 +144,7 @@ describe('a connection is closed in time, whatever its client does:', () => {
       client.send('CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n')
       await responded(client)
     },
-    'an upgrade that the backend refuses, one more byte, its end': async (client) => {
+    'an upgrade that the upstream refuses, one more byte, its end': async (client) => {
       client.send(upgraded)
       await responded(client)
       client.send('x')
@@ -161,7 +161,7 @@ describe('a connection is closed in time, whatever its client does:', () => {
       const more = setInterval(() => client.send('garbage\r\n\r\n'), 50)
       client.socket.once('close', () => clearInterval(more))
     },
-    'a last answer, and no end': async (client) => {
+    'a last response, and no end': async (client) => {
       client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n')
       await responded(client)
     },
@@ -184,13 +184,13 @@ describe('a connection is closed in time, whatever its client does:', () => {
     await isAsBefore(program, before)
   })
 
-  test('many requests whose answers the client does not read', async (t) => {
+  test('many requests whose responses the client does not read', async (t) => {
     const upstream = await startUpstream(t)
     const program = await startProgram(t, upstream.url, { settings: { clientTimeout } })
     const before = await descriptorsAtRest(program)
     const client = await connect(t, program.port)
     client.socket.pause()
-    // The answer repeats the long scope twice.
+    // The response repeats the long scope twice.
     const one = `PUT /jobs/${'x'.repeat(8_000)} HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n`
     const flood = setInterval(() => {
       if (!client.socket.writableNeedDrain) client.send(one.repeat(20))
@@ -200,7 +200,7 @@ describe('a connection is closed in time, whatever its client does:', () => {
     await isAsBefore(program, before)
   })
 
-  test('a slow but steady reader gets all of a long answer', async (t) => {
+  test('a slow but steady reader gets all of a long response', async (t) => {
     const body = 'x'.repeat(12_000_000)
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>

@@ -29,7 +29,7 @@ const result = ({ headers }: HttpResponse) => headers['fencing-result']
 const put = (path: string, ask: Ask = {}): Ask => ({ method: 'PUT', path, ...ask })
 
 /**
- * A proxy in front of a backend that answers everything. Each route says how it differs from
+ * A proxy in front of an upstream that responds to everything. Each route says how it differs from
  * /jobs/{job}/**.
  */
 async function setUp(t: TestContext, routes: Partial<Route>[], overrides: Overrides = {}) {
@@ -205,7 +205,7 @@ describe('mode: observe', () => {
 })
 
 describe('missingToken: pass', () => {
-  test('a write without a token passes, and its answer says so; one with a token is checked', async (t) => {
+  test('a write without a token passes, and its response says so; one with a token is checked', async (t) => {
     const { upstream, proxy, ask } = await setUp(t, [{ missingToken: 'pass' }])
     assert.equal(result(await write(proxy.port, 42)), 'accepted')
     const without = await ask(put('/jobs/17/state'))
@@ -230,7 +230,7 @@ describe('unmatchedWrites', () => {
     assert.deepEqual(forwarded(), ['GET /other'])
   })
 
-  test('pass: it is forwarded, and its answer says so; a write of the route is still fenced', async (t) => {
+  test('pass: it is forwarded, and its response says so; a write of the route is still fenced', async (t) => {
     const { proxy, ask, forwarded } = await setUp(t, [{}], { unmatchedWrites: 'pass' })
     const response = await ask(put('/other'))
     assert.deepEqual([response.status, result(response)], [200, 'unmatched'])
@@ -287,7 +287,7 @@ describe('repeat: once', () => {
     })
   }
 
-  test('a stop that cuts off a write while it waits gives its token back', async (t) => {
+  test('a stop that aborts a write while it waits gives its token back', async (t) => {
     const upstream = await startUpstream(t, ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') res.end('done')
     })
@@ -304,7 +304,7 @@ describe('repeat: once', () => {
     assert.equal(result(await write(second.port, 42)), 'accepted')
   })
 
-  test('a disk that hangs while a token is given back does not hold up the answer', async (t) => {
+  test('a disk that hangs while a token is given back does not hold up the response', async (t) => {
     const { promise: responding, open } = gate()
     const slow = beforeCommits(({ returns }) => (returns.length > 0 ? responding : undefined))
     t.after(() => open())
@@ -316,7 +316,7 @@ describe('repeat: once', () => {
     assert.equal(response && result(response), 'unreachable')
   })
 
-  test('a token whose outcome is unknown is spent, and the answer says so', async (t) => {
+  test('a token whose outcome is unknown is spent, and the response says so', async (t) => {
     const upstream = await startUpstream(t, ({ req }) => req.socket.resetAndDestroy())
     const proxy = await startProxy(t, upstream.url, { routes: [{ ...ROUTE, ...routes[0] }] })
     const unknown = await write(proxy.port, 41)
@@ -359,7 +359,7 @@ describe('spelling', () => {
 })
 
 describe('scopes that do not come from the path', () => {
-  test('from a header field: one value, or 400 unscoped', async (t) => {
+  test('from a header: one value, or 400 unscoped', async (t) => {
     const { ask, forwarded } = await setUp(t, [
       { path: '/api/**', scope: 'tenant-{header.X-Tenant}' },
     ])
@@ -428,7 +428,7 @@ describe('methods', () => {
     })
   }
 
-  test('Expect: 100-continue is answered once the write is admitted, and never before', async (t) => {
+  test('Expect: 100-continue is acknowledged once the write is admitted, and never before', async (t) => {
     const { upstream, proxy } = await setUp(t, [{}])
     const current = await connect(t, proxy.port)
     current.send(head(42, 'Content-Length: 4', 'Expect: 100-continue'))

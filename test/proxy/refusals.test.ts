@@ -209,7 +209,7 @@ test('if leases are off, a request for one is told so, and how to turn them on',
     assert.equal(response.status, 404)
     assert.match(response.body, /Leases are off[^]*leases: \{\}/)
   }
-  // A path that only begins with the same letters belongs to the backend.
+  // A path that only begins with the same letters belongs to the upstream.
   await request(proxy.port, { method: 'POST', path: '/_fencing-x', token: 1 })
   assert.deepEqual(
     upstream.seen.map(({ url }) => url),

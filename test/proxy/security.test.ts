@@ -28,7 +28,7 @@ import type { Token } from '../../src/base/token.ts'
 
 /**
  * SECURITY.md says what is trusted, and what an attacker can and cannot do. Each of its sentences is
- * proven here, under the same words.
+ * proven here, under the same sentence.
  */
 
 const LOCAL = '127.0.0.1'
@@ -101,7 +101,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     open()
   },
 
-  async 'Whoever can replace the store can bring old tokens back.'(t) {
+  async 'Anyone who can replace the store can bring old tokens back.'(t) {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const [store, old] = [path.join(folder, 'fence.db'), path.join(folder, 'old.db')]
@@ -119,7 +119,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.deepEqual(await run(41), PASSED)
   },
 
-  async 'Whoever can read the store can make tokens, because it holds the key for their seals.'(t) {
+  async 'Anyone who can read the store can make tokens, because it holds the key for their seals.'(
+    t,
+  ) {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const proxy = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
@@ -205,7 +207,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     const behind = await startProxy(t, upstream.url, { trustedProxies: [LOCAL] })
     const claims = { 'X-Forwarded-For': '6.6.6.6', Forwarded: 'for=6.6.6.6' }
     await request(direct.port, { method: 'PUT', path: '/jobs/17', headers: claims })
-    // As the trusted proxy passes it on, which has appended to one of the fields.
+    // As the trusted proxy passes it on, which has appended to one of the headers.
     for (const added of [
       { 'X-Forwarded-For': '6.6.6.6, 192.0.2.1' },
       { Forwarded: 'for=6.6.6.6, for=192.0.2.1' },
@@ -352,7 +354,7 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.equal(upstream.seen.length, 0)
   },
 
-  // A backend
+  // An upstream
 
   async 'It cannot end the proxy with a malformed response, or have a write sent twice.'(t) {
     const responses = [

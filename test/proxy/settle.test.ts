@@ -85,7 +85,7 @@ describe('settleAfter', () => {
     assert.deepEqual(minutes, [0, 120, 0, 0, 60, 120])
   })
 
-  test('a reload changes the settle time of a write that is under way', async (t) => {
+  test('a reload changes the settle time of a write that is in progress', async (t) => {
     const proxy = await start(t, {})
     const held = resultOf(proxy, 41, '/jobs/17/held')
     await until(() => proxy.upstream.seen.length === 1)

@@ -96,7 +96,7 @@ test('who speaks plain HTTP, only connects, or stalls in the handshake is discon
   assert.ok(results.length <= 200)
 })
 
-test('an answer that is cut short does not look complete, even if it would end with its connection', async (t) => {
+test('a response that is truncated does not look complete, even if it would end with its connection', async (t) => {
   const { files, trusted } = await certificateFor(t)
   const { url, sockets } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf')),
@@ -114,7 +114,7 @@ test('the files are read before anything else, and a wrong one is named with its
   const { files, folder } = await certificateFor(t)
   const missing = path.join(folder, 'missing')
   const upstream = await startUpstream(t)
-  for (const [settings, words] of [
+  for (const [settings, expected] of [
     [{ tls: { ...files, key: missing } }, /tls\.key: \S*missing does not exist/],
     [{ tls: { ...files, clientCa: files.key } }, /tls\.clientCa: \S* holds no certificate/],
     [
@@ -124,7 +124,7 @@ test('the files are read before anything else, and a wrong one is named with its
   ] as const) {
     const program = await runProgram(t, upstream.url, { settings })
     assert.deepEqual(await program.ended, { code: 1, signal: null })
-    assert.match(program.stderr, words)
+    assert.match(program.stderr, expected)
     assert.deepEqual(program.lines, [])
   }
 })
@@ -181,7 +181,7 @@ test('a collector of spans may speak TLS', async (t) => {
   const { files, folder } = await certificateFor(t)
   let spans = ''
   const collector = https.createServer(await readPem(files), (req, res) => {
-    req.setEncoding('latin1').on('data', (part: string) => (spans += part))
+    req.setEncoding('latin1').on('data', (chunk: string) => (spans += chunk))
     req.on('end', () => res.setHeader('Content-Type', 'application/json').end('{}'))
   })
   const port = await listenOn(collector)

@@ -24,7 +24,7 @@ describe('a lease can be for', () => {
     ['a name with text around it', { path: '/@{org}/{package}.tgz', scope: '{package}@{org}' }, ['a@b', 'a@b@c'], ['a', '@a', 'a@', 'a/b@c']],
     ['several segments', { path: '/v2/{image**}/tags/{tag}', scope: '{image}/{tag}' }, ['a/1', 'a/b/c/1'], ['a', '/a/1', 'a//1', 'a/1/']],
     ['an allowed character', { allow: ['/', ';'] }, ['/jobs/a/b', '/jobs/a;b'], ['/jobs/a?b']],
-    ['a field', { scope: '{header.Tenant}:{job}' }, ['t:17', 'é:17'], [':17', 'a b:17', 'a,b:17', '17']],
+    ['a header', { scope: '{header.Tenant}:{job}' }, ['t:17', 'é:17'], [':17', 'a b:17', 'a,b:17', '17']],
     ['a query', { scope: '{job}?{query.part:int}' }, ['17?1'], ['17?01', '17?', '17']],
     ['a host', { scope: '{host}/{job}' }, ['example.org/17', '[::1]/17'], ['Example.org/17', 'h:80/17', '/17']],
     ['a text', { path: '/**', scope: 'all' }, ['all'], ['/', 'al', 'all ']],

@@ -390,7 +390,7 @@ describe('a GET that writes', () => {
     ambiguous({ ...asked, target: '/a%2fjob.php', routes: below })
   }) // prettier-ignore
 
-  test('is fenced even if only one of two methods is GET, or a field names another path', () => {
+  test('is fenced even if only one of two methods is GET, or a header names another path', () => {
     const get: Header[] = [['X-HTTP-Method-Override', 'GET']]
     const only = routes({ path: '/job.php', methods: ['GET'], scope: '/jobs/{query.id}' })
     ambiguous({ ...asked, method: 'POST', headers: get, routes: only })
@@ -515,7 +515,7 @@ describe('scopes', () => {
     unscoped({ target: `/jobs/${'%E2%82%AC'.repeat(339)}aa` })
   })
 
-  test('with a field require it exactly once, with one value', () => {
+  test('with a header require it exactly once, with one value', () => {
     assert.equal(scope({ headers: [['tenant', 'T1']], routes: byHeader }), 'T1/17')
     assert.equal(scope({ headers: [['Tenant', 'caf\xc3\xa9']], routes: byHeader }), 'café/17')
     for (const headers of [[], [['Tenant', '']], [['Tenant', 'a'], ['tenant', 'a']], [['Tenant', 'a, b']]] as Header[][]) {
@@ -523,7 +523,7 @@ describe('scopes', () => {
     }
   }) // prettier-ignore
 
-  test('with a field refuse one that the backend may see differently', () => {
+  test('with a header refuse one that the upstream may see differently', () => {
     const tenant: Header = ['X-Tenant', 'a']
     const twinned = routes({ scope: '{header.X-Tenant}' })
     assert.equal(scope({ headers: [tenant], routes: twinned }), 'a')
@@ -556,7 +556,7 @@ describe('scopes', () => {
     ambiguous({ headers: [['Host', 'u@h']], routes: byHost })
   })
 
-  test('with a host refuse another one that a backend may believe', () => {
+  test('with a host refuse another one that an upstream may believe', () => {
     const agreeing: Header[] = [HOST, ['X-Forwarded-Host', 'H:80'], ['Forwarded', 'for=x;host="h"']]
     assert.equal(scope({ headers: agreeing, routes: byHost }), 'h/17')
     for (const header of [['X-Forwarded-Host', 'other'], ['X-Forwarded-Host', 'h, other'], ['X_Forwarded_Host', 'other'], ['Forwarded', 'for=x;Host=other']] as Header[]) {
@@ -572,7 +572,7 @@ describe('scopes', () => {
   })
 })
 
-describe('fields that change what a request is', () => {
+describe('headers that change what a request is', () => {
   for (const name of ['X-HTTP-Method-Override', 'X-HTTP-Method', 'X-Method-Override', 'X_HTTP_Method_Override', 'X.HTTP.Method', 'x-method_override']) {
     test(`a read whose ${name} names a write is that write`, () => {
       const methods = routes({ methods: ['PUT'] })
@@ -626,7 +626,7 @@ describe('fields that change what a request is', () => {
     }
   }) // prettier-ignore
 
-  test('three fields that CGI reads as one are all seen', () => {
+  test('three headers that CGI reads as one are all seen', () => {
     const headers: Header[] = [['X_HTTP_Method', 'GET'], ['X.HTTP.Method', 'PUT']] // prettier-ignore
     ambiguous({ method: 'GET', headers })
   })
@@ -646,7 +646,7 @@ describe('fields that change what a request is', () => {
     )
   })
 
-  test('a write with a flaw under both methods is refused for that flaw', () => {
+  test('a write with an error under both methods is refused for that error', () => {
     const byHeader = routes({ scope: '{header.Tenant}' })
     unscoped({ method: 'POST', headers: [['X-HTTP-Method', 'PATCH']], routes: byHeader })
   })
@@ -677,7 +677,7 @@ describe('fields that change what a request is', () => {
     })
   } // prettier-ignore
 
-  test('an ordinary request has no such fields', () => {
+  test('an ordinary request has no such headers', () => {
     const headers: Header[] = [['Fencing-Token', '7'], ['Connection', 'keep-alive'], ['X_Other', 'x'], ['Host', 'h']] // prettier-ignore
     assert.equal(scope({ headers }), '/jobs/17')
   })
@@ -706,7 +706,7 @@ describe('MOVE and COPY', () => {
       assert.equal(resolve({ method, target: '/else', headers: [to('/other')] }).kind, 'unmatched')
     })
 
-    test(`${method} with two Destinations is ambiguous, with none it is the backend's to refuse`, () => {
+    test(`${method} with two Destinations is ambiguous, with none it is the upstream's to refuse`, () => {
       ambiguous({ method, headers: [to('/jobs/17/b'), to('/jobs/17/b')] })
       assert.equal(scope({ method }), '/jobs/17')
     })

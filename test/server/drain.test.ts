@@ -15,11 +15,11 @@ import {
   type HttpResponse,
 } from '../support/harness.ts'
 
-/** A stop refuses nobody: requests on open connections are answered, and each answer closes its own. */
+/** A stop refuses nobody: requests on open connections are served, and each response closes its own. */
 
 describe('a proxy that stops while another takes over', () => {
   for (const scheme of ['http', 'https']) {
-    test(`refuses no request and cuts none off, over ${scheme}`, async (t) => {
+    test(`refuses no request and aborts none, over ${scheme}`, async (t) => {
       const folder = await temporaryFolder(t)
       const { file, cert } = await selfSigned(folder, 'IP:127.0.0.1')
       const tls = scheme === 'https' ? { cert: file, key: path.join(folder, 'tls.key') } : undefined

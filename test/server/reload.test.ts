@@ -36,7 +36,7 @@ function handlesHangUp(pid: number | undefined): boolean {
   return (BigInt(`0x${caught ?? 0}`) & 1n) === 1n
 }
 
-/** The backend also takes WebSockets, and has a stream of events at /events. */
+/** The upstream also takes WebSockets, and has a stream of events at /events. */
 async function liveUpstream(t: TestContext): Promise<Upstream> {
   const upstream = await startUpstream(t, ({ url, res }) => {
     if (url !== '/events') {
@@ -81,7 +81,7 @@ test('routes, times and the log level change under load, and no request is refus
   }
   const upload = async () => {
     const req = http.request({ port, method: 'PUT', path: '/jobs/upload/body', headers, agent })
-    for (let part = 0; part < 10; part++) {
+    for (let chunk = 0; chunk < 10; chunk++) {
       req.write('x'.repeat(10_000))
       await sleep(5)
     }
@@ -190,7 +190,7 @@ describe('times count from the reload on', { concurrency: 2 }, () => {
   })
 })
 
-test('another upstream.url: new requests go there, and the connections to the old one close with the last answer', async (t) => {
+test('another upstream.url: new requests go there, and the connections to the old one close with the last response', async (t) => {
   const held: http.ServerResponse[] = []
   const old = await startUpstream(t, ({ url, res }) => {
     if (url.endsWith('/held')) held.push(res)
@@ -213,7 +213,7 @@ test('another upstream.url: new requests go there, and the connections to the ol
   await until(async () => (await open()) === 0, 'the connections are closed')
 })
 
-test('a mistake changes nothing, and the log names it', async (t) => {
+test('a configuration error changes nothing, and the log names it', async (t) => {
   const upstream = await startUpstream(t)
   const program = await startProgram(t, upstream.url)
   const { port, configure, file, child } = program
@@ -227,11 +227,11 @@ test('a mistake changes nothing, and the log names it', async (t) => {
     ],
     [() => configure({ upstream: { url: 'https://api', tls: { ca: file } } }), /upstream\.tls/],
   ]
-  for (const [i, [make, words]] of errors.entries()) {
+  for (const [i, [make, expected]] of errors.entries()) {
     await make()
     child.kill('SIGHUP')
     await until(() => failed().length === i + 1)
-    assert.match(JSON.stringify(failed()[i]?.['mistakes']), words)
+    assert.match(JSON.stringify(failed()[i]?.['mistakes']), expected)
     assert.equal((await write(port, i + 1)).status, 200)
   }
   assert.equal(program.events('reloaded').length, 0)
@@ -359,7 +359,7 @@ test('200 reloads leave nothing behind, although a request from before them goes
   await until(() => {
     collect()
     return alive() <= 3
-  }, 'old parts are gone')
+  }, 'old components are gone')
   assert.equal(forwarders.length, 201)
   stream.destroy()
 })

@@ -22,7 +22,7 @@ import { runProgram, startProgram, type Program } from '../support/program.ts'
 
 /** The program as an operator meets it: start, stop, signals, exit codes, and what it says of them. */
 
-/** A backend that answers `/held` only when told. */
+/** An upstream that responds `/held` only when told. */
 async function holdingUpstream(t: TestContext) {
   const held: ServerResponse[] = []
   const upstream = await startUpstream(t, ({ url, res }) => {
@@ -36,10 +36,10 @@ const noProc = !existsSync('/proc/self')
 
 const HELD = { path: '/jobs/17/held' }
 
-/** It failed as it should: exit code 1, one line of words, nothing of its inside. */
-async function failsInWords(program: Program, words: RegExp): Promise<void> {
+/** It failed as it should: exit code 1, a one-line message, no internals. */
+async function failsWithMessage(program: Program, expected: RegExp): Promise<void> {
   assert.deepEqual(await program.ended, { code: 1, signal: null })
-  assert.match(program.stderr, words)
+  assert.match(program.stderr, expected)
   assert.match(program.stderr, /^fencing-proxy: [^\n]+\n$/, 'one line')
   assert.doesNotMatch(program.stderr, /node:internal|\.js:\d/, 'no stack trace')
 }
@@ -73,18 +73,18 @@ describe('start', { concurrency: 2 }, () => {
     return `127.0.0.1:${await listenOn(taken)}`
   }
 
-  test('a busy data port is told in words, and the store stays clean', async (t) => {
+  test('a busy data port is reported clearly, and the store stays clean', async (t) => {
     const busy = await busyPort(t)
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const failed = await runProgram(t, upstream.url, { folder, settings: { listen: busy } })
-    await failsInWords(failed, new RegExp(`listen: ${busy} is in use by another process`))
+    await failsWithMessage(failed, new RegExp(`listen: ${busy} is in use by another process`))
     assert.deepEqual(failed.events('started'), [])
     const next = await startProgram(t, upstream.url, { folder })
     assert.deepEqual(next.events('unclean_start'), [])
   })
 
-  test('a busy admin port is told in words, and does not hide that the run before was killed', async (t) => {
+  test('a busy admin port is reported clearly, and does not hide that the run before was killed', async (t) => {
     const busy = await busyPort(t)
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
@@ -92,7 +92,7 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal((await write(first.port, 41)).status, 200)
     await first.kill()
     const failed = await runProgram(t, upstream.url, { folder, settings: { admin: busy } })
-    await failsInWords(failed, new RegExp(`admin: ${busy} is in use by another process`))
+    await failsWithMessage(failed, new RegExp(`admin: ${busy} is in use by another process`))
     const next = await startProgram(t, upstream.url, { folder })
     assert.equal(next.events('unclean_start')[0]?.['level'], 'warn')
   })
@@ -102,7 +102,7 @@ describe('start', { concurrency: 2 }, () => {
     const upstream = await startUpstream(t)
     const settings = { listen: data, admin }
     const failed = await runProgram(t, upstream.url, { settings })
-    await failsInWords(failed, new RegExp(`admin: ${admin} is in use by another process`))
+    await failsWithMessage(failed, new RegExp(`admin: ${admin} is in use by another process`))
   })
 
   test('a busy data port serves nothing, records nothing, and does not hide that the run before was killed', async (t) => {
@@ -113,7 +113,7 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal((await write(first.port, 41)).status, 200)
     await first.kill()
     const failed = await runProgram(t, upstream.url, { folder, settings: { listen: busy } })
-    await failsInWords(failed, new RegExp(`listen: ${busy} is in use by another process`))
+    await failsWithMessage(failed, new RegExp(`listen: ${busy} is in use by another process`))
     assert.deepEqual(
       failed.log().map(({ event }) => event),
       ['unclean_start'],
@@ -123,39 +123,39 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal((await write(next.port, 40)).status, 409)
   })
 
-  test('a store that another process uses is told in words, naming that process', async (t) => {
+  test('a store that another process uses is reported clearly, naming that process', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const first = await startProgram(t, upstream.url, { folder })
     const second = await runProgram(t, upstream.url, { folder })
-    await failsInWords(second, /store .*fence\.db is in use by another process/)
+    await failsWithMessage(second, /store .*fence\.db is in use by another process/)
     assert.match(second.stderr, new RegExp(`process ${first.child.pid}`))
     assert.deepEqual(second.lines, [])
     assert.equal((await write(first.port, 41)).status, 200)
   })
 
-  test('a missing store with create: false is told in words, and none is made', async (t) => {
+  test('a missing store with create: false is reported clearly, and none is made', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const store = { path: path.join(folder, 'fence.db'), create: false }
     const program = await runProgram(t, upstream.url, { folder, settings: { store } })
-    await failsInWords(program, /there is no store .*fence\.db; .*store\.create/)
+    await failsWithMessage(program, /there is no store .*fence\.db; .*store\.create/)
     assert.equal(existsSync(store.path), false)
   })
 
-  test('a data folder that cannot be made is told in words', { skip: noProc }, async (t) => {
+  test('a data folder that cannot be made is reported clearly', { skip: noProc }, async (t) => {
     const upstream = await startUpstream(t)
     const settings = { store: { path: '/proc/fencing/fence.db' } }
     const program = await runProgram(t, upstream.url, { settings })
-    await failsInWords(program, /no folder can be made there; choose another folder/)
+    await failsWithMessage(program, /no folder can be made there; choose another folder/)
   })
 
-  test('a damaged store is told in words and left as it is', async (t) => {
+  test('a damaged store is reported clearly and left as it is', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     writeFileSync(path.join(folder, 'fence.db'), 'this is no database at all'.repeat(100))
     const program = await runProgram(t, upstream.url, { folder })
-    await failsInWords(
+    await failsWithMessage(
       program,
       /store .*fence\.db is damaged, or is not a store, and is left as it is/,
     )
@@ -183,7 +183,7 @@ describe('stop', { concurrency: 2 }, () => {
     })
   }
 
-  test('a write in flight is finished first; meanwhile it is not ready, and a request on an open connection is answered and closes it', async (t) => {
+  test('a write in flight is finished first; meanwhile it is not ready, and a request on an open connection is served and closes it', async (t) => {
     const upstream = await holdingUpstream(t)
     const program = await startProgram(t, upstream.url)
     assert.equal((await request(program.adminPort, { path: '/readyz' })).status, 200)
@@ -244,7 +244,7 @@ describe('stop', { concurrency: 2 }, () => {
     assert.equal(program.events('stopped')[0]?.['clean'], true)
   })
 
-  test('a second signal ends the process at once, with 1 and in words', async (t) => {
+  test('a second signal ends the process at once, with exit code 1 and a message', async (t) => {
     const upstream = await holdingUpstream(t)
     const program = await startProgram(t, upstream.url)
     const writing = assert.rejects(write(program.port, 41, HELD))
@@ -252,7 +252,7 @@ describe('stop', { concurrency: 2 }, () => {
     program.child.kill('SIGTERM')
     await until(() => program.events('stopping').length === 1)
     program.child.kill('SIGINT')
-    await failsInWords(program, /SIGINT again: stopped at once/)
+    await failsWithMessage(program, /SIGINT again: stopped at once/)
     await writing
     assert.deepEqual(program.events('stopped'), [])
   })
@@ -274,7 +274,7 @@ describe('stop', { concurrency: 2 }, () => {
     assert.deepEqual(await program.ended, { code: 0, signal: null })
   })
 
-  test('a write that outlasts shutdownTimeout is cut off: exit code 1 in words, and the next start is unclean', async (t) => {
+  test('a write that outlasts shutdownTimeout is aborted: exit code 1 with a message, and the next start is unclean', async (t) => {
     const upstream = await holdingUpstream(t)
     const folder = await temporaryFolder(t)
     const settings = { shutdownTimeout: '300ms' }
@@ -282,7 +282,7 @@ describe('stop', { concurrency: 2 }, () => {
     const writing = assert.rejects(write(program.port, 41, HELD))
     await until(() => upstream.held.length === 1)
     program.child.kill('SIGTERM')
-    await failsInWords(program, /before every write had ended \(shutdownTimeout\)/)
+    await failsWithMessage(program, /before every write had ended \(shutdownTimeout\)/)
     await writing
     assert.equal(program.events('stopped')[0]?.['clean'], false)
     const next = await startProgram(t, upstream.url, { folder })
@@ -356,13 +356,13 @@ describe('accidents', { concurrency: 2 }, () => {
     'an uncaught exception': `throw new Error('boom\\n    at once')`,
     'an unhandled rejection': `Promise.reject(new Error('boom\\n    at once'))`,
   })) {
-    test(`${name}: exit code 1 and one line of words`, async (t) => {
+    test(`${name}: exit code 1 and a one-line message`, async (t) => {
       const upstream = await startUpstream(t)
       const code = encodeURIComponent(`process.on('SIGUSR2', () => { ${mishap} })`)
       const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
       const program = await startProgram(t, upstream.url, { env })
       program.child.kill('SIGUSR2')
-      await failsInWords(program, /stopped by an unexpected error: boom at once/)
+      await failsWithMessage(program, /stopped by an unexpected error: boom at once/)
     })
   }
 
@@ -402,7 +402,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
       throw new Error('boom')
     })`)
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-    // What is cut off holds nobody back: only that it has halted does.
+    // An aborted write blocks nobody: only the halt does.
     const settings = { fence: { settle: '0s' } }
     const program = await startProgram(t, upstream.url, { env, settings })
     // Nobody reads the log, and a line for each takeover makes it longer than a pipe holds.
@@ -430,7 +430,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     assert.equal(upstream.seen.length, forwarded)
   })
 
-  test('the thread of the store dies: exit code 1 in words, and what was logged last is on stdout', async (t) => {
+  test('the thread of the store dies: exit code 1 with a message, and what was logged last is on stdout', async (t) => {
     const upstream = await startUpstream(t)
     // The stop comes with the death, so that its line is logged at the very end.
     const code = encodeURIComponent(`
@@ -450,7 +450,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     await write(program.port, 42)
     assert.equal((await write(program.port, 41)).status, 409)
     program.child.kill('SIGUSR2')
-    await failsInWords(program, /the thread of the store died, restart the process/)
+    await failsWithMessage(program, /the thread of the store died, restart the process/)
     const events = program.log().map(({ event }) => event)
     // Whatever else is still to be recorded fails.
     const others = events.filter((event) => event !== 'store_error')
@@ -490,8 +490,8 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     const log = new URL('../../src/base/log.js', import.meta.url).href
     const code = `
       const { log, flush } = (await import('${log}')).stdoutLog('info')
-      const words = 'x'.repeat(1000)
-      for (let i = 0; i < 64 * 1024; i++) log.info(words)
+      const message = 'x'.repeat(1000)
+      for (let i = 0; i < 64 * 1024; i++) log.info(message)
       gc()
       process.stderr.write(String(process.memoryUsage().heapUsed / 2 ** 20))
       await flush()

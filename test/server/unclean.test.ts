@@ -15,7 +15,7 @@ import { startProgram, type Started } from '../support/program.ts'
 
 /**
  * A killed process may leave writes in flight that the next one does not know of. These tests measure
- * when the next process sends what, at a backend that outlives both.
+ * when the next process sends what, at an upstream that outlives both.
  */
 
 /** Does not pass during a test. */
@@ -30,7 +30,7 @@ interface Begun {
   readonly at: number
 }
 
-/** A backend that answers `/held` only when told to. It records which writes began to arrive, and when. */
+/** An upstream that responds `/held` only when told to. It records which writes began to arrive, and when. */
 async function outlivingUpstream(t: TestContext) {
   const held: ServerResponse[] = []
   const begun: Begun[] = []
@@ -61,7 +61,7 @@ async function passesAtOnce(program: Started, job: number, token: number): Promi
   assert.ok(await isSettling(program), 'it did not wait until all had settled')
 }
 
-/** Checks that a write of `token` reaches the backend only after the scope has settled. */
+/** Checks that a write of `token` reaches the upstream only after the scope has settled. */
 async function passesSettled(
   program: Started,
   begun: readonly Begun[],
@@ -182,7 +182,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
   })
 })
 
-test('every mark that an answer named is there after kill -9 in the middle of takeovers', async (t) => {
+test('every mark that a response named is there after kill -9 in the middle of takeovers', async (t) => {
   const SCOPES = 20
   const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)

@@ -1,7 +1,7 @@
 /**
- * Certificates and keys from PEM files. They are read again and again, because they are renewed while
- * the process runs. cert-manager does so, and Kubernetes then replaces the mounted files by changing a
- * symbolic link above them, which causes no event on the files.
+ * Certificates and keys from PEM files, which may be renewed while the process runs (for example by
+ * cert-manager). The files are polled: Kubernetes replaces mounted files by swapping a symbolic link
+ * in their path, which causes no event on the files.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -12,12 +12,12 @@ import { readRegularFile } from '../../base/regular-file.ts'
 
 /** The paths of PEM files, or their contents. The names are those of the settings. */
 export interface Pem {
-  /** A certificate, and behind it those that lead to its authority. */
+  /** A certificate, followed by its intermediate certificates. */
   readonly cert?: string
   readonly key?: string
-  /** The authorities that servers are checked against. */
+  /** The CAs that verify servers. */
   readonly ca?: string
-  /** The authorities that clients are checked against. */
+  /** The CAs that verify clients. */
   readonly clientCa?: string
 }
 
@@ -43,12 +43,12 @@ export class CertificateError extends Error {
 }
 
 /**
- * Returns `files` with the contents of the files in place of their paths. Rejects with a
- * CertificateError if a file cannot be read, or if they do not fit together.
+ * Returns `files` with each path replaced by the file's contents. Rejects with a CertificateError if
+ * a file is unreadable or invalid, or if the key does not match the certificate.
  */
 export async function readPem<F extends Pem>(files: F): Promise<F> {
   const contents: { -readonly [setting in keyof Pem]: string } = {}
-  // One after the other: on a disk that hangs, each read holds one of the few threads that Node has.
+  // Sequential, because on a hung disk each read blocks a thread of libuv's small pool.
   for (const setting of SETTINGS) {
     const path = files[setting]
     if (path === undefined) continue
@@ -62,7 +62,7 @@ export async function readPem<F extends Pem>(files: F): Promise<F> {
 
 function check(files: Pem, { cert, key, ca, clientCa }: Pem): void {
   for (const [setting, pem] of Object.entries({ cert, ca, clientCa })) {
-    // Node takes a file without any authority, and then trusts nobody.
+    // Node would accept a CA file without certificates, and then trust no peer.
     if (pem === undefined || areCertificates(pem)) continue
     const known = setting as 'cert' | 'ca' | 'clientCa'
     throw new CertificateError(known, files[known], 'holds no certificate in PEM form, or only a part of one') // prettier-ignore
@@ -73,7 +73,7 @@ function check(files: Pem, { cert, key, ca, clientCa }: Pem): void {
   try {
     createSecureContext({ cert, key })
   } catch (error) {
-    throw new CertificateError('cert', files.cert, `cannot be used: ${wordsOf(error)}`)
+    throw new CertificateError('cert', files.cert, `cannot be used: ${messageOf(error)}`)
   }
 }
 
@@ -89,7 +89,7 @@ function areCertificates(pem: string): boolean {
 
 function errorInKey(key: string, cert: string, files: Pem): string | undefined {
   if (key.includes('ENCRYPTED')) {
-    return 'has a passphrase, which nobody is there to type; remove it from the key'
+    return 'has a passphrase, which is not supported; remove it from the key'
   }
   try {
     const belongs = new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))
@@ -108,11 +108,11 @@ function whyUnread(error: unknown): string {
     case 'EISDIR':
       return 'is a folder'
     default:
-      return `cannot be read: ${wordsOf(error)}`
+      return `cannot be read: ${messageOf(error)}`
   }
 }
 
-function wordsOf(error: unknown): string {
+function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
 
@@ -121,25 +121,25 @@ export function expiryOf(cert: string): number {
   return Date.parse(new X509Certificate(cert).validTo) / 1000
 }
 
-const LOOK_MS = 10_000
+const POLL_MS = 10_000
 
 /**
- * Reads the files every `everyMs`, until the returned function is called. `changed` gets what is in
- * use from then on. While the files cannot be used, the previous ones stay in use. Also warns of a
- * certificate that expires.
+ * Polls the files every `everyMs`, until the returned function is called. Calls `changed` with new,
+ * valid contents. While the files are invalid, the previous contents stay in use. Also warns when the
+ * certificate is about to expire.
  */
 export function watchPem<F extends Pem>(
   files: F,
   current: F,
   log: Log,
   changed: (renewed: F) => void,
-  everyMs = LOOK_MS,
+  everyMs = POLL_MS,
 ): () => void {
   let known = current
   let lastReason = ''
   let loggedReason = ''
   let loggedAge: Age = 'young'
-  const look = async () => {
+  const poll = async () => {
     try {
       const renewed = await readPem(files)
       lastReason = loggedReason = ''
@@ -149,8 +149,8 @@ export function watchPem<F extends Pem>(
       loggedAge = 'young'
       log.info({ event: 'certificate_read', file: files.cert ?? files.ca }, 'the certificate changed') // prettier-ignore
     } catch (error) {
-      const reason = wordsOf(error)
-      // What is wrong only once was just being written.
+      const reason = messageOf(error)
+      // A single failure may come from a file that was being written.
       if (reason === lastReason && reason !== loggedReason) {
         loggedReason = reason
         log.warn({ event: 'certificate_unreadable', err: error }, 'the previous certificate stays in use') // prettier-ignore
@@ -173,7 +173,7 @@ export function watchPem<F extends Pem>(
       warn()
       await sleep(everyMs, undefined, { ref: false })
       if (end.signal.aborted) return
-      await look()
+      await poll()
     }
   }
   void watch()
@@ -183,11 +183,11 @@ export function watchPem<F extends Pem>(
 type Age = 'young' | 'old' | 'expired'
 
 const WARNINGS = {
-  old: 'the certificate expires soon, and nobody has renewed it',
-  expired: 'the certificate has expired: others refuse it',
+  old: 'the certificate expires soon, and has not been renewed',
+  expired: 'the certificate has expired: peers will reject it',
 } as const
 
-/** A certificate is old in the last tenth of its time. Whoever renews it in time does so before. */
+/** A certificate is old in the last tenth of its validity period. Timely renewals happen earlier. */
 function ageOf(cert: string): Age {
   const { validFrom, validTo } = new X509Certificate(cert)
   const [from, to, now] = [Date.parse(validFrom), Date.parse(validTo), Date.now()]

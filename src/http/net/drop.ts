@@ -3,39 +3,39 @@ import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 
 /**
- * Closes a connection at once, and makes the kernel forget what it has not sent yet. After an ordinary
- * close, it would send that whenever the other side reads on, up to some megabytes. And an HTTP/1.0
- * answer that ends with its connection would look complete.
+ * Resets a connection, so that the kernel discards unsent data. After an ordinary close, the kernel
+ * would still deliver up to several megabytes whenever the peer reads. A truncated, close-delimited
+ * HTTP/1.0 response would also look complete.
  *
- * A Unix socket cannot be reset. What was written to it is already in the reader's queue, which holds
- * about 200 KiB. The reader gets that, and then an ordinary end.
+ * A Unix socket cannot be reset. Written data is already in the reader's queue, which holds about 200
+ * KiB. The reader gets that data, and then an ordinary EOF.
  */
 export function drop(socket: Socket): void {
-  const carrier = transportOf(socket)
-  // Only an open TCP connection has another side with an address. And in the moment in which our side
-  // ends, a reset fails, and Node would lose the connection for ever.
+  const transport = transportOf(socket)
+  // Only an open TCP connection has a remote address. A reset also fails while our side is shutting
+  // down, and Node would then leak the socket.
   const isEnding = socket.writableEnded && socket.writableLength === 0 && !socket.writableFinished
-  if (carrier.remoteAddress === undefined || isEnding) socket.destroy()
-  else if (carrier === socket) socket.resetAndDestroy()
+  if (transport.remoteAddress === undefined || isEnding) socket.destroy()
+  else if (transport === socket) socket.resetAndDestroy()
   else {
-    // The TLS socket has to close its carrier itself. If the carrier is gone before, and this is called
-    // during the handshake, Node frees memory that OpenSSL still uses.
-    carrier.destroy = () => {
-      Reflect.deleteProperty(carrier, 'destroy')
-      return carrier.resetAndDestroy()
+    // The TLS socket has to close its transport itself. If the transport closes first during the
+    // handshake, Node frees memory that OpenSSL still uses.
+    transport.destroy = () => {
+      Reflect.deleteProperty(transport, 'destroy')
+      return transport.resetAndDestroy()
     }
     socket.destroy()
   }
 }
 
-/** The TCP connection or Unix socket that carries TLS, or `socket` itself if that is one. */
+/** The TCP or Unix socket under a TLS socket. Any other socket is returned unchanged. */
 export function transportOf(socket: Socket): Socket {
   // Node's types lack this.
   const parent: unknown = Reflect.get(socket, '_parent')
   return parent instanceof Socket ? parent : socket
 }
 
-/** Does not ask for the class, because plain HTTP need not load TLS. */
+/** Avoids `instanceof`, so that this module does not load `node:tls`. */
 export function isTls(socket: Duplex): socket is TLSSocket {
   return 'encrypted' in socket
 }

@@ -2,7 +2,7 @@ import type { Agent, Dispatcher, buildConnector } from 'undici'
 import type { ServerTls } from './certificate.ts'
 import { toReplica } from './replica-tls.ts'
 
-/** No replica has more to say. Something else may listen at its address by now. */
+/** No replica sends more, but another server may have taken over its address. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 /** Sends requests to the data ports of other replicas. */
@@ -10,18 +10,18 @@ export class ReplicaAgent {
   /** Loaded at startup, and only by proxies that have replicas. */
   readonly #undici = import('undici')
   #tls: buildConnector.BuildOptions = {}
-  /** Opens connections. Those that are open stay so when the certificate changes. */
+  /** Replaced when the certificate changes. Open connections stay open. */
   #connect: buildConnector.connector | undefined
   #agent: Agent | undefined
 
-  /** Uses the certificate of the data port for connections to replicas that take TLS. */
+  /** Uses the data port's certificate for TLS connections to other replicas. */
   useTls(tls: ServerTls): void {
-    // A session is kept by the name of the server, which is the same for all replicas.
+    // TLS sessions are cached by server name, which is the same for all replicas.
     this.#tls = { ...toReplica(tls), maxCachedSessions: 0 }
     this.#connect = undefined
   }
 
-  /** `address` is what the other replica says of itself: `host:port`, or `https://host:port`. */
+  /** `address` is the replica's advertised address: `host:port` or `https://host:port`. */
   async request(
     address: string,
     options: Omit<Dispatcher.RequestOptions, 'origin'>,
@@ -36,7 +36,7 @@ export class ReplicaAgent {
     return this.#agent.request({ ...options, origin })
   }
 
-  /** Breaks off what is under way. */
+  /** Aborts pending requests. */
   async close(): Promise<void> {
     await this.#agent?.destroy()
   }

@@ -12,8 +12,8 @@ export class ListenError extends Error {
 }
 
 /**
- * A socket that systemd listens on, and that this process was started with. It outlives the process:
- * connections that come during a restart wait in the kernel for the next one.
+ * A listening socket passed by systemd. It outlives the process, so connections that arrive during a
+ * restart wait in the kernel.
  */
 export interface InheritedSocket {
   readonly fd: number
@@ -21,20 +21,24 @@ export interface InheritedSocket {
   readonly name: string
 }
 
-/** Lets a server listen. If `isPrivate`, only this user can open its Unix socket. Rejects with a `ListenError`. */
+/**
+ * Starts listening. If `isPrivate`, only this user can open a Unix socket. Rejects with a
+ * `ListenError`.
+ */
 export async function listen(
   server: Server,
-  place: Address | SocketPath | InheritedSocket,
+  address: Address | SocketPath | InheritedSocket,
   isPrivate = false,
 ): Promise<void> {
   try {
-    if ('path' in place) await listenOnPath(server, place.path, isPrivate)
-    else if ('fd' in place) await begin(server, { fd: place.fd, backlog: LONGEST_BACKLOG })
-    else await begin(server, { host: bindable(place.host), port: place.port })
+    if ('path' in address) await listenOnPath(server, address.path, isPrivate)
+    else if ('fd' in address) await begin(server, { fd: address.fd, backlog: LONGEST_BACKLOG })
+    else await begin(server, { host: bindable(address.host), port: address.port })
   } catch (error) {
     if (!(error instanceof Error) || error instanceof ListenError) throw error
-    const name = 'fd' in place ? `the socket ${place.name} from systemd` : formatAddress(place)
-    throw new ListenError(`${name} ${reasonOf(error, place)}`)
+    const name =
+      'fd' in address ? `the socket ${address.name} from systemd` : formatAddress(address)
+    throw new ListenError(`${name} ${reasonOf(error, address)}`)
   }
   // From now on, an error means that one connection could not be accepted.
   server.on('error', () => undefined)
@@ -50,23 +54,23 @@ export function bindable(host: string): string {
 
 /** Where a server listens: `host:port`, or `unix:/path`. Only `unix:` if systemd made the socket. */
 export function addressOf(server: Server): string {
-  const place = server.address()
-  if (typeof place !== 'object') return formatAddress({ path: place })
-  return place === null ? 'unix:' : formatAddress({ host: place.address, port: place.port })
+  const address = server.address()
+  if (typeof address !== 'object') return formatAddress({ path: address })
+  return address === null ? 'unix:' : formatAddress({ host: address.address, port: address.port })
 }
 
 /**
- * Takes the sockets that systemd has handed over out of the environment, as sd_listen_fds(3) does. Node
- * has made them close-on-exec.
+ * Reads the sockets passed by systemd and unsets their variables, as sd_listen_fds(3) does. Node has
+ * made them close-on-exec.
  *
- * @throws ListenError if the variables are for this process, but make no sense.
+ * @throws ListenError if the variables are for this process, but are invalid.
  */
 export function takeInheritedSockets(env: NodeJS.ProcessEnv, pid: number): InheritedSocket[] {
   const { LISTEN_PID: recipient, LISTEN_FDS: count, LISTEN_FDNAMES: names } = env
   delete env['LISTEN_PID']
   delete env['LISTEN_FDS']
   delete env['LISTEN_FDNAMES']
-  // Meant for a process that started this one.
+  // The variables may be meant for a parent process.
   if (recipient !== String(pid) || count === undefined) return []
   const sockets = /^[1-9][0-9]{0,3}$/.test(count)
     ? Array.from({ length: Number(count) }, (_, i) => i)
@@ -74,7 +78,7 @@ export function takeInheritedSockets(env: NodeJS.ProcessEnv, pid: number): Inher
   const nameOf = names?.split(':') ?? sockets.map(() => 'unknown')
   if (sockets.length === 0 || nameOf.length !== sockets.length) {
     throw new ListenError(
-      `LISTEN_FDS=${count} and LISTEN_FDNAMES=${names ?? ''} do not fit together; systemd sets them, so remove what else does`,
+      `LISTEN_FDS=${count} and LISTEN_FDNAMES=${names ?? ''} do not match; only systemd should set them`,
     )
   }
   return sockets.map((i) => ({ fd: FIRST_FD + i, name: nameOf[i] ?? '' }))
@@ -96,16 +100,17 @@ async function begin(
 }
 
 /**
- * Listens on a Unix socket, in place of one that a dead process has left behind. Unless `isPrivate`, whoever
- * may enter its folder may connect, as with the sockets of systemd. Node removes the socket when the server
- * closes.
+ * Listens on a Unix socket, replacing a stale one from a dead process. Unless `isPrivate`, any user
+ * with access to the directory may connect, as with systemd's sockets. Node removes the socket when
+ * the server closes.
  *
- * Of two processes that find a dead socket at once, the slower one could remove the new one of the other. So
- * only the holder of a lock may look, remove and listen. Node has no locks of files, but SQLite has. The kernel
- * frees them when their process dies. The file stays: to remove it would have the same race.
+ * If two processes find a stale socket at once, the slower one could remove the other's new socket.
+ * So a lock covers the check, the removal and the listen. Node has no file locks, so this uses
+ * SQLite's, which the kernel releases when the process dies. The lock file stays, because removing it
+ * would have the same race.
  */
 async function listenOnPath(server: Server, path: string, isPrivate: boolean): Promise<void> {
-  // Node would cut a longer path short, and listen somewhere else.
+  // Node would truncate a longer path, and listen somewhere else.
   if (Buffer.byteLength(path) > MAX_PATH) {
     throw new ListenError(
       `${formatAddress({ path })} is longer than the ${MAX_PATH} bytes that the path of a socket may have; choose a shorter one`,
@@ -119,11 +124,11 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
     await beginHere()
     return
   } catch {
-    // A dead one may be in the way. Whatever else it is, the next attempt tells.
+    // A stale socket may be in the way. The second attempt reports any other error.
   }
   const Database = await sqliteDriver()
   const lock = `${path}.lock`
-  // Whoever could read the file could lock it.
+  // Any user who can read the file could lock it.
   writeFileSync(lock, '', { flag: 'a', mode: 0o600 })
   const db = new Database(lock, { timeout: 0 })
   try {
@@ -137,13 +142,13 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
 
 const MAX_PATH = 107
 
-/** Nobody else can connect, not even in the first moment: the kernel takes the mode from the umask. */
+/** Sets the mode through the umask, so that other users cannot connect before the chmod. */
 async function beginPrivately(server: Server, path: string): Promise<void> {
-  // Other threads may make folders meanwhile, and need the x.
+  // Keeps the owner's execute bit, because other threads may create directories meanwhile.
   const before = process.umask(0o077)
   let begun: Promise<void>
   try {
-    // This has made the socket when it returns.
+    // Creates the socket synchronously.
     begun = begin(server, { path })
   } finally {
     process.umask(before)
@@ -158,7 +163,7 @@ async function isDead(path: string): Promise<boolean> {
   if (found === undefined) return false
   if (!found.isSocket()) {
     throw new ListenError(
-      `${formatAddress({ path })} is there already, and is not a socket; move it away or choose another path`,
+      `${formatAddress({ path })} already exists and is not a socket; move it or choose another path`,
     )
   }
   const client = connect(path)
@@ -168,7 +173,7 @@ async function isDead(path: string): Promise<boolean> {
   } catch (error) {
     const code = codeOf(error)
     if (code === 'ECONNREFUSED') return true
-    // Too many clients are waiting for the process that listens.
+    // A process is listening, but its backlog is full.
     if (code === 'EAGAIN') return false
     throw error
   } finally {
@@ -176,12 +181,12 @@ async function isDead(path: string): Promise<boolean> {
   }
 }
 
-function reasonOf(error: Error, place: Address | SocketPath | InheritedSocket): string {
-  if ('path' in place) return reasonOfPath(error, dirname(place.path))
+function reasonOf(error: Error, address: Address | SocketPath | InheritedSocket): string {
+  if ('path' in address) return reasonOfPath(error, dirname(address.path))
   const code = codeOf(error)
-  if ('fd' in place) {
+  if ('fd' in address) {
     return code === 'EINVAL'
-      ? 'does not take connections; its unit needs ListenStream= and Accept=no'
+      ? 'does not accept connections; its unit needs ListenStream= and Accept=no'
       : `cannot be used: ${error.message}`
   }
   switch (code) {
@@ -204,11 +209,11 @@ function reasonOfPath(error: Error, folder: string): string {
       return 'is in use by another process; stop that one or choose another path'
     case 'ENOENT':
     case 'ENOTDIR':
-      return `cannot be made, because there is no folder ${folder}; make it first`
+      return `cannot be created, because there is no folder ${folder}; create it first`
     case 'EACCES':
     case 'EPERM':
     case 'EROFS':
-      return `cannot be made by this user; let it write to the folder ${folder}, and remove what another user has left there`
+      return `cannot be created by this user; let it write to the folder ${folder}, and remove what another user has left there`
     default:
       return `cannot be listened on: ${error.message}`
   }

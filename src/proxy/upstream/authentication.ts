@@ -5,7 +5,7 @@ import type { ResponseHead } from './http1/parser.ts'
 /** The scheme begins a header value, or an item of a list. A false match only costs a connection. */
 const SCHEME = /(?:^|,)\s*(?:NTLM|Negotiate|Nego2|Kerberos|PKU2U|CredSSP)/i
 
-/** Whether the request headers, names and values in turn, carry credentials of such a scheme. */
+/** Whether the request headers, alternating names and values, carry credentials of such a scheme. */
 export function hasConnectionCredentials(headers: readonly string[]): boolean {
   return namesScheme(headers, 'authorization')
 }

@@ -3,29 +3,24 @@ import { connect as connectTls, createSecureContext } from 'node:tls'
 import type { ForwardSettings } from './exchange.ts'
 import { explain } from './unreachable.ts'
 
-/** As much as Node reads at once. */
+/** The size of Node's socket reads. */
 const READ_BYTES = 64 * 1024
 
-/** The longest time that the backend has to accept a connection. */
+/** How long the upstream has to accept a connection. */
 const CONNECT_TIMEOUT_MS = 10_000
 
-/** How often a Unix socket is tried again while too many connections wait there. */
+/** The retry interval while a Unix socket's backlog is full. */
 const FULL_QUEUE_MS = 10
 
-/**
- * Opens a connection to the backend, and reports once whether that worked. Returns a function that
- * breaks it off.
- */
+/** Opens an upstream connection, and calls `done` once. Returns a function that aborts the attempt. */
 export type Connect = (done: (...outcome: [null, Socket] | [Error, null]) => void) => () => void
 
 /**
- * Returns what connects to the backend: over TCP or a Unix socket, and with TLS if the URL says so.
+ * Returns a function that connects to the upstream over TCP or a Unix socket, with TLS for an https
+ * URL. It opens the TCP socket itself, because one that Node's TLS socket opens cannot be reset.
  *
- * It opens the TCP connection itself and does not leave that to Node's TLS socket, where nothing could
- * reset it.
- *
- * `sharesMemory`: what a connection has read is valid only while it emits `data`. To allocate memory for each
- * read takes as long as the read.
+ * With `sharesMemory`, all connections share one read buffer, so a chunk is valid only during its
+ * `data` event. Allocating a buffer for each read takes as long as the read.
  *
  * @throws Error if `tls` holds no valid certificate or key.
  */
@@ -34,14 +29,14 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
   const { protocol, hostname, port } = new URL(settings.url)
   const isSecure = protocol === 'https:'
   const host = hostname.replace(/^\[|\]$/g, '')
-  const place = {
+  const address = {
     ...(socketPath === undefined
       ? { host, port: port === '' ? (isSecure ? 443 : 80) : Number(port) }
       : { path: socketPath }),
-    // Before version 22 of Node, its own limit is a quarter of that.
+    // Before Node 22, the default is a quarter of this.
     highWaterMark: READ_BYTES,
   }
-  // The certificate has to name the backend. Node would look for the client's Host.
+  // The certificate must match the upstream's name, not the client's Host header.
   const name = tls?.serverName ?? host
   const { ca, cert, key } = tls ?? {}
   const secure = isSecure && {
@@ -53,7 +48,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
   }
   const input = sharesMemory && !isSecure ? Buffer.allocUnsafeSlow(READ_BYTES) : undefined
   const limitMs = Math.min(CONNECT_TIMEOUT_MS, responseTimeoutMs)
-  /** Spares the next connection a part of the handshake. */
+  /** Lets the next connection resume the TLS session. */
   let session: Buffer | undefined
 
   return (done) => {
@@ -68,7 +63,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
     const fail = (error: NodeJS.ErrnoException) => {
       if (isOver) return
       if (error.code === 'EAGAIN') {
-        // Where TCP would wait for the backend to accept more connections, a Unix socket fails.
+        // With a full backlog, TCP waits but a Unix socket fails.
         again = setTimeout(open, FULL_QUEUE_MS)
         return
       }
@@ -87,7 +82,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         callback: (bytes: number) => plain.emit('data', input.subarray(0, bytes)),
       }
       const plain: Socket = net
-        .connect({ ...place, ...(onread && { onread }) })
+        .connect({ ...address, ...(onread && { onread }) })
         .on('error', fail)
         .setNoDelay(true)
         .setKeepAlive(true, 60_000)
@@ -101,7 +96,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         encrypted.on('session', (next) => (session = next))
         encrypted.on('error', (error: Error) => {
           fail(error)
-          // After a late alert, Node would go on and report a mere end.
+          // After a late alert, Node would otherwise report an ordinary EOF.
           encrypted.destroy(error)
         })
         encrypted.once('secureConnect', () => succeed(encrypted))

@@ -1,25 +1,25 @@
 /** Something that waits for a limited time. */
 export interface Waiting {
-  /** Its index in the watch's list. Only the watch changes it. */
-  place: number
+  /** The index in the list of `Deadlines`, which alone changes it. */
+  index: number
   /**
-   * Gives up if it has waited too long. Returns the time until which it may wait. A time in the
-   * past asks for another look at once.
+   * Times out if the deadline has passed. Returns the next deadline. A time in the past requests
+   * another check at once.
    */
-  look(now: number): number
+  check(now: number): number
 }
 
 /**
- * One timer for all exchanges, set for the earliest time at which one has waited too long. A sign
- * of life does not move the timer. It then fires too early, which costs a look at each exchange.
+ * One timer for all exchanges, set to the earliest deadline. Activity does not reschedule the timer.
+ * It then fires early, which costs one check of each exchange.
  */
 export class Deadlines<Watched extends Waiting> {
   /**
-   * Not a Set. One that is added to and deleted from all the time leaves its outgrown tables in
-   * V8's old generation. Those keep all their exchanges in memory until a full collection.
+   * Not a Set: under constant insertion and deletion, a Set leaves old hash tables in V8's old
+   * generation. They retain their exchanges until a full garbage collection.
    */
   readonly #watched: Watched[] = []
-  #looksAt = Infinity
+  #nextCheckAt = Infinity
   #timer: NodeJS.Timeout | undefined
 
   get all(): readonly Watched[] {
@@ -27,35 +27,35 @@ export class Deadlines<Watched extends Waiting> {
   }
 
   add(watched: Watched): void {
-    watched.place = this.#watched.push(watched) - 1
+    watched.index = this.#watched.push(watched) - 1
   }
 
   delete(watched: Watched): void {
     const last = this.#watched.pop()
     if (last === undefined || last === watched) return
-    this.#watched[watched.place] = last
-    last.place = watched.place
+    this.#watched[watched.index] = last
+    last.index = watched.index
   }
 
-  /** Makes sure that the next look is no later than `end`. */
-  lookBy(end: number): void {
-    if (this.#looksAt <= end) return
-    this.#looksAt = end
+  /** Schedules a check no later than `end`. */
+  checkBy(end: number): void {
+    if (this.#nextCheckAt <= end) return
+    this.#nextCheckAt = end
     clearTimeout(this.#timer)
-    // A timer may fire up to a millisecond early. Connections keep the process alive, not this.
-    this.#timer = setTimeout(this.#look, end - performance.now() + 1).unref()
+    // A timer may fire up to a millisecond early. The connections keep the process alive.
+    this.#timer = setTimeout(this.#check, end - performance.now() + 1).unref()
   }
 
-  readonly #look = (): void => {
-    this.#looksAt = Infinity
+  readonly #check = (): void => {
+    this.#nextCheckAt = Infinity
     const now = performance.now()
     let again = false
     for (const watched of this.all) {
-      const end = watched.look(now)
-      if (end > now) this.lookBy(end)
+      const end = watched.check(now)
+      if (end > now) this.checkBy(end)
       else again = true
     }
     // After the process was paused, timers fire before it reads what has arrived meanwhile.
-    if (again) setImmediate(this.#look)
+    if (again) setImmediate(this.#check)
   }
 }

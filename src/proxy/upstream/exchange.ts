@@ -5,37 +5,37 @@ import type { Framing } from '../../http/framing.ts'
 import type { Upload } from './upload.ts'
 
 /**
- * The contract between the proxy and what carries its exchanges with the backend. Its core is that
- * each exchange says exactly once how it ended. The barrier relies on that.
+ * The contract between the proxy and its upstream clients. Each exchange reports its outcome exactly
+ * once. The barrier relies on that.
  */
 
-/** A request to the backend, and whom to answer. */
+/** A request to forward, and the response to its client. */
 export interface Outgoing {
   readonly req: IncomingMessage
   readonly res: ServerResponse
-  /** The request target in origin-form, as it came. */
+  /** The request target in origin-form, as received. */
   readonly path: string
   readonly framing: Framing
-  /** The body, if it is sent in parts. */
+  /** The body, if it is streamed. */
   readonly upload: Upload | undefined
   /**
-   * The header fields for the backend, names and values in turn, without hop-by-hop fields and
+   * The headers for the upstream, alternating names and values, without hop-by-hop headers and
    * framing. The forwarder owns the array and may change it.
    */
   readonly headers: string[]
-  /** The fields that the proxy adds to the answer, names and values in turn. */
+  /** The headers that the proxy adds to the response, alternating names and values. */
   readonly responseHeaders: readonly string[]
   /**
-   * If the client leaves after the whole request was sent, a write continues, because the barrier
-   * has to know when it ends. A read is broken off.
+   * If the client disconnects after the request was fully sent, a write continues, because the
+   * barrier has to know when it ends. A read is aborted.
    */
   readonly isWrite: boolean
-  /** For an upgrade: the client's connection, and what arrived behind the head of the request. */
+  /** For an upgrade: the client's socket, and the bytes that followed the request head. */
   readonly upgrade: { readonly socket: Socket; readonly head: Buffer } | undefined
   /**
-   * Whether this proxy may still send the write. It is asked right before the head leaves and before
-   * each part of the body. If it says no, the exchange is cut off. Undefined if nobody else can take
-   * the scope over unnoticed: for reads, and if no other proxy shares the store.
+   * Whether this proxy may still send the write. Called right before the head and before each body
+   * chunk; false aborts the exchange. Undefined if no unnoticed takeover is possible: for reads, and
+   * if no other replica shares the store.
    */
   readonly mayContinue: (() => boolean) | undefined
   /**
@@ -47,22 +47,25 @@ export interface Outgoing {
 
 export interface Exchange {
   /**
-   * Resolves when the exchange is over, whether or not the client stayed. Never rejects. If the
-   * backend's response had not begun by then, the client still needs an answer.
+   * Resolves when the exchange is over, even if the client has disconnected. Never rejects. If the
+   * upstream's response has not begun by then, the caller must respond.
    */
   readonly ended: Promise<Outcome>
   /**
-   * Makes room for a newer owner that waits. A request that is not sent whole is cut off at once,
-   * unless `onTakeover` lets it finish. Otherwise the response is read as fast as the upstream sends
-   * it, for `responseTimeout` at most.
+   * Called when a newer owner is waiting. A request that is not fully sent is aborted, unless
+   * `onTakeover` lets it finish. Otherwise the response is read as fast as the upstream sends it, for
+   * `responseTimeout` at most.
    */
   overtake(): void
   /**
-   * Breaks the exchange off at once, even if the request was sent whole, because the proxy can no
-   * longer say that it is in order. An upgraded connection is closed.
+   * Aborts the exchange, even if the request was fully sent, because the proxy can no longer
+   * guarantee its order. An upgraded connection is closed.
    */
   cut(): void
-  /** When it gives up, by `performance.now()`, if the backend stays silent. Undefined if nothing limits it. */
+  /**
+   * When the exchange times out if the upstream stays silent, by `performance.now()`. Undefined if
+   * never.
+   */
   readonly endsBy?: number | undefined
   /**
    * When bytes from the client were last handed to the upstream connection, by `performance.now()`.
@@ -71,19 +74,19 @@ export interface Exchange {
   readonly lastSentAt?: number | undefined
 }
 
-/** Carries exchanges. The tests replace it with one that is known to be wrong. */
+/** Runs exchanges with the upstream. Tests substitute broken variants. */
 export interface Forwarder {
   send(outgoing: Outgoing): Exchange
-  /** Breaks off every exchange and closes every connection. */
+  /** Aborts every exchange and closes every connection. */
   close(): Promise<void>
 }
 
 export interface ForwardSettings {
-  /** Origin of the backend: `http://host:port`. */
+  /** Origin of the upstream: `http://host:port`. */
   readonly url: string
-  /** The Unix socket that leads to the backend, if there is one. Then `url` is only a name. */
+  /** The upstream's Unix socket, if any. `url` then provides only the scheme and host name. */
   readonly socketPath: string | undefined
-  /** Undefined for the defaults: the system's authorities, no certificate, the name in `url`. */
+  /** Undefined for the defaults: the system CAs, no client certificate, the host in `url`. */
   readonly tls: UpstreamTls | undefined
   readonly responseTimeoutMs: number
   readonly clientTimeoutMs: number
@@ -97,7 +100,7 @@ export interface ForwardSettings {
   readonly keepAliveMs: number
 }
 
-/** The contents of PEM files, and the name that the backend's certificate must have. */
+/** The contents of PEM files, and the name that the upstream's certificate must have. */
 export interface UpstreamTls {
   readonly ca?: string
   readonly cert?: string

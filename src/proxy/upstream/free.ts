@@ -1,14 +1,14 @@
 import { MessageChannel } from 'node:worker_threads'
 
-/** A closed port takes over what is sent through it, and drops it. */
+/** A closed port detaches the buffers transferred to it, and frees them. */
 const { port1: nowhere } = new MessageChannel()
 nowhere.close()
 
 /**
- * Frees the memory of a buffer at once. Nobody may need it any more, nor may the kernel still have to read it.
+ * Frees a buffer's memory at once. The buffer must be unused, and no write of it may be pending.
  *
- * Otherwise V8 would look through the whole heap for garbage each time that some dozen megabytes have passed
- * through this process. That takes longer than to pass them on.
+ * Otherwise V8 would run a full garbage collection for every few dozen megabytes forwarded, which
+ * takes longer than forwarding them.
  */
 export function free({ buffer, byteLength }: Buffer): void {
   // Small buffers share their memory.

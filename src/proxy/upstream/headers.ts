@@ -6,25 +6,25 @@ import { endToEnd, type RequestHeaders } from '../../http/headers.ts'
 import { hostOf } from '../../http/framing.ts'
 import { formatToken, type Token } from '../../base/token.ts'
 
-/** What the proxy tells the backend about a request. */
+/** What the proxy tells the upstream about a request. */
 export interface ForwardingInfo {
   readonly requestId: string
-  /** The name of the token field, as configured. */
+  /** The name of the token header, as configured. */
   readonly tokenHeader: string
   readonly token: Token | undefined
-  /** Tokens have seals, which the backend must not see: it could show them to others. */
+  /** Tokens have seals. The upstream must not see them, because it could leak them. */
   readonly hasSeals: boolean
   /**
-   * Undefined for reads, and for writes that no route covers. They keep their token field, unless tokens
-   * have seals.
+   * Undefined for reads, and for writes that no route covers. They keep their token header, unless
+   * tokens have seals.
    */
   readonly scope: string | undefined
 }
 
 /**
- * The header fields for the backend, names and values in turn: the client's, in their order,
- * without those that end at this hop, and then the proxy's own. The backend gets the token and the
- * scope that the proxy decided on, and nothing else that the client claims about them.
+ * The headers for the upstream, as alternating names and values: the client's end-to-end headers in
+ * order, then the proxy's own. The token and scope that the proxy determined replace any fencing
+ * headers from the client.
  */
 export function upstreamHeaders(
   req: IncomingMessage,
@@ -42,7 +42,7 @@ export function upstreamHeaders(
   kept.push('Via', appended(headers.all('via'), `${req.httpVersion} fencing-proxy`))
   const remote = peerAddress(req.socket)
   kept.push('X-Forwarded-For', appended(headers.all('x-forwarded-for'), remote))
-  // Only the first proxy knows these. If there was one before this, its fields are kept.
+  // Only the first proxy knows these, so values from an earlier proxy are kept.
   if (!headers.has('x-forwarded-proto')) {
     kept.push('X-Forwarded-Proto', isTls(req.socket) ? 'https' : 'http')
   }
@@ -64,9 +64,7 @@ const REPLACED = new Set([
   'x-request-id',
 ])
 
-/**
- * Includes spellings that CGI and WSGI backends cannot tell apart: Fencing_Scope, fencing.scope.
- */
+/** Includes spellings that CGI and WSGI upstreams cannot tell apart: Fencing_Scope, fencing.scope. */
 function claimsFencing(name: string): boolean {
   return name.startsWith('fencing') && /^fencing[^a-z0-9]/.test(name)
 }

@@ -2,19 +2,19 @@ import { STATUS_CODES, type ServerResponse } from 'node:http'
 import { endToEnd, listItems } from '../../http/headers.ts'
 
 /**
- * Which part of a backend's answer the client gets. `headers` has names and values in turn; `names`
- * has the names alone, in lower case.
+ * Filters the upstream's response head for the client. `headers` has alternating names and values;
+ * `names` has only the names, in lower case.
  */
 
 /**
- * The backend's reason phrase, or the standard one if that has control characters. With those, Node
- * would throw instead of writing the answer.
+ * The upstream's reason phrase, or the standard one if that has control characters. With those, Node
+ * would throw instead of writing the response.
  */
 export function plainPhrase(status: number, phrase: string): string {
   return /^[\t\x20-\x7e\x80-\xff]*$/.test(phrase) ? phrase : (STATUS_CODES[status] ?? '')
 }
 
-/** The fields that the client gets. */
+/** The headers that the client gets. */
 export function forwardedHeaders(
   res: ServerResponse,
   status: number,
@@ -24,7 +24,7 @@ export function forwardedHeaders(
   const passed = endToEnd(headers, names, status === 204 ? isOursOrLength : isProxyHeader)
   const protocols = status === 426 ? valuesOf('upgrade', headers, names) : []
   if (protocols.length > 0) {
-    // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that field.
+    // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that header.
     const connection = res.shouldKeepAlive ? 'Upgrade' : 'close, Upgrade'
     passed.push('Upgrade', protocols.join(', '), 'Connection', connection)
   }
@@ -32,8 +32,8 @@ export function forwardedHeaders(
 }
 
 /**
- * Passes on an interim answer (RFC 9110, 15.2), such as 103 Early Hints. Drops it if the client
- * reads too slowly to profit from it.
+ * Forwards an interim response (RFC 9110, 15.2), such as 103 Early Hints. Drops it if the client
+ * reads too slowly to benefit.
  */
 export function passInterim(
   res: ServerResponse,
@@ -60,15 +60,12 @@ function valuesOf(name: string, headers: readonly string[], names: readonly stri
   return headers.filter((_, i) => i % 2 === 1 && names[(i - 1) / 2] === name)
 }
 
-/** Whether only the proxy may set this field. */
+/** Whether only the proxy may set this header. */
 export function isProxyHeader(name: string): boolean {
   return name === 'x-request-id' || name.startsWith('fencing-')
 }
 
-/**
- * For a 204, which must not have a length (RFC 9110, 8.6). One that came anyway could confuse the
- * client.
- */
+/** A 1xx or 204 must not have a Content-Length (RFC 9110, 8.6). Forwarding one could confuse the client. */
 function isOursOrLength(name: string): boolean {
   return name === 'content-length' || isProxyHeader(name)
 }

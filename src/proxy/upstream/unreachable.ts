@@ -1,27 +1,27 @@
 import type { ForwardSettings } from './exchange.ts'
 
-/** Why no connection to the backend could be made, in words for an operator. */
+/** Error messages that tell an operator why an upstream connection failed. */
 
 const UNTRUSTED =
-  "the backend's certificate comes from an authority that is not trusted: give the authority's certificate as upstream.tls.ca"
+  "the upstream's certificate comes from an authority that is not trusted: give the authority's certificate as upstream.tls.ca"
 
-const NO_TLS = 'the backend does not speak TLS there: begin upstream.url with http://'
+const NO_TLS = 'the upstream does not speak TLS there: begin upstream.url with http://'
 
-/** By the codes of Node and OpenSSL. */
+/** By Node or OpenSSL error code. */
 const REASONS: Readonly<Record<string, string>> = {
   ENOTFOUND: 'no address is known for the name in upstream.url',
   DEPTH_ZERO_SELF_SIGNED_CERT:
-    "the backend's certificate is self-signed: give it as upstream.tls.ca",
+    "the upstream's certificate is self-signed: give it as upstream.tls.ca",
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
   UNABLE_TO_GET_ISSUER_CERT: UNTRUSTED,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,
   CERT_HAS_EXPIRED:
-    "the backend's certificate has expired, or that of its authority has: renew it, and let the backend load it",
+    "the upstream's certificate has expired, or that of its authority has: renew it, and let the upstream load it",
   CERT_NOT_YET_VALID:
-    "the backend's certificate is not valid yet: check the clocks of both machines",
+    "the upstream's certificate is not valid yet: check the clocks of both machines",
   ERR_TLS_CERT_ALTNAME_INVALID:
-    "the backend's certificate is for another name: set upstream.tls.serverName to a name that it has",
+    "the upstream's certificate is for another name: set upstream.tls.serverName to a name that it has",
   ERR_SSL_WRONG_VERSION_NUMBER: NO_TLS,
   ERR_SSL_PACKET_LENGTH_TOO_LONG: NO_TLS,
 }
@@ -30,19 +30,19 @@ const REASONS: Readonly<Record<string, string>> = {
 const CERTIFICATE_ALERT =
   /_ALERT_(?:(?:BAD|UNSUPPORTED)_CERTIFICATE|CERTIFICATE_(?:REQUIRED|REVOKED|EXPIRED|UNKNOWN)|UNKNOWN_CA)$/
 
-/** The error with what to do about it. */
+/** Wraps a connection error with its cause and fix. */
 export function explain(error: NodeJS.ErrnoException, settings: ForwardSettings): Error {
   const { code = '', message } = error
   const reason = reasonOf(code, settings)
-  // OpenSSL's messages are addresses and lines of its source. Some of Node's are empty.
+  // OpenSSL's messages contain memory addresses and source lines. Some of Node's are empty.
   const original = message === '' || code.startsWith('ERR_SSL_') ? code : message
   return new Error(reason === undefined ? original : `${reason} (${original})`, { cause: error })
 }
 
 /**
- * The explanation, if `error` says that the backend refused the proxy's certificate or missed it. With
- * TLS 1.3 that arrives only after the request was sent. The backend has not let the proxy in, so it has
- * not taken the request.
+ * Explains `error` if the upstream rejected the proxy's client certificate, or required one. With TLS
+ * 1.3, that alert arrives only after the request was sent. The handshake failed, so the upstream has
+ * not processed the request.
  */
 export function explainTlsRejection(
   error: NodeJS.ErrnoException,
@@ -55,17 +55,17 @@ function reasonOf(code: string, { url, socketPath, tls }: ForwardSettings): stri
   const isRefused = code.endsWith('_ALERT_HANDSHAKE_FAILURE')
   if (isRefused || CERTIFICATE_ALERT.test(code)) {
     return tls?.cert === undefined
-      ? `the backend ${isRefused ? 'refuses the handshake, probably because it ' : ''}wants a client certificate: give one as upstream.tls.cert, with its key`
-      : 'the backend does not accept the certificate in upstream.tls.cert: it may have expired, or come from an authority that the backend does not trust'
+      ? `the upstream ${isRefused ? 'refuses the handshake, probably because it ' : ''}requires a client certificate: give one as upstream.tls.cert, with its key`
+      : 'the upstream does not accept the certificate in upstream.tls.cert: it may have expired, or come from an authority that the upstream does not trust'
   }
-  const place = socketPath ?? url
+  const address = socketPath ?? url
   switch (code) {
     case 'ENOENT':
-      return `the socket ${place} does not exist: start the backend, or correct upstream.url`
+      return `the socket ${address} does not exist: start the upstream, or correct upstream.url`
     case 'EACCES':
-      return `this user may not open the socket ${place}: it needs the right to write to the socket, and to enter its folder`
+      return `this user may not open the socket ${address}: it needs the right to write to the socket, and to enter its folder`
     case 'ECONNREFUSED':
-      return `nothing listens on ${place}: start the backend, or correct upstream.url`
+      return `nothing listens on ${address}: start the upstream, or correct upstream.url`
     default:
       return REASONS[code]
   }

@@ -4,25 +4,25 @@ import type { Framing } from '../../http/framing.ts'
 import { free } from './free.ts'
 
 /**
- * A body of up to this length is collected and sent together with its head. That costs less than a
- * stream. And if the client leaves or stalls before the body is whole, nothing was sent, so the
- * outcome of the write is known. The price is this much memory for each connection.
+ * A body up to this size is buffered and sent with its head, which is cheaper than streaming. If the
+ * client disconnects or stalls before the body is complete, nothing was sent, so the outcome is
+ * known. The cost is this much memory for each connection.
  */
 const COLLECTED_BYTES = 16 * 1024
 
-/** Small chunks are joined up to this length. To write each by itself takes longer than to copy them. */
+/** Small chunks are coalesced up to this size. Copying them is faster than writing each one. */
 const JOINED_BYTES = 64 * 1024
 
-/** How much may be read ahead while requests wait: of each body, and of all together. */
+/** The read-ahead limits for waiting requests: for each body, and in total. */
 const AHEAD_BYTES = 1024 * 1024
 const ALL_AHEAD_BYTES = 32 * AHEAD_BYTES
 
-/** How many bytes all requests of a proxy hold in memory because they were read ahead. */
+/** The total bytes that the requests of a proxy have read ahead. */
 export class ReadAhead {
   bytes = 0
 }
 
-/** The body of a request, if it is sent in parts; undefined if it is empty or short. */
+/** The streamed body of a request. Undefined if the body is empty, or short enough to buffer. */
 export function uploadOf(
   req: IncomingMessage,
   framing: Framing,
@@ -33,8 +33,9 @@ export function uploadOf(
 }
 
 /**
- * A request body on its way to the backend. It is a stream of its own, so that it can be destroyed when
- * an exchange ends early. The request must survive that, since its client still has to get an answer.
+ * A request body that is streamed to the upstream. It is a separate stream, so that it can be
+ * destroyed when an exchange ends early. The request must survive that, because its client still
+ * needs a response.
  */
 export class Upload extends Readable {
   readonly #req: IncomingMessage
@@ -51,17 +52,17 @@ export class Upload extends Readable {
     super()
     this.#req = req
     this.#ahead = ahead
-    // Whoever destroys the stream with an error already knows about that error.
+    // The caller of `destroy(error)` already knows the error.
     this.on('error', () => undefined)
   }
 
   /**
-   * Whether the request still waits before it is sent. Meanwhile its body is read, within limits,
-   * because Node notices that a client has left only while it reads.
+   * Whether the request is waiting to be sent. Meanwhile its body is read ahead, within limits,
+   * because Node detects a client disconnect only while it reads.
    */
   set waits(waits: boolean) {
     this.#waits = waits
-    // If the body was read to its end, another call would let the stream end before anybody listens.
+    // If the body is fully read, another `read` would emit 'end' before a listener is attached.
     if (waits && !this.#isReading) this.read(0)
   }
 
@@ -82,18 +83,18 @@ export class Upload extends Readable {
     done(error)
   }
 
-  readonly #onData = (part: Buffer): void => {
-    this.#arrivedBytes += part.length
-    if (this.#arrived.push(part) === 1) setImmediate(this.#pass)
+  readonly #onData = (chunk: Buffer): void => {
+    this.#arrivedBytes += chunk.length
+    if (this.#arrived.push(chunk) === 1) setImmediate(this.#pass)
     if (this.#arrivedBytes >= JOINED_BYTES) this.#pass()
   }
 
   readonly #pass = (): void => {
     if (this.#arrivedBytes === 0) return
-    const part = join(this.#arrived)
+    const chunk = join(this.#arrived)
     this.#arrived = []
     this.#arrivedBytes = 0
-    if (this.push(part) || (this.#waits && this.#mayHold(part.length))) return
+    if (this.push(chunk) || (this.#waits && this.#mayHold(chunk.length))) return
     this.#req.pause()
   }
 
@@ -120,16 +121,16 @@ function join(chunks: readonly Buffer[]): Buffer {
   const [first, second] = chunks
   if (first !== undefined && second === undefined) return first
   const joined = Buffer.concat(chunks)
-  for (const part of chunks) free(part)
+  for (const chunk of chunks) free(chunk)
   return joined
 }
 
-/** Gathers a small body of known length into one piece. */
+/** Buffers a small body of known length. */
 export class BodyCollector {
   readonly #req: IncomingMessage
   readonly #bytes: number
   readonly #events: BodyCollectorEvents
-  /** One buffer for all parts. A list of one-byte parts would take a hundred times their length. */
+  /** One buffer for all chunks. A list of one-byte chunks would need a hundred times the memory. */
   #body: Buffer | undefined
   #filled = 0
   #over = false
@@ -159,10 +160,10 @@ export class BodyCollector {
     this.#req.on('data', this.#onData)
   }
 
-  readonly #onData = (part: Buffer): void => {
-    this.#body ??= part.length === this.#bytes ? part : Buffer.allocUnsafe(this.#bytes)
-    if (this.#body !== part) part.copy(this.#body, this.#filled)
-    this.#filled += part.length
+  readonly #onData = (chunk: Buffer): void => {
+    this.#body ??= chunk.length === this.#bytes ? chunk : Buffer.allocUnsafe(this.#bytes)
+    if (this.#body !== chunk) chunk.copy(this.#body, this.#filled)
+    this.#filled += chunk.length
     this.#events.collecting()
     if (this.#filled < this.#bytes) return
     this.stop()
@@ -173,6 +174,6 @@ export class BodyCollector {
 export interface BodyCollectorEvents {
   /** Called whenever the client still has to send more. */
   collecting(): void
-  /** Called once, when the body is whole. */
+  /** Called once, when the body is complete. */
   collected(body: Buffer): void
 }

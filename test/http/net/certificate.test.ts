@@ -12,7 +12,7 @@ import { temporaryFolder, until } from '../../support/harness.ts'
 
 /** PEM files: what is said of wrong ones, and that they are read again. */
 
-test('a file that cannot be used is named, with the reason in words', async (t) => {
+test('a file that cannot be used is named, with the reason', async (t) => {
   const folder = await temporaryFolder(t)
   const own = await selfSigned(folder, 'DNS:localhost')
   const other = await selfSigned(await temporaryFolder(t), 'DNS:localhost')
@@ -105,14 +105,14 @@ test('a certificate that expires soon, or has expired, is a warning, once', asyn
   const first = await selfSigned(await temporaryFolder(t), 'DNS:first')
   const { events } = await startWatch(t, first)
   t.mock.timers.enable({ apis: ['Date'], now: now + 24 * HOUR })
-  for (const [hours, words] of [
+  for (const [hours, expected] of [
     [47, /expires soon/],
     [49, /has expired/],
   ] as const) {
     const before = events('certificate_expires').length
     t.mock.timers.setTime(now + hours * HOUR)
     await until(() => events('certificate_expires').length > before)
-    assert.match(String(events('certificate_expires').at(-1)?.['msg']), words)
+    assert.match(String(events('certificate_expires').at(-1)?.['msg']), expected)
   }
   assert.equal(events('certificate_expires').length, 2)
 })

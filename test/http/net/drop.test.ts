@@ -69,7 +69,7 @@ for (const kind of ['TCP', 'TLS', 'Unix socket'] as const) {
           const toSend = await act(ours)
           drop(ours)
           let arrived = 0
-          theirs.on('data', (part: Buffer) => (arrived += part.length)).resume()
+          theirs.on('data', (chunk: Buffer) => (arrived += chunk.length)).resume()
           await until(() => theirs.closed && ours.closed && open() === before)
           assert.ok(toSend === 0 || arrived < toSend, `${arrived} bytes arrived`)
         })

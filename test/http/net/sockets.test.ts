@@ -100,7 +100,7 @@ describe('a Unix socket', () => {
   test('needs a folder, and says so', async (t) => {
     const folder = path.join(await temporaryFolder(t), 'none')
     const starts = listen(serverFor(t), { path: path.join(folder, 'fence.sock') })
-    await assert.rejects(starts, refusal(new RegExp(`no folder ${folder}; make it first`)))
+    await assert.rejects(starts, refusal(new RegExp(`no folder ${folder}; create it first`)))
   })
 
   test('needs a folder that the user may write to, and says so', async (t) => {

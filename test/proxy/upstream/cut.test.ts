@@ -40,7 +40,7 @@ const UPLOADER = fileURLToPath(new URL('./paused-uploader.js', import.meta.url))
 
 /**
  * What the proxy knows: whether its writes are in order, and which it has sent. `socket` is its last
- * connection to the backend.
+ * connection to the upstream.
  */
 function watched() {
   const state = {
@@ -70,8 +70,8 @@ function watched() {
   return { state, start }
 }
 
-describe('a write that is cut off', () => {
-  test('after it was sent whole: 502 unknown at once, and newer owners wait until it has settled', async (t) => {
+describe('a write that is aborted', () => {
+  test('after it was fully sent: 502 unknown at once, and newer owners wait until it has settled', async (t) => {
     const { state, start } = watched()
     const { upstream, proxy, begun } = await holding(t, {}, start)
     const old = write(proxy.port, 41)
@@ -102,7 +102,7 @@ describe('a write that is cut off', () => {
     assert.equal(upstream.seen.length, 1)
   })
 
-  test('in the middle of its answer: the answer does not look complete', async (t) => {
+  test('in the middle of its response: the response does not look complete', async (t) => {
     const { state, start } = watched()
     const upstream = await startUpstream(t, ({ res }) => void res.write('first half'))
     const proxy = await start(t, upstream.url)
@@ -114,7 +114,7 @@ describe('a write that is cut off', () => {
   })
 
   for (const transport of ['TCP', 'TLS'] as const) {
-    test(`does not reach the backend whole if the kernel still holds a part of it (${transport})`, async (t) => {
+    test(`does not reach the upstream whole if the kernel still holds a part of it (${transport})`, async (t) => {
       const { state, start } = watched()
       const length = 2 * 1024 * 1024
       const { url, sockets } = await startRawUpstream(t, () => undefined)
@@ -125,13 +125,13 @@ describe('a write that is cut off', () => {
       assert.equal((await old).headers['fencing-result'], 'unknown')
       const [upstream] = sockets
       let bytes = 0
-      upstream?.on('data', (part: Buffer) => (bytes += part.length))
+      upstream?.on('data', (chunk: Buffer) => (bytes += chunk.length))
       await until(() => upstream?.destroyed === true || upstream?.readableEnded === true)
       assert.ok(bytes < length, `${bytes} bytes arrived`)
     })
   }
 
-  test('by an early answer does not go on after it, though the kernel still holds a part of it', async (t) => {
+  test('by an early response does not go on after it, though the kernel still holds a part of it', async (t) => {
     const { state, start } = watched()
     const { url, sockets } = await startRawUpstream(t, () => undefined)
     const proxy = await start(t, url)
@@ -141,7 +141,7 @@ describe('a write that is cut off', () => {
     upstream?.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')
     assert.equal((await old).headers['fencing-result'], 'accepted')
     let bytes = 0
-    upstream?.on('data', (part: Buffer) => (bytes += part.length))
+    upstream?.on('data', (chunk: Buffer) => (bytes += chunk.length))
     await until(() => upstream?.destroyed === true || upstream?.readableEnded === true)
     assert.ok(bytes < 1024 * 1024, `${bytes} bytes arrived`)
   })
@@ -167,7 +167,7 @@ describe('a write of a proxy that no longer knows whether it is in order', () =>
     })
   }
 
-  test('ends with the part that was sent last: 502 unknown, settles', async (t) => {
+  test('ends with the chunk that was sent last: 502 unknown, settles', async (t) => {
     const { state, start } = watched()
     const upstream = await startUpstream(t)
     const proxy = await start(t, upstream.url)
@@ -186,7 +186,7 @@ describe('a write of a proxy that no longer knows whether it is in order', () =>
   })
 })
 
-describe('a body whose parts are looked at', () => {
+describe('a body whose chunks are checked', () => {
   for (const [name, run] of Object.entries(endings)) {
     if (/\bbody/.test(name)) test(name, (t) => run(t, watched().start))
   }
@@ -208,7 +208,7 @@ describe('a body whose parts are looked at', () => {
     })
   }
 
-  test('and whose end the backend does not take: 504 after responseTimeout, never 408', async (t) => {
+  test('and whose end the upstream does not take: 504 after responseTimeout, never 408', async (t) => {
     const { start } = watched()
     const upstream = await startRawUpstream(t, () => undefined)
     const proxy = await start(t, upstream.url, {
@@ -225,8 +225,8 @@ describe('a body whose parts are looked at', () => {
   })
 })
 
-test('a body that was read ahead does not end while its last part is still queued', async (t) => {
-  /** Writes to the backend, and what they call when nothing of them is queued any more. */
+test('a body that was read ahead does not end while its last chunk is still queued', async (t) => {
+  /** Writes to the upstream, and what they call when nothing of them is queued any more. */
   const written: string[] = []
   const leaving: (() => void)[] = []
   const forwarder: Builders['forwarder'] = (settings) => {
@@ -237,11 +237,11 @@ test('a body that was read ahead does not end while its last part is still queue
           done(error, null)
           return
         }
-        const send = socket.write.bind(socket) as (part: string | Buffer, encoding?: string) => boolean // prettier-ignore
-        const write = (part: string | Buffer, next?: string | (() => void)) => {
-          written.push(part.toString('latin1'))
+        const send = socket.write.bind(socket) as (chunk: string | Buffer, encoding?: string) => boolean // prettier-ignore
+        const write = (chunk: string | Buffer, next?: string | (() => void)) => {
+          written.push(chunk.toString('latin1'))
           if (typeof next === 'function') leaving.push(next)
-          return send(part, 'latin1')
+          return send(chunk, 'latin1')
         }
         done(null, Object.assign(socket, { write }))
       }),
@@ -256,7 +256,7 @@ test('a body that was read ahead does not end while its last part is still queue
   const client = await connect(t, proxy.port)
   client.send(`${head(42, 'Transfer-Encoding: chunked')}${body.length.toString(16)}\r\n${body}\r\n0\r\n\r\n`) // prettier-ignore
   await until(() => proxy.events('takeover').length === 1)
-  // What has arrived is read before these are answered.
+  // What has arrived is read before these are served.
   for (let i = 0; i < 10; i++) await proxy.metric('fencing_waiting')
   release()
   await older
@@ -310,13 +310,13 @@ describe('a proxy that was paused for too long', () => {
 })
 
 describe('an upgraded connection', () => {
-  /** A tunnel for one client, to a backend that keeps what arrives behind the handshake. */
+  /** A tunnel for one client, to an upstream that keeps what arrives behind the handshake. */
   async function setUp(t: TestContext, inOrder = true) {
     const upstream = { asked: false, heard: '', closed: false }
     const { url } = await startRawUpstream(t, (socket) => {
       socket.once('data', () => {
         upstream.asked = true
-        socket.on('data', (part: Buffer) => (upstream.heard += part.toString()))
+        socket.on('data', (chunk: Buffer) => (upstream.heard += chunk.toString()))
         socket.write(
           'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
         )
@@ -362,7 +362,7 @@ describe('an upgraded connection', () => {
     assert.ok(Number(state.exchange?.lastSentAt) > openedAt)
   })
 
-  test('that is cut off is closed at both ends', async (t) => {
+  test('that is aborted is closed at both ends', async (t) => {
     const { upstream, client, state, ended } = await setUp(t)
     await until(() => client.received.includes('101'))
     client.send('one')

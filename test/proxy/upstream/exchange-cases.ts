@@ -33,12 +33,12 @@ export type Start<P = TestProxy> = (
 
 export const SETTLE_MS = 300
 
-/** The length of a body that is forwarded in parts, as it arrives. */
+/** The length of a body that is forwarded in chunks, as it arrives. */
 export const LARGE = 'Content-Length: 100000'
 /** The length of a body that is collected before it is forwarded. */
 export const SMALL = 'Content-Length: 100'
 
-/** A backend that answers the write of token 41 only when told to, and all others at once. */
+/** An upstream that responds to the write of token 41 only when told to, and all others at once. */
 export async function holding(
   t: TestContext,
   overrides: Overrides = {},
@@ -103,7 +103,7 @@ export const SMUGGLED = 'PUT /jobs/17/smuggled HTTP/1.1\r\nHost: api\r\nContent-
 
 /** How exchanges end, and what the next owner's write waits for. */
 export const endings: Record<string, ExchangeCase> = {
-  'a client that leaves after its body changes nothing: the write ends when the backend answers':
+  'a client that disconnects after its body changes nothing: the write ends when the upstream responds':
     async (t, start) => {
       const { proxy, begun, release } = await holding(t, {}, start)
       const client = await connect(t, proxy.port)
@@ -119,7 +119,7 @@ export const endings: Record<string, ExchangeCase> = {
       assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
     },
 
-  'a client that leaves in mid-response changes nothing: the rest is read and dropped': async (
+  'a client that disconnects in mid-response changes nothing: the rest is read and dropped': async (
     t,
     start,
   ) => {
@@ -139,11 +139,11 @@ export const endings: Record<string, ExchangeCase> = {
     assert.equal(upstream.seen.length, 1)
     more.open()
     assert.equal((await newer).status, 200)
-    assert.equal(upstream.seen[0]?.broken, false, 'the backend could answer to its end')
+    assert.equal(upstream.seen[0]?.broken, false, 'the upstream could respond to its end')
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   },
 
-  'a client that leaves while its write is queued for a connection: never sent': async (
+  'a client that disconnects while its write is queued for a connection: never sent': async (
     t,
     start,
   ) => {
@@ -165,7 +165,7 @@ export const endings: Record<string, ExchangeCase> = {
     )
   },
 
-  'an answer before the body was read is delivered, both connections close, the write settles':
+  'a response before the body was read is delivered, both connections close, the write settles':
     async (t, start) => {
       const { url, sockets } = await startRawUpstream(t, (socket) =>
         socket.once('data', () =>
@@ -181,7 +181,7 @@ export const endings: Record<string, ExchangeCase> = {
       assert.match(client.received, /Connection: close/i)
       await until(() => client.ended)
       await until(() => sockets[0]?.readableEnded === true || sockets[0]?.destroyed === true)
-      // The client still sends, because it has not read the answer yet. A reset must not destroy
+      // The client still sends, because it has not read the response yet. A reset must not destroy
       // that.
       client.send('x'.repeat(1000))
       await until(inFlight(proxy, 0))
@@ -243,7 +243,7 @@ export const endings: Record<string, ExchangeCase> = {
     await until(() => upstream.seen.length === 1)
     const newer = await write(proxy.port, 42)
     assert.equal(newer.status, 200)
-    assert.equal(upstream.seen[0]?.broken, false, 'the backend could answer to its end')
+    assert.equal(upstream.seen[0]?.broken, false, 'the upstream could respond to its end')
     client.socket.resume()
     await until(() => client.closed || client.ended)
     assert.ok(client.received.length < size)
@@ -272,11 +272,11 @@ export const endings: Record<string, ExchangeCase> = {
   ...Object.fromEntries(
     ['1.1', '1.0'].flatMap((version) => [
       [
-        `a response cut short (a Content-Length that is not reached) never looks complete to an HTTP/${version} client`,
+        `a truncated response (a Content-Length that is not reached) never looks complete to an HTTP/${version} client`,
         cutShort('HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nshort', version),
       ],
       [
-        `a response cut short (chunks without their end) never looks complete to an HTTP/${version} client`,
+        `a truncated response (chunks without their end) never looks complete to an HTTP/${version} client`,
         cutShort('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nshort\r\n', version),
       ],
     ]),
@@ -290,10 +290,10 @@ export const endings: Record<string, ExchangeCase> = {
       'no HTTP at all': 'SSH-2.0-OpenSSH_9.2\r\n',
       'a 101 that nobody asked for':
         'HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n',
-      'a control character in a field':
+      'a control character in a header':
         'HTTP/1.1 200 OK\r\nX-A: a\x01b\r\nContent-Length: 0\r\n\r\n',
     }).map(([name, bytes]) => [
-      `a backend that answers with ${name}: one well-formed 502`,
+      `an upstream that responds with ${name}: one well-formed 502`,
       oddResponse(bytes, (client) =>
         assert.match(client.received, /^HTTP\/1\.1 502 [^]*Fencing-Result: unknown/),
       ),
@@ -334,7 +334,7 @@ function oddResponse(
   }
 }
 
-/** The backend must read exactly the message that the proxy read. */
+/** The upstream must read exactly the message that the proxy read. */
 export const framing: Record<string, ExchangeCase> = {
   ...Object.fromEntries(
     ['DELETE', 'OPTIONS', 'GET', 'POST'].map((method) => [
@@ -343,7 +343,7 @@ export const framing: Record<string, ExchangeCase> = {
     ]),
   ),
 
-  'Trailer fields and trailers: the process lives, and a trailer is never a header (node-http-proxy #1647)':
+  'Trailer headers and trailers: the process lives, and a trailer is never a header (node-http-proxy #1647)':
     trailers,
 
   'a target is forwarded as it came, byte for byte': async (t, start) => {

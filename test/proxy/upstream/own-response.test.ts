@@ -5,21 +5,21 @@ import { drop } from '../../../src/http/net/drop.ts'
 import { ROUTE, startProxy, startRawUpstream, write } from '../../support/harness.ts'
 import { through } from './transports.ts'
 
-/** No client ever gets an answer that is not for its own request, and no request is sent twice. */
+/** No client ever gets a response that is not for its own request, and no request is sent twice. */
 
 const CLIENTS = 24
 const WRITES = 20
 
 for (const transport of ['TCP', 'TLS'] as const) {
-  test(`each client gets its own answer, whatever becomes of the connections (${transport})`, async (t) => {
+  test(`each client gets its own response, whatever becomes of the connections (${transport})`, async (t) => {
     const seen: string[] = []
-    /** Connections that brought more than the answer. What comes next there could be for anybody. */
+    /** Connections that brought more than the response. What comes next there could be for anybody. */
     const spoilt = new Set<Socket>()
     const { url } = await startRawUpstream(t, (socket) => {
       let text = ''
-      socket.on('data', (part: Buffer) => {
+      socket.on('data', (chunk: Buffer) => {
         assert.ok(!spoilt.has(socket), 'a connection that cannot be trusted was used again')
-        text += part.toString()
+        text += chunk.toString()
         const [, body] = /\r\n\r\n(w[0-9-]+;)$/.exec(text) ?? []
         if (body === undefined) return
         text = ''
@@ -48,12 +48,12 @@ for (const transport of ['TCP', 'TLS'] as const) {
       }),
     )
     assert.equal(new Set(seen).size, seen.length, 'none was sent twice')
-    assert.ok(responded.length > (CLIENTS * WRITES) / 3, `${responded.length} were answered`)
+    assert.ok(responded.length > (CLIENTS * WRITES) / 3, `${responded.length} were served`)
     assert.equal(await proxy.metric('fencing_in_flight'), 0)
   })
 }
 
-/** Answers a request in one of many ways, good and bad ones in turn. */
+/** Responds to a request in one of many ways, good and bad ones in turn. */
 function misbehave(socket: Socket, body: string, turn: number): 'spoilt' | undefined {
   const response = `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`
   const forged = 'HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged'

@@ -9,7 +9,7 @@ import { serve } from '../../../src/server/serve.ts'
 import { configFor, portOf, until } from '../../support/harness.ts'
 
 /**
- * The program that cut.test.ts pauses: a proxy, and a client that uploads through it. The backend
+ * The program that cut.test.ts pauses: a proxy, and a client that uploads through it. The upstream
  * reads nothing. So the body fills the buffers of the kernel, until a part of it has to wait in this
  * process. The body ends at that very moment, and the program says so. From then on, the proxy may
  * send for another half second.
@@ -17,11 +17,11 @@ import { configFor, portOf, until } from '../../support/harness.ts'
 const [url = '', dataFolder = '', framing = ''] = process.argv.slice(2)
 
 const VALID_MS = 500
-const PART = Buffer.alloc(16 * 1024, 'x')
+const CHUNK = Buffer.alloc(16 * 1024, 'x')
 
 let validUntil = Infinity
 let upstream: Socket | undefined
-/** Whether a part of the body stays here. Over TLS, or while the backend is busy, each does for a moment. */
+/** Whether a chunk of the body stays here. Over TLS, or while the upstream is busy, each does for a moment. */
 async function isQueued(): Promise<boolean> {
   const since = performance.now()
   while (performance.now() - since < 200) {
@@ -69,9 +69,9 @@ function upload(headers: http.OutgoingHttpHeaders): ClientRequest {
 let req = upload({ 'Transfer-Encoding': 'chunked' })
 let length = 0
 while (!(await isQueued())) {
-  if (!req.write(PART)) await once(req, 'drain')
-  length += PART.length
-  // Until the proxy has passed it on. Otherwise the next part would wait behind one that is stuck.
+  if (!req.write(CHUNK)) await once(req, 'drain')
+  length += CHUNK.length
+  // Until the proxy has passed it on. Otherwise the next chunk would wait behind one that is stuck.
   while ((upstream?.bytesWritten ?? 0) < length) await nextTurn()
 }
 
@@ -81,8 +81,8 @@ async function isTaken(): Promise<boolean> {
   req = upload({ 'Content-Length': length })
   const sending = req
   const send = async () => {
-    for (let sent = 0; sent < length; sent += PART.length) {
-      if (!sending.write(PART)) await once(sending, 'drain')
+    for (let sent = 0; sent < length; sent += CHUNK.length) {
+      if (!sending.write(CHUNK)) await once(sending, 'drain')
       await nextTurn()
     }
     await until(() => arrived)
@@ -95,9 +95,9 @@ if (framing === 'length') {
   // The length has to be known before the first byte is sent, so it is found by trying. The kernel takes
   // more of one connection than of another.
   for (;;) {
-    if (!(await isTaken())) length -= 4 * PART.length
+    if (!(await isTaken())) length -= 4 * CHUNK.length
     else if (await isQueued()) break
-    else length += PART.length
+    else length += CHUNK.length
   }
 }
 req.end()

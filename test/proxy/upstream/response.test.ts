@@ -12,9 +12,9 @@ import {
   write,
 } from '../../support/harness.ts'
 
-/** Unusual answers of backends, and what the clients get. */
+/** Unusual responses of upstreams, and what the clients get. */
 
-test('interim answers are passed on, in order, but never to HTTP/1.0 clients (RFC 9110, 15.2)', async (t) => {
+test('interim responses are passed on, in order, but never to HTTP/1.0 clients (RFC 9110, 15.2)', async (t) => {
   const response =
     'HTTP/1.1 102 Processing\r\n\r\n' +
     'HTTP/1.1 103 Early Hints\r\nLink: </a.css>; rel=preload\r\nConnection: x-hop\r\nX-Hop: 1\r\n\r\n' +
@@ -36,7 +36,7 @@ test('interim answers are passed on, in order, but never to HTTP/1.0 clients (RF
   assert.match(old.received, /^HTTP\/1\.1 200 OK\r\n/)
 })
 
-test('a flood of interim answers does not pile up for a client that does not read', async (t) => {
+test('a flood of interim responses does not pile up for a client that does not read', async (t) => {
   const hint = `HTTP/1.1 103 Early Hints\r\nLink: </${'a'.repeat(4_000)}>\r\n\r\n`.repeat(20)
   let sent = 0
   const { url } = await startRawUpstream(t, (socket) =>
@@ -59,10 +59,10 @@ test('a flood of interim answers does not pile up for a client that does not rea
   await until(() => sent >= 64 * 1024 * 1024, 'the flood is over', 60_000)
   assert.ok(process.memoryUsage().rss - before < 200 * 1024 * 1024)
   client.socket.resume()
-  await until(() => client.received.includes('HTTP/1.1 200 OK'), 'the answer arrives', 30_000)
+  await until(() => client.received.includes('HTTP/1.1 200 OK'), 'the response arrives', 30_000)
 })
 
-test('an answer without a length that ends in a reset never looks complete', async (t) => {
+test('a response without a length that ends in a reset never looks complete', async (t) => {
   const { url, sockets } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\n\r\nthe first half')),
   )
@@ -116,7 +116,7 @@ function chunk(body: Buffer): Buffer {
   return Buffer.concat([Buffer.from(`${body.length.toString(16)}\r\n`), body, Buffer.from('\r\n')])
 }
 
-test('a short answer in chunks goes on in one piece, with a length', async (t) => {
+test('a short response in chunks goes on in one piece, with a length', async (t) => {
   const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () =>
       socket.write(
@@ -144,7 +144,7 @@ test('a 426 names the protocols to upgrade to (RFC 9110, 15.5.22)', async (t) =>
   assert.equal(response.body, 'newer, please')
 })
 
-test('an answer with a head of 20 KiB is passed on', async (t) => {
+test('a response with a head of 20 KiB is passed on', async (t) => {
   const policy = 'x'.repeat(20 * 1024)
   const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () =>
@@ -159,7 +159,7 @@ test('an answer with a head of 20 KiB is passed on', async (t) => {
   assert.ok(client.received.includes(policy))
 })
 
-test('an answer that ends with its connection, read slowly, arrives whole (undici #5360)', async (t) => {
+test('a response that ends with its connection, read slowly, arrives whole (undici #5360)', async (t) => {
   const size = 8 * 1024 * 1024
   const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => {
@@ -175,7 +175,7 @@ test('an answer that ends with its connection, read slowly, arrives whole (undic
       setImmediate(() => client.socket.pause())
     }, 2)
     client.send('GET / HTTP/1.1\r\nHost: api\r\nConnection: close\r\n\r\n')
-    await until(() => client.ended, 'the answer ends', 60_000)
+    await until(() => client.ended, 'the response ends', 60_000)
     clearInterval(slowly)
     const body = client.received.slice(client.received.indexOf('\r\n\r\n') + 4)
     assert.ok(body.replace(/[^x]/g, '').length === size && body.endsWith('0\r\n\r\n'))
@@ -183,7 +183,7 @@ test('an answer that ends with its connection, read slowly, arrives whole (undic
   assert.equal((await request(proxy.port, {})).status, 200)
 })
 
-test('a stop that cuts an answer short does not let it look complete in HTTP/1.0', async (t) => {
+test('a stop that truncates a response does not let it look complete in HTTP/1.0', async (t) => {
   const upstream = await startUpstream(t, ({ res }) => void res.write('half'))
   const proxy = await startProxy(t, upstream.url, { shutdownTimeoutMs: 100 })
   const client = await connect(t, proxy.port)
@@ -205,7 +205,7 @@ test('a status below 100 is not passed on: one 502', async (t) => {
   assert.match(client.received, /^HTTP\/1\.1 502 /)
 })
 
-test('a 100 that nobody asked for does not cost the answer, and a body may look like one', async (t) => {
+test('a 100 that nobody asked for does not cost the response, and a body may look like one', async (t) => {
   const looksAlike = 'HTTP/1.1 100 Continue'
   const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () => {

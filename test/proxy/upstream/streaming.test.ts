@@ -20,7 +20,7 @@ import {
 } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 
-/** Bodies are forwarded in parts. No part waits for the next, and nothing piles up in memory. */
+/** Bodies are forwarded in chunks. No chunk waits for the next, and nothing piles up in memory. */
 
 const MIB = 1024 * 1024
 const SIZE = 200 * MIB
@@ -65,7 +65,7 @@ function exchange(port: number): Promise<number> {
     req.on('error', reject)
     req.on('response', (res) => {
       let came = 0
-      res.on('data', (part: Buffer) => (came += part.length))
+      res.on('data', (chunk: Buffer) => (came += chunk.length))
       res.on('error', reject)
       res.on('end', () => resolve(came))
     })
@@ -75,12 +75,12 @@ function exchange(port: number): Promise<number> {
 
 /** Writes `size` bytes as fast as the other side reads. */
 function send(to: http.ClientRequest | http.ServerResponse, size: number): void {
-  const part = Buffer.alloc(MIB / 4, 'x')
+  const chunk = Buffer.alloc(MIB / 4, 'x')
   let left = size
   const more = () => {
     while (left > 0) {
-      left -= part.length
-      if (!to.write(part)) {
+      left -= chunk.length
+      if (!to.write(chunk)) {
         to.once('drain', more)
         return
       }
@@ -90,11 +90,11 @@ function send(to: http.ClientRequest | http.ServerResponse, size: number): void 
   more()
 }
 
-/** A backend that counts the bytes it receives and answers with 200 MiB. */
+/** An upstream that counts the bytes it receives and responds with 200 MiB. */
 async function bulkUpstream(t: TestContext) {
   const upstream = { url: '', received: 0, broken: false }
   const server = http.createServer((req, res) => {
-    req.on('data', (part: Buffer) => (upstream.received += part.length))
+    req.on('data', (chunk: Buffer) => (upstream.received += chunk.length))
     req.on('end', () => {
       res.setHeader('Content-Length', SIZE)
       send(res, SIZE)
@@ -122,7 +122,7 @@ test('200 MiB up and 200 MiB down pass in flat memory', { skip: noProc }, async 
 })
 
 test(
-  'a backend that does not read makes the client wait, not the memory grow',
+  'an upstream that does not read makes the client wait, not the memory grow',
   { skip: noProc },
   async (t) => {
     const { url, sockets } = await startRawUpstream(t, (socket) => socket.pause())
@@ -139,7 +139,7 @@ test(
 )
 
 test(
-  'a client that reads slowly makes the backend wait, not the memory grow',
+  'a client that reads slowly makes the upstream wait, not the memory grow',
   { skip: noProc },
   async (t) => {
     const upstream = await startUpstream(t, ({ res }) => send(res, SIZE))
@@ -151,7 +151,7 @@ test(
     await until(() => upstream.seen.length === 1)
     const taken = () => upstream.seen[0]?.req.socket.bytesWritten ?? 0
     await settled(taken)
-    assert.ok(taken() < ROOM, 'the rest is still with the backend')
+    assert.ok(taken() < ROOM, 'the rest is still with the upstream')
     assertRoom(growth())
     client.socket.destroy()
   },
@@ -196,7 +196,7 @@ async function readLate(message: http.IncomingMessage): Promise<Buffer> {
   return buffer(message)
 }
 
-test('each part of a response arrives at once, beginning with its head', async (t) => {
+test('each chunk of a response arrives at once, beginning with its head', async (t) => {
   const upstream = await startUpstream(t, ({ res }) => {
     res.writeHead(200, { 'Content-Type': 'text/event-stream' })
     res.flushHeaders()
@@ -211,7 +211,7 @@ test('each part of a response arrives at once, beginning with its head', async (
   }
 })
 
-test('each part of a request arrives at once', async (t) => {
+test('each chunk of a request arrives at once', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)

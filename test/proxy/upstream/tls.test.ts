@@ -7,7 +7,7 @@ import { selfSigned } from '../../support/certificate.ts'
 import { listenOn, temporaryFolder, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
 
-/** Backends with TLS: the name in their certificate, and the number of handshakes. */
+/** Upstreams with TLS: the name in their certificate, and the number of handshakes. */
 
 async function startSecureUpstream(t: TestContext, ...names: string[]) {
   const { file, cert, key } = await selfSigned(await temporaryFolder(t), ...names)
@@ -67,7 +67,7 @@ test('a certificate for another name: 502 unreachable, nothing was sent, nothing
   assert.deepEqual(upstream.hosts, [])
 })
 
-test('connections that failed because of a certificate can be used once the backend has the right one', async (t) => {
+test('connections that failed because of a certificate can be used once the upstream has the right one', async (t) => {
   const folder = await temporaryFolder(t)
   const wrong = await selfSigned(await temporaryFolder(t), 'DNS:elsewhere')
   const right = await selfSigned(await temporaryFolder(t), 'DNS:localhost')

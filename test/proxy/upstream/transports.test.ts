@@ -4,7 +4,7 @@ import { startRawUpstream, write } from '../../support/harness.ts'
 import { through } from './transports.ts'
 import { endings, framing } from './exchange-cases.ts'
 
-/** A backend behind a Unix socket or TLS is treated as one behind TCP. */
+/** An upstream behind a Unix socket or TLS is treated as one behind TCP. */
 
 for (const transport of ['a Unix socket', 'TLS'] as const) {
   const start = through(transport)
@@ -13,7 +13,7 @@ for (const transport of ['a Unix socket', 'TLS'] as const) {
       test(name, (t) => run(t, start))
     }
 
-    test('an answer that ends with its connection is whole', async (t) => {
+    test('a response that ends with its connection is whole', async (t) => {
       const { url } = await startRawUpstream(t, (socket) =>
         socket.once('data', () => socket.end('HTTP/1.0 200 OK\r\n\r\nall of it')),
       )

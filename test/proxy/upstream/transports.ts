@@ -8,8 +8,8 @@ import { listenOn, servers, startProxy, temporaryFolder } from '../../support/ha
 import type { Start } from './exchange-cases.ts'
 
 /**
- * Other ways to a backend of the tests, which listens on a TCP port. A second server takes the
- * connections and hands them to the backend as its own, so the proxy deals with the backend itself.
+ * Other ways to an upstream of the tests, which listens on a TCP port. A second server takes the
+ * connections and hands them to the upstream as its own, so the proxy deals with the upstream itself.
  */
 export const TRANSPORTS = {
   async 'a Unix socket'(t: TestContext, url: string) {
@@ -28,7 +28,7 @@ export const TRANSPORTS = {
   },
 } satisfies Record<string, (t: TestContext, url: string) => Promise<Partial<ForwardSettings>>>
 
-/** Starts a proxy as `start` does. It reaches the backend through `transport`. */
+/** Starts a proxy as `start` does. It reaches the upstream through `transport`. */
 export function through(transport: keyof typeof TRANSPORTS, start: Start = startProxy): Start {
   return async (t, url, overrides = {}) => {
     const upstream = await TRANSPORTS[transport](t, url)

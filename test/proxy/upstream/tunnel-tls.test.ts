@@ -6,10 +6,10 @@ import { selfSigned } from '../../support/certificate.ts'
 import { listenOn, temporaryFolder, until } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
 
-/** WebSockets to a backend with TLS. Its certificate has to name the upstream. */
+/** WebSockets to an upstream with TLS. Its certificate has to name the upstream. */
 
 /**
- * Opens a WebSocket with `host` as its Host field. Returns the answer, and what the backend saw.
+ * Opens a WebSocket with `host` as its Host header. Returns the response, and what the upstream saw.
  */
 async function opening(t: TestContext, certified: string, upstream: string, host: string) {
   const { file, key, cert } = await selfSigned(await temporaryFolder(t), certified)

@@ -5,7 +5,7 @@ import { test, type TestContext } from 'node:test'
 import { WebSocket, WebSocketServer } from 'ws'
 import { startProxy, temporaryFolder, until, write } from '../../support/harness.ts'
 
-/** Backends that listen on a Unix socket. */
+/** Upstreams that listen on a Unix socket. */
 
 async function startLocalUpstream(t: TestContext) {
   const socketPath = path.join(await temporaryFolder(t), 'api.sock')
@@ -29,7 +29,7 @@ async function startLocalUpstream(t: TestContext) {
   return { socketPath, seen, start, stop: await start() }
 }
 
-test('a backend that makes its socket anew gets the next request, and none twice', async (t) => {
+test('an upstream that makes its socket anew gets the next request, and none twice', async (t) => {
   const { socketPath, seen, start, stop } = await startLocalUpstream(t)
   const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
   assert.equal(proxy.events('started')[0]?.['upstream'], `unix:${socketPath}`)
@@ -42,7 +42,7 @@ test('a backend that makes its socket anew gets the next request, and none twice
   assert.deepEqual(seen, ['jobs-api', 'jobs-api'])
 })
 
-test('a WebSocket reaches a backend that listens on a Unix socket', async (t) => {
+test('a WebSocket reaches an upstream that listens on a Unix socket', async (t) => {
   const { socketPath } = await startLocalUpstream(t)
   const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
   const headers = { 'Fencing-Token': '41' }

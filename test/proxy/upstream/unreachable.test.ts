@@ -17,7 +17,7 @@ import {
   type Overrides,
 } from '../../support/harness.ts'
 
-/** Why a backend cannot be reached: the log says it in words, the client learns nothing of it. */
+/** Why an upstream cannot be reached: the log explains it, the client learns nothing of it. */
 
 type Upstream = NonNullable<Overrides['upstream']>
 
@@ -79,27 +79,27 @@ const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = 
         const { key, cert } = certificate
         const wish = { requestCert: true, ca: (await certify(t, 'DNS:client')).cert }
         const { url } = await secure(t, { key, cert, ...wish, maxVersion: version })
-        return [{ url, tls: { ca: certificate.file } }, /wants a client certificate: give one as upstream.tls.cert/] // prettier-ignore
+        return [{ url, tls: { ca: certificate.file } }, /requires a client certificate: give one as upstream.tls.cert/] // prettier-ignore
       },
     ]),
   ),
 }
 
 for (const [name, arrange] of Object.entries(faults)) {
-  test(`a backend with ${name}: the log says what to do, the client gets 502, nothing settles`, async (t) => {
-    const [upstream, words] = await arrange(t)
+  test(`an upstream with ${name}: the log says what to do, the client gets 502, nothing settles`, async (t) => {
+    const [upstream, expected] = await arrange(t)
     const proxy = await startProxy(t, upstream.url ?? '', { upstream })
     const response = await write(proxy.port, 41)
     assert.equal(response.status, 502)
     assert.equal(response.headers['fencing-result'], 'unreachable')
-    assert.doesNotMatch(response.body, /upstream|certificate|sock/)
+    assert.doesNotMatch(response.body, /upstream\.\w|certificate|sock/)
     const [line] = proxy.events('backend_unreachable')
-    assert.match((line?.['err'] as { message: string }).message, words)
+    assert.match((line?.['err'] as { message: string }).message, expected)
     assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
   })
 }
 
-test('the proxy shows its certificate to a backend that wants one', async (t) => {
+test('the proxy shows its certificate to an upstream that wants one', async (t) => {
   const [server, client] = [await certify(t, 'DNS:localhost'), await certify(t, 'DNS:proxy')]
   const { key, cert } = server
   const { url, requests } = await secure(t, { key, cert, requestCert: true, ca: client.cert })

@@ -119,7 +119,7 @@ const BODIES = {
 
 for (const [name, [framing, first, second, whole]] of Object.entries(BODIES)) {
   for (const offer of [[], ['Connection: Upgrade', 'Upgrade: h2c']]) {
-    test(`a ${name} body that arrives in pieces while its write waits is sent whole (${offer[1] ?? 'no upgrade'})`, async (t) => {
+    test(`a ${name} body that arrives in pieces while its write waits is fully sent (${offer[1] ?? 'no upgrade'})`, async (t) => {
       const { api, proxy, client: older } = await beginUpload(t, FINISH)
       const client = await connect(t, proxy.port)
       client.socket.setNoDelay()

@@ -12,9 +12,12 @@ export interface Borrower {
   take(connection: Connection): boolean
   /** Reports that no connection is free. May be called several times. */
   wait(): void
-  /** Gets the response, part by part. After its end, the taker releases or closes the connection. */
+  /**
+   * Receives the response, one read at a time. At its end, the borrower releases or closes the
+   * connection.
+   */
   receive(received: Received): void
-  /** Reports that the answer will not come, or not to its end. */
+  /** Reports that no complete response will arrive. */
   fail(cause: Error): void
 }
 
@@ -24,10 +27,10 @@ export interface Pool {
   readonly isPinned: boolean
   /** Whether a connection is opening. */
   readonly isOpening: boolean
-  /** Gives `taker` a connection when its turn comes, but not in this very call. */
-  request(taker: Borrower): void
-  /** Withdraws the request of `taker`. */
-  cancel(taker: Borrower): void
+  /** Queues `borrower` for a connection. Never lends one synchronously. */
+  request(borrower: Borrower): void
+  /** Withdraws the request of `borrower`. */
+  cancel(borrower: Borrower): void
   /** Called by a connection that can carry another exchange. */
   giveBack(connection: Connection): void
   /** Called by a connection that has closed, or has given up its socket. */
@@ -40,10 +43,10 @@ export class Connection {
   readonly #settings: ForwardSettings
   readonly #pool: Pool
   readonly #parser = new ResponseParser()
-  #taker: Borrower | undefined
+  #borrower: Borrower | undefined
   /** Something was sent for the current exchange. */
-  #hasAsked = false
-  /** How long it may be idle, as the backend says in its answers. */
+  #hasSent = false
+  /** The idle limit, which the upstream's `Keep-Alive` header may lower. */
   #idleMs = 0
   #usableUntil: number
 
@@ -69,31 +72,31 @@ export class Connection {
     return this.#socket.writableLength > 0 && !isTls(this.#socket)
   }
 
-  /** Begins an exchange. Answers are for `taker` from now on. */
-  begin(taker: Borrower): void {
-    this.#taker = taker
-    this.#parser.isForHead = taker.isForHead
+  /** Begins an exchange. Responses go to `borrower` from now on. */
+  begin(borrower: Borrower): void {
+    this.#borrower = borrower
+    this.#parser.isForHead = borrower.isForHead
   }
 
-  /** Sends a text in which each character stands for one byte. */
+  /** Sends a latin1 string. */
   write(text: string): void {
-    this.#hasAsked = true
+    this.#hasSent = true
     this.#socket.write(text, 'latin1')
   }
 
   /**
-   * Sends a text and then a part of a body. Calls `done` when nothing of it is queued in this process any
-   * more, or the connection has closed.
+   * Sends a latin1 string and then a body chunk. Calls `done` when the kernel has accepted both, or
+   * the connection has closed.
    */
-  writePart(text: string, part: Buffer, done: () => void): void {
-    this.#hasAsked = true
+  writeChunk(text: string, chunk: Buffer, done: () => void): void {
+    this.#hasSent = true
     this.#socket.cork()
     if (text !== '') this.#socket.write(text, 'latin1')
-    this.#socket.write(part, done)
+    this.#socket.write(chunk, done)
     this.#socket.uncork()
   }
 
-  /** Lets the backend wait before it sends more. */
+  /** Applies backpressure to the upstream. */
   pause(): void {
     this.#socket.pause()
   }
@@ -104,8 +107,8 @@ export class Connection {
 
   /** Ends the exchange, and returns the connection to its pool. */
   release(): void {
-    this.#taker = undefined
-    this.#hasAsked = false
+    this.#borrower = undefined
+    this.#hasSent = false
     this.#usableUntil = performance.now() + this.#idleMs
     this.#pool.giveBack(this)
   }
@@ -120,28 +123,28 @@ export class Connection {
       .off('close', this.#onClose)
   }
 
-  /** Closes the connection. Its exchange learns no more. */
+  /** Closes the connection without notifying its exchange. */
   close(): void {
-    this.#taker = undefined
+    this.#borrower = undefined
     this.#socket.destroy()
   }
 
-  /** Closes the connection in the middle of a request, as `drop` does. */
+  /** Resets the connection in the middle of a request. */
   drop(): void {
-    this.#taker = undefined
+    this.#borrower = undefined
     drop(this.#socket)
   }
 
   readonly #onData = (input: Buffer): void => {
-    // Some servers send a 408 before they close a connection that is silent.
-    if (this.#hasAsked) this.#pass(() => this.#parser.read(input))
-    else this.#fail(new Error('the backend answered before it was asked'))
+    // Some servers send a 408 before they close an idle connection.
+    if (this.#hasSent) this.#pass(() => this.#parser.read(input))
+    else this.#fail(new Error('the upstream responded before a request was sent'))
   }
 
-  /** The end of the connection is also that of an answer without a length. */
+  /** EOF also ends a close-delimited response. */
   readonly #onEnd = (): void => {
-    if (this.#hasAsked && !this.#isReset) this.#pass(() => this.#parser.end())
-    this.#fail(new Error('the backend closed the connection'))
+    if (this.#hasSent && !this.#isReset) this.#pass(() => this.#parser.end())
+    this.#fail(new Error('the upstream closed the connection'))
   }
 
   readonly #onClose = (): void => {
@@ -151,35 +154,35 @@ export class Connection {
   }
 
   #pass(read: () => Received): void {
-    const taker = this.#taker
-    if (taker === undefined) return
+    const borrower = this.#borrower
+    if (borrower === undefined) return
     try {
       const received = read()
       for (const head of received.heads) this.#idleMs = idleMsAfter(head, this.#settings)
-      taker.receive(received)
+      borrower.receive(received)
     } catch (error) {
-      // Whatever a backend sends, it costs no more than its connection.
+      // An invalid response fails only its own connection.
       this.#fail(asError(error))
     }
   }
 
   #fail(cause: Error): void {
-    const taker = this.#taker
+    const borrower = this.#borrower
     this.close()
-    taker?.fail(cause)
+    borrower?.fail(cause)
   }
 
   /**
-   * Whether the connection was reset. Node takes a reset that arrives together with the last bytes for an
-   * orderly end (libuv stops reading before the error). But after a reset the connection no longer has
-   * another side. A Unix socket never has an address, and its other side cannot reset it.
+   * Whether the connection was reset. Node reports a reset that arrives with the last bytes as an
+   * ordinary EOF, because libuv stops reading before the error. But a reset socket has no remote
+   * address. A Unix socket never has one, and cannot be reset.
    */
   get #isReset(): boolean {
     return this.#settings.socketPath === undefined && this.#socket.remoteAddress === undefined
   }
 }
 
-/** The backend may ask for less than the configuration (`Keep-Alive: timeout=1`), not for more. */
+/** The upstream can lower the configured idle limit (`Keep-Alive: timeout=1`), but not raise it. */
 function idleMsAfter({ headers, names }: ResponseHead, { keepAliveMs }: ForwardSettings): number {
   const at = names.indexOf('keep-alive')
   if (at === -1) return keepAliveMs
@@ -189,5 +192,5 @@ function idleMsAfter({ headers, names }: ResponseHead, { keepAliveMs }: ForwardS
     : Math.min(keepAliveMs, Number(seconds) * 1000 - MARGIN_MS)
 }
 
-/** A request has to arrive before the backend closes an idle connection. */
+/** A request has to arrive before the upstream closes an idle connection. */
 const MARGIN_MS = 500

@@ -17,14 +17,14 @@ import { BodyCollector, type BodyCollectorEvents, type Upload } from '../upload.
 import { Deadlines, type Waiting } from '../deadlines.ts'
 
 /**
- * Carries exchanges with the backend. It handles fields, framing and timeouts, and reports exactly once
- * how each exchange ended.
+ * The HTTP/1.1 client for the upstream. It handles headers, framing and timeouts, and reports the
+ * outcome of each exchange exactly once.
  *
- * Why not an HTTP client from a library: the barrier has to know whether any byte of a request can have
- * left, whether all of them have, and whether the answer came whole. http-proxy tells none of this, and it
- * forwards a chunked DELETE so that the backend executes the body as a second request (CVE-2026-29057).
- * undici tells it, but costs as much as everything else that happens to a small write. What is hard to get
- * right, the framing of answers, is left to llhttp.
+ * Why not a library: the barrier has to know whether any byte of a request may have been sent,
+ * whether all were, and whether the response was complete. http-proxy reports none of this, and it
+ * forwards a chunked DELETE so that the upstream executes the body as a second request
+ * (CVE-2026-29057). undici reports it, but doubles the cost of a small write. The hard part, response
+ * framing, is left to llhttp.
  */
 
 /**
@@ -40,15 +40,15 @@ export function createForwarder(
   const writes = new SharedPool(settings, connect, settings.maxConnections)
   const reads = new SharedPool(settings, connect, settings.maxReads)
   const { pins = new Pins() } = settings
-  const watch = new Deadlines<HttpExchange>()
+  const deadlines = new Deadlines<HttpExchange>()
   return {
     send(outgoing) {
-      const exchange = new HttpExchange(outgoing, settings, watch)
+      const exchange = new HttpExchange(outgoing, settings, deadlines)
       exchange.begin(outgoing.isWrite ? writes : reads, pins)
       return exchange
     },
     close() {
-      for (const exchange of watch.all) exchange.stop()
+      for (const exchange of deadlines.all) exchange.stop()
       writes.close()
       reads.close()
       return Promise.resolve()
@@ -56,56 +56,56 @@ export function createForwarder(
   }
 }
 
-/** If more bytes than this wait for the client of an overtaken write, it counts as not reading. */
+/** The client of an overtaken write is disconnected if more bytes than this are buffered for it. */
 const OVERTAKEN_BUFFER = 1024 * 1024
 
-/** What an exchange waits for. If that stays silent for too long, the exchange ends. */
-type Awaited = 'connection' | 'backend' | 'client-body' | 'client-read'
+/** What an exchange is waiting for. Each has an inactivity timeout. */
+type Awaited = 'connection' | 'upstream' | 'client-body' | 'client-read'
 
 class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   readonly ended: Promise<Outcome>
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
-  readonly #watch: Deadlines<HttpExchange>
-  place = 0
+  readonly #deadlines: Deadlines<HttpExchange>
+  index = 0
   lastSentAt: number | undefined
-  #resolve: (ending: Outcome) => void = () => undefined
+  #resolve: (outcome: Outcome) => void = () => undefined
 
-  /** `sending`: part of the request may have reached the backend. `sent`: all of it was sent. */
+  /** `sending`: part of the request may have reached the upstream. `sent`: all of it was sent. */
   #stage: 'unsent' | 'sending' | 'sent' | 'over' = 'unsent'
   #body: Buffer | undefined
   #collection: BodyCollector | undefined
   #pool: Pool | undefined
   #connection: Connection | undefined
-  /** Stops watching whether the client leaves. */
+  /** Stops watching for a client disconnect. */
   #stopWatching: (() => void) | undefined
 
   /** The status of the response; 0 until its head has arrived. */
   #status = 0
-  /** The rest of the response is read and dropped. */
+  /** The rest of the response is read and discarded. */
   #discarding = false
   /** Whether the response allows another exchange on the connection. */
   #isReusable = false
   /**
-   * A 401 that arrives during an upload on a pinned connection. The handshake needs both connections, so
-   * the upload goes on, even after the client has the whole response.
+   * A 401 that arrives during an upload on a pinned connection. The handshake needs both connections,
+   * so the upload continues, even after the client has the complete response.
    */
   #earlyChallenge: 'begun' | 'passed' | undefined
 
-  // A sign of life only notes the time. The watch compares it later.
+  // Activity only updates a timestamp, which `check` compares later.
   #awaited: Awaited = 'client-body'
-  #lastSign = performance.now()
-  /** Had already waited too long at the previous look. */
+  #lastActivityAt = performance.now()
+  /** The timeout had already expired at the previous check. */
   #expired = false
-  /** The latest end. It is set when a newer owner waits or nobody reads the response. */
+  /** A hard deadline, set when a newer owner is waiting or the response is being discarded. */
   #deadline = Infinity
 
-  constructor(outgoing: Outgoing, settings: ForwardSettings, watch: Deadlines<HttpExchange>) {
+  constructor(outgoing: Outgoing, settings: ForwardSettings, deadlines: Deadlines<HttpExchange>) {
     this.#outgoing = outgoing
     this.#settings = settings
-    this.#watch = watch
+    this.#deadlines = deadlines
     this.ended = new Promise((resolve) => (this.#resolve = resolve))
-    watch.add(this)
+    deadlines.add(this)
   }
 
   /** Sends the request over a pinned or a shared connection, after collecting a short body. */
@@ -135,7 +135,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     if (this.#stage === 'over') return
     const mayFinish = this.#stage === 'sending' && this.#outgoing.onTakeover === 'finish'
     if (this.#stage !== 'sent' && !mayFinish) {
-      this.#breakOff(this.#cutShort('overtaken'))
+      this.#abort(this.#abortedOutcome('overtaken'))
       return
     }
     this.#limit()
@@ -144,22 +144,22 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   }
 
   cut(): void {
-    this.#breakOff(this.#cutShort('unavailable'))
+    this.#abort(this.#abortedOutcome('unavailable'))
   }
 
   get endsBy(): number {
     return this.#waitsUntil
   }
 
-  /** Breaks the exchange off because the proxy stops. */
+  /** Aborts the exchange because the proxy is stopping. */
   stop(): void {
-    this.#breakOff(this.#cutShort('stopping'))
+    this.#abort(this.#abortedOutcome('stopping'))
   }
 
-  // Called by the collection of a short body.
+  // Called by the BodyCollector.
 
   collecting(): void {
-    this.#lastSign = performance.now()
+    this.#lastActivityAt = performance.now()
   }
 
   collected(body: Buffer): void {
@@ -172,20 +172,20 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     this.#pool?.request(this)
   }
 
-  // Called by the connections, in this order.
+  // Called by the pool and the connection, in this order.
 
-  /** If the client leaves before a connection is free, nothing must be sent. */
+  /** If the client disconnects before a connection is free, nothing must be sent. */
   wait(): void {
     if (this.#stopWatching !== undefined) return
     const { req, upload } = this.#outgoing
     if (upload !== undefined) upload.waits = true
     this.#stopWatching = onDisconnect(req.socket, () => {
-      if (this.#stage === 'unsent') this.#breakOff({ kind: 'unsent', why: 'left' })
+      if (this.#stage === 'unsent') this.#abort({ kind: 'unsent', why: 'left' })
     })
   }
 
   take(connection: Connection): boolean {
-    if (!this.#goesOn()) return false
+    if (!this.#continueOrAbort()) return false
     this.#stopWatching?.()
     this.#connection = connection
     connection.begin(this)
@@ -196,7 +196,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     } else {
       upload.waits = false
       this.#await('client-body')
-      this.#sendParts(upload, connection)
+      this.#streamBody(upload, connection)
     }
     return true
   }
@@ -213,26 +213,26 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     return this.#stage === 'sent' && this.#connection?.hasQueued === false
   }
 
-  receive({ heads, body, isWhole, keepsAlive }: Received): void {
+  receive({ heads, body, isComplete, keepsAlive }: Received): void {
     if (this.#earlyChallenge === 'passed') throw new Error('the upstream did not read the request')
-    this.#lastSign = performance.now()
-    // Most answers come in one piece, and go on so.
-    const isAtOnce = isWhole && heads.length > 0
-    const text = isAtOnce ? body.map((part) => part.toString('latin1')).join('') : undefined
+    this.#lastActivityAt = performance.now()
+    // Most responses arrive in one read, and are forwarded in one write.
+    const isAtOnce = isComplete && heads.length > 0
+    const text = isAtOnce ? body.map((chunk) => chunk.toString('latin1')).join('') : undefined
     for (const head of heads) {
       if (head.status < 200) this.#passInterim(head)
       else {
-        if (keepsAlive || !isWhole) this.#planReuse(head)
+        if (keepsAlive || !isComplete) this.#planReuse(head)
         this.#passHead(head, text)
       }
     }
     if (this.#status === 0) return
     const { res } = this.#outgoing
     if (!this.#discarding && !res.destroyed) {
-      if (text === undefined) this.#passParts(body, isWhole)
+      if (text === undefined) this.#passChunks(body, isComplete)
       else endWith(res, text)
     }
-    if (!isWhole) return
+    if (!isComplete) return
     this.#isReusable &&= keepsAlive
     if (this.#earlyChallenge === 'begun' && keepsAlive && this.#stage === 'sending')
       this.#sendRest()
@@ -253,7 +253,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     if (isChallenge && this.#stage === 'sending') this.#earlyChallenge = 'begun'
   }
 
-  /** Lets the upload outlast its response. From now on, only the socket shows that the client leaves. */
+  /** Lets the upload outlast its response. From now on, only the socket reports a client disconnect. */
   #sendRest(): void {
     this.#earlyChallenge = 'passed'
     const { req, res } = this.#outgoing
@@ -262,7 +262,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     this.#stopWatching = () => void req.socket.off('close', this.#onClientClose)
   }
 
-  /** Ends the exchange after a whole response. */
+  /** Ends the exchange after a complete response. */
   #complete(isSent: boolean): void {
     if (this.#stage === 'over') return
     const status = this.#status
@@ -272,13 +272,13 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     else if (this.#isReusable) this.#connection?.release()
     else this.#connection?.close()
     if (!isSent && this.#earlyChallenge !== undefined) {
-      // The handshake is lost, and nobody needs the rest of the body.
+      // The handshake has failed, so the rest of the body is discarded.
       this.#outgoing.req.resume().socket.end()
     }
   }
 
-  /** Asks whether the request may still be sent. If not, it ends here. */
-  #goesOn(): boolean {
+  /** Checks whether the request may still be sent, and aborts it if not. */
+  #continueOrAbort(): boolean {
     if (this.#outgoing.mayContinue?.() === false) this.cut()
     return this.#stage !== 'over'
   }
@@ -286,8 +286,8 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   /** Notes that bytes are about to be handed to the connection. */
   #advance(stage: 'sending' | 'sent'): void {
     this.#stage = stage
-    this.#await('backend')
-    this.lastSentAt = this.#lastSign
+    this.#await('upstream')
+    this.lastSentAt = this.#lastActivityAt
   }
 
   #head(): string {
@@ -300,7 +300,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
       hasHost ||= headers[i] === 'Host'
       head += `${headers[i]}: ${headers[i + 1]}\r\n`
     }
-    // In HTTP/1.0 the client need not send it.
+    // An HTTP/1.0 client may omit Host.
     if (!hasHost) head += `Host: ${new URL(this.#settings.url).host}\r\n`
     if (framing.kind === 'length') head += `Content-Length: ${framing.bytes}\r\n`
     else if (framing.kind === 'chunked') head += 'Transfer-Encoding: chunked\r\n'
@@ -308,13 +308,13 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   }
 
   /**
-   * Sends the request with its body as that arrives.
+   * Sends the request and streams its body.
    *
-   * The end of the body waits until nothing else is queued in this process. If the process is paused, what
-   * is queued leaves as soon as it wakes, before any of our code runs. A request without its end is not
-   * applied.
+   * The end of the body is held back until nothing else is queued in this process. After a process
+   * pause, queued data is sent before any of our code runs. The upstream does not apply an incomplete
+   * request.
    */
-  #sendParts(upload: Upload, connection: Connection): void {
+  #streamBody(upload: Upload, connection: Connection): void {
     const { framing } = this.#outgoing
     const isChunked = framing.kind === 'chunked'
     let left = framing.kind === 'length' ? framing.bytes : Infinity
@@ -322,21 +322,21 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     let end = '0\r\n\r\n'
     let isQueued = false
     const finish = () => {
-      if (!this.#goesOn()) return
+      if (!this.#continueOrAbort()) return
       this.#advance('sent')
       connection.write(text + end)
       if (this.#earlyChallenge === 'passed') this.#complete(true)
     }
-    upload.on('data', (part: Buffer) => {
-      if (!this.#goesOn()) return
+    upload.on('data', (chunk: Buffer) => {
+      if (!this.#continueOrAbort()) return
       this.#advance('sending')
-      left -= part.length
-      if (left === 0) end = part.toString('latin1', part.length - 1)
-      if (isChunked) text += `${part.length.toString(16)}\r\n`
+      left -= chunk.length
+      if (left === 0) end = chunk.toString('latin1', chunk.length - 1)
+      if (isChunked) text += `${chunk.length.toString(16)}\r\n`
       upload.pause()
       isQueued = true
-      connection.writePart(text, left === 0 ? part.subarray(0, -1) : part, () => {
-        free(part)
+      connection.writeChunk(text, left === 0 ? chunk.subarray(0, -1) : chunk, () => {
+        free(chunk)
         isQueued = false
         if (this.#stage === 'over') return
         this.lastSentAt = performance.now()
@@ -348,7 +348,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
       })
       text = isChunked ? '\r\n' : ''
     })
-    // If the body was read ahead, this comes while its last part is still queued.
+    // If the body was read ahead, this fires while its last chunk is still queued.
     upload.on('end', () => {
       if (!isQueued) finish()
     })
@@ -361,7 +361,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
 
   /** `text` is the whole body, if that is known already. */
   #passHead({ status, phrase, headers, names }: ResponseHead, text = ''): void {
-    // The coding is not passed on, so the client would misread the body.
+    // The coding is not forwarded, so the client would misread the body.
     if (hasTransferCoding(headers, names)) throw new Error('unknown transfer coding')
     this.#status = status
     const { req, res, responseHeaders } = this.#outgoing
@@ -376,17 +376,17 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     res.writeHead(status, plainPhrase(status, phrase), passed)
   }
 
-  #passParts(body: readonly Buffer[], isWhole: boolean): void {
+  #passChunks(body: readonly Buffer[], isComplete: boolean): void {
     const { res } = this.#outgoing
     // An event stream or a long poll: the client gets the head before there is a body.
-    if (body.length === 0 && !isWhole) res.flushHeaders()
+    if (body.length === 0 && !isComplete) res.flushHeaders()
     let isTaken = true
-    for (const part of body) {
-      const copy = Buffer.from(part)
+    for (const chunk of body) {
+      const copy = Buffer.from(chunk)
       isTaken = res.write(copy, () => free(copy))
     }
-    if (isWhole) res.end()
-    if (isWhole || isTaken) return
+    if (isComplete) res.end()
+    if (isComplete || isTaken) return
     if (this.#deadline !== Infinity) {
       this.#keepUpOrDiscard()
       return
@@ -395,24 +395,24 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     this.#connection?.pause()
     res.once('drain', () => {
       if (this.#stage === 'over') return
-      this.#await('backend')
+      this.#await('upstream')
       this.#connection?.resume()
     })
   }
 
-  // Called when the client acts, or when time has passed.
+  // Client events and timeouts.
 
   readonly #onClientClose = (): void => {
     if (this.#stage === 'over') return
-    // The backend is carrying out the write. The exchange continues without the client.
+    // The upstream is carrying out the write. The exchange continues without the client.
     if (this.#outgoing.isWrite && this.#stage === 'sent') this.#discard()
-    else this.#breakOff(this.#cutShort('left'))
+    else this.#abort(this.#abortedOutcome('left'))
   }
 
   #await(awaited: Awaited): void {
     this.#awaited = awaited
-    this.#lastSign = performance.now()
-    this.#watch.lookBy(this.#lastSign + this.#allowedMs())
+    this.#lastActivityAt = performance.now()
+    this.#deadlines.checkBy(this.#lastActivityAt + this.#allowedMs())
   }
 
   /** How long `#awaited` may be silent. */
@@ -423,50 +423,50 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   }
 
   /**
-   * Gives up only if the wait was too long at two looks in a row. After a pause of the process,
-   * what has arrived meanwhile is read between them.
+   * Times out only if two consecutive checks find the wait too long. After a process pause, pending
+   * input is read between the two.
    */
-  look(now: number): number {
+  check(now: number): number {
     const expired = this.#waitsUntil <= now
     if (!expired || !this.#expired) {
       this.#expired = expired
       return this.#waitsUntil
     }
     this.#expired = false
-    if (this.#deadline > now) this.#onSilence()
+    if (this.#deadline > now) this.#onTimeout()
     else {
       const isOvertakenUpload = this.#stage === 'sending' && !this.#discarding
-      this.#breakOff({ kind: 'unknown', why: isOvertakenUpload ? 'overtaken' : 'timeout' })
+      this.#abort({ kind: 'unknown', why: isOvertakenUpload ? 'overtaken' : 'timeout' })
     }
     return this.#stage === 'over' ? Infinity : this.#waitsUntil
   }
 
   get #waitsUntil(): number {
-    return Math.min(this.#lastSign + this.#allowedMs(), this.#deadline)
+    return Math.min(this.#lastActivityAt + this.#allowedMs(), this.#deadline)
   }
 
-  #onSilence(): void {
+  #onTimeout(): void {
     switch (this.#awaited) {
       case 'connection': {
         const why = this.#pool?.isOpening === true ? 'unreachable' : 'busy'
-        this.#breakOff({ kind: 'unsent', why, cause: new Error('no connection in time') })
+        this.#abort({ kind: 'unsent', why, cause: new Error('no connection in time') })
         return
       }
       case 'client-body':
-        this.#breakOff(this.#cutShort('client-timeout'))
+        this.#abort(this.#abortedOutcome('client-timeout'))
         return
       case 'client-read':
         this.#discard()
         return
-      case 'backend':
-        this.#breakOff({ kind: 'unknown', why: 'timeout' })
+      case 'upstream':
+        this.#abort({ kind: 'unknown', why: 'timeout' })
         return
       default:
         this.#awaited satisfies never
     }
   }
 
-  #cutShort(why: UnsentReason & UnknownReason): Outcome {
+  #abortedOutcome(why: UnsentReason & UnknownReason): Outcome {
     return this.#stage === 'unsent' ? { kind: 'unsent', why } : { kind: 'unknown', why }
   }
 
@@ -475,55 +475,55 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     if (this.#outgoing.res.writableLength > OVERTAKEN_BUFFER) this.#discard()
   }
 
-  /** Ends the exchange within `responseTimeout`, even if the backend goes on sending. */
+  /** Ends the exchange within `responseTimeout`, even if the upstream keeps sending. */
   #limit(): void {
     this.#deadline = Math.min(this.#deadline, performance.now() + this.#settings.responseTimeoutMs)
-    this.#watch.lookBy(this.#deadline)
+    this.#deadlines.checkBy(this.#deadline)
   }
 
   /**
-   * Disconnects the client. The rest of a write's response is read and dropped. A read is broken
-   * off, because its response may never end and would keep a connection from others.
+   * Disconnects the client. The rest of a write's response is read and discarded. A read is aborted,
+   * because its response may never end and would occupy a connection.
    */
   #discard(): void {
     if (this.#discarding) return
     this.#discarding = true
     this.#limit()
-    this.#breakClient()
-    this.#await('backend')
+    this.#resetClient()
+    this.#await('upstream')
     if (this.#outgoing.isWrite) this.#connection?.resume()
-    else this.#breakOff({ kind: 'unknown', why: 'left' })
+    else this.#abort({ kind: 'unknown', why: 'left' })
   }
 
   /**
-   * Resets the client's connection. In HTTP/1.0 a response can end with its connection, so after an
-   * ordinary close a response that was cut short would look complete.
+   * Resets the client connection. After an ordinary close, a truncated HTTP/1.0 response would look
+   * complete.
    */
-  #breakClient(): void {
+  #resetClient(): void {
     drop(this.#outgoing.req.socket)
   }
 
-  #breakOff(ending: Outcome): void {
+  #abort(outcome: Outcome): void {
     if (this.#stage === 'over') return
     if (this.#earlyChallenge === 'passed') {
       this.#complete(false)
       return
     }
-    this.#finish(ending)
+    this.#finish(outcome)
     if (this.#connection === undefined) this.#pool?.cancel(this)
     else if (this.#outgoing.isWrite) this.#connection.drop()
     else this.#connection.close()
   }
 
-  #finish(ending: Outcome): void {
+  #finish(outcome: Outcome): void {
     if (this.#stage === 'over') return
     this.#stage = 'over'
-    this.#watch.delete(this)
+    this.#deadlines.delete(this)
     this.#collection?.stop()
     this.#outgoing.upload?.destroy()
     this.#stopWatching?.()
     const { res } = this.#outgoing
-    if (ending.kind !== 'answered' && res.headersSent) this.#breakClient()
-    this.#resolve(ending)
+    if (outcome.kind !== 'answered' && res.headersSent) this.#resetClient()
+    this.#resolve(outcome)
   }
 }

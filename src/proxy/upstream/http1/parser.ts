@@ -2,48 +2,47 @@ import code from 'undici/lib/llhttp/llhttp-wasm.js'
 import { namesOf } from '../../../http/headers.ts'
 
 /**
- * Reads answers with llhttp, Node's own parser. Node itself lends it only to its HTTP client, which
- * costs more than the rest of an exchange. So this drives the WebAssembly build that undici brings
- * along. Where a message ends is decided there, and nowhere else.
+ * Parses responses with llhttp, Node's own parser. Node exposes it only through its HTTP client,
+ * which costs more than the rest of an exchange, so this uses the WebAssembly build in undici. Only
+ * llhttp decides where a message ends.
  */
 
-/** The head of an answer. */
 export interface ResponseHead {
   readonly status: number
   readonly phrase: string
-  /** Names and values in turn, as they came. */
+  /** Alternating names and values, as received. */
   readonly headers: readonly string[]
   /** The names alone, in lower case. */
   readonly names: readonly string[]
 }
 
-/** What one read has brought. */
+/** The result of parsing one read. */
 export interface Received {
-  /** The heads of interim answers (1xx), and then that of the final one. */
+  /** The heads of interim responses (1xx), and then that of the final one. */
   readonly heads: ResponseHead[]
-  /** Parts of the final answer's body. They are views of the input, which may change after this turn. */
+  /** Chunks of the final response's body. They are views of the input, valid only in this turn. */
   readonly body: Buffer[]
-  /** The final answer has ended. */
-  isWhole: boolean
-  /** After that, the connection can carry another exchange. */
+  /** The final response has ended. */
+  isComplete: boolean
+  /** The connection can be reused after this response. */
   keepsAlive: boolean
 }
 
-/** Larger than for requests, because backends send many cookies, policies and links. */
+/** Larger than for requests, because upstreams send many cookies, policies and links. */
 const MAX_HEAD_BYTES = 128 * 1024
 
-/** Reads the answers that come over one connection. */
+/** Parses the responses on one connection. */
 export class ResponseParser {
-  /** Whether the next answer is to a HEAD request, and so has no body. */
+  /** Whether the next response is to a HEAD request, and so has no body. */
   isForHead = false
   /** Whether to keep the connection after a response that announces a body but must not have one. */
   trustsBodiless = false
   readonly #address = llhttp.llhttp_alloc(RESPONSE)
   #input: Buffer = NOTHING
-  /** The input as text. Decoding it once is cheaper than decoding each field. */
+  /** The input as text. Decoding it once is cheaper than decoding each header. */
   #text: string | undefined
   #received: Received = nothing()
-  #flaw: string | undefined
+  #error: string | undefined
 
   #phrase = ''
   #headers: string[] = []
@@ -56,32 +55,32 @@ export class ResponseParser {
   }
 
   /**
-   * Reads what has arrived, at most `MAX_READ_BYTES`.
+   * Parses up to `MAX_READ_BYTES` of input.
    *
-   * @throws Error if that is not HTTP. The connection is then of no use any more.
+   * @throws Error if the input is not HTTP. The connection is then unusable.
    */
   read(input: Buffer): Received {
-    // When llhttp's memory grows, it moves, and leaves an empty view behind.
+    // Growing llhttp's memory detaches this view.
     if (memory.length === 0) memory = inputMemory()
     memory.set(input)
     this.#input = input
     const result = this.#result(llhttp.llhttp_execute(this.#address, INPUT, input.length))
-    // An idle connection must not keep them in memory.
+    // An idle connection must not retain its last input.
     this.#input = NOTHING
     this.#text = undefined
     return result
   }
 
   /**
-   * The connection has ended. That also ends an answer without a length.
+   * Signals EOF, which ends a close-delimited response.
    *
-   * @throws Error if any other answer has begun.
+   * @throws Error if any other response is incomplete.
    */
   end(): Received {
     return this.#result(llhttp.llhttp_finish(this.#address))
   }
 
-  /** Has to be called once, because the garbage collector does not know of llhttp's memory. */
+  /** Must be called exactly once, because llhttp's memory is not garbage-collected. */
   free(): void {
     parsers.delete(this.#address)
     llhttp.llhttp_free(this.#address)
@@ -90,18 +89,18 @@ export class ResponseParser {
   #result(code: number): Received {
     const received = this.#received
     this.#received = nothing()
-    if (received.isWhole) {
-      // Bytes behind the answer belong to nothing that was asked for.
+    if (received.isComplete) {
+      // Bytes after the response are unsolicited.
       const end = llhttp.llhttp_get_error_pos(this.#address) - INPUT
       received.keepsAlive = this.#keepsAlive && end === this.#input.length
       llhttp.llhttp_resume(this.#address)
     } else if (code !== OK) {
-      throw new Error(`the answer is not valid: ${this.#flaw ?? reasonOf(this.#address)}`)
+      throw new Error(`the response is not valid: ${this.#error ?? reasonOf(this.#address)}`)
     }
     return received
   }
 
-  // Called by llhttp. A text may come in several parts.
+  // Called by llhttp. A string may arrive in several fragments.
 
   onPhrase(start: number, length: number): number {
     this.#phrase += this.#textAt(start, length)
@@ -118,8 +117,8 @@ export class ResponseParser {
 
   onHead(status: number, keepsAlive: boolean): number {
     if (status < 100) return this.#refuse(`it has the status ${status}`)
-    // The proxy asks for upgrades in another way.
-    if (status === 101) return this.#refuse('it changes the protocol, and nobody asked for that')
+    // Upgrades go through `tunnel.ts`.
+    if (status === 101) return this.#refuse('it switches protocols, but no upgrade was requested')
     const headers = this.#headers
     const head = { status, phrase: this.#phrase, headers, names: namesOf(headers) }
     this.#received.heads.push(head)
@@ -127,11 +126,11 @@ export class ResponseParser {
     this.#headers = []
     this.#headBytes = 0
     this.#isInBody = status >= 200
-    // Whatever their fields say (RFC 9112, 6.3).
-    const isBare = this.isForHead || status === 204 || status === 304
-    // Some servers send the body all the same. If it came late, it would look like the next answer.
-    this.#keepsAlive = keepsAlive && !(isBare && announcesBody(head))
-    return isBare ? NO_BODY : OK
+    // These have no body, regardless of their headers (RFC 9112, 6.3).
+    const isBodiless = this.isForHead || status === 204 || status === 304
+    // Some servers send the body anyway. If it came late, it would look like the next response.
+    this.#keepsAlive = keepsAlive && !(isBodiless && announcesBody(head))
+    return isBodiless ? NO_BODY : OK
   }
 
   onBody(start: number, length: number): number {
@@ -145,15 +144,15 @@ export class ResponseParser {
     this.#isInBody = false
     // Only now does llhttp know that a response to a HEAD does not end with its connection.
     if (this.trustsBodiless) this.#keepsAlive = llhttp.llhttp_should_keep_alive(this.#address) === 1
-    this.#received.isWhole = true
+    this.#received.isComplete = true
     return PAUSED
   }
 
-  #onHeader(start: number, length: number, goesOn: boolean): number {
-    // Trailers are not passed on.
+  #onHeader(start: number, length: number, isContinuation: boolean): number {
+    // Trailers are not forwarded.
     if (this.#isInBody) return OK
     const text = this.#textAt(start, length)
-    const before = goesOn ? this.#headers.pop() : undefined
+    const before = isContinuation ? this.#headers.pop() : undefined
     this.#headers.push(before === undefined ? text : before + text)
     return this.#countHead(length)
   }
@@ -169,8 +168,8 @@ export class ResponseParser {
     return this.#headBytes > MAX_HEAD_BYTES ? this.#refuse('its head is too long') : OK
   }
 
-  #refuse(flaw: string): number {
-    this.#flaw = flaw
+  #refuse(error: string): number {
+    this.#error = error
     return FAILED
   }
 }
@@ -183,17 +182,17 @@ function announcesBody({ headers, names }: ResponseHead): boolean {
 const NOTHING = Buffer.alloc(0)
 
 function nothing(): Received {
-  return { heads: [], body: [], isWhole: false, keepsAlive: false }
+  return { heads: [], body: [], isComplete: false, keepsAlive: false }
 }
 
-// llhttp's constants, and what it expects of callbacks.
+// llhttp's constants and callback return codes.
 const RESPONSE = 2
 const OK = 0
 const NO_BODY = 1
 const PAUSED = 21
 const FAILED = -1
 
-/** What llhttp exports. Addresses are numbers in its memory. */
+/** llhttp's exports. Pointers are offsets into its memory. */
 interface Llhttp {
   readonly memory: { readonly buffer: ArrayBuffer }
   malloc(bytes: number): number
@@ -234,12 +233,12 @@ declare const WebAssembly: {
   ) => { readonly exports: Llhttp }
 }
 
-/** The parsers by their addresses, which is how llhttp names them. */
+/** The parsers, by the address that llhttp passes to callbacks. */
 const parsers = new Map<number, ResponseParser>()
 
 function parserAt(address: number): ResponseParser {
   const parser = parsers.get(address)
-  if (parser === undefined) throw new Error('llhttp runs only for a parser')
+  if (parser === undefined) throw new Error('llhttp called back for an unknown parser')
   return parser
 }
 
@@ -257,9 +256,9 @@ const { exports: llhttp } = new WebAssembly.Instance(new WebAssembly.Module(code
   },
 })
 
-/** Node reads no more at once. */
+/** The size of Node's socket reads. */
 const MAX_READ_BYTES = 64 * 1024
-/** Where llhttp finds its input. All parsers share the place, because only one runs at a time. */
+/** The address of llhttp's input buffer. All parsers share it, because only one runs at a time. */
 const INPUT = llhttp.malloc(MAX_READ_BYTES)
 let memory = inputMemory()
 

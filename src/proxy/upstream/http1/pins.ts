@@ -11,7 +11,7 @@ import type { ForwardSettings, Outgoing } from '../exchange.ts'
  * one carries its reads, writes and upgrades, and never those of another client.
  */
 
-/** A pin lasts as long as its client likes, so a request does not wait for one. */
+/** A client can keep its pin indefinitely, so a request does not wait for one. */
 export const TOO_MANY_PINS: Outcome = {
   kind: 'unsent',
   why: 'busy',
@@ -97,13 +97,13 @@ export class Pin implements Pool {
     return this.#stopOpening !== undefined
   }
 
-  request(taker: Borrower): void {
-    this.#waiting = taker
+  request(borrower: Borrower): void {
+    this.#waiting = borrower
     this.#serveSoon()
   }
 
-  cancel(taker: Borrower): void {
-    if (this.#waiting !== taker) return
+  cancel(borrower: Borrower): void {
+    if (this.#waiting !== borrower) return
     this.#waiting = undefined
     this.#stopOpening?.()
     this.#stopOpening = undefined
@@ -145,29 +145,29 @@ export class Pin implements Pool {
   readonly #serve = (): void => {
     this.#closeIfUnusable()
     const held = this.#held
-    const taker = this.#waiting
+    const borrower = this.#waiting
     if (this.#client.destroyed) {
-      // A write goes on without its client, and keeps the pin until it has ended.
+      // A write continues without its client, and keeps the pin until it has ended.
       if (held === undefined) this.#onEnd()
       return
     }
-    if (taker === undefined) return
+    if (borrower === undefined) return
     if (held?.isBusy === false) {
       this.#waiting = undefined
-      held.isBusy = taker.take(held.connection)
+      held.isBusy = borrower.take(held.connection)
       return
     }
-    taker.wait()
-    if (held === undefined && !this.isOpening) this.#open(taker)
+    borrower.wait()
+    if (held === undefined && !this.isOpening) this.#open(borrower)
   }
 
-  #open(taker: Borrower): void {
+  #open(borrower: Borrower): void {
     this.#stopOpening = this.upstream.connect((error, socket) => {
       this.#stopOpening = undefined
       if (error === null) this.attach(socket)
       else {
         this.#waiting = undefined
-        taker.fail(error)
+        borrower.fail(error)
       }
     })
   }

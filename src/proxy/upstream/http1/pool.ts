@@ -3,7 +3,7 @@ import { Connection, type Pool, type Borrower } from './connection.ts'
 import type { ForwardSettings } from '../exchange.ts'
 
 /**
- * Connections to the backend, up to a limit. When all are in use, exchanges queue in the order of
+ * Connections to the upstream, up to a limit. When all are in use, exchanges queue in the order of
  * their arrival.
  */
 export class SharedPool implements Pool {
@@ -12,7 +12,7 @@ export class SharedPool implements Pool {
   readonly #connect: Connect
   readonly #limit: number
   readonly #open = new Set<Connection>()
-  /** For each connection that is opening, what breaks that off. */
+  /** The abort function of each pending connection attempt. */
   readonly #opening = new Set<() => void>()
   /**
    * A stack: the connection used last is taken first, so that the others can become idle and close.
@@ -32,13 +32,13 @@ export class SharedPool implements Pool {
     return this.#opening.size > 0
   }
 
-  request(taker: Borrower): void {
-    this.#queue.push(taker)
+  request(borrower: Borrower): void {
+    this.#queue.push(borrower)
     this.#serveSoon()
   }
 
-  cancel(taker: Borrower): void {
-    const at = this.#queue.indexOf(taker)
+  cancel(borrower: Borrower): void {
+    const at = this.#queue.indexOf(borrower)
     if (at !== -1) this.#queue.splice(at, 1)
   }
 
@@ -63,9 +63,9 @@ export class SharedPool implements Pool {
   }
 
   /**
-   * First lets the event loop read everything that has arrived. The backend may have closed a connection
-   * that still looks free, above all if this process was paused. A write that is sent there is lost, and
-   * nobody can tell whether it is.
+   * First lets the event loop read pending input. The upstream may have closed a connection that
+   * still looks usable, especially after a process pause. A write sent on it would have an unknown
+   * outcome.
    */
   #serveSoon(): void {
     if (this.#queue.length > 0) this.#serving ??= setImmediate(this.#serve)
@@ -80,7 +80,7 @@ export class SharedPool implements Pool {
       if (!connection.isUsable(now)) connection.close()
       else if (this.#queue.shift()?.take(connection) === false) this.#free.push(connection)
     }
-    for (const taker of this.#queue) taker.wait()
+    for (const borrower of this.#queue) borrower.wait()
     while (
       this.#queue.length > this.#opening.size &&
       this.#opening.size + this.#open.size < this.#limit
@@ -98,7 +98,7 @@ export class SharedPool implements Pool {
         this.giveBack(connection)
         return
       }
-      // If fewer wait than connections are opening, all of them can still get one.
+      // Fail a borrower only if the remaining attempts cannot serve the whole queue.
       if (this.#queue.length > this.#opening.size) this.#queue.shift()?.fail(error)
       this.#serveSoon()
     })

@@ -17,8 +17,8 @@ import { explainTlsRejection } from '../unreachable.ts'
 import { createUpgrader } from './upgrade.ts'
 
 /**
- * Carries upgraded connections (WebSocket), by means of http-proxy. A whole tunnel is one exchange.
- * It is a write until the backend's side of the connection is closed.
+ * Forwards upgraded connections (WebSocket) with http-proxy. A tunnel is one exchange. It counts as a
+ * write in flight until the upstream connection closes.
  */
 export function createTunnel(settings: PinningSettings): Forwarder {
   const { pins = new Pins() } = settings
@@ -30,13 +30,13 @@ export function createTunnel(settings: PinningSettings): Forwarder {
     send(outgoing) {
       const tunnel = new Tunnel(outgoing, settings)
       const { req, upgrade } = outgoing
-      if (upgrade === undefined) throw new Error('a tunnel carries upgrades')
+      if (upgrade === undefined) throw new Error('a tunnel needs an upgrade request')
       if (closed) {
-        tunnel.cutOff('stopping')
+        tunnel.abortFor('stopping')
         return tunnel
       }
       if (upgrade.socket.destroyed) {
-        tunnel.leave()
+        tunnel.onClientClose()
         return tunnel
       }
       if (!tunnel.usePin(pins)) return tunnel
@@ -44,7 +44,7 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       void tunnel.ended.then(() => open.delete(req))
       req.url = outgoing.path
       req.headers = toObject([...outgoing.headers, 'Connection', 'Upgrade', 'Upgrade', 'websocket'])
-      // On an error, http-proxy would otherwise close the client's connection before the answer.
+      // On an error, http-proxy would otherwise close the client's connection before the response.
       upgrade.socket.destroySoon = () => undefined
       try {
         const options = { agent: tunnel.agent(connect) }
@@ -57,7 +57,7 @@ export function createTunnel(settings: PinningSettings): Forwarder {
     },
     close() {
       closed = true
-      for (const tunnel of open.values()) tunnel.cutOff('stopping')
+      for (const tunnel of open.values()) tunnel.abortFor('stopping')
       return Promise.resolve()
     },
   }
@@ -74,7 +74,7 @@ class Tunnel implements Exchange {
   lastSentAt: number | undefined
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
-  #resolve: (ending: Outcome) => void = () => undefined
+  #resolve: (outcome: Outcome) => void = () => undefined
   #proxyReq: ClientRequest | undefined
   #upstream: Socket | undefined
   #pin: Pin | undefined
@@ -87,8 +87,8 @@ class Tunnel implements Exchange {
     this.#outgoing = outgoing
     this.#settings = settings
     this.ended = new Promise((resolve) => (this.#resolve = resolve))
-    this.#deadline = this.#breakOffLater()
-    outgoing.req.socket.once('close', this.leave)
+    this.#deadline = this.#abortLater()
+    outgoing.req.socket.once('close', this.onClientClose)
   }
 
   /** Finds the client's pin, if it needs one. Ends the exchange and returns false if none is left. */
@@ -113,7 +113,7 @@ class Tunnel implements Exchange {
     agent.createConnection = (_options, done) => {
       const opened = (error: Error | null, socket: Socket | null) => {
         if (error === null) {
-          this.#goOn()
+          this.#beforeSend()
           this.#connected = true
         }
         // If the connection failed, there is no socket. Node's types lack that.
@@ -137,41 +137,43 @@ class Tunnel implements Exchange {
     proxyReq.on('upgrade', (proxyRes: IncomingMessage, upstream: Socket) => {
       clearTimeout(this.#deadline)
       this.#upstream = upstream
-      // A WebSocket is never half-closed. A client that ends its side has left.
+      // WebSocket has no half-close, so a FIN means that the client has disconnected.
       if (req.socket.readableEnded) this.#endSoon()
       else req.socket.once('end', this.#endSoon)
       // Comes before http-proxy's own listener, which passes the bytes on.
-      req.socket.prependListener('data', this.#goOn)
+      req.socket.prependListener('data', this.#beforeSend)
       this.#addOurHeaders(proxyRes)
       res.detachSocket(req.socket)
-      // While the client does not read, http-proxy does not read from the backend either, and would miss
-      // its end. Node tells this also if both are silent, and then again.
+      // While the client does not read, http-proxy does not read from the upstream either, and would
+      // miss its EOF. The timeout also fires on an idle tunnel, and again after new activity.
       req.socket.setTimeout(this.#settings.clientTimeoutMs).on('timeout', () => {
         if (req.socket.writableLength > 0) {
-          this.#breakOff({ kind: 'unknown', why: 'client-timeout' })
+          this.#abort({ kind: 'unknown', why: 'client-timeout' })
         }
       })
-      let whole = false
-      upstream.once('end', () => (whole = true))
+      let hasEnded = false
+      upstream.once('end', () => (hasEnded = true))
       upstream.once('close', () => {
         // After a proper end, the client may still read the last bytes.
-        if (!whole) req.socket.destroy()
-        this.#finish(whole ? { kind: 'answered', status: 101 } : { kind: 'unknown', why: 'reset' })
+        if (!hasEnded) req.socket.destroy()
+        this.#finish(
+          hasEnded ? { kind: 'answered', status: 101 } : { kind: 'unknown', why: 'reset' },
+        )
       })
     })
   }
 
   /** Called when http-proxy has added its listeners. */
   begin(): void {
-    // Replaces the listener for answers that are not an upgrade. http-proxy's own would keep the
-    // whole answer in memory for a client that reads slowly.
-    this.#proxyReq?.removeAllListeners('response').once('response', this.#passOn)
+    // Replaces the listener for responses that are not an upgrade. http-proxy's own would keep the
+    // complete response in memory for a client that reads slowly.
+    this.#proxyReq?.removeAllListeners('response').once('response', this.#forwardResponse)
   }
 
   fail(cause: Error): void {
     const refusal =
       this.#upstream === undefined ? explainTlsRejection(cause, this.#settings) : undefined
-    this.#breakOff(
+    this.#abort(
       this.#connected && refusal === undefined
         ? { kind: 'unknown', why: 'reset', cause }
         : { kind: 'unsent', why: 'unreachable', cause: refusal ?? cause },
@@ -179,25 +181,25 @@ class Tunnel implements Exchange {
   }
 
   overtake(): void {
-    this.cutOff('overtaken')
+    this.abortFor('overtaken')
   }
 
   cut(): void {
-    this.cutOff('unavailable')
+    this.abortFor('unavailable')
   }
 
   /** Called before bytes from the client are sent. */
-  readonly #goOn = (): void => {
+  readonly #beforeSend = (): void => {
     if (this.#outgoing.mayContinue?.() === false) this.cut()
     else this.lastSentAt = performance.now()
   }
 
-  /** Closes both ends at once. How much the backend has read then remains unknown. */
-  cutOff(why: 'overtaken' | 'stopping' | 'unavailable'): void {
-    this.#breakOff(this.#connected ? { kind: 'unknown', why } : { kind: 'unsent', why })
+  /** Closes both connections at once. How much the upstream has read remains unknown. */
+  abortFor(why: 'overtaken' | 'stopping' | 'unavailable'): void {
+    this.#abort(this.#connected ? { kind: 'unknown', why } : { kind: 'unsent', why })
   }
 
-  readonly #passOn = (proxyRes: IncomingMessage): void => {
+  readonly #forwardResponse = (proxyRes: IncomingMessage): void => {
     const { req, res, responseHeaders } = this.#outgoing
     const status = proxyRes.statusCode ?? 0
     const headers = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isProxyHeader)
@@ -219,15 +221,15 @@ class Tunnel implements Exchange {
       this.fail(asError(error))
       return
     }
-    proxyRes.on('data', (part: Buffer) => {
+    proxyRes.on('data', (chunk: Buffer) => {
       this.#deadline.refresh()
-      if (res.write(part)) return
+      if (res.write(chunk)) return
       proxyRes.pause()
       res.once('drain', () => proxyRes.resume())
     })
     proxyRes.once('close', () => {
       if (!proxyRes.complete) {
-        this.#breakOff({ kind: 'unknown', why: 'reset' })
+        this.#abort({ kind: 'unknown', why: 'reset' })
         return
       }
       res.end()
@@ -235,25 +237,25 @@ class Tunnel implements Exchange {
     })
   }
 
-  readonly leave = (): void => {
-    if (!this.#connected) this.#breakOff({ kind: 'unsent', why: 'left' })
-    else if (this.#upstream === undefined) this.#breakOff({ kind: 'unknown', why: 'left' })
+  readonly onClientClose = (): void => {
+    if (!this.#connected) this.#abort({ kind: 'unsent', why: 'left' })
+    else if (this.#upstream === undefined) this.#abort({ kind: 'unknown', why: 'left' })
     else {
       this.#endSoon()
-      // http-proxy stops reading when the client is gone, and would miss the backend's end.
+      // http-proxy stops reading when the client is gone, and would miss the upstream's end.
       setImmediate(() => this.#upstream?.resume())
     }
   }
 
-  /** http-proxy ends its side towards the backend, which has `responseTimeout` to end the other. */
+  /** http-proxy half-closes the upstream connection. The upstream has `responseTimeout` to close it. */
   readonly #endSoon = (): void => {
     clearTimeout(this.#deadline)
-    this.#deadline = this.#breakOffLater()
+    this.#deadline = this.#abortLater()
   }
 
-  #breakOffLater(): NodeJS.Timeout {
+  #abortLater(): NodeJS.Timeout {
     return setTimeout(() => {
-      this.#breakOff(
+      this.#abort(
         this.#connected
           ? { kind: 'unknown', why: 'timeout' }
           : { kind: 'unsent', why: 'unreachable', cause: new Error('no connection') },
@@ -261,24 +263,24 @@ class Tunnel implements Exchange {
     }, this.#settings.responseTimeoutMs)
   }
 
-  #breakOff(ending: Outcome): void {
-    this.#finish(ending)
+  #abort(outcome: Outcome): void {
+    this.#finish(outcome)
     this.#stopConnecting?.()
     if (this.#upstream !== undefined) drop(this.#upstream)
     this.#proxyReq?.destroy()
     const { req, res } = this.#outgoing
     if (this.#upstream !== undefined) req.socket.destroy()
-    // An answer that has begun must not look complete.
+    // A response that has begun must not look complete.
     else if (res.headersSent) drop(req.socket)
   }
 
-  #finish(ending: Outcome): void {
+  #finish(outcome: Outcome): void {
     clearTimeout(this.#deadline)
     this.#outgoing.req.socket
-      .off('close', this.leave)
+      .off('close', this.onClientClose)
       .off('end', this.#endSoon)
-      .off('data', this.#goOn)
-    this.#resolve(ending)
+      .off('data', this.#beforeSend)
+    this.#resolve(outcome)
   }
 
   #addOurHeaders({ headers }: IncomingMessage): void {
@@ -289,9 +291,9 @@ class Tunnel implements Exchange {
   }
 }
 
-/** Turns a list of names and values into an object. Repeated fields become an array. */
+/** Turns a list of names and values into an object. Repeated headers become an array. */
 function toObject(headers: readonly string[]): OutgoingHttpHeaders & IncomingMessage['headers'] {
-  // Without a prototype, because a field may be called "constructor".
+  // Without a prototype, because a header may be called "constructor".
   const object = Object.create(null) as Record<string, string | string[]>
   for (let i = 0; i + 1 < headers.length; i += 2) {
     const name = (headers[i] as string).toLowerCase()

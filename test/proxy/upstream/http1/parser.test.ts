@@ -4,7 +4,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { ResponseParser, type Received } from '../../../../src/proxy/upstream/http1/parser.ts'
 import { startRawUpstream } from '../../../support/harness.ts'
 
-/** Answers of all kinds. The proxy has to read each as Node's own client does. */
+/** Responses of all kinds. The proxy has to read each as Node's own client does. */
 
 interface HttpResponse {
   readonly status: number
@@ -27,7 +27,7 @@ const RESPONSES: Record<string, string> = {
   'a negative length': `${OK}Content-Length: -5\r\n\r\nhello`,
   'a length beyond all numbers': `${OK}Content-Length: 99999999999999999999\r\n\r\nhello`,
   'an empty length': `${OK}Content-Length:\r\n\r\nhello`,
-  'a field that only begins like a length': `${OK}Content-Length-X: 1\r\n\r\nhello`,
+  'a header that only begins like a length': `${OK}Content-Length-X: 1\r\n\r\nhello`,
   'a length and chunks': `${OK}Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n`,
   chunks: `${CHUNKED}5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n`,
   'chunks with extensions and trailers': `${CHUNKED}5;a;b="c d"\r\nhello\r\n0;e\r\nX-T: 1\r\nX-U: 2\r\n\r\n`,
@@ -45,10 +45,10 @@ const RESPONSES: Record<string, string> = {
   'the status 204': 'HTTP/1.1 204 No Content\r\n\r\n',
   'the status 204 and a length': 'HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n',
   'the status 304 and a length': 'HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n',
-  'an interim answer before it': `HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n${OK}Content-Length: 5\r\n\r\nhello`,
+  'an interim response before it': `HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n${OK}Content-Length: 5\r\n\r\nhello`,
   'a 100 before it': `HTTP/1.1 100 Continue\r\n\r\n${OK}Content-Length: 5\r\n\r\nhello`,
   'an upgrade that it only offers': `${OK}Connection: upgrade\r\nUpgrade: h2c\r\nContent-Length: 5\r\n\r\nhello`,
-  'repeated, empty and odd fields': `${OK}Set-Cookie: a\r\nX-E:\r\nX-F: \t\r\nset-cookie: b  \r\nX-$_.~: \xfc\xff\r\nContent-Length: 0\r\n\r\n`,
+  'repeated, empty and odd headers': `${OK}Set-Cookie: a\r\nX-E:\r\nX-F: \t\r\nset-cookie: b  \r\nX-$_.~: \xfc\xff\r\nContent-Length: 0\r\n\r\n`,
   'no phrase': 'HTTP/1.1 200\r\nContent-Length: 5\r\n\r\nhello',
   'an empty phrase': 'HTTP/1.1 200 \r\nContent-Length: 5\r\n\r\nhello',
   'a long phrase': `HTTP/1.1 200 All is: "well"\r\nContent-Length: 5\r\n\r\nhello`,
@@ -60,19 +60,19 @@ const RESPONSES: Record<string, string> = {
   'a version that does not exist': 'HTTP/5.6 200 OK\r\n\r\n',
   'a version with a zero': 'HTTP/1.01 200 OK\r\n\r\n',
   'an empty line before it': `\r\n${OK}Content-Length: 5\r\n\r\nhello`,
-  'a space before its first field': `${OK} X-A: 1\r\nContent-Length: 0\r\n\r\n`,
-  'a folded field': `${OK}X-A: 1\r\n  2\r\nContent-Length: 0\r\n\r\n`,
+  'a space before its first header': `${OK} X-A: 1\r\nContent-Length: 0\r\n\r\n`,
+  'a folded header': `${OK}X-A: 1\r\n  2\r\nContent-Length: 0\r\n\r\n`,
   'a space behind a name': `${OK}X-A : 1\r\nContent-Length: 0\r\n\r\n`,
-  'a field without a name': `${OK}: 1\r\nContent-Length: 0\r\n\r\n`,
-  'a field without a colon': `${OK}X-A\r\nContent-Length: 0\r\n\r\n`,
-  'a control character in a field': `${OK}X-A: a\x01b\r\nContent-Length: 0\r\n\r\n`,
-  'a bare CR in a field': `${OK}X-A: a\rX-B: b\r\nContent-Length: 0\r\n\r\n`,
+  'a header without a name': `${OK}: 1\r\nContent-Length: 0\r\n\r\n`,
+  'a header without a colon': `${OK}X-A\r\nContent-Length: 0\r\n\r\n`,
+  'a control character in a header': `${OK}X-A: a\x01b\r\nContent-Length: 0\r\n\r\n`,
+  'a bare CR in a header': `${OK}X-A: a\rX-B: b\r\nContent-Length: 0\r\n\r\n`,
   'bare LF after its lines': 'HTTP/1.1 200 OK\nContent-Length: 5\n\nhello',
   'half a head': `${OK}Content-Le`,
   nothing: '',
 }
 
-describe('an answer is read as by Node, at once and byte by byte, if it has', () => {
+describe('a response is read as by Node, at once and byte by byte, if it has', () => {
   for (const [name, bytes] of Object.entries(RESPONSES)) {
     test(name, async (t) => {
       const expected = await readByNode(t, bytes)
@@ -92,7 +92,7 @@ async function readByNode(t: TestContext, bytes: string): Promise<HttpResponse |
   return new Promise((resolve) => {
     const req = http.get(url, { agent: false }, (res) => {
       let body = ''
-      res.setEncoding('latin1').on('data', (part: string) => (body += part))
+      res.setEncoding('latin1').on('data', (chunk: string) => (body += chunk))
       res.on('error', () => resolve(undefined))
       res.on('end', () => {
         const { statusCode: status = 0, statusMessage: phrase = '', rawHeaders: headers } = res
@@ -103,16 +103,16 @@ async function readByNode(t: TestContext, bytes: string): Promise<HttpResponse |
   })
 }
 
-/** What the proxy makes of input that arrives in these parts and then ends. */
-function read(parts: readonly Buffer[]): HttpResponse | undefined {
+/** What the proxy makes of input that arrives in these chunks and then ends. */
+function read(chunks: readonly Buffer[]): HttpResponse | undefined {
   const parser = new ResponseParser()
   const all: Received[] = []
   try {
-    for (const part of parts) {
-      all.push(parser.read(part))
-      if (all.at(-1)?.isWhole === true) break
+    for (const chunk of chunks) {
+      all.push(parser.read(chunk))
+      if (all.at(-1)?.isComplete === true) break
     }
-    if (all.at(-1)?.isWhole !== true && !parser.end().isWhole) return undefined
+    if (all.at(-1)?.isComplete !== true && !parser.end().isComplete) return undefined
   } catch {
     return undefined
   } finally {
@@ -121,7 +121,7 @@ function read(parts: readonly Buffer[]): HttpResponse | undefined {
   const final = all.flatMap(({ heads }) => heads).at(-1)
   if (final === undefined) return undefined
   const { status, phrase } = final
-  // Node also cuts off the spaces behind a value. They mean nothing.
+  // Node also strips the spaces after a value. They mean nothing.
   const headers = final.headers.map((header) => header.replace(/[ \t]+$/, ''))
   const body = Buffer.concat(all.flatMap(({ body }) => body)).toString('latin1')
   return { status, phrase, headers, body }
@@ -130,11 +130,11 @@ function read(parts: readonly Buffer[]): HttpResponse | undefined {
 describe('a connection', () => {
   const whole = `${OK}Content-Length: 2\r\n\r\nok`
   for (const [name, bytes, keeps] of [
-    ['can go on after a whole answer', whole, true],
+    ['can go on after a whole response', whole, true],
     ['cannot if bytes follow', `${whole}x`, false],
-    ['cannot if another answer follows', whole + whole, false],
-    ['cannot if the backend closes it', whole.replace('\r\n', '\r\nConnection: close\r\n'), false],
-    ['cannot if the backend speaks HTTP/1.0', whole.replace('1.1', '1.0'), false],
+    ['cannot if another response follows', whole + whole, false],
+    ['cannot if the upstream closes it', whole.replace('\r\n', '\r\nConnection: close\r\n'), false],
+    ['cannot if the upstream speaks HTTP/1.0', whole.replace('1.1', '1.0'), false],
     ['can go on after a 204', 'HTTP/1.1 204 No Content\r\n\r\n', true],
     [
       'can go on after a 204 with the length 0',
@@ -155,10 +155,10 @@ describe('a connection', () => {
     test(name, () => {
       const parser = new ResponseParser()
       const received = parser.read(Buffer.from(bytes))
-      assert.deepEqual([received.isWhole, received.keepsAlive], [true, keeps])
+      assert.deepEqual([received.isComplete, received.keepsAlive], [true, keeps])
       if (keeps) {
         const next = parser.read(Buffer.from(whole))
-        assert.ok(next.isWhole && next.body.toString() === 'ok')
+        assert.ok(next.isComplete && next.body.toString() === 'ok')
       }
       parser.free()
     })

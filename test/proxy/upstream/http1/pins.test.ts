@@ -228,7 +228,7 @@ test('a write outlasts its pinned client, and then its connection closes', async
   assert.equal((await request(proxy.port, TICKET)).status, 200)
 })
 
-test('beyond the limit, only new pins are refused, until a pinned client leaves', async (t) => {
+test('beyond the limit, only new pins are refused, until a pinned client disconnects', async (t) => {
   const api = await startApi(t)
   const { port } = await startProxy(t, api.url, { upstream: { maxPinnedConnections: 1 } })
   const { user, logIn, leave } = clientOf(t, port)

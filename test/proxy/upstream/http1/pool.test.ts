@@ -20,7 +20,7 @@ import {
 } from '../../../support/harness.ts'
 import { inFlight } from '../exchange-cases.ts'
 
-/** How connections to the backend are shared, and how long they are kept. */
+/** How connections to the upstream are shared, and how long they are kept. */
 
 const stream = 'GET /events HTTP/1.1\r\nHost: api\r\n\r\n'
 
@@ -38,7 +38,7 @@ test('event streams can take every connection for reads, but none for writes', a
   assert.equal((await write(proxy.port, 41)).status, 200)
   const refused = await request(proxy.port, { path: '/jobs/17' })
   assert.equal(refused.status, 503)
-  assert.match(String(problem(refused)['detail']), /No connection to the backend was free/)
+  assert.match(String(problem(refused)['detail']), /No connection to the upstream was free/)
   streams[0]?.socket.destroy()
   await until(async () => (await request(proxy.port, { path: '/jobs/17' })).status === 200)
 })
@@ -60,13 +60,13 @@ test('a write for which no connection is free in time: 503 busy, not sent, nothi
   const response = await write(proxy.port, 41)
   assert.equal(response.status, 503)
   assert.equal(response.headers['fencing-result'], 'busy')
-  assert.match(String(problem(response)['detail']), /No connection to the backend was free/)
+  assert.match(String(problem(response)['detail']), /No connection to the upstream was free/)
   assert.equal(upstreamServer.seen.length, 1)
   assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
   responded.open()
 })
 
-test('clients that leave while a connection is opening cost one connection in all, not one each', async (t) => {
+test('clients that disconnect while a connection is opening cost one connection in all, not one each', async (t) => {
   // The kernel accepts connections, but TLS never begins, so for the proxy they stay half open.
   const sockets: Socket[] = []
   const silent = net.createServer(
@@ -91,7 +91,7 @@ test('clients that leave while a connection is opening cost one connection in al
   assert.equal(sockets.length, 1)
 })
 
-test('a client that leaves while a closed connection opens again: never sent', async (t) => {
+test('a client that disconnects while a closed connection opens again: never sent', async (t) => {
   process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0'
   t.after(() => Reflect.deleteProperty(process.env, 'NODE_TLS_REJECT_UNAUTHORIZED'))
   const seen: unknown[] = []
@@ -121,14 +121,14 @@ test('a client that leaves while a closed connection opens again: never sent', a
   await until(() => sockets.length === 2)
   await afterHalfClose()
   client.socket.end()
-  await until(inFlight(proxy, 0), 'the client has left', 3_000)
+  await until(inFlight(proxy, 0), 'the client has disconnected', 3_000)
   secure.emit('connection', sockets[1])
   const last = await write(proxy.port, 41, { headers: { 'X-Request-Id': 'last' } })
   assert.equal(last.status, 200)
   assert.deepEqual(seen, ['first', 'last'])
 })
 
-test('an answer that comes before anything was sent is not the answer', async (t) => {
+test('a response that comes before anything was sent is not the response', async (t) => {
   const { url, sockets } = await startRawUpstream(t, () => undefined)
   const proxy = await startProxy(t, url)
   const client = await connect(t, proxy.port)
@@ -139,7 +139,7 @@ test('an answer that comes before anything was sent is not the answer', async (t
   assert.match(client.received, /^HTTP\/1\.1 502 [^]*Fencing-Result: unreachable\r\n/)
 })
 
-test('a body that follows a 204 is not the answer to the next write', async (t) => {
+test('a body that follows a 204 is not the response to the next write', async (t) => {
   const respond = (body: string) =>
     `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`
   const body = respond('to nobody')
@@ -162,7 +162,7 @@ for (const [hint, header] of [
   ['says nothing', ''],
   ['would keep it for longer', 'Keep-Alive: timeout=30\r\n'],
 ]) {
-  test(`a connection that was idle for keepAlive is closed, if the backend ${hint}`, async (t) => {
+  test(`a connection that was idle for keepAlive is closed, if the upstream ${hint}`, async (t) => {
     const response = `HTTP/1.1 200 OK\r\n${header}Content-Length: 4\r\n\r\ndone`
     const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(response)),

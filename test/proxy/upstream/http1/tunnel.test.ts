@@ -28,7 +28,7 @@ import {
 const SETTLE_MS = 300
 
 /**
- * A backend that echoes over WebSocket, answers other requests with `done`, and refuses `/refused`.
+ * An upstream that echoes over WebSocket, responds to other requests with `done`, and refuses `/refused`.
  */
 async function echoUpstream(t: TestContext) {
   const sockets = new WebSocketServer({ noServer: true })
@@ -56,7 +56,7 @@ async function echoUpstream(t: TestContext) {
   return { url, requests, peers: sockets.clients }
 }
 
-/** The result of opening a WebSocket: it is open, or was refused with an answer. */
+/** The result of opening a WebSocket: it is open, or was refused with a response. */
 interface Opened {
   readonly socket: WebSocket
   readonly status: number
@@ -86,7 +86,7 @@ function open(
     })
     socket.on('unexpected-response', (_req, res) => {
       let body = ''
-      res.on('data', (part: Buffer) => (body += part.toString()))
+      res.on('data', (chunk: Buffer) => (body += chunk.toString()))
       res.on('end', () => done(res, body))
     })
   })
@@ -213,7 +213,7 @@ describe('a WebSocket', () => {
     assert.equal(upstream.peers.size, 1)
   })
 
-  test('that the backend closes properly is closed for the client, and its outcome is known', async (t) => {
+  test('that the upstream closes properly is closed for the client, and its outcome is known', async (t) => {
     const { upstream, inFlight, proxy, open } = await setUp(t)
     const opened = await open(41)
     for (const peer of upstream.peers) peer.close(4_000)
@@ -222,7 +222,7 @@ describe('a WebSocket', () => {
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   })
 
-  test('that the backend resets is closed for the client, and its outcome is unknown', async (t) => {
+  test('that the upstream resets is closed for the client, and its outcome is unknown', async (t) => {
     const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write(
@@ -241,7 +241,7 @@ describe('a WebSocket', () => {
     assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
   })
 
-  test('whose client disappears is closed towards the backend, and ends', async (t) => {
+  test('whose client disappears is closed towards the upstream, and ends', async (t) => {
     const { upstream, inFlight, open } = await setUp(t)
     const opened = await open(41)
     await inFlight(1)
@@ -250,7 +250,7 @@ describe('a WebSocket', () => {
     await inFlight(0)
   })
 
-  test('whose client disappears ends after responseTimeout if the backend does not notice', async (t) => {
+  test('whose client disappears ends after responseTimeout if the upstream does not notice', async (t) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write(
@@ -269,7 +269,7 @@ describe('a WebSocket', () => {
 })
 
 describe('an upgrade that fails', () => {
-  test('a refusal by the backend is passed on', async (t) => {
+  test('a refusal by the upstream is passed on', async (t) => {
     const { proxy, inFlight, open } = await setUp(t)
     const refused = await open(41, '/jobs/17/refused')
     assert.equal(refused.status, 403)
@@ -281,7 +281,7 @@ describe('an upgrade that fails', () => {
     assert.equal((await write(proxy.port, 42)).status, 200)
   })
 
-  test('a backend that cannot be reached: 502 unreachable, nothing unknown', async (t) => {
+  test('an upstream that cannot be reached: 502 unreachable, nothing unknown', async (t) => {
     const proxy = await startProxy(t, 'http://127.0.0.1:1', { fence: { settleMs: 60_000 } })
     const response = await open(t, proxy.port, 41)
     assert.deepEqual([response.status, response.headers['fencing-result']], [502, 'unreachable'])
@@ -289,7 +289,7 @@ describe('an upgrade that fails', () => {
     assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
   })
 
-  test('a backend that resets in the handshake: 502 unknown, one attempt, settles', async (t) => {
+  test('an upstream that resets in the handshake: 502 unknown, one attempt, settles', async (t) => {
     const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.resetAndDestroy()),
     )
@@ -300,7 +300,7 @@ describe('an upgrade that fails', () => {
     assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
   })
 
-  test('a backend that does not answer the handshake: 504 unknown after responseTimeout', async (t) => {
+  test('an upstream that does not respond to the handshake: 504 unknown after responseTimeout', async (t) => {
     const { url } = await startRawUpstream(t, () => undefined)
     const proxy = await startProxy(t, url, { upstream: { responseTimeoutMs: 200 } })
     const response = await open(t, proxy.port, 41)
@@ -319,7 +319,7 @@ describe('an upgrade that fails', () => {
     assert.equal((await newer).status, 504)
   })
 
-  test('the body of a handshake never reaches the backend as a request', async (t) => {
+  test('the body of a handshake never reaches the upstream as a request', async (t) => {
     const smuggled = 'PUT /jobs/17/smuggled HTTP/1.1\r\nHost: api\r\nContent-Length: 0\r\n\r\n'
     for (const framing of [
       [`Content-Length: ${smuggled.length}`, smuggled],
@@ -387,7 +387,7 @@ describe('an upgrade that fails', () => {
     )
   })
 
-  test('an upgrade in HTTP/1.0 is ignored (RFC 9110, 7.8), and an answer that is cut short never looks complete', async (t) => {
+  test('an upgrade in HTTP/1.0 is ignored (RFC 9110, 7.8), and a response that is truncated never looks complete', async (t) => {
     const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.once('data', () =>
         socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
@@ -412,7 +412,7 @@ describe('an upgrade that fails', () => {
   })
 })
 
-test('a client that resets its WebSocket, or leaves while the backend sends, ends only its own tunnel', async (t) => {
+test('a client that resets its WebSocket, or disconnects while the upstream sends, ends only its own tunnel', async (t) => {
   const upstream = await startRawUpstream(t, (socket) => {
     socket.write(
       'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
@@ -457,7 +457,7 @@ test('a stop refuses WebSockets that wait for older writes, and does not wait fo
   assert.equal(upstream.seen.length, 1)
 })
 
-describe('a backend that answers a handshake oddly', () => {
+describe('an upstream that responds to a handshake oddly', () => {
   const RESPONSES: Readonly<
     Record<string, readonly [response: string, status: number, body: string]>
   > = {
@@ -492,10 +492,10 @@ describe('a backend that answers a handshake oddly', () => {
   test('with a refusal that its client does not read: only a limited part of it is kept in memory', async (t) => {
     let sent = 0
     const { url } = await startRawUpstream(t, (socket) => {
-      const part = 'x'.repeat(64 * 1024)
+      const chunk = 'x'.repeat(64 * 1024)
       const more = () => {
-        do sent += part.length
-        while (socket.write(part))
+        do sent += chunk.length
+        while (socket.write(chunk))
       }
       socket.once('data', () => {
         socket.write('HTTP/1.1 403 Forbidden\r\nContent-Length: 1000000000\r\n\r\n')
@@ -545,7 +545,7 @@ for (const [when, silentMs] of [
   ['at once', 0],
   ['after a silence that was longer', 600],
 ] as const) {
-  test(`a WebSocket ends after clientTimeout if its client does not read, even if the backend has left: ${when}`, async (t) => {
+  test(`a WebSocket ends after clientTimeout if its client does not read, even if the upstream has disconnected: ${when}`, async (t) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => {
         socket.write(
@@ -577,7 +577,7 @@ test('a stop closes an open WebSocket at once, lets it settle, and is clean', as
   )
 })
 
-test('an upgrade that a newer owner has overtaken before it was sent never reaches the backend', async (t) => {
+test('an upgrade that a newer owner has overtaken before it was sent never reaches the upstream', async (t) => {
   const upstream = await echoUpstream(t)
   const tunnel = createTunnel({
     ...{ url: upstream.url, socketPath: undefined, tls: undefined },
