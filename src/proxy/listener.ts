@@ -6,11 +6,11 @@ import { setImmediate as afterReading, setTimeout as sleep } from 'node:timers/p
 import type { SecureContextOptions } from 'node:tls'
 import { rawFailure } from '../http/problems.ts'
 import type { ServerTls } from '../http/net/certificate.ts'
-import { transportOf, drop, isTls } from '../http/net/drop.ts'
+import { transportOf, isTls } from '../http/net/drop.ts'
 import type { Proxy } from './proxy.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { REPLICA, contextForReplicas } from '../http/net/replica-tls.ts'
-import { LINGER_MS } from '../http/body.ts'
+import { ClientConnection, closeOverdue } from './connection.ts'
 
 export interface ListenerSettings {
   readonly clientTimeoutMs: number
@@ -42,6 +42,9 @@ const DRAIN_MS = 1_000
 
 /** How often `drain` checks for idle connections. */
 const DRAIN_POLL_MS = 20
+
+/** How often `closeOverdue` runs. */
+const OVERDUE_POLL_MS = 500
 
 /**
  * The data port: a plain Node HTTP or HTTPS server, with no framework between its parser and the
@@ -114,7 +117,7 @@ export function createListener(
 
   server.on('listening', () => {
     const timer = setInterval(
-      () => closeOverdue(connections, server.headersTimeout),
+      () => closeOverdue(connections.values(), server.headersTimeout),
       OVERDUE_POLL_MS,
     )
     timer.unref()
@@ -306,101 +309,6 @@ function stopParsingAtUpgrades(socket: Socket): void {
     const isUpgrade = req.upgrade
     const next = onIncoming(req, keepAlive)
     return isUpgrade ? STOP_AFTER_HEAD : next
-  }
-}
-
-/** How many requests may wait on one connection for earlier responses. */
-const MAX_PIPELINED = 100
-
-/** How often `closeOverdue` runs. */
-const OVERDUE_POLL_MS = 500
-
-/** The state of a client connection that Node's server does not expose. */
-class ClientConnection {
-  readonly socket: Socket
-  /** The response to the newest request. */
-  newest: ServerResponse | undefined
-  /** No request after the newest one is processed. */
-  #last = false
-  /** How many requests wait for earlier responses. */
-  #waiting = 0
-  /** The bytes sent at the last check, and when that number last changed. */
-  #sentBytes = 0
-  #changedAt = performance.now()
-
-  constructor(socket: Socket) {
-    this.socket = socket
-  }
-
-  /** Whether another request would be processed. */
-  get acceptsRequests(): boolean {
-    return !this.#last && this.socket.writable
-  }
-
-  stopAccepting(): void {
-    this.#last = true
-  }
-
-  /**
-   * Whether a response is pending. Responses are written in order, so all are closed once the newest
-   * is.
-   */
-  get owesResponse(): boolean {
-    return this.newest?.closed === false
-  }
-
-  /** Whether the connection accepts requests and has none pending. */
-  get isIdle(): boolean {
-    return this.acceptsRequests && !this.owesResponse
-  }
-
-  /** Counts a pipelined request. If too many are waiting, closes the connection and returns false. */
-  mayPipeline(res: ServerResponse): boolean {
-    // Node still emits the remaining requests of a read after the connection has closed.
-    if (this.socket.destroyed || this.#waiting >= MAX_PIPELINED) {
-      this.socket.destroy()
-      return false
-    }
-    this.#waiting++
-    res.once('socket', () => this.#waiting--)
-    return true
-  }
-
-  /**
-   * Closes the connection after the pending responses, because further input cannot be parsed. If the
-   * newest request is itself incomplete, it gets no response.
-   */
-  endAfterResponses(): void {
-    const { newest, socket } = this
-    if (newest === undefined) return
-    if (newest.req.complete) {
-      newest.shouldKeepAlive = false
-      newest.once('close', () => socket.end())
-    } else if (newest.socket === null) {
-      newest.once('socket', () => socket.destroy())
-    } else socket.destroy()
-  }
-
-  /** How long the client has failed to read pending output, or to close after our half-close. */
-  stalledMs(now: number): number {
-    const { bytesWritten, writableLength, writableEnded } = this.socket
-    const sentBytes = bytesWritten - writableLength
-    if (sentBytes !== this.#sentBytes || (writableLength === 0 && !writableEnded)) {
-      this.#sentBytes = sentBytes
-      this.#changedAt = now
-    }
-    return now - this.#changedAt
-  }
-}
-
-/** Closes connections whose clients do not read their responses, or do not close after the last one. */
-function closeOverdue(connections: Map<Duplex, ClientConnection>, clientTimeoutMs: number): void {
-  const now = performance.now()
-  for (const connection of connections.values()) {
-    const { socket } = connection
-    if (socket.writableFinished) {
-      if (connection.stalledMs(now) > LINGER_MS) socket.destroy()
-    } else if (connection.stalledMs(now) > clientTimeoutMs) drop(socket)
   }
 }
 
