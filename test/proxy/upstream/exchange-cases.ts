@@ -21,8 +21,10 @@ import {
  * Cases that every forwarder has to get right. The barrier and HTTP tests run them with the real
  * one, and they pass. test/simulation/known-bad.test.ts runs some of them with http-proxy in its place, and there
  * the same assertions must fail.
+ *
+ * `timeoutMs` shortens the wait for an event that the caller expects never to happen.
  */
-export type ExchangeCase = (t: TestContext, start: Start) => Promise<void>
+export type ExchangeCase = (t: TestContext, start: Start, timeoutMs?: number) => Promise<void>
 
 /** Starts the proxy in front of `url`, with a forwarder that the caller has chosen. */
 export type Start<P = TestProxy> = (
@@ -146,6 +148,7 @@ export const endings: Record<string, ExchangeCase> = {
   'a client that disconnects while its write is queued for a connection: never sent': async (
     t,
     start,
+    timeoutMs,
   ) => {
     const { proxy, begun, release } = await holding(t, { upstream: { maxConnections: 1 } }, start)
     const old = write(proxy.port, 41, { path: '/jobs/other' })
@@ -155,7 +158,7 @@ export const endings: Record<string, ExchangeCase> = {
     await until(inFlight(proxy, 2))
     await afterHalfClose()
     client.socket.end()
-    await until(inFlight(proxy, 1))
+    await until(inFlight(proxy, 1), undefined, timeoutMs)
     release()
     await old
     assert.equal((await write(proxy.port, 8)).status, 200)
@@ -302,14 +305,14 @@ export const endings: Record<string, ExchangeCase> = {
 }
 
 function cutShort(bytes: string, version: string): ExchangeCase {
-  return async (t, start) => {
+  return async (t, start, timeoutMs) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(bytes)),
     )
     const proxy = await start(t, url, { fence: { settleMs: 60_000 } })
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0').replace('HTTP/1.1', `HTTP/${version}`))
-    await until(() => client.closed)
+    await until(() => client.closed, undefined, timeoutMs)
     assert.ok(client.reset, 'the connection was reset, not ended')
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'reset' }), 1)
     assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
@@ -320,14 +323,14 @@ function oddResponse(
   bytes: string,
   check: (client: RawClient) => void | Promise<void>,
 ): ExchangeCase {
-  return async (t, start) => {
+  return async (t, start, timeoutMs) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.write(bytes, 'latin1')),
     )
     const proxy = await start(t, url)
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => client.closed || client.received.includes('\r\n\r\n'))
+    await until(() => client.closed || client.received.includes('\r\n\r\n'), undefined, timeoutMs)
     await check(client)
     assert.equal(client.received.match(/HTTP\/1\.1/g)?.length ?? 1, 1)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'reset' }), 1)
