@@ -28,6 +28,9 @@ const knownBad: Start = async (t, url, overrides) => {
   return proxy
 }
 
+/** How long to wait for an event that http-proxy never produces. A busy machine gives the same result. */
+const MISSING_EVENT_MS = 2_000
+
 /** The barrier never opens, so a newer owner waits until it times out. */
 const KEPT_OUT = /503 !== 200/
 
@@ -39,24 +42,26 @@ const CAUGHT: Record<string, RegExp> = {
     /PUT \/jobs\/17\/smuggled/,
   'a target is forwarded as it came, byte for byte': /'\/a\/b'/,
 
-  'a client that leaves in mid-response changes nothing: the rest is read and dropped': KEPT_OUT,
+  'a client that disconnects in mid-response changes nothing: the rest is read and dropped':
+    KEPT_OUT,
   'a client that does not read its response cannot hold the scope': KEPT_OUT,
   'a response that drips has responseTimeout in all once a newer owner waits': KEPT_OUT,
 
-  // http-proxy does not notice that the client left. Once a connection is free, it sends the write.
-  'a client that leaves while its write is queued for a connection: never sent': /not within|'7'/,
+  // http-proxy does not notice that the client disconnected. Once a connection is free, it sends the write.
+  'a client that disconnects while its write is queued for a connection: never sent':
+    /not within|'7'/,
   'a newer owner overtakes a write of which nothing was sent: 409 superseded, nothing settles':
     /200 !== 409/,
 
   // http-proxy has no event that reports the end of these.
-  'a response cut short (a Content-Length that is not reached) never looks complete to an HTTP/1.1 client':
+  'a truncated response (a Content-Length that is not reached) never looks complete to an HTTP/1.1 client':
     /not within .* client\.closed/,
-  'a response cut short (chunks without their end) never looks complete to an HTTP/1.1 client':
+  'a truncated response (chunks without their end) never looks complete to an HTTP/1.1 client':
     /not within .* client\.closed/,
-  'a backend that answers with a 101 that nobody asked for: one well-formed 502': /not within/,
+  'an upstream that responds with a 101 that nobody asked for: one well-formed 502': /not within/,
 
-  // For http-proxy the answer ends the exchange, although the body still flows to the backend.
-  'an answer before the body was read is delivered, both connections close, the write settles':
+  // For http-proxy the response ends the exchange, although the body still flows to the upstream.
+  'a response before the body was read is delivered, both connections close, the write settles':
     /Connection: close/,
 }
 
@@ -66,11 +71,14 @@ describe('with http-proxy as the forwarder this fails:', { concurrency: true }, 
     test(name, async (t) => {
       const check = endings[name] ?? framing[name]
       assert.ok(check, 'there is such a case')
-      await assert.rejects(check(t, knownBad), { name: 'AssertionError', message: failure })
+      await assert.rejects(check(t, knownBad, MISSING_EVENT_MS), {
+        name: 'AssertionError',
+        message: failure,
+      })
     })
   }
 
-  test('the process survives a Trailer field (node-http-proxy #1647)', async (t) => {
+  test('the process survives a Trailer header (node-http-proxy #1647)', async (t) => {
     let died = ''
     const start = async (t: TestContext, url: string) => {
       const child = fork(
