@@ -166,7 +166,7 @@ describe('sockets from systemd', { skip: lacking(['/usr/bin/python3'], 'python3'
       await until(() => program.stderr() !== '', place, 60_000)
       assert.match(
         program.stderr(),
-        /^fencing-proxy: listen: the socket wrong from systemd does not take connections; its unit needs ListenStream= and Accept=no\n$/,
+        /^fencing-proxy: listen: the socket wrong from systemd does not accept connections; its unit needs ListenStream= and Accept=no\n$/,
       )
       assert.deepEqual(program.events('started'), [])
     }

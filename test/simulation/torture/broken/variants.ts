@@ -45,7 +45,7 @@ export class WithoutSettling extends Barrier {
 
 /** Lets writes go on when the session is over. */
 export class WithoutCut extends Barrier {
-  override aborted(): void {
+  override cutOff(): void {
     // Does nothing.
   }
 }
