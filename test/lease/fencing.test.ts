@@ -321,13 +321,13 @@ describe('leases over kill -9', () => {
     await first.kill()
     await lost
 
+    const since = performance.now()
     const second = await start(t, url, folder, settings)
-    const [unclean] = second.events('unclean_start')
-    const since = Date.parse(String(unclean?.['time']))
+    assert.equal(second.events('unclean_start').length, 1)
     assert.equal((await renew(second.port, lease)).status, 200, 'the lease has outlived the crash')
     await release(second.port, lease)
     const next = await leased(second.port, { scope: SCOPE })
-    assert.ok(Date.now() - since >= settleMs - 1)
+    assert.ok(performance.now() - since >= settleMs)
     const written = write(second.port, next.token)
     await until(() => begun.length === 2)
     held[1]?.end('done')

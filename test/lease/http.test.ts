@@ -553,7 +553,10 @@ async function handle(service: Endpoint, req: IncomingMessage, res: ServerRespon
     headers: new RequestHeaders(req.rawHeaders),
     upgrade: undefined,
   }
-  await service.handle(request, { count: () => undefined, reject: assert.fail })
+  await service.handle(request, {
+    count: () => undefined,
+    reject: (problem) => assert.fail(problem),
+  })
 }
 
 /** The service without a proxy before it. */
