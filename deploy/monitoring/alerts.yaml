@@ -18,7 +18,7 @@ groups:
           runbook_url: docs/runbook.md#fencingproxydown
           summary: The fencing proxy {{ $labels.instance }} is down
           description: >-
-            Its admin port has not answered for two minutes. While the proxy is down, no request reaches the API
+            Its admin port has not responded for two minutes. While the proxy is down, no request reaches the API
             through it. Look at the last lines of its log first: an exit code of 2 means a mistake in the
             configuration. If the process runs, ask /healthz on the admin port.
 
@@ -73,7 +73,7 @@ groups:
         labels: { severity: warning }
         annotations:
           runbook_url: docs/runbook.md#fencingproxyoutcomesunknown
-          summary: The API keeps leaving writes of {{ $labels.instance }} without an answer
+          summary: Many writes of {{ $labels.instance }} get no response from the API
           description: >-
             Nobody knows whether the API applied these writes, and new owners of their scopes have to wait.
             "fencing-proxy history --event outcome_unknown" names them. With the reason "reset", the API closed the

@@ -37,9 +37,9 @@ export class AdminListeners {
     let failure: unknown
     const making = makeFolder(resolve(folder)).catch((error: unknown) => void (failure = error))
     if (!(await within(clock, FOLDER_WITHIN_MS, making))) {
-      throw new ListenError(`the folder ${folder} does not answer; its disk may hang`)
+      throw new ListenError(`the directory ${folder} does not respond; its disk may hang`)
     }
-    if (failure instanceof Error) throw new ListenError(`there is no folder ${folder} (${failure.message})`) // prettier-ignore
+    if (failure instanceof Error) throw new ListenError(`cannot create the directory ${folder} (${failure.message})`) // prettier-ignore
     const path = resolve(folder, SOCKET)
     const short = relative(process.cwd(), path)
     // The kernel takes only short paths.

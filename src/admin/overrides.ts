@@ -70,7 +70,7 @@ export class Overrides {
     const current = leases?.find(scope)?.token
     if (meant !== undefined && current !== undefined && current !== parseToken(meant)) {
       const detail = `The lease of ${scope} has the token ${formatToken(current)}. Nothing was changed.`
-      return { title: 'That is not the present lease', status: 409, detail }
+      return { title: 'That is not the current lease', status: 409, detail }
     }
     const raiser = JSON.stringify({ by })
     let done: Overridden | undefined
@@ -110,25 +110,25 @@ export class Overrides {
   }
 }
 
-const MAYBE = 'The mark may have risen all the same: look at the scope, and try again.'
+const MAYBE = 'The mark may have risen anyway: check the scope, and try again.'
 
 const SILENT: Problem = {
   title: 'The store cannot record it now',
   status: 503,
-  detail: `The store has not answered in time. ${MAYBE}`,
+  detail: `The store has not responded in time. ${MAYBE}`,
 }
 
 const ELSEWHERE: Problem = {
-  title: 'Nobody decides the leases now',
+  title: 'No leader is available',
   status: 503,
-  detail: 'Another replica is about to take that over. Nothing was changed. Try again in a moment.',
+  detail: 'Another replica is about to become the leader. Nothing was changed. Try again in a moment.',
 }
 
 const NO_TOKEN: Problem = {
   title: 'This is not a token',
   status: 400,
   detail:
-    'A token is N or G.N, with decimal numbers from 0 to 9223372036854775807. The very last one cannot be a mark, because no owner could come after it.',
+    'A token is N or G.N, with decimal numbers from 0 to 9223372036854775807. The highest possible token cannot be a mark, because no owner could come after it.',
 }
 
 function noLease(scope: string, areOn: boolean): Problem {
@@ -136,6 +136,6 @@ function noLease(scope: string, areOn: boolean): Problem {
   return {
     title: 'There is no lease to end',
     status: 409,
-    detail: `${why} If an owner has to be shut out all the same, raise the mark above its token: fencing-proxy raise SCOPE TOKEN.`,
+    detail: `${why} To lock out an owner anyway, raise the mark above its token: fencing-proxy raise SCOPE TOKEN.`,
   }
 }

@@ -69,9 +69,9 @@ export function problemOf({
 }: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): string | undefined {
   if (stopping()) return 'the proxy is stopping, and refuses new requests'
   if (!replica.hasBegun) {
-    return `the proxy waits for the store, and refuses writes until it answers: ${replica.lastError}`
+    return `the proxy waits for the store, and refuses writes until it responds: ${replica.lastError}`
   }
-  if (!replica.isValid) return `writes are refused until the store answers: ${replica.lastError}`
+  if (!replica.isValid) return `writes are refused until the store responds: ${replica.lastError}`
   const why = replica.failure ?? marks.trouble
   return why === undefined
     ? undefined

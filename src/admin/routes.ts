@@ -170,7 +170,7 @@ class TooManyRequestsError extends Error {
   readonly statusCode = 429
 
   constructor() {
-    super('Too many look at the same time. Try again in a moment, or use the commands, which always get an answer.') // prettier-ignore
+    super('Too many concurrent queries. Try again in a moment, or use the command line, which has no limit.') // prettier-ignore
   }
 }
 
@@ -198,7 +198,7 @@ function statusOf(error: unknown): number {
 const TITLES: Readonly<Record<number, string>> & { readonly 400: string } = {
   400: 'The request is not valid',
   429: 'Too many requests',
-  503: 'The store cannot answer',
+  503: 'The store is unavailable',
 }
 
 // What requests may have.
@@ -267,7 +267,7 @@ const ONLY_SOCKET: Problem = {
   title: 'This needs the admin socket',
   status: 403,
   detail:
-    'This port only shows things. Use the command, on the machine (or in the container) of the proxy: fencing-proxy release, raise, reload or backup.',
+    'This port is read-only. Use the command, on the machine (or in the container) of the proxy: fencing-proxy release, raise, reload or backup.',
 }
 
 const NO_PATH: Problem = {
@@ -278,14 +278,14 @@ const NO_PATH: Problem = {
 }
 
 const NOBODY_DECIDES: Problem = {
-  title: 'Nobody decides the leases now',
+  title: 'No leader is available',
   status: 503,
   detail:
-    'The replica that decides them has not answered, so it is unknown whether anything was changed. Look at the scope, and try again.',
+    'The leader has not responded, so it is unknown whether anything was changed. Check the scope, and try again.',
 }
 
 const NO_RELOAD: Problem = {
-  title: 'There is no configuration to read again',
+  title: 'There is no configuration to reload',
   status: 409,
   detail: 'This proxy was started by another program, which has its configuration.',
 }

@@ -52,7 +52,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
       } catch (error) {
         log.warn(
           { event: 'admin_socket_missing', err: error },
-          'the commands for operators (fencing-proxy show, release, backup …) cannot reach this proxy; all else works',
+          'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy; all else works',
         )
       }
     },

@@ -13,7 +13,7 @@ export interface ScopeList {
   readonly total: number
   /** How long takeovers may still have to wait for writes of an earlier run or a dead replica. */
   readonly settlingMs: number
-  /** Why scopes are missing: the store does not answer, and these are only those in memory. */
+  /** Why scopes are missing: the store does not respond, and these are only those in memory. */
   readonly trouble?: string
 }
 
@@ -41,7 +41,7 @@ export interface ScopeView extends ScopeRow {
   readonly lease?: LeaseView
   /** Who waits for the lease, first come first. */
   readonly asking: readonly AskView[]
-  /** Writes that were sent to the backend and have not ended, oldest first. */
+  /** Writes that were sent to the upstream and have not ended, oldest first. */
   readonly writes: readonly WriteView[]
   /** Writes that wait until older ones have ended. */
   readonly waits: readonly WriteView[]
@@ -83,9 +83,9 @@ export interface WriteView extends Raiser {
   readonly method: string
   /** Without its query. */
   readonly path: string
-  /** When it was sent to the backend, or began to wait. */
+  /** When it was sent to the upstream, or began to wait. */
   readonly since: string
-  /** When the proxy gives up on it, if the backend stays silent until then. */
+  /** When the proxy gives up on it, if the upstream stays silent until then. */
   readonly endsBy?: string
   /** How long newer owners wait after that. */
   readonly settleMs?: number
@@ -127,7 +127,7 @@ export interface Settings {
 
 export interface ReplicaView {
   readonly address: string
-  /** Why it did not answer. What it knows is missing then. */
+  /** Why it did not respond. What it knows is missing then. */
   readonly trouble?: string
 }
 

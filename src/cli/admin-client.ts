@@ -51,7 +51,7 @@ export class AdminClient {
   async ask(question: AdminRequest): Promise<unknown> {
     const response = await this.open(question)
     const json = await text(response).catch((error: unknown) => {
-      throw new CommandError(`the proxy broke off its answer (${reasonOf(error)}); it may have stopped. Try again`) // prettier-ignore
+      throw new CommandError(`the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`) // prettier-ignore
     })
     return JSON.parse(json)
   }
@@ -83,18 +83,18 @@ export class AdminClient {
     switch (code) {
       case 'ENOENT':
       case 'ENOTDIR':
-        return `no proxy runs here: there is no ${this.#tried()}. Start it, or say which folder it has: --data DIR, or --config FILE`
+        return `no proxy runs here: there is no ${this.#tried()}. Start it, or name its data directory: --data DIR, or --config FILE`
       case 'ECONNREFUSED':
-        return `the proxy does not run: nobody listens on ${socket}, which a proxy that was killed has left. Start it again`
+        return `the proxy does not run: nobody listens on ${socket}, which a killed proxy left behind. Start it again`
       case 'EACCES':
       case 'EPERM':
         return `this user may not open ${socket}. Run the command as the user of the proxy${ownerOf(socket)}, or as root`
       case 'ECONNRESET':
       case 'EPIPE':
-        return 'the proxy closed the connection without an answer; it is stopping, or has just stopped'
+        return 'the proxy closed the connection without a response; it is stopping, or has just stopped'
       default:
         return error instanceof Silence
-          ? `the proxy has not answered for ${timeoutMs / 1000} s. It may be overloaded, or its disk may hang: see its log, and /metrics on its admin port`
+          ? `the proxy has not responded for ${timeoutMs / 1000} s. It may be overloaded, or its disk may hang: see its log, and /metrics on its admin port`
           : `${socket} cannot be used: ${reasonOf(error)}`
     }
   }
@@ -141,7 +141,7 @@ async function problemIn(response: IncomingMessage): Promise<Problem> {
   } catch {
     // Not from the proxy, or cut short.
   }
-  return { title: `The proxy answered ${status}`, detail: 'See its log.', status }
+  return { title: `The proxy responded with ${status}`, detail: 'See its log.', status }
 }
 
 export function reasonOf(error: unknown): string {

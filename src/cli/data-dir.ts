@@ -21,11 +21,11 @@ export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv
     ]
   }
   if ('allowed' in folder) {
-    throw new CommandError(`${formatConfigError(folder)}. Name the folder of the proxy with --data DIR`, true) // prettier-ignore
+    throw new CommandError(`${formatConfigError(folder)}. Name the data directory with --data DIR`, true) // prettier-ignore
   }
   const syntax = findUnexpanded(folder.path)
   if (syntax !== undefined && !existsSync(folder.path)) {
-    throw new CommandError(`the folder ${folder.path} (${folder.from}) ${refusalOf(syntax)}`, true)
+    throw new CommandError(`the directory ${folder.path} (${folder.from}) ${refusalOf(syntax)}`, true)
   }
   return [folder]
 }

@@ -17,7 +17,7 @@ export interface SettingFlags extends Flags {
 export function withSettings(command: Command): Command {
   return command
     .option('--config <file>', 'YAML or JSON file (see config/full.yaml)')
-    .option('--upstream <url>', 'the backend, such as http://127.0.0.1:9000')
+    .option('--upstream <url>', 'the upstream, such as http://127.0.0.1:9000')
     .option(
       '--scope <pattern>',
       "paths to fence, such as '/jobs/{job:int}/**'; may be repeated; replaces all routes of the file",
@@ -26,7 +26,7 @@ export function withSettings(command: Command): Command {
     .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
     .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')
     .option('--data <directory>', 'where the store is kept (default: data)')
-    .option('--leases', 'hand out leases with tokens, under /_fencing')
+    .option('--leases', 'grant leases with tokens, under /_fencing')
 }
 
 /** `text` is the content of the file, or the error from reading it, if the caller has read it already. */
@@ -55,16 +55,16 @@ export function loadStoreSettings(
 }
 
 export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): void {
-  const number = errors.length === 1 ? 'a mistake' : `${errors.length} mistakes`
+  const number = errors.length === 1 ? 'an error' : `${errors.length} errors`
   host.fail('usage', `${number} in the configuration; nothing was started`)
   for (const error of errors) process.stderr.write(`  ${formatConfigError(error)}\n`)
   if (!errors.some(isNeeded)) return
   process.stderr.write(
-    `Needed are the URL of the backend and the paths to fence. For example:\n  ${START}\n`,
+    `The upstream URL and the paths to fence are required. For example:\n  ${START}\n`,
   )
 }
 
-/** Whether the backend or the routes are missing, without which nothing can be fenced. */
+/** Whether the upstream or the routes are missing, without which nothing can be fenced. */
 function isNeeded({ path, found }: ConfigError): boolean {
   return found === MISSING && (path === 'upstream.url' || path === 'routes')
 }

@@ -71,7 +71,7 @@ export class RouteMeter {
 
 /** Values that are read only when somebody reads the metrics. */
 export interface Gauges {
-  /** Whether the store has answered since the start. */
+  /** Whether the store has responded since the start. */
   readonly ready: () => boolean
   readonly settlingScopes: () => number
   readonly scopes: () => Promise<number>
@@ -93,14 +93,14 @@ export function createMetrics(gauges: Gauges) {
         this.set(await read())
       },
     })
-  gauge('fencing_ready', '1 if the store has answered since the start, otherwise 0.', () => Number(gauges.ready())) // prettier-ignore
+  gauge('fencing_ready', '1 if the store has responded since the start, otherwise 0.', () => Number(gauges.ready())) // prettier-ignore
   gauge('fencing_settling_scopes', 'Scopes that newer owners have to wait for because the upstream may still be working on a write.', gauges.settlingScopes) // prettier-ignore
   gauge('fencing_scopes', 'Scopes with a recorded mark.', gauges.scopes)
 
   const meters = new Map<string, RouteMeter>()
   const upstreamSeconds = new Histogram({
     name: 'fencing_upstream_seconds',
-    help: 'Duration of exchanges with the backend, without waiting for older writes.',
+    help: 'Duration of exchanges with the upstream, without waiting for older writes.',
     labelNames: ['route', 'code'],
     buckets: [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60],
     registers,
@@ -183,7 +183,7 @@ export function createMetrics(gauges: Gauges) {
   })
   const unknownOutcomes = new Counter({
     name: 'fencing_unknown_outcomes_total',
-    help: 'Writes that the backend may or may not have applied.',
+    help: 'Writes that the upstream may or may not have applied.',
     labelNames: ['route', 'reason'],
     registers,
   })

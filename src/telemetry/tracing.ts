@@ -45,7 +45,7 @@ export class Tracing {
             exporter.export(spans, (result) => {
               if (result.error !== undefined) {
                 const line = { event: 'telemetry_failed', otlp, err: result.error }
-                refusals.warn(line, 'the collector did not take spans, and they are lost')
+                refusals.warn(line, 'the collector did not accept spans, and they are lost')
               }
               done(result)
             })
@@ -58,7 +58,7 @@ export class Tracing {
 
   /**
    * Begins the span of a request. It takes the place of the client's in the fields of the request, so it is
-   * the parent of what the backend does, and the log has its trace.
+   * the parent of what the upstream does, and the log has its trace.
    */
   begin(req: IncomingMessage): void {
     const parent = parentOf(req)
@@ -122,7 +122,7 @@ export class Tracing {
     span.end()
   }
 
-  /** Sends what is left. May take some seconds if the collector does not answer. */
+  /** Sends what is left. May take some seconds if the collector does not respond. */
   async stop(): Promise<void> {
     // It rejects if spans are lost. The log has that already.
     await this.#provider.shutdown().catch(() => undefined)

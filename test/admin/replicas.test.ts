@@ -97,7 +97,7 @@ test('a lease is ended at whichever replica the operator asks', async (t) => {
   refused(await requestSocket(second, '/backup'), 409)
 })
 
-test('a replica that does not answer is named, and the rest is shown', async (t) => {
+test('a replica that does not respond is named, and the rest is shown', async (t) => {
   const { store, first } = await startTwo(t)
   const silent = createServer(() => undefined)
   const port = await listenOn(silent)
@@ -170,7 +170,7 @@ describe('a question to a replica', () => {
       assert.equal(await send(looks, { path: `${PEER_REQUEST_PATH}find` }), 200, time)
     }
     await assert.rejects(send(await sealed(), { body: '{"scope":"/jobs/18"}' }), 'another body')
-    assert.equal(upstream.seen.length, 1, 'nothing of it reaches the backend')
+    assert.equal(upstream.seen.length, 1, 'nothing of it reaches the upstream')
   })
 
   test('needs a proof, which nobody else can make', async (t) => {

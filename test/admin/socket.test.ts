@@ -158,7 +158,7 @@ test('nothing that comes over TCP can change anything, whatever it says of itsel
 })
 
 describe('by hand', () => {
-  test('a release ends the lease of a dead worker, and who waits gets the scope', async (t) => {
+  test('a release ends the lease of a dead worker, and the next waiting client gets the scope', async (t) => {
     const proxy = await start(t, { leases: {} })
     const dead = await leased(proxy.port, { scope: '/jobs/17', holder: 'dead', ttl: '1h' })
     const next = acquire(proxy.port, { scope: '/jobs/17', holder: 'next', wait: '1m' })

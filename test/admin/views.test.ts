@@ -202,7 +202,7 @@ test('while the disk hangs, an operator still sees what is stuck, and why', asyn
   await until(() => proxy.events('takeover').length === 1)
   hangs = true
   const { busy, trouble } = await look<Overview>(proxy, '/overview')
-  assert.match(trouble ?? '', /the store does not answer/)
+  assert.match(trouble ?? '', /the store does not respond/)
   assert.deepEqual(
     busy.map(({ scope, mark }) => [scope, mark]),
     [['/jobs/17', '42']],

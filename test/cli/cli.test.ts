@@ -175,7 +175,7 @@ describe('check', () => {
     const { status, stdout, stderr } = run(['check', '--config', file])
     assert.deepEqual([status, stdout], [2, ''])
     const [summary, ...lines] = stderr.trimEnd().split('\n')
-    assert.match(summary ?? '', /3 mistakes in the configuration/)
+    assert.match(summary ?? '', /3 errors in the configuration/)
     assert.deepEqual(
       lines.map((line) => line.trim().split(':')[0]),
       ['upstream.url', 'routes[0].path', 'fense'],

@@ -90,7 +90,7 @@ test('scopes --waiting says who waits for whom, and leads to the story of the fi
   const { output, notes } = await run('scopes', '--waiting')
   const lines = output.trimEnd().split('\n').slice(1)
   assert.match(lines[0] ?? '', /^\/jobs\/204 +worker-y +4\d min +worker-x +its lease ends in 21 h 5\d min$/) // prettier-ignore
-  assert.match(lines[1] ?? '', /^\/jobs\/17 +worker-c +\d min \d+ s +worker-b +PUT \/jobs\/17\/result, no answer yet$/) // prettier-ignore
+  assert.match(lines[1] ?? '', /^\/jobs\/17 +worker-c +\d min \d+ s +worker-b +PUT \/jobs\/17\/result, no response yet$/) // prettier-ignore
   assert.match(lines[2] ?? '', /^\/jobs\/202 +worker-q +\d+ s +worker-p +may still take effect, for \d s$/) // prettier-ignore
   assert.ok(notes.includes(`fencing-proxy show --data ${data} /jobs/204`))
 })
@@ -162,7 +162,7 @@ test('release and raise say what has changed, and who did it', async (t) => {
       : respond(request),
   )
   const released = await run('release', '/jobs/17')
-  assert.match(released.output, /mark 44 now, after 43\..*\nOne that was sent before may still take effect\.\nThe lease of worker-b has ended\.\nworker-c gets the lease as soon as/) // prettier-ignore
+  assert.match(released.output, /mark 44 now, after 43\..*\nA write that was already sent may still take effect\.\nThe lease of worker-b has ended\.\nworker-c gets the lease as soon as/) // prettier-ignore
   await run('raise', '/jobs/17', '44')
   const [first, second] = asked.filter(({ method }) => method === 'POST')
   assert.equal(first?.url.pathname, '/release')
@@ -202,7 +202,7 @@ test('a backup is whole, private and new, or it is not there', async (t) => {
   assert.match(notes, /nobody else read .*chmod 600/, 'the shell lets everybody read it')
 
   sent = copy.subarray(1000)
-  assert.match((await run('backup', `${file}2`)).failure?.message ?? '', /broke off the copy/)
+  assert.match((await run('backup', `${file}2`)).failure?.message ?? '', /aborted the transfer/)
   assert.match((await run('backup', '/no/such/folder/x')).failure?.message ?? '', /folder does not exist/) // prettier-ignore
   assert.deepEqual((await readdir(data)).sort(), ['admin.sock', 'copy.db'])
 })

@@ -22,7 +22,7 @@ const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: Reg
   ['/jobs/204', /^worker-x .*worker-y asks for it\.$/, /fencing-proxy release \/jobs\/204/],
   [
     '/jobs/202',
-    /^The API broke off a write of worker-p.*worker-q owns the scope now/,
+    /^The API aborted a write of worker-p.*worker-q owns the scope now/,
     /^Nothing\./,
   ],
   [
@@ -37,7 +37,7 @@ const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
   ['df -h /var/lib/fencing-proxy', /\d%/],
   [
     'fencing-proxy scopes --waiting',
-    /^\/jobs\/17 .* no answer yet$/m,
+    /^\/jobs\/17 .* no response yet$/m,
     /^\/jobs\/202 .* may still take effect, for /m,
     /^\/jobs\/204 .* its lease ends in 23 h /m,
   ],

@@ -66,7 +66,7 @@ function attributesOf({ attributes }: Pick<SentSpan, 'attributes'>): Record<stri
 }
 
 describe('with a collector', () => {
-  test('the span of the proxy stands between those of the client and of the backend', async (t) => {
+  test('the span of the proxy stands between those of the client and of the upstream', async (t) => {
     const { telemetry, resources, spans } = await startCollector(t)
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { telemetry })
@@ -167,7 +167,7 @@ describe('with a collector', () => {
 
 for (const [name, start] of Object.entries({
   'is away': () => Promise.resolve({ telemetry: { otlp: 'http://127.0.0.1:1' } }),
-  'does not answer': (t: TestContext) => startCollector(t, false),
+  'does not respond': (t: TestContext) => startCollector(t, false),
 })) {
   test(`a collector that ${name} delays nobody, and the log says that spans are lost`, async (t) => {
     const { telemetry } = await start(t)

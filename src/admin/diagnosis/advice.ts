@@ -25,7 +25,7 @@ export function adviceOn(situation: Situation): Advice[] {
       { what: 'Nothing.', why: 'Nobody else asks for the scope.' },
       {
         what: `If ${holder} is dead and others need the scope, end its lease.`,
-        why: `Should ${holder} wake up, its writes are refused.`,
+        why: `If ${holder} wakes up, its writes are refused.`,
         command: command('release', view.scope, blocker.lease.token),
       },
     ]
@@ -38,7 +38,7 @@ export function adviceOn(situation: Situation): Advice[] {
     return [{ what: 'Nothing, if the API needs this long.', why: 'If it hangs, restart it.' }]
   }
   if (isUnowned(situation, view.mark)) {
-    return [{ what: 'Nothing.', why: `Whoever owns the scope next needs the token ${readable(view.mark)} or a higher one.` }] // prettier-ignore
+    return [{ what: 'Nothing.', why: `The next owner needs the token ${readable(view.mark)} or a higher one.` }] // prettier-ignore
   }
   return [{ what: 'Nothing.', why: 'Nobody waits, and nothing was refused in the last hour.' }]
 }
@@ -60,7 +60,7 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
       return [
         {
           what: 'Wait a minute.',
-          why: 'Older writes may be under way at another replica, or from before a restart. The proxy gives up on them by itself.',
+          why: 'Older writes may be in flight at another replica, or from before a restart. They time out automatically.',
         },
         { what: 'Do not restart this proxy.', why: 'New owners would have to wait even longer.' },
       ]
@@ -71,7 +71,7 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
       const release = command('release', view.scope, blocker.lease.token)
       if (urgencyOf(situation) === 'soon') {
         const left = duration(blocker.goesOnBy - now)
-        return [{ what: 'Nothing.', why: `If ${holder} stays silent, its lease runs out in ${left}, and ${first.who} ${gets}.` }] // prettier-ignore
+        return [{ what: 'Nothing.', why: `If ${holder} stays silent, its lease expires in ${left}, and ${first.who} ${gets}.` }] // prettier-ignore
       }
       if (!blocker.isSilent) {
         return [
@@ -86,7 +86,7 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
       return [
         {
           what: `If ${holder} is dead, end its lease.`,
-          why: `${first.who} ${gets}. Should ${holder} wake up, its writes are refused.`,
+          why: `${first.who} ${gets}. If ${holder} wakes up, its writes are refused.`,
           command: release,
         },
         { what: 'If it is only busy, leave it.', why: `Its lease runs until ${until}.` },
@@ -119,7 +119,7 @@ function onOpenWrites(
     },
     {
       what: 'Do not restart this proxy.',
-      why: 'That stops the writes of all others, too, and the API could still be working on the old one.',
+      why: 'That interrupts all other writes, and the API could still be working on the old one.',
     },
   ]
 }
@@ -128,25 +128,25 @@ function onLateWrites(situation: Situation, { owner, count, until, passed }: Lat
   const { view, now } = situation
   const name = ownerName(situation, owner.token)
   if (passed) {
-    return [{ what: 'Let the route enforce.', why: `Until then, ${name} can overwrite what newer owners have written.` }] // prettier-ignore
+    return [{ what: 'Set the route to mode: enforce.', why: `Until then, ${name} can overwrite what newer owners have written.` }] // prettier-ignore
   }
   if (isUnowned(situation, view.mark)) {
     return [
       {
         what: `Give ${name} a newer token.`,
-        why: `The mark was raised to ${readable(view.mark)} by hand, and lower tokens are refused. If your lock service counts lower, raise the generation of its tokens.`,
+        why: `The mark was raised to ${readable(view.mark)} manually, and lower tokens are refused. If your lock service issues lower tokens, raise their generation.`,
       },
     ]
   }
   const hasLeases = view.raisedBy?.holder !== undefined
   if (count >= MANY && now - until < MINUTE) {
-    const why = 'It goes on writing, although each answer says that the scope has a newer owner.'
+    const why = 'It keeps writing, although each response says that the scope has a newer owner.'
     if (hasLeases) return [{ what: `Stop ${name}.`, why }]
     return [
       { what: `If ${name} is an old owner, stop it.`, why },
       {
         what: `If it is the right one, give it a token above ${readable(view.mark)}.`,
-        why: 'Somebody has written with that one, perhaps by mistake, and a mark is never lowered.',
+        why: 'A client has written with that token, perhaps by accident, and a mark is never lowered.',
       },
     ]
   }
@@ -160,7 +160,7 @@ function onLateWrites(situation: Situation, { owner, count, until, passed }: Lat
     nothing,
     {
       what: `If ${name} is a new owner, raise the generation of the tokens.`,
-      why: 'Your lock service then counts from lower numbers again, as after a restored backup.',
+      why: 'The counter of your lock service has gone back, for example after a restore.',
     },
   ]
 }
@@ -172,21 +172,21 @@ function onError({ who, result }: ClientError): Advice {
   const again = 'Nothing was sent, and clients can try again.'
   switch (result) {
     case 'missing':
-      return { what: `Let ${who} send its token.`, why: 'Each write needs the number that came with the lease.' } // prettier-ignore
+      return { what: `Make ${who} send its token.`, why: 'Each write needs the number that came with the lease.' } // prettier-ignore
     case 'malformed':
-      return { what: `Let ${who} send its token as it came.`, why: 'It is one decimal number, in one header field.' } // prettier-ignore
+      return { what: `Make ${who} send its token unchanged.`, why: 'It is one decimal number, in one header.' } // prettier-ignore
     case 'unissued':
-      return { what: `Let ${who} send the whole token of its lease.`, why: 'What follows the ~ belongs to it, and it is good for one scope only.' } // prettier-ignore
+      return { what: `Make ${who} send the whole token of its lease.`, why: 'The token includes the seal after the ~, and is valid for one scope only.' } // prettier-ignore
     case 'repeated':
-      return { what: `Let ${who} take a new token for each write.`, why: 'This route takes each token once.' } // prettier-ignore
+      return { what: `Make ${who} use a new token for each write.`, why: 'This route accepts each token once.' } // prettier-ignore
     case 'unavailable':
-      return { what: 'Look at the log of the proxy.', why: `If the store fails, it says why. ${again}` } // prettier-ignore
+      return { what: 'Check the proxy log.', why: `If the store fails, it says why. ${again}` } // prettier-ignore
     case 'unreachable':
       return { what: 'Start the API, if it is down.', why: again }
     case 'busy':
     case 'incomplete':
       return { what: 'Nothing.', why: again }
     default:
-      return { what: `Look at the answers that ${who} gets.`, why: 'Each says what to do.' }
+      return { what: `Check the responses that ${who} gets.`, why: 'Each says what to do.' }
   }
 }

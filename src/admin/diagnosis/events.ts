@@ -88,7 +88,7 @@ function openWrites(situation: Situation): DiagnosisEvent[] {
     .map(({ write, at }) => ({
       at,
       tone: 'wait',
-      words: [nameOf(situation, write.token), ' writes, and the API does not answer'],
+      words: [nameOf(situation, write.token), ' writes, and the API does not respond'],
       detail: detailOf(write),
     }))
 }
@@ -125,10 +125,10 @@ function hasOwned({ tookOver, entries }: Owner): boolean {
 }
 
 const HAD_ENDED: Readonly<Record<LeaseEnd, (name: string) => string>> = {
-  expired: (name) => `; the lease of ${name} had run out`,
-  released: (name) => `; ${name} had given it up`,
+  expired: (name) => `; the lease of ${name} had expired`,
+  released: (name) => `; ${name} had released it`,
   abandoned: () => '',
-  'by hand': (name) => `; the lease of ${name} had been ended by hand`,
+  'by hand': (name) => `; the lease of ${name} had been ended manually`,
 }
 
 /** An entry in words. Undefined if others tell it, or if nobody has to know. */
@@ -158,7 +158,7 @@ function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undef
       return {
         ...last,
         tone: 'wait',
-        words: [who, BROKEN_OFF.get(result) ?? ' writes, and is cut off'],
+        words: [who, BROKEN_OFF.get(result) ?? ' writes; the proxy aborts the request'],
       }
     case 'superseded':
       return { ...last, words: [who, OVERTAKEN] }
@@ -169,11 +169,11 @@ function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undef
     case 'lease_refused':
       return { ...tried, tone: 'wait', words: [strong(holder), ' asks for the lease'] }
     case 'lease_abandoned':
-      return { ...tried, words: [strong(holder), ' asks for the lease, and waits in vain'] }
+      return { ...tried, words: [strong(holder), ' asks for the lease, but does not get it in time'] }
     case 'lease_expired':
-      return isSoonFollowed(situation, entry) ? undefined : { at, words: ['The lease of ', who, ' runs out'] } // prettier-ignore
+      return isSoonFollowed(situation, entry) ? undefined : { at, words: ['The lease of ', who, ' expires'] } // prettier-ignore
     case 'lease_released':
-      return isSoonFollowed(situation, entry) ? undefined : { at, words: [who, ' gives it up'] }
+      return isSoonFollowed(situation, entry) ? undefined : { at, words: [who, ' releases the lease'] }
     case 'released_by_hand':
       return { at, words: [by, ' ends the lease of ', strong(holder)] }
     case 'raised_by_hand':
@@ -195,13 +195,13 @@ function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undef
   }
 }
 
-const OVERTAKEN = ' is cut off in the middle of a write, because there is a newer owner'
+const OVERTAKEN = ' writes; a takeover aborts the request'
 
 const BROKEN_OFF: ReadonlyMap<string, string> = new Map([
-  ['reset', ' writes; the API closes the connection without an answer'],
-  ['timeout', ' writes; the API does not answer, and the proxy gives up'],
-  ['left', ' leaves in the middle of a write'],
-  ['client-timeout', ' stops in the middle of a write'],
+  ['reset', ' writes; the API closes the connection without a response'],
+  ['timeout', ' writes; the API does not respond, and the proxy gives up'],
+  ['left', ' disconnects during a write'],
+  ['client-timeout', ' stalls during a write'],
   ['overtaken', OVERTAKEN],
 ])
 

@@ -14,13 +14,13 @@ export interface Lane {
   /** In their order, without overlaps, and not in the future. */
   readonly spans: readonly Span[]
   readonly marks: readonly Mark[]
-  /** When it goes on, at the latest. */
+  /** When it continues by then. */
   readonly goesOnBy?: number | undefined
 }
 
 /**
  * `owns`: it was heard from. `quiet`: it owned the scope and was not heard from. `over`: others own the
- * scope. `open`: a write of it was sent, and has no answer. `waits`: for others.
+ * scope. `open`: a write of it was sent, and has no response. `waits`: for others.
  */
 export interface Span {
   readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'waits'
@@ -139,10 +139,10 @@ const MARKS: Partial<Record<HistoryEvent, Mark['is']>> = {
 function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const { now, view, waiting, blocker, late } = situation
   const openFor = now - Math.min(...view.writes.filter(({ token }) => token === owner.token).map(({ since }) => Date.parse(since))) // prettier-ignore
-  if (openFor > LONG) return { text: `no answer for ${duration(openFor)}`, tone: 'wait' }
+  if (openFor > LONG) return { text: `no response for ${duration(openFor)}`, tone: 'wait' }
   if (blocker?.is === 'settling' && blocker.token === owner.token) {
     const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
-    return { text: isUnknown ? 'write broke off' : 'write settles', tone: 'wait' }
+    return { text: isUnknown ? 'write aborted' : 'write settles', tone: 'wait' }
   }
   const tooLate = late.findLast((each) => each.owner === owner)
   if (tooLate !== undefined) {
@@ -154,7 +154,7 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const own = waiting.find(({ owns }) => owns)
   if (own !== undefined && blocker !== undefined) {
     return blocker.is === 'settling'
-      ? { text: `owner, goes on in ${duration(blocker.goesOnBy - now)}` }
+      ? { text: `owner, continues in ${duration(blocker.goesOnBy - now)}` }
       : { text: `owner, has waited for ${duration(now - own.since)}` }
   }
   if (blocker?.is === 'lease' && blocker.isSilent) {

@@ -80,7 +80,7 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
   const takeovers = entries.filter(({ event }) => TAKES_OVER.has(event))
   const times = takeovers.map(({ at }) => Date.parse(at))
   if (token === view.mark) times.push(Date.parse(view.raisedAt))
-  // A lease that was ended by hand is released, too.
+  // A lease that was ended manually is released, too.
   const end = entries.find(({ event }) => event === 'released_by_hand') ?? entries.findLast(({ event }) => event in ENDS) // prettier-ignore
   const how = end && ENDS[end.event]
   return {

@@ -30,7 +30,7 @@ export interface Waiting {
 
 /** `goesOnBy`: when the scope is free at the latest, if that is known. */
 export type Blocker =
-  /** Older writes have no answer yet, the oldest first. */
+  /** Older writes have no response yet, the oldest first. */
   | {
       readonly is: 'writes'
       readonly writes: readonly [WriteView, ...WriteView[]]
@@ -104,7 +104,7 @@ export type Urgency =
   | 'in line'
   /** An operator has made the token of the last owner stale, which goes on with it. There is no other owner. */
   | 'shut out'
-  /** Nobody waits, but the API has not answered a write for long. */
+  /** Nobody waits, but the API has not responded a write for long. */
   | 'slow'
   | 'none'
 
@@ -288,11 +288,11 @@ export function describeClientError(entry: HistoryEntry): ClientError | undefine
 
 const HOW: ReadonlyMap<string, string> = new Map([
   ['missing', 'without a token'],
-  ['malformed', 'with something that is no token'],
+  ['malformed', 'with a malformed token'],
   ['unissued', 'with a token that was not issued for this scope'],
   ['repeated', 'with a token that had been used before'],
   ['busy', 'while too many others wait'],
   ['unavailable', 'while the fence cannot record it'],
   ['unreachable', 'while the API cannot be reached'],
-  ['incomplete', 'without sending everything'],
+  ['incomplete', 'with an incomplete body'],
 ])

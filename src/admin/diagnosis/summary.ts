@@ -46,17 +46,17 @@ export function summaryOf(overview: Overview): Summary {
     return { view, situation, urgency: urgencyOf(situation) }
   })
   const those = (urgency: Urgency) => scopes.filter((each) => each.urgency === urgency)
-  // An API that does not answer is more pressing than a lease that is kept.
+  // An API that does not respond is more pressing than a lease that is kept.
   const stuck = those('stuck').toSorted((a, b) => rank(a.situation) - rank(b.situation))
   const lines = (scopes: readonly { view: ScopeView; situation: Situation }[]) =>
     scopes.map(({ view, situation }) => line(view.scope, stateOf(situation)))
 
   const groups = [
     { title: 'Stuck', tone: 'wait', scopes: lines(stuck) },
-    { title: 'Shut out by hand', tone: 'refused', scopes: lines(those('shut out')) },
-    { title: 'Goes on by itself', tone: 'wait', scopes: lines(those('soon')) },
-    { title: 'No answer yet', tone: 'wait', scopes: lines(those('slow')) },
-    { title: 'In line for a lease', scopes: lines(those('in line')) },
+    { title: 'Locked out manually', tone: 'refused', scopes: lines(those('shut out')) },
+    { title: 'Continues automatically', tone: 'wait', scopes: lines(those('soon')) },
+    { title: 'No response yet', tone: 'wait', scopes: lines(those('slow')) },
+    { title: 'Queued for a lease', scopes: lines(those('in line')) },
     { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
     { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) }, // prettier-ignore
     { title: 'Other writes refused', tone: 'refused', scopes: errors(recent) },
@@ -118,7 +118,7 @@ function headline(
   const unreached = recent.find(({ result }) => result === 'unreachable')
   const unreachedFor = Date.parse(now) - Date.parse(unreached?.until ?? '')
   if (unreachedFor < SOON) {
-    const text = `A write was refused for that ${duration(unreachedFor)} ago. If the API is down, start it. Then clients can try again.`
+    const text = `The last write failed ${duration(unreachedFor)} ago. If the API is down, start it. Then clients can try again.`
     return {
       title: 'The API could not be reached.',
       text: stuck > 0 ? `${text} ${areStuck}` : text,
@@ -130,21 +130,21 @@ function headline(
     return { title: areStuck, text: ['The fence holds.', ...(rest > 0 ? others : []), ...silent].join(' ') } // prettier-ignore
   }
   if (silent.length > 0) {
-    const title = `${capitalized(counted(silent.length, 'replica'))} ${silent.length === 1 ? 'does' : 'do'} not answer.`
-    return { title, text: [...silent, 'What is under way there is not shown here.'].join(' ') }
+    const title = `${capitalized(counted(silent.length, 'replica'))} ${silent.length === 1 ? 'does' : 'do'} not respond.`
+    return { title, text: [...silent, 'Writes in flight there are not shown.'].join(' ') }
   }
   const [longest] = slow
   if (longest !== undefined) {
     const writes = slow.length === 1 ? 'One write has' : `Writes in ${counted(slow.length, 'scope')} have` // prettier-ignore
     return {
-      title: `${writes} no answer yet.`,
+      title: `${writes} no response yet.`,
       text: `The API has worked on ${slow.length === 1 ? 'it' : 'the oldest'} for ${duration(Math.max(...slow.map(openFor)))}. Nobody has to wait for that.`,
     }
   }
   if (shutOut > 0) {
     return {
       title: `Nobody can write to ${counted(shutOut, 'scope')}.`,
-      text: 'An operator has shut out the last owner, who goes on with its old token. Nobody else has come.',
+      text: 'An operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
     }
   }
   if (recent.some(isLetThrough)) {
@@ -174,7 +174,7 @@ function stateOf(situation: Situation): string {
   const { now, waiting, blocker, owner, late } = situation
   const [first] = waiting
   if (urgencyOf(situation) === 'shut out') {
-    return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} goes on with an old token`
+    return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} still uses an old token`
   }
   if (first === undefined || blocker === undefined) {
     return `${ownerName(situation, owner.token)}, for ${duration(openFor(situation))}`

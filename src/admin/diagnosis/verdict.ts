@@ -21,15 +21,15 @@ function heldUp(situation: Situation, first: Waiting, blocker: Blocker): RichTex
       const time = duration(now - blocker.since)
       const waits = first.owns ? [name, ' owns it, but has to wait: '] : [strong(first.who), ' has to wait: '] // prettier-ignore
       return others.length === 0
-        ? [...waits, 'a write of ', before, ', the owner before, went to the API and ', { text: `has had no answer for ${time}`, is: 'wait' }, '.'] // prettier-ignore
-        : [...waits, `${counted(others.length + 1, 'older write')}, the first of `, before, ', went to the API and ', { text: `have had no answer for up to ${time}`, is: 'wait' }, '.'] // prettier-ignore
+        ? [...waits, 'a write of ', before, ', the previous owner, went to the API and ', { text: `has had no response for ${time}`, is: 'wait' }, '.'] // prettier-ignore
+        : [...waits, `${counted(others.length + 1, 'older write')}, the first of `, before, ', went to the API and ', { text: `have had no response for up to ${time}`, is: 'wait' }, '.'] // prettier-ignore
     }
     case 'settling': {
       const { token, goesOnBy } = blocker
       const entries = owners.find((each) => each.token === token)?.entries ?? []
       const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
       const who = strong(ownerName(situation, token))
-      const goesOn = { text: `goes on in ${duration(goesOnBy - now)}`, is: 'wait' } as const
+      const goesOn = { text: `continues in ${duration(goesOnBy - now)}`, is: 'wait' } as const
       return [
         ...(unknown === undefined
           ? ['The API may still be working on a write of ', who, '. ']
@@ -59,9 +59,9 @@ function until(at: number, now: number): string {
 }
 
 function whatBroke(who: RichText[number], unknown: HistoryEntry): RichText {
-  if (unknown.result === 'reset') return ['The API broke off a write of ', who]
-  if (unknown.result === 'timeout') return ['The API did not answer a write of ', who]
-  return ['A write of ', who, ' was broken off']
+  if (unknown.result === 'reset') return ['The API aborted a write of ', who]
+  if (unknown.result === 'timeout') return ['The API did not respond to a write of ', who]
+  return ['A write of ', who, ' was aborted']
 }
 
 /** Who owns a scope in which nobody has to wait. */
@@ -87,10 +87,10 @@ function ownership(situation: Situation): RichText {
 }
 
 const ENDED: Readonly<Record<LeaseEnd, string>> = {
-  expired: 'its lease ran out at',
-  released: 'it gave up its lease at',
-  abandoned: 'it waited for its lease in vain until',
-  'by hand': 'its lease was ended by hand at',
+  expired: 'its lease expired at',
+  released: 'it released its lease at',
+  abandoned: 'its lease request was abandoned at',
+  'by hand': 'its lease was ended manually at',
 }
 
 function raisedByHand({ view, now }: Situation): RichText {
@@ -109,7 +109,7 @@ function aside(situation: Situation): RichText {
   const { view, now } = situation
   const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
   if (openFor > LONG) {
-    const noResponse = { text: `has had no answer for ${duration(openFor)}`, is: 'wait' } as const
+    const noResponse = { text: `has had no response for ${duration(openFor)}`, is: 'wait' } as const
     return [' One write ', noResponse, ', but nobody has to wait for that.']
   }
   const late = situation.late.at(-1)

@@ -39,7 +39,7 @@ const LEFT_ALONE_MS = 1_000
 /** What an operator wants done may wait for the store. */
 const DONE_WITHIN_MS = 7_000
 
-/** Asks this replica and all others, if the store is shared. Rejects only if this one cannot answer. */
+/** Asks this replica and all others, if the store is shared. Rejects only if this one cannot respond. */
 export async function askAll<Q extends keyof Replies>(
   local: Replies,
   others: PeerClient | undefined,
@@ -97,7 +97,7 @@ export class PeerClient {
     }
   }
 
-  /** Asks the replica that decides the leases. Returns undefined if it gives no answer. Never rejects. */
+  /** Asks the replica that decides the leases. Returns undefined if it gives no response. Never rejects. */
   async askLeader<Q extends keyof Replies>(
     question: Q,
     about: About<Q>,
@@ -167,8 +167,8 @@ export class PeerClient {
   }
 }
 
-const SILENT = 'does not answer'
-const NO_ADDRESS = 'does not say where it is reached; give it the setting advertise'
-const NO_KEY = 'cannot be asked, because the store has the key for that and does not answer'
+const SILENT = 'does not respond'
+const NO_ADDRESS = 'has no known address; set advertise in its configuration'
+const NO_KEY = 'cannot be queried, because the store that holds the signing key does not respond'
 const STRANGER =
-  'refuses questions, or is no replica; see that its setting advertise names its own data port, and that the clocks agree'
+  'rejects peer requests, or is not a replica; check that its advertise setting names its own data port, and that the clocks agree'

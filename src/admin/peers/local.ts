@@ -78,4 +78,4 @@ export class Local implements Replies {
   }
 }
 
-const SLOW = 'the history does not answer in time; ask for one scope, or for a shorter time'
+const SLOW = 'the history does not respond in time; query one scope or a shorter period'

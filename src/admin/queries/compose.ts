@@ -7,7 +7,7 @@ import type { Reply } from '../peers/client.ts'
 import type { Raiser, ScopeRow, ScopeView, WriteView } from '../views.ts'
 
 /**
- * One view for each scope of which anything is known. `rows` is undefined if the store does not answer. Then the
+ * One view for each scope of which anything is known. `rows` is undefined if the store does not respond. Then the
  * marks are the highest tokens that replicas have in memory.
  */
 export function viewsOf(

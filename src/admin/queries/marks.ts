@@ -1,19 +1,19 @@
 import { within, type Clock } from '../../base/clock.ts'
 import { StoreError, type Store, type MarkRow } from '../../store/store.ts'
 
-/** What the store has answered, or why it has not. */
+/** What the store has responded, or why it has not. */
 export type StoreResult<T> =
   | { readonly response: T; readonly trouble?: undefined }
   | { readonly response?: undefined; readonly trouble: string }
 
 /**
  * Reads marks for people. They look above all when something is wrong, such as a disk that hangs. So nobody
- * waits for the store for long, and while an earlier question has no answer, it is not asked again.
+ * waits for the store for long, and while an earlier question has no response, it is not asked again.
  */
 export class Marks {
   readonly #store: Store
   readonly #clock: Clock
-  /** Questions that took too long, and still have no answer. */
+  /** Questions that took too long, and still have no response. */
   #overdue = 0
   #total = 0
   #problem: string | undefined
@@ -23,7 +23,7 @@ export class Marks {
     this.#clock = clock
   }
 
-  /** Why the last question had no answer. */
+  /** Why the last question had no response. */
   get trouble(): string | undefined {
     return this.#problem
   }
@@ -42,7 +42,7 @@ export class Marks {
     return this.#ask(() => this.#store.list(prefix, after, limit))
   }
 
-  /** How many scopes have a mark. If the store does not answer, it is the number of the last time. */
+  /** How many scopes have a mark. If the store does not respond, it is the number of the last time. */
   async count(): Promise<number> {
     return (this.#total = (await this.#ask(() => this.#store.count())).response ?? this.#total)
   }
@@ -68,4 +68,4 @@ export class Marks {
 
 const WITHIN_MS = 500
 
-const SILENT = 'the store does not answer; its disk, or the way to it, may hang'
+const SILENT = 'the store does not respond; check its disk and the network'

@@ -35,7 +35,7 @@ const SEARCH_MS = 500
 /** Some scopes, in their order. */
 interface Page {
   readonly scopes: readonly string[]
-  /** Undefined if the store does not answer. */
+  /** Undefined if the store does not respond. */
   readonly rows: ReadonlyMap<string, MarkRow> | undefined
   readonly next: string | null
   /** Why some scopes or marks are missing. */

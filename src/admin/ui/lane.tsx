@@ -162,9 +162,9 @@ function inWords({ tookOver, spans, marks, goesOnBy }: Lane, now: number): strin
     ['others own the scope since', since('over')],
     ['late writes refused from', first('refused')],
     ['a write with unknown outcome at', first('unknown')],
-    ['a write without an answer since', since('open')],
+    ['a write without a response since', since('open')],
     ['waits since', since('waits')],
-    ['goes on at the latest at', goesOnBy],
+    ['continues no later than', goesOnBy],
   ]
   return facts.flatMap(([what, at]) => (at === undefined ? [] : `${what} ${time(at)}`)).join(', ')
 }

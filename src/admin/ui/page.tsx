@@ -32,7 +32,7 @@ function firstScope({ groups }: Summary, before: string | undefined): string | u
 
 function Page() {
   const [responses, setResponses] = useState<Responses>()
-  /** Why the proxy does not answer. */
+  /** Why the proxy does not respond. */
   const [lost, setLost] = useState<string>()
   const [chosen, setChosen] = useState(chosenScope)
   const heading = useRef<HTMLHeadingElement>(null)
@@ -85,7 +85,7 @@ function Page() {
             {lost === undefined
               ? summary?.text
               : lost ||
-                'The proxy may have stopped, or the way to it is cut. This page goes on by itself.'}
+                'The proxy may have stopped, or the connection is lost. This page reconnects automatically.'}
           </p>
         </section>
         <svg class="defs" aria-hidden="true">
@@ -119,7 +119,7 @@ function Page() {
 }
 
 function noResponse(since: number | undefined): string {
-  return since === undefined ? 'No answer from the proxy.' : `No answer since ${second(since)}.`
+  return since === undefined ? 'No response from the proxy.' : `No response since ${second(since)}.`
 }
 
 function Groups({ groups, current }: { groups: Summary['groups']; current: string | undefined }) {

@@ -106,7 +106,7 @@ export function Search({ choose }: { choose: (scope: string) => void }) {
       <p class="none" role="status">
         {found !== undefined &&
           scopes.length === 0 &&
-          'No scope and no holder has this in its name.'}
+          'No scope or holder matches.'}
       </p>
     </form>
   )

@@ -44,7 +44,7 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
     <>
       {latest !== undefined && (
         <p class="left-out">
-          {earlier.length === 1 ? 'Before: ' : `${earlier.length} owners before, the last: `}
+          {earlier.length === 1 ? 'Before: ' : `${earlier.length} earlier owners, most recently: `}
           <b>{latest.name}</b> {latest.token}
           {latest.tookOver !== undefined && `, from ${clockTime(latest.tookOver, now)}`}
         </p>

@@ -68,50 +68,50 @@ export function addConsoleCommands(program: Command, host: Host): void {
     program
       .command(usage)
       .description(description)
-      .option('--data <directory>', 'the folder of the proxy (default: as for serve)')
-      .option('--config <file>', 'the configuration of the proxy, which names the folder')
+      .option('--data <directory>', 'the data directory (default: as for serve)')
+      .option('--config <file>', 'the configuration of the proxy, which names the data directory')
       .addHelpText('after', `\n${help}`)
   const withJson = (command: Command) =>
-    command.option('--json', "print the proxy's answer as JSON")
+    command.option('--json', "print the proxy's response as JSON")
 
-  withJson(add('scopes', 'list scopes with their marks, holders, and what is in flight and waits', SCOPES_HELP)) // prettier-ignore
+  withJson(add('scopes', 'list scopes with their marks, holders, writes in flight and waiting clients', SCOPES_HELP)) // prettier-ignore
     .argument('[prefix]', 'only scopes that begin with this, such as /jobs/')
-    .option('--waiting', 'only scopes in which somebody waits, and for what; the longest first')
-    .option('--held', 'only scopes that somebody has leased')
+    .option('--waiting', 'only scopes with waiting clients, and what blocks them; longest wait first')
+    .option('--held', 'only leased scopes')
     .action((prefix: string | undefined, flags: ScopesFlags) =>
       run(host, flags, (it) =>
         flags.waiting ? listStuck(it, prefix ?? '', flags) : listScopes(it, prefix ?? '', flags),
       ),
     )
-  withJson(add('show', 'tell the story of a scope: who owns it, what blocks it, and what to do', SHOW_HELP)) // prettier-ignore
+  withJson(add('show', 'diagnose a scope: who owns it, what blocks it, and what to do', SHOW_HELP)) // prettier-ignore
     .argument('<scope>', 'such as /jobs/17')
     .action((scope: string, flags: Flags) => run(host, flags, (it) => show(it, scope, flags)))
-  withJson(add('history', 'list who held what and when, and what was refused; the newest first', HISTORY_HELP)) // prettier-ignore
+  withJson(add('history', 'list owners, refusals and manual changes, newest first', HISTORY_HELP)) // prettier-ignore
     .argument('[scope]', 'only of this scope')
     .option('--since <time>', 'how far back, such as 10m, 2h or 3d')
     .option('--event <names>', 'only these events, separated by commas, such as stale_write')
     .action((scope: string | undefined, flags: HistoryFlags) =>
       run(host, flags, (it) => listHistory(it, scope, flags)),
     )
-  withJson(add('release', 'end the lease of a scope: its token is stale at once, and who waits gets the scope', RELEASE_HELP)) // prettier-ignore
+  withJson(add('release', 'end the lease of a scope: its token is stale at once, and the next waiting client gets the scope', RELEASE_HELP)) // prettier-ignore
     .argument('<scope>', 'exactly as `scopes` lists it')
     .argument('[token]', 'end only the lease with this token, and no later one')
     .action((scope: string, lease: string | undefined, flags: Flags) =>
       run(host, flags, (it) => change(it, '/release', { scope, lease }, flags)),
     )
-  withJson(add('raise', 'raise the mark of a scope by hand; it cannot be lowered again', RAISE_HELP)) // prettier-ignore
+  withJson(add('raise', 'raise the mark of a scope manually; it cannot be lowered again', RAISE_HELP)) // prettier-ignore
     .argument('<scope>', 'exactly as `scopes` lists it')
     .argument('<token>', 'the lowest token that may write from now on')
     .action((scope: string, token: string, flags: Flags) =>
       run(host, flags, (it) => change(it, '/raise', { scope, token }, flags)),
     )
-  add('backup', 'write a whole, consistent copy of the store while the proxy runs', BACKUP_HELP)
+  add('backup', 'write a consistent copy of the store while the proxy runs', BACKUP_HELP)
     .argument('<file>', 'a new file, or - for standard output')
     .option('--force', 'replace the file if it exists')
     .action((file: string, flags: Flags & { force?: true }) =>
       run(host, flags, (it) => backup(it, file, flags.force === true)),
     )
-  withJson(add('reload', 'let the proxy read its configuration again, as SIGHUP does', RELOAD_HELP)) // prettier-ignore
+  withJson(add('reload', 'reload the configuration, as SIGHUP does', RELOAD_HELP)) // prettier-ignore
     .action((flags: Flags) => run(host, flags, (it) => reload(it, flags)))
   addCompletionCommand(program, (text) => host.print(text))
   addManualCommand(program, (text) => host.print(text))
@@ -217,7 +217,7 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
 function warn(host: Host, { trouble, replicas }: Overview): void {
   if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
   for (const { address, trouble } of replicas) {
-    if (trouble !== undefined) host.note(`The replica ${sanitize(address)} ${sanitize(trouble)}. What is under way there is missing here.`) // prettier-ignore
+    if (trouble !== undefined) host.note(`The replica ${sanitize(address)} ${sanitize(trouble)}. Its writes in flight are not shown.`) // prettier-ignore
   }
 }
 
@@ -253,10 +253,10 @@ async function listHistory(it: Run, scope: string | undefined, flags: HistoryFla
   }
   if (flags.json) return host.print('\n]\n')
   if (listed === 0) {
-    host.note('Nothing has happened, as far as the history knows. It begins with the first start of a version that keeps one, and old entries give way (history.keep).') // prettier-ignore
+    host.note('The history has no matching entries. It begins with the first start of a version that records it, and old entries are deleted (history.keep).') // prettier-ignore
     if (scope !== undefined) suggest(it, 'To see the names of scopes', 'fencing-proxy scopes')
   } else if (flags.since === undefined) {
-    host.note('These are the newest entries. For all of some time: --since 2h, or --since 3d')
+    host.note('These are the newest entries. For a whole period: --since 2h, or --since 3d')
   }
 }
 
@@ -316,7 +316,7 @@ async function change(
     return undefined
   })
   await host.print(inLines(explainRaised(raised, view as ScopeView | undefined), host.screen))
-  suggest(it, 'To see how it goes on', command('show', scope))
+  suggest(it, 'To check the result', command('show', scope))
 }
 
 const inLines = (texts: readonly string[], screen: Screen) =>
@@ -342,12 +342,12 @@ async function backup(it: Run, file: string, force: boolean): Promise<void> {
     if (host.screen.columns !== undefined) throw new CommandError('a terminal cannot show a backup. Name a file, or redirect the output: fencing-proxy backup - > FILE', true) // prettier-ignore
     await pipeline(await copy(), host.output, { end: false })
     // The shell has made the file, and lets everybody read it unless it was told otherwise.
-    host.note('Let nobody else read this copy of the store (chmod 600): it has the key that seals tokens.') // prettier-ignore
+    host.note('Keep this copy of the store private (chmod 600): it has the key that seals tokens.') // prettier-ignore
     return
   }
   const size = await saveBackup(copy, file, force, host)
-  host.note(`${sanitize(file)} is a whole copy of the store, of ${size} bytes. Keep it as safe: it has the key that seals tokens.`) // prettier-ignore
-  host.note(`To put it in place once the proxy has stopped: ${it.again(`fencing-proxy restore ${quoted(file)}`)}`) // prettier-ignore
+  host.note(`${sanitize(file)} is a complete copy of the store, of ${size} bytes. Keep it private: it has the key that seals tokens.`) // prettier-ignore
+  host.note(`To restore it once the proxy has stopped: ${it.again(`fencing-proxy restore ${quoted(file)}`)}`) // prettier-ignore
 }
 
 /** The proxy may need this long before it sends the first byte of a large store. */
@@ -363,7 +363,7 @@ async function reload(it: Run, { json }: Flags): Promise<void> {
   if (json) await host.print(`${sanitizedJson(reloaded)}\n`)
   const { mistakes } = reloaded
   if (mistakes.length > 0) {
-    host.fail('failed', 'the configuration has mistakes, and everything stays as it was')
+    host.fail('failed', 'the configuration has errors; nothing was changed')
     for (const error of mistakes) host.note(`  ${sanitize(error)}`)
   } else if (!json) await host.print(inLines(explainReloaded(reloaded), host.screen))
 }

@@ -82,17 +82,17 @@ function explain(error: unknown): string {
   switch (codeOf(error)) {
     case 'ENOENT':
     case 'ENOTDIR':
-      return 'its folder does not exist'
+      return 'its directory does not exist'
     case 'EACCES':
     case 'EPERM':
     case 'EROFS':
-      return 'this user may not write there. Choose another folder, or write to standard output: fencing-proxy backup - > FILE'
+      return 'this user may not write there. Choose another directory, or write to standard output: fencing-proxy backup - > FILE'
     case 'ENOSPC':
     case 'EDQUOT':
       return 'the disk is full'
     case 'ECONNRESET':
     case 'ERR_STREAM_PREMATURE_CLOSE':
-      return 'the proxy broke off the copy; it may have stopped. Try again'
+      return 'the proxy aborted the transfer; it may have stopped. Try again'
     default:
       return reasonOf(error)
   }

@@ -9,7 +9,7 @@ const SHELLS = { bash, zsh, fish } as const
 export function addCompletionCommand(program: Command, print: (text: string) => unknown): void {
   program
     .command('completion')
-    .description('print a script with which a shell completes commands and options')
+    .description('print a shell completion script')
     .addArgument(program.createArgument('<shell>').choices(Object.keys(SHELLS)))
     .addHelpText('after', AFTER_HELP)
     .action((shell: keyof typeof SHELLS) => void print(SHELLS[shell](placesOf(program))))

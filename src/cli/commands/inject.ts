@@ -117,7 +117,7 @@ function reasonOf(error: unknown): string {
     case 'EISDIR':
       return `is a directory; ${remedy}`
     case 'EACCES':
-      return 'may not be read by this user; give it the right to, or pipe it in with -f -'
+      return 'may not be read by this user; grant read permission, or pipe it in with -f -'
     default:
       return `cannot be read: ${error instanceof Error ? error.message : String(error)}`
   }

@@ -70,7 +70,7 @@ async function reloadNow(flags: SettingFlags, proxy: Running): Promise<Reloaded>
   }
   proxy.log.error(
     { event: 'reload_failed', mistakes },
-    'the configuration could not be read again; everything stays as it was',
+    'the configuration could not be reloaded; nothing was changed',
   )
   return { mistakes, needRestart: [], renamed: [] }
 }

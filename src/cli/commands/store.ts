@@ -13,8 +13,8 @@ import { restore, type Restored } from '../../store/sqlite/restore.ts'
 
 export interface Host {
   /**
-   * The configuration in `file`, or undefined if it has mistakes, which are then told. It may lack the backend and
-   * the routes. `data` is the folder of the proxy, if that was given.
+   * The configuration in `file`, or undefined if it has mistakes, which are then told. It may lack the upstream and
+   * the routes. `data` is the data directory, if that was given.
    */
   load(file: string | undefined, data?: string): Config | undefined
   print(text: string): void
@@ -41,7 +41,7 @@ export function addStoreCommand(program: Command, host: Host): void {
     .command('schema')
     .description('print the SQL for PostgreSQL, if the role of the proxy may not create tables')
     .option(...CONFIG)
-    .option('--role <name>', 'the role of the proxy, which then gets the rights that it needs')
+    .option('--role <name>', 'the role of the proxy, which then gets the privileges that it needs')
     .action(({ config, role }: { config?: string; role?: string }) =>
       printSchema(host, config, role),
     )
@@ -55,10 +55,10 @@ export function addStoreCommand(program: Command, host: Host): void {
     .action(({ config, from }: { config?: string; from: string }) => runMigrate(host, config, from))
   store
     .command('resume')
-    .description('let replicas go on after their store has lost marks')
+    .description('resume writes after a shared store has lost marks')
     .requiredOption(
       '--generation <number>',
-      'above that of every token so far; tokens of lower ones are refused from now on',
+      'higher than the generation of any token so far; lower generations are refused from now on',
     )
     .option(...CONFIG)
     .action(({ config, generation }: { config?: string; generation: string }) =>
@@ -73,7 +73,7 @@ export function addRestoreCommand(program: Command, host: Host): void {
   program
     .command('restore')
     .description(
-      'put a backup in place of the store of a stopped proxy, and say what was lost; marks only rise, and all leases end',
+      'restore the store of a stopped proxy from a backup, and report what was lost; marks only rise, and all leases end',
     )
     .argument('<file>', 'what `fencing-proxy backup` has written')
     .option('--config <file>', 'the configuration of the proxy')
@@ -113,14 +113,14 @@ function tellRestored(restored: Restored, file: string, path: string): string[] 
   if (kept > 0) {
     result.push(`it keeps ${count(kept, 'mark')} of the store there, higher than in the backup or missing in it`) // prettier-ignore
   }
-  if (aside !== undefined) result.push(`the store as it was is now ${aside}`)
+  if (aside !== undefined) result.push(`the previous store is now ${aside}`)
   result.push('all leases have ended, and none of their tokens passes any more. The holders have to acquire new ones') // prettier-ignore
   if (!isLossy) return [...result, 'no mark was lost']
   const time = newest === undefined ? '' : ` after ${new Date(newest).toISOString().slice(0, 19).replace('T', ' ')} UTC` // prettier-ignore
   return [
     ...result,
     `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
-    'to shut them out, start the proxy and run, for each of these scopes: fencing-proxy raise SCOPE TOKEN. Or let all tokens begin a new generation: 1.42 instead of 42',
+    'to lock them out, start the proxy and run, for each of these scopes: fencing-proxy raise SCOPE TOKEN. Or let all tokens begin a new generation: 1.42 instead of 42',
   ]
 }
 
@@ -147,8 +147,8 @@ async function printSchema(host: Host, file: string | undefined, role: string | 
     host.print(postgresSchema(store.schema, role))
   } else if (store.type === 'etcd') {
     const grant = `etcdctl role grant-permission ROLE --prefix=true readwrite ${store.prefix}`
-    host.fail('usage', `etcd has no schema. The user of the proxy needs a role with one right: ${grant}`) // prettier-ignore
-  } else host.fail('usage', 'SQLite needs nothing: the proxy makes the file when it starts')
+    host.fail('usage', `etcd has no schema. The user of the proxy needs a role with one permission: ${grant}`) // prettier-ignore
+  } else host.fail('usage', 'SQLite needs nothing: the proxy creates the file when it starts')
 }
 
 async function runMigrate(host: Host, file: string | undefined, path: string) {
@@ -209,7 +209,7 @@ async function runResume(host: Host, file: string | undefined, text: string) {
     host.say(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
     await new Promise((resolve) => setTimeout(resolve, waitMs))
     await storage.resume(generation)
-    host.say(`replicas go on. Tokens that do not come from their leases must now be of generation ${generation} or higher: ${generation}.42`) // prettier-ignore
+    host.say(`replicas resume. Tokens that do not come from their leases must now be of generation ${generation} or higher: ${generation}.42`) // prettier-ignore
   })
 }
 

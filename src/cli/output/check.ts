@@ -44,7 +44,7 @@ export async function unusableFiles({ tls, upstream }: Config): Promise<string[]
     await readPem(files).catch((error: unknown) => {
       if (!(error instanceof CertificateError)) throw error
       warnings.push(
-        `${key}.${error.setting}: ${error.message}. The proxy does not start like this.`,
+        `${key}.${error.setting}: ${error.message}. The proxy cannot start until this is fixed.`,
       )
     })
   }

@@ -11,7 +11,7 @@ export function explainRaised(
     from === null ? `got its first mark, ${mark}` : `has the mark ${mark} now, after ${from}`
   const lines = [`${scope} ${change}. Writes with an older token are refused from now on.`]
   const older = view?.writes.filter(({ token }) => token !== mark).length ?? 0
-  if (older > 0) lines.push('One that was sent before may still take effect.')
+  if (older > 0) lines.push('A write that was already sent may still take effect.')
   if (holder !== undefined) lines.push(`The lease of ${holder} has ended.`)
   const next = view?.asking[0]?.holder
   if (view?.lease !== undefined) lines.push(`${view.lease.holder} has the lease now.`)
@@ -24,7 +24,7 @@ export function explainRaised(
 
 /** What has changed. `needRestart` and `renamed` name settings and routes. */
 export function explainReloaded({ needRestart, renamed }: Reloaded): string[] {
-  const lines = ['The configuration was read again, and is in use.']
+  const lines = ['The configuration was reloaded.']
   if (needRestart.length > 0)
     lines.push(`These settings have changed, too, but need a restart: ${needRestart.join(', ')}.`)
   if (renamed.length > 0)

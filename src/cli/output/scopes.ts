@@ -43,7 +43,7 @@ export function stuckTable(scopes: readonly Situation[], screen: Screen): string
       { title: 'WAITS', atLeast: 8 },
       { title: 'FOR' },
       { title: 'BEHIND', atLeast: 8 },
-      { title: 'WHOSE', atLeast: 16, spare: 1 },
+      { title: 'REASON', atLeast: 16, spare: 1 },
     ],
     screen,
   )
@@ -70,7 +70,7 @@ function obstacleOf(situation: Situation): [string, string] {
   switch (blocker?.is) {
     case 'writes': {
       const [{ token, method, path }] = blocker.writes
-      return [ownerName(situation, token), `${method} ${path}, no answer yet`]
+      return [ownerName(situation, token), `${method} ${path}, no response yet`]
     }
     case 'settling': {
       const { token, goesOnBy } = blocker

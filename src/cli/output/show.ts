@@ -37,7 +37,7 @@ export function showDiagnosis(
   }
   if (settling.length > 0) {
     const lines = settling.map(({ token, until }) => [token, ahead(until, now)])
-    parts.push(title('May still take effect'), table([{ title: 'TOKEN' }, { title: 'IS OVER' }], screen, INDENT)(lines)) // prettier-ignore
+    parts.push(title('May still take effect'), table([{ title: 'TOKEN' }, { title: 'SETTLES' }], screen, INDENT)(lines)) // prettier-ignore
   }
   if (diagnosis.events.length > 0) {
     parts.push(title('What happened'))

@@ -162,7 +162,7 @@ export class HistoryFile {
     } catch (error) {
       return this.#stayInMemory(codeOf(error))
     }
-    const message = `the history was damaged, or was of another program, and begins anew; the old file is ${aside} (${why})`
+    const message = `the history was damaged or belonged to another program, and was reset; the old file is ${aside} (${why})`
     this.#warned(message)
     return message
   }

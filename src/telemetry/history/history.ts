@@ -32,7 +32,7 @@ export type HistoryEvent =
   | 'started'
   | 'stopped'
   | 'reloaded'
-  /** Writes of the owner that the backend has answered. */
+  /** Writes of the owner that the upstream has answered. */
   | 'write'
   /** The scope has its first mark, or a newer one. */
   | 'takeover'

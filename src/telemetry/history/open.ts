@@ -214,7 +214,7 @@ function endOf(thread: Worker): Promise<unknown> {
 }
 
 const SLOW =
-  'the history does not answer in time; its disk is slow, or too much was asked, so ask for one scope or a shorter time'
+  'the history does not respond in time; its disk is slow, or the query is too broad; query one scope or a shorter period'
 
 /** With V8's own limits, the thread would take some ten MB more. */
 const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 2, maxOldGenerationSizeMb: 64 }

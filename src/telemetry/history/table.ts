@@ -204,7 +204,7 @@ export class Table {
 
 function tooLong(end: number): string {
   const reached = new Date(end / 1000).toISOString()
-  return `to search for text takes too long here: only what began after ${reached} was searched in time; search for a scope, or for a shorter time`
+  return `the text search takes too long: only entries after ${reached} were searched; query one scope or a shorter period`
 }
 
 const SEARCHED = ['scope', 'holder', 'client', 'remote']

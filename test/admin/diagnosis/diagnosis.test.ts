@@ -19,23 +19,23 @@ const events = ({ events }: Diagnosis) =>
 const notes = ({ lanes }: Diagnosis) => lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`) // prettier-ignore
 const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
 
-describe('a write that the API does not answer', () => {
+describe('a write that the API does not respond', () => {
   it('is named, with its owner and with who waits for it', () => {
     assert.equal(
       verdict(BLOCKED),
-      'worker-c owns it, but has to wait: a write of worker-b, the owner before, went to the API and has had no answer for 6 min 20 s.',
+      'worker-c owns it, but has to wait: a write of worker-b, the previous owner, went to the API and has had no response for 6 min 20 s.',
     )
     assert.deepEqual(notes(tell(BLOCKED)), [
       'worker-a 41: late write refused',
-      'worker-b 42: no answer for 6 min 20 s',
+      'worker-b 42: no response for 6 min 20 s',
       'worker-c 43: owner, has waited for 4 min 34 s',
     ])
     assert.deepEqual(events(tell(BLOCKED)), [
       '03:08:06 worker-c waits for the write of worker-b to end',
-      '03:08:06 worker-c takes over with 43; the lease of worker-b had run out',
-      '03:06:20 worker-b writes, and the API does not answer',
+      '03:08:06 worker-c takes over with 43; the lease of worker-b had expired',
+      '03:06:20 worker-b writes, and the API does not respond',
       '03:02:12 worker-a writes late and is refused; 42 had taken over at 02:58',
-      '02:58:31 worker-b takes over with 42; the lease of worker-a had run out',
+      '02:58:31 worker-b takes over with 42; the lease of worker-a had expired',
       '02:51:00 worker-a is the first owner, with 41',
     ])
   })
@@ -44,7 +44,7 @@ describe('a write that the API does not answer', () => {
     assert.deepEqual(advice(BLOCKED), [
       'Wait until 03:16. The proxy then gives up on the old write, and lets worker-c write 5 s later.',
       'Or restart the API, if it hangs. That ends the old write, and worker-c writes once it has settled.',
-      'Do not restart this proxy. That stops the writes of all others, too, and the API could still be working on the old one.',
+      'Do not restart this proxy. That interrupts all other writes, and the API could still be working on the old one.',
     ])
   })
 
@@ -76,7 +76,7 @@ describe('a write that the API does not answer', () => {
       asking: [],
       raisedBy: { holder: 'worker-b' },
     }
-    assert.match(verdict(view), / One write has had no answer for 6 min 20 s, but nobody has to wait for that\.$/) // prettier-ignore
+    assert.match(verdict(view), / One write has had no response for 6 min 20 s, but nobody has to wait for that\.$/) // prettier-ignore
   })
 })
 
@@ -102,7 +102,7 @@ describe('a lease', () => {
     const asking = [{ holder: 'worker-n', since: iso('03:12:20') }]
     const view = { ...LATE, history: [], lease, asking }
     assert.match(verdict(view), /^worker-m holds it for another 5 s, but has not been heard from for 10 s\./) // prettier-ignore
-    assert.deepEqual(advice(view), ['Nothing. If worker-m stays silent, its lease runs out in 5 s, and worker-n gets the scope at once.']) // prettier-ignore
+    assert.deepEqual(advice(view), ['Nothing. If worker-m stays silent, its lease expires in 5 s, and worker-n gets the scope at once.']) // prettier-ignore
   })
 
   it('of a holder at work is waited for in line', () => {
@@ -123,7 +123,7 @@ describe('a lease', () => {
     ]
     const { lease, ...free } = { ...LATE, history }
     assert.equal(lease?.holder, 'worker-m')
-    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m; it gave up its lease at 03:05.') // prettier-ignore
+    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m; it released its lease at 03:05.') // prettier-ignore
   })
 })
 
@@ -131,7 +131,7 @@ describe('an unknown outcome', () => {
   it('holds newer owners up for some seconds', () => {
     assert.equal(
       verdict(SETTLING),
-      'The API broke off a write of worker-p, so nobody knows whether it took effect. worker-q owns the scope now and goes on in 2 s.',
+      'The API aborted a write of worker-p, so nobody knows whether it took effect. worker-q owns the scope now and continues in 2 s.',
     )
     assert.deepEqual(advice(SETTLING), [
       'Nothing. The API gets another 2 s to finish what it may have received. Then worker-q writes.',
@@ -179,8 +179,8 @@ describe('refused writes', () => {
     const owned = entry('01:00:00', { event: 'takeover', token: '42', remote: '10.1.4.9' })
     const view = { ...QUIET, scope: '/jobs/5', mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] } // prettier-ignore
     assert.deepEqual(advice(view), [
-      'If 10.1.4.9 is an old owner, stop it. It goes on writing, although each answer says that the scope has a newer owner.',
-      'If it is the right one, give it a token above 9999. Somebody has written with that one, perhaps by mistake, and a mark is never lowered.',
+      'If 10.1.4.9 is an old owner, stop it. It keeps writing, although each response says that the scope has a newer owner.',
+      'If it is the right one, give it a token above 9999. A client has written with that token, perhaps by accident, and a mark is never lowered.',
     ])
     assert.match(
       advice({ ...view, raisedBy: { holder: 'worker-b' } }).join(),

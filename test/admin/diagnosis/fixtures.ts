@@ -41,7 +41,7 @@ export const QUIET = { inFlight: 0, waiting: 0, settlingUntil: null, asking: [],
 
 const RESULT = { route: 'jobs', method: 'PUT', path: '/jobs/17/result' }
 
-/** The API does not answer a write of worker-b, and worker-c has to wait for its lease. */
+/** The API does not respond a write of worker-b, and worker-c has to wait for its lease. */
 export const BLOCKED: ScopeView = {
   ...QUIET,
   scope: '/jobs/17',
@@ -140,7 +140,7 @@ export const SILENT: ScopeView = {
   ]),
 }
 
-/** The API broke off a write of worker-p, and worker-q waits until that has settled. */
+/** The API aborted a write of worker-p, and worker-q waits until that has settled. */
 export const SETTLING: ScopeView = {
   ...QUIET,
   scope: '/jobs/202',

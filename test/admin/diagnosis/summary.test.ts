@@ -21,7 +21,7 @@ describe('the first thing to read', () => {
       'Stuck',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
       '  /jobs/204: worker-x has been silent for 2 h',
-      'Goes on by itself',
+      'Continues automatically',
       '  /jobs/202: worker-q, in 2 s',
       'Late writes refused',
       '  /jobs/88: worker-k, 4 times since 03:01',
@@ -50,10 +50,10 @@ describe('the first thing to read', () => {
       'Something is wrong with the fence.',
       'The store cannot commit: the disk is full. Two scopes are stuck.',
     ])
-    const replicas = [{ address: '10.0.0.8:8080', trouble: 'no answer within 2 s' }]
+    const replicas = [{ address: '10.0.0.8:8080', trouble: 'no response within 2 s' }]
     assert.deepEqual(lines({ ...CALM, replicas }).slice(0, 2), [
-      'One replica does not answer.',
-      '10.0.0.8:8080: no answer within 2 s. What is under way there is not shown here.',
+      'One replica does not respond.',
+      '10.0.0.8:8080: no response within 2 s. Writes in flight there are not shown.',
     ])
   })
 
@@ -64,14 +64,14 @@ describe('the first thing to read', () => {
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [inLine, fresh] }), [
       'All is well.',
       'The fence holds. 1,204 scopes, none is stuck.',
-      'Goes on by itself',
+      'Continues automatically',
       '  /jobs/17: worker-c has waited for 4 s',
-      'In line for a lease',
+      'Queued for a lease',
       '  /jobs/88: worker-n, when worker-m is done',
     ])
   })
 
-  it('is an API that does not answer, even if nobody waits for that', () => {
+  it('is an API that does not respond, even if nobody waits for that', () => {
     const slow = {
       ...BLOCKED,
       mark: '42',
@@ -80,9 +80,9 @@ describe('the first thing to read', () => {
       raisedBy: { holder: 'worker-b' },
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
-      'One write has no answer yet.',
+      'One write has no response yet.',
       'The API has worked on it for 6 min 20 s. Nobody has to wait for that.',
-      'No answer yet',
+      'No response yet',
       '  /jobs/17: worker-b, for 6 min 20 s',
     ])
   })
@@ -102,7 +102,7 @@ describe('the first thing to read', () => {
       entry('03:01:10', { event: 'write_refused', until, result: 'unreachable', scope: '/jobs/5', remote: '10.1.4.9' }) // prettier-ignore
     assert.deepEqual(lines({ ...CALM, recent: [refused('03:12:38')] }), [
       'The API could not be reached.',
-      'A write was refused for that 2 s ago. If the API is down, start it. Then clients can try again.',
+      'The last write failed 2 s ago. If the API is down, start it. Then clients can try again.',
       'Other writes refused',
       '  /jobs/5: 10.1.4.9, while the API cannot be reached',
     ])
@@ -115,9 +115,9 @@ describe('the first thing to read', () => {
     const closed = { ...QUIET, scope: '/jobs/5', mark: '50', raisedAt: iso('03:01:05'), raisedBy: { by: 'alice' }, history: [late] } // prettier-ignore
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [closed] }), [
       'Nobody can write to one scope.',
-      'An operator has shut out the last owner, who goes on with its old token. Nobody else has come.',
-      'Shut out by hand',
-      '  /jobs/5: 10.1.4.9 goes on with an old token',
+      'An operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
+      'Locked out manually',
+      '  /jobs/5: 10.1.4.9 still uses an old token',
     ])
     const next = entry('03:12:30', { event: 'write', token: '50', remote: '10.1.4.7' })
     const taken = { ...closed, history: [next, late] }

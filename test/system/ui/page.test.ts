@@ -91,7 +91,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
   test('says what is wrong with the fence, even if nothing is known of a scope then', async (t) => {
     const { page } = await open(t, {}, { overview: { ...CALM, trouble: 'it hangs' }, scopes: [] })
     await page.getByRole('heading', { name: 'Something is wrong with the fence.' }).waitFor()
-    await page.getByText('The store does not answer.').waitFor()
+    await page.getByText('The store does not respond.').waitFor()
   })
 
   test('has no barriers that axe knows, in light, in the dark, and on a phone', async (t) => {
@@ -163,7 +163,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     const title = page.locator('h1')
     await page.getByRole('heading', { name: 'What to do' }).waitFor()
     await stop(server)
-    await page.getByText('No answer since 03:12:40.').waitFor()
+    await page.getByText('No response since 03:12:40.').waitFor()
     said.overview = CALM
     const again = serverOf(said).listen(port, '127.0.0.1')
     t.after(() => stop(again))

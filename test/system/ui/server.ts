@@ -46,8 +46,8 @@ export function serverOf(said: Said): http.Server {
       const view = said.scopes.find(({ scope }) => scope === name)
       if (view !== undefined) return void json(200, view)
       if (said.overview.trouble !== undefined) {
-        const title = 'The store cannot answer'
-        return void json(503, { title, status: 503, detail: 'The store does not answer.' })
+        const title = 'The store is unavailable'
+        return void json(503, { title, status: 503, detail: 'The store does not respond.' })
       }
       return void json(404, {
         title: 'No such scope',

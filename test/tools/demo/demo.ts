@@ -62,7 +62,7 @@ const ACTS: readonly Act[] = [
       "stores A's result",
     ],
     responseToA: '200',
-    why: "The API could not know that A's lease had run out.",
+    why: "The API could not know that A's lease had expired.",
   },
   {
     title: 'ACT 2. The same story, with the sidecar in front of the API',

@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers'
 import { startServer } from '../demo/server.ts'
 
 /**
- * `hang`: they get no answer. `break`: their connections are closed instead. `answer`: all is well again, as after a
+ * `hang`: they get no response. `break`: their connections are closed instead. `answer`: all is well again, as after a
  * restart. So the connections of those that hang are closed, too.
  */
 export interface Fault {

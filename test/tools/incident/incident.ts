@@ -13,10 +13,10 @@ import type { Job, Progress } from './worker.ts'
  * What an operator could find at three in the morning, made by real processes: an API, the proxy with its
  * lease service, and workers.
  *
- * - `/jobs/17` is stuck. worker-a was paused, and its late write refused. The API does not answer a write of
+ * - `/jobs/17` is stuck. worker-a was paused, and its late write refused. The API does not respond a write of
  *   worker-b, and worker-c has to wait for it.
  * - `/jobs/204` is held by worker-x for 24 hours. It wrote once, and is silent. worker-y asks for it.
- * - `/jobs/202` settles. The API broke off a write of worker-p, and worker-q waits.
+ * - `/jobs/202` settles. The API aborted a write of worker-p, and worker-q waits.
  * - `/jobs/88` is fine. worker-k woke up late, and was refused four times. worker-m writes on.
  * - In `QUIET`, worker-1 just works.
  */
