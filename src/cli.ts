@@ -75,11 +75,11 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 
 process.on('uncaughtException', (error: unknown) => {
   const message = (error instanceof Error ? error.message : String(error)).replace(/\s*\n\s*/g, ' ')
-  const inWords = async () => {
+  const describe = async () => {
     const at = await originOf(error)
     return `stopped by an unexpected error: ${message}${at === undefined ? '' : ` (${at})`}`
   }
-  void exit(EXIT_CODES.failed, inWords())
+  void exit(EXIT_CODES.failed, describe())
 })
 
 const host: Host = {

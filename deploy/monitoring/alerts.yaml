@@ -1,6 +1,6 @@
 # Alerts for Prometheus, each for something that a person has to act on.
 #
-# Most of them look at the last five minutes, and fire if these have shown the fault for eight minutes. So a fault
+# Most evaluate the last five minutes, and fire once that window has shown the fault for eight minutes. So a fault
 # that is over within three minutes, such as a restart of the API, wakes nobody.
 #
 # FencingProxyDown finds the proxies by the name of their scrape job. It must be "fencing-proxy".
@@ -19,8 +19,8 @@ groups:
           summary: The fencing proxy {{ $labels.instance }} is down
           description: >-
             Its admin port has not responded for two minutes. While the proxy is down, no request reaches the API
-            through it. Look at the last lines of its log first: an exit code of 2 means a mistake in the
-            configuration. If the process runs, ask /healthz on the admin port.
+            through it. Read the last lines of its log first: an exit code of 2 means an error in the
+            configuration. If the process runs, check /healthz on the admin port.
 
       - alert: FencingProxyStoreFailing
         expr: >-
@@ -33,9 +33,9 @@ groups:
           runbook_url: docs/runbook.md#fencingproxystorefailing
           summary: The fencing proxy {{ $labels.instance }} cannot record tokens
           description: >-
-            New owners get a 503 instead of their scope, and others may, too. Reads pass. Ask /readyz on the admin
-            port, and look in the log for store_error (the disk is full or broken, or the shared store does not
-            answer), session_over (the shared store has been away for too long) and marks_lost (every replica refuses
+            New owners get a 503 instead of their scope, and others may, too. Reads pass. Check /readyz on the admin
+            port, and search the log for store_error (the disk is full or broken, or the shared store does not
+            respond), session_over (the shared store was unavailable for too long) and marks_lost (every replica refuses
             writes until an operator runs "fencing-proxy store resume").
 
       - alert: FencingProxyBackendUnreachable
@@ -46,10 +46,10 @@ groups:
           runbook_url: docs/runbook.md#fencingproxybackendunreachable
           summary: The fencing proxy {{ $labels.instance }} cannot connect to the API
           description: >-
-            Requests get a 502, and nothing of them is sent. Look at whether the API runs. If it does, the lines
+            Requests get a 502, and are not forwarded. Check that the API runs. If it does, the lines
             backend_unreachable in the log say why there is no connection.
 
-      # A busy route has a new owner every second and none that waits for so long.
+      # A busy route may have a new owner every second, but none waits this long.
       - alert: FencingProxyTakeoversBlocked
         expr: >-
           sum without (route, result) (increase(fencing_requests_total{result="busy"}[5m])) > 0
@@ -117,6 +117,6 @@ groups:
           runbook_url: docs/runbook.md#fencingproxycertificateexpiring
           summary: A certificate of the fencing proxy {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: >-
-            It is the one in the setting {{ $labels.setting }}. Then clients or the API refuse connections. Replace
-            the file: the proxy reads it again by itself. If it has been replaced, look for certificate_unreadable in the
+            Its setting is {{ $labels.setting }}. Once it expires, clients or the API refuse connections. Replace
+            the file: the proxy reloads it automatically. If it has been replaced, look for certificate_unreadable in the
             log.

@@ -6,13 +6,13 @@ import type { EmbeddedStore } from '../store/store.ts'
 
 export interface Backup {
   readonly size: number
-  /** The copy is gone when this closes. */
+  /** Closing this stream frees the copy. */
   readonly content: Readable
 }
 
 /**
- * Copies the store to a file in `folder`, and opens that for reading. Its name is gone by then, so that nothing is
- * left behind, however the reader ends. Rejects with a `StoreError`.
+ * Copies the store to a file in `folder`, and opens it for reading. The file is unlinked at once, so nothing is
+ * left behind if the reader fails. Rejects with a `StoreError`.
  */
 export async function createBackup(store: EmbeddedStore, folder: string): Promise<Backup> {
   const path = join(folder, `${PREFIX}${randomUUID()}`)
@@ -27,7 +27,7 @@ export async function createBackup(store: EmbeddedStore, folder: string): Promis
   return { size, content: file.createReadStream() }
 }
 
-/** Removes what a crash has left of copies. Nobody else may use the folder. */
+/** Removes the copies that a crash left behind. The caller must be the only user of the directory. */
 export async function removeStaleBackups(folder: string): Promise<void> {
   const left = (await readdir(folder)).filter((name) => name.startsWith(PREFIX))
   for (const name of left) await rm(join(folder, name), { force: true })

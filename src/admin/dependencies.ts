@@ -12,7 +12,7 @@ import type { Reloaded } from './views.ts'
 export interface AdminDependencies extends Pick<OverviewDependencies, 'config' | 'stopping'> {
   readonly store: Store
   readonly replica: Replica
-  /** What this replica knows and can do. */
+  /** Handles queries at this replica. */
   readonly local: Replies
   /** The other replicas, if the store is shared. */
   readonly others: PeerClient | undefined
@@ -21,6 +21,6 @@ export interface AdminDependencies extends Pick<OverviewDependencies, 'config' |
   readonly metrics: Metrics
   readonly log: Log
   readonly clock: Clock
-  /** Reads the configuration again, as SIGHUP does. */
+  /** Reloads the configuration, as SIGHUP does. */
   readonly reload: (() => Promise<Reloaded>) | undefined
 }

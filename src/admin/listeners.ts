@@ -4,27 +4,27 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { within, type Clock } from '../base/clock.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
 
-/** In the data folder. */
+/** The socket's name in the data directory. */
 export const SOCKET = 'admin.sock'
 
-/** A folder whose disk hangs must not hold up the start. */
+/** A hanging disk must not block startup. */
 const FOLDER_WITHIN_MS = 1_000
 
 /**
- * The two doors of one application: the admin port, and a Unix socket that only the user of the proxy can open.
- * Only what comes through the socket may change something.
+ * The two listeners of the admin API: the admin port, and a Unix socket that only the proxy's user can open. Only
+ * requests on the socket may change state.
  */
 export class AdminListeners {
   readonly port: Server
   readonly #socket: Server
-  /** What has come through the socket. Nothing in a request can put it here. */
+  /** Requests that arrived on the socket. No request content can forge this. */
   readonly #fromSocket = new WeakSet<IncomingMessage>()
 
-  constructor(take: RequestListener) {
-    this.port = createServer(take)
+  constructor(handler: RequestListener) {
+    this.port = createServer(handler)
     this.#socket = createServer((req, res) => {
       this.#fromSocket.add(req)
-      take(req, res)
+      handler(req, res)
     })
   }
 
@@ -32,7 +32,7 @@ export class AdminListeners {
     return this.#fromSocket.has(req)
   }
 
-  /** Makes the socket in `folder`. Rejects with a `ListenError` that says why there is none. */
+  /** Creates the socket in `folder`. Rejects with a `ListenError`. */
   async openSocket(folder: string, clock: Clock): Promise<void> {
     let failure: unknown
     const making = makeFolder(resolve(folder)).catch((error: unknown) => void (failure = error))
@@ -42,7 +42,7 @@ export class AdminListeners {
     if (failure instanceof Error) throw new ListenError(`cannot create the directory ${folder} (${failure.message})`) // prettier-ignore
     const path = resolve(folder, SOCKET)
     const short = relative(process.cwd(), path)
-    // The kernel takes only short paths.
+    // The kernel limits the length of socket paths.
     const isShorter = Buffer.byteLength(short) < Buffer.byteLength(path)
     await listen(this.#socket, { path: isShorter ? join('.', short) : path }, true)
   }
@@ -53,7 +53,7 @@ export class AdminListeners {
   }
 }
 
-/** Node's recursive `mkdir` will not do: below a folder that takes no new ones (/proc) it never ends. */
+/** Node's recursive `mkdir` never returns below a directory that allows no new entries, such as /proc. */
 async function makeFolder(folder: string): Promise<void> {
   const isThere = () =>
     stat(folder)
@@ -71,7 +71,7 @@ async function makeFolder(folder: string): Promise<void> {
 
 function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
-    // The error says that it did not listen.
+    // The only possible error is that the server was not listening.
     server.close(() => resolve())
     server.closeAllConnections()
   })

@@ -4,16 +4,16 @@ import { RequestHeaders } from '../http/headers.ts'
 import { authorityOf } from '../http/target.ts'
 
 /**
- * Whether a request comes from this machine itself (or from the Pod, or through a forwarded port).
+ * Whether a request comes from this machine, this Pod, or a forwarded port. A loopback connection does not prove
+ * that, for three reasons.
  *
- * A loopback connection does not prove it, for two reasons. A web page elsewhere can point its own
- * name to 127.0.0.1 and read the answers through a browser on this machine (DNS rebinding). Such a
- * browser still names the page's host, so every host in the request has to be loopback. And a proxy
- * on this machine may forward requests from anywhere, so a request with a proxy's fields is
- * refused.
+ * A remote web page can point its own name to 127.0.0.1, and read responses through a local browser (DNS
+ * rebinding). The browser still sends the page's host, so every host in the request must be loopback.
  *
- * A page elsewhere could also ask under the name `localhost`. Its browser keeps the answers from it, but answering
- * takes work, again and again. Browsers say so (Fetch Metadata), and only links from elsewhere may lead here.
+ * A local proxy may forward requests from anywhere, so requests with forwarding headers are rejected.
+ *
+ * A remote page can also send requests to `localhost`. It cannot read the responses, but it can cause load.
+ * Browsers label such requests (Fetch Metadata), and only navigations are accepted from other sites.
  */
 export function isLocalRequest(req: IncomingMessage): boolean {
   const { remoteAddress = '', localAddress = '' } = req.socket
@@ -37,7 +37,7 @@ function isLoopbackHost(host: string): boolean {
   return name === 'localhost' || name === '[::1]' || (isIPv4(name) && isLoopback(name))
 }
 
-/** A socket that takes both families shows an IPv4 address as ::ffff:127.0.0.1. */
+/** A dual-stack socket reports an IPv4 address as ::ffff:127.0.0.1. */
 function isLoopback(address: string): boolean {
   const plain = address.replace(/^::ffff:/i, '')
   return plain === '::1' || (isIPv4(plain) && plain.startsWith('127.'))

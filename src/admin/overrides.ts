@@ -9,14 +9,14 @@ import { StoreError } from '../store/store.ts'
 import { formatToken, nextToken, parseToken } from '../base/token.ts'
 import type { Problem, Raised } from './views.ts'
 
-/** What an operator wants done. */
+/** A manual `raise` or `release`. */
 export interface OverrideRequest {
   readonly scope: string
-  /** The mark is to be at least this. Without it, the lease of the scope ends. */
+  /** The new mark. If absent, the scope's lease is released. */
   readonly token?: string | undefined
-  /** The token of the lease that is to end. A later one stays, which the operator may not know of. */
+  /** Releases only the lease with this token. The operator may not know of a later one. */
   readonly lease?: string | undefined
-  /** The user of the system who wants it. */
+  /** The operator's system user. */
   readonly by: string
 }
 
@@ -30,10 +30,10 @@ export interface OverridesDependencies {
   readonly clock: Clock
 }
 
-/** So long an operator waits for the store. */
+/** How long an override waits for the store. */
 const RECORDED_WITHIN_MS = 5_000
 
-/** Changes marks and ends leases by hand, at the replica that decides them. */
+/** Raises marks and releases leases manually. With leases on, it must run at the leader. */
 export class Overrides {
   readonly #dependencies: OverridesDependencies
 
@@ -41,13 +41,13 @@ export class Overrides {
     this.#dependencies = dependencies
   }
 
-  async override(order: OverrideRequest): Promise<Raised | Problem> {
-    let done: Raised | Problem = SILENT
-    const doing = this.#override(order)
+  async override(request: OverrideRequest): Promise<Raised | Problem> {
+    let done: Raised | Problem = STORE_TIMEOUT
+    const doing = this.#override(request)
       .then((result) => void (done = result))
       .catch((error: unknown) => {
         if (!(error instanceof StoreError)) throw error
-        done = { ...SILENT, detail: `${capitalized(error.message)}. ${MAYBE}` }
+        done = { ...STORE_TIMEOUT, detail: `${capitalized(error.message)}. ${MAYBE}` }
       })
     await within(this.#dependencies.clock, RECORDED_WITHIN_MS, doing)
     return done
@@ -66,7 +66,7 @@ export class Overrides {
     }
     const to = token === undefined ? undefined : parseToken(token)
     if (token !== undefined && (to === undefined || nextToken(to) === undefined)) return NO_TOKEN
-    if (leases !== undefined && !(await leases.decides())) return ELSEWHERE
+    if (leases !== undefined && !(await leases.decides())) return NOT_LEADER
     const current = leases?.find(scope)?.token
     if (meant !== undefined && current !== undefined && current !== parseToken(meant)) {
       const detail = `The lease of ${scope} has the token ${formatToken(current)}. Nothing was changed.`
@@ -91,7 +91,7 @@ export class Overrides {
       ...(lease !== undefined && { holder: lease.holder }),
       asking,
     }
-    // Whoever repeats a command changes nothing.
+    // A repeated command changes nothing, and is not recorded.
     if (raised.mark === raised.from && lease === undefined) return raised
     this.#report(raised, done, to === undefined ? 'released_by_hand' : 'raised_by_hand', by)
     return raised
@@ -112,16 +112,17 @@ export class Overrides {
 
 const MAYBE = 'The mark may have risen anyway: check the scope, and try again.'
 
-const SILENT: Problem = {
+const STORE_TIMEOUT: Problem = {
   title: 'The store cannot record it now',
   status: 503,
   detail: `The store has not responded in time. ${MAYBE}`,
 }
 
-const ELSEWHERE: Problem = {
+const NOT_LEADER: Problem = {
   title: 'No leader is available',
   status: 503,
-  detail: 'Another replica is about to become the leader. Nothing was changed. Try again in a moment.',
+  detail:
+    'Another replica is about to become the leader. Nothing was changed. Try again in a moment.',
 }
 
 const NO_TOKEN: Problem = {

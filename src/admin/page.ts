@@ -7,7 +7,7 @@ export interface PageFile {
   readonly content: Buffer
 }
 
-/** What browsers may do with the page: nothing but what it needs, and nothing from elsewhere. */
+/** The page gets only the permissions that it needs, and loads nothing from other origins. */
 export const PAGE_HEADERS = {
   'Content-Security-Policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",

@@ -23,10 +23,10 @@ export interface ProbeResponse {
 }
 
 /**
- * What orchestrators and monitoring ask every few seconds, by path. Whoever reaches the admin port gets these answers.
+ * The probe and metrics endpoints, by path. They are open to every client of the admin port.
  *
- * Neither `/healthz` nor `/readyz` waits for the store. Kubernetes lets nobody reach an API whose proxy is not ready,
- * or kills the proxy. Neither helps a disk, and both would take the reads away, too.
+ * Neither `/healthz` nor `/readyz` waits for the store. After a failed probe, Kubernetes stops routing to the API
+ * or kills the proxy. Neither fixes a disk, and both would also stop reads.
  */
 export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<string, Probe> {
   const { store, replica, metrics, stopping } = dependencies
@@ -61,7 +61,7 @@ export function isEmbedded(store: Store): store is EmbeddedStore {
   return 'backup' in store
 }
 
-/** Why not everything is fenced or forwarded now. */
+/** Why the proxy currently refuses some requests, if it does. */
 export function problemOf({
   stopping,
   replica,
@@ -78,7 +78,7 @@ export function problemOf({
     : `new owners are refused until the store works again: ${why}`
 }
 
-/** Logs an error that nobody foresaw, and returns what the client is told. */
+/** Logs an unexpected error, and returns the response for the client. */
 export function reportFailure(log: Log, error: unknown): Problem {
   logFailure(log, 'admin_failed', error, 'the admin port failed')
   return { title: 'The admin port failed', status: 500, detail: 'See the log.' }

@@ -23,8 +23,8 @@ import { Scopes, type ListQuery } from './queries/scopes.ts'
 import type { Problem } from './views.ts'
 
 /**
- * One table of routes. What names scopes, holders or clients is for this machine only, and what changes something for
- * the socket only.
+ * Routes that expose scopes, holders or clients serve only local requests. Routes that change state serve only the
+ * socket.
  */
 export async function createRoutes(
   dependencies: AdminDependencies,
@@ -33,14 +33,14 @@ export async function createRoutes(
   page: ReadonlyMap<string, PageFile>,
 ): Promise<RequestListener> {
   const { store, replica, local, others, leasable, log } = dependencies
-  let take: RequestListener = () => undefined
+  let listener: RequestListener = () => undefined
   const app = fastify({
     logger: false,
     bodyLimit: 32 * 1024,
     routerOptions: { maxParamLength: 8192 },
-    // This server does not listen. The doors hand over the requests.
+    // This server does not listen. `AdminListeners` passes the requests in.
     serverFactory: (handler) => {
-      take = handler
+      listener = handler
       return createServer()
     },
   })
@@ -60,28 +60,29 @@ export async function createRoutes(
     else void refuse(reply, ONLY_SOCKET)
   }
 
-  let looking = 0
-  /** Looking takes work, and what writes wait for has to share the processor and the store with it. */
-  const inTurn = async <T>({ raw }: FastifyRequest, look: () => Promise<T>): Promise<T> => {
-    if (looking >= MOST_LOOKING && !listeners.isFromSocket(raw)) throw new TooManyRequestsError()
-    looking++
+  let activeQueries = 0
+  /** Limits concurrent queries, because they compete with writes for the CPU and the store. */
+  const withLimit = async <T>({ raw }: FastifyRequest, query: () => Promise<T>): Promise<T> => {
+    if (activeQueries >= MAX_QUERIES && !listeners.isFromSocket(raw))
+      throw new TooManyRequestsError()
+    activeQueries++
     try {
-      return await look()
+      return await query()
     } finally {
-      looking--
+      activeQueries--
     }
   }
 
   // For this machine.
 
   app.get('/overview', { onRequest: onlyHere }, (request) =>
-    inTurn(request, () => overviewOf({ ...dependencies, scopes, marks })),
+    withLimit(request, () => overviewOf({ ...dependencies, scopes, marks })),
   )
 
   app.get<{ Querystring: ListQuery }>(
     '/scopes',
     { onRequest: onlyHere, schema: { querystring: LIST } },
-    (request) => inTurn(request, () => scopes.list(request.query)),
+    (request) => withLimit(request, () => scopes.list(request.query)),
   )
 
   // The scope may be percent-encoded or not, and may lack its leading slash.
@@ -90,7 +91,7 @@ export async function createRoutes(
     { onRequest: onlyHere },
     async (request, reply) => {
       const named = request.params['*']
-      const { views, trouble } = await inTurn(request, () =>
+      const { views, trouble } = await withLimit(request, () =>
         scopes.view([named, `/${named}`], SHOWN_ENTRIES),
       )
       if (views[0] !== undefined) return views[0]
@@ -110,7 +111,7 @@ export async function createRoutes(
     { onRequest: onlyHere, schema: { querystring: HISTORY } },
     (request) => {
       const { event, since, before, ...query } = request.query
-      return inTurn(request, () =>
+      return withLimit(request, () =>
         scopes.history({
           ...query,
           ...(event !== undefined && { events: event }),
@@ -123,12 +124,12 @@ export async function createRoutes(
 
   // For the socket.
 
-  const override = async (order: OverrideRequest, reply: FastifyReply) => {
+  const override = async (request: OverrideRequest, reply: FastifyReply) => {
     const decidesHere = dependencies.config().leases === undefined || replica.isLeading
     const done =
       others === undefined || decidesHere
-        ? await local.override(order)
-        : ((await others.askLeader('override', order)) ?? NOBODY_DECIDES)
+        ? await local.override(request)
+        : ((await others.askLeader('override', request)) ?? NO_LEADER)
     return 'status' in done ? refuse(reply, done) : reply.send(done)
   }
   app.post<{ Body: OverrideRequest }>(
@@ -160,11 +161,11 @@ export async function createRoutes(
   })
 
   await app.ready()
-  return take
+  return listener
 }
 
-/** How many requests to the port may look at scopes or the history at a time. */
-const MOST_LOOKING = 8
+/** The limit of concurrent scope and history queries on the admin port. */
+const MAX_QUERIES = 8
 
 class TooManyRequestsError extends Error {
   readonly statusCode = 429
@@ -189,7 +190,7 @@ function setErrorHandler(app: FastifyInstance, log: Log): void {
 
 function statusOf(error: unknown): number {
   if (error instanceof StoreError || error instanceof HistoryError) return 503
-  // What is wrong with the request, such as its body.
+  // Fastify sets a 4xx status for an invalid request.
   const isClientError =
     error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500
   return isClientError ? Number(error.statusCode) : 500
@@ -201,7 +202,7 @@ const TITLES: Readonly<Record<number, string>> & { readonly 400: string } = {
   503: 'The store is unavailable',
 }
 
-// What requests may have.
+// Request schemas.
 
 const SHOWN_ENTRIES = 200
 
@@ -234,7 +235,7 @@ const HISTORY = {
   additionalProperties: false,
   properties: {
     scope: TEXT,
-    // Each of them is searched for alone.
+    // Each event costs a separate query.
     event: { type: 'array', items: { type: 'string' }, uniqueItems: true, maxItems: 32 },
     text: TEXT,
     since: { type: 'string', format: 'date-time' },
@@ -248,7 +249,7 @@ function bodyOf(...required: readonly (keyof OverrideRequest)[]) {
     scope: { ...TEXT, minLength: 1 },
     token: { type: 'string', maxLength: 64 },
     lease: { type: 'string', maxLength: 64 },
-    // It is kept with the mark, where there is little space.
+    // Stored with the mark, where space is limited.
     by: { type: 'string', maxLength: 128, pattern: '^\\P{C}+$' },
   }
   return { type: 'object', additionalProperties: false, required, properties }
@@ -277,7 +278,7 @@ const NO_PATH: Problem = {
     'This port has /healthz, /readyz, /metrics, /scopes, /scopes/{scope}, /history and /overview.',
 }
 
-const NOBODY_DECIDES: Problem = {
+const NO_LEADER: Problem = {
   title: 'No leader is available',
   status: 503,
   detail:

@@ -12,7 +12,7 @@ import { createRoutes } from './routes.ts'
 export interface Admin {
   /** The admin port. */
   readonly server: Server
-  /** Opens the socket in the data folder. If that fails, it is logged, and the proxy does without. */
+  /** Opens the socket in the data directory. A failure is logged, and the proxy runs without the socket. */
   openSocket(): Promise<void>
   close(): Promise<void>
 }

@@ -1,13 +1,13 @@
 /**
- * What the admin port and the admin socket answer, as JSON. The commands and the page read it. All times are
- * in ISO 8601, by the clock of the machine that answers.
+ * The JSON responses of the admin API, which the commands and the web UI read. All times are ISO 8601, by the
+ * clock of the responding machine.
  */
 import type { HistoryEntry } from '../telemetry/history/history.ts'
 
 /** `GET /scopes`: a page of all scopes that have a mark, in the order of their names. */
 export interface ScopeList {
   readonly scopes: readonly ScopeRow[]
-  /** What `after` has to be for the next page; null on the last one. */
+  /** The `after` value for the next page; null on the last one. */
   readonly next: string | null
   /** How many scopes have a mark. */
   readonly total: number
@@ -22,10 +22,7 @@ export interface ScopeRow {
   /** The highest token recorded. */
   readonly mark: string
   readonly raisedAt: string
-  /**
-   * How many writes are under way, and how many clients wait: with a write for older ones, or for the lease. At
-   * all replicas.
-   */
+  /** Writes in flight, and clients that wait for older writes or for the lease. Both cover all replicas. */
   readonly inFlight: number
   readonly waiting: number
   readonly settlingUntil: string | null
@@ -39,13 +36,13 @@ export interface ScopeView extends ScopeRow {
   /** Who raised the mark. */
   readonly raisedBy?: Raiser
   readonly lease?: LeaseView
-  /** Who waits for the lease, first come first. */
+  /** Pending lease requests, oldest first. */
   readonly asking: readonly AskView[]
   /** Writes that were sent to the upstream and have not ended, oldest first. */
   readonly writes: readonly WriteView[]
   /** Writes that wait until older ones have ended. */
   readonly waits: readonly WriteView[]
-  /** Writes whose outcome is unknown. Until then they may still take effect, and newer owners wait. */
+  /** Writes that the upstream may still apply. Newer owners wait until the given time. */
   readonly settling: readonly { readonly token: string; readonly until: string }[]
   /** The newest entries first. */
   readonly history: readonly HistoryEntry[]
@@ -54,7 +51,7 @@ export interface ScopeView extends ScopeRow {
 /** Who raised a mark, as the mark itself has recorded it. */
 export interface Raiser {
   readonly holder?: string
-  /** The user of the system who did it by hand. */
+  /** For a manual change, the operator's system user. */
   readonly by?: string
   readonly requestId?: string
   readonly remote?: string
@@ -89,27 +86,29 @@ export interface WriteView extends Raiser {
   readonly endsBy?: string
   /** How long newer owners wait after that. */
   readonly settleMs?: number
-  /** The replica that it is at, if that is another one than the one that answers. */
+  /** The replica that handles the write, unless it is the responding one. */
   readonly replica?: string
 }
 
 /** An overview has no more busy scopes than this. */
 export const MOST_BUSY = 100
 
-/** `GET /overview`: whether all is well, and if not, where to look. */
+/** `GET /overview`: the overall status, and the scopes that need attention. */
 export interface Overview {
   readonly now: string
   readonly version: string
-  /** The backend. */
   readonly upstream: string
-  /** Why nothing, or not everything, is fenced now. Undefined if all is well. */
+  /** Why the proxy currently refuses some requests, if it does. */
   readonly trouble?: string
   /** How many scopes have a mark. */
   readonly total: number
   /** The lease service is on. */
   readonly leases: boolean
   readonly settings: Settings
-  /** Scopes in which somebody waits, or something settles, or a write goes on for long, or a mark was raised by hand in the last hour. At most `MOST_BUSY`, the longest first. */
+  /**
+   * Scopes with a waiting client, a settling or slow write, or a manual change in the last hour. At most
+   * `MOST_BUSY`, longest wait first.
+   */
   readonly busy: readonly ScopeView[]
   /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result. */
   readonly recent: readonly HistoryEntry[]
@@ -127,7 +126,7 @@ export interface Settings {
 
 export interface ReplicaView {
   readonly address: string
-  /** Why it did not respond. What it knows is missing then. */
+  /** Why the query failed. The replica's data is then missing. */
   readonly trouble?: string
 }
 
@@ -135,7 +134,7 @@ export interface ReplicaView {
 export interface Raised {
   readonly scope: string
   readonly mark: string
-  /** The mark before. */
+  /** The previous mark. */
   readonly from: string | null
   /** Whose lease has ended. */
   readonly holder?: string
@@ -145,7 +144,7 @@ export interface Raised {
 
 /** `POST /reload`, at the socket only. */
 export interface Reloaded {
-  /** What is wrong with the configuration. Then everything stays as it was. */
+  /** Configuration errors. If there are any, nothing was changed. */
   readonly mistakes: readonly string[]
   /** Settings that have changed, but need a restart. */
   readonly needRestart: readonly string[]

@@ -1,4 +1,4 @@
-/** Talks to the running proxy over the Unix socket in its data folder. */
+/** A client for the admin socket of a running proxy. */
 import { lstatSync } from 'node:fs'
 import { request, type IncomingMessage } from 'node:http'
 import { join, relative, resolve } from 'node:path'
@@ -40,37 +40,37 @@ export interface AdminRequest {
 const TIMEOUT_MS = 10_000
 
 export class AdminClient {
-  /** The first one that exists is meant. */
+  /** Candidates. The first that exists is used. */
   readonly #folders: readonly DataFolder[]
 
   constructor(folders: readonly DataFolder[]) {
     this.#folders = folders
   }
 
-  /** The answer is one of src/admin/views.ts. Rejects with a `CommandError`. */
-  async ask(question: AdminRequest): Promise<unknown> {
-    const response = await this.open(question)
+  /** Resolves to one of the types in src/admin/views.ts. Rejects with a `CommandError`. */
+  async ask(options: AdminRequest): Promise<unknown> {
+    const response = await this.open(options)
     const json = await text(response).catch((error: unknown) => {
       throw new CommandError(`the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`) // prettier-ignore
     })
     return JSON.parse(json)
   }
 
-  /** The answer, which is still on its way. Rejects with a `CommandError`. */
-  async open(question: AdminRequest): Promise<IncomingMessage> {
-    const { method = 'GET', path, body, timeoutMs = TIMEOUT_MS } = question
+  /** Resolves to the response stream. Rejects with a `CommandError`. */
+  async open(options: AdminRequest): Promise<IncomingMessage> {
+    const { method = 'GET', path, body, timeoutMs = TIMEOUT_MS } = options
     const folder = this.#folders.find(({ path }) => exists(path)) ?? this.#folders[0]
     const socket = resolve(folder?.path ?? '', SOCKET)
     const sent = body === undefined ? undefined : JSON.stringify(body)
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       const headers = sent === undefined ? {} : { 'Content-Type': 'application/json' }
-      const asked = request(
+      const req = request(
         { socketPath: shortened(socket), method, path, headers, agent: false },
         resolve,
       )
-      asked.setTimeout(timeoutMs, () => asked.destroy(new Silence()))
-      asked.on('error', reject)
-      asked.end(sent)
+      req.setTimeout(timeoutMs, () => req.destroy(new TimeoutError()))
+      req.on('error', reject)
+      req.end(sent)
     }).catch((error: unknown) => {
       throw new CommandError(this.#explain(error, socket, timeoutMs))
     })
@@ -93,7 +93,7 @@ export class AdminClient {
       case 'EPIPE':
         return 'the proxy closed the connection without a response; it is stopping, or has just stopped'
       default:
-        return error instanceof Silence
+        return error instanceof TimeoutError
           ? `the proxy has not responded for ${timeoutMs / 1000} s. It may be overloaded, or its disk may hang: see its log, and /metrics on its admin port`
           : `${socket} cannot be used: ${reasonOf(error)}`
     }
@@ -106,24 +106,24 @@ export class AdminClient {
   }
 }
 
-/** The kernel takes only short paths. */
+/** The kernel limits the length of socket paths. */
 function shortened(path: string): string {
   const short = relative(process.cwd(), path)
   return short.length < path.length ? join('.', short) : path
 }
 
-class Silence extends Error {}
+class TimeoutError extends Error {}
 
 function exists(path: string): boolean {
   try {
     return lstatSync(path, { throwIfNoEntry: false }) !== undefined
   } catch {
-    // It may exist, and only another user can tell.
+    // It may exist, but this user cannot check.
     return true
   }
 }
 
-/** For sudo, if anybody may know. */
+/** A sudo hint, if the directory's owner can be read. */
 function ownerOf(socket: string): string {
   try {
     return ` (sudo -u '#${lstatSync(join(socket, '..')).uid}' …)`

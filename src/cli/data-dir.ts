@@ -1,4 +1,4 @@
-/** Finds the folder of a proxy that was started elsewhere, by somebody else. */
+/** Finds the data directory of a running proxy. */
 import { existsSync } from 'node:fs'
 import { DATA, dataFolderOf, type DataFolder } from '../config/config.ts'
 import { formatConfigError } from '../config/errors.ts'
@@ -11,7 +11,7 @@ export interface DataDirFlags {
   readonly data?: string | undefined
 }
 
-/** Where the proxy may have its socket. The first folder that exists is meant. */
+/** Directories that may hold the admin socket. The first that exists is used. */
 export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv): DataFolder[] {
   const folder = dataFolderOf({ file: config, env, flags: { data } })
   if (folder === undefined) {
@@ -25,7 +25,10 @@ export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv
   }
   const syntax = findUnexpanded(folder.path)
   if (syntax !== undefined && !existsSync(folder.path)) {
-    throw new CommandError(`the directory ${folder.path} (${folder.from}) ${refusalOf(syntax)}`, true)
+    throw new CommandError(
+      `the directory ${folder.path} (${folder.from}) ${refusalOf(syntax)}`,
+      true,
+    )
   }
   return [folder]
 }

@@ -40,7 +40,7 @@ export function loadStoreSettings(
   config: string | undefined,
   data: string | undefined,
 ): Config | undefined {
-  // These commands do not listen, so whoever runs them has no address to name.
+  // These commands do not listen, so they need no real `advertise` address.
   const env = { FENCING_PROXY_ADVERTISE: '127.0.0.1:8080', ...process.env }
   const flags = { data }
   let loaded = loadConfig({ file: config, env, flags })

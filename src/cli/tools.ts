@@ -56,7 +56,7 @@ export function addToolCommands(program: Command, host: Host): void {
   })
 }
 
-/** Undefined if nobody reads the output in a terminal. watch(1) passes the width on. */
+/** Undefined if the output is not shown in a terminal. watch(1) sets COLUMNS. */
 function terminalWidth(): number | undefined {
   const { columns } = process.stdout.isTTY ? process.stdout : { columns: Number(process.env['COLUMNS']) } // prettier-ignore
   return columns > 0 ? columns : undefined

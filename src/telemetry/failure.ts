@@ -3,17 +3,17 @@ import { SourceMap, type SourceMapPayload } from 'node:module'
 import { monotonicClock, within } from '../base/clock.ts'
 import type { Log } from '../base/log.ts'
 
-/** Logs an error that nobody foresaw. */
+/** Logs an unexpected error with its source location. */
 export function logFailure(log: Log, event: string, error: unknown, message: string): void {
   void originOf(error).then((at) => log.error({ event, err: error, at }, message))
 }
 
-/** The disk may hang, and the error must be known all the same. */
+/** The error must be logged even if the disk hangs. */
 const FIND_WITHIN_MS = 500
 
 /**
- * Names the line of the sources where an error arose, such as `src/fence/fence.ts:212`. The program is built into a
- * few files, whose own lines tell nobody anything.
+ * The source location of an error, such as `src/fence/fence.ts:212`. Uses source maps, because line numbers in the
+ * bundle mean nothing to a reader.
  */
 export async function originOf(error: unknown): Promise<string | undefined> {
   let found: string | undefined
@@ -26,7 +26,7 @@ export async function originOf(error: unknown): Promise<string | undefined> {
   return found
 }
 
-/** What was found, by place in the program. To read a map takes long, and clients may cause an error again and again. */
+/** Cached by bundle position. Reading a source map is slow, and clients may trigger an error repeatedly. */
 const origins = new Map<string, Promise<string | undefined>>()
 
 async function find(error: unknown): Promise<string | undefined> {
@@ -34,7 +34,7 @@ async function find(error: unknown): Promise<string | undefined> {
   for (const [place, file = '', line, column] of stack.matchAll(/(file:\S+\.js):(\d+):(\d+)/g)) {
     let origin = origins.get(place)
     if (origin === undefined) {
-      origin = look(file, Number(line), Number(column))
+      origin = readOrigin(file, Number(line), Number(column))
       origins.set(place, origin)
     }
     const found = await origin
@@ -43,7 +43,7 @@ async function find(error: unknown): Promise<string | undefined> {
   return undefined
 }
 
-async function look(file: string, line: number, column: number): Promise<string | undefined> {
+async function readOrigin(file: string, line: number, column: number): Promise<string | undefined> {
   const map = JSON.parse(await readFile(new URL(`${file}.map`), 'utf8')) as SourceMapPayload
   const origin = new SourceMap(map).findOrigin(line, column)
   const [source] = ('fileName' in origin && /\bsrc\/.*/.exec(origin.fileName)) || []

@@ -23,8 +23,8 @@ const UNKNOWN: readonly UnknownReason[] = [
 ]
 
 /**
- * The numbers that every request of a route adds to. They are passed to the metrics library only
- * when the metrics are read, because its lookups by label would cost more than the fence.
+ * A route's per-request counters. They are passed to the metrics library only on a scrape, because its label
+ * lookups would cost more than the fence.
  */
 export class RouteMeter {
   readonly route: string
@@ -69,7 +69,7 @@ export class RouteMeter {
   }
 }
 
-/** Values that are read only when somebody reads the metrics. */
+/** Values that are read on each scrape. */
 export interface Gauges {
   /** Whether the store has responded since the start. */
   readonly ready: () => boolean

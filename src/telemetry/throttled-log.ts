@@ -22,11 +22,10 @@ interface Window {
 }
 
 /**
- * The log of refusals, limited in its rate. A client that ignores its refusals can cause thousands
- * in a second. These must neither fill the disk nor hide other lines. So of each kind the first
- * hundred within ten seconds are logged, and then one line with the number of the rest. In ordinary
- * times, and even when many owners change at once, that is every refusal. The metrics count all of
- * them.
+ * A rate-limited log for refusals. A client that ignores its refusals can cause thousands per second, which must
+ * neither fill the disk nor hide other lines. For each kind, the first hundred in ten seconds are logged, then one
+ * line with the number dropped. That normally covers every refusal, even when many owners change at once. The
+ * metrics count all of them.
  */
 export class ThrottledLog {
   readonly #log: Log

@@ -1,8 +1,9 @@
 /**
- * Spans of the proxy, for an OpenTelemetry collector. Each request has one, and so has each wait of a write.
- * This file is loaded only if the configuration names a collector.
+ * Exports OpenTelemetry spans: one for each request, and one for each wait of a write. This file is loaded only if
+ * a collector is configured.
  *
- * Nobody waits for the collector. If it is away, a few thousand spans are kept, and the others are lost.
+ * No request waits for the collector. While it is unavailable, a few thousand spans are buffered, and the rest are
+ * dropped.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import {
@@ -57,8 +58,8 @@ export class Tracing {
   }
 
   /**
-   * Begins the span of a request. It takes the place of the client's in the fields of the request, so it is
-   * the parent of what the upstream does, and the log has its trace.
+   * Starts a request's span, and puts it into the request's trace headers in place of the client's. So it is the
+   * parent of the upstream's spans, and the log has its trace id.
    */
   begin(req: IncomingMessage): void {
     const parent = parentOf(req)
@@ -78,13 +79,13 @@ export class Tracing {
     )
     this.#spans.set(req, span)
     const { traceId, spanId, traceFlags } = span.spanContext()
-    // Whether the trace id is random is for the one to say who made it.
+    // Only the creator of a trace id may set the random flag.
     const flags = (traceFlags & TraceFlags.SAMPLED) | ((parent?.traceFlags ?? 0) & RANDOM)
     const header = `00-${traceId}-${spanId}-${flags.toString(16).padStart(2, '0')}`
     replaceTrace(req, header, parent !== undefined)
   }
 
-  /** Says what became of a request. */
+  /** Records the result of a request. */
   tell(req: IncomingMessage, { route, scope, token }: WriteInfo, result: string): void {
     const span = this.#spans.get(req)
     if (span === undefined) return
@@ -99,7 +100,7 @@ export class Tracing {
     span.updateName(`${methodOf(req) ?? 'HTTP'} ${route}`)
   }
 
-  /** Begins the span of a wait. Call what it returns when the wait is over. */
+  /** Starts the span of a wait. Returns a function that ends it. */
   wait(req: IncomingMessage, where: 'commit' | 'barrier'): () => void {
     const parent = this.#spans.get(req)
     if (parent === undefined) return () => undefined
@@ -122,7 +123,7 @@ export class Tracing {
     span.end()
   }
 
-  /** Sends what is left. May take some seconds if the collector does not respond. */
+  /** Flushes pending spans. May take seconds if the collector does not respond. */
   async stop(): Promise<void> {
     // It rejects if spans are lost. The log has that already.
     await this.#provider.shutdown().catch(() => undefined)
@@ -133,10 +134,10 @@ export class Tracing {
   }
 }
 
-/** The flag of a trace id that is random. The API does not know it yet. */
+/** The W3C random trace id flag, which the OpenTelemetry API does not define yet. */
 const RANDOM = 2
 
-/** The method, if it is one that every collector knows. Clients may invent others without end. */
+/** The method, if it is a standard one. Others would make the cardinality unbounded. */
 function methodOf({ method = '' }: IncomingMessage): string | undefined {
   return KNOWN_METHODS.has(method) ? method : undefined
 }

@@ -7,13 +7,13 @@ import { request, type HttpResponse, type TestProxy } from '../support/harness.t
 /** Requests as an operator's tools send them. */
 
 /** Asks the admin port, and fails if it refuses. */
-export async function look<T>(proxy: Pick<TestProxy, 'adminPort'>, where: string): Promise<T> {
+export async function getJson<T>(proxy: Pick<TestProxy, 'adminPort'>, where: string): Promise<T> {
   const response = await request(proxy.adminPort, { path: where })
   assert.equal(response.status, 200, response.body)
   return JSON.parse(Buffer.from(response.body, 'latin1').toString()) as T
 }
 
-/** One request to the admin socket in the data folder of a proxy. */
+/** One request to the admin socket in the data directory of a proxy. */
 export function requestSocket(
   proxy: Pick<TestProxy, 'config'>,
   target: string,
@@ -48,7 +48,7 @@ export function told(response: HttpResponse): unknown {
   return JSON.parse(response.body)
 }
 
-/** Fails unless the answer is a refusal with this status. */
+/** Fails unless the response is a refusal with this status. */
 export function refused(response: HttpResponse, status: number): Problem {
   assert.equal(response.status, status, response.body)
   assert.match(String(response.headers['content-type']), /^application\/problem\+json/)

@@ -15,14 +15,14 @@ import { MemoryStore } from '../../src/store/memory.ts'
 import { withCalls } from '../support/store.ts'
 import { listenOn, request, startUpstream, startProxy, until, write, type Overrides } from '../support/harness.ts' // prettier-ignore
 import { leased, lookUp } from '../lease/asks.ts'
-import { requestSocket, look, refused, told } from './ask.ts'
+import { requestSocket, getJson, refused, told } from './ask.ts'
 
-/** Several replicas: whichever an operator asks, it answers for all. */
+/** Several replicas: whichever an operator asks, it responds for all. */
 
 const SHARED = {
   store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 5_000 },
   shutdownTimeoutMs: 100,
-  // What waits goes on waiting while a test looks.
+  // Waiting writes must not time out during a test.
   fence: { takeoverTimeoutMs: 60_000 },
 } as const
 
@@ -43,7 +43,7 @@ async function startTwo(t: TestContext, overrides: Overrides = {}) {
   }
   const [first, second] = [await join(), await join()]
   const knows = async (replica: typeof first) =>
-    (await look<Overview>(replica, '/overview')).replicas.length === 1
+    (await getJson<Overview>(replica, '/overview')).replicas.length === 1
   await until(async () => (await knows(first)) && knows(second), 'they know each other')
   return { upstream, store: storage, first, second }
 }
@@ -58,7 +58,7 @@ test('a write at one replica and the one that waits for it at another are seen a
     [second, first],
   ] as const) {
     // prettier-ignore
-    const view = () => look<ScopeView>(replica, '/scopes/jobs/17')
+    const view = () => getJson<ScopeView>(replica, '/scopes/jobs/17')
     await until(async () => (await view()).waits.length === 1)
     const { writes, waits, history } = await view()
     const there = other.running.addresses.data
@@ -67,13 +67,13 @@ test('a write at one replica and the one that waits for it at another are seen a
     const tokens = history.filter(({ event }) => event === 'takeover').map(({ token }) => token)
     assert.deepEqual(tokens, ['42', '41'])
     for (const query of ['', '?waiting=true']) {
-      const { scopes } = await look<ScopeList>(replica, `/scopes${query}`)
+      const { scopes } = await getJson<ScopeList>(replica, `/scopes${query}`)
       assert.deepEqual(
         scopes.map(({ inFlight, waiting }) => [inFlight, waiting]),
         [[1, 1]],
       )
     }
-    const { busy, replicas } = await look<Overview>(replica, '/overview')
+    const { busy, replicas } = await getJson<Overview>(replica, '/overview')
     assert.deepEqual([busy[0]?.writes.length, busy[0]?.waits.length], [1, 1])
     assert.deepEqual(replicas, [{ address: there }])
   }
@@ -83,9 +83,9 @@ test('a lease is ended at whichever replica the operator asks', async (t) => {
   const { first, second } = await startTwo(t, { leases: {} })
   for (const [i, replica] of [first, second].entries()) {
     const isDecided = async () => (await lookUp(replica.port, '/jobs/17')).status !== 503
-    await until(isDecided, 'somebody decides the leases')
+    await until(isDecided, 'there is a leader')
     await leased(replica.port, { scope: '/jobs/17', holder: 'worker', ttl: '1h' })
-    const { holder } = await look<ScopeView>(replica, '/scopes/jobs/17')
+    const { holder } = await getJson<ScopeView>(replica, '/scopes/jobs/17')
     assert.equal(holder, 'worker')
     const raised = told(
       await requestSocket(replica, '/release', { scope: '/jobs/17', by: 'alice' }),
@@ -93,7 +93,7 @@ test('a lease is ended at whichever replica the operator asks', async (t) => {
     assert.deepEqual([raised.holder, raised.mark], ['worker', String(2 * i + 2)])
     refused(await requestSocket(replica, '/release', { scope: '/jobs/17', by: 'alice' }), 409)
   }
-  assert.equal(first.events('released_by_hand').length, 2, 'the first decides the leases')
+  assert.equal(first.events('released_by_hand').length, 2, 'the first is the leader')
   refused(await requestSocket(second, '/backup'), 409)
 })
 
@@ -110,14 +110,14 @@ test('a replica that does not respond is named, and the rest is shown', async (t
   const nothing = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
   await store.commit({ ...nothing, session: 'silent', number: 1n, answered: 0n, opens })
   const problems = async () => {
-    const { replicas } = await look<Overview>(first, '/overview')
+    const { replicas } = await getJson<Overview>(first, '/overview')
     return replicas.flatMap(({ address, trouble }) => (trouble === undefined ? [] : [address]))
   }
   await until(async () => (await problems()).join() === address)
-  await look<ScopeList>(first, '/scopes')
+  await getJson<ScopeList>(first, '/scopes')
 })
 
-describe('a question to a replica', () => {
+describe('a peer request', () => {
   async function attack(t: TestContext) {
     const { store, first, second, upstream } = await startTwo(t)
     await write(first.port, 1)
@@ -127,11 +127,11 @@ describe('a question to a replica', () => {
     const sealed = async ({
       to = address,
       id = newId(),
-      purpose = 'question' as const,
-      question = 'override',
+      purpose = 'operation' as const,
+      operation = 'override',
     } = {}) => {
       const digest = digestOf(body)
-      const words = signedValues(`${PEER_REQUEST_PATH}${question}`, id, to, digest)
+      const words = signedValues(`${PEER_REQUEST_PATH}${operation}`, id, to, digest)
       return `${id}~${digest}~${await seals.prove(words, purpose)}`
     }
     const send = async (
@@ -144,18 +144,18 @@ describe('a question to a replica', () => {
       const response = await request(port, { method: 'POST', path: `${PEER_REQUEST_PATH}override`, headers, body, ...rest }) // prettier-ignore
       return response.status
     }
-    const mark = async () => (await look<ScopeView>(second, '/scopes/jobs/17')).mark
+    const mark = async () => (await getJson<ScopeView>(second, '/scopes/jobs/17')).mark
     return { upstream, first, second, seals, sealed, send, mark }
   }
 
-  test('counts once, at the replica that is asked, and for what it says', async (t) => {
+  test('is valid only once, at its target replica, and with its own body', async (t) => {
     const { second, sealed, send, mark, upstream } = await attack(t)
     const good = await sealed()
     assert.equal(await send(good, { port: second.port }), 403, 'at another replica')
     assert.equal(
       await send(good, { path: `${PEER_REQUEST_PATH}read` }),
       403,
-      'for another question',
+      'for another operation',
     )
     assert.equal(await send(good, { method: 'PUT' }), 403)
     const old = `${(Date.now() - 600_000).toString(36)}.${'a'.repeat(16)}`
@@ -165,15 +165,15 @@ describe('a question to a replica', () => {
     assert.equal(await mark(), '99')
     assert.equal(await send(good), 403, 'again')
     // There may be thousands of these in a second, so none is remembered.
-    const looks = await sealed({ question: 'find' })
+    const search = await sealed({ operation: 'find' })
     for (const time of ['once', 'again']) {
-      assert.equal(await send(looks, { path: `${PEER_REQUEST_PATH}find` }), 200, time)
+      assert.equal(await send(search, { path: `${PEER_REQUEST_PATH}find` }), 200, time)
     }
     await assert.rejects(send(await sealed(), { body: '{"scope":"/jobs/18"}' }), 'another body')
     assert.equal(upstream.seen.length, 1, 'nothing of it reaches the upstream')
   })
 
-  test('needs a proof, which nobody else can make', async (t) => {
+  test('needs a signature that only replicas can make', async (t) => {
     const { first, sealed, send, mark, upstream } = await attack(t)
     const [id = '', digest = ''] = (await sealed()).split('~')
     const relayed = await sealed({ purpose: 'relay' as never })

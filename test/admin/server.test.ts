@@ -45,13 +45,13 @@ test('the admin port is open to loopback only, unless configured otherwise', () 
   assert.equal(loaded.config.admin.host, '127.0.0.1')
 })
 
-test('healthz and readyz answer 200 while all is well', async (t) => {
+test('healthz and readyz return 200 while all is well', async (t) => {
   const { admin } = await setUp(t)
   assert.deepEqual(json(await admin('/healthz')), { status: 'ok' })
   assert.deepEqual(json(await admin('/readyz')), { status: 'ready' })
 })
 
-test('a path that does not exist gets an answer that says what there is', async (t) => {
+test('a path that does not exist gets a response that says what there is', async (t) => {
   const { admin } = await setUp(t)
   for (const [path, method] of [
     ['/', 'POST'],
@@ -84,7 +84,7 @@ test('the page comes with a policy that lets it load nothing from elsewhere', as
   assert.deepEqual([status, headers['content-type']], [200, 'text/javascript; charset=utf-8'])
 })
 
-test('a wrong query gets an answer that says what is wrong', async (t) => {
+test('a wrong query gets a response that says what is wrong', async (t) => {
   const { admin } = await setUp(t)
   for (const [query, word] of [
     ['limit=0', /limit/],

@@ -17,7 +17,7 @@ import {
 } from '../support/harness.ts'
 import { acquire, leased } from '../lease/asks.ts'
 import { startProgram } from '../support/program.ts'
-import { requestSocket, look, refused, told } from './ask.ts'
+import { requestSocket, getJson, refused, told } from './ask.ts'
 
 /** The admin socket, and what only it can do. */
 
@@ -30,7 +30,7 @@ async function start(t: TestContext, overrides: Overrides = {}, data?: string) {
 
 const BY = { by: 'alice' }
 
-describe('the socket in the data folder', () => {
+describe('the socket in the data directory', () => {
   test('only its user can open it, and it goes with the proxy', async (t) => {
     const proxy = await start(t)
     const socket = path.join(proxy.config.data, 'admin.sock')
@@ -43,7 +43,7 @@ describe('the socket in the data folder', () => {
   })
 
   test(
-    'whoever is connected to it and says nothing, or half of a request, holds up no stop',
+    'an idle connection or a partial request does not delay a stop',
     { timeout: 25_000 },
     async (t) => {
       const proxy = await start(t)
@@ -109,7 +109,7 @@ describe('the socket in the data folder', () => {
     assert.equal((await requestSocket(first, '/healthz')).status, 200)
   })
 
-  test('a folder that nobody can make costs the socket only', async (t) => {
+  test('a directory that cannot be created disables only the socket', async (t) => {
     const proxy = await start(t, {}, '/proc/nothing')
     assert.equal(proxy.events('admin_socket_missing').length, 1)
     assert.equal((await write(proxy.port, 1)).status, 200)
@@ -153,16 +153,18 @@ test('nothing that comes over TCP can change anything, whatever it says of itsel
   const raw = await connect(t, proxy.adminPort)
   raw.send(`GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\nPOST /raise HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`) // prettier-ignore
   await until(() => raw.received.includes('HTTP/1.1 403'))
-  const { mark, holder } = await look<ScopeView>(proxy, '/scopes/jobs/17')
+  const { mark, holder } = await getJson<ScopeView>(proxy, '/scopes/jobs/17')
   assert.deepEqual([mark, holder], ['1', 'worker-a'])
 })
 
-describe('by hand', () => {
+describe('manual overrides', () => {
   test('a release ends the lease of a dead worker, and the next waiting client gets the scope', async (t) => {
     const proxy = await start(t, { leases: {} })
     const dead = await leased(proxy.port, { scope: '/jobs/17', holder: 'dead', ttl: '1h' })
     const next = acquire(proxy.port, { scope: '/jobs/17', holder: 'next', wait: '1m' })
-    await until(async () => (await look<ScopeView>(proxy, '/scopes/jobs/17')).asking.length === 1)
+    await until(
+      async () => (await getJson<ScopeView>(proxy, '/scopes/jobs/17')).asking.length === 1,
+    )
     const raised = told(
       await requestSocket(proxy, '/release', { scope: '/jobs/17', ...BY }),
     ) as Raised
@@ -172,7 +174,7 @@ describe('by hand', () => {
     const [line = {}] = proxy.events('released_by_hand')
     const { scope, from, to, holder, by } = line
     assert.deepEqual([scope, from, to, holder, by], ['/jobs/17', '1', '2', 'dead', 'alice'])
-    const { history } = await look<ScopeView>(proxy, '/scopes/jobs/17')
+    const { history } = await getJson<ScopeView>(proxy, '/scopes/jobs/17')
     const entry = history.find(({ event }) => event === 'released_by_hand')
     assert.deepEqual([entry?.token, entry?.mark, entry?.by], ['2', '1', 'alice'])
   })
@@ -226,7 +228,7 @@ describe('by hand', () => {
   })
 })
 
-test('a backup is sent whole, and nothing is left of it, whoever reads it', async (t) => {
+test('a backup is sent whole, and leaves no file behind, whatever the client does', async (t) => {
   const upstream = await startUpstream(t)
   const content = Buffer.alloc(3_000_000, 'x')
   const copies: string[] = []
@@ -254,7 +256,7 @@ test('a backup is sent whole, and nothing is left of it, whoever reads it', asyn
   })
 })
 
-test('the program reads its configuration again for whoever asks at the socket', async (t) => {
+test('the program reloads its configuration on a request to the socket', async (t) => {
   const upstream = await startUpstream(t)
   const program = await startProgram(t, upstream.url)
   const proxy = { config: { data: path.dirname(program.file) } } as Parameters<

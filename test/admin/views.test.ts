@@ -14,11 +14,11 @@ import {
   type Overrides,
 } from '../support/harness.ts'
 import { acquire, leased } from '../lease/asks.ts'
-import { requestSocket, look, refused } from './ask.ts'
+import { requestSocket, getJson, refused } from './ask.ts'
 
 /** What an operator sees of one proxy. */
 
-/** What waits goes on waiting while a test looks. */
+/** Waiting writes must not time out during a test. */
 const PATIENT = { shutdownTimeoutMs: 100, fence: { takeoverTimeoutMs: 60_000 } }
 
 async function start(t: TestContext, overrides: Overrides = {}) {
@@ -26,7 +26,7 @@ async function start(t: TestContext, overrides: Overrides = {}) {
     if (!url.endsWith('/held')) res.end()
   })
   const proxy = await startProxy(t, upstream.url, { ...PATIENT, ...overrides })
-  const list = (query: string) => look<ScopeList>(proxy, `/scopes?${query}`)
+  const list = (query: string) => getJson<ScopeList>(proxy, `/scopes?${query}`)
   const names = async (query: string) => (await list(query)).scopes.map(({ scope }) => scope)
   return { upstream, proxy, list, names }
 }
@@ -37,7 +37,7 @@ test('a scope shows the write that blocks it, who sent it, and who waits for it'
   void write(proxy.port, 41, { path, headers: { 'X-Request-Id': 'first' } }).catch(() => undefined)
   await until(() => upstream.seen.length === 1)
   void write(proxy.port, 42, { headers: { 'X-Request-Id': 'second' } }).catch(() => undefined)
-  const view = () => look<ScopeView>(proxy, '/scopes/jobs/17')
+  const view = () => getJson<ScopeView>(proxy, '/scopes/jobs/17')
   await until(async () => (await view()).waits.length === 1)
   const { mark, raisedBy, writes, waits, inFlight, waiting, history } = await view()
   assert.deepEqual([mark, raisedBy?.requestId, inFlight, waiting], ['42', 'second', 1, 1])
@@ -50,7 +50,7 @@ test('a scope shows the write that blocks it, who sent it, and who waits for it'
   const limit = Date.parse(blocking?.endsBy ?? '') - Date.parse(blocking?.since ?? '')
   assert.ok(Math.abs(limit - 5_000) < 1_000, `${limit} ms`)
   assert.deepEqual(history.map(({ event, token }) => `${event} ${token}`), ['takeover 42', 'takeover 41']) // prettier-ignore
-  const { busy, trouble, settings, total, replicas } = await look<Overview>(proxy, '/overview')
+  const { busy, trouble, settings, total, replicas } = await getJson<Overview>(proxy, '/overview')
   assert.deepEqual(
     busy.map(({ scope }) => scope),
     ['/jobs/17'],
@@ -68,11 +68,11 @@ test('of a long path the beginning is shown, because thousands of clients may wa
   const path = `/jobs/17/${'x'.repeat(5_000)}/held`
   void write(proxy.port, 41, { path }).catch(() => undefined)
   await until(() => upstream.seen.length === 1)
-  const { writes } = await look<ScopeView>(proxy, '/scopes/jobs/17')
+  const { writes } = await getJson<ScopeView>(proxy, '/scopes/jobs/17')
   assert.equal(writes[0]?.path, path.slice(0, 300))
 })
 
-test('whoever floods the admin port with questions is refused, and the commands still get an answer', async (t) => {
+test('a flood of queries on the admin port is refused, and the commands still get a response', async (t) => {
   const upstream = await startUpstream(t)
   const find = () => new Promise<never>(() => undefined)
   const history = () => ({ note: () => undefined, find, close: () => Promise.resolve() })
@@ -83,8 +83,8 @@ test('whoever floods the admin port with questions is refused, and the commands 
   assert.equal((await requestSocket(proxy, '/scopes')).status, 200)
   assert.equal((await request(proxy.adminPort, { path: '/healthz' })).status, 200)
   const responses = await Promise.all(flood)
-  assert.ok(responses.some(({ status }) => status === 503), 'some were answered, as far as possible') // prettier-ignore
-  await look<ScopeList>(proxy, '/scopes')
+  assert.ok(responses.some(({ status }) => status === 503), 'some passed the limit') // prettier-ignore
+  await getJson<ScopeList>(proxy, '/scopes')
 })
 
 describe('scopes are found', () => {
@@ -113,7 +113,7 @@ describe('scopes are found', () => {
         '/jobs/e5',
       ])
     }
-    const { recent, busy } = await look<Overview>(proxy, '/overview')
+    const { recent, busy } = await getJson<Overview>(proxy, '/overview')
     assert.equal(recent.filter(({ event }) => event === 'lease_granted').length, 5)
     assert.deepEqual(busy.map(({ scope, asking }) => [scope, asking[0]?.holder]), [['/jobs/c3', 'next']]) // prettier-ignore
   })
@@ -125,7 +125,7 @@ describe('scopes are found', () => {
   })
 })
 
-test('whoever names a scope nearly right is told the right name', async (t) => {
+test('a nearly correct scope name gets a suggestion', async (t) => {
   const { proxy } = await start(t)
   const response = await request(proxy.adminPort, { path: '/scopes/jobs/17/state' })
   assert.match(refused(response, 404).detail, /Perhaps \/jobs\/17 is meant/)
@@ -136,7 +136,7 @@ test('a refused write is in sight, however many new owners there are', async (t)
   for (const token of [2, 1]) await write(proxy.port, token)
   const others = Array.from({ length: 120 }, (_, i) => `/jobs/${100 + i}/x`)
   await Promise.all(others.map((path) => write(proxy.port, 1, { path })))
-  const { recent } = await look<Overview>(proxy, '/overview')
+  const { recent } = await getJson<Overview>(proxy, '/overview')
   assert.equal(recent.filter(({ event }) => event === 'takeover').length, 100)
   assert.equal(recent.find(({ event }) => event === 'stale_write')?.scope, '/jobs/17')
 })
@@ -148,7 +148,7 @@ test('the history is searched by scope, event and time', async (t) => {
   // The history begins to work a moment after the proxy.
   await until(async () => (await request(proxy.adminPort, { path: '/history' })).status === 200)
   const find = async (query: string) =>
-    (await look<HistoryEntry[]>(proxy, `/history?${query}`)).map(({ event }) => event)
+    (await getJson<HistoryEntry[]>(proxy, `/history?${query}`)).map(({ event }) => event)
   assert.deepEqual(await find('scope=/jobs/17&event=stale_write'), ['stale_write'])
   assert.deepEqual(await find('event=stale_write&event=started'), ['stale_write', 'started'])
   assert.equal((await find('scope=/jobs/17&event=takeover&limit=1')).length, 1)
@@ -169,7 +169,7 @@ test('while the disk is full, an operator learns that new owners are refused, an
       withCalls(store, { commit: (commit) => (isFull ? full() : store.commit(commit)) }),
     ),
   )
-  const problem = async () => (await look<Overview>(proxy, '/overview')).trouble
+  const problem = async () => (await getJson<Overview>(proxy, '/overview')).trouble
   await write(proxy.port, 1)
   assert.equal(await problem(), undefined)
   isFull = true
@@ -201,20 +201,20 @@ test('while the disk hangs, an operator still sees what is stuck, and why', asyn
   // Its mark is on disk, so it waits at the barrier now.
   await until(() => proxy.events('takeover').length === 1)
   hangs = true
-  const { busy, trouble } = await look<Overview>(proxy, '/overview')
+  const { busy, trouble } = await getJson<Overview>(proxy, '/overview')
   assert.match(trouble ?? '', /the store does not respond/)
   assert.deepEqual(
     busy.map(({ scope, mark }) => [scope, mark]),
     [['/jobs/17', '42']],
   )
-  assert.equal((await look<ScopeView>(proxy, '/scopes/jobs/17')).writes[0]?.token, '41')
-  const { scopes, trouble: why } = await look<ScopeList>(proxy, '/scopes')
+  assert.equal((await getJson<ScopeView>(proxy, '/scopes/jobs/17')).writes[0]?.token, '41')
+  const { scopes, trouble: why } = await getJson<ScopeList>(proxy, '/scopes')
   assert.deepEqual([scopes.length, why === undefined], [1, false])
   refused(await request(proxy.adminPort, { path: '/scopes/jobs/18' }), 503)
   refused(await request(proxy.adminPort, { path: '/history' }), 503)
 })
 
-test('what the store did not tell is never taken for missing, although it answers other questions', async (t) => {
+test('a failed store query is never reported as a missing scope, even if other queries succeed', async (t) => {
   const upstream = await startUpstream(t)
   let fails = false
   const no = () => Promise.reject(new StoreError('the store said no'))
@@ -228,7 +228,7 @@ test('what the store did not tell is never taken for missing, although it answer
   })
   assert.equal((await write(proxy.port, 41)).status, 200)
   fails = true
-  const { scopes, total, trouble } = await look<ScopeList>(proxy, '/scopes')
+  const { scopes, total, trouble } = await getJson<ScopeList>(proxy, '/scopes')
   assert.deepEqual([scopes, total, trouble], [[], 1, 'the store said no'])
   refused(await request(proxy.adminPort, { path: '/scopes/jobs/17' }), 503)
 })

@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers'
 import path from 'node:path'
 import type { Lifetime } from '../support/harness.ts'
 
-/** What came, and how to answer it. */
+/** A received request, and its response. */
 export interface Asked {
   readonly method: string
   readonly url: URL

@@ -46,7 +46,7 @@ describe('help and version', () => {
     for (const flag of ['config', 'upstream', 'scope', 'listen', 'admin', 'data']) {
       assert.match(stdout, new RegExp(`--${flag} <`))
     }
-    assert.match(stdout, /--leases +hand out leases/)
+    assert.match(stdout, /--leases +grant leases/)
     const { settings } = effective(['--upstream', 'http://h', '--scope', '/a'])
     assert.ok(stdout.includes(`(default: ${settings.listen ?? ''})`))
     assert.ok(stdout.includes(`(default: ${settings.admin ?? ''})`))
@@ -165,12 +165,12 @@ describe('check', () => {
     writeFileSync(file, JSON.stringify({ upstream, tls, routes: [{ path: '/a' }] }))
     const { status, stderr } = run(['check', '--config', file])
     assert.equal(status, 0)
-    assert.match(stderr, /tls\.key: nowhere\.key does not exist\. .*does not start/)
+    assert.match(stderr, /tls\.key: nowhere\.key does not exist\. .*cannot start/)
     assert.match(stderr, /upstream\.tls\.ca: nowhere\.crt does not exist/)
   })
 
-  test('prints every mistake on stderr, one on a line, and exits with 2', () => {
-    const file = join(directory, 'mistaken.yaml')
+  test('prints every error on stderr, one per line, and exits with 2', () => {
+    const file = join(directory, 'invalid.yaml')
     writeFileSync(file, 'upstream: { url: nowhere }\nroutes: [{ path: jobs }]\nfense: 1\n')
     const { status, stdout, stderr } = run(['check', '--config', file])
     assert.deepEqual([status, stdout], [2, ''])
@@ -184,7 +184,7 @@ describe('check', () => {
 })
 
 describe('wrong use', () => {
-  test('serve without a backend and a path says what it needs, with an example that works', () => {
+  test('serve without an upstream and a path says what it needs, with an example that works', () => {
     const { status, stdout, stderr } = run(['serve'])
     assert.deepEqual([status, stdout], [2, ''])
     assert.match(stderr, /upstream\.url: .*missing/)
@@ -194,15 +194,15 @@ describe('wrong use', () => {
     effective(example.split(' ').map((arg) => arg.replaceAll("'", '')))
   })
 
-  test('serve starts nothing on a mistaken configuration', () => {
+  test('serve starts nothing on an invalid configuration', () => {
     const args = ['serve', '--upstream', 'http://h', '--scope', '/a', '--listen', 'here']
     const { status, stdout, stderr } = run([...args, '--data', join(directory, 'data')])
     assert.deepEqual([status, stdout], [2, ''])
     assert.match(stderr, /listen: must be host:port.*\(found "here", --listen\)/)
-    assert.doesNotMatch(stderr, /Needed are/)
+    assert.doesNotMatch(stderr, /are required/)
   })
 
-  test('a file that does not exist is told in words', () => {
+  test('a file that does not exist gets a clear message', () => {
     const { status, stderr } = run(['serve', '--config', 'none.yaml'])
     assert.equal(status, 2)
     assert.match(stderr, /none\.yaml does not exist/)

@@ -11,7 +11,7 @@ import { temporaryFolder } from '../support/harness.ts'
 import { BLOCKED, INCIDENT, LATE, NOW, SETTLING, SILENT } from '../admin/diagnosis/fixtures.ts'
 import { asOfNow, startAdminSocket, type Asked } from './admin-socket.ts'
 
-/** Each command against a real socket that answers as the proxy does in an incident. */
+/** Each command against a real socket that responds as the proxy does in an incident. */
 
 interface Outcome {
   output: string
@@ -65,7 +65,7 @@ function respond({ url }: Asked): unknown {
   return NO_SUCH
 }
 
-/** A data folder in which the proxy answers. */
+/** A data directory with a listening admin socket. */
 async function startResponding(t: TestContext, replaced: (asked: Asked) => unknown = respond) {
   const data = await temporaryFolder(t)
   const asked = await startAdminSocket(t, data, replaced)
@@ -85,7 +85,7 @@ test('scopes lists marks and holders in aligned columns', async (t) => {
   )
 })
 
-test('scopes --waiting says who waits for whom, and leads to the story of the first', async (t) => {
+test('scopes --waiting says who waits for whom, and leads to the diagnosis of the first', async (t) => {
   const { data, run } = await startResponding(t)
   const { output, notes } = await run('scopes', '--waiting')
   const lines = output.trimEnd().split('\n').slice(1)
@@ -134,7 +134,7 @@ test('show names the write that blocks a scope, its client, and who waits', asyn
   assert.match(output, /What to do\n/)
 })
 
-test('what the proxy refuses is told in its words, with a way on', async (t) => {
+test('a refusal is printed with its message and a next step', async (t) => {
   const { run } = await startResponding(t)
   const { failure, notes } = await run('show', '/jobs/18')
   assert.deepEqual(failure, { kind: 'failed', message: 'No such scope. No mark is recorded for this scope.' }) // prettier-ignore
@@ -143,7 +143,7 @@ test('what the proxy refuses is told in its words, with a way on', async (t) => 
   assert.deepEqual((await wrong.run('release', '/jobs/17/')).failure, { kind: 'usage', message: 'No\\u{1b}. Ask for /jobs/17.\\u{a}' }) // prettier-ignore
 })
 
-test('history folds what says the same, and passes its filters on', async (t) => {
+test('history merges equal entries, and passes its filters on', async (t) => {
   const { run, asked } = await startResponding(t)
   const { output } = await run('history', '/jobs/88', '--since', '2h', '--event', 'stale_write,takeover') // prettier-ignore
   assert.match(output, /stale_write ×4 +41 +42 +10\.1\.4\.12 +PUT \/jobs\/88\/result/)
@@ -170,7 +170,7 @@ test('release and raise say what has changed, and who did it', async (t) => {
   assert.equal((second?.body as { token: string }).token, '44')
 })
 
-test('reload prints mistakes, or what needs a restart', async (t) => {
+test('reload prints errors, or what needs a restart', async (t) => {
   let result = { mistakes: ['listen: must be …'], needRestart: [''], renamed: [''] }
   const { run } = await startResponding(t, () => result)
   const wrong = await run('reload')
@@ -199,11 +199,11 @@ test('a backup is whole, private and new, or it is not there', async (t) => {
   assert.equal((await run('backup', file, '--force')).failure, undefined)
   const { output, notes } = await run('backup', '-')
   assert.equal(output, copy.toString('latin1'))
-  assert.match(notes, /nobody else read .*chmod 600/, 'the shell lets everybody read it')
+  assert.match(notes, /private .*chmod 600/, 'the shell lets everybody read it')
 
   sent = copy.subarray(1000)
   assert.match((await run('backup', `${file}2`)).failure?.message ?? '', /aborted the transfer/)
-  assert.match((await run('backup', '/no/such/folder/x')).failure?.message ?? '', /folder does not exist/) // prettier-ignore
+  assert.match((await run('backup', '/no/such/folder/x')).failure?.message ?? '', /directory does not exist/) // prettier-ignore
   assert.deepEqual((await readdir(data)).sort(), ['admin.sock', 'copy.db'])
 })
 
@@ -225,12 +225,15 @@ test('the proxy is found as serve would choose its folder, whatever else is wron
   await isFound(['--config', file])
 })
 
-test('whoever cannot reach the proxy learns why, and what to do', async (t) => {
+test('a command that cannot reach the proxy says why, and what to do', async (t) => {
   const folder = await temporaryFolder(t)
   const why = async (...args: string[]) =>
     (await command(['scopes', ...args])).failure?.message ?? ''
   assert.match(await why('--data', folder), new RegExp(`no ${folder}/admin\\.sock \\(--data\\)\\. Start it, or`)) // prettier-ignore
-  assert.match(await why('--config', '/none.yaml'), /none\.yaml does not exist\. Name the folder/)
+  assert.match(
+    await why('--config', '/none.yaml'),
+    /none\.yaml does not exist\. Name the data directory/,
+  )
   const before = process.cwd()
   t.after(() => process.chdir(before))
   process.chdir(folder)

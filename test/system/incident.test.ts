@@ -12,19 +12,15 @@ import { barriers, crowded, PHONE, startBrowser, visit, withoutBrowser } from '.
 import { QUIET, startIncident, type Incident } from '../tools/incident/incident.ts'
 import { CLI } from '../support/built.ts'
 
-/** What an operator does in an incident of real workers: looks at the page, and follows docs/runbook.md. */
+/** What an operator does in an incident of real workers: reads the page, and follows docs/runbook.md. */
 
 const runbook = readFileSync('docs/runbook.md', 'utf8')
 
-/** What the page says of each scope that is in trouble, or was. */
+/** What the page says of each scope that has or had a problem. */
 const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
   ['/jobs/17', /^worker-c owns it, but has to wait: a write of worker-b,/, /restart the API/],
   ['/jobs/204', /^worker-x .*worker-y asks for it\.$/, /fencing-proxy release \/jobs\/204/],
-  [
-    '/jobs/202',
-    /^The API aborted a write of worker-p.*worker-q owns the scope now/,
-    /^Nothing\./,
-  ],
+  ['/jobs/202', /^The API aborted a write of worker-p.*worker-q owns the scope now/, /^Nothing\./],
   [
     '/jobs/88',
     /^worker-m owns it and writes\. worker-k .* four late writes were refused\.$/,
@@ -84,7 +80,7 @@ describe('in an incident', () => {
   })
 
   test(
-    'the page tells the story of each scope, and what to do',
+    'the page shows the diagnosis of each scope, and what to do',
     { skip: withoutBrowser },
     async (t) => {
       const browser = await startBrowser()
@@ -142,7 +138,7 @@ describe('in an incident', () => {
     // After a restart of the API, the new owner goes on.
     await proxy.reload({ fence: { settle: '1s' } })
     const goesOn = workers['worker-c'].tells('/jobs/17', 'accepted')
-    await api.begin({ scope: '/jobs/17', does: 'answer' })
+    await api.begin({ scope: '/jobs/17', does: 'respond' })
     await goesOn
   })
 })

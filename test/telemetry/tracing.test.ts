@@ -38,7 +38,7 @@ interface Sent {
   }[]
 }
 
-/** A collector that takes whatever comes, if it `responses`. */
+/** A collector that takes whatever comes, if it responds. */
 async function startCollector(t: TestContext, responses = true) {
   const bodies: string[] = []
   const server = http.createServer((req, res) => {
@@ -116,7 +116,7 @@ describe('with a collector', () => {
     assert.equal(got?.['tracestate'], undefined, 'it belongs to the trace of the client')
   })
 
-  test('the wait at the barrier is a span, and an answer of 5xx an error', async (t) => {
+  test('the wait at the barrier is a span, and a 5xx response an error', async (t) => {
     const { telemetry, spans } = await startCollector(t)
     const held = gate()
     const upstream = await startUpstream(t, ({ req, res }) => {
@@ -166,7 +166,7 @@ describe('with a collector', () => {
 })
 
 for (const [name, start] of Object.entries({
-  'is away': () => Promise.resolve({ telemetry: { otlp: 'http://127.0.0.1:1' } }),
+  'is unavailable': () => Promise.resolve({ telemetry: { otlp: 'http://127.0.0.1:1' } }),
   'does not respond': (t: TestContext) => startCollector(t, false),
 })) {
   test(`a collector that ${name} delays nobody, and the log says that spans are lost`, async (t) => {

@@ -45,15 +45,15 @@ export function adviceOn(situation: Situation): Advice[] {
 
 function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
   const { settings, now, view } = situation
-  const { goesOnBy } = blocker
+  const { unblockedBy } = blocker
   switch (blocker.is) {
     case 'writes':
-      return onOpenWrites(situation, first, goesOnBy, settleMsOf(blocker.writes, settings))
+      return onOpenWrites(situation, first, unblockedBy, settleMsOf(blocker.writes, settings))
     case 'settling':
       return [
         {
           what: 'Nothing.',
-          why: `The API gets another ${duration(blocker.goesOnBy - now)} to finish what it may have received. Then ${first.who} writes.`,
+          why: `The API gets another ${duration(blocker.unblockedBy - now)} to finish what it may have received. Then ${first.who} writes.`,
         },
       ]
     case 'unseen':
@@ -67,10 +67,10 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
     case 'lease': {
       const holder = readable(blocker.lease.holder, 40)
       const gets = first.queues ? 'gets the scope at once' : 'gets the scope when it asks again'
-      const until = clockTime(blocker.goesOnBy, now)
+      const until = clockTime(blocker.unblockedBy, now)
       const release = command('release', view.scope, blocker.lease.token)
       if (urgencyOf(situation) === 'soon') {
-        const left = duration(blocker.goesOnBy - now)
+        const left = duration(blocker.unblockedBy - now)
         return [{ what: 'Nothing.', why: `If ${holder} stays silent, its lease expires in ${left}, and ${first.who} ${gets}.` }] // prettier-ignore
       }
       if (!blocker.isSilent) {
@@ -100,10 +100,10 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
 function onOpenWrites(
   { now }: Situation,
   { who }: Waiting,
-  goesOnBy: number | undefined,
+  unblockedBy: number | undefined,
   settleMs: number,
 ): Advice[] {
-  const givesUpAt = goesOnBy === undefined ? undefined : goesOnBy - settleMs
+  const givesUpAt = unblockedBy === undefined ? undefined : unblockedBy - settleMs
   const wait =
     givesUpAt === undefined
       ? { what: 'Wait.', why: `${who} writes as soon as the old write has ended.` }
@@ -165,7 +165,7 @@ function onLateWrites(situation: Situation, { owner, count, until, passed }: Lat
   ]
 }
 
-/** So many refusals in an hour are no accident. */
+/** This many refusals in an hour suggest a client that ignores them. */
 const MANY = 20
 
 function onError({ who, result }: ClientError): Advice {

@@ -1,8 +1,8 @@
 /**
- * What the state of the fence means, in words: for the page, and for `fencing-proxy show`. Everything here is
- * pure, and runs in browsers, too.
+ * Explains the state of the fence for the web UI and `fencing-proxy show`. This directory is pure, and also runs
+ * in browsers.
  *
- * `situation.ts` finds out who waits for what. The other files put it into words.
+ * `situation.ts` works out who waits for what. The other files turn that into text.
  */
 import type { ScopeView, Settings } from '../views.ts'
 import { adviceOn, type Advice } from './advice.ts'
@@ -18,15 +18,15 @@ export type { Lane } from './lanes.ts'
 export { summaryOf, type Summary } from './summary.ts'
 export type { Tone, RichText } from './words.ts'
 
-/** What has become of one scope, and what to do about it. All times are ms since 1970. */
+/** The state of one scope, and what to do about it. All times are ms since 1970. */
 export interface Diagnosis {
-  /** As the admin port takes it. */
+  /** The exact name, for the admin API. */
   readonly scope: string
-  /** The scope as people can read it. */
+  /** The name, sanitized for display. */
   readonly name: string
-  /** Who owns it, and whether that works. One or two sentences. */
+  /** Who owns the scope, and whether it is blocked. One or two sentences. */
   readonly verdict: RichText
-  /** One for each owner and each who wants to be, oldest first. */
+  /** One for each owner and each client that requests the lease, oldest first. */
   readonly lanes: readonly Lane[]
   /** At least one, even if it is "Nothing." */
   readonly advice: readonly Advice[]

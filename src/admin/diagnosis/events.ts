@@ -18,29 +18,28 @@ export interface DiagnosisEvent {
   readonly detail?: string | undefined
 }
 
-/** How many events are told. */
-const MOST = 100
+const MAX_EVENTS = 100
 
 /** What happened in a scope, the newest first. */
 export function eventsOf(situation: Situation): DiagnosisEvent[] {
   const { view, now } = situation
-  const history = gathered(view.history)
+  const history = mergeRepeats(view.history)
   return [
     ...waits(situation),
     ...openWrites(situation),
     ...takeovers(situation),
-    ...history.flatMap((entry) => tell(situation, entry) ?? []),
+    ...history.flatMap((entry) => describeEntry(situation, entry) ?? []),
   ]
     .map((event) => ({ ...event, at: Math.min(now, event.at) }))
     .toSorted((a, b) => b.at - a.at)
-    .slice(0, MOST)
+    .slice(0, MAX_EVENTS)
 }
 
-/** What happens again within this time is told once. */
-const AGAIN = 10 * MINUTE
+/** Events that repeat within this time are merged. */
+const MERGE_WITHIN_MS = 10 * MINUTE
 
-/** Entries of one kind and client become one, if each follows soon on the one before. The newest come first. */
-function gathered(history: readonly HistoryEntry[]): HistoryEntry[] {
+/** Merges entries of the same kind and client that are close in time. Newest first. */
+function mergeRepeats(history: readonly HistoryEntry[]): HistoryEntry[] {
   const all: HistoryEntry[] = []
   const places = new Map<string, number>()
   for (const entry of history) {
@@ -48,7 +47,7 @@ function gathered(history: readonly HistoryEntry[]): HistoryEntry[] {
     const key = JSON.stringify([event, token, holder, result, client, remote])
     const place = places.get(key) ?? -1
     const later = all[place]
-    if (later === undefined || Date.parse(later.at) - Date.parse(entry.until) > AGAIN) {
+    if (later === undefined || Date.parse(later.at) - Date.parse(entry.until) > MERGE_WITHIN_MS) {
       places.set(key, all.length)
       all.push(entry)
     } else all[place] = { ...later, at: entry.at, count: later.count + entry.count }
@@ -56,7 +55,7 @@ function gathered(history: readonly HistoryEntry[]): HistoryEntry[] {
   return all
 }
 
-/** Who has waited for more than some seconds, and still does. */
+/** Events for the clients that are still waiting. */
 function waits(situation: Situation): DiagnosisEvent[] {
   const { view, waiting, blocker, owner } = situation
   const refused = view.history.filter(({ event }) => event === 'lease_refused')
@@ -64,7 +63,7 @@ function waits(situation: Situation): DiagnosisEvent[] {
   return waiting.slice(0, 3).flatMap(({ who, since, owns, queues }): DiagnosisEvent[] => {
     const name = strong(who)
     if (!owns) {
-      // `tell` has those who were refused before.
+      // `describeEntry` covers clients that were refused earlier.
       return queues && !wereRefused.has(who)
         ? [{ at: since, tone: 'wait', words: [name, ' asks for the lease'] }]
         : []
@@ -73,9 +72,9 @@ function waits(situation: Situation): DiagnosisEvent[] {
     const [oldest] = blocker?.is === 'writes' ? blocker.writes : []
     const before = oldest && ownerName(situation, oldest.token)
     const what = before === undefined ? 'older writes' : `the write of ${before}`
-    const told = owner.entries.filter(({ event }) => event === 'barrier_timeout')
-    const tries = told.reduce((sum, { count }) => sum + count, view.waits.length)
-    const detail = detailOf(view.waits[0] ?? told.at(-1), tries)
+    const timeouts = owner.entries.filter(({ event }) => event === 'barrier_timeout')
+    const tries = timeouts.reduce((sum, { count }) => sum + count, view.waits.length)
+    const detail = detailOf(view.waits[0] ?? timeouts.at(-1), tries)
     const at = Math.max(since, owner.tookOver ?? since)
     return [{ at, tone: 'wait', words: [name, ` waits for ${what} to end`], detail }]
   })
@@ -93,7 +92,6 @@ function openWrites(situation: Situation): DiagnosisEvent[] {
     }))
 }
 
-/** Each owner's beginning. */
 function takeovers(situation: Situation): DiagnosisEvent[] {
   const { owners, owner, view, waiting, blocker } = situation
   const known = owners.filter(({ token }) => !isUnowned(situation, token)).filter(hasOwned)
@@ -128,11 +126,11 @@ const HAD_ENDED: Readonly<Record<LeaseEnd, (name: string) => string>> = {
   expired: (name) => `; the lease of ${name} had expired`,
   released: (name) => `; ${name} had released it`,
   abandoned: () => '',
-  'by hand': (name) => `; the lease of ${name} had been ended manually`,
+  manual: (name) => `; the lease of ${name} had been ended manually`,
 }
 
-/** An entry in words. Undefined if others tell it, or if nobody has to know. */
-function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undefined {
+/** Returns undefined if another event covers the entry, or if it is of no interest. */
+function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undefined {
   const { event, token, count, result = '' } = entry
   const who = token === undefined ? strong(senderOf(entry)) : nameOf(situation, token)
   const holder = readable(entry.holder ?? 'somebody', 40)
@@ -158,29 +156,34 @@ function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undef
       return {
         ...last,
         tone: 'wait',
-        words: [who, BROKEN_OFF.get(result) ?? ' writes; the proxy aborts the request'],
+        words: [who, UNKNOWN_OUTCOMES.get(result) ?? ' writes; the proxy aborts the request'],
       }
     case 'superseded':
       return { ...last, words: [who, OVERTAKEN] }
     case 'barrier_timeout':
-      // `waits` tells it of the newest owner.
+      // `waits` covers the newest owner.
       if (token === situation.view.mark) return undefined
       return { ...tried, tone: 'wait', words: [who, ' waits for older writes to end'] }
     case 'lease_refused':
       return { ...tried, tone: 'wait', words: [strong(holder), ' asks for the lease'] }
     case 'lease_abandoned':
-      return { ...tried, words: [strong(holder), ' asks for the lease, but does not get it in time'] }
+      return {
+        ...tried,
+        words: [strong(holder), ' asks for the lease, but does not get it in time'],
+      }
     case 'lease_expired':
       return isSoonFollowed(situation, entry) ? undefined : { at, words: ['The lease of ', who, ' expires'] } // prettier-ignore
     case 'lease_released':
-      return isSoonFollowed(situation, entry) ? undefined : { at, words: [who, ' releases the lease'] }
+      return isSoonFollowed(situation, entry)
+        ? undefined
+        : { at, words: [who, ' releases the lease'] }
     case 'released_by_hand':
       return { at, words: [by, ' ends the lease of ', strong(holder)] }
     case 'raised_by_hand':
       return { at, words: [by, ` raises the mark to ${readable(token ?? '')}`] }
     case 'takeover':
     case 'lease_granted':
-      // `takeovers` tells them.
+      // `takeovers` covers these.
       return undefined
     case 'left_out':
       return { at, words: ['Some entries are missing, because there were too many at a time'] }
@@ -188,7 +191,7 @@ function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undef
     case 'stopped':
     case 'reloaded':
     case 'settle_too_short':
-      // They are of no scope.
+      // These have no scope.
       return undefined
     default:
       return event satisfies never
@@ -197,7 +200,7 @@ function tell(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undef
 
 const OVERTAKEN = ' writes; a takeover aborts the request'
 
-const BROKEN_OFF: ReadonlyMap<string, string> = new Map([
+const UNKNOWN_OUTCOMES: ReadonlyMap<string, string> = new Map([
   ['reset', ' writes; the API closes the connection without a response'],
   ['timeout', ' writes; the API does not respond, and the proxy gives up'],
   ['left', ' disconnects during a write'],
@@ -211,7 +214,7 @@ function isLastSign({ blocker }: Situation, { token, until }: HistoryEntry): boo
   return token === blocker.lease.token && Date.parse(until) === blocker.heardAt
 }
 
-/** Since when a write was late. */
+/** Describes the takeover that made a write stale. */
 function since(situation: Situation, mark: string | undefined): string {
   const { owners, now } = situation
   if (mark === undefined) return ''
@@ -220,22 +223,24 @@ function since(situation: Situation, mark: string | undefined): string {
   return `; ${readable(mark)} had taken over${at === undefined ? '' : ` at ${clockTime(at, now)}`}`
 }
 
-/** Whether the takeover that comes next tells how the lease ended. */
+/** Whether another event already says how the lease ended. */
 function isSoonFollowed({ owners }: Situation, { token, at }: HistoryEntry): boolean {
   const index = owners.findIndex((owner) => owner.token === token)
   const next = owners[index + 1]?.tookOver
-  return owners[index]?.ended?.how === 'by hand' || (next !== undefined && next - Date.parse(at) < MINUTE) // prettier-ignore
+  return owners[index]?.ended?.how === 'manual' || (next !== undefined && next - Date.parse(at) < MINUTE) // prettier-ignore
 }
 
 function nameOf(situation: Situation, token: string): RichText[number] {
   return strong(ownerName(situation, token))
 }
 
-type Asked = Partial<Pick<HistoryEntry, 'method' | 'path' | 'remote' | 'requestId' | 'replica'>>
+type RequestInfo = Partial<
+  Pick<HistoryEntry, 'method' | 'path' | 'remote' | 'requestId' | 'replica'>
+>
 
 /** `PUT /jobs/17/result, from 10.1.4.28, request 7f3a90c2` */
-function detailOf(asked: Asked | undefined, tries = 1): string | undefined {
-  const { method, path, remote, requestId, replica } = asked ?? {}
+function detailOf(request: RequestInfo | undefined, tries = 1): string | undefined {
+  const { method, path, remote, requestId, replica } = request ?? {}
   const parts = [
     method && path && `${readable(method, 20)} ${readable(path, 100)}`,
     remote && `from ${readable(remote, 40)}`,

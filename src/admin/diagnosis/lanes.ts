@@ -5,22 +5,22 @@ import { MINUTE, clockTime, duration, readable, thousands, type Tone } from './w
 
 export interface Lane {
   readonly name: string
-  /** Those who only ask for a lease have none. */
+  /** Absent for a client that is only requesting the lease. */
   readonly token?: string
-  /** What it comes to, in two or three words. */
+  /** The status, in a few words. */
   readonly note?: { readonly text: string; readonly tone?: Tone } | undefined
   /** When it took the scope over. */
   readonly tookOver?: number | undefined
   /** In their order, without overlaps, and not in the future. */
   readonly spans: readonly Span[]
   readonly marks: readonly Mark[]
-  /** When it continues by then. */
-  readonly goesOnBy?: number | undefined
+  /** The latest time at which its wait ends. */
+  readonly unblockedBy?: number | undefined
 }
 
 /**
- * `owns`: it was heard from. `quiet`: it owned the scope and was not heard from. `over`: others own the
- * scope. `open`: a write of it was sent, and has no response. `waits`: for others.
+ * `owns`: an active owner. `quiet`: a silent owner. `over`: no longer the owner. `open`: has a write in flight.
+ * `waits`: blocked by another client.
  */
 export interface Span {
   readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'waits'
@@ -34,23 +34,26 @@ export interface Mark {
   readonly count: number
 }
 
-/** How many owners have a lane, and how many who ask. A timeline may have room for fewer. */
-const MOST = 50
+/** Limits owners and lease requesters separately. A timeline may have room for fewer. */
+const MAX_LANES = 50
 
-/** Shorter silences are nothing to see. */
+/** Shorter silences are not drawn. */
 const SILENCE = MINUTE
 
-/** As are shorter waits, and shorter writes. */
+/** Shorter waits and writes are not drawn. */
 const BRIEF = 1_000
 
-/** One for each owner, and then one for each who wants to be. The oldest comes first. */
+/** One lane for each owner, then one for each client that requests the lease. Oldest first. */
 export function lanesOf(situation: Situation): Lane[] {
   const owners = situation.owners.filter(({ token }) => !isUnowned(situation, token))
-  const shown = owners.filter((owner, i) => i >= owners.length - MOST || isInTheWay(situation, owner)) // prettier-ignore
-  return [...shown.map((owner) => laneOf(situation, owner)), ...askers(situation).slice(0, MOST)]
+  const shown = owners.filter((owner, i) => i >= owners.length - MAX_LANES || isBlocking(situation, owner)) // prettier-ignore
+  return [
+    ...shown.map((owner) => laneOf(situation, owner)),
+    ...requesterLanes(situation).slice(0, MAX_LANES),
+  ]
 }
 
-function isInTheWay({ blocker }: Situation, { token }: Owner): boolean {
+function isBlocking({ blocker }: Situation, { token }: Owner): boolean {
   if (blocker?.is === 'writes') return blocker.writes.some((write) => write.token === token)
   return blocker?.is === 'settling' && blocker.token === token
 }
@@ -64,11 +67,11 @@ function laneOf(situation: Situation, owner: Owner): Lane {
     tookOver: owner.tookOver,
     spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
     marks: owner.entries.flatMap(marksOf).filter(({ at }) => at <= now),
-    goesOnBy: waitsSince(situation, owner) === undefined ? undefined : blocker?.goesOnBy,
+    unblockedBy: waitsSince(situation, owner) === undefined ? undefined : blocker?.unblockedBy,
   }
 }
 
-/** Since when an owner waits for older writes to end. */
+/** When an owner began to wait for older writes. */
 function waitsSince({ waiting, owner }: Situation, { token }: Owner): number | undefined {
   return token === owner.token ? waiting.find(({ owns }) => owns)?.since : undefined
 }
@@ -82,7 +85,7 @@ function spansOf(situation: Situation, owner: Owner): Span[] {
   const start = owner.tookOver ?? Math.min(...signs.map(({ at }) => Date.parse(at)), ...sentAt)
   const newer = owners.slice(owners.indexOf(owner) + 1)
   const next = Math.min(now, ...newer.map(({ tookOver = now }) => tookOver))
-  // All that is known is that it came too late.
+  // Only stale writes are known of this owner.
   if (start === Infinity) return [{ is: 'over', from: next, to: now }]
 
   const end = Math.max(start, next)
@@ -111,7 +114,7 @@ function spansOf(situation: Situation, owner: Owner): Span[] {
   ]
 }
 
-/** They do not come from the owner, or come too late. */
+/** Events that do not show an active owner: others cause them, or they follow a takeover. */
 const NO_SIGNS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
   'stale_write',
   'lease_expired',
@@ -123,7 +126,7 @@ function marksOf({ event, at, until, count, result }: HistoryEntry): Mark[] {
   if (is === undefined) return []
   const last = { is: result === OBSERVED ? 'write' : is, at: Date.parse(until) }
   if (count === 1 || at === until) return [{ ...last, count }]
-  // All that is known of the others is that they came in between.
+  // An entry records only the times of its first and last occurrence.
   return [
     { ...last, at: Date.parse(at), count: count - 1 },
     { ...last, count: 1 },
@@ -154,7 +157,7 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const own = waiting.find(({ owns }) => owns)
   if (own !== undefined && blocker !== undefined) {
     return blocker.is === 'settling'
-      ? { text: `owner, continues in ${duration(blocker.goesOnBy - now)}` }
+      ? { text: `owner, continues in ${duration(blocker.unblockedBy - now)}` }
       : { text: `owner, has waited for ${duration(now - own.since)}` }
   }
   if (blocker?.is === 'lease' && blocker.isSilent) {
@@ -171,8 +174,8 @@ function pastNote({ now, owners }: Situation, owner: Owner): Lane['note'] {
   return owner.tookOver === undefined || next === undefined ? undefined : { text: `owner until ${clockTime(next, now)}` } // prettier-ignore
 }
 
-/** Those who ask for the lease. */
-function askers(situation: Situation): Lane[] {
+/** Lanes of the clients that request the lease. */
+function requesterLanes(situation: Situation): Lane[] {
   const { now, waiting, blocker } = situation
   const isSoon = urgencyOf(situation) === 'soon'
   return waiting
@@ -182,6 +185,6 @@ function askers(situation: Situation): Lane[] {
       note: { text: `asking for the lease since ${clockTime(since, now)}` },
       spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
       marks: [],
-      goesOnBy: isSoon ? blocker?.goesOnBy : undefined,
+      unblockedBy: isSoon ? blocker?.unblockedBy : undefined,
     }))
 }

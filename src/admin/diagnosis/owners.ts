@@ -3,7 +3,7 @@ import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history
 import { parseToken } from '../../base/token.ts'
 import { readable } from './words.ts'
 
-/** Who has a token of the scope, or had one. */
+/** A current or former owner of the scope. */
 export interface Owner {
   readonly token: string
   /** The holder of its lease, else the identity in its certificate, else its address. */
@@ -12,20 +12,20 @@ export interface Owner {
   readonly tookOver: number | undefined
   /** When its lease ended. */
   readonly ended: { readonly at: number; readonly how: LeaseEnd } | undefined
-  /** What is known of it, oldest first. */
+  /** Its history entries, oldest first. */
   readonly entries: readonly HistoryEntry[]
 }
 
-export type LeaseEnd = 'expired' | 'released' | 'abandoned' | 'by hand'
+export type LeaseEnd = 'expired' | 'released' | 'abandoned' | 'manual'
 
 const ENDS: Partial<Record<HistoryEvent, LeaseEnd>> = {
   lease_expired: 'expired',
   lease_released: 'released',
   lease_abandoned: 'abandoned',
-  released_by_hand: 'by hand',
+  released_by_hand: 'manual',
 }
 
-/** Events of which the token belongs to an owner. Other tokens may be invented, or were never recorded. */
+/** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
 const OF_OWNERS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
   'write',
   'takeover',
@@ -49,7 +49,7 @@ function order(token: string): bigint {
   return parseToken(token) ?? -1n
 }
 
-/** Everybody who has or had a token, in the order of the tokens. */
+/** All current and former owners, ordered by token. */
 export function ownersOf(view: ScopeView): Owner[] {
   const entries = new Map<string, HistoryEntry[]>()
   const know = (token: string) => {
@@ -80,7 +80,7 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
   const takeovers = entries.filter(({ event }) => TAKES_OVER.has(event))
   const times = takeovers.map(({ at }) => Date.parse(at))
   if (token === view.mark) times.push(Date.parse(view.raisedAt))
-  // A lease that was ended manually is released, too.
+  // A manual release is also recorded as `lease_released`.
   const end = entries.find(({ event }) => event === 'released_by_hand') ?? entries.findLast(({ event }) => event in ENDS) // prettier-ignore
   const how = end && ENDS[end.event]
   return {
@@ -111,18 +111,18 @@ function nameOf(
 }
 
 /**
- * Who gets the lease as soon as older writes have ended. Its token is the mark already, but nobody holds the
- * scope.
+ * The client that gets the lease once older writes have ended. Its token is already the mark, but nobody holds the
+ * lease yet.
  */
 export function grantingTo({ lease, asking, raisedBy, raisedAt }: ScopeView): AskView | undefined {
   if (lease !== undefined) return undefined
-  // Not every mark knows who has raised it.
+  // Not every mark records who raised it.
   return raisedBy === undefined
     ? asking.find(({ since }) => Date.parse(since) <= Date.parse(raisedAt))
     : asking.find(({ holder }) => holder === raisedBy.holder)
 }
 
-/** Who sent a request, if it can be told without a token. */
+/** Names the sender of a request without using its token. */
 export function senderOf({
   holder,
   client,
@@ -131,12 +131,12 @@ export function senderOf({
   return readable(holder ?? client ?? (NOWHERE.has(remote) ? 'somebody' : remote), 40)
 }
 
-/** Many clients can come from a Unix socket. */
+/** Addresses that identify no client. All clients of a Unix socket share one. */
 const NOWHERE: ReadonlySet<string> = new Set(['unix:', 'unknown'])
 
 /**
- * Whether nobody ever had this token: the lease was given up before its client learned of it, and the same
- * client asked again. It got a new token for each attempt.
+ * Whether this token never reached a client: the lease was abandoned first, and the same client retried. Each
+ * attempt gets a new token.
  */
 function isAttempt({ ended, entries, name }: Owner, next: Owner | undefined): boolean {
   if (next === undefined || ended?.how !== 'abandoned') return false

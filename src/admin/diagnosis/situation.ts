@@ -3,7 +3,7 @@ import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
 import { HOUR, MINUTE, readable } from './words.ts'
 
-/** What the view of a scope comes to. All times are ms since 1970. */
+/** Facts derived from the view of a scope. All times are ms since 1970. */
 export interface Situation {
   readonly view: ScopeView
   readonly settings: Settings
@@ -11,7 +11,7 @@ export interface Situation {
   readonly owners: readonly Owner[]
   /** The one with the newest token. */
   readonly owner: Owner
-  /** Who waits: first the newest owner, and then who asks for the lease, the longest first. */
+  /** The newest owner if it waits, then the clients that request the lease, longest wait first. */
   readonly waiting: readonly Waiting[]
   /** What they wait for, or would have to wait for. */
   readonly blocker: Blocker | undefined
@@ -24,30 +24,30 @@ export interface Waiting {
   readonly since: number
   /** It has the newest token already. */
   readonly owns: boolean
-  /** It keeps its place. Otherwise it asks again and again. */
+  /** True if it is queued, false if it polls. */
   readonly queues: boolean
 }
 
-/** `goesOnBy`: when the scope is free at the latest, if that is known. */
+/** `unblockedBy`: when the scope is free at the latest, if that is known. */
 export type Blocker =
   /** Older writes have no response yet, the oldest first. */
   | {
       readonly is: 'writes'
       readonly writes: readonly [WriteView, ...WriteView[]]
       readonly since: number
-      readonly goesOnBy: number | undefined
+      readonly unblockedBy: number | undefined
     }
-  /** The outcome of an older write is unknown. */
-  | { readonly is: 'settling'; readonly token: string; readonly goesOnBy: number }
-  /** Older writes may be under way where nobody can look. */
-  | { readonly is: 'unseen'; readonly goesOnBy: undefined }
+  /** The upstream may still apply an older write. */
+  | { readonly is: 'settling'; readonly token: string; readonly unblockedBy: number }
+  /** Older writes may be in flight at another replica, or from before a restart. */
+  | { readonly is: 'unseen'; readonly unblockedBy: undefined }
   | {
       readonly is: 'lease'
       readonly lease: LeaseView
       /** When its holder was heard from last. */
       readonly heardAt: number
       readonly isSilent: boolean
-      readonly goesOnBy: number
+      readonly unblockedBy: number
     }
 
 export interface Late {
@@ -55,26 +55,26 @@ export interface Late {
   readonly count: number
   readonly since: number
   readonly until: number
-  /** They were forwarded all the same, because the route only observes. */
+  /** They were forwarded anyway, because the route is in observe mode. */
   readonly passed: boolean
 }
 
 /** The `result` of late writes on a route that only observes. */
 export const OBSERVED = 'observed'
 
-/** Whoever asks again within this time still waits. */
+/** A client that retries within this time counts as waiting. */
 const ASKS_AGAIN = 5 * MINUTE
 
 /** Holders of longer leases may not renew them at all, or only once in hours. */
 const LONG_LEASE = 15 * MINUTE
 
-/** If somebody asks for the scope, this is a long silence. */
+/** The holder of a long lease that was never renewed counts as silent after this time. */
 const SILENT = 2 * MINUTE
 
-/** Some seconds are normal, for a write and for a takeover. */
+/** Writes and takeovers that take less than this are normal. */
 export const LONG = 10_000
 
-/** What is over so soon needs nobody. */
+/** A wait that ends within this time needs no operator. */
 export const SOON = 30_000
 
 export function situationOf(view: ScopeView, settings: Settings, now: number): Situation {
@@ -84,10 +84,10 @@ export function situationOf(view: ScopeView, settings: Settings, now: number): S
   const waiting = [...waitsOf(view, owner, now), ...asksOf(view, now)].toSorted(
     (a, b) => Number(b.owns) - Number(a.owns) || a.since - b.since,
   )
-  const isHeldUp = waiting.some(({ owns }) => owns)
+  const isOwnerWaiting = waiting.some(({ owns }) => owns)
   return {
     ...{ view, settings, now, owners, owner, waiting },
-    blocker: blockerOf(view, settings, owner, isHeldUp, now),
+    blocker: blockerOf(view, settings, owner, isOwnerWaiting, now),
     late: owners
       .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
       .toSorted((a, b) => a.until - b.until),
@@ -96,15 +96,15 @@ export function situationOf(view: ScopeView, settings: Settings, now: number): S
 
 /** What the page shows first. */
 export type Urgency =
-  /** Somebody waits, and will for more than some seconds. */
+  /** A client is waiting, and the wait will not end soon. */
   | 'stuck'
-  /** Somebody waits, but not for long. */
+  /** A client is waiting, but not for long. */
   | 'soon'
-  /** Somebody waits until the holder of the lease, which is at work, gives it up. */
-  | 'in line'
-  /** An operator has made the token of the last owner stale, which goes on with it. There is no other owner. */
-  | 'shut out'
-  /** Nobody waits, but the API has not responded a write for long. */
+  /** A client is waiting for an active holder to release the lease. */
+  | 'queued'
+  /** An operator has made the last owner's token stale, but that owner still uses it. There is no new owner. */
+  | 'locked out'
+  /** No client is waiting, but a write has been in flight for a long time. */
   | 'slow'
   | 'none'
 
@@ -113,19 +113,16 @@ export function urgencyOf(situation: Situation): Urgency {
   const [first] = waiting
   if (first === undefined || blocker === undefined) {
     const isRefused = late.some(({ until, passed }) => !passed && now - until < MINUTE)
-    if (isRefused && isUnowned(situation, view.mark)) return 'shut out'
+    if (isRefused && isUnowned(situation, view.mark)) return 'locked out'
     return view.writes.some(({ since }) => now - Date.parse(since) > SOON) ? 'slow' : 'none'
   }
-  if (blocker.is === 'lease' && !blocker.isSilent) return 'in line'
+  if (blocker.is === 'lease' && !blocker.isSilent) return 'queued'
   const isNew = blocker.is !== 'lease' && now - first.since < LONG
-  const isSoonOver = blocker.goesOnBy !== undefined && blocker.goesOnBy - now <= SOON
+  const isSoonOver = blocker.unblockedBy !== undefined && blocker.unblockedBy - now <= SOON
   return isNew || isSoonOver ? 'soon' : 'stuck'
 }
 
-/**
- * The owner of a token, as sentences name it. An earlier one may have the name or the address of the newest.
- * Then the token tells them apart.
- */
+/** The display name of a token's owner. Adds the token if an earlier owner has the same name as the newest. */
 export function ownerName({ owners, owner }: Situation, token: string): string {
   const name = owners.find((each) => each.token === token)?.name
   if (name === undefined) return `token ${readable(token)}`
@@ -142,16 +139,16 @@ function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues: true }]
 }
 
-/** Whether the newest owner was told lately to try again, and would have to wait once more. */
+/** Whether the newest owner was recently told to retry, and is still blocked. */
 function triesAgain(view: ScopeView, { entries }: Owner, now: number): boolean {
-  const isHindered = view.settling.length > 0 || view.writes.some(({ token }) => isOlder(token, view.mark)) // prettier-ignore
-  const told = entries.findLast(
+  const isBlocked = view.settling.length > 0 || view.writes.some(({ token }) => isOlder(token, view.mark)) // prettier-ignore
+  const timeout = entries.findLast(
     ({ event }) => event === 'barrier_timeout' || event === 'lease_abandoned',
   )
-  return isHindered && told !== undefined && now - Date.parse(told.until) < ASKS_AGAIN
+  return isBlocked && timeout !== undefined && now - Date.parse(timeout.until) < ASKS_AGAIN
 }
 
-/** Who asks for the lease, by name. */
+/** The clients that request the lease, one for each holder name. */
 function asksOf(view: ScopeView, now: number): Waiting[] {
   const owner = view.lease?.holder ?? grantingTo(view)?.holder ?? view.raisedBy?.holder
   const asking = new Map<string, Waiting>()
@@ -174,10 +171,10 @@ function asksOf(view: ScopeView, now: number): Waiting[] {
   return [...asking.values()]
 }
 
-/** Since when, and until when, each of those who were refused the lease has asked without a long pause. */
+/** For each client that was refused the lease: the start and end of its latest series of retries. */
 function refusedAsks(history: readonly HistoryEntry[]) {
   const asks = new Map<string, { since: number; until: number }>()
-  /** They have had the lease since. */
+  /** Clients that were granted the lease later. */
   const granted = new Set<string>()
   for (const { event, at, until, holder } of history) {
     if (holder === undefined) continue
@@ -200,7 +197,7 @@ function blockerOf(
   view: ScopeView,
   settings: Settings,
   owner: Owner,
-  isHeldUp: boolean,
+  isOwnerWaiting: boolean,
   now: number,
 ): Blocker | undefined {
   const older = view.writes.filter(({ token }) => isOlder(token, view.mark))
@@ -209,24 +206,29 @@ function blockerOf(
     const ends = older.map(({ endsBy }) => (endsBy === undefined ? NaN : Date.parse(endsBy)))
     const last = Math.max(...ends)
     const settleMs = settleMsOf(older, settings)
-    const goesOnBy = Number.isNaN(last) ? undefined : Math.max(now, last) + settleMs
-    return { is: 'writes', writes: [oldest, ...others], since: Date.parse(oldest.since), goesOnBy }
+    const unblockedBy = Number.isNaN(last) ? undefined : Math.max(now, last) + settleMs
+    return {
+      is: 'writes',
+      writes: [oldest, ...others],
+      since: Date.parse(oldest.since),
+      unblockedBy,
+    }
   }
   const settling = view.settling
     .filter(({ token }) => isOlder(token, view.mark))
     .map(({ token, until }) => ({ token, until: Date.parse(until) }))
     .toSorted((a, b) => b.until - a.until)[0]
   if (settling !== undefined && settling.until > now) {
-    return { is: 'settling', token: settling.token, goesOnBy: settling.until }
+    return { is: 'settling', token: settling.token, unblockedBy: settling.until }
   }
-  if (isHeldUp) return { is: 'unseen', goesOnBy: undefined }
+  if (isOwnerWaiting) return { is: 'unseen', unblockedBy: undefined }
   const { lease } = view
   if (lease === undefined) return undefined
   const heardAt = Math.min(now, heardFrom(view, owner, lease))
   const silentMs = now - heardAt
   const renews = Date.parse(lease.heardAt) - Date.parse(lease.since) > 1_000
   const isSilent = silentMs > (renews || lease.ttlMs <= LONG_LEASE ? lease.ttlMs / 2 : SILENT)
-  return { is: 'lease', lease, heardAt, isSilent, goesOnBy: Date.parse(lease.until) }
+  return { is: 'lease', lease, heardAt, isSilent, unblockedBy: Date.parse(lease.until) }
 }
 
 function heardFrom({ writes }: ScopeView, { entries }: Owner, lease: LeaseView): number {
@@ -251,7 +253,7 @@ function lateOf(owner: Owner, passed: boolean, now: number): Late[] {
   return [{ owner, count, since: Date.parse(first.at), until, passed }]
 }
 
-/** Whether nobody has this token, because it comes from an operator who raised the mark by hand. */
+/** Whether this token has no owner, because an operator raised the mark to it. */
 export function isUnowned({ view, owner }: Situation, token: string): boolean {
   return (
     token === view.mark &&
@@ -261,17 +263,17 @@ export function isUnowned({ view, owner }: Situation, token: string): boolean {
   )
 }
 
-/** A client that did something wrong, other than to come too late. */
+/** A write that was refused for a reason other than a stale token. */
 export interface ClientError {
   readonly who: string
-  /** It goes on after "writes". */
+  /** Completes the phrase "X writes …". */
   readonly how: string
   /** What became of the write. */
   readonly end: string
   readonly result: string
 }
 
-/** The mistakes of the last hour. The newest comes first. */
+/** The errors of the last hour, newest first. */
 export function clientErrorsIn({ view, now }: Situation): ClientError[] {
   return view.history
     .filter(({ until }) => now - Date.parse(until) < HOUR)

@@ -14,12 +14,12 @@ import {
 } from './situation.ts'
 import { clockTime, counted, duration, readable, thousands, type Tone } from './words.ts'
 
-/** The first thing to read: is all well, and if not, where to look. */
+/** The overall status, and the scopes that need attention. */
 export interface Summary {
   /** Such as "Two scopes are stuck." */
   readonly title: string
   readonly text: string
-  /** Only groups that have scopes. What is stuck comes first. A scope is in one group only. */
+  /** Non-empty groups, stuck scopes first. Each scope is in one group only. */
   readonly groups: readonly {
     readonly title: string
     readonly tone?: Tone
@@ -28,15 +28,15 @@ export interface Summary {
 }
 
 export interface Line {
-  /** As the admin port takes it. */
+  /** The exact name, for the admin API. */
   readonly scope: string
-  /** The scope as people can read it. */
+  /** The name, sanitized for display. */
   readonly name: string
   readonly text: string
 }
 
-/** How many scopes a group of past events has. */
-const MOST = 10
+/** Limits each list of past events. */
+const MAX_LINES = 10
 
 export function summaryOf(overview: Overview): Summary {
   const { busy, recent, settings } = overview
@@ -46,28 +46,28 @@ export function summaryOf(overview: Overview): Summary {
     return { view, situation, urgency: urgencyOf(situation) }
   })
   const those = (urgency: Urgency) => scopes.filter((each) => each.urgency === urgency)
-  // An API that does not respond is more pressing than a lease that is kept.
+  // An unresponsive upstream is more urgent than a silent lease holder.
   const stuck = those('stuck').toSorted((a, b) => rank(a.situation) - rank(b.situation))
   const lines = (scopes: readonly { view: ScopeView; situation: Situation }[]) =>
     scopes.map(({ view, situation }) => line(view.scope, stateOf(situation)))
 
   const groups = [
     { title: 'Stuck', tone: 'wait', scopes: lines(stuck) },
-    { title: 'Locked out manually', tone: 'refused', scopes: lines(those('shut out')) },
+    { title: 'Locked out manually', tone: 'refused', scopes: lines(those('locked out')) },
     { title: 'Continues automatically', tone: 'wait', scopes: lines(those('soon')) },
     { title: 'No response yet', tone: 'wait', scopes: lines(those('slow')) },
-    { title: 'Queued for a lease', scopes: lines(those('in line')) },
+    { title: 'Queued for a lease', scopes: lines(those('queued')) },
     { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
     { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) }, // prettier-ignore
     { title: 'Other writes refused', tone: 'refused', scopes: errors(recent) },
-    // Whoever looks for a fault has no use for these.
+    // These would distract from the stuck scopes.
     { title: 'New owners', scopes: stuck.length > 0 ? [] : newOwners(recent, now) },
   ] as const
   const seen = new Set<string>()
   const slow = those('slow').map(({ situation }) => situation)
   return {
     ...withSettleWarning(
-      headline(overview, stuck.length, those('shut out').length, slow),
+      headline(overview, stuck.length, those('locked out').length, slow),
       overview,
     ),
     groups: groups
@@ -90,7 +90,7 @@ const ALL_IS_WELL = 'All is well.'
 function withSettleWarning({ title, text }: Headline, overview: Overview): Headline {
   const { settleTooShort = [], now } = overview
   if (settleTooShort.length === 0) return { title, text }
-  const writes = settleTooShort.slice(0, MOST).map(({ route = '', result = '', until }) => {
+  const writes = settleTooShort.slice(0, MAX_LINES).map(({ route = '', result = '', until }) => {
     const time = clockTime(Date.parse(until), Date.parse(now))
     return `At ${time}, a write to ${readable(route)} ${readable(result)}.`
   })
@@ -103,7 +103,7 @@ function withSettleWarning({ title, text }: Headline, overview: Overview): Headl
 function headline(
   { trouble, replicas, total, busy, recent, now }: Overview,
   stuck: number,
-  shutOut: number,
+  lockedOut: number,
   slow: readonly Situation[],
 ): Headline {
   const isCut = busy.length >= MOST_BUSY
@@ -141,9 +141,9 @@ function headline(
       text: `The API has worked on ${slow.length === 1 ? 'it' : 'the oldest'} for ${duration(Math.max(...slow.map(openFor)))}. Nobody has to wait for that.`,
     }
   }
-  if (shutOut > 0) {
+  if (lockedOut > 0) {
     return {
-      title: `Nobody can write to ${counted(shutOut, 'scope')}.`,
+      title: `Nobody can write to ${counted(lockedOut, 'scope')}.`,
       text: 'An operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
     }
   }
@@ -169,11 +169,11 @@ function rank({ blocker }: Situation): number {
   return blocker?.is === 'lease' ? 1 : 0
 }
 
-/** What a busy scope comes to, in a few words. */
+/** The status of a busy scope, in a few words. */
 function stateOf(situation: Situation): string {
   const { now, waiting, blocker, owner, late } = situation
   const [first] = waiting
-  if (urgencyOf(situation) === 'shut out') {
+  if (urgencyOf(situation) === 'locked out') {
     return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} still uses an old token`
   }
   if (first === undefined || blocker === undefined) {
@@ -185,9 +185,9 @@ function stateOf(situation: Situation): string {
       ? `${holder} has been silent for ${duration(now - blocker.heardAt)}`
       : `${first.who}, when ${holder} is done`
   }
-  const { goesOnBy } = blocker
-  if (goesOnBy !== undefined && goesOnBy - now <= SOON) {
-    return `${first.who}, in ${duration(goesOnBy - now)}`
+  const { unblockedBy } = blocker
+  if (unblockedBy !== undefined && unblockedBy - now <= SOON) {
+    return `${first.who}, in ${duration(unblockedBy - now)}`
   }
   return `${first.who} has waited for ${duration(now - first.since)}`
 }
@@ -195,7 +195,7 @@ function stateOf(situation: Situation): string {
 function late(recent: readonly HistoryEntry[], passed: boolean, now: number): Line[] {
   return recent
     .filter((entry) => entry.event === 'stale_write' && isLetThrough(entry) === passed)
-    .slice(0, MOST)
+    .slice(0, MAX_LINES)
     .map((entry) => {
       const { scope = '', count, at } = entry
       const time = clockTime(Date.parse(at), now)
@@ -209,7 +209,7 @@ function isLetThrough({ event, result }: HistoryEntry): boolean {
   return event === 'stale_write' && result === OBSERVED
 }
 
-/** What clients did wrong, other than to come too late. */
+/** Writes that were refused for a reason other than a stale token. */
 function errors(recent: readonly HistoryEntry[]): Line[] {
   return recent
     .flatMap((entry) => {
@@ -217,13 +217,13 @@ function errors(recent: readonly HistoryEntry[]): Line[] {
       const { scope } = entry
       return error && scope !== undefined ? [line(scope, `${error.who}, ${error.how}`)] : []
     })
-    .slice(0, MOST)
+    .slice(0, MAX_LINES)
 }
 
 function newOwners(recent: readonly HistoryEntry[], now: number): Line[] {
   return recent
     .filter(({ event }) => event === 'takeover' || event === 'lease_granted')
-    .slice(0, MOST)
+    .slice(0, MAX_LINES)
     .map((entry) => {
       // There may have been several, and this is the newest.
       const { scope = '', until } = entry

@@ -3,15 +3,15 @@ import type { LeaseEnd } from './owners.ts'
 import { LONG, ownerName, isUnowned, clientErrorsIn, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
 import { MINUTE, clockTime, counted, duration, readable, strong, type RichText } from './words.ts'
 
-/** Who owns a scope, and whether that works, in one or two sentences. */
+/** Says in one or two sentences who owns a scope, and whether it is blocked. */
 export function verdictOf(situation: Situation): RichText {
   const { waiting, blocker } = situation
   const [first] = waiting
-  if (first !== undefined && blocker !== undefined) return heldUp(situation, first, blocker)
+  if (first !== undefined && blocker !== undefined) return blocked(situation, first, blocker)
   return [...ownership(situation), ...aside(situation)]
 }
 
-function heldUp(situation: Situation, first: Waiting, blocker: Blocker): RichText {
+function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichText {
   const { now, owner, owners, waiting } = situation
   const name = strong(ownerName(situation, owner.token))
   switch (blocker.is) {
@@ -25,15 +25,18 @@ function heldUp(situation: Situation, first: Waiting, blocker: Blocker): RichTex
         : [...waits, `${counted(others.length + 1, 'older write')}, the first of `, before, ', went to the API and ', { text: `have had no response for up to ${time}`, is: 'wait' }, '.'] // prettier-ignore
     }
     case 'settling': {
-      const { token, goesOnBy } = blocker
+      const { token, unblockedBy } = blocker
       const entries = owners.find((each) => each.token === token)?.entries ?? []
       const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
       const who = strong(ownerName(situation, token))
-      const goesOn = { text: `continues in ${duration(goesOnBy - now)}`, is: 'wait' } as const
+      const goesOn = { text: `continues in ${duration(unblockedBy - now)}`, is: 'wait' } as const
       return [
         ...(unknown === undefined
           ? ['The API may still be working on a write of ', who, '. ']
-          : [...whatBroke(who, unknown), ', so nobody knows whether it took effect. ']),
+          : [
+              ...describeUnknownOutcome(who, unknown),
+              ', so nobody knows whether it took effect. ',
+            ]),
         ...[name, ' owns the scope now and ', goesOn, '.'],
       ]
     }
@@ -47,7 +50,7 @@ function heldUp(situation: Situation, first: Waiting, blocker: Blocker): RichTex
       const silentFor = duration(now - blocker.heardAt)
       if (!blocker.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks] // prettier-ignore
       const silence = { text: `has not been heard from for ${silentFor}`, is: 'wait' } as const
-      return [holder, ` holds it ${until(blocker.goesOnBy, now)}, but `, silence, '. ', ...asks]
+      return [holder, ` holds it ${until(blocker.unblockedBy, now)}, but `, silence, '. ', ...asks]
     }
     default:
       return blocker satisfies never
@@ -58,7 +61,7 @@ function until(at: number, now: number): string {
   return at - now < MINUTE ? `for another ${duration(at - now)}` : `until ${clockTime(at, now)}`
 }
 
-function whatBroke(who: RichText[number], unknown: HistoryEntry): RichText {
+function describeUnknownOutcome(who: RichText[number], unknown: HistoryEntry): RichText {
   if (unknown.result === 'reset') return ['The API aborted a write of ', who]
   if (unknown.result === 'timeout') return ['The API did not respond to a write of ', who]
   return ['A write of ', who, ' was aborted']
@@ -70,14 +73,14 @@ function ownership(situation: Situation): RichText {
   const name = strong(ownerName(situation, owner.token))
   const [asking] = waiting
   if (asking !== undefined) return ['Nobody holds it, and ', strong(asking.who), ' asks for it.']
-  if (isUnowned(situation, owner.token)) return raisedByHand(situation)
+  if (isUnowned(situation, owner.token)) return raisedManually(situation)
   if (view.lease === undefined && owner.ended !== undefined) {
     const ended = `${ENDED[owner.ended.how]} ${clockTime(owner.ended.at, now)}`
     return ['Nobody holds it. The last owner was ', name, `; ${ended}.`]
   }
   if (blocker?.is === 'lease' && blocker.isSilent) {
     const silence = duration(now - blocker.heardAt)
-    return [name, ` holds it ${until(blocker.goesOnBy, now)}, but has not been heard from for ${silence}. Nobody else asks for it.`] // prettier-ignore
+    return [name, ` holds it ${until(blocker.unblockedBy, now)}, but has not been heard from for ${silence}. Nobody else asks for it.`] // prettier-ignore
   }
   const writes = owner.entries.filter(({ event }) => event === 'write')
   const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
@@ -90,10 +93,10 @@ const ENDED: Readonly<Record<LeaseEnd, string>> = {
   expired: 'its lease expired at',
   released: 'it released its lease at',
   abandoned: 'its lease request was abandoned at',
-  'by hand': 'its lease was ended manually at',
+  manual: 'its lease was ended manually at',
 }
 
-function raisedByHand({ view, now }: Situation): RichText {
+function raisedManually({ view, now }: Situation): RichText {
   const { by = '' } = view.raisedBy ?? {}
   const at = clockTime(Date.parse(view.raisedAt), now)
   const lately = view.history.find(({ event }) => event === 'released_by_hand' || event === 'raised_by_hand') // prettier-ignore
@@ -104,7 +107,7 @@ function raisedByHand({ view, now }: Situation): RichText {
   return [strong(readable(by, 40)), `${did} at ${at}. Nobody has taken the scope over since.`]
 }
 
-/** What else is worth a word: an API that is slow, or what went wrong in the last hour. */
+/** Adds a slow write, or a refusal of the last hour. */
 function aside(situation: Situation): RichText {
   const { view, now } = situation
   const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))

@@ -1,6 +1,6 @@
-/** Words for names, times and numbers, as people read them. Names are whatever hostile clients have sent. */
+/** Formats names, times and numbers for display. Names are untrusted client input. */
 
-/** A text in parts. `strong` is for names, and for what matters most. */
+/** Styled text. `strong` is for names and emphasis. */
 export type RichText = readonly (string | { readonly text: string; readonly is: 'strong' | Tone })[]
 
 /** `wait`: somebody waits. `refused`: something was refused. */
@@ -10,17 +10,17 @@ export function strong(text: string): RichText[number] {
   return { text, is: 'strong' }
 }
 
-/** What nobody sees, or what changes how the text around it looks. */
+/** Characters that are invisible, or that affect the surrounding text. */
 const HIDDEN = /[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu
 
 const SPACES = /\p{Zs}+/gu
 
-/** Marks can be piled up until they cover the lines around. */
+/** Combining marks can be stacked until they cover neighbouring lines. */
 const PILED_UP = /(\p{M}{3})\p{M}+/gu
 
 /**
- * A name as it can be shown: on one line, without hidden characters, and not too long. What is cut out is the
- * middle, because many names differ at their ends only.
+ * Sanitizes a name for display: one line, no hidden characters, limited length. Truncates the middle, because many
+ * names differ only at the end.
  */
 export function readable(name: string, limit = 60): string {
   // A name may have megabytes. No character has more than two code units.
@@ -37,7 +37,7 @@ export const MINUTE = 60 * SECOND
 export const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
-/** How long something takes, in two units at the most: `6 min 20 s`, `2 h`, `3 days`. */
+/** Formats a duration in at most two units: `6 min 20 s`, `2 h`, `3 days`. */
 export function duration(ms: number): string {
   if (ms < MINUTE) return `${Math.max(1, Math.floor(ms / SECOND))} s`
   if (ms < 10 * MINUTE) return inTwo(ms, MINUTE, 'min', SECOND, 's')
@@ -55,7 +55,7 @@ function inTwo(ms: number, large: number, largeName: string, small: number, smal
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
-/** A time by the reader's clock: `03:16`, `01:10 tomorrow`, `14:05 on 3 Jan`. */
+/** Formats a local time: `03:16`, `01:10 tomorrow`, `14:05 on 3 Jan`. */
 export function clockTime(at: number, now: number): string {
   const date = new Date(at)
   const time = [date.getHours(), date.getMinutes()].map((n) => String(n).padStart(2, '0')).join(':')
@@ -91,14 +91,14 @@ export function command(verb: string, scope: string, ...others: readonly string[
   return `fencing-proxy ${verb} ${scope.startsWith('-') ? '-- ' : ''}${words}`
 }
 
-/** One word for a shell. Whichever shell reads it, it runs nothing that is in the word. */
+/** Quotes an argument so that no shell executes any part of it. */
 export function quoted(word: string): string {
   if (/^[\w/.][\w/.:@%+,=-]*$/.test(word)) return word
   const text = word.toWellFormed()
-  // Within single quotes, fish knows \' and \\, and other shells do not. So both stand in double quotes.
+  // Within single quotes, only fish treats \' and \\ as escapes. So both characters go in double quotes.
   if (text.search(HIDDEN) === -1) return `'${text.replace(/['\\]+/g, doubleQuoted)}'`
   // Some terminals act on control characters before a shell sees the quotes. A shell without $'…', such as dash,
-  // takes the rest for an ordinary text in single quotes. So there must be no other quote in it.
+  // reads the rest as a single-quoted string. So it must contain no other quote.
   const escaped = text
     .replaceAll('\\', '\\x5c')
     .replaceAll("'", '\\x27')

@@ -13,7 +13,7 @@ import {
 } from './endpoint.ts'
 import type { ReplicaView } from '../views.ts'
 
-/** What one replica has answered. */
+/** One replica's response. */
 export interface Reply<T> {
   /** Undefined for this replica. */
   readonly replica: string | undefined
@@ -22,34 +22,34 @@ export interface Reply<T> {
 
 export interface Asked<T> {
   readonly replies: readonly Reply<T>[]
-  /** The others, with what was wrong with them. */
+  /** The other replicas, with their errors. */
   readonly others: readonly ReplicaView[]
 }
 
 type Addresses = Pick<Replica, 'otherAddresses' | 'leaderAddress'>
-type About<Q extends keyof Replies> = Parameters<Replies[Q]>[0]
+type Args<Q extends keyof Replies> = Parameters<Replies[Q]>[0]
 type PeerResponse<Q extends keyof Replies> = Awaited<ReturnType<Replies[Q]>>
 
-/** So long a view waits for the others. */
+/** How long a query waits for other replicas. */
 const RESPONSE_TIMEOUT_MS = 900
 
-/** One that was silent is not asked again for so long: a view asks several questions, one after the other. */
-const LEFT_ALONE_MS = 1_000
+/** How long a replica is skipped after a timeout. A view makes several queries in a row, and each would wait. */
+const BACKOFF_MS = 1_000
 
-/** What an operator wants done may wait for the store. */
+/** An override may have to wait for the store. */
 const DONE_WITHIN_MS = 7_000
 
-/** Asks this replica and all others, if the store is shared. Rejects only if this one cannot respond. */
+/** Queries this replica and, if the store is shared, all others. Rejects only if the local query fails. */
 export async function askAll<Q extends keyof Replies>(
   local: Replies,
   others: PeerClient | undefined,
-  question: Q,
-  about: About<Q>,
+  operation: Q,
+  args: Args<Q>,
 ): Promise<Asked<PeerResponse<Q>>> {
-  const ask = local[question].bind(local) as (
-    about: About<Q>,
+  const ask = local[operation].bind(local) as (
+    args: Args<Q>,
   ) => PeerResponse<Q> | Promise<PeerResponse<Q>>
-  const [response, asked] = await Promise.all([ask(about), others?.ask(question, about)])
+  const [response, asked] = await Promise.all([ask(args), others?.ask(operation, args)])
   const own = { replica: undefined, response }
   return { replies: [own, ...(asked?.replies ?? [])], others: asked?.others ?? [] }
 }
@@ -73,17 +73,14 @@ export class PeerClient {
   }
 
   /** Asks all others at the same time. Never rejects. */
-  async ask<Q extends keyof Replies>(
-    question: Q,
-    about: About<Q>,
-  ): Promise<Asked<PeerResponse<Q>>> {
+  async ask<Q extends keyof Replies>(operation: Q, args: Args<Q>): Promise<Asked<PeerResponse<Q>>> {
     const all = await Promise.all(
       this.#replica.otherAddresses.map(async (address) => {
         if (address === undefined) return { view: { address: 'unknown', trouble: NO_ADDRESS } }
         const isSilent = (this.#silent.get(address) ?? 0) > performance.now()
         const { answer, trouble } = isSilent
           ? { trouble: SILENT }
-          : await this.#ask(address, question, about, RESPONSE_TIMEOUT_MS)
+          : await this.#ask(address, operation, args, RESPONSE_TIMEOUT_MS)
         if (trouble !== undefined) return { view: { address, trouble } }
         return {
           view: { address },
@@ -97,14 +94,14 @@ export class PeerClient {
     }
   }
 
-  /** Asks the replica that decides the leases. Returns undefined if it gives no response. Never rejects. */
+  /** Queries the leader. Returns undefined if it does not respond. Never rejects. */
   async askLeader<Q extends keyof Replies>(
-    question: Q,
-    about: About<Q>,
+    operation: Q,
+    args: Args<Q>,
   ): Promise<PeerResponse<Q> | undefined> {
     const address = this.#replica.leaderAddress
     if (address === undefined) return undefined
-    const { answer } = await this.#ask(address, question, about, DONE_WITHIN_MS)
+    const { answer } = await this.#ask(address, operation, args, DONE_WITHIN_MS)
     return answer as PeerResponse<Q> | undefined
   }
 
@@ -114,8 +111,8 @@ export class PeerClient {
 
   async #ask(
     address: string,
-    question: keyof Replies,
-    about: unknown,
+    operation: keyof Replies,
+    args: unknown,
     withinMs: number,
   ): Promise<{ answer?: unknown; trouble?: string }> {
     // The request outlives the wait. Aborting it would close the connection, and a distant replica
@@ -124,13 +121,13 @@ export class PeerClient {
     let timer: NodeJS.Timeout | undefined
     const silence = new Promise<{ trouble: string }>((resolve) => {
       timer = setTimeout(() => {
-        this.#silent.set(address, performance.now() + LEFT_ALONE_MS)
+        this.#silent.set(address, performance.now() + BACKOFF_MS)
         resolve({ trouble: SILENT })
       }, withinMs)
     })
     try {
-      // Before it can ask, it may have to wait for the store, which has the key.
-      return await Promise.race([silence, this.#exchange(address, question, about, signal)])
+      // The timeout includes reading the signing key from the store.
+      return await Promise.race([silence, this.#exchange(address, operation, args, signal)])
     } catch (error) {
       if (error instanceof StoreError) return { trouble: NO_KEY }
       return { trouble: `cannot be reached (${error instanceof Error ? error.message : 'no reason'})` } // prettier-ignore
@@ -141,20 +138,20 @@ export class PeerClient {
 
   async #exchange(
     address: string,
-    question: keyof Replies,
-    about: unknown,
+    operation: keyof Replies,
+    args: unknown,
     signal: AbortSignal,
   ): Promise<{ answer?: unknown; trouble?: string }> {
-    const path = `${PEER_REQUEST_PATH}${question}`
-    const body = JSON.stringify(about)
+    const path = `${PEER_REQUEST_PATH}${operation}`
+    const body = JSON.stringify(args)
     const [id, digest] = [newId(), digestOf(body)]
-    const proof = await this.#seals.prove(signedValues(path, id, address, digest), 'question')
+    const signature = await this.#seals.prove(signedValues(path, id, address, digest), 'question')
     const response = await this.#agent.request(address, {
       method: 'POST',
       path,
       headers: {
         'Content-Type': 'application/json',
-        [PEER_REQUEST_HEADER]: `${id}~${digest}~${proof}`,
+        [PEER_REQUEST_HEADER]: `${id}~${digest}~${signature}`,
       },
       body,
       signal,
@@ -162,7 +159,7 @@ export class PeerClient {
     const text = await response.body.text()
     const sealed = String(response.headers[PEER_REQUEST_HEADER])
     const isProven = await this.#seals.isProven(sealed, [id, digestOf(text)], 'answer')
-    if (response.statusCode !== 200 || !isProven) return { trouble: STRANGER }
+    if (response.statusCode !== 200 || !isProven) return { trouble: NOT_A_PEER }
     return JSON.parse(text) as { answer?: unknown; trouble?: string }
   }
 }
@@ -170,5 +167,5 @@ export class PeerClient {
 const SILENT = 'does not respond'
 const NO_ADDRESS = 'has no known address; set advertise in its configuration'
 const NO_KEY = 'cannot be queried, because the store that holds the signing key does not respond'
-const STRANGER =
+const NOT_A_PEER =
   'rejects peer requests, or is not a replica; check that its advertise setting names its own data port, and that the clocks agree'

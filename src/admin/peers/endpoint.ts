@@ -10,24 +10,25 @@ import { StoreError } from '../../store/store.ts'
 import type { Replies } from './local.ts'
 
 /**
- * Answers questions of other replicas, at the data port. Operators ask any replica, and it asks the others.
+ * Serves admin requests from other replicas, on the data port. An operator queries any replica, which queries the
+ * others.
  *
- * A question is a POST to `/_fencing/replicas/{question}` with this field: `ID~DIGEST~PROOF`. The proof is made
- * with the key that the replicas share. It covers the path, the id, the body's digest, and the address that is
- * asked, so that it is worth nothing elsewhere. The id begins with the time, and an order counts once. The answer
- * has a proof, too: the address may belong to somebody else by now.
+ * A request is a POST to `/_fencing/replicas/{operation}` with this header: `ID~DIGEST~SIGNATURE`. The signature
+ * uses the replicas' shared key. It covers the path, the id, the body's digest and the target address, so it is
+ * invalid elsewhere. The id begins with a timestamp, and an override is accepted only once. The response is signed
+ * too, because another process may have the address by now.
  */
 export const PEER_REQUEST_HEADER = 'fencing-replica'
 
 export const PEER_REQUEST_PATH = '/_fencing/replicas/'
 
-/** Clocks of replicas may differ by this. */
+/** The tolerated clock skew between replicas. */
 const VALID_MS = 5 * 60_000
 
-/** A question has to be here whole within this time, and to be understood. */
+/** The time limit for verifying a request, and again for reading its body. */
 const WITHIN_MS = 1_000
 
-const QUESTIONS: readonly (keyof Replies)[] = ['find', 'read', 'history', 'recall', 'override']
+const OPERATIONS: readonly (keyof Replies)[] = ['find', 'read', 'history', 'recall', 'override']
 
 export class PeerEndpoint implements Endpoint {
   readonly #seals: Seals
@@ -56,59 +57,60 @@ export class PeerEndpoint implements Endpoint {
   /** Returns false, without a response, if the request has no valid peer signature. */
   async #respond(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
     const { method, url = '', headers } = req
-    const [, id = '', digest = '', proof = ''] =
+    const [, id = '', digest = '', signature = ''] =
       HEADER.exec(String(headers[PEER_REQUEST_HEADER])) ?? []
-    const question = QUESTIONS.find((one) => url === `${PEER_REQUEST_PATH}${one}`)
-    if (method !== 'POST' || question === undefined || !isRecent(id)) return false
-    const words = signedValues(url, id, this.#replica.address, digest)
-    if (!(await this.#isProven(proof, words))) return false
-    // Whoever can repeat any other question has seen it and its answer pass by. There may be thousands in a second.
-    if (question === 'override' && !this.#seen.add(id)) return false
+    const operation = OPERATIONS.find((one) => url === `${PEER_REQUEST_PATH}${one}`)
+    if (method !== 'POST' || operation === undefined || !isRecent(id)) return false
+    const values = signedValues(url, id, this.#replica.address, digest)
+    if (!(await this.#isProven(signature, values))) return false
+    // Only overrides need replay protection. Anyone who can replay a query has already seen its response, and
+    // there may be thousands of queries per second.
+    if (operation === 'override' && !this.#seen.add(id)) return false
 
     const body = await this.#read(req)
     if (body === undefined || digestOf(body) !== digest) {
       drop(req.socket)
       return true
     }
-    const response = await this.#reply(question, JSON.parse(body))
+    const response = await this.#reply(operation, JSON.parse(body))
     const sealed = await this.#seals.prove([id, digestOf(response)], 'answer')
     res.writeHead(200, { 'Content-Type': 'application/json', [PEER_REQUEST_HEADER]: sealed })
     res.end(response)
     return true
   }
 
-  async #isProven(proof: string, words: readonly string[]): Promise<boolean> {
+  async #isProven(signature: string, values: readonly string[]): Promise<boolean> {
     let isProven = false
     const checking = this.#seals
-      .isProven(proof, words, 'question')
+      .isProven(signature, values, 'question')
       .then((is) => void (isProven = is))
       .catch(ignoreFailure)
-    // The store has the key, and may be away.
+    // The key is in the store, which may be unavailable.
     await within(this.#clock, WITHIN_MS, checking)
     return isProven
   }
 
   async #read(req: IncomingMessage): Promise<string | undefined> {
     const chunks: Buffer[] = []
-    let isWhole = false as boolean
+    let isComplete = false as boolean
     const reading = async () => {
       try {
         for await (const chunk of req) chunks.push(chunk as Buffer)
-        isWhole = true
+        isComplete = true
       } catch {
-        // The other replica has given up.
+        // The other replica has disconnected.
       }
     }
     await within(this.#clock, WITHIN_MS, reading())
-    return isWhole ? Buffer.concat(chunks).toString() : undefined
+    return isComplete ? Buffer.concat(chunks).toString() : undefined
   }
 
   /** As JSON: `{ answer }`, or `{ trouble }` if there is none. */
-  async #reply(question: keyof Replies, about: unknown): Promise<string> {
-    // A replica says what it may ask, so its types hold.
-    const reply = this.#replies[question].bind(this.#replies) as (about: unknown) => unknown
+  async #reply(operation: keyof Replies, args: unknown): Promise<string> {
+    // The request is signed by a replica, so its types are trusted.
+    const reply = this.#replies[operation].bind(this.#replies) as (args: unknown) => unknown
     try {
-      return JSON.stringify({ answer: await reply(about) })
+      return JSON.stringify({ answer: await reply(args) })
     } catch (error) {
       if (!(error instanceof HistoryError)) throw error
       return JSON.stringify({ trouble: error.message })
@@ -139,7 +141,7 @@ export function signedValues(
   return [url, id, address ?? '', digest]
 }
 
-/** Remembers each id for longer than it is valid. Only operators give orders, so there are few. */
+/** Remembers each id for longer than it is valid. Only operators send overrides, so there are few. */
 class SeenIds {
   readonly #clock: Clock
   #young = new Set<string>()

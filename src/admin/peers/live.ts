@@ -5,7 +5,7 @@ import type { Leases } from '../../lease/leases.ts'
 import { formatToken, type Token } from '../../base/token.ts'
 import type { LeaseView, ScopeView, WriteView } from '../views.ts'
 
-/** What one replica has in memory about a scope in which something is under way, or that is leased. */
+/** One replica's in-memory state of an active or leased scope. */
 export interface Live extends Pick<
   ScopeView,
   'scope' | 'asking' | 'writes' | 'waits' | 'settling'
@@ -15,12 +15,9 @@ export interface Live extends Pick<
   readonly lease?: LeaseView
 }
 
-/** Which scopes are looked for in memory. */
+/** A search of the scopes in memory. */
 export interface Search {
-  /**
-   * `busy`: somebody waits there, or something settles, or a write has been on its way for long. `waiting`:
-   * somebody waits there. `held`: somebody has leased it.
-   */
+  /** `busy`: has a waiting client, or a settling or slow write. `waiting`: has a waiting client. `held`: is leased. */
   readonly which: 'busy' | 'waiting' | 'held'
   readonly prefix: string
   /** Only scopes that come after this one. */
@@ -30,13 +27,16 @@ export interface Search {
   readonly limit: number
 }
 
-/** A write that takes longer is shown to people who ask whether all is well. */
+/** A write that takes longer appears in the overview. */
 const LONG_MS = 5_000
 
-/** As in the history. Thousands of clients may wait, each with a path of 16 KiB, and people look every second. */
+/**
+ * The same limit as in the history. Thousands of clients may wait, each with a 16 KiB path, and the web UI polls
+ * every second.
+ */
 const MAX_PATH = 300
 
-/** Reads what is under way out of the barrier and the leases. It changes nothing. */
+/** A read-only view of the barrier and the leases. */
 export class LiveScopes {
   readonly #barrier: Barrier
   readonly #leases: Leases | undefined
@@ -85,7 +85,7 @@ export class LiveScopes {
     return [scope, holder].some((name) => name.toLowerCase().includes(text))
   }
 
-  /** What is under way in these scopes. Leaves out those in which nothing is. */
+  /** The state of these scopes. Omits idle ones. */
   read(scopes: readonly string[]): Live[] {
     return scopes.flatMap((scope) => this.#read(scope) ?? [])
   }
@@ -120,7 +120,7 @@ export class LiveScopes {
     }
   }
 
-  /** Nothing for a lease that waits at the barrier. Who asks for it is in `asking`. */
+  /** Returns nothing for a lease request at the barrier, which is listed in `asking`. */
   #describe({ token, sender, exchange, settleMs }: Write, since: number): WriteView[] {
     if (sender === undefined) return []
     const { requestId, method, path, remote, client, traceId } = sender()
@@ -148,7 +148,7 @@ function highest(tokens: readonly Token[]): Token {
   return tokens.reduce((a, b) => (a > b ? a : b))
 }
 
-/** The order in which engines list scopes: that of their bytes in UTF-8, which is that of code points. */
+/** The order in which stores list scopes: by UTF-8 bytes, which equals code point order. */
 export function compareScopes(a: string, b: string): number {
   const length = Math.min(a.length, b.length)
   for (let i = 0; i < length; i++) {

@@ -10,24 +10,24 @@ import type { Live, LiveScopes, Search } from './live.ts'
 import type { Problem, Raised } from '../views.ts'
 
 /**
- * What one replica can be asked: by the views that it makes itself, or by another replica. Everything that
- * goes in and comes out is as JSON has it.
+ * The operations that a replica offers to its own admin API and to other replicas. All arguments and results are
+ * JSON values.
  */
 export interface Replies {
   /** Scopes that are in its memory. */
   find(search: Search): string[]
   read(scopes: readonly string[]): Live[]
   history(query: HistoryQuery): Promise<HistoryEntry[]>
-  /** The newest entries of several scopes, as far as they can be found in a moment. */
+  /** The newest entries of several scopes. Returns a partial result after a short timeout. */
   recall(what: {
     readonly scopes: readonly string[]
     readonly limit: number
   }): Promise<HistoryEntry[]>
-  /** Does not pass it on if another replica decides. */
-  override(order: OverrideRequest): Promise<Raised | Problem>
+  /** Does not forward the request to the leader. */
+  override(request: OverrideRequest): Promise<Raised | Problem>
 }
 
-/** Nobody waits longer for the history, whose disk may hang. Other replicas would take more for silence. */
+/** The history's disk may hang. This must be shorter than the response timeout of other replicas. */
 const HISTORY_WITHIN_MS = 800
 const RECALL_WITHIN_MS = 500
 
@@ -63,7 +63,7 @@ export class Local implements Replies {
   async recall({ scopes, limit }: Parameters<Replies['recall']>[0]): Promise<HistoryEntry[]> {
     const found: HistoryEntry[] = []
     const findAll = async () => {
-      // One after the other, because the history takes only some searches at a time.
+      // Sequential, because the history limits concurrent searches.
       for (const scope of scopes) found.push(...(await this.#history.find({ scope, limit })))
     }
     const finding = findAll().catch((error: unknown) => {
@@ -73,8 +73,8 @@ export class Local implements Replies {
     return [...found]
   }
 
-  override(order: OverrideRequest): Promise<Raised | Problem> {
-    return this.#overrides.override(order)
+  override(request: OverrideRequest): Promise<Raised | Problem> {
+    return this.#overrides.override(request)
   }
 }
 

@@ -1,4 +1,4 @@
-/** Puts views together from what the store and all replicas say. Pure. */
+/** Builds views from the responses of the store and all replicas. Pure. */
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import type { MarkRow } from '../../store/store.ts'
 import { formatToken, parseToken } from '../../base/token.ts'
@@ -34,7 +34,7 @@ function add<T>(lists: Map<string, T[]>, key: string, one: T): void {
   else list.push(one)
 }
 
-/** Says of each write where it is. */
+/** Labels each write with its replica. */
 function at(replica: string, live: Live): Live {
   const there = (write: WriteView) => ({ ...write, replica })
   return { ...live, writes: live.writes.map(there), waits: live.waits.map(there) }
@@ -54,7 +54,7 @@ function viewOf(
   const waits = inOrder(live.flatMap((one) => one.waits)).map(named)
   const asking = inOrder(live.flatMap((one) => one.asking))
   const settling = live.flatMap((one) => one.settling)
-  // Without the store, it is known only that the mark was there by then.
+  // Without the store, the earliest activity is an upper bound for when the mark rose.
   const seenAt = [...writes, ...waits, ...asking, ...(lease === undefined ? [] : [lease])]
   const raisedAt = row?.raisedAt ?? Math.min(Date.now(), ...seenAt.map(({ since }) => Date.parse(since))) // prettier-ignore
   const raisedBy = raiserOf(row?.raisedBy)
@@ -71,7 +71,7 @@ function viewOf(
   }
 }
 
-/** The view without what only one scope is shown with. */
+/** Reduces a view to a list row. */
 export function rowOf(view: ScopeView): ScopeRow {
   const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil } = view
   return {
@@ -81,9 +81,9 @@ export function rowOf(view: ScopeView): ScopeRow {
   }
 }
 
-/** What all replicas have noted, the newest first. */
+/** Merges the histories of all replicas, newest first. */
 export function historyOf(replies: readonly Reply<readonly HistoryEntry[]>[]): HistoryEntry[] {
-  // Replicas with the same data folder have the same history.
+  // Replicas with the same data directory have the same history.
   const entries = new Map<string, HistoryEntry>()
   for (const { replica, response } of replies) {
     for (const entry of response) {
@@ -97,7 +97,7 @@ export function historyOf(replies: readonly Reply<readonly HistoryEntry[]>[]): H
   )
 }
 
-/** A write does not say whose token it has, but the begin or the end of that lease does. */
+/** Adds holder names to writes, from the lease events with the same token. */
 export function withHolders(entries: readonly HistoryEntry[]): HistoryEntry[] {
   const ownerOf = ({ scope, token }: HistoryEntry) => JSON.stringify([scope, token])
   const holders = new Map<string, string>()
@@ -123,7 +123,7 @@ function highest(tokens: readonly (string | undefined)[]): string | undefined {
 
 const RAISER = ['holder', 'by', 'requestId', 'remote', 'client', 'traceId'] as const
 
-/** Reads what the mark has kept. It may come from another version. */
+/** Parses the metadata stored with a mark. Another version may have written it. */
 function raiserOf(text: string | undefined): Raiser | undefined {
   if (text === undefined) return undefined
   try {

@@ -1,19 +1,19 @@
 import { within, type Clock } from '../../base/clock.ts'
 import { StoreError, type Store, type MarkRow } from '../../store/store.ts'
 
-/** What the store has responded, or why it has not. */
+/** The store's response, or an error message. */
 export type StoreResult<T> =
   | { readonly response: T; readonly trouble?: undefined }
   | { readonly response?: undefined; readonly trouble: string }
 
 /**
- * Reads marks for people. They look above all when something is wrong, such as a disk that hangs. So nobody
- * waits for the store for long, and while an earlier question has no response, it is not asked again.
+ * Reads marks for the admin API. Operators need it most during failures, such as a hanging disk. So queries have a
+ * short timeout, and none is sent while an earlier one is overdue.
  */
 export class Marks {
   readonly #store: Store
   readonly #clock: Clock
-  /** Questions that took too long, and still have no response. */
+  /** Queries that have timed out and are still pending. */
   #overdue = 0
   #total = 0
   #problem: string | undefined
@@ -23,7 +23,7 @@ export class Marks {
     this.#clock = clock
   }
 
-  /** Why the last question had no response. */
+  /** Why the last query failed. */
   get trouble(): string | undefined {
     return this.#problem
   }
@@ -42,27 +42,27 @@ export class Marks {
     return this.#ask(() => this.#store.list(prefix, after, limit))
   }
 
-  /** How many scopes have a mark. If the store does not respond, it is the number of the last time. */
+  /** How many scopes have a mark. Returns the last known count if the store does not respond. */
   async count(): Promise<number> {
     return (this.#total = (await this.#ask(() => this.#store.count())).response ?? this.#total)
   }
 
-  async #ask<T>(question: () => Promise<T>): Promise<StoreResult<T>> {
+  async #ask<T>(query: () => Promise<T>): Promise<StoreResult<T>> {
     if (this.#overdue > 0) return { trouble: SILENT }
-    let told: StoreResult<T> = { trouble: SILENT }
-    const asking = question().then(
-      (response) => void (told = { response }),
+    let result: StoreResult<T> = { trouble: SILENT }
+    const asking = query().then(
+      (response) => void (result = { response }),
       (error: unknown) => {
         if (!(error instanceof StoreError)) throw error
-        told = { trouble: error.message }
+        result = { trouble: error.message }
       },
     )
     if (!(await within(this.#clock, WITHIN_MS, asking))) {
       this.#overdue++
       void asking.then(() => this.#overdue--)
     }
-    this.#problem = told.trouble
-    return told
+    this.#problem = result.trouble
+    return result
   }
 }
 

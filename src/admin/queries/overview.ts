@@ -20,29 +20,29 @@ export interface OverviewDependencies extends Pick<
   readonly scopes: Scopes
   readonly local: Replies
   readonly others: PeerClient | undefined
-  /** As it is in use now. */
+  /** The current configuration. */
   readonly config: () => Config
 }
 
-/** How many entries of the history are looked at, and how many are told. */
-const MOST = 100
+/** How many history entries of each kind are returned. Ten times as many are read. */
+const MAX_RECENT = 100
 
-/** With so much history, the words for a scope can name its owners. */
+/** Enough history for a diagnosis to name a scope's owners. */
 const ENTRIES = 30
 
-/** Who was told so recently to try again counts as held up. */
+/** A client that was told to retry within this time counts as blocked. */
 const LATELY_MS = 2 * 60_000
 
 const RECENT_MS = 60 * 60_000
 
 const TOLD_TO_WAIT = ['lease_refused', 'barrier_timeout'] as const
 const REFUSALS = ['stale_write', 'unissued_write', 'write_refused', 'superseded', 'released_by_hand', 'raised_by_hand'] as const // prettier-ignore
-/** There may be so many that they are no news. */
+/** Queried separately, because they can be very frequent. */
 const TAKEOVERS = ['takeover', 'lease_granted'] as const
 /** Not shown, but they name the owners of late writes. */
 const LEASE_ENDS = ['lease_expired', 'lease_released', 'lease_abandoned'] as const
 
-/** Tells whether all is well, and if not, where to look. Answers within two seconds, whatever hangs. */
+/** The overall status, and the scopes that need attention. Resolves within two seconds, whatever hangs. */
 export async function overviewOf(dependencies: OverviewDependencies): Promise<Overview> {
   const { scopes, marks, local, others } = dependencies
   const now = Date.now()
@@ -51,17 +51,17 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
       if (!(error instanceof HistoryError)) throw error
       return []
     })
-  const [total, busy, told, refusals, takeovers, slow] = await Promise.all([
+  const [total, busy, blocked, refusals, takeovers, slow] = await Promise.all([
     marks.count(),
     askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
     find({ events: TOLD_TO_WAIT, since: now - LATELY_MS, limit: MOST_BUSY }),
-    find({ events: REFUSALS, since: now - RECENT_MS, limit: 10 * MOST }),
-    find({ events: [...TAKEOVERS, ...LEASE_ENDS], since: now - RECENT_MS, limit: 10 * MOST }),
-    find({ events: ['settle_too_short'], since: now - RECENT_MS, limit: MOST }),
+    find({ events: REFUSALS, since: now - RECENT_MS, limit: 10 * MAX_RECENT }),
+    find({ events: [...TAKEOVERS, ...LEASE_ENDS], since: now - RECENT_MS, limit: 10 * MAX_RECENT }),
+    find({ events: ['settle_too_short'], since: now - RECENT_MS, limit: MAX_RECENT }),
   ])
   const names = new Set(busy.replies.flatMap(({ response }) => response))
   const live = await askAll(local, others, 'read', [...names])
-  const since = new Map(told.map(({ scope = '', at }) => [scope, at]))
+  const since = new Map(blocked.map(({ scope = '', at }) => [scope, at]))
   since.delete('')
   for (const { scope, waits, asking, writes } of live.replies.flatMap(({ response }) => response)) {
     const first = [...waits, ...asking, ...writes].map((one) => one.since)
@@ -71,7 +71,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
       first.reduce((a, b) => (a < b ? a : b), known),
     )
   }
-  // Perhaps that was a mistake.
+  // A manual change may have locked an owner out by accident.
   for (const { scope = '', event } of refusals) {
     if (event.endsWith('by_hand') && !since.has(scope)) since.set(scope, NEVER)
   }
@@ -80,8 +80,8 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     longest.map(([scope]) => scope),
     ENTRIES,
   )
-  const recent = inShort(withHolders([...refusals, ...takeovers]))
-  // A busy proxy has so many new owners that nothing else would be left.
+  const recent = summarize(withHolders([...refusals, ...takeovers]))
+  // Takeovers have their own limit. On a busy proxy, they would displace everything else.
   const isTakeover = ({ event }: HistoryEntry) => TAKEOVERS.some((one) => one === event)
   const { upstream, fence, leases } = dependencies.config()
   const trouble = problemOf(dependencies)
@@ -99,19 +99,19 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     },
     busy: views,
     recent: [
-      ...recent.filter((entry) => !isTakeover(entry)).slice(0, MOST),
-      ...recent.filter(isTakeover).slice(0, MOST),
+      ...recent.filter((entry) => !isTakeover(entry)).slice(0, MAX_RECENT),
+      ...recent.filter(isTakeover).slice(0, MAX_RECENT),
     ],
     settleTooShort: [...new Map(slow.toReversed().map((entry) => [entry.route, entry])).values()],
     replicas: busy.others,
   }
 }
 
-/** Sorts behind every time. */
+/** Sorts after every timestamp. */
 const NEVER = '~'
 
 /** One entry for each scope, event and result, with the sender of the newest. */
-function inShort(entries: readonly HistoryEntry[]): HistoryEntry[] {
+function summarize(entries: readonly HistoryEntry[]): HistoryEntry[] {
   const short = new Map<string, HistoryEntry>()
   for (const entry of entries) {
     if (LEASE_ENDS.some((end) => end === entry.event)) continue

@@ -26,10 +26,10 @@ export interface ListQuery {
   readonly limit: number
 }
 
-/** So many names are read from the store at a time, when they are searched. */
+/** How many names a search reads from the store at a time. */
 const SEARCHED_AT_ONCE = 1_000
 
-/** After this time, a search returns what it has found. The next page goes on from there. */
+/** After this time, a search returns what it has found. The next page continues from there. */
 const SEARCH_MS = 500
 
 /** Some scopes, in their order. */
@@ -42,7 +42,7 @@ interface Page {
   readonly trouble?: string | undefined
 }
 
-/** Puts together what the store, this replica and the others know about scopes. */
+/** Combines scope data from the store and all replicas. */
 export class Scopes {
   readonly #dependencies: ScopesDependencies
 
@@ -100,12 +100,12 @@ export class Scopes {
     }
   }
 
-  /** A page of the scopes in which something is under way, or that are leased. */
+  /** A page of the active or leased scopes. */
   async #inMemory({ prefix, q, waiting, held, after, limit }: ListQuery): Promise<Page> {
     const where = { prefix, after, limit }
     const searches = [
       ...(waiting || !held ? [{ ...where, which: waiting ? 'waiting' : 'busy' } as const] : []),
-      // Who holds a scope is known at one replica only, and so not searched for where others wait.
+      // Only the leader knows the holders, so a search for waiting clients cannot filter by holder here.
       ...(waiting ? [] : [{ ...where, which: 'held', text: q?.toLowerCase() } as const]),
     ]
     const responses = await Promise.all(searches.map((search) => this.#ask('find', search)))
@@ -116,10 +116,7 @@ export class Scopes {
     return { scopes, rows, next, trouble }
   }
 
-  /**
-   * All that is known about these scopes, with the newest `entries` of the history of each. Leaves out those
-   * that have no mark, and in which nothing is under way.
-   */
+  /** Full views of these scopes, each with its newest `entries` history entries. Omits idle scopes without a mark. */
   async view(
     scopes: readonly string[],
     entries: number,
@@ -143,8 +140,8 @@ export class Scopes {
     return historyOf(replies).slice(0, query.limit)
   }
 
-  #ask<Q extends keyof Replies>(question: Q, about: Parameters<Replies[Q]>[0]) {
-    return askAll(this.#dependencies.local, this.#dependencies.others, question, about)
+  #ask<Q extends keyof Replies>(operation: Q, args: Parameters<Replies[Q]>[0]) {
+    return askAll(this.#dependencies.local, this.#dependencies.others, operation, args)
   }
 }
 

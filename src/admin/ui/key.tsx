@@ -30,7 +30,7 @@ const KEY: readonly (readonly [Kind, string, ComponentChild])[] = [
   ],
 ]
 
-/** How to read the timeline. Only what occurs in it. */
+/** The legend. Lists only the symbols that the timeline shows. */
 export function Key({ lanes, range }: { readonly lanes: readonly Lane[]; readonly range: Range }) {
   const occurs = new Set(lanes.flatMap((lane) => kindsIn(lane, range)))
   return (
@@ -47,10 +47,10 @@ export function Key({ lanes, range }: { readonly lanes: readonly Lane[]; readonl
   )
 }
 
-function kindsIn({ spans, marks, goesOnBy }: Lane, { from, to }: Range): Kind[] {
+function kindsIn({ spans, marks, unblockedBy }: Lane, { from, to }: Range): Kind[] {
   return [
     ...spans.filter((span) => span.to >= from && span.from <= to).map(({ is }) => is),
     ...marks.filter(({ at }) => at >= from && at <= to).map(({ is }) => is),
-    ...(goesOnBy === undefined ? [] : ['hope' as const]),
+    ...(unblockedBy === undefined ? [] : ['hope' as const]),
   ]
 }

@@ -3,7 +3,7 @@ import { clockTime } from '../diagnosis/words.ts'
 import type { View } from './glide.ts'
 import { Refused, Unknown } from './marks.tsx'
 
-/** The height of a bar. The style sheet knows it, too. */
+/** The height of a bar. Must match page.css. */
 const BAR = 18
 const MIDDLE = BAR / 2
 
@@ -12,7 +12,7 @@ export interface Scale extends View {
   /** In pixels. */
   readonly width: number
   readonly x: (at: number | Date) => number
-  /** Says a time as exactly as the timeline shows it. */
+  /** Formats a time with the precision of the axis. */
   readonly time: (at: number | Date) => string
 }
 
@@ -20,7 +20,7 @@ interface RowProps {
   readonly lane: Lane
   readonly scale: Scale
   readonly isFirst: boolean
-  /** Now. */
+  /** Whether this is the current owner. */
   readonly isOwner: boolean
 }
 
@@ -37,7 +37,7 @@ export function LaneRow({ lane, scale, isFirst, isOwner }: RowProps) {
           {isCut && !note?.text.includes(began) && <span class="since"> {began}</span>}
         </p>
         {note !== undefined && <p class={`note ${note.tone ?? ''}`}>{note.text}</p>}
-        <p class="unseen">{inWords(lane, scale.now)}</p>
+        <p class="unseen">{describeLane(lane, scale.now)}</p>
       </div>
       {tookOver !== undefined && !isCut && !isFirst && (
         <Takeover at={tookOver} lane={lane} scale={scale} />
@@ -47,10 +47,10 @@ export function LaneRow({ lane, scale, isFirst, isOwner }: RowProps) {
   )
 }
 
-/** What "took over 03:08:06" needs. */
+/** The width of "took over 03:08:06". */
 const LABEL_PX = 150
 
-/** A line from the owner before, and the time, if there is room for it left of the bar. */
+/** A line from the previous owner's lane, with the time if it fits left of the bar. */
 function Takeover({ at, lane, scale }: { at: number; lane: Lane; scale: Scale }) {
   const x = scale.x(at)
   const hasRoom = x > LABEL_PX && lane.spans.every(({ from }) => from >= at)
@@ -66,11 +66,11 @@ function Takeover({ at, lane, scale }: { at: number; lane: Lane; scale: Scale })
   )
 }
 
-/** How far apart marks are at the least. */
+/** Minimum distances between markers. */
 const WRITES_PX = 7
 const SIGNS_PX = 22
 
-function Bar({ lane: { spans, marks, goesOnBy }, scale }: { lane: Lane; scale: Scale }) {
+function Bar({ lane: { spans, marks, unblockedBy }, scale }: { lane: Lane; scale: Scale }) {
   const { from, to, now, width, x } = scale
   const end = Math.min(now, to)
   const shown = marks.filter(({ at }) => at >= from && at <= end)
@@ -98,10 +98,10 @@ function Bar({ lane: { spans, marks, goesOnBy }, scale }: { lane: Lane; scale: S
       {sparse(shown, 'unknown', x, SIGNS_PX).map(({ at }) => (
         <Unknown key={at} x={x(at)} y={MIDDLE} />
       ))}
-      {goesOnBy !== undefined && goesOnBy > now && now < to && (
+      {unblockedBy !== undefined && unblockedBy > now && now < to && (
         <>
-          <path class="hope" d={`M${x(now)} ${MIDDLE}H${Math.min(width, x(goesOnBy))}`} />
-          {goesOnBy <= to && <circle class="hope" cx={x(goesOnBy)} cy={MIDDLE} r="5" />}
+          <path class="hope" d={`M${x(now)} ${MIDDLE}H${Math.min(width, x(unblockedBy))}`} />
+          {unblockedBy <= to && <circle class="hope" cx={x(unblockedBy)} cy={MIDDLE} r="5" />}
         </>
       )}
     </svg>
@@ -128,7 +128,7 @@ function Part({ span: { is, from, to }, scale }: { span: Lane['spans'][number]; 
   )
 }
 
-/** The bar goes on beyond the timeline. */
+/** Shows that the bar continues beyond the timeline. */
 function Cut({ x }: { x: number }) {
   return <path class="cut" d={`M${x}-1l5 5-5 5 5 5-5 5`} />
 }
@@ -151,8 +151,8 @@ function sparse(
     })
 }
 
-/** What a lane shows, for people who do not see it. */
-function inWords({ tookOver, spans, marks, goesOnBy }: Lane, now: number): string {
+/** Describes a lane for screen readers. */
+function describeLane({ tookOver, spans, marks, unblockedBy }: Lane, now: number): string {
   const time = (at: number) => clockTime(at, now)
   const since = (kind: Lane['spans'][number]['is']) => spans.find(({ is }) => is === kind)?.from
   const first = (kind: Lane['marks'][number]['is']) => marks.find(({ is }) => is === kind)?.at
@@ -164,7 +164,7 @@ function inWords({ tookOver, spans, marks, goesOnBy }: Lane, now: number): strin
     ['a write with unknown outcome at', first('unknown')],
     ['a write without a response since', since('open')],
     ['waits since', since('waits')],
-    ['continues no later than', goesOnBy],
+    ['continues no later than', unblockedBy],
   ]
   return facts.flatMap(([what, at]) => (at === undefined ? [] : `${what} ${time(at)}`)).join(', ')
 }

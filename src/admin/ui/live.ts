@@ -1,4 +1,4 @@
-/** What the proxy says, read again and again. */
+/** Polls the admin API. */
 import type { Overview, Problem, ScopeView } from '../views.ts'
 
 const PAUSE_MS = 1_000
@@ -8,11 +8,11 @@ export interface Responses {
   readonly overview: Overview
   /** The name of the scope that was read. */
   readonly name?: string
-  /** All about it, or why that cannot be shown. */
+  /** The scope's view, or the error. */
   readonly scope?: ScopeView | Problem
 }
 
-/** The proxy refused to answer. */
+/** An error response from the proxy. */
 class Refusal extends Error {
   readonly problem: Problem
 
@@ -34,8 +34,8 @@ export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
 }
 
 /**
- * Reads until the page is closed, and rests while nobody sees it. `choose` names the scope to read. Returns
- * a function that reads at once.
+ * Polls until the page is closed, and pauses while it is hidden. `choose` selects the scope to read. Returns a
+ * function that polls at once.
  */
 export function follow(
   choose: (overview: Overview) => string | undefined,

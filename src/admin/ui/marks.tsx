@@ -1,4 +1,4 @@
-/** Signs on a timeline. */
+/** Timeline markers. */
 
 interface MarkProps {
   readonly x: number

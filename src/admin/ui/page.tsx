@@ -1,4 +1,4 @@
-/** The operator's page: is all well, and if not, where, why, and what to do. */
+/** The web UI: the overall status, the scopes that need attention, and the diagnosis of one scope. */
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Overview } from '../views.ts'
@@ -9,7 +9,7 @@ import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
 import { second } from './time.ts'
 
-/** The scope that the address names, so that a link leads to it. */
+/** The scope in the URL fragment, which makes scopes linkable. */
 function chosenScope(): string | undefined {
   const name = location.hash.slice(1)
   if (name === '') return undefined
@@ -24,7 +24,7 @@ function linkTo(scope: string): string {
   return `#${encodeURIComponent(scope.toWellFormed()).replaceAll('%2F', '/')}`
 }
 
-/** Where nobody has chosen a scope, the first one is shown for as long as it is in the first group. */
+/** The default selection is the first scope. It stays selected while it is in the first group. */
 function firstScope({ groups }: Summary, before: string | undefined): string | undefined {
   const scopes = groups[0]?.scopes ?? []
   return scopes.some(({ scope }) => scope === before) ? before : scopes[0]?.scope
@@ -52,7 +52,7 @@ function Page() {
     })
   }, [])
 
-  // As after any link within a page, a screen reader and the Tab key go on from there.
+  // Moves the focus as an in-page link would, for screen readers and the Tab key.
   const isOpen = useRef(false)
   useEffect(() => {
     if (isOpen.current) heading.current?.focus()

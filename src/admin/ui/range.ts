@@ -1,4 +1,4 @@
-/** Which part of the past a timeline shows, and what of it. */
+/** Chooses the time range and the lanes of a timeline. */
 import type { Lane } from '../diagnosis/diagnosis.ts'
 
 export interface Range {
@@ -6,14 +6,14 @@ export interface Range {
   readonly to: number
 }
 
-/** From this distance on, as a part of the timeline, two things are easy to tell apart. */
+/** The distance at which two events are easy to tell apart, as a fraction of the width. */
 const APART = 0.12
-/** What each event counts, compared with the next one. */
+/** The weight of an event relative to the next newer one. */
 const FADING = 0.85
 const SHORTEST_MS = 10_000
 /** Lengths go up in steps, so that the timeline stands still while `now` moves on. */
 const STEP = 1.15
-/** What is seen of the time before the first event. */
+/** The margin before the first event. */
 const BEFORE_PX = 48
 const MOST_WRITES = 60
 const MOST_OWNERS = 6
@@ -24,7 +24,7 @@ export interface Layout {
   readonly lanes: readonly Lane[]
   /** Owners before the range, and those for whom there is no room. */
   readonly earlier: readonly Lane[]
-  /** How many more ask for the scope. */
+  /** How many lease requesters are not shown. */
   readonly moreAsking: number
 }
 
@@ -49,7 +49,7 @@ export function layOut(lanes: readonly Lane[], now: number, width: number): Layo
   }
 }
 
-/** Nothing of it is left in the range, but that others own the scope. */
+/** Whether all of the lane's activity precedes the range. */
 function isBefore({ spans, marks }: Lane, { from }: Range): boolean {
   return (
     marks.every(({ at }) => at < from) && spans.every(({ is, to }) => is === 'over' || to < from)
@@ -57,13 +57,15 @@ function isBefore({ spans, marks }: Lane, { from }: Range): boolean {
 }
 
 /**
- * The range in which most of what matters can be told apart. So an owner from hours ago does not squeeze what
- * happened a minute ago, and five seconds that are long over do not shrink to a dot.
+ * Picks the range that best separates the important events. An owner from hours ago must not compress the last
+ * minute, and a short incident long ago must not shrink to a dot.
  */
 function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
   const events = inOrder([...lanes.flatMap(eventsOf).filter((at) => at < now), now])
   const writes = inOrder(lanes.flatMap(({ marks }) => timesOf(marks, 'write'))).slice(-MOST_WRITES)
-  const goesOn = lanes.some(({ spans, goesOnBy }) => goesOnBy !== undefined || spans.some(isOpen))
+  const goesOn = lanes.some(
+    ({ spans, unblockedBy }) => unblockedBy !== undefined || spans.some(isOpen),
+  )
   const gaps = [
     ...gapsIn(events, (age) => FADING ** age),
     // Writes matter only where little else has happened.
@@ -80,9 +82,9 @@ function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
   }
 
   const from = Math.min(best.from, best.to - SHORTEST_MS / 2)
-  const goesOnAt = Math.max(best.to, ...lanes.map(({ goesOnBy }) => goesOnBy ?? 0))
-  // What lies far ahead must not squeeze what has happened.
-  const to = goesOnAt - best.to > (best.to - from) / 2 ? best.to : goesOnAt
+  const unblockedAt = Math.max(best.to, ...lanes.map(({ unblockedBy }) => unblockedBy ?? 0))
+  // A distant deadline must not compress the past.
+  const to = unblockedAt - best.to > (best.to - from) / 2 ? best.to : unblockedAt
   const margin = BEFORE_PX / Math.max(width, 4 * BEFORE_PX)
   const needed = Math.max((to - from) / (1 - 1.5 * margin), SHORTEST_MS)
   const steps = Math.ceil(Math.log(needed / SHORTEST_MS) / Math.log(STEP))
@@ -91,7 +93,7 @@ function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
   return { from: begin, to: begin + length }
 }
 
-/** What a timeline should tell apart. Of a series, its first and its last. */
+/** The times that a timeline should separate. Only the first and last of a series count. */
 function eventsOf({ tookOver, spans, marks }: Lane): number[] {
   const refused = timesOf(marks, 'refused')
   const unknown = timesOf(marks, 'unknown')
@@ -118,14 +120,14 @@ interface Gap extends Range {
   readonly weight: number
 }
 
-/** What lies between each time and the next. `weigh` gets the number of times after them. */
+/** The gaps between consecutive times. `weigh` gets the number of later gaps. */
 function gapsIn(times: readonly number[], weigh: (age: number) => number): Gap[] {
   return times
     .slice(1)
     .map((to, i) => ({ from: times[i] ?? to, to, weight: weigh(times.length - 2 - i) }))
 }
 
-/** How much can be told apart in a range: a gap counts whole if it is wide enough. */
+/** Scores a range. A gap gets its full weight if it is wide enough. */
 function toldApart(gaps: readonly Gap[], from: number, to: number): number {
   const enough = Math.max(to - from, SHORTEST_MS) * APART
   return gaps

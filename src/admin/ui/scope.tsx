@@ -8,13 +8,13 @@ import { Timeline } from './timeline.tsx'
 const NEWEST = 12
 
 interface ScopeProps {
-  /** All about the scope, or why that cannot be shown. */
+  /** The scope's view, or the error. */
   readonly found: ScopeView | Problem
   readonly settings: Settings
   readonly now: number
 }
 
-/** What has become of a scope, and what to do about it. */
+/** The diagnosis of one scope. */
 export function Scope({ found, settings, now }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
   const { verdict, lanes, advice, events } = diagnosisOf(found, settings, now)

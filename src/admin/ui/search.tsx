@@ -27,7 +27,7 @@ export function Search({ choose }: { choose: (scope: string) => void }) {
           setFound(list)
           setAt(0)
         },
-        // The rest of the page says that the proxy is away.
+        // The rest of the page reports that the proxy is unreachable.
         () => undefined,
       )
     }, TYPING_MS)
@@ -104,9 +104,7 @@ export function Search({ choose }: { choose: (scope: string) => void }) {
         ))}
       </ul>
       <p class="none" role="status">
-        {found !== undefined &&
-          scopes.length === 0 &&
-          'No scope or holder matches.'}
+        {found !== undefined && scopes.length === 0 && 'No scope or holder matches.'}
       </p>
     </form>
   )

@@ -1,4 +1,4 @@
-/** Times by the clock of the reader. */
+/** Formats local times. */
 
 const MINUTE = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit' })
 const SECOND = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })

@@ -13,7 +13,7 @@ interface TimelineProps {
   readonly now: number
 }
 
-/** Who owned the scope when, and what they did: a lane for each owner, and for each who wants to be. */
+/** Ownership and writes over time, with a lane for each owner and each lease requester. */
 export function Timeline({ lanes, now }: TimelineProps) {
   const [width, setWidth] = useState(0)
   const measured = useRef<HTMLElement>(null)
@@ -69,13 +69,13 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
   )
 }
 
-/** What half a time takes, and half of "now". */
+/** Half the widths of a time label and of "now". */
 const HALF_TIME_PX = 32
 const HALF_NOW_PX = 16
 
 function Axis({ ticks, scale }: { readonly ticks: readonly Date[]; readonly scale: Scale }) {
   const { x, now, to, width, time } = scale
-  // Where the timeline ends before now, it says so at its end.
+  // If the range ends in the past, the "now" label stays at the right edge.
   const nowX = Math.min(x(now), width - HALF_NOW_PX)
   const hasRoom = (at: number) =>
     at > HALF_TIME_PX &&

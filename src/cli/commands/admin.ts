@@ -1,6 +1,6 @@
 /**
- * The commands for operators: each asks the running proxy over the socket in its data folder. Streams, signals
- * and exit codes are left to the host.
+ * The admin commands. Each calls the running proxy over its admin socket. The host handles streams, signals and
+ * exit codes.
  */
 import { userInfo } from 'node:os'
 import { pipeline } from 'node:stream/promises'
@@ -41,13 +41,13 @@ export interface Host {
   readonly output: Writable
   /** Called before a command does anything. */
   begin(): void
-  /** Calls `clean` when the process ends, however that comes. */
+  /** Calls `clean` when the process exits. */
   onExit(clean: () => void): void
-  /** Resolves when there is space for more. */
+  /** Resolves when the output can take more. */
   print(text: string): Promise<void>
-  /** Tells a person something that is not part of the output. */
+  /** Prints a message to standard error. */
   note(text: string): void
-  /** Says why nothing was done. `usage` tells that the command itself was wrong. */
+  /** Reports a failure. `usage` means that the command line was invalid. */
   fail(kind: 'usage' | 'failed', message: string): void
 }
 
@@ -76,7 +76,10 @@ export function addConsoleCommands(program: Command, host: Host): void {
 
   withJson(add('scopes', 'list scopes with their marks, holders, writes in flight and waiting clients', SCOPES_HELP)) // prettier-ignore
     .argument('[prefix]', 'only scopes that begin with this, such as /jobs/')
-    .option('--waiting', 'only scopes with waiting clients, and what blocks them; longest wait first')
+    .option(
+      '--waiting',
+      'only scopes with waiting clients, and what blocks them; longest wait first',
+    )
     .option('--held', 'only leased scopes')
     .action((prefix: string | undefined, flags: ScopesFlags) =>
       run(host, flags, (it) =>
@@ -139,7 +142,7 @@ async function run(
   }
 }
 
-/** Tells what to do next. */
+/** Suggests the next command. */
 function suggest({ host, again }: Run, what: string, next: string): void {
   host.note(`${what}: ${again(next)}`)
 }
@@ -184,13 +187,13 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
   }
 }
 
-/** The next items of a list that is printed bit by bit. */
+/** The next items of a streamed JSON array. */
 function jsonItems(items: readonly object[], listed: number): string {
   const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${sanitizedJson(item)}`) // prettier-ignore
   return lines.join('')
 }
 
-/** The proxy knows these without looking through all scopes. */
+/** Uses the overview, which needs no scan of all scopes. */
 async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): Promise<void> {
   const { host, proxy } = it
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
@@ -213,7 +216,7 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
   }
 }
 
-/** Says what is wrong with the fence itself, and what is missing because of that. */
+/** Reports store and replica errors, which make the output incomplete. */
 function warn(host: Host, { trouble, replicas }: Overview): void {
   if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
   for (const { address, trouble } of replicas) {
@@ -283,7 +286,7 @@ async function* historyPages(proxy: AdminClient, query: URLSearchParams, all: bo
   let earlier = new Set<string>()
   for (;;) {
     const value = (await proxy.ask({ path: `/history?${query.toString()}` })) as HistoryEntry[]
-    // Pages overlap, because entries take some time, and several may be of one moment.
+    // Pages overlap, because an entry spans a period, and several can share a timestamp.
     const fresh = value.filter((entry) => !earlier.has(JSON.stringify(entry)))
     yield fresh
     const last = fresh.at(-1)
@@ -322,7 +325,7 @@ async function change(
 const inLines = (texts: readonly string[], screen: Screen) =>
   texts.map((text) => paragraph([text], screen)).join('')
 
-/** Who does this, for the log and the history. */
+/** The operator's name, for the log and the history. */
 function userOf(env: NodeJS.ProcessEnv): string {
   const invoker = env['SUDO_USER']
   let user: string
@@ -341,7 +344,7 @@ async function backup(it: Run, file: string, force: boolean): Promise<void> {
   if (file === '-') {
     if (host.screen.columns !== undefined) throw new CommandError('a terminal cannot show a backup. Name a file, or redirect the output: fencing-proxy backup - > FILE', true) // prettier-ignore
     await pipeline(await copy(), host.output, { end: false })
-    // The shell has made the file, and lets everybody read it unless it was told otherwise.
+    // The shell created the file, which is world-readable with the usual umask.
     host.note('Keep this copy of the store private (chmod 600): it has the key that seals tokens.') // prettier-ignore
     return
   }

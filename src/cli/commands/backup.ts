@@ -1,4 +1,4 @@
-/** Writes the copy of the store to a file that is either whole or not there. */
+/** Writes a backup file atomically. */
 import { rmSync } from 'node:fs'
 import { link, lstat, open, rename, rm, type FileHandle } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
@@ -9,7 +9,7 @@ import { findUnexpanded, refusalOf } from '../../config/unexpanded.ts'
 import { CommandError, reasonOf } from '../admin-client.ts'
 
 export interface BackupHost {
-  /** Calls `clean` when the process ends, however that comes. */
+  /** Calls `clean` when the process exits. */
   onExit(clean: () => void): void
 }
 
@@ -57,7 +57,7 @@ async function isPresent(path: string): Promise<boolean> {
 const exists = (file: string) =>
   `${file} exists already. Choose another name, or replace it with --force`
 
-/** Unlike a rename, a link replaces nothing that has come meanwhile. */
+/** Unlike a rename, a link never replaces a file that was created meanwhile. */
 async function moveOnce(from: string, to: string): Promise<void> {
   try {
     await link(from, to)

@@ -1,7 +1,4 @@
-/**
- * Completion for shells, made from the commands as they are defined. The scripts are complete in themselves:
- * nothing is started when somebody presses Tab.
- */
+/** Generates shell completion from the command definitions. The scripts are self-contained: Tab starts no process. */
 import type { Command, Option } from 'commander'
 
 const SHELLS = { bash, zsh, fish } as const
@@ -27,7 +24,7 @@ interface Place {
   readonly path: string
   readonly commands: readonly Word[]
   readonly options: readonly Option[]
-  /** What may follow that begins with no dash. Files, if this is empty. */
+  /** Candidates for a word without a leading dash. If empty, file names are completed. */
   readonly words: readonly Word[]
 }
 

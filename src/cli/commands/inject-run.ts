@@ -1,4 +1,4 @@
-/** The three commands. They take plain values, and return what they would write. */
+/** `inject`, `inject check` and `inject serve`. They take plain values, and return their output. */
 import type { Log } from '../../base/log.ts'
 import { checkManifests } from '../../kubernetes/audit/check.ts'
 import { injectManifests } from '../../kubernetes/manifest.ts'

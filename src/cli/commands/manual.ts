@@ -1,7 +1,7 @@
-/** The manual page, made from the help of each command, in the language of man(7). */
+/** Generates the manual page in man(7) format from the help of each command. */
 import type { Command, Option } from 'commander'
 
-/** A command for those who make packages. People read the page with man(1). */
+/** A hidden command for packagers. */
 export function addManualCommand(program: Command, print: (text: string) => unknown): void {
   program
     .command('manual', { hidden: true })
@@ -61,6 +61,6 @@ function notesOf(command: Command): string[] {
   return notes === '' ? [] : ['.PP', '.nf', escaped(notes), '.fi']
 }
 
-/** Keeps dashes as they are typed, and lines from being read as requests. */
+/** Keeps dashes literal, and prevents lines from being read as roff requests. */
 const escaped = (text: string) =>
   text.replaceAll('\\', '\\e').replaceAll('-', '\\-').replace(/^(?=[.'])/gm, '\\&') // prettier-ignore

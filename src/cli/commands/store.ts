@@ -13,13 +13,13 @@ import { restore, type Restored } from '../../store/sqlite/restore.ts'
 
 export interface Host {
   /**
-   * The configuration in `file`, or undefined if it has mistakes, which are then told. It may lack the upstream and
-   * the routes. `data` is the data directory, if that was given.
+   * Loads the configuration in `file`, or reports its errors and returns undefined. The upstream and the routes
+   * are optional. `data` overrides the data directory.
    */
   load(file: string | undefined, data?: string): Config | undefined
   print(text: string): void
   say(message: string): void
-  /** Says why nothing was done. `usage` tells that the command itself was wrong. */
+  /** Reports a failure. `usage` means that the command line was invalid. */
   fail(kind: 'usage' | 'failed', message: string): void
 }
 
@@ -66,7 +66,7 @@ export function addStoreCommand(program: Command, host: Host): void {
     )
 }
 
-/** Where the image, the injector and the systemd unit have the data. */
+/** The data directory of the image, the injector and the systemd unit. */
 const INSTALLED = '/var/lib/fencing-proxy'
 
 export function addRestoreCommand(program: Command, host: Host): void {
@@ -99,15 +99,17 @@ async function runRestore(
   const isElsewhere = store.path === join('data', 'fence.db') && !existsSync('data') && existsSync(INSTALLED) // prettier-ignore
   const path = isElsewhere ? join(INSTALLED, 'fence.db') : store.path
   try {
-    const restored = await restore(file, path, crashSettleMs(config), (words) => host.say(words))
-    for (const words of tellRestored(restored, file, path)) host.say(words)
+    const restored = await restore(file, path, crashSettleMs(config), (message) =>
+      host.say(message),
+    )
+    for (const message of describeRestored(restored, file, path)) host.say(message)
   } catch (error) {
     if (!(error instanceof StoreError)) throw error
     host.fail('failed', error.message)
   }
 }
 
-function tellRestored(restored: Restored, file: string, path: string): string[] {
+function describeRestored(restored: Restored, file: string, path: string): string[] {
   const { marks, newest, kept, isLossy, aside } = restored
   const result = [`the store ${path} now has the marks of ${file} (${marks})`]
   if (kept > 0) {
@@ -160,8 +162,10 @@ async function runMigrate(host: Host, file: string | undefined, path: string) {
     }
     const { store: from } = await openStore({ type: 'sqlite', path, create: false }, events)
     try {
-      const migrated = await migrate(from, to, crashSettleMs(config), (words) => host.say(words))
-      for (const words of resultOf(migrated, store)) host.say(words)
+      const migrated = await migrate(from, to, crashSettleMs(config), (message) =>
+        host.say(message),
+      )
+      for (const message of resultOf(migrated, store)) host.say(message)
     } finally {
       await from.close()
     }
@@ -203,8 +207,8 @@ async function runResume(host: Host, file: string | undefined, text: string) {
   const config = host.load(file)
   if (config === undefined) return
   await withShared(host, config, async (storage, store) => {
-    // The replicas have stopped, but what they had sent may still be applied, and the store may have
-    // forgotten it.
+    // The replicas have stopped, but the upstream may still apply their writes, and the store may have lost its
+    // record of them.
     const waitMs = store.sessionTtlMs + crashSettleMs(config)
     host.say(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
     await new Promise((resolve) => setTimeout(resolve, waitMs))
@@ -213,7 +217,7 @@ async function runResume(host: Host, file: string | undefined, text: string) {
   })
 }
 
-/** Opens the store of `config` for `use`, and closes it. Tells what went wrong, if anything did. */
+/** Opens the store of `config` for `use`, and closes it. Reports store errors. */
 async function withShared(
   host: Host,
   { store }: Config,
@@ -231,7 +235,7 @@ async function withShared(
     return
   }
   const events: StoreEvents = {
-    // Whoever made the call tells it.
+    // The caller reports the error.
     failed: () => undefined,
     warned: (message) => host.say(message),
     died: () => undefined,

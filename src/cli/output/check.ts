@@ -19,7 +19,7 @@ export async function checkWarnings(config: Config): Promise<string[]> {
   return [...configWarnings(config), ...hiddenRoutes(config), ...(await unusableFiles(config))]
 }
 
-/** A warning for each route that never matches, because an earlier one takes everything that it could. */
+/** A warning for each route that an earlier route shadows completely. */
 export function hiddenRoutes(config: Config): string[] {
   const { all } = routesOf(config)
   return all.flatMap((later, i) => {
@@ -34,8 +34,8 @@ export function hiddenRoutes(config: Config): string[] {
 }
 
 /**
- * A warning for each group of files for TLS that cannot be used. It is no mistake in the configuration: the
- * files may be on another machine, or come later.
+ * A warning for each unusable set of TLS files. This is not a configuration error: the files may be on another
+ * machine, or be created later.
  */
 export async function unusableFiles({ tls, upstream }: Config): Promise<string[]> {
   const warnings: string[] = []
@@ -58,7 +58,7 @@ export function hasPassword({ store }: Config): boolean {
   )
 }
 
-/** One line for each path in `words`. A method may stand before it, in the same word or in its own. */
+/** One line for each path in `words`. A method may precede a path, in the same argument or a separate one. */
 export function explainPaths(config: Config, words: readonly string[]): string[] {
   const routes = routesOf(config)
   const headers = new RequestHeaders(headersFor(routes))
@@ -82,7 +82,7 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
   return lines
 }
 
-/** Request fields for every header that a scope uses. Their values show the name of the header. */
+/** Placeholder values for every header that a scope uses. Each shows the header's name. */
 function headersFor({ all }: Routes): string[] {
   const names = all.flatMap(({ scope }) => scope.flatMap((part) => (part.kind === 'header' ? part.name : []))) // prettier-ignore
   return ['Host', 'host', ...[...new Set(names)].flatMap((name) => [name, `{header.${name}}`])]

@@ -29,7 +29,7 @@ const TONES: Readonly<Record<HistoryEvent, Tone | undefined>> = {
 
 export const EVENTS = Object.keys(TONES)
 
-/** Lays out one page after the other. `scope` has a column if the entries are of several. */
+/** Returns a formatter for successive pages. `hasScopes` adds the scope column. */
 export function historyTable(
   screen: Screen,
   hasScopes: boolean,
@@ -63,7 +63,7 @@ export function historyTable(
     )
 }
 
-/** What clients do again and again. */
+/** Events that clients repeat. */
 const REPEATED: readonly HistoryEvent[] = [
   'write',
   'stale_write',
@@ -73,7 +73,7 @@ const REPEATED: readonly HistoryEvent[] = [
   'lease_refused',
 ]
 
-/** Makes one entry of those that say the same, as long as their scope has the same owner. */
+/** Merges equal entries while their scope keeps the same owner. */
 function folded(entries: readonly HistoryEntry[]): HistoryEntry[] {
   const lines: HistoryEntry[] = []
   const newest = new Map<string | undefined, Map<string, number>>()

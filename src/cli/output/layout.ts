@@ -1,4 +1,4 @@
-/** Lays text out for a terminal, a file or another program. Whatever is laid out here is made harmless, too. Pure. */
+/** Lays out and sanitizes text for a terminal, a file or a pipe. Pure. */
 import { styleText } from 'node:util'
 import stringWidth from 'string-width'
 import wrapAnsi from 'wrap-ansi'
@@ -6,7 +6,7 @@ import { sanitize } from './sanitize.ts'
 
 /** Where the text goes. */
 export interface Screen {
-  /** Undefined if nobody reads it there: then nothing is cut or wrapped. */
+  /** Undefined if the output is not a terminal. Then nothing is truncated or wrapped. */
   readonly columns: number | undefined
   readonly colours: boolean
 }
@@ -24,7 +24,7 @@ function paint(text: string, piece: Piece, { colours }: Screen): string {
 
 const textOf = (piece: Piece) => sanitize(typeof piece === 'string' ? piece : piece.text)
 
-/** One paragraph, each line of which begins with `indent`. Names that are very long lose their middle. */
+/** An indented paragraph. Very long names are truncated in the middle. */
 export function paragraph(words: readonly Piece[], screen: Screen, indent = ''): string {
   const { columns } = screen
   const longest = columns === undefined ? Infinity : columns * 2
@@ -42,14 +42,14 @@ const MIN_WIDTH = 20
 export interface Column {
   readonly title: string
   readonly align?: 'right'
-  /** The cells may lose their middle, down to this width. */
+  /** Cells may be truncated down to this width. */
   readonly atLeast?: number
-  /** Is left out where there is no space. The highest number goes first. */
+  /** Makes the column optional. If space is short, the highest number is dropped first. */
   readonly spare?: number
 }
 
 const GAP = '  '
-/** Longer cells stand out of their column where nothing is cut. */
+/** Outside a terminal, longer cells overflow their column. */
 const WIDEST = 60
 
 /**
@@ -119,7 +119,7 @@ function fit(
     if (over(fitted.map((width, at) => width && least(at))) <= 0) break
     fitted[i] = undefined
   }
-  // What can be left out gives way first, and then the widest.
+  // Optional columns shrink first, then the widest.
   for (let excess = over(fitted); excess > 0; excess = over(fitted)) {
     const [widest] = fitted
       .map((width = 0, i) => ({ i, width }))
@@ -141,7 +141,7 @@ export function cut(text: string, width: number): string {
     let taken = 0
     return part.filter((letter) => (taken += stringWidth(letter)) <= most)
   }
-  // No letter is longer than this many units, and those in the middle need no look.
+  // Segments only the two ends, allowing 12 code units for each grapheme.
   const [start, end] = [text.slice(0, width * 12), text.slice(-width * 12)].map((part) =>
     Array.from(letters.segment(part), ({ segment }) => segment),
   )

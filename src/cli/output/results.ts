@@ -1,4 +1,4 @@
-/** What `release`, `raise` and `reload` say of their results. Pure. */
+/** The output of `release`, `raise` and `reload`. Pure. */
 import type { Raised, Reloaded, ScopeView } from '../../admin/views.ts'
 
 /** `view` is the scope afterwards, if it could be read. */

@@ -1,15 +1,12 @@
 /**
- * Makes names harmless. Clients choose the names of scopes and holders, their paths and their request ids, and a
- * terminal obeys what it is sent: a name could erase lines, or write others. Pure.
+ * Sanitizes names for a terminal. Clients choose scopes, holder names, paths and request ids, and escape sequences
+ * in them could erase or forge lines. Pure.
  */
 
-/**
- * Characters that a terminal obeys, or that nobody sees: control characters, marks that turn the direction of
- * the text, line breaks, joiners, blanks of other kinds.
- */
+/** Control and invisible characters, including bidirectional marks, line breaks, joiners and unusual spaces. */
 const UNPLAIN = /[\u2800\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]|(?! )\p{Zs}/gu
 
-/** Accents pile up on one letter, over the lines above it. No language needs more than a few. */
+/** Stacked combining marks cover the lines above. No language needs more than a few. */
 const PILE = /(\p{M}{4})\p{M}+/gu
 
 /** Letters of scripts that run from right to left. */
@@ -30,7 +27,7 @@ function escaped(character: string): string {
   return `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`
 }
 
-/** JSON without a character that a terminal obeys. By itself it escapes only those below U+0020. */
+/** JSON that is safe for a terminal. `JSON.stringify` escapes only the control characters below U+0020. */
 export function sanitizedJson(value: unknown): string {
   return JSON.stringify(value).replace(UNPLAIN, (character) =>
     Array.from(

@@ -5,7 +5,7 @@ import { duration } from '../../admin/diagnosis/words.ts'
 import { table, type Screen } from './layout.ts'
 import { ago, ahead } from './time.ts'
 
-/** Lays out one page after the other. */
+/** Returns a formatter for successive pages. */
 export function scopeTable(screen: Screen): (rows: readonly ScopeRow[], now: number) => string {
   const layOut = table(
     [
@@ -35,7 +35,7 @@ export function scopeTable(screen: Screen): (rows: readonly ScopeRow[], now: num
 
 const NOBODY = '-'
 
-/** Who waits, since when, and for whom. In each of the scopes somebody waits. */
+/** Who waits, for how long, and for whom. Each of `scopes` must have a waiting client. */
 export function stuckTable(scopes: readonly Situation[], screen: Screen): string {
   const layOut = table(
     [
@@ -52,19 +52,19 @@ export function stuckTable(scopes: readonly Situation[], screen: Screen): string
       const { view, waiting, now } = situation
       const [first] = waiting
       const more = waiting.length > 1 ? ` +${waiting.length - 1}` : ''
-      const [behind, whose] = obstacleOf(situation)
+      const [behind, reason] = obstacleOf(situation)
       return [
         { text: view.scope, is: 'strong' },
         { text: (first?.who ?? NOBODY) + more, is: 'wait' },
         duration(now - (first?.since ?? now)),
         behind,
-        whose,
+        reason,
       ]
     }),
   )
 }
 
-/** Who is in the way, and with what. */
+/** The blocking client, and the reason. */
 function obstacleOf(situation: Situation): [string, string] {
   const { blocker, now } = situation
   switch (blocker?.is) {
@@ -73,8 +73,11 @@ function obstacleOf(situation: Situation): [string, string] {
       return [ownerName(situation, token), `${method} ${path}, no response yet`]
     }
     case 'settling': {
-      const { token, goesOnBy } = blocker
-      return [ownerName(situation, token), `may still take effect, for ${duration(goesOnBy - now)}`]
+      const { token, unblockedBy } = blocker
+      return [
+        ownerName(situation, token),
+        `may still take effect, for ${duration(unblockedBy - now)}`,
+      ]
     }
     case 'unseen':
       return [NOBODY, 'older writes, at another replica or from before a restart']

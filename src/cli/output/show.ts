@@ -1,4 +1,4 @@
-/** `fencing-proxy show`: the story of a scope. Pure. */
+/** `fencing-proxy show`: the diagnosis of a scope. Pure. */
 import type { Raiser, ScopeView, WriteView } from '../../admin/views.ts'
 import type { Diagnosis } from '../../admin/diagnosis/diagnosis.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
@@ -8,7 +8,7 @@ import { duration } from '../../admin/diagnosis/words.ts'
 const RECENT = 10
 const INDENT = '  '
 
-/** `commandOf` completes a command of the story, so that it reaches the same proxy. */
+/** `commandOf` adds flags to a suggested command, so that it reaches the same proxy. */
 export function showDiagnosis(
   view: ScopeView,
   diagnosis: Diagnosis,
@@ -71,13 +71,13 @@ function raiserOf({ raisedBy }: ScopeView): string {
   return raisedBy === undefined ? '' : ` by ${raisedBy.by ?? nameOf(raisedBy)}`
 }
 
-/** Who sent a write. If it does not say, the history may know who had the lease of its token. */
+/** Names the sender of a write. If the write has no holder, the history may have one for its token. */
 function writerOf({ history }: ScopeView, write: WriteView): string {
   const holder = history.find(({ token, holder }) => token === write.token && holder !== undefined)?.holder // prettier-ignore
   return nameOf({ ...(holder !== undefined && { holder }), ...write })
 }
 
-/** The best name that there is for who sent something. */
+/** The most specific known name of a sender. */
 function nameOf({ holder, client, remote }: Raiser): string {
   return holder ?? client ?? remote ?? 'somebody'
 }

@@ -1,4 +1,4 @@
-/** Times as people say them. Pure. */
+/** Relative times. Pure. */
 import { parseDays, parseDuration } from '../../base/duration.ts'
 import { duration } from '../../admin/diagnosis/words.ts'
 

@@ -5,14 +5,14 @@ import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts
 import { NEW_TABLE, Table, type RowUpdate, type NewRow } from './table.ts'
 
 /**
- * The file that holds the history: whether it can be used, and how large it may be. Everything here blocks,
- * and runs in the history's thread.
+ * Opens the history file, limits its size, and recovers from errors. All calls block, and run in the history's
+ * thread.
  *
- * The store needs the disk more than the history does. So the history leaves `maxBytes` of it free, or a
- * quarter of a small disk. Where less is free, it gives its own room back, down to nothing.
+ * The store needs the disk more than the history does. So the history leaves `maxBytes` free, or a quarter of a
+ * small disk. If less is free, the history shrinks, if necessary to nothing.
  *
- * Several processes may use the file at the same time, for example when one takes over from another. Each of
- * them may replace it, and an operator may remove it. So each looks now and then whether it is still in place.
+ * Several processes may share the file, for example during a handover. Any of them may replace it, and an operator
+ * may delete it. So each process checks periodically that it still has the current file.
  */
 
 /** "fenh" */
@@ -28,16 +28,16 @@ export interface Limits {
   readonly maxBytes: number
 }
 
-/** If the history has to be kept in memory, it is not larger than this. */
+/** The size limit of the in-memory fallback. */
 const MAX_IN_MEMORY = 8 * 1024 * 1024
 
 /** How long to wait for another process that writes. */
 const BUSY_MS = 200
 
-/** How often to look at the size of the file and the room on the disk. */
-const LOOK_EVERY_MS = 1_000
+/** How often to check the file size and the free disk space. */
+const CHECK_EVERY_MS = 1_000
 
-/** How old more than the oldest entry may become. Each time that some are deleted takes the disk some work. */
+/** How long entries may outlive `keepMs`. Deleting them in batches saves disk writes. */
 const LATE_MS = 60_000
 
 /** After an error of any method, call `recover`. */
@@ -45,17 +45,17 @@ export class HistoryFile {
   readonly #limits: Limits
   readonly #path: string
   readonly #warned: (message: string) => void
-  /** Undefined while it cannot be opened. Everybody who needs it tries again. */
+  /** Undefined while the file cannot be opened. Each use tries again. */
   #opened: Table | undefined
-  /** Tells whether the file is still in place. */
+  /** Detects that the file was replaced or deleted. */
   #inode: number | undefined
   #isInMemory = false
-  #lookedAt = -Infinity
+  #checkedAt = -Infinity
   /** How large the file may be now. */
   #allowed = Infinity
   /** The disk is so full that nothing may be written. */
   #isShort = false
-  /** How often it could not be used since it was written last. */
+  /** Failures since the last successful write. */
   #failures = 0
 
   constructor(limits: Limits, warned: (message: string) => void) {
@@ -76,16 +76,16 @@ export class HistoryFile {
     return this.#table.find(query)
   }
 
-  /** Deletes some of what is too old or too much. Returns whether there may be more. */
+  /** Deletes one batch of expired or excess entries. Returns whether there may be more. */
   tidy(): boolean {
-    if (performance.now() - this.#lookedAt > LOOK_EVERY_MS) this.#look()
+    if (performance.now() - this.#checkedAt > CHECK_EVERY_MS) this.#check()
     const table = this.#table
     const since = Date.now() - this.#limits.keepMs
     let deleted = 0
     if (table.oldest < since - LATE_MS) deleted = table.deleteBefore(since)
     else if (table.size > this.#allowed) deleted = table.deleteSome()
     if (deleted > 0) table.shrink()
-    else if (this.#isShort) this.#tell(ALMOST_FULL)
+    else if (this.#isShort) this.#reportFailure(ALMOST_FULL)
     return deleted > 0
   }
 
@@ -95,18 +95,18 @@ export class HistoryFile {
     table?.close()
   }
 
-  /** Does what can be done about an error, and says what is wrong. */
+  /** Tries to recover from an error, and returns a message for the operator. */
   recover(error: unknown): string {
     const code = codeOf(error)
     if (error instanceof HistoryError) return error.message
     const why = `${code}: ${error instanceof Error ? error.message : String(error)}`
     if (/^SQLITE_(CORRUPT|NOTADB)/.test(code)) return this.#replace(why)
     if (/^(SQLITE_FULL|ENOSPC|EDQUOT)/.test(code)) {
-      this.#giveWay()
-      return this.#tell(`the disk is full; free some space (${why})`)
+      this.#freeSpace()
+      return this.#reportFailure(`the disk is full; free some space (${why})`)
     }
     if (/^(SQLITE_BUSY|SQLITE_IOERR(?!_SHM)|EIO)/.test(code)) {
-      return this.#tell(`the file cannot be used now (${why})`)
+      return this.#reportFailure(`the file cannot be used now (${why})`)
     }
     return this.#stayInMemory(why)
   }
@@ -119,8 +119,8 @@ export class HistoryFile {
     return (this.#opened = new Table(db))
   }
 
-  #look(): void {
-    this.#lookedAt = performance.now()
+  #check(): void {
+    this.#checkedAt = performance.now()
     const { folder, maxBytes } = this.#limits
     if (this.#isInMemory) {
       this.#allowed = Math.min(maxBytes, MAX_IN_MEMORY)
@@ -133,12 +133,12 @@ export class HistoryFile {
     const free = bavail * bsize
     // The rest of `maxBytes` is for the `-wal`.
     this.#allowed = Math.min(maxBytes * 0.8, size + free - reserve)
-    // Not at `reserve`, or a history that has filled the disk up to there would stop again and again.
+    // Below `reserve`, or a history that has grown to its limit would keep stopping.
     this.#isShort = free < reserve / 2
   }
 
-  /** To delete entries takes some room, too. If there is none, the file goes as a whole. */
-  #giveWay(): void {
+  /** Deleting entries needs space too. If there is none, deletes the whole file. */
+  #freeSpace(): void {
     try {
       this.#table.deleteSome()
       this.#table.shrink()
@@ -148,7 +148,7 @@ export class HistoryFile {
     }
   }
 
-  /** Moves a damaged file away, where it takes the place of an earlier one. */
+  /** Renames a corrupt file, replacing any earlier one. */
   #replace(why: string): string {
     this.close()
     const aside = `${this.#path}.damaged`
@@ -168,7 +168,7 @@ export class HistoryFile {
   }
 
   #stayInMemory(why: string): string {
-    if (this.#isInMemory) return this.#tell(why)
+    if (this.#isInMemory) return this.#reportFailure(why)
     this.close()
     this.#isInMemory = true
     const message = `the history is kept in memory only, and is lost with a restart, because ${this.#path} cannot be written (${why})`
@@ -176,15 +176,15 @@ export class HistoryFile {
     return message
   }
 
-  #tell(why: string): string {
+  #reportFailure(why: string): string {
     const message = `no history is written to ${this.#path}: ${why}`
-    // The first failure may be over at once, and costs nothing.
+    // A single failure may be transient, and loses nothing.
     if (++this.#failures === 2) this.#warned(message)
     return message
   }
 }
 
-/** Finds entries that are in no file, because the disk does not take them. That is when people want to see them. */
+/** Searches entries that could not be written. Operators need them most during a disk failure. */
 export function findAmong(unwritten: readonly NewRow[], query: HistoryQuery): HistoryEntry[] {
   const db = new Database(':memory:')
   try {
@@ -203,8 +203,8 @@ const SUFFIXES = ['', '-wal', '-shm']
 
 function openFile(path: string): Database.Database {
   try {
-    // SQLite would let everybody read it. It gives the `-wal` the mode of the file. The file must not be
-    // opened here if it exists: it may be the store, and to close it would drop the store's lock.
+    // SQLite would make the file world-readable, and the `-wal` inherits its mode. An existing file must not be
+    // opened here: it may be the store, and closing it would drop the store's lock.
     closeSync(openSync(path, 'wx', MODE))
   } catch (error) {
     if (codeOf(error) !== 'EEXIST') throw error
@@ -219,7 +219,7 @@ function setUp(db: Database.Database): void {
   try {
     const tables = db.prepare<[], number>('SELECT count(*) FROM sqlite_schema').pluck().get() ?? 0
     if (tables > 0) checkOwner(db)
-    // Only counts before there is a table.
+    // Takes effect only before the first table is created.
     db.pragma('auto_vacuum = INCREMENTAL')
     db.pragma('journal_mode = WAL')
     // A power failure may cost the latest entries. A crash of the process costs none that was written.

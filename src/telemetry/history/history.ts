@@ -2,23 +2,23 @@ import type { Sender } from '../../base/sender.ts'
 import type { Token } from '../../base/token.ts'
 
 /**
- * Who held what when, and what was refused, for people who want to know later. It is kept beside the
- * marks, but nothing depends on it: it never makes a write wait, and where a disk is slow or full, entries
- * are lost.
+ * A record of owners, refusals and manual changes, used only for diagnosis. It never delays a write. If the disk
+ * is slow or full, entries are lost.
  */
 export interface History {
   /**
-   * Notes something that has happened. Returns at once, and never throws. What happens again within the same
-   * minute, to the same scope, token and holder and with the same result, is one entry with a count.
+   * Records an event. Returns at once, and never throws. Events in the same minute with the same scope, token,
+   * holder and result become one entry with a count.
    *
-   * `sender` is called now or not at all. The entry has the sender of its first, and then of a recent one.
+   * `sender` is called synchronously or not at all. An entry starts with its first sender, and is updated to a
+   * recent one.
    */
   note(happened: NewEvent, sender?: () => Sender): void
 
-  /** The newest entries first, with all that was noted so far. Rejects with a `HistoryError`. */
+  /** Newest first, including entries that are not written yet. Rejects with a `HistoryError`. */
   find(query: HistoryQuery): Promise<HistoryEntry[]>
 
-  /** Writes what is left, for a second at the most. */
+  /** Flushes pending entries, for at most a second. */
   close(): Promise<void>
 }
 
@@ -32,7 +32,7 @@ export type HistoryEvent =
   | 'started'
   | 'stopped'
   | 'reloaded'
-  /** Writes of the owner that the upstream has answered. */
+  /** Writes of the owner that got an upstream response. */
   | 'write'
   /** The scope has its first mark, or a newer one. */
   | 'takeover'
@@ -40,7 +40,7 @@ export type HistoryEvent =
   | 'lease_expired'
   | 'lease_released'
   | 'lease_abandoned'
-  /** Somebody asked for a lease, and another holds it. */
+  /** A client requested a lease that another client holds. */
   | 'lease_refused'
   | 'stale_write'
   | 'unissued_write'
@@ -50,12 +50,12 @@ export type HistoryEvent =
   | 'barrier_timeout'
   | 'superseded'
   | 'outcome_unknown'
-  /** By hand. */
+  /** Manual overrides. */
   | 'released_by_hand'
   | 'raised_by_hand'
   /**
-   * Some entries are missing, because there were too many at a time, or the disk did not take them. `count`
-   * says how much has happened, and `result` what, unless it was several things.
+   * Events were dropped by the rate limit, or because the disk failed. `count` is their number. `result` is their
+   * type, unless there were several.
    */
   | 'left_out'
   /** A write took longer than its route's `settle`. */
@@ -67,17 +67,17 @@ export interface NewEvent {
   readonly route?: string | undefined
   readonly scope?: string | undefined
   readonly token?: Token | undefined
-  /** The mark that decided, if it was not the token: the one before a takeover, or the higher one of a refusal. */
+  /** The previous mark of a takeover, or the higher mark that caused a refusal. */
   readonly mark?: Token | undefined
   /** Who holds, held or wants the lease. */
   readonly holder?: string | undefined
   /** The reason of a refusal or of an unknown outcome. */
   readonly result?: string | undefined
-  /** The user of the system who did it by hand. */
+  /** For a manual change, the operator's system user. */
   readonly by?: string | undefined
 }
 
-/** An entry as it is read. Everything is as JSON has it. */
+/** An entry as queries return it. All values are JSON. */
 export interface HistoryEntry {
   readonly event: HistoryEvent
   /** The first of `count`, as ISO 8601. */
@@ -100,14 +100,14 @@ export interface HistoryEntry {
   readonly method?: string
   /** Without its query. */
   readonly path?: string
-  /** Which replica has noted it, if it was another one than the one that answers. */
+  /** The replica that recorded it, unless it is the responding one. */
   readonly replica?: string
 }
 
 export interface HistoryQuery {
   readonly scope?: string
   readonly events?: readonly HistoryEvent[]
-  /** Part of a scope, or of the name or address of a holder or client. Upper and lower case are the same. */
+  /** A case-insensitive substring of a scope, holder, client name or address. */
   readonly text?: string
   /** Entries that end at this time or later, in ms since 1970. */
   readonly since?: number

@@ -15,33 +15,33 @@ import { Tally, type Entry } from './tally.ts'
 import type { Responses, Requests, FromThread, ToThread } from './worker.ts'
 
 export interface HistorySettings extends Limits {
-  /** Called with what an operator should know, such as that the history can be kept in memory only. */
+  /** Receives warnings for the operator, such as a fallback to memory. */
   readonly warned: (message: string) => void
   /** The time in ms since 1970. */
   readonly now?: () => number
 }
 
 /**
- * Keeps the history in `history.db` in a folder. Returns at once and never throws: where the disk is slow, full
- * or read-only, that costs history and nothing else.
+ * Opens `history.db` in a directory. Returns at once and never throws. A slow, full or read-only disk only loses
+ * history.
  */
 export function openHistory(settings: HistorySettings): History {
   return new SqliteHistory(settings)
 }
 
-/** So often what is new is written. A crash loses no more than this. */
+/** The flush interval. A crash loses no more than this. */
 const WRITE_EVERY_MS = 100
 
-/** When to try again if the disk has not taken it. */
+/** The delay after a failed flush. */
 const RETRY_AFTER_MS = 1_000
 
 const FIND_WITHIN_MS = 2_000
 const CLOSE_WITHIN_MS = 1_000
 
-/** How many may search at a time. While the disk hangs, more would only pile up. */
+/** Limits pending searches, which would pile up while the disk hangs. */
 const MAX_SEARCHES = 32
 
-/** Somebody who waits for an answer of the thread. */
+/** A pending request to the thread. */
 interface Waiting {
   readonly resolve: (response: never) => void
   readonly reject: (error: HistoryError) => void
@@ -53,7 +53,7 @@ class SqliteHistory implements History {
   readonly #settings: HistorySettings
   /** Runs until the history closes: after an upgrade its code could not be loaded again. */
   #thread: Worker | undefined
-  /** In the order in which the thread answers. */
+  /** In the order in which the thread responds. */
   readonly #waiting: Waiting[] = []
   /** Set while something waits to be written, or is being written. */
   #timer: NodeJS.Timeout | undefined
@@ -61,8 +61,8 @@ class SqliteHistory implements History {
   #saved: Promise<unknown> = Promise.resolve()
   #searches = 0
   /**
-   * Resolves when no search is under way. They come one after the other, so that what is new is written in between,
-   * and those that nobody waits for any more are left out.
+   * Resolves when no search is running. Searches run one at a time, so that flushes can run in between, and
+   * searches that have timed out are skipped.
    */
   #searched = Promise.resolve()
   /** Why there is no history any more. */
@@ -87,7 +87,7 @@ class SqliteHistory implements History {
     })
     let cause: unknown
     thread.on('message', (message: FromThread) => {
-      if (message.say === 'warned') warned(message.message)
+      if (message.kind === 'warned') warned(message.message)
       else this.#onMessage(message)
     })
     thread.on('error', (error) => (cause = error))
@@ -113,7 +113,7 @@ class SqliteHistory implements History {
     let isWanted = true
     const search = this.#searched.then(async () => {
       if (!isWanted) return
-      // At least one, since all may have been taken, and be put back in a moment.
+      // At least one: a running flush may hold all entries, and then fail and put them back.
       const isWritten = await this.#save(Math.max(1, this.#tally.waiting))
       const unwritten = isWritten ? [] : changesOf(this.#tally.newest).fresh
       entries = await this.#ask('find', { query, unwritten })
@@ -142,8 +142,8 @@ class SqliteHistory implements History {
     }
     await within(monotonicClock, CLOSE_WITHIN_MS, stop())
     this.#end('the history is closed')
-    // If the disk hangs, the thread ends later. To terminate it could abort the whole process: better-sqlite3
-    // cannot throw an error in a thread that is being terminated.
+    // If the disk hangs, the thread ends later. Terminating it could abort the process: better-sqlite3 cannot
+    // throw an error in a thread that is being terminated.
     this.#thread?.unref()
   }
 
@@ -156,7 +156,7 @@ class SqliteHistory implements History {
     }, ms)
   }
 
-  /** Writes at least so many entries. Resolves to false if the disk does not take them. */
+  /** Writes at least `least` entries, if that many are pending. Resolves to false on failure. */
   #save(least: number): Promise<boolean> {
     const saving = this.#saved.then(async () => {
       for (let left = least; left > 0;) {
@@ -177,7 +177,7 @@ class SqliteHistory implements History {
     return saving
   }
 
-  #ask<Kind extends keyof Requests>(ask: Kind, about: Requests[Kind]): Promise<Responses[Kind]> {
+  #ask<Kind extends keyof Requests>(ask: Kind, args: Requests[Kind]): Promise<Responses[Kind]> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) {
         reject(this.#ended)
@@ -191,13 +191,13 @@ class SqliteHistory implements History {
         return
       }
       this.#waiting.push({ resolve, reject })
-      this.#thread.postMessage({ ask, about })
+      this.#thread.postMessage({ ask, args })
     })
   }
 
-  #onMessage(message: Exclude<FromThread, { say: 'warned' }>): void {
+  #onMessage(message: Exclude<FromThread, { kind: 'warned' }>): void {
     const first = this.#waiting.shift()
-    if (message.say === 'answered') first?.resolve(message.response as never)
+    if (message.kind === 'response') first?.resolve(message.response as never)
     else first?.reject(new HistoryError(message.why))
   }
 
@@ -209,14 +209,14 @@ class SqliteHistory implements History {
 }
 
 function endOf(thread: Worker): Promise<unknown> {
-  thread.postMessage({ ask: 'close', about: undefined } satisfies ToThread)
+  thread.postMessage({ ask: 'close', args: undefined } satisfies ToThread)
   return new Promise((resolve) => thread.once('exit', resolve))
 }
 
 const SLOW =
   'the history does not respond in time; its disk is slow, or the query is too broad; query one scope or a shorter period'
 
-/** With V8's own limits, the thread would take some ten MB more. */
+/** With V8's default limits, the thread would use about 10 MB more. */
 const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 2, maxOldGenerationSizeMb: 64 }
 
 function changesOf(batch: readonly Entry[]): Requests['write'] {

@@ -4,8 +4,8 @@ import { HistoryError, type HistoryEntry, type HistoryEvent, type HistoryQuery }
 import type { SenderColumns } from './tally.ts'
 
 /**
- * The id of an entry is the time at which it began, in µs since 1970. Those of the same millisecond are
- * numbered through. So every index has its entries in the order of time.
+ * An entry's id is its start time in µs since 1970. Entries of the same millisecond are numbered consecutively. So
+ * every index is in chronological order.
  */
 export const NEW_TABLE = `
   CREATE TABLE IF NOT EXISTS entries (
@@ -47,7 +47,7 @@ export type NewRow = readonly [
   state: State,
 ]
 
-/** What has become of an entry that was written before. */
+/** An update to an entry that is already written. */
 export type RowUpdate = readonly [id: number, state: State]
 
 export type State = readonly [
@@ -58,26 +58,26 @@ export type State = readonly [
   sender: string | undefined,
 ]
 
-/** At most so many entries are deleted at a time. Others can ask in between. */
-const PIECE = 1_000
+/** The most entries deleted at a time, so that requests can run in between. */
+const DELETE_BATCH = 1_000
 
 /**
- * No search answers more entries, because hostile clients can make each of them several KiB long. If the
- * thread's heap was full, better-sqlite3 would abort the whole process.
+ * Limits search results, because clients can make each entry several KiB long. If the thread ran out of heap,
+ * better-sqlite3 would abort the process.
  */
 const MAX_FOUND = 1_000
 
-/** How long a search for text may take, and how many entries it searches before it looks at the time. */
+/** The time limit of a text search, and how many entries it scans between checks of the clock. */
 const SEARCH_WITHIN_MS = 1_000
 const SEARCHED_AT_ONCE = 50_000
 
-/** The last time that JavaScript knows is too large for an id. This is in the year 2255. */
+/** The largest `Date` is too large for an id. This is in the year 2255. */
 const MAX_TIME = Math.floor(Number.MAX_SAFE_INTEGER / 1000)
 
-/** No entry but `left_out` lasts for longer. */
+/** The longest time that an entry spans, except for `left_out`. */
 const LONGEST_MS = 60_000
 
-/** The entries, and what can be asked of them. Every method throws the errors of SQLite. */
+/** The table of entries. Every method may throw SQLite errors. */
 export class Table {
   readonly #db: Database
   readonly #sql: ReturnType<typeof prepare>
@@ -128,7 +128,7 @@ export class Table {
     let end = before * 1000
     while (ids.length < limit && end > earliest) {
       if (performance.now() > deadline) throw new HistoryError(tooLong(end))
-      // No index helps to find text. So the newest entries are searched first, and then the next.
+      // A text search cannot use an index. So it scans in batches, newest first.
       const piece = text === undefined ? undefined : this.#sql.skip.get(end, SEARCHED_AT_ONCE)
       const start = Math.max(earliest, piece ?? 0)
       ids.push(...this.#search(query, start, end, limit - ids.length))
@@ -137,7 +137,7 @@ export class Table {
     return ids.flatMap((id) => this.#sql.read.all(id).map(entryOf))
   }
 
-  /** The ids of what was found from `start` to before `end`. */
+  /** The matching ids from `start` (inclusive) to `end` (exclusive). */
   #search(query: HistoryQuery, start: number, end: number, limit: number): number[] {
     const { scope, text, since } = query
     const search = (event: string | undefined) => {
@@ -156,7 +156,7 @@ export class Table {
         .pluck()
         .all({ start, end, since, scope, event, text, limit })
     }
-    // Each event is searched alone, because the index has one in the order of time, but not several.
+    // One query per event, because the index is chronological only within an event.
     const ids = (query.events ?? [undefined]).flatMap(search)
     return ids.sort((a, b) => b - a).slice(0, limit)
   }
@@ -166,24 +166,21 @@ export class Table {
     return (this.#sql.oldest.get() ?? Infinity) / 1000
   }
 
-  /** Deletes some that began before `time`. Returns how many. */
+  /** Deletes one batch of entries that began before `time`. Returns their number. */
   deleteBefore(time: number): number {
-    const { changes } = this.#sql.deleteBefore.run(time * 1000, PIECE)
+    const { changes } = this.#sql.deleteBefore.run(time * 1000, DELETE_BATCH)
     if (changes > 0) this.#counts = undefined
     return changes
   }
 
-  /**
-   * Deletes the oldest entries of the event that has the most, and returns how many. So what happens all the
-   * time does not push out what is rare.
-   */
+  /** Deletes the oldest entries of the most frequent event type, so that rare events survive. Returns their number. */
   deleteSome(): number {
     this.#counts ??= new Map(this.#sql.count.all())
     const [most] = [...this.#counts].sort(([, a], [, b]) => b - a)
     if (most === undefined) return 0
     const [event, count] = most
-    // Entries may be so long that there are not many.
-    const piece = Math.min(PIECE, Math.ceil(count / 4))
+    // A full history may have few entries, if they are long.
+    const piece = Math.min(DELETE_BATCH, Math.ceil(count / 4))
     const { changes } = this.#sql.deleteOldest.run(event, piece)
     // Another process may have written or deleted some, too.
     if (changes === 0 || changes < piece) this.#counts = undefined
@@ -191,7 +188,7 @@ export class Table {
     return changes
   }
 
-  /** Gives the room of what was deleted back to the file system. */
+  /** Returns free pages to the file system. */
   shrink(): void {
     this.#db.pragma('incremental_vacuum')
     this.#db.pragma('wal_checkpoint(TRUNCATE)')
@@ -258,7 +255,6 @@ function textOf(token: Token | undefined): string | undefined {
   return token === undefined ? undefined : formatToken(token)
 }
 
-/** As SQLite has it. */
 interface Row {
   readonly id: number
   readonly until: number

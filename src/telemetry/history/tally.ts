@@ -3,25 +3,25 @@ import type { Token } from '../../base/token.ts'
 import type { NewEvent, HistoryEvent } from './history.ts'
 
 /**
- * Counts what happens, until it is written. This runs for every write that the proxy answers, so it must
- * cost next to nothing. What it keeps must not refer to a request: V8 would move the requests of the last
- * tenth of a second to its old generation, and that costs more than everything else here.
+ * Aggregates events until they are written. This runs for every proxied write, so it must be very cheap. Entries
+ * must not reference a request: V8 would promote the last 100 ms of requests to its old generation, which costs
+ * more than everything else here.
  *
- * Thousands of new entries in a second would soon push all others out of the history. So each event may
- * begin some hundred entries in ten seconds, and less in one scope. The rest is only counted, as `left_out`.
+ * Thousands of new entries per second would soon displace the rest of the history. So new entries are rate-limited
+ * per event type and per scope. The excess is only counted, as `left_out`.
  */
 export class Tally {
   #minute = NaN
-  /** The entries of this minute: the newest of each scope, which leads to the others. */
+  /** This minute's entries: a linked list for each scope, newest first. */
   readonly #entries = new Map<string, Entry>()
   #window = NaN
-  /** How many entries each event has begun in this window. */
+  /** New entries per event type in this window. */
   readonly #begun = new Map<HistoryEvent, number>()
   /** New entries that wait to be written. */
   readonly #fresh: Entry[] = []
   /** Entries that were written and have changed. */
   readonly #changed: Entry[] = []
-  /** Counts what happens while too many wait. */
+  /** Counts events while the queue is full. */
   #overflow: Entry | undefined
 
   /** `now` is in ms since 1970. */
@@ -59,7 +59,7 @@ export class Tally {
     return batch
   }
 
-  /** The newest of those that wait and are in no file yet. */
+  /** The newest entries that have never been written. */
   get newest(): Entry[] {
     return this.#fresh.slice(-MAX_FRESH)
   }
@@ -74,7 +74,7 @@ export class Tally {
   /** The entries could not be written. */
   putBack(batch: readonly Entry[]): void {
     for (const entry of batch.toReversed()) {
-      // If it is, it has changed since.
+      // It has changed meanwhile, and is queued already.
       if (entry.isWaiting) continue
       entry.isWaiting = true
       this.#queueOf(entry).unshift(entry)
@@ -137,18 +137,18 @@ export class Tally {
 const MINUTE_MS = 60_000
 const WINDOW_MS = 10_000
 
-/** How many entries an event may begin in ten seconds. */
+/** The limit of new entries per event type in ten seconds. */
 export const MAX_PER_EVENT = 500
-/** How many entries an event may begin in a minute in one scope. */
+/** The limit of new entries per event type and scope in a minute. */
 export const MAX_PER_SCOPE = 60
-/** How many new entries wait while the disk does not take them. */
+/** The queue limit while the disk fails. */
 export const MAX_WAITING = 5000
 
 /** How many are written at a time. */
 const MAX_FRESH = 500
 const MAX_CHANGED = 100
 
-/** What has happened in one minute, to the same scope, token and holder. */
+/** One minute of equal events with the same scope, token and holder. */
 export class Entry {
   readonly event: HistoryEvent
   readonly route: string | undefined
@@ -163,9 +163,9 @@ export class Entry {
   mark: Token | undefined
   until: number
   count = 0
-  /** Who sent a recent one, as `textOf` has it. */
+  /** A recent sender, encoded by `textOf`. */
   sender: string | undefined
-  /** What the thread calls it. Undefined until it is written. */
+  /** The row id. Undefined until the entry is written. */
   id: number | undefined
   /** It is new or has changed, and waits to be written. */
   isWaiting = false
@@ -198,10 +198,10 @@ export class Entry {
 
 const MAX_SCOPE = 1024
 const MAX_TEXT = 512
-/** For each of the texts about the sender. */
+/** The length limit of each sender column. */
 const MAX_SENDER = 300
 
-/** Where V8 takes a part of a string, the part keeps the whole of it in memory. So what stays is copied. */
+/** In V8, a slice keeps its whole parent string alive. So retained strings are copied. */
 function copyOf(text: string | undefined, most: number): string | undefined {
   return text === undefined ? undefined : Buffer.from(text.slice(0, most)).toString()
 }
@@ -215,7 +215,7 @@ export type SenderColumns = readonly [
   path: string | null,
 ]
 
-/** `SenderColumns` as JSON. That is a copy, too, and cheaper than one of each field. */
+/** `SenderColumns` as JSON. This also copies the strings, and is cheaper than copying each. */
 function textOf({ requestId, remote, client, traceId, method, path }: Sender): string {
   const texts = [requestId, remote, client, traceId, method, path]
   return JSON.stringify(texts.map((text) => text?.slice(0, MAX_SENDER)))

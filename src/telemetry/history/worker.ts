@@ -6,10 +6,10 @@ import type { RowUpdate, NewRow } from './table.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
 
-/** What can be asked of the thread. */
+/** Requests to the thread. */
 export interface Requests {
   readonly write: { readonly fresh: readonly NewRow[]; readonly changed: readonly RowUpdate[] }
-  /** `unwritten` are new entries that the disk has not taken. */
+  /** `unwritten` are new entries that could not be written. */
   readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly NewRow[] }
 }
 
@@ -21,21 +21,21 @@ export interface Responses {
 
 export type ToThread =
   | {
-      readonly [Kind in keyof Requests]: { readonly ask: Kind; readonly about: Requests[Kind] }
+      readonly [Kind in keyof Requests]: { readonly ask: Kind; readonly args: Requests[Kind] }
     }[keyof Requests]
-  | { readonly ask: 'close'; readonly about: undefined }
+  | { readonly ask: 'close'; readonly args: undefined }
 
 export type FromThread =
-  | { readonly say: 'answered'; readonly response: Responses[keyof Responses] }
-  | { readonly say: 'failed'; readonly why: string }
-  /** Something that an operator should know. Answers nothing. */
-  | { readonly say: 'warned'; readonly message: string }
+  | { readonly kind: 'response'; readonly response: Responses[keyof Responses] }
+  | { readonly kind: 'failed'; readonly why: string }
+  /** A warning for the operator. Not a response to a request. */
+  | { readonly kind: 'warned'; readonly message: string }
 
 const TIDY_EVERY_MS = 1_000
 
 function run(port: MessagePort, limits: Limits): void {
-  const tell = (message: FromThread) => port.postMessage(message)
-  const file = new HistoryFile(limits, (message) => tell({ say: 'warned', message }))
+  const post = (message: FromThread) => port.postMessage(message)
+  const file = new HistoryFile(limits, (message) => post({ kind: 'warned', message }))
   let timer: NodeJS.Timeout
   const tidy = () => {
     let isMore = false
@@ -44,7 +44,7 @@ function run(port: MessagePort, limits: Limits): void {
     } catch (error) {
       file.recover(error)
     }
-    // Others can ask in between.
+    // Lets requests run between batches.
     timer = setTimeout(tidy, isMore ? 0 : TIDY_EVERY_MS)
   }
   tidy()
@@ -58,7 +58,7 @@ function run(port: MessagePort, limits: Limits): void {
       return newest
     }
   }
-  port.on('message', ({ ask, about }: ToThread) => {
+  port.on('message', ({ ask, args }: ToThread) => {
     if (ask === 'close') {
       clearTimeout(timer)
       port.close()
@@ -66,10 +66,10 @@ function run(port: MessagePort, limits: Limits): void {
       return
     }
     try {
-      const response = ask === 'find' ? find(about) : file.write(about.fresh, about.changed)
-      tell({ say: 'answered', response })
+      const response = ask === 'find' ? find(args) : file.write(args.fresh, args.changed)
+      post({ kind: 'response', response })
     } catch (error) {
-      tell({ say: 'failed', why: file.recover(error) })
+      post({ kind: 'failed', why: file.recover(error) })
     }
   })
 }

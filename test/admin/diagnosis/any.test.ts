@@ -124,7 +124,7 @@ function assertReadable(value: unknown): void {
   }
 }
 
-test('whatever a view has, its story is readable, and its timeline is in order', () => {
+test('whatever a view has, its diagnosis is readable, and its timeline is in order', () => {
   fc.assert(
     fc.property(VIEW, (view) => {
       const diagnosis = diagnosisOf(view, SETTINGS, NOW)

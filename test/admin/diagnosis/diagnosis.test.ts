@@ -11,26 +11,26 @@ import { BLOCKED, BLOCKED_WITHOUT_LEASES, LATE, NOW, QUIET, SETTINGS, SETTLING, 
 
 const plain = (words: RichText) => words.map((part) => (typeof part === 'string' ? part : part.text)).join('') // prettier-ignore
 
-const tell = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
-const verdict = (view: ScopeView) => plain(tell(view).verdict)
-const advice = (view: ScopeView) => tell(view).advice.map(({ what, why }) => `${what} ${why}`)
+const diagnose = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
+const verdict = (view: ScopeView) => plain(diagnose(view).verdict)
+const advice = (view: ScopeView) => diagnose(view).advice.map(({ what, why }) => `${what} ${why}`)
 const events = ({ events }: Diagnosis) =>
   events.map(({ at, words }) => `${time(at)} ${plain(words)}`)
 const notes = ({ lanes }: Diagnosis) => lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`) // prettier-ignore
 const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
 
-describe('a write that the API does not respond', () => {
+describe('a write that gets no response', () => {
   it('is named, with its owner and with who waits for it', () => {
     assert.equal(
       verdict(BLOCKED),
       'worker-c owns it, but has to wait: a write of worker-b, the previous owner, went to the API and has had no response for 6 min 20 s.',
     )
-    assert.deepEqual(notes(tell(BLOCKED)), [
+    assert.deepEqual(notes(diagnose(BLOCKED)), [
       'worker-a 41: late write refused',
       'worker-b 42: no response for 6 min 20 s',
       'worker-c 43: owner, has waited for 4 min 34 s',
     ])
-    assert.deepEqual(events(tell(BLOCKED)), [
+    assert.deepEqual(events(diagnose(BLOCKED)), [
       '03:08:06 worker-c waits for the write of worker-b to end',
       '03:08:06 worker-c takes over with 43; the lease of worker-b had expired',
       '03:06:20 worker-b writes, and the API does not respond',
@@ -49,26 +49,26 @@ describe('a write that the API does not respond', () => {
   })
 
   it('holds up a client that tries again and again, also between two attempts', () => {
-    const { events } = tell(BLOCKED_WITHOUT_LEASES)
+    const { events } = diagnose(BLOCKED_WITHOUT_LEASES)
     assert.equal(verdict(BLOCKED_WITHOUT_LEASES), verdict(BLOCKED))
     assert.equal(events[0]?.detail, 'PUT /jobs/17/result, from 10.1.4.31, tried 9 times')
     const between = { ...BLOCKED_WITHOUT_LEASES, waiting: 0, waits: [] }
     assert.equal(verdict(between), verdict(BLOCKED))
   })
 
-  it('is one story, however many leases the client was refused meanwhile', () => {
+  it('is one wait, however many leases the client was refused meanwhile', () => {
     const attempts = ['44', '45', '46'].map(
       (token, i) =>
       entry(`03:${9 + i}:00`, { event: 'lease_abandoned', scope: '/jobs/17', token, holder: 'worker-c' }), // prettier-ignore
     )
     const view = { ...BLOCKED, mark: '47', history: [...attempts.toReversed(), ...BLOCKED.history] }
     assert.deepEqual(
-      tell(view).lanes.map(({ name, token }) => `${name} ${token ?? ''}`),
+      diagnose(view).lanes.map(({ name, token }) => `${name} ${token ?? ''}`),
       ['worker-a 41', 'worker-b 42', 'worker-c 47'],
     )
   })
 
-  it('worries nobody if nobody waits', () => {
+  it('is not urgent if no client waits', () => {
     const view = {
       ...BLOCKED,
       mark: '42',
@@ -86,18 +86,18 @@ describe('a lease', () => {
       verdict(SILENT),
       'worker-x holds it until 01:10 tomorrow, but has not been heard from for 2 h. worker-y asks for it.',
     )
-    const { advice, lanes } = tell(SILENT)
+    const { advice, lanes } = diagnose(SILENT)
     assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
     assert.equal(advice[0].what, 'If worker-x is dead, end its lease.')
     assert.deepEqual(lanes.at(0)?.spans.map(({ is }) => is), ['owns', 'quiet']) // prettier-ignore
-    assert.deepEqual(events(tell(SILENT)), [
+    assert.deepEqual(events(diagnose(SILENT)), [
       '02:31:00 worker-y asks for the lease',
       '01:12:30 worker-x writes, and is not heard from again',
       '01:10:04 worker-x is the first owner, with 7, for 24 h',
     ])
   })
 
-  it('that runs out in seconds needs nobody', () => {
+  it('that expires in seconds needs no operator', () => {
     const lease = { holder: 'worker-m', token: '42', ttlMs: 15_000, since: iso('02:52:00'), heardAt: iso('03:12:30'), until: iso('03:12:45') } // prettier-ignore
     const asking = [{ holder: 'worker-n', since: iso('03:12:20') }]
     const view = { ...LATE, history: [], lease, asking }
@@ -105,7 +105,7 @@ describe('a lease', () => {
     assert.deepEqual(advice(view), ['Nothing. If worker-m stays silent, its lease expires in 5 s, and worker-n gets the scope at once.']) // prettier-ignore
   })
 
-  it('of a holder at work is waited for in line', () => {
+  it('of an active holder makes others queue', () => {
     const view = { ...LATE, asking: ['n', 'o', 'p'].map((name) => ({ holder: `worker-${name}`, since: iso('03:10') })) } // prettier-ignore
     assert.equal(verdict(view), 'worker-m owns it, and was heard from 5 s ago. worker-n and two others ask for it.') // prettier-ignore
   })
@@ -148,15 +148,15 @@ describe('refused writes', () => {
     assert.deepEqual(advice(LATE), [
       'Nothing. The fence did its work. If it happens often, give worker-k a longer lease, or find out what pauses it.',
     ])
-    assert.deepEqual(events(tell(LATE)).slice(0, 1), [
+    assert.deepEqual(events(diagnose(LATE)).slice(0, 1), [
       '03:07:10 worker-k writes late and is refused, 4 times since 03:01; 42 had taken over at 02:52',
     ])
   })
 
-  it('that went on all the same are no success of the fence', () => {
+  it('that were forwarded in observe mode are not reported as fenced', () => {
     const history = LATE.history.map((one) => one.event === 'stale_write' ? { ...one, result: 'observed' } : one) // prettier-ignore
     assert.match(verdict({ ...LATE, history }), /its four late writes were let through, because the route only observes\.$/) // prettier-ignore
-    assert.match(advice({ ...LATE, history }).join(), /^Let the route enforce\./)
+    assert.match(advice({ ...LATE, history }).join(), /^Set the route to mode: enforce\./)
   })
 
   it('for another reason come with the remedy', () => {
@@ -166,9 +166,9 @@ describe('refused writes', () => {
     }
     assert.deepEqual(told({ result: 'missing' }), [
       'worker-m owns it. 10.1.4.9 writes without a token, and is refused.',
-      'Let 10.1.4.9 send its token. Each write needs the number that came with the lease.',
+      'Make 10.1.4.9 send its token. Each write needs the number that came with the lease.',
     ])
-    assert.match(told({ event: 'unissued_write', token: '99' }).join(), /Let 10\.1\.4\.9 send the whole token/) // prettier-ignore
+    assert.match(told({ event: 'unissued_write', token: '99' }).join(), /Make 10\.1\.4\.9 send the whole token/) // prettier-ignore
     assert.match(told({ event: 'unissued_write', result: 'observed' }).join(), /not issued for this scope, and passes, because the route only observes/) // prettier-ignore
     assert.match(told({ result: 'constructor' }).join(), /10\.1\.4\.9 writes \(constructor\), and is refused/) // prettier-ignore
   })
@@ -197,14 +197,14 @@ describe('refused writes', () => {
 
 test('an invented token makes nobody an owner', () => {
   const invented = entry('03:10:00', { event: 'unissued_write', token: '99', mark: '42', remote: '10.1.4.9' }) // prettier-ignore
-  const { lanes } = tell({ ...LATE, history: [invented, ...LATE.history] })
+  const { lanes } = diagnose({ ...LATE, history: [invented, ...LATE.history] })
   assert.deepEqual(lanes.map(({ token }) => token), ['41', '42']) // prettier-ignore
 })
 
-describe('what an operator did by hand', () => {
+describe('a manual override', () => {
   const overrides = { ...QUIET, scope: '/jobs/5', mark: '8', raisedAt: iso('03:10'), raisedBy: { by: 'alice' } } // prettier-ignore
 
-  it('is told with the name of who did it', () => {
+  it('names the operator', () => {
     const raised = entry('03:10:00', {
       event: 'raised_by_hand',
       token: '8',
@@ -213,9 +213,9 @@ describe('what an operator did by hand', () => {
     })
     const view = { ...overrides, history: [raised] }
     assert.equal(verdict(view), 'alice raised its mark to 8 at 03:10. Nobody has taken the scope over since.') // prettier-ignore
-    assert.deepEqual(events(tell(view)), ['03:10:00 alice raises the mark to 8'])
+    assert.deepEqual(events(diagnose(view)), ['03:10:00 alice raises the mark to 8'])
     const late = entry('03:11:00', { event: 'stale_write', token: '7', mark: '8', remote: '10.1.4.9' }) // prettier-ignore
-    assert.match(events(tell({ ...view, history: [late, raised] }))[0] ?? '', /is refused; the mark had been raised to 8$/) // prettier-ignore
+    assert.match(events(diagnose({ ...view, history: [late, raised] }))[0] ?? '', /is refused; the mark had been raised to 8$/) // prettier-ignore
   })
 
   it('is why a holder has lost its lease', () => {
@@ -226,11 +226,11 @@ describe('what an operator did by hand', () => {
     ]
     const view = { ...overrides, history }
     assert.equal(verdict(view), 'alice ended the lease of worker-x at 03:10. Nobody has taken the scope over since.') // prettier-ignore
-    assert.deepEqual(events(tell(view)), [
+    assert.deepEqual(events(diagnose(view)), [
       '03:10:00 alice ends the lease of worker-x',
       '01:10:04 worker-x is the first owner, with 7',
     ])
-    assert.deepEqual(notes(tell(view)), ['worker-x 7: owner until 03:10'])
+    assert.deepEqual(notes(diagnose(view)), ['worker-x 7: owner until 03:10'])
   })
 })
 
@@ -243,13 +243,13 @@ describe('a scope', () => {
 
   it('tells workers of one name apart by their tokens', () => {
     const text = JSON.stringify(BLOCKED_WITHOUT_LEASES).replaceAll(/worker-[bc]/g, 'worker')
-    assert.match(verdict(JSON.parse(text) as ScopeView), /^worker owns it, but has to wait: a write of worker \(token 42\), the owner before,/) // prettier-ignore
+    assert.match(verdict(JSON.parse(text) as ScopeView), /^worker owns it, but has to wait: a write of worker \(token 42\), the previous owner,/) // prettier-ignore
   })
 
   it('whose mark does not say who raised it has the owner who asked for its lease', () => {
     const { raisedBy, ...view } = BLOCKED
     assert.equal(raisedBy?.holder, 'worker-c')
-    assert.deepEqual(tell(view).verdict, tell(BLOCKED).verdict)
+    assert.deepEqual(diagnose(view).verdict, diagnose(BLOCKED).verdict)
   })
 
   it('may have to wait for writes that nobody can see', () => {

@@ -2,8 +2,8 @@ import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
 import type { Overview, ScopeView, Settings } from '../../../src/admin/views.ts'
 
 /**
- * What the admin port answers in the night of an incident. The times are those of a clock on the wall in the
- * reader's time zone, so that the stories read the same everywhere.
+ * Responses of the admin port during an incident. The times are wall-clock times in the
+ * reader's time zone, so that the diagnoses read the same everywhere.
  */
 
 /** In ms since 1970: today, tomorrow, or another day. */
@@ -36,12 +36,12 @@ function writes(times: readonly string[], count: number, noted: Omit<Noted, 'eve
 const newestFirst = (entries: readonly HistoryEntry[]) =>
   entries.toSorted((a, b) => b.at.localeCompare(a.at))
 
-/** Nothing is under way. */
+/** Nothing is in flight. */
 export const QUIET = { inFlight: 0, waiting: 0, settlingUntil: null, asking: [], writes: [], waits: [], settling: [] } // prettier-ignore
 
 const RESULT = { route: 'jobs', method: 'PUT', path: '/jobs/17/result' }
 
-/** The API does not respond a write of worker-b, and worker-c has to wait for its lease. */
+/** The API does not respond to a write of worker-b, and worker-c has to wait for its lease. */
 export const BLOCKED: ScopeView = {
   ...QUIET,
   scope: '/jobs/17',

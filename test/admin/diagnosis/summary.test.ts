@@ -44,7 +44,7 @@ describe('the first thing to read', () => {
     ])
   })
 
-  it('is trouble with the fence itself before all else', () => {
+  it('is a failure of the fence itself, if there is one', () => {
     const trouble = 'the store cannot commit: the disk is full'
     assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 2), [
       'Something is wrong with the fence.',

@@ -36,7 +36,7 @@ export async function visit(browser: Browser, url: string): Promise<Visit> {
   })
   page.on('pageerror', ({ message }) => faults.push(message))
   page.on('console', (message) => {
-    // The browser reports what its policy forbids here, too. An answer such as 404 is no fault of the page.
+    // The browser reports what its policy forbids here, too. A response such as 404 is no fault of the page.
     const text = message.text()
     if (message.type() === 'error' && !text.startsWith('Failed to load resource')) faults.push(text)
   })
@@ -87,8 +87,8 @@ const CROWDED = `(() => {
 })()`
 
 export async function crowded(page: Page): Promise<string[]> {
-  const look = () => page.evaluate<{ texts: number; found: string[] }>(CROWDED)
+  const measure = () => page.evaluate<{ texts: number; found: string[] }>(CROWDED)
   // It is drawn once the page knows its width.
-  await until(async () => (await look()).texts > 0, 'the timeline has text')
-  return (await look()).found
+  await until(async () => (await measure()).texts > 0, 'the timeline has text')
+  return (await measure()).found
 }

@@ -94,7 +94,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     await page.getByText('The store does not respond.').waitFor()
   })
 
-  test('has no barriers that axe knows, in light, in the dark, and on a phone', async (t) => {
+  test('has no axe violations, in light, in the dark, and on a phone', async (t) => {
     const { page } = await open(t, { hash: '#/jobs/204' })
     await page.getByRole('heading', { name: 'What to do' }).waitFor()
     assert.deepEqual(await barriers(page), [])
@@ -171,7 +171,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     assert.equal(await title.textContent(), 'All is well.')
   })
 
-  test('rests while nobody sees it', async (t) => {
+  test('stops polling while it is hidden', async (t) => {
     const { page, paths } = await open(t)
     await page.getByRole('heading', { name: 'What to do' }).waitFor()
     const hide = (hidden: boolean) =>

@@ -26,7 +26,7 @@ export interface Said {
   scopes: readonly ScopeView[]
 }
 
-/** The page, with answers made for a test. */
+/** The page, with responses made for a test. */
 export function serverOf(said: Said): http.Server {
   return http.createServer((req, res) => {
     const url = new URL(req.url ?? '/', 'http://localhost')

@@ -191,7 +191,7 @@ test('several processes can use the folder at the same time, and each finds what
   )
 })
 
-test('a file that is no history is moved aside, and the history begins anew', async (t) => {
+test('a file that is no history is moved aside, and the history is reset', async (t) => {
   const folder = await temporaryFolder(t)
   const file = path.join(folder, 'history.db')
   const spoil = [
@@ -206,7 +206,7 @@ test('a file that is no history is moved aside, and the history begins anew', as
     await until(() => warnings.length > 0)
     assert.deepEqual(await scopesOf(history), ['/jobs/17'])
     await history.close()
-    assert.match(warnings.join(), /begins anew; the old file is .*history\.db\.damaged/)
+    assert.match(warnings.join(), /was reset; the old file is .*history\.db\.damaged/)
     assert.ok(existsSync(`${file}.damaged`))
     const again = open(t, folder)
     assert.deepEqual(await scopesOf(again.history), ['/jobs/17'])
@@ -272,7 +272,7 @@ test('an unforeseen error in its thread costs the history, and nothing else', as
   await history.close()
 })
 
-test('the file keeps to its size: the oldest of what happens most give way', async (t) => {
+test('the file keeps to its size: the oldest entries of the most frequent event are deleted', async (t) => {
   const folder = await temporaryFolder(t)
   const maxBytes = 1_000_000
   let now = Date.now() - 3_600_000
@@ -295,7 +295,7 @@ test('the file keeps to its size: the oldest of what happens most give way', asy
   assert.doesNotMatch(others.join(), /^\/0\//)
 })
 
-test('entries are deleted when they are older than is to be kept', async (t) => {
+test('entries are deleted when they are older than the retention time', async (t) => {
   const folder = await temporaryFolder(t)
   let now = Date.now() - 600_000
   const { history } = open(t, folder, { keepMs: 300_000, now: () => now })

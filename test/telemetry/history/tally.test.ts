@@ -96,7 +96,7 @@ function keyOf({ event, scope, token, holder }: Omit<NewEvent, 'mark'>, at: numb
   return [Math.floor(at / 60_000), event, scope, token, holder].join()
 }
 
-test('who sent it is asked for the first, and then once after each time that it was written', () => {
+test('the sender is read for the first event, and once after each flush', () => {
   const tally = new Tally()
   const disk = new Disk()
   const asked: string[] = []
@@ -111,7 +111,7 @@ test('who sent it is asked for the first, and then once after each time that it 
   assert.deepEqual(asked, ['1', '3'])
 })
 
-test('what clients have made too long is cut', () => {
+test('overlong client input is truncated', () => {
   const tally = new Tally()
   const long = 'ü'.repeat(100_000)
   const happened = { ...write('/jobs/17'), holder: long, by: long }

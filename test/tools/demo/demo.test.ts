@@ -16,7 +16,7 @@ async function startDemo(t: TestContext, script = DEMO, args: readonly string[] 
   const child = spawn(process.execPath, [script, ...args], {
     detached: true,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { PATH: process.env['PATH'], TMPDIR: temporary, FENCING_PROXY_LISTEN: 'mistaken' },
+    env: { PATH: process.env['PATH'], TMPDIR: temporary, FENCING_PROXY_LISTEN: 'invalid' },
   })
   const group = -(child.pid ?? assert.fail('the demo did not start'))
   // A dead process that nobody has asked about yet (Z) runs no more.
@@ -27,7 +27,7 @@ async function startDemo(t: TestContext, script = DEMO, args: readonly string[] 
   child.stdout.on('data', (chunk: Buffer) => (out += chunk.toString()))
   child.stderr.on('data', (chunk: Buffer) => (err += chunk.toString()))
   const exited = once(child, 'exit') as Promise<[number | null]>
-  // Not before whoever shares the demo's stderr has ended, too.
+  // Waits for every process that shares the demo's stderr.
   const closed = once(child, 'close')
   return {
     child,
@@ -99,7 +99,7 @@ test('with --page, the demo names a page that can be reached, and leaves nothing
   assert.equal(demo.err(), '')
 })
 
-test('the demo explains itself to whoever misspells an option', async (t) => {
+test('the demo prints its usage for an unknown option', async (t) => {
   const demo = await startDemo(t, DEMO, ['--pgae'])
   assert.equal(await demo.ended(), 2)
   assert.equal(demo.err(), 'Usage: npm run demo, or npm run demo -- --page\n')
@@ -130,7 +130,7 @@ test('the demo exits with 1 and says so where the sidecar lets a stale write thr
     import { createServer, request } from 'node:http'
     const upstream = process.argv[process.argv.indexOf('--upstream') + 1]
     const data = createServer((req, res) => {
-      const onward = request(upstream + req.url, { method: req.method }, (answer) => answer.pipe(res))
+      const onward = request(upstream + req.url, { method: req.method }, (response) => response.pipe(res))
       req.pipe(onward)
     }).listen(0, '127.0.0.1')
     const admin = createServer((req, res) => res.end('{"mark":"42"}')).listen(0, '127.0.0.1')

@@ -25,7 +25,7 @@ import { drawTimeline, painter } from './timeline.ts'
 const paint = painter(process.stdout.isTTY && process.env['NO_COLOR'] === undefined)
 
 const INTRODUCTION = `
-Two workers share job 17. Whoever holds the lease owns the job. Each lease has a higher number than
+Two workers share job 17. The lease holder owns the job. Each lease has a higher number than
 the last, and runs out if its holder does not renew it. Worker A is paused, for example by a long
 garbage collection. Its lease runs out, and worker B gets the next one. Then A wakes, and does not
 know that. The job now belongs to B, so at the end of each act the API should hold B's result.`
@@ -43,7 +43,7 @@ interface Act {
   /** What stands between the workers. */
   readonly middle: string
   readonly play: (stage: Stage) => Promise<void>
-  /** What the API should have done, in order, and the answer that A should have got. */
+  /** What the API should have done, in order, and the response that A should have got. */
   readonly course: readonly string[]
   readonly responseToA: string
   /** Why the act ended like this. */
@@ -65,7 +65,7 @@ const ACTS: readonly Act[] = [
     why: "The API could not know that A's lease had expired.",
   },
   {
-    title: 'ACT 2. The same story, with the sidecar in front of the API',
+    title: 'ACT 2. The same steps, with the sidecar in front of the API',
     middle: 'the sidecar, and the API behind it',
     play: (stage) =>
       withSidecar(stage, async (sidecar) => {
@@ -128,7 +128,7 @@ const ACTS: readonly Act[] = [
       "stores B's result",
     ],
     responseToA: '200 accepted',
-    why: "A's write ended before B's was sent. Both got the right answer, and the newer write stands.",
+    why: "A's write ended before B's was sent. Both got the right response, and the newer write stands.",
   },
 ]
 
@@ -210,17 +210,17 @@ async function perform({ title, middle, play, course, responseToA, why }: Act): 
     `the API should have done this: ${course.join(', ')}; it did this: ${api.history.join(', ')}`,
   )
   const a = responseTo('A', events)
-  claim(a === responseToA, `worker A should have been answered "${responseToA}", not "${a}"`)
+  claim(a === responseToA, `worker A should have received "${responseToA}", not "${a}"`)
   const b = responseTo('B', events)
-  claim(b.startsWith('200'), `worker B should have been answered 200, not "${b}"`)
+  claim(b.startsWith('200'), `worker B should have received 200, not "${b}"`)
   print(`  ${why}`)
   leases.close()
   api.close()
 }
 
-/** Status and `Fencing-Result` of the answer that a worker got. */
+/** Status and `Fencing-Result` of the response that a worker got. */
 function responseTo(worker: WorkerName, events: readonly TimedEvent[]): string {
-  const responses = events.filter((event) => event.kind === 'answered')
+  const responses = events.filter((event) => event.kind === 'response')
   const { status, result } = responses.find((response) => response.worker === worker) ?? {}
   return [status, result].filter((word) => word !== undefined).join(' ')
 }

@@ -1,5 +1,5 @@
 /**
- * The events that the timeline shows. Whoever does something, or sees it, reports it at that moment.
+ * The events that the timeline shows. Each process reports its events as they happen.
  */
 export type WorkerName = 'A' | 'B'
 
@@ -9,7 +9,7 @@ export type DemoEvent =
   | { readonly kind: 'expired'; readonly token: string }
   | { readonly kind: 'sent'; readonly worker: WorkerName; readonly token: string }
   | {
-      readonly kind: 'answered'
+      readonly kind: 'response'
       readonly worker: WorkerName
       readonly token: string
       readonly status: number

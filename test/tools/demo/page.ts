@@ -19,7 +19,7 @@ export async function playForThePage(
   lifetime: Lifetime,
   print: (...lines: readonly string[]) => void,
 ): Promise<never> {
-  print('Starting an API, the proxy and ten workers. Some of them will get into trouble …')
+  print('Starting an API, the proxy and ten workers. Some of them will run into faults …')
   const incident = await startIncident(lifetime, { settle: '30s' })
   const { port } = new URL(incident.adminUrl)
   print(

@@ -51,7 +51,7 @@ function run(script: string, args: readonly string[], onLine: (line: string) => 
   })
   children.add(child)
   child.once('exit', () => children.delete(child))
-  // Writing to a process that has ended fails. Whoever waits for it reports that.
+  // Writing to a process that has ended fails. The caller that waits for it reports that.
   child.stdin.on('error', () => undefined)
   createInterface(child.stdout).on('line', onLine)
   return child

@@ -83,7 +83,7 @@ function rowOf(event: TimedEvent): Row | undefined {
       return { middle: `lease ${event.token} runs out: not renewed` }
     case 'sent':
       return arrow(event.worker, 'middle', `writes with ${event.token}`)
-    case 'answered': {
+    case 'response': {
       const { worker, status, result = '', token } = event
       const refused = status >= 300
       return {

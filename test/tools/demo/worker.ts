@@ -19,7 +19,7 @@ const leased = await fetch(`${leases}/lease`, { method: 'POST' })
 const { token } = (await leased.json()) as { token: string }
 report({ kind: 'leased', worker, token })
 const renewing = setInterval(() => {
-  // The answer says whether the lease is lost, but too late for a write that is sent meanwhile.
+  // The response says whether the lease is lost, but too late for a write that is sent meanwhile.
   fetch(`${leases}/lease/${token}`, { method: 'PUT' }).catch(() => undefined)
 }, LEASE_MS / 4)
 
@@ -35,7 +35,7 @@ const response = await fetch(`${target}/jobs/17/result`, {
 })
 await response.text()
 report({
-  kind: 'answered',
+  kind: 'response',
   worker,
   token,
   status: response.status,

@@ -7,12 +7,12 @@ import { text } from 'node:stream/consumers'
 import { startServer } from '../demo/server.ts'
 
 /**
- * `hang`: they get no response. `break`: their connections are closed instead. `answer`: all is well again, as after a
+ * `hang`: they get no response. `break`: their connections are closed instead. `respond`: back to normal, as after a
  * restart. So the connections of those that hang are closed, too.
  */
 export interface Fault {
   readonly scope: string
-  readonly does: 'answer' | 'hang' | 'break'
+  readonly does: 'respond' | 'hang' | 'break'
 }
 
 /** `url` comes once, at the start. The others tell that a fault has begun, or that a write has met it. */
@@ -42,7 +42,7 @@ const { url } = await startServer(async (req, res) => {
 })
 
 process.on('message', (fault: Fault) => {
-  if (fault.does === 'answer') {
+  if (fault.does === 'respond') {
     faults.delete(fault.scope)
     for (const { scope, req } of hanging) if (scope === fault.scope) req.socket.destroy()
   } else faults.set(fault.scope, fault)

@@ -13,7 +13,7 @@ import type { Job, Progress } from './worker.ts'
  * What an operator could find at three in the morning, made by real processes: an API, the proxy with its
  * lease service, and workers.
  *
- * - `/jobs/17` is stuck. worker-a was paused, and its late write refused. The API does not respond a write of
+ * - `/jobs/17` is stuck. worker-a was paused, and its late write refused. The API does not respond to a write of
  *   worker-b, and worker-c has to wait for it.
  * - `/jobs/204` is held by worker-x for 24 hours. It wrote once, and is silent. worker-y asks for it.
  * - `/jobs/202` settles. The API aborted a write of worker-p, and worker-q waits.
@@ -122,7 +122,7 @@ async function fallSilent({ proxy, workers }: Incident): Promise<void> {
   await waitsAt(proxy, scope)
 }
 
-/** The API breaks off a write of `owner`, and `next` has to wait until it has settled. */
+/** The API aborts a write of `owner`, and `next` has to wait until it has settled. */
 export async function breakOff(
   { api, proxy, workers }: Incident,
   owner: WorkerName,
@@ -131,7 +131,7 @@ export async function breakOff(
   const scope = '/jobs/202'
   if (!workers[owner].has(scope)) await workers[owner].begin({ scope })
   await api.meets({ scope, does: 'break' })
-  await api.begin({ scope, does: 'answer' })
+  await api.begin({ scope, does: 'respond' })
   workers[next].take({ scope })
   await waitsAt(proxy, scope)
 }
@@ -211,7 +211,7 @@ export interface Worker {
   take(job: Job): void
   /** The same, up to its first writes. */
   begin(job: Job): Promise<void>
-  /** Resolves when it has told this result of a scope so many times from now on. */
+  /** Resolves when it has reported this result for a scope the given number of further times. */
   tells(scope: string, result: string, times?: number): Promise<void>
   /** Whether it has taken the scope. */
   has(scope: string): boolean

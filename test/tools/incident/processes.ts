@@ -2,14 +2,14 @@ import { fork, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 
-/** Runs a script of this folder with Node. It is told, and tells, by messages. */
+/** Runs a script of this folder with Node. It communicates over IPC. */
 export function run(script: string, args: readonly string[] = []): ChildProcess {
   const child = fork(fileURLToPath(new URL(script, import.meta.url)), args, {
     // Without the variables and options of this process: they are not meant for the incident.
     env: { PATH: process.env['PATH'] },
     execArgv: [],
   })
-  // Sending to a process that has ended fails. Whoever waits for an answer reports that.
+  // Sending to a process that has ended fails. The caller that waits for a response reports that.
   child.on('error', () => undefined)
   return child
 }

@@ -39,7 +39,7 @@ async function work({ scope, ttl, everyMs = 200, believes = 1 }: Job) {
   let refusals = 0
   while (refusals < believes) {
     // After a pause, the connection may be gone. Then it tries again.
-    const result = await write(scope, lease.token).catch(() => 'unanswered')
+    const result = await write(scope, lease.token).catch(() => 'no response')
     tell(result)
     if (result === 'stale') refusals++
     // It gives up, and leaves the scope to others.
@@ -48,7 +48,7 @@ async function work({ scope, ttl, everyMs = 200, believes = 1 }: Job) {
   }
 }
 
-/** Asks until it has the lease. On a busy machine, a short one may be over before its answer arrives. */
+/** Asks until it has the lease. On a busy machine, a short one may be over before its response arrives. */
 async function acquire(terms: LeaseTerms): Promise<Lease> {
   for (;;) {
     try {
