@@ -24,7 +24,7 @@ export interface Diagnosis {
   readonly scope: string
   /** The name, sanitized for display. */
   readonly name: string
-  /** Who owns the scope, and whether it is blocked. One or two sentences. */
+  /** Who owns the scope, and whether it is blocked. */
   readonly verdict: RichText
   /** One for each owner and each client that requests the lease, oldest first. */
   readonly lanes: readonly Lane[]

@@ -76,6 +76,8 @@ export const LONG = 10_000
 
 /** A wait that ends within this time needs no operator. */
 export const SOON = 30_000
+/** The same for a settle, which by default lasts up to a minute. */
+const ROUTINE_SETTLE = 2 * MINUTE
 
 export function situationOf(view: ScopeView, settings: Settings, now: number): Situation {
   const owners = ownersOf(view)
@@ -118,7 +120,8 @@ export function urgencyOf(situation: Situation): Urgency {
   }
   if (blocker.is === 'lease' && !blocker.isSilent) return 'queued'
   const isNew = blocker.is !== 'lease' && now - first.since < LONG
-  const isSoonOver = blocker.unblockedBy !== undefined && blocker.unblockedBy - now <= SOON
+  const limit = blocker.is === 'settling' ? ROUTINE_SETTLE : SOON
+  const isSoonOver = blocker.unblockedBy !== undefined && blocker.unblockedBy - now <= limit
   return isNew || isSoonOver ? 'soon' : 'stuck'
 }
 

@@ -97,7 +97,7 @@ function withSettleWarning({ title, text }: Headline, overview: Overview): Headl
   const warning = `${writes.join(' ')} After a crash or a store outage, such a write can land after a newer owner's. Set settle above the longest write, including its time in the API's queue.`
   return title === ALL_IS_WELL
     ? { title: 'The settle time is too short.', text: warning }
-    : { title, text: `${text} ${warning}` }
+    : { title, text: `${text} Also, the settle time is too short. ${warning}` }
 }
 
 function headline(
@@ -186,7 +186,7 @@ function stateOf(situation: Situation): string {
       : `${first.who}, when ${holder} is done`
   }
   const { unblockedBy } = blocker
-  if (unblockedBy !== undefined && unblockedBy - now <= SOON) {
+  if (unblockedBy !== undefined && (blocker.is === 'settling' || unblockedBy - now <= SOON)) {
     return `${first.who}, in ${duration(unblockedBy - now)}`
   }
   return `${first.who} has waited for ${duration(now - first.since)}`

@@ -3,12 +3,21 @@ import type { LeaseEnd } from './owners.ts'
 import { LONG, ownerName, isUnowned, clientErrorsIn, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
 import { MINUTE, clockTime, counted, duration, readable, strong, type RichText } from './words.ts'
 
-/** Says in one or two sentences who owns a scope, and whether it is blocked. */
+/** Says briefly who owns a scope, and whether it is blocked. */
 export function verdictOf(situation: Situation): RichText {
   const { waiting, blocker } = situation
   const [first] = waiting
   if (first !== undefined && blocker !== undefined) return blocked(situation, first, blocker)
-  return [...ownership(situation), ...aside(situation)]
+  return [...ownership(situation), ...aside(situation), ...pendingSettle(situation)]
+}
+
+/** Mentions a settling write that blocks nobody yet. */
+function pendingSettle({ view, now }: Situation): RichText {
+  const leftMs = Math.max(now, ...view.settling.map(({ until }) => Date.parse(until))) - now
+  if (leftMs === 0) return []
+  return [
+    ` The API may still be working on a write, so a new owner would wait ${duration(leftMs)}.`,
+  ]
 }
 
 function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichText {
@@ -32,7 +41,11 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
       const goesOn = { text: `continues in ${duration(unblockedBy - now)}`, is: 'wait' } as const
       return [
         ...(unknown === undefined
-          ? ['The API may still be working on a write of ', who, '. ']
+          ? [
+              'The API may still be working on a write of ',
+              who,
+              ', for example after a 202, 502 or 504. ',
+            ]
           : [
               ...describeUnknownOutcome(who, unknown),
               ', so nobody knows whether it took effect. ',

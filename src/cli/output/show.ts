@@ -30,7 +30,8 @@ export function showDiagnosis(
     )
   }
   if (writes.length > 0) parts.push(title('In flight'), writeTable(view, writes, screen, now))
-  if (waits.length > 0) parts.push(title('Waits for them'), writeTable(view, waits, screen, now))
+  if (waits.length > 0)
+    parts.push(title('Waits for older writes'), writeTable(view, waits, screen, now))
   if (asking.length > 0) {
     const lines = asking.map(({ holder, since }) => [holder, duration(now - Date.parse(since))])
     parts.push(title('Waits for the lease'), table([{ title: 'HOLDER', atLeast: 12 }, { title: 'FOR' }], screen, INDENT)(lines)) // prettier-ignore
