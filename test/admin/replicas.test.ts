@@ -127,7 +127,7 @@ describe('a peer request', () => {
     const sealed = async ({
       to = address,
       id = newId(),
-      purpose = 'operation' as const,
+      purpose = 'question' as const,
       operation = 'override',
     } = {}) => {
       const digest = digestOf(body)

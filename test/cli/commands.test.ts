@@ -177,7 +177,7 @@ test('reload prints errors, or what needs a restart', async (t) => {
   assert.equal(wrong.failure?.kind, 'failed')
   assert.equal(wrong.notes, '  listen: must be …\n')
   result = { mistakes: [], needRestart: ['listen', 'store'], renamed: [] }
-  assert.match((await run('reload')).output, /is in use\.\n.*need a restart: listen, store/)
+  assert.match((await run('reload')).output, /was reloaded\.\n.*need a restart: listen, store/)
 })
 
 test('a backup is whole, private and new, or it is not there', async (t) => {

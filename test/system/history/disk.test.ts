@@ -62,7 +62,7 @@ describe('a history on a faulty disk', { skip: noFaultyDisk }, () => {
     await patiently(() => history.find())
     disk.fail({ slowFsyncMs: 2_500 })
     await history.note(...many)
-    await assert.rejects(history.find(), /does not answer in time/)
+    await assert.rejects(history.find(), /does not respond in time/)
     await history.note(write('/jobs/17'))
     disk.heal()
     await until(

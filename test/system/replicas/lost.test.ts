@@ -42,7 +42,7 @@ async function loseMarks(
     assert.notEqual((await write(replica.port, 42)).status, 200)
     assert.equal((await write(replica.port, 46)).status, 503)
   }
-  assert.match(await resume(t, store, 1), /replicas go on/)
+  assert.match(await resume(t, store, 1), /replicas resume/)
   for (const { port } of [a, b]) {
     const goesOn = async () => (await write(port, '1.1')).status === 200
     await until(goesOn, 'it goes on', 20_000)
