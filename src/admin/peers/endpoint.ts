@@ -6,7 +6,7 @@ import type { Endpoint, EndpointReport, EndpointRequest } from '../../http/endpo
 import { drop } from '../../http/net/drop.ts'
 import type { Replica } from '../../fence/replica/replica.ts'
 import type { Seals } from '../../fence/seal.ts'
-import { StoreError } from '../../store/store.ts'
+import { ignoreStoreError } from '../../store/store.ts'
 import type { Replies } from './local.ts'
 
 /**
@@ -84,7 +84,7 @@ export class PeerEndpoint implements Endpoint {
     const checking = this.#seals
       .isProven(signature, values, 'question')
       .then((is) => void (isProven = is))
-      .catch(ignoreFailure)
+      .catch(ignoreStoreError)
     // The key is in the store, which may be unavailable.
     await within(this.#clock, WITHIN_MS, checking)
     return isProven
@@ -164,8 +164,4 @@ class SeenIds {
     this.#young.add(id)
     return true
   }
-}
-
-function ignoreFailure(error: unknown): void {
-  if (!(error instanceof StoreError)) throw error
 }
