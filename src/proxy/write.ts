@@ -105,7 +105,7 @@ export async function handleWrite(
     // 5. Forward once, unless the mark has risen since the barrier opened.
     let outcome: Outcome = { kind: 'unknown', why: 'reset' }
     let sinceSentMs = 0
-    report.inFlight(write, +1)
+    report.inFlight(write, 1)
     try {
       if (write.overtakenBy === undefined) {
         write.sentAt = performance.now()

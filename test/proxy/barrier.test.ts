@@ -86,7 +86,7 @@ test('after an unexpected error the outcome of a write is unknown: it settles, a
   const proxy = await startProxy(t, upstream.url, {}, { forwarder })
   const sentAt = performance.now()
   await assert.rejects(write(proxy.port, 41))
-  assert.equal(proxy.events('request_failed').length, 1)
+  await until(() => proxy.events('request_failed').length === 1)
   assert.equal(await proxy.metric('fencing_in_flight'), 0)
   assert.equal((await write(proxy.port, 42)).status, 200)
   assert.ok(performance.now() - sentAt >= proxy.config.fence.settleMs, 'it waited')
@@ -107,7 +107,7 @@ test('writes of the same token run together, other scopes do not wait, reads pas
   await Promise.all([first, second, newer])
 })
 
-test('after a client left in mid-body the outcome is unknown: newer owners wait until it has settled', async (t) => {
+test('after a client disconnects in mid-body the outcome is unknown: newer owners wait until it has settled', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url)
   const client = await connect(t, proxy.port)

@@ -147,7 +147,7 @@ describe('start', { concurrency: 2 }, () => {
     const upstream = await startUpstream(t)
     const settings = { store: { path: '/proc/fencing/fence.db' } }
     const program = await runProgram(t, upstream.url, { settings })
-    await failsWithMessage(program, /no folder can be made there; choose another folder/)
+    await failsWithMessage(program, /no folder can be created there; choose another folder/)
   })
 
   test('a damaged store is reported clearly and left as it is', async (t) => {
@@ -405,10 +405,11 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     // An aborted write blocks nobody: only the halt does.
     const settings = { fence: { settle: '0s' } }
     const program = await startProgram(t, upstream.url, { env, settings })
-    // Nobody reads the log, and a line for each takeover makes it longer than a pipe holds.
+    // Nobody reads the log, and a long line for each takeover makes it longer than a pipe holds.
     program.child.stdout.pause()
-    for (let token = 1; token <= 1000; token++) {
-      assert.equal((await write(program.port, token, { path: '/jobs/18/x' })).status, 200)
+    const path = `/jobs/18/${'x'.repeat(8_000)}`
+    for (let token = 1; token <= 60; token++) {
+      assert.equal((await write(program.port, token, { path })).status, 200)
     }
     const broken = [assert.rejects(write(program.port, 41, HELD))]
     await until(() => upstream.held.length === 1)
