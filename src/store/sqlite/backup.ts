@@ -26,6 +26,8 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
     // A failed checkpoint may have left it at 0.
     db.exec('UPDATE run SET complete = 1 WHERE complete = 0')
     await copyTo(db, draft)
+    // The caller has been told that the backup failed, so it must not appear.
+    if (!db.open) throw new StoreError('the store is closed')
     if (!nameDraft(draft, path)) throw new StoreError(alreadyExists(path))
     fsyncPath(dirname(path))
   } catch (error) {

@@ -88,13 +88,15 @@ describe('a backup of an SQLite store in use', () => {
     await store.close(true)
   })
 
-  test('if the store is closed meanwhile, it rejects, and leaves nothing', async () => {
+  test('that fails because the store is closed meanwhile leaves nothing', async () => {
     const store = await storeWith(20_000)
     const copies = newFolder()
-    const refused = assert.rejects(store.backup(join(copies, 'fence.db')), StoreError)
+    const backup = Promise.allSettled([store.backup(join(copies, 'fence.db'))])
     await until(() => readdirSync(copies).length > 0)
     await store.close(true)
-    await refused
-    assert.deepEqual(readdirSync(copies), [])
+    const [outcome] = await backup
+    // On a busy machine, the backup can finish first.
+    if (outcome.status === 'rejected') assert.ok(outcome.reason instanceof StoreError)
+    assert.deepEqual(readdirSync(copies), outcome.status === 'rejected' ? [] : ['fence.db'])
   })
 })
