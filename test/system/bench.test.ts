@@ -18,7 +18,7 @@ function report(results: readonly Result[], others = 0): string {
 }
 
 test(
-  'the benchmark counts what each server answers to an old owner, and leaves nothing behind',
+  'the benchmark counts what each server responses to an old owner, and leaves nothing behind',
   { skip: lackingPrograms() },
   async (t) => {
     const folder = await temporaryFolder(t)
@@ -26,7 +26,7 @@ test(
     t.after(() => programs.close())
     const { port } = await startUpstream(programs)
     const results = await compare('stale', programs, [OWN], port, EFFORT)
-    const responses = results.map((result) => [result.server, ...Object.keys(result.answers)])
+    const responses = results.map((result) => [result.server, ...Object.keys(result.responses)])
     assert.deepEqual(responses, [
       ['http-proxy', '200'],
       ['nginx + Lua + Redis', '409'],
@@ -57,20 +57,20 @@ test('at a steady pace, writes that have to wait behind a slow one count as slow
   })
   t.after(() => server.close())
   const load = { bodyBytes: 128, token: 'rising', scopes: 10 } as const
-  const { answers, latenciesMs } = await sendPaced(await listenOn(server), load, 1)
-  assert.deepEqual(answers, { 200: PER_SECOND })
+  const { responses, latenciesMs } = await sendPaced(await listenOn(server), load, 1)
+  assert.deepEqual(responses, { 200: PER_SECOND })
   // 100 writes were due while the server was stalled, and half of them at least 100 ms before its end.
   const slow = latenciesMs.filter((ms) => ms > 100).length
   assert.ok(slow >= 45, `${slow} were slow`)
   assert.equal(tokens.size, PER_SECOND)
 })
 
-test('the report warns of unexpected answers and of a busy machine', () => {
+test('the report warns of unexpected responses and of a busy machine', () => {
   const figures = { cpuUs: [50], p50Ms: [], p99Ms: [], startMs: [1], idleMiB: [1], loadedMiB: [1] }
   const common = { situation: 'takeovers', node: '24.1.0', figures } as const
   const results = [
-    { ...common, server: 'http-proxy', answers: { 200: 10 } },
-    { ...common, server: 'fencing-proxy', answers: { 200: 9, 409: 1 } },
+    { ...common, server: 'http-proxy', responses: { 200: 10 } },
+    { ...common, server: 'fencing-proxy', responses: { 200: 9, 409: 1 } },
   ]
   assert.match(report(results), /⚠ fencing-proxy, takeovers: 1 × 409/)
   assert.match(report(results, 0.43), /⚠ Other programs took 43 % of a core/)

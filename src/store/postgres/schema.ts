@@ -59,7 +59,7 @@ CREATE TABLE IF NOT EXISTS ${s}.fence (
   floor numeric(38)                   -- no mark counts as lower
 );
 
--- One run of one replica. For 30 days after its end the row tells that it was buried.
+-- One run of one replica. For 30 days after its end the row tells that it was evicted.
 CREATE TABLE IF NOT EXISTS ${s}.sessions (
   session text COLLATE "C" PRIMARY KEY,
   number bigint NOT NULL,             -- of its last commit
@@ -101,7 +101,7 @@ CREATE TABLE IF NOT EXISTS ${s}.leases (
 -- The holder was given its token with a seal.
 ALTER TABLE ${s}.leases ADD COLUMN IF NOT EXISTS sealed boolean NOT NULL DEFAULT false;
 
--- The key that seals tokens. Only who may raise marks can read it, whatever else is granted.
+-- The key that seals tokens. Only roles that may raise marks can read it, whatever else is granted.
 CREATE TABLE IF NOT EXISTS ${s}.sealing (
   one boolean PRIMARY KEY DEFAULT true CHECK (one),
   key bytea NOT NULL
@@ -123,7 +123,7 @@ CREATE POLICY may_raise ON ${s}.imported_seals
   USING (has_table_privilege(${pg.escapeLiteral(`${s}.marks`)}, 'UPDATE'));
 
 CREATE OR REPLACE FUNCTION ${s}.commit(c jsonb) RETURNS json LANGUAGE plpgsql
--- Otherwise tries pile up behind a commit that waits for an absent standby and holds its locks.
+-- Otherwise retries pile up behind a commit that waits for an absent standby and holds its locks.
 SET lock_timeout = '800ms'
 AS $function$
 DECLARE
@@ -141,7 +141,7 @@ DECLARE
   spent boolean;
   raiser text;       -- who has raised the mark, if this raise does it
   raised json[];
-  rings boolean := false;
+  notifies boolean := false;
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     RAISE EXCEPTION 'the isolation level is not READ COMMITTED' USING ERRCODE = 'FP001';
@@ -158,7 +158,7 @@ BEGIN
     PERFORM set_config('client_min_messages', 'warning', true);
   END IF;
 
-  -- Who halts or resumes waits for the commits that have begun.
+  -- A halt or resume waits for the commits that have begun.
   LOCK TABLE ${s}.fence IN ROW SHARE MODE;
   IF c ? 'opens' THEN
     INSERT INTO ${s}.sessions (session, number, about)
@@ -185,7 +185,7 @@ BEGIN
         JOIN jsonb_to_recordset(c->'buries') AS b (session text, number bigint) USING (session, number)
         WHERE buried_at IS NULL FOR UPDATE OF sessions SKIP LOCKED
     ) UPDATE ${s}.sessions SET buried_at = now() WHERE session IN (SELECT session FROM silent);
-    rings := FOUND;
+    notifies := FOUND;
     UPDATE ${s}.fence SET master = NULL
       WHERE master IN (SELECT session FROM ${s}.sessions WHERE buried_at IS NOT NULL);
   END IF;
@@ -196,7 +196,7 @@ BEGIN
       AND number = (c->'leads'->>'number')::bigint FOR UPDATE SKIP LOCKED;
     IF FOUND OR fence.master IS NULL THEN UPDATE ${s}.fence SET master = me; END IF;
   END IF;
-  -- Read after this session was locked: from then on nobody can take its place as the master.
+  -- Read after this session was locked: from then on nobody can take its place as the leader.
   SELECT * INTO fence FROM ${s}.fence;
 
   IF c ? 'steps' THEN
@@ -210,7 +210,7 @@ BEGIN
 
       IF step.does = 'leave' THEN
         DELETE FROM ${s}.presences WHERE scope = step.scope AND session = me RETURNING * INTO mine;
-        rings := rings OR coalesce(mine.wanted, false);
+        notifies := notifies OR coalesce(mine.wanted, false);
         CONTINUE;
       ELSIF step.does = 'return' THEN
         UPDATE ${s}.marks SET spent_by = NULL WHERE scope = step.scope AND spent_by = step.spender;
@@ -272,7 +272,7 @@ BEGIN
       ELSIF mine.oldest <> since OR mine.wanted THEN
         UPDATE ${s}.presences SET oldest = since, wanted = wanted AND since < becomes
           WHERE scope = step.scope AND session = me;
-        rings := rings OR (mine.wanted AND since > mine.oldest);
+        notifies := notifies OR (mine.wanted AND since > mine.oldest);
       END IF;
 
       PERFORM FROM ${s}.presences JOIN ${s}.sessions USING (session)
@@ -280,7 +280,7 @@ BEGIN
       IF FOUND THEN
         UPDATE ${s}.presences SET wanted = true
           WHERE scope = step.scope AND session <> me AND oldest < becomes AND NOT wanted;
-        rings := rings OR FOUND;
+        notifies := notifies OR FOUND;
         raised[step.place + 1] := json_build_array(becomes::text, was::text, true, spent);
       ELSE
         raised[step.place + 1] := json_build_array(becomes::text, was::text, false, spent);
@@ -304,7 +304,7 @@ BEGIN
       WHERE leases.scope = f.scope AND leases.token = f.token;
   END IF;
 
-  -- A buried session may leave very many presences. They no longer count, and go a few at a time.
+  -- An evicted session may leave very many presences. They no longer count, and go a few at a time.
   FOR known IN
     SELECT * FROM ${s}.sessions WHERE NOT swept AND buried_at IS NOT NULL FOR UPDATE SKIP LOCKED
   LOOP
@@ -319,7 +319,7 @@ BEGIN
   END IF;
 
   -- The whole server takes commits that notify one at a time.
-  IF rings THEN PERFORM pg_notify(${pg.escapeLiteral(schema)}, me); END IF;
+  IF notifies THEN PERFORM pg_notify(${pg.escapeLiteral(schema)}, me); END IF;
   RETURN json_build_object(
     'raised', raised,
     'wanted', (SELECT json_agg(json_build_array(scope, greatest(mark, fence.floor)::text))

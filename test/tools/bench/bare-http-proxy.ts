@@ -1,6 +1,6 @@
 /**
  * What many people would start with: http-proxy 1.18.1, with an agent that keeps connections. Arguments: its
- * port, and the backend's port.
+ * port, and the upstream's port.
  */
 import http from 'node:http'
 import httpProxy from 'http-proxy-original'

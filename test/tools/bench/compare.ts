@@ -65,7 +65,7 @@ export interface Result {
   readonly node: string | undefined
   /** A value for each round, or one in all. `cpuUs` is for each request, of the server and its store. */
   readonly figures: Readonly<Record<Figure, number[]>>
-  readonly answers: Responses
+  readonly responses: Responses
 }
 
 export interface Effort {
@@ -96,7 +96,7 @@ export async function compare(
   for (const { server, node, start } of contestantsIn(conditions, runtimes)) {
     const { port, processes, startMs } = await start(programs, upstreamPort)
     const figures = { cpuUs: [], p50Ms: [], p99Ms: [], startMs: [startMs], idleMiB: [], loadedMiB: [] } // prettier-ignore
-    const result: Result = { situation, server, node, figures, answers: {} }
+    const result: Result = { situation, server, node, figures, responses: {} }
     opened.push({ result, port, processes, pids: processes.map(({ pid = 0 }) => pid) })
   }
   await wait(SETTLE_MS)
@@ -112,15 +112,15 @@ export async function compare(
       await send(port, 1)
       const before = cpuUsOf(pids)
       // Twice as long at a steady pace, to have enough slow writes for p99.
-      const { answers, latenciesMs } = await send(port, isPaced ? 2 * seconds : seconds)
+      const { responses, latenciesMs } = await send(port, isPaced ? 2 * seconds : seconds)
       const { cpuUs, loadedMiB, p50Ms, p99Ms } = result.figures
-      const total = Object.values(answers).reduce((sum, count) => sum + count, 0)
+      const total = Object.values(responses).reduce((sum, count) => sum + count, 0)
       cpuUs.push((cpuUsOf(pids) - before) / total)
       loadedMiB.push(residentMiBOf(pids))
       if (isPaced) p50Ms.push(percentile(latenciesMs, 0.5))
       if (isPaced) p99Ms.push(percentile(latenciesMs, 0.99))
-      for (const [response, count] of Object.entries(answers)) {
-        result.answers[response] = (result.answers[response] ?? 0) + count
+      for (const [response, count] of Object.entries(responses)) {
+        result.responses[response] = (result.responses[response] ?? 0) + count
       }
     }
   }

@@ -22,7 +22,7 @@ export interface Load {
 export type Responses = Record<string, number>
 
 export interface Sent {
-  readonly answers: Responses
+  readonly responses: Responses
   /** Sorted. Only at a steady pace. */
   readonly latenciesMs: readonly number[]
 }
@@ -37,7 +37,7 @@ function firstWrite(): number {
 
 const CONNECTIONS = 50
 
-/** Keeps all connections busy: each sends the next write as soon as the last one is answered. */
+/** Keeps all connections busy: each sends the next write as soon as the last one has its response. */
 export async function sendBusy(
   folder: string,
   port: number,
@@ -50,8 +50,8 @@ export async function sendBusy(
     ...['-t', '1', '-c', String(CONNECTIONS), '-d', `${seconds}s`, '--timeout', '30s'],
     ...['-s', file, `http://127.0.0.1:${port}/jobs/0/state`],
   ])
-  const answers = JSON.parse(stdout.slice(stdout.lastIndexOf('{'))) as Responses
-  return { answers, latenciesMs: [] }
+  const responses = JSON.parse(stdout.slice(stdout.lastIndexOf('{'))) as Responses
+  return { responses, latenciesMs: [] }
 }
 
 /** Makes a Lua script for wrk. If all requests are the same, wrk builds them only once, to save CPU. */
@@ -73,21 +73,21 @@ end
 `
 }
 
-/** Counts the answers by status, and prints them as JSON. */
+/** Counts the responses by status, and prints them as JSON. */
 const COUNT = `
 local threads = {}
 setup = function(thread) table.insert(threads, thread) end
-answers = {}
+responses = {}
 response = function(status)
   local key = tostring(status)
-  answers[key] = (answers[key] or 0) + 1
+  responses[key] = (responses[key] or 0) + 1
 end
 done = function(summary)
-  local answers, errors = threads[1]:get('answers'), summary.errors
-  answers['connection errors'] = errors.connect + errors.read + errors.write
-  answers['time-outs'] = errors.timeout
+  local responses, errors = threads[1]:get('responses'), summary.errors
+  responses['connection errors'] = errors.connect + errors.read + errors.write
+  responses['time-outs'] = errors.timeout
   local counts = {}
-  for result, count in pairs(answers) do
+  for result, count in pairs(responses) do
     if count > 0 then table.insert(counts, string.format('"%s":%d', result, count)) end
   end
   print('{' .. table.concat(counts, ',') .. '}')
@@ -97,8 +97,8 @@ end
 export const PER_SECOND = 500
 
 /**
- * Sends each write when it is due, whether or not the earlier ones are answered. Its latency counts from that
- * moment. So a write that has to wait behind a slow one counts as slow, too. A load that waits for answers
+ * Sends each write when it is due, whether or not the earlier ones have their responses. Its latency counts from that
+ * moment. So a write that has to wait behind a slow one counts as slow, too. A load that waits for responses
  * would leave this out ("coordinated omission").
  */
 export async function sendPaced(
@@ -108,7 +108,7 @@ export async function sendPaced(
 ): Promise<Sent> {
   const agent = new http.Agent({ keepAlive: true, maxSockets: CONNECTIONS })
   const body = Buffer.alloc(bodyBytes, 'x')
-  const answers: Responses = {}
+  const responses: Responses = {}
   const latenciesMs: number[] = []
   const first = firstWrite()
   const send = async (n: number, dueAt: number) => {
@@ -123,7 +123,7 @@ export async function sendPaced(
       () => 'connection errors',
     )
     latenciesMs.push(performance.now() - dueAt)
-    answers[result] = (answers[result] ?? 0) + 1
+    responses[result] = (responses[result] ?? 0) + 1
   }
 
   const begun = performance.now()
@@ -132,14 +132,14 @@ export async function sendPaced(
     const dueAt = begun + (n * 1000) / PER_SECOND
     if (performance.now() < dueAt) {
       await Promise.race([underWay, wait(dueAt - performance.now())])
-      // Timers may be a millisecond late, which is longer than most answers take. So block for the rest.
+      // Timers may be a millisecond late, which is longer than most responses take. So block for the rest.
       Atomics.wait(NEVER, 0, 0, Math.max(0, dueAt - performance.now()))
     }
     underWay = Promise.all([underWay, send(n, dueAt)])
   }
   await underWay
   agent.destroy()
-  return { answers, latenciesMs: latenciesMs.sort((a, b) => a - b) }
+  return { responses, latenciesMs: latenciesMs.sort((a, b) => a - b) }
 }
 
 const NEVER = new Int32Array(new SharedArrayBuffer(4))

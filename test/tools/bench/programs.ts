@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import path from 'node:path'
 
-/** The load and its backend share one core. What is measured has the other for itself. */
+/** The load and its upstream share one core. What is measured has the other for itself. */
 export const CORES = { load: '0', proxy: '1' } as const
 export type Core = keyof typeof CORES
 

@@ -70,7 +70,7 @@ export function markdown({ date, machine, others, effort, results }: Run): strin
   const warnings = [
     ...(others < BUSY ? [] : [`Other programs took ${(others * 100).toFixed(0)} % of a core, so do not trust the figures.`]), // prettier-ignore
     ...results.flatMap((result) => {
-      const others = Object.entries(result.answers).filter(
+      const others = Object.entries(result.responses).filter(
         ([response]) => response !== expected(result),
       )
       return others.map(([response, count]) => `${result.server}, ${result.situation}: ${count} × ${response}`) // prettier-ignore
@@ -119,7 +119,7 @@ function section(
   return `## ${title}\n\n${about}\n\n${table.map((cells) => `| ${cells.join(' | ')} |\n`).join('')}`
 }
 
-/** The status of every answer, if nothing goes wrong. */
+/** The status of every response, if nothing goes wrong. */
 function expected({ situation, server }: Result): string {
   return situation === 'stale' && server !== HTTP_PROXY ? '409' : '200'
 }

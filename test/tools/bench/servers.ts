@@ -28,11 +28,11 @@ export interface Server {
   readonly port: number
   /** With those of its store. */
   readonly processes: readonly ChildProcess[]
-  /** How long it took until the first write was answered. */
+  /** How long it took until the first write got its response. */
   readonly startMs: number
 }
 
-/** Starts a server in front of the backend. */
+/** Starts a server in front of the upstream. */
 export type Start = (programs: Programs, upstreamPort: number) => Promise<Server>
 
 /** Resolves when the server has handled a write. This makes `OWNER` the owner of the first scope. */
@@ -97,7 +97,7 @@ export function startHttpProxy({ node }: Runtime): Start {
   }
 }
 
-/** Answers everything with 200 after reading the whole body, with as little CPU as possible. */
+/** Responds to everything with 200 after reading the whole body, with as little CPU as possible. */
 export function startUpstream(programs: Programs): Promise<Server> {
   const response = "ngx.req.read_body() ngx.header.content_length = 8 ngx.print('applied\\n')"
   return startNginx(programs, 'load', `content_by_lua_block { ${response} }`)
@@ -105,7 +105,7 @@ export function startUpstream(programs: Programs): Promise<Server> {
 
 /**
  * Compares the token in Redis, in one script, and then forwards. Redis has each newer token on disk before it
- * answers, as the sidecar does. Nothing waits for older writes that are in flight.
+ * responds, as the sidecar does. Nothing waits for older writes that are in flight.
  */
 export const startNginxWithRedis: Start = async (programs, upstreamPort) => {
   const redisPort = await freePort()
@@ -118,9 +118,9 @@ export const startNginxWithRedis: Start = async (programs, upstreamPort) => {
     programs,
     'proxy',
     `access_by_lua_block { ${luaFence(redisPort)} }
-      proxy_pass http://backend; proxy_http_version 1.1; proxy_set_header Connection '';
+      proxy_pass http://api; proxy_http_version 1.1; proxy_set_header Connection '';
       proxy_set_header Host $host; proxy_request_buffering off; proxy_next_upstream off;`,
-    `upstream backend { server 127.0.0.1:${upstreamPort}; keepalive 512; ${KEPT} }`,
+    `upstream api { server 127.0.0.1:${upstreamPort}; keepalive 512; ${KEPT} }`,
   )
   return { ...nginx, processes: [...nginx.processes, redis] }
 }
