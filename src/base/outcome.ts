@@ -1,5 +1,5 @@
 /**
- * How an exchange ended. `answered`: a whole response came. `unsent`: nothing was sent. `unknown`:
+ * How an exchange ended. `responded`: a whole response came. `unsent`: nothing was sent. `unknown`:
  * the request was sent at least in part, and no whole response came.
  *
  * `early`: the response was complete while part of the request had not left this process. The upstream
@@ -8,7 +8,7 @@
  * Nor is a 401 early if the rest of the upload was sent after it, to keep a pinned connection.
  */
 export type Outcome =
-  | { readonly kind: 'answered'; readonly status: number; readonly early?: true }
+  | { readonly kind: 'responded'; readonly status: number; readonly early?: true }
   | {
       readonly kind: 'unsent'
       readonly why: UnsentReason

@@ -208,7 +208,7 @@ export type ValueType = 'int' | 'uuid'
 
 export interface Values {
   /** Describes the values to clients, after "must be". */
-  readonly words: string
+  readonly description: string
   /** Returns the canonical form of the value, or undefined if `text` is invalid. */
   read(text: string): string | undefined
 }
@@ -222,11 +222,11 @@ const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i
 
 const TYPES: Readonly<Record<ValueType, Values>> = {
   int: {
-    words: 'a plain number such as 17, without leading zeros and with at most 19 digits',
+    description: 'a plain number such as 17, without leading zeros and with at most 19 digits',
     read: (text) => (INT.test(text) ? text : undefined),
   },
   uuid: {
-    words: 'a UUID with its four hyphens and nothing around it',
+    description: 'a UUID with its four hyphens and nothing around it',
     read: (text) => (UUID.test(text) ? text.toLowerCase() : undefined),
   },
 }
@@ -248,7 +248,7 @@ export function valuesLike(expression: string, ignoreCase = false): Values | Pat
   try {
     const compiled = RE2JS.compile(expression, ignoreCase ? RE2JS.CASE_INSENSITIVE : 0)
     return {
-      words: `text that matches ${expression}`,
+      description: `text that matches ${expression}`,
       read: (text) => (text.length <= LONGEST && compiled.testExact(text) ? text : undefined),
     }
   } catch (error) {

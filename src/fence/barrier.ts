@@ -142,19 +142,19 @@ export class Barrier {
    * Aborts every write, because the session has lapsed. Waiting writes are refused too: by their turn,
    * another replica may have taken the scope over unnoticed.
    */
-  cutOff(): void {
+  abortAll(): void {
     for (const [name, scope] of this.#scopes) {
       for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
-      for (const { exchange } of [...scope.sending, ...scope.older]) exchange?.cut()
+      for (const { exchange } of [...scope.sending, ...scope.older]) exchange?.abort()
       this.#closeIfEmpty(name, scope)
     }
   }
 
   /** Aborts the writes of `routes` that are being sent. */
-  cutRoutes(routes: ReadonlySet<string>): void {
+  abortRoutes(routes: ReadonlySet<string>): void {
     for (const [, { sending, older }] of this.#scopes) {
       for (const { route, exchange } of [...sending, ...older])
-        if (routes.has(route)) exchange?.cut()
+        if (routes.has(route)) exchange?.abort()
     }
   }
 

@@ -239,8 +239,8 @@ export class Fence implements PeerHooks {
     }
   }
 
-  cutOff(): void {
-    this.#barrier.cutOff()
+  abortAll(): void {
+    this.#barrier.abortAll()
   }
 
   evicted(): void {
@@ -250,7 +250,7 @@ export class Fence implements PeerHooks {
       mark.isClear = false
     }
     // A late commit response may have admitted writes after the session lapsed.
-    this.#barrier.cutOff()
+    this.#barrier.abortAll()
   }
 
   /** Records that this replica's older writes have ended, which unblocks the other replicas. */

@@ -14,7 +14,7 @@ export type Digests = Readonly<Record<string, string>>
 export class ScopeRenames {
   readonly #settings: () => BarrierSettings
   readonly #clock: Clock
-  readonly #barrier: Pick<Barrier, 'cutRoutes'>
+  readonly #barrier: Pick<Barrier, 'abortRoutes'>
   /** The names in the current configuration. */
   #wanted: Digests
   /** The only names under which writes may be in flight. The other replicas know them. */
@@ -30,7 +30,7 @@ export class ScopeRenames {
     digests: Digests,
     settings: () => BarrierSettings,
     clock: Clock,
-    barrier: Pick<Barrier, 'cutRoutes'>,
+    barrier: Pick<Barrier, 'abortRoutes'>,
   ) {
     this.#wanted = digests
     this.#free = digests
@@ -115,7 +115,7 @@ export class ScopeRenames {
       this.#clock.after(ms, () => {
         // A later reload may have restored the old names.
         if (this.#wanted !== digests) return
-        this.#barrier.cutRoutes(gone)
+        this.#barrier.abortRoutes(gone)
         // Repeat for writes that are still waiting at the barrier.
         cancel = abortIn(ABORT_AGAIN_MS)
       })

@@ -109,7 +109,7 @@ export class Seals {
    * Verifies the token of a write. Returns undefined if it was issued for `scope`. Returns a promise
    * only if it needs the store. Never rejects.
    */
-  flawOf(
+  verifyToken(
     scope: string,
     { token, seal }: PresentedToken,
   ): TokenRejection | undefined | Promise<TokenRejection | undefined> {

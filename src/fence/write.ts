@@ -16,7 +16,7 @@ export class Write {
   /** The newest token that has taken the scope over from this write. */
   overtakenBy: Token | undefined
   /** The exchange with the upstream, while the write is being sent. */
-  exchange: Carrier | undefined
+  exchange: WriteExchange | undefined
   /** Newer owners wait this long if the exchange times out. For display only. */
   settleMs: number | undefined
   /** When the exchange began. */
@@ -36,11 +36,11 @@ export class Write {
 }
 
 /** The barrier's view of an exchange with the upstream. */
-export interface Carrier {
+export interface WriteExchange {
   /** A newer owner waits. Called once. */
   overtake(): void
   /** Aborts the write, however far it has progressed. */
-  cut(): void
+  abort(): void
   /** When it times out if the upstream stays silent. Undefined if it has no deadline. */
   readonly endsBy?: number | undefined
 }

@@ -127,7 +127,7 @@ export class Report {
 
   count(req: IncomingMessage, info: WriteInfo, result: Counted): void {
     this.#metrics.of(info.route).count(result)
-    this.#tracing?.tell(req, info, result)
+    this.#tracing?.recordResult(req, info, result)
   }
 
   /** Rejects a request before the fence. The path is not logged, because it may contain a lease id. */
@@ -282,7 +282,7 @@ export class Report {
         () => this.#clients.of(req),
       )
     }
-    const code = outcome.kind === 'answered' ? outcome.status.toString() : outcome.why
+    const code = outcome.kind === 'responded' ? outcome.status.toString() : outcome.why
     this.#metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
   }
 
@@ -290,7 +290,7 @@ export class Report {
   readEnded(request: Request, route: string, outcome: Outcome): void {
     const { req, res, id } = request
     this.count(req, { route }, 'read')
-    if (outcome.kind === 'answered') return
+    if (outcome.kind === 'responded') return
     if (outcome.why === 'left') req.socket.destroy()
     else if (outcome.why === 'busy' && outcome.detail !== undefined) {
       fail(req, res, 'read-busy', { requestId: id, detail: outcome.detail })
@@ -306,7 +306,7 @@ export class Report {
 
   /** Reports the end of an admitted write, and responds if the upstream did not. */
   writeEnded(request: Request, write: Write, outcome: Outcome): void {
-    if (outcome.kind === 'answered') {
+    if (outcome.kind === 'responded') {
       this.accepted(request.req, write)
       return
     }
@@ -349,7 +349,7 @@ export class Report {
   /** Responds to a write that got no upstream response. */
   respondToOutcome(
     request: Request,
-    outcome: Exclude<Outcome, { kind: 'answered' }>,
+    outcome: Exclude<Outcome, { kind: 'responded' }>,
     info: WriteInfo,
   ): void {
     switch (outcome.why) {

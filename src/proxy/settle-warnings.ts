@@ -31,7 +31,7 @@ export class SettleWarnings {
   /** `durationMs` is the time from the last bytes of the request to the end of the exchange. */
   observe(route: string, rule: SettleRule, outcome: Outcome, durationMs: number): void {
     if (!rule.isConfigured) {
-      if (outcome.kind === 'answered' && outcome.status === 202) this.#warnOf202(route, rule)
+      if (outcome.kind === 'responded' && outcome.status === 202) this.#warnOf202(route, rule)
     } else if (durationMs > rule.afterEndMs && waitedForUpstream(outcome)) {
       this.#warnOfSlowWrite(route, rule.afterEndMs, Math.ceil(durationMs))
     }
@@ -64,6 +64,6 @@ export class SettleWarnings {
 
 /** With other outcomes, the time may have been spent waiting for the client's body. */
 function waitedForUpstream(outcome: Outcome): boolean {
-  if (outcome.kind !== 'unknown') return outcome.kind === 'answered'
+  if (outcome.kind !== 'unknown') return outcome.kind === 'responded'
   return outcome.why === 'timeout' || outcome.why === 'unavailable'
 }

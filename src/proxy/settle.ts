@@ -9,7 +9,7 @@ import type { SettleRule } from '../config/settle.ts'
  */
 export function settleMsAfter(outcome: Outcome, rule: SettleRule, sinceSentMs: number): number {
   if (outcome.kind === 'unsent') return 0
-  if (outcome.kind === 'answered' && outcome.early !== true) {
+  if (outcome.kind === 'responded' && outcome.early !== true) {
     if (!rule.statuses.includes(outcome.status)) return 0
     // The upstream has queued the work. `responseTimeout` says nothing about that queue.
     if (outcome.status < 400) return rule.afterEndMs

@@ -39,7 +39,7 @@ export class Unfenced {
     result: Result,
   ): Promise<undefined> {
     const outcome = await this.exchange(request, settings, path, write, result)
-    if (outcome.kind === 'answered') this.#report.count(request.req, write, result)
+    if (outcome.kind === 'responded') this.#report.count(request.req, write, result)
   }
 
   /** Forwards a write. If the upstream responds, the caller has to count the request. */
@@ -53,7 +53,7 @@ export class Unfenced {
     const began = performance.now()
     const outcome = await this.#track(request, upstream.send(request, path, { write, result }))
     this.#report.exchanged(request, write.route, began, outcome)
-    if (outcome.kind !== 'answered') this.#report.respondToOutcome(request, outcome, write)
+    if (outcome.kind !== 'responded') this.#report.respondToOutcome(request, outcome, write)
     return outcome
   }
 
@@ -65,7 +65,7 @@ export class Unfenced {
     const { takeoverTimeoutMs } = settings.config.fence
     for (const [exchange, open] of this.#open) {
       if (isFenced(settings, open.request)) {
-        open.timer ??= setTimeout(() => exchange.cut(), takeoverTimeoutMs)
+        open.timer ??= setTimeout(() => exchange.abort(), takeoverTimeoutMs)
       } else {
         clearTimeout(open.timer)
         open.timer = undefined

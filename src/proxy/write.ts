@@ -160,7 +160,7 @@ async function observeWrite(
   const outcome = await unfenced.exchange(request, settings, path, info, resultNow)
   const result = await pending
   if (outcome.kind === 'unsent' && result === 'accepted') await fence.giveBack(write)
-  if (outcome.kind !== 'answered') return
+  if (outcome.kind !== 'responded') return
   if (result === 'accepted') report.accepted(request.req, write)
   else report.count(request.req, info, result)
 }
@@ -174,7 +174,7 @@ function decide(
   presented: PresentedToken,
   how: 'decide' | 'observe',
 ): Decided | Promise<Decided> {
-  const rejection = seals?.flawOf(write.scope, presented)
+  const rejection = seals?.verifyToken(write.scope, presented)
   if (rejection instanceof Promise) return rejection.then((found) => found ?? fence[how](write))
   return rejection ?? fence[how](write)
 }

@@ -123,10 +123,10 @@ export function valueIn(
 }
 
 /** The refusal of a value such as `17.json`, which the upstream may read as 17, another scope. */
-export function misspelt(what: string, { words }: Values): TargetError {
+export function misspelt(what: string, { description }: Values): TargetError {
   const remedy =
     'Other spellings are refused, because the upstream may read them as the same value.'
-  return ambiguous(`${what} must be ${words}. ${remedy}`)
+  return ambiguous(`${what} must be ${description}. ${remedy}`)
 }
 
 /** Whether a path has the shape in all of its interpretations, in some, or in none. In doubt, 'some'. */

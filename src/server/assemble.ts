@@ -65,7 +65,12 @@ export async function assemble(config: Config, build: Builders, host: Host) {
       oldestMs: (): number => leasing?.leases.oldestMs ?? 0,
     },
   })
-  const { store, isLate = false } = await openStore(config, build, { metrics, log, refusals }, host)
+  const { store, isDeferred = false } = await openStore(
+    config,
+    build,
+    { metrics, log, refusals },
+    host,
+  )
   const tracing = await createTracing(config, refusals)
   const history = build.history({
     folder: config.data,
@@ -108,7 +113,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     peerClient,
     proxy,
     listeners,
-    isStoreLate: isLate,
+    isStoreDeferred: isDeferred,
   }
 }
 

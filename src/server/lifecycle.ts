@@ -30,13 +30,14 @@ export type Stopped =
 
 /** Rejects with a `StartError`, after closing everything. */
 export async function start(components: Components): Promise<Addresses> {
-  const { replica, fence, leasing, admin, listeners, history, isShared, isStoreLate } = components
+  const { replica, fence, leasing, admin, listeners, history, isShared, isStoreDeferred } =
+    components
   let sessionOpened = Promise.resolve()
   try {
     if (!isShared)
       sessionOpened = replica.start(fence, leasing?.leases).then(() => logSettling(components))
     // With a shared or late store, the leases are read when this replica becomes the leader.
-    if (!isShared && !isStoreLate) {
+    if (!isShared && !isStoreDeferred) {
       await sessionOpened
       await leasing?.leases.restore()
     }
@@ -52,7 +53,7 @@ export async function start(components: Components): Promise<Addresses> {
   }
   // The admin socket is on the store's disk. If that disk fails, the start must not wait for it.
   const socketOpened = sessionOpened.then(() => admin.openSocket())
-  if (!isStoreLate) await socketOpened
+  if (!isStoreDeferred) await socketOpened
   const data = listeners.map(({ server }) => addressOf(server)).join(', ')
   // A shared session opens last, because it announces the address of the data port.
   if (isShared) {

@@ -46,7 +46,7 @@ export class Reloader {
     if (this.#isStopped) return { needRestart: [], renamed: [] }
     this.#replace(config, certificates)
     const { announced } = settings.current
-    const renamed = renames.follow(announced.names, () => replica.tell(announced))
+    const renamed = renames.follow(announced.names, () => replica.announce(announced))
     this.#stopWatching()
     this.#stopWatching = this.#watch()
     const needRestart = needingRestart(wanted, config)

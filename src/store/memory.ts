@@ -144,7 +144,7 @@ export class MemoryStore implements SharedStore {
   }
 
   /** Validates the commit and records its number. Returns the reason if it is refused. */
-  #begin({ session, number, answered, opens, tells }: Commit): Refused['refused'] | undefined {
+  #begin({ session, number, acknowledged, opens, tells }: Commit): Refused['refused'] | undefined {
     if (this.#isHalted) return 'halted'
     if (opens !== undefined) {
       this.#sessions.set(session, { number, about: opens })
@@ -152,7 +152,7 @@ export class MemoryStore implements SharedStore {
     }
     const known = this.#sessions.get(session)
     if (known === undefined) return this.#evicted.has(session) ? 'buried' : 'lost'
-    if (known.number < answered) return 'lost'
+    if (known.number < acknowledged) return 'lost'
     if (known.number >= number) throw new StoreError('a later commit of the session came first')
     known.number = number
     known.about = tells ?? known.about

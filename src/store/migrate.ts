@@ -165,7 +165,7 @@ class Session {
   readonly #store: Store
   #name = ''
   #number = 0n
-  #responded = 0n
+  #acknowledged = 0n
 
   constructor(store: Store) {
     this.#store = store
@@ -198,9 +198,9 @@ class Session {
 
   async #commit(changes: Partial<Commit>): Promise<Committed> {
     const number = ++this.#number
-    const response = await this.#store.commit({ ...EMPTY, ...changes, session: this.#name, number, answered: this.#responded }) // prettier-ignore
+    const response = await this.#store.commit({ ...EMPTY, ...changes, session: this.#name, number, acknowledged: this.#acknowledged }) // prettier-ignore
     if (response.refused !== undefined) throw new RefusedError(REFUSALS[response.refused])
-    this.#responded = number
+    this.#acknowledged = number
     return response
   }
 }

@@ -12,7 +12,7 @@ export interface OpenedStore {
   /** The store is new and has no marks. */
   readonly created: boolean
   /** The disk has failed. The store opens when it recovers. */
-  readonly isLate?: boolean
+  readonly isDeferred?: boolean
 }
 
 /** Opens the store that `config` names. Rejects with a `StoreError`. */
@@ -28,7 +28,7 @@ export async function openStore(
   if (store instanceof DeferredStore) {
     // The admin socket opens after the store, and needs the driver to replace a stale socket file.
     await preloadSqliteDriver()
-    return { store, created: false, isLate: true }
+    return { store, created: false, isDeferred: true }
   }
   return { store, created: store.created }
 }

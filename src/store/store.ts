@@ -91,7 +91,7 @@ export interface Commit {
   /** Higher than in every earlier commit of the session, including failed ones. */
   readonly number: bigint
   /** The number of the session's last acknowledged commit, or 0. It reveals a store that lost data. */
-  readonly answered: bigint
+  readonly acknowledged: bigint
   /**
    * Opens the session with this metadata, which is opaque to the store. Only the first commit has it,
    * and that commit has no other operation.

@@ -86,7 +86,7 @@ export class Tracing {
   }
 
   /** Records the result of a request. */
-  tell(req: IncomingMessage, { route, scope, token }: WriteInfo, result: string): void {
+  recordResult(req: IncomingMessage, { route, scope, token }: WriteInfo, result: string): void {
     const span = this.#spans.get(req)
     if (span === undefined) return
     span.setAttribute('fencing.result', result)

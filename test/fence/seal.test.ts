@@ -19,14 +19,14 @@ function sealsOver(store: Store = new MemoryStore(), clock = new ManualClock()):
 }
 
 /** What becomes of `text` as the token of a write in `scope`. */
-async function flawOf(
+async function verifyToken(
   seals: Seals,
   scope: string,
   text: string,
 ): Promise<TokenRejection['verdict'] | 'none'> {
   const presented = parsePresented(text)
   assert.ok(presented !== undefined, `${text} begins with a token`)
-  return (await seals.flawOf(scope, presented))?.verdict ?? 'none'
+  return (await seals.verifyToken(scope, presented))?.verdict ?? 'none'
 }
 
 const part = fc.oneof(fc.bigInt(0n, 30n), fc.bigInt(0n, MAX_PART))
@@ -46,13 +46,13 @@ describe('a seal', () => {
         const text = seal(scope, token)
         assert.match(text, /^[0-9.]+~[A-Za-z0-9_-]{22}$/)
         // The second time it is remembered.
-        assert.equal(await flawOf(seals, scope, text), 'none')
-        assert.equal(await flawOf(seals, scope, text), 'none')
+        assert.equal(await verifyToken(seals, scope, text), 'none')
+        assert.equal(await verifyToken(seals, scope, text), 'none')
         const own = text.replace(/.*~/, '')
-        if (other !== scope) assert.equal(await flawOf(seals, other, text), 'unissued')
+        if (other !== scope) assert.equal(await verifyToken(seals, other, text), 'unissued')
         if (another !== token) {
           const borrowed = `${formatToken(another)}~${own}`
-          assert.equal(await flawOf(seals, scope, borrowed), 'unissued')
+          assert.equal(await verifyToken(seals, scope, borrowed), 'unissued')
         }
       }),
       { numRuns: 1_000 },
@@ -67,10 +67,10 @@ describe('a seal', () => {
     /** Both where the right seal is remembered, and where it has to be made. */
     const isRefused = async (changed: string) => {
       for (const judge of [seals, sealsOver(store)]) {
-        assert.equal(await flawOf(judge, '/a', changed), 'unissued', changed)
+        assert.equal(await verifyToken(judge, '/a', changed), 'unissued', changed)
       }
     }
-    assert.equal(await flawOf(seals, '/a', text), 'none')
+    assert.equal(await verifyToken(seals, '/a', text), 'none')
     for (let i = end; i < text.length; i++) {
       const other = text[i] === 'A' ? 'B' : 'A'
       await isRefused(text.slice(0, i) + other + text.slice(i + 1))
@@ -87,8 +87,8 @@ describe('a seal', () => {
     const shared = new MemoryStore()
     const [one, other, foreign] = [sealsOver(shared), sealsOver(shared), sealsOver()]
     const text = (await one.sealer())('/a', token('43'))
-    assert.equal(await flawOf(other, '/a', text), 'none')
-    assert.equal(await flawOf(foreign, '/a', text), 'unissued')
+    assert.equal(await verifyToken(other, '/a', text), 'none')
+    assert.equal(await verifyToken(foreign, '/a', text), 'unissued')
   })
 
   test('of a token proves nothing between replicas, and the other way round', async () => {
@@ -99,7 +99,7 @@ describe('a seal', () => {
     assert.equal(await seals.isProven(proof, values), true)
     assert.equal(await seals.isProven(proof, ['43/a']), false)
     assert.equal(await seals.isProven(text.replace(/.*~/, ''), values), false)
-    assert.equal(await flawOf(seals, '/a', `43~${proof}`), 'unissued')
+    assert.equal(await verifyToken(seals, '/a', `43~${proof}`), 'unissued')
   })
 })
 
@@ -117,7 +117,7 @@ test('the next write of a token costs no HMAC, however many invented tokens come
     const made = t.mock.method(crypto, 'createHmac')
     syncBuiltinESMExports()
     for (const [scope = '', text = ''] of owned)
-      assert.equal(await flawOf(seals, scope, text), 'none')
+      assert.equal(await verifyToken(seals, scope, text), 'none')
     made.mock.restore()
     syncBuiltinESMExports()
     return made.mock.callCount()
@@ -127,7 +127,7 @@ test('the next write of a token costs no HMAC, however many invented tokens come
   for (let i = 0; i < 55_000; i++) {
     const presented = { token: token('8'), seal: 'x'.repeat(22) }
     for (const scope of [`/jobs/${i % 100}`, `/jobs/x${i}`]) {
-      assert.ok(seals.flawOf(scope, presented) !== undefined)
+      assert.ok(seals.verifyToken(scope, presented) !== undefined)
     }
   }
   assert.equal(await writeAll(), 0)
@@ -148,14 +148,14 @@ describe('a store that does not respond', () => {
       }),
     )
     await assert.rejects(seals.sealer(), StoreError)
-    assert.equal(await flawOf(seals, '/a', text), 'unavailable')
+    assert.equal(await verifyToken(seals, '/a', text), 'unavailable')
     assert.equal(asked, 2)
     fails = false
-    const both = [flawOf(seals, '/a', text), flawOf(seals, '/a', text)]
+    const both = [verifyToken(seals, '/a', text), verifyToken(seals, '/a', text)]
     assert.deepEqual(await Promise.all(both), ['none', 'none'])
     assert.equal(asked, 3)
     fails = true
-    assert.equal(await flawOf(seals, '/b', text), 'unissued')
+    assert.equal(await verifyToken(seals, '/b', text), 'unissued')
   })
 
   test('holds a write up for a limited time', async () => {
@@ -163,7 +163,7 @@ describe('a store that does not respond', () => {
     const never = () => new Promise<never>(() => undefined)
     const hung = withCalls(new MemoryStore(), { sealingKey: never, lease: never })
     const seals = sealsOver(hung, clock)
-    const flaws = ['43', `43~${'x'.repeat(22)}`].map((text) => flawOf(seals, '/a', text))
+    const flaws = ['43', `43~${'x'.repeat(22)}`].map((text) => verifyToken(seals, '/a', text))
     clock.advance(WITHIN_MS)
     assert.deepEqual(await Promise.all(flaws), ['unavailable', 'unavailable'])
   })
@@ -185,14 +185,14 @@ describe('a bare number', () => {
 
   test('passes for a lease from before there were seals, until that ends', async () => {
     const { replica, seals } = await withOldLease()
-    assert.equal(await flawOf(seals, '/a', '1'), 'none')
-    assert.equal(await flawOf(seals, '/a', '1'), 'none')
-    assert.equal(await flawOf(seals, '/a', '2'), 'unissued')
-    assert.equal(await flawOf(seals, '/b', '1'), 'unissued')
+    assert.equal(await verifyToken(seals, '/a', '1'), 'none')
+    assert.equal(await verifyToken(seals, '/a', '1'), 'none')
+    assert.equal(await verifyToken(seals, '/a', '2'), 'unissued')
+    assert.equal(await verifyToken(seals, '/b', '1'), 'unissued')
     await replica.commit({ forgets: [{ scope: '/a', token: token('1') }] })
-    assert.equal(await flawOf(seals, '/a', '1'), 'unissued')
+    assert.equal(await verifyToken(seals, '/a', '1'), 'unissued')
     await replica.raise('/a', terms('new'))
-    assert.equal(await flawOf(seals, '/a', '2'), 'unissued')
+    assert.equal(await verifyToken(seals, '/a', '2'), 'unissued')
   })
 
   for (const scopes of [1, 3, 1_000]) {
@@ -201,8 +201,10 @@ describe('a bare number', () => {
       // The old lease is on the second page.
       for (let i = 0; i < 1_000; i++) await replica.raise(`/${i}`, terms(`${i}`))
       const reads = [t.mock.method(store, 'lease'), t.mock.method(store, 'leases')]
-      const flood = Array.from({ length: 1_000 }, (_, i) => flawOf(seals, `/${i % scopes}`, '1'))
-      const old = [flawOf(seals, '/a', '1'), flawOf(seals, '/a', '2')]
+      const flood = Array.from({ length: 1_000 }, (_, i) =>
+        verifyToken(seals, `/${i % scopes}`, '1'),
+      )
+      const old = [verifyToken(seals, '/a', '1'), verifyToken(seals, '/a', '2')]
       assert.deepEqual(await Promise.all(old), ['none', 'unissued'])
       assert.deepEqual(new Set(await Promise.all(flood)), new Set(['unissued']))
       assert.ok(reads.every(({ mock }) => mock.callCount() <= 4))
@@ -221,10 +223,10 @@ describe('a bare number', () => {
       },
     })
     const seals = sealsOver(slow)
-    const early = flawOf(seals, '/a', '1')
+    const early = verifyToken(seals, '/a', '1')
     await read.promise
     await replica.commit({ forgets: [{ scope: '/a', token: token('1') }] })
-    const late = flawOf(seals, '/a', '1')
+    const late = verifyToken(seals, '/a', '1')
     delivered.open()
     assert.deepEqual(await Promise.all([early, late]), ['none', 'unissued'])
   })
@@ -240,13 +242,13 @@ describe('a bare number', () => {
     t.mock.method(store, 'lease', hang, { times: 1 })
     const clock = new ManualClock()
     const seals = sealsOver(store, clock)
-    const first = flawOf(seals, '/a', '1')
+    const first = verifyToken(seals, '/a', '1')
     await read.promise
     clock.advance(WITHIN_MS)
     assert.equal(await first, 'unavailable')
-    assert.equal(await flawOf(seals, '/a', '1'), 'unavailable')
+    assert.equal(await verifyToken(seals, '/a', '1'), 'unavailable')
     failed.open()
-    await until(async () => (await flawOf(seals, '/a', '1')) === 'none')
+    await until(async () => (await verifyToken(seals, '/a', '1')) === 'none')
   })
 })
 
@@ -255,7 +257,7 @@ test('a key that was forgotten seals nothing more, even if it was remembered or 
   const changing = withCalls(store, { sealingKey: (fresh) => store.sealingKey(fresh) })
   const [knowing, fetching] = [sealsOver(changing), sealsOver(changing)]
   const old = (await knowing.sealer())('/a', token('43'))
-  assert.equal(await flawOf(knowing, '/a', old), 'none')
+  assert.equal(await verifyToken(knowing, '/a', old), 'none')
   const sealer = fetching.sealer()
 
   store = new MemoryStore()
@@ -263,7 +265,7 @@ test('a key that was forgotten seals nothing more, even if it was remembered or 
   fetching.forgetKey()
   const current = (await sealer)('/a', token('43'))
   for (const seals of [knowing, fetching, sealsOver(store)]) {
-    assert.equal(await flawOf(seals, '/a', old), 'unissued')
-    assert.equal(await flawOf(seals, '/a', current), 'none')
+    assert.equal(await verifyToken(seals, '/a', old), 'unissued')
+    assert.equal(await verifyToken(seals, '/a', current), 'none')
   }
 })

@@ -324,7 +324,7 @@ async function slow(limits = LIMITS) {
   const work = async () => {
     await calm()
     while (link.pending > 0) {
-      await link.decide('answered')
+      await link.decide('acknowledged')
       await calm()
     }
   }
@@ -460,7 +460,7 @@ describe('leases while the disk is slow or fails', () => {
   test('a grant costs one commit', async () => {
     const { service, decide } = await slow()
     const { response } = service.ask('/a')
-    await decide('answered')
+    await decide('acknowledged')
     assert.deepEqual(tokenOf((await soon(response)) ?? { is: 'busy' }), '1')
   })
 
@@ -556,7 +556,7 @@ describe('leases while the disk is slow or fails', () => {
     const second = service.ask('/a', { waitMs: 500 })
     first.leave()
     first.leave()
-    await decide('answered')
+    await decide('acknowledged')
     assert.equal(await soon(second.response), undefined)
     await work()
     assert.equal(tokenOf(await second.response), '2')

@@ -218,7 +218,7 @@ async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number):
     address,
   })
   const nothing = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
-  const session = { ...nothing, session: 'silent', answered: 0n }
+  const session = { ...nothing, session: 'silent', acknowledged: 0n }
   await store.commit({ ...session, number: 1n, opens })
   await store.commit({ ...session, number: 2n, leads: { over: undefined } })
 }
@@ -401,7 +401,10 @@ test('a replica whose commits are always full becomes the leader all the same', 
     },
   )
   const leader = { lead: ignore, resign: ignore }
-  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore }, leader)
+  await replica.start(
+    { wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore },
+    leader,
+  )
   await replica.giveBack('/a', 'x')
   await until(() => replica.isLeading)
   assert.ok(changes > 0)
@@ -426,7 +429,7 @@ test('a lease that was asked for in a session that is over is not asked for agai
   const session = { sessionTtlMs: SESSION_TTL_MS, settleMs: 0, leads: true }
   const replica = new Replica(slow, session, clock, SILENT)
   const ignore = () => undefined
-  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
+  await replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
   const pass = async (ms: number) => {
     for (let i = 0; i < ms; i += 100) {
       clock.advance(100)

@@ -21,7 +21,7 @@ import { World, type Parts } from './world.ts'
 
 const SCOPES = ['/a', '/b', '/c']
 
-const fate = fc.constantFrom('answered' as const, 'answered' as const, 'answered' as const, 'failed' as const) // prettier-ignore
+const fate = fc.constantFrom('acknowledged' as const, 'acknowledged' as const, 'acknowledged' as const, 'failed' as const) // prettier-ignore
 const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 4, arbitrary: fc.record({ do: fc.constant('grant' as const), scope: fc.constantFrom('/a', '/b', '/a') }) },
   { weight: 6, arbitrary: fc.record({ do: fc.constant('arrive' as const), scope: fc.constantFrom(...SCOPES, '/a', '/a'), token: fc.bigInt(0n, 4n), once: fc.boolean() }) },
@@ -38,7 +38,7 @@ const overrides: fc.Arbitrary<Step> = fc.record({ do: fc.constant('raise' as con
 /** The scope has an owner, whose token is 1. */
 const OWNED: readonly Step[] = [
   { do: 'grant', scope: '/a' },
-  { do: 'commit', fate: 'answered' },
+  { do: 'commit', fate: 'acknowledged' },
 ]
 
 /** The steps that can interact in such a scope. */
@@ -46,7 +46,7 @@ const SMALL: readonly Step[] = [
   { do: 'grant', scope: '/a' },
   { do: 'arrive', scope: '/a', token: 1n },
   { do: 'arrive', scope: '/a', token: 2n },
-  { do: 'commit', fate: 'answered' },
+  { do: 'commit', fate: 'acknowledged' },
   { do: 'commit', fate: 'failed' },
   { do: 'end', index: 0, unknown: false },
   { do: 'end', index: 0, unknown: true },
@@ -162,7 +162,7 @@ test('an invented token does not let the owner pass before what a crash has left
     ...OWNED,
     { do: 'arrive', scope: '/a', token: 2n },
     { do: 'arrive', scope: '/a', token: 9n },
-    { do: 'commit', fate: 'answered' },
+    { do: 'commit', fate: 'acknowledged' },
   ])
   assert.equal(world.node(0).barrier.state('/a').waits.length, 1)
   await world.checkProgress(['/a'])

@@ -32,9 +32,9 @@ const beyondFloats = (n: bigint) => 2n ** 60n + n
 
 // With an exclusive store, a replica always learns the outcome of a commit.
 const fate = fc.constantFrom(
-  'answered' as const,
-  'answered' as const,
-  'answered' as const,
+  'acknowledged' as const,
+  'acknowledged' as const,
+  'acknowledged' as const,
   'failed' as const,
 )
 const step: fc.Arbitrary<Step> = fc.oneof(
@@ -59,7 +59,7 @@ const ARRIVALS: readonly Step[] = [
 ]
 const SMALL: readonly Step[] = [
   ...ARRIVALS,
-  { do: 'commit', fate: 'answered' },
+  { do: 'commit', fate: 'acknowledged' },
   { do: 'commit', fate: 'failed' },
   { do: 'end', index: 0, unknown: false },
   { do: 'end', index: 0, unknown: true },
@@ -79,7 +79,7 @@ async function searchShort(parts: Parts, depth: number): Promise<string | undefi
 
 const FAILED_TAKEOVER: readonly Step[] = [
   { do: 'arrive', scope: '/a', token: beyondFloats(1n) },
-  { do: 'commit', fate: 'answered' },
+  { do: 'commit', fate: 'acknowledged' },
   { do: 'end', index: 0, unknown: false },
   { do: 'arrive', scope: '/a', token: beyondFloats(2n) },
   { do: 'commit', fate: 'failed' },
@@ -142,7 +142,7 @@ for (const [name, found] of Object.entries(broken)) {
 
 test('a token that was given back can be used, even if another write found it spent just before', async () => {
   const world = new World()
-  const commit: Step = { do: 'commit', fate: 'answered' }
+  const commit: Step = { do: 'commit', fate: 'acknowledged' }
   const arrive = (scope: string, token: bigint, once = false): Step[] => [
     { do: 'arrive', scope, token, once },
     commit,
@@ -183,7 +183,7 @@ test('a client that keeps inventing tokens does not hold up the owner of a lease
   world.arrive('/a', token)
   for (let commits = 0; commits < 3; commits++) {
     invent()
-    await world.node(0).link.decide('answered')
+    await world.node(0).link.decide('acknowledged')
     await world.calm()
   }
   assert.equal(world.node(0).sending.length, 1)

@@ -29,7 +29,7 @@ export function createKnownBad(settings: ForwardSettings): Forwarder {
   proxy.on('proxyReq', (proxyReq, req) => open.get(req)?.onConnection(proxyReq))
   proxy.on('proxyRes', (proxyRes, req) => open.get(req)?.onResponse(proxyRes))
   proxy.on('end', (req, _res, proxyRes) => {
-    open.get(req)?.finish({ kind: 'answered', status: proxyRes.statusCode ?? 0 })
+    open.get(req)?.finish({ kind: 'responded', status: proxyRes.statusCode ?? 0 })
   })
   proxy.on('econnreset', (cause, req) => {
     open.get(req)?.finish({ kind: 'unknown', why: 'left', cause })
@@ -89,7 +89,7 @@ class EventExchange implements Exchange {
     this.#proxyReq.destroy()
   }
 
-  cut(): void {
+  abort(): void {
     this.finish({ kind: 'unknown', why: 'unavailable' })
     this.#proxyReq?.destroy()
   }

@@ -19,7 +19,7 @@ const always = <T extends string>(text: T) => fc.constant(text)
 const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 8, arbitrary: fc.record({ do: always('arrive'), scope: fc.constantFrom('/a', '/a', '/b'), token: fc.bigInt(0n, 3n), once: fc.constant(false), at }) },
   { weight: 8, arbitrary: fc.record({ do: always('pass'), ms: fc.constantFrom(0, 0, 5, 20, 60) }) },
-  { weight: 4, arbitrary: fc.record({ do: always('commit'), fate: fc.constantFrom('answered' as const, 'answered' as const, 'failed' as const, 'lost' as const), at }) },
+  { weight: 4, arbitrary: fc.record({ do: always('commit'), fate: fc.constantFrom('acknowledged' as const, 'acknowledged' as const, 'failed' as const, 'lost' as const), at }) },
   { weight: 2, arbitrary: fc.record({ do: always('late'), at }) },
   { weight: 4, arbitrary: fc.record({ do: always('end'), index: fc.nat(3), unknown: fc.boolean(), at }) },
   { weight: 1, arbitrary: fc.record({ do: always('leave'), index: fc.nat(5), at }) },

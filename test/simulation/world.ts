@@ -97,7 +97,7 @@ class Process {
 }
 
 /** The outcome of a commit: acknowledged, not applied, or applied without a response. */
-export type Fate = 'answered' | 'failed' | 'lost'
+export type Fate = 'acknowledged' | 'failed' | 'lost'
 
 interface Sent {
   readonly commit: Commit
@@ -173,7 +173,7 @@ export class Link implements Store {
     this.#late = fate === 'failed' ? sent.commit : undefined
     if (fate !== 'failed') {
       const response = await this.#take(sent.commit).catch(() => undefined)
-      if (fate === 'answered' && response !== undefined) sent.response(response)
+      if (fate === 'acknowledged' && response !== undefined) sent.response(response)
       else sent.fail()
     } else sent.fail()
   }
@@ -463,7 +463,7 @@ export class World {
     node.sending.push(write)
     write.exchange = {
       overtake: () => undefined,
-      cut: () => {
+      abort: () => {
         this.#landsUntil(write, this.clock.now() + SETTINGS.settleMs)
         queueMicrotask(() => this.#finish(node, write, 'unknown'))
       },
@@ -553,7 +553,7 @@ export class World {
     let isDone = false
     void done().then(() => (isDone = true))
     while (!isDone) {
-      for (const { link } of this.#nodes) await link.decide('answered')
+      for (const { link } of this.#nodes) await link.decide('acknowledged')
       await this.calm()
     }
   }
@@ -566,7 +566,7 @@ export class World {
       if (this.violations.length > 0) throw this.violations[0]
       const busy = this.#isSmooth ? this.#running.filter(({ link }) => link.pending > 0) : []
       if (busy.length === 0) return
-      for (const { link } of busy) await link.decide('answered')
+      for (const { link } of busy) await link.decide('acknowledged')
     }
   }
 

@@ -89,7 +89,7 @@ try {
       committed: (_seconds, changes) => tell({ say: 'committed', changes }),
     },
   )
-  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
+  await replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
   process.on('message', ({ id, ask }: { id: number; ask: Ask }) => {
     respond(store, replica, ask).then(
       (value) => tell({ say: 'response', id, response: value }),

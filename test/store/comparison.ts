@@ -114,7 +114,7 @@ class Comparison {
     const commit = await this.#commitOf(step, session)
     const response = await this.#both(session.store, commit)
     if (response === 'rejected') return
-    if (response.refused === undefined) session.answered = commit.number
+    if (response.refused === undefined) session.acknowledged = commit.number
     if (response.refused === 'buried') this.#sessions[at] = undefined
   }
 
@@ -203,7 +203,7 @@ class Comparison {
     if (kind === 'next') return commit
     session.number--
     if (kind === 'late') return { ...commit, number: session.number }
-    return { ...commit, answered: commit.number, number: commit.number + 1n }
+    return { ...commit, acknowledged: commit.number, number: commit.number + 1n }
   }
 }
 

@@ -512,7 +512,7 @@ export function storeContract(
       const a = await join()
       const { number } = await a.commit().then(() => a)
       const raises = [raise(scope, token('5'))]
-      const ahead = { ...a.draft({ raises }), answered: number + 1n, number: number + 2n }
+      const ahead = { ...a.draft({ raises }), acknowledged: number + 1n, number: number + 2n }
       assert.deepEqual(await a.store.commit(ahead), { refused: 'lost' })
       assert.equal(await a.store.read(scope), undefined)
       assert.deepEqual(await a.raise(scope, token('5')), raised('5', undefined), 'nothing was done')

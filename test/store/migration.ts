@@ -17,7 +17,7 @@ export const token = (text: string) => parseToken(text) as Token
 export async function join(store: Store, session: string, opens = 'a test') {
   let number = 0n
   const commit = async (changes: Partial<Commit>) => {
-    const response = await store.commit({ ...EMPTY, ...changes, session, number: ++number, answered: number - 1n }) // prettier-ignore
+    const response = await store.commit({ ...EMPTY, ...changes, session, number: ++number, acknowledged: number - 1n }) // prettier-ignore
     assert.equal(response.refused, undefined)
     return response
   }

@@ -265,8 +265,8 @@ class Racer {
   }
 
   async #wasEvicted(): Promise<void> {
-    const { session, answered } = this.#session
-    const evictions = this.#race.evictions.filter((each) => each.session === session && each.number >= answered) // prettier-ignore
+    const { session, acknowledged } = this.#session
+    const evictions = this.#race.evictions.filter((each) => each.session === session && each.number >= acknowledged) // prettier-ignore
     assert.ok(evictions.length > 0, 'only its last number evicts a session')
     const sentAt = Math.min(...evictions.map((each) => each.sentAt))
     for (const scope of [...this.#present.keys()]) this.#end(scope, sentAt)

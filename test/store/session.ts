@@ -20,7 +20,7 @@ export class Replica {
   /** Of the last commit that was drafted. */
   number = 0n
   /** The number of the last commit that was acknowledged. */
-  answered = 0n
+  acknowledged = 0n
 
   constructor(store: Store) {
     this.store = store
@@ -28,14 +28,14 @@ export class Replica {
 
   /** The session's next commit. */
   draft(changes: Partial<Commit>): Commit {
-    const { session, answered } = this
-    return { session, number: ++this.number, answered, ...NOTHING, ...changes }
+    const { session, acknowledged } = this
+    return { session, number: ++this.number, acknowledged, ...NOTHING, ...changes }
   }
 
   async ask(changes: Partial<Commit>): Promise<Committed | Refused> {
     const commit = this.draft(changes)
     const response = await this.store.commit(commit)
-    if (response.refused === undefined) this.answered = commit.number
+    if (response.refused === undefined) this.acknowledged = commit.number
     return response
   }
 

@@ -252,7 +252,7 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
     assert.equal((await write(program.port, 42)).headers['fencing-result'], 'accepted')
   })
 
-  test('killed while a commit is on its way: the write was neither answered nor forwarded', async (t) => {
+  test('killed while a commit is on its way: the write was neither acknowledged nor forwarded', async (t) => {
     const { disk, open } = setUp()
     const { forwarded, start } = await open(t)
     const program = await start()

@@ -80,7 +80,7 @@ export class Election {
     this.#leader = undefined
     try {
       for (const [i, step] of steps.entries()) {
-        await store.commit({ ...empty, number: BigInt(i + 1), answered: BigInt(i), ...step })
+        await store.commit({ ...empty, number: BigInt(i + 1), acknowledged: BigInt(i), ...step })
       }
     } catch (error) {
       if (!(error instanceof StoreError)) throw error

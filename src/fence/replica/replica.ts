@@ -54,7 +54,7 @@ export interface PeerHooks {
   /** Writes at other replicas may have ended, so waiting writes should ask again. */
   notified(): void
   /** The session has lapsed: every write must be aborted. */
-  cutOff(): void
+  abortAll(): void
   /** The session was deleted, with all its presences. */
   evicted(): void
 }
@@ -190,7 +190,7 @@ export class Replica {
    * Updates the session metadata. Resolves when it is stored and `disputes` reflects it. Retries until
    * then, and never rejects.
    */
-  tell({ settleMs, names }: { settleMs: number } & Pick<SessionInfo, 'names'>): Promise<void> {
+  announce({ settleMs, names }: { settleMs: number } & Pick<SessionInfo, 'names'>): Promise<void> {
     const silenceMs = this.#announcement.wanted.sessionTtlMs + settleMs
     this.#schedule()
     return this.#announcement.update({ silenceMs, names })
@@ -417,7 +417,7 @@ export class Replica {
     return {
       session: id,
       number: this.#session.nextNumber(),
-      answered: acknowledged,
+      acknowledged,
       opens: isOpen ? undefined : JSON.stringify(wanted),
       tells: isRunning && isPending ? JSON.stringify(wanted) : undefined,
       evicts: silent.map(({ session, number }) => ({ session, number })),
@@ -508,7 +508,7 @@ export class Replica {
   #onLapsed(): void {
     if (this.#isStopping) return
     this.#events.lapsed()
-    this.#hooks?.cutOff()
+    this.#hooks?.abortAll()
     // Even if it is still the leader after the lapse, it has to read the leases again.
     this.#election.follow(undefined)
     this.#changes.rejectAll(this.#lastError)

@@ -61,7 +61,7 @@ export interface Exchange {
    * Aborts the exchange, even if the request was fully sent, because the proxy can no longer
    * guarantee its order. An upgraded connection is closed.
    */
-  cut(): void
+  abort(): void
   /**
    * When the exchange times out if the upstream stays silent, by `performance.now()`. Undefined if
    * never.

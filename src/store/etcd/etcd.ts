@@ -168,7 +168,7 @@ class EtcdStore implements SharedStore {
   }
 
   async commit(commit: Commit): Promise<Committed | Refused> {
-    const { session, number, answered, opens, tells, raises } = commit
+    const { session, number, acknowledged, opens, tells, raises } = commit
     const steps = stepsOf(commit)
     const raised = new Map<Raise, Raised>()
     let moved = 0
@@ -176,7 +176,7 @@ class EtcdStore implements SharedStore {
       const part = {
         session,
         stamp: `${digits(number)}.${String(index).padStart(6, '0')}`,
-        since: index === 0 ? answered : number,
+        since: index === 0 ? acknowledged : number,
         opens: opens !== undefined,
         about: opens ?? tells,
         steps: takePart(steps),

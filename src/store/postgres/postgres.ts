@@ -285,7 +285,7 @@ function readToken(text: string | null): Token | undefined {
 
 /** The argument of the stored function `commit`. Empty lists are omitted. */
 function write(commit: Commit, assumeDurable: boolean): string {
-  const { session, number, answered, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
+  const { session, number, acknowledged, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
   const steps = [
     ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
     ...raises.map(writeRaise),
@@ -294,7 +294,7 @@ function write(commit: Commit, assumeDurable: boolean): string {
   return JSON.stringify({
     session: encode(session),
     number: String(number),
-    answered: String(answered),
+    answered: String(acknowledged),
     assumeDurable: assumeDurable || undefined,
     opens: opens === undefined ? undefined : encode(opens),
     tells: tells === undefined ? undefined : encode(tells),

@@ -11,7 +11,7 @@ test('a write that a late response admits does not outlive the eviction of its s
     { do: 'pass', ms: 0 },
     { do: 'arrive', scope: '/a', token: 2n, once: false, at: 0 },
     { do: 'pause', at: 0 },
-    { do: 'commit', fate: 'answered', at: 0 },
+    { do: 'commit', fate: 'acknowledged', at: 0 },
     { do: 'pass', ms: 300 },
     { do: 'arrive', scope: '/a', token: 3n, once: false, at: 1 },
     { do: 'pass', ms: 5 },

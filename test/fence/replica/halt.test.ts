@@ -27,7 +27,7 @@ test('a replica that finds marks missing does not go on before the others can kn
   const ignore = () => undefined
   const events = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore } // prettier-ignore
   const replica = new Replica(store, { sessionTtlMs: 1_000, settleMs: 0 }, clock, events)
-  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
+  await replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
   assert.ok(replica.isValid)
   store.hasLost = true
   for (let passed = 0; passed < 5_000; passed += 10) {

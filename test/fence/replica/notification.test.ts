@@ -29,7 +29,7 @@ test('a notification that arrives while a commit is acknowledged is not lost', a
   await replica.start({
     wanted: ignore,
     notified: () => notified++,
-    cutOff: ignore,
+    abortAll: ignore,
     evicted: ignore,
   })
   replica.leave('/a')

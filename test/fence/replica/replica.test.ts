@@ -16,7 +16,7 @@ import { linkTo, ManualClock, SILENT } from '../../simulation/world.ts'
 const SETTLE_MS = 50
 const ALONE = { sessionTtlMs: Infinity, settleMs: SETTLE_MS }
 const ignore = () => undefined
-const NEIGHBOUR: PeerHooks = { wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore }
+const NEIGHBOUR: PeerHooks = { wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore }
 
 /** Starts a replica over `store`, and records what it commits. */
 async function start(
@@ -74,7 +74,7 @@ describe('commits', () => {
     for (let i = 0; i < 2; i++) {
       await calm()
       assert.equal(link.pending, 1, 'one commit is in flight at a time')
-      await link.decide('answered')
+      await link.decide('acknowledged')
     }
     await Promise.all(changes)
     assert.deepEqual(commits.map(changesOf), [
@@ -145,7 +145,7 @@ describe('commits', () => {
 
   test('what the others are to know goes with a commit, once', async () => {
     const { replica, commits } = await start(embeddedMemory())
-    await replica.tell({ settleMs: 70, names: { route: 'digest' } })
+    await replica.announce({ settleMs: 70, names: { route: 'digest' } })
     await replica.raise(raise('a', token('1')))
     const told = commits.map(({ tells }) => tells && (JSON.parse(tells) as unknown))
     assert.deepEqual(told, [
@@ -203,7 +203,7 @@ describe('commits that fail', () => {
     const link = linkTo(new MemoryStore())
     const { replica, commits } = await start(link)
     const raised = replica.raise(raise('a', token('1')))
-    for (const fate of ['failed', 'answered', 'answered'] as const) {
+    for (const fate of ['failed', 'acknowledged', 'acknowledged'] as const) {
       await calm()
       await link.decide(fate)
     }
@@ -218,7 +218,7 @@ describe('commits that fail', () => {
     const link = linkTo(store)
     const { replica } = await start(link)
     const spending = replica.raise(raise('a', token('1'), { spentBy: 'x' }))
-    for (const fate of ['lost', 'answered', 'answered'] as const) {
+    for (const fate of ['lost', 'acknowledged', 'acknowledged'] as const) {
       await calm()
       await link.decide(fate)
     }
@@ -233,10 +233,10 @@ describe('commits that fail', () => {
     await refused
     const next = replica.raise(raise('b', token('1')))
     await calm()
-    await link.decide('answered')
+    await link.decide('acknowledged')
     await link.arriveLate()
     await calm()
-    await link.decide('answered')
+    await link.decide('acknowledged')
     await next
     assert.equal(store.markOf('a'), token('1'))
   })

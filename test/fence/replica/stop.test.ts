@@ -25,7 +25,7 @@ function newReplica(store: MemoryStore): Replica {
 test('the last commit of a replica that stops ends its session, and does nothing else', async () => {
   const store = new Recording()
   const replica = newReplica(store)
-  await replica.start({ wanted: ignore, notified: ignore, cutOff: ignore, evicted: ignore })
+  await replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
   await replica.stop(true)
   const last = store.commits.at(-1)
   assert.equal(last?.evicts.length, 1)

@@ -33,7 +33,7 @@ async function awake() {
   const hooks: PeerHooks = {
     wanted: () => undefined,
     notified: () => undefined,
-    cutOff: () => seen.push('aborted'),
+    abortAll: () => seen.push('aborted'),
     evicted: () => undefined,
   }
   const events: ReplicaEvents = {

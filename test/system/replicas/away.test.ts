@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { problem, request, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
-import { isReady, overEach, startFleet, TTL_MS } from '../../fence/replica/fleet.ts'
+import { isReady, overEach, startFleet, TTL_MS } from './fleet.ts'
 
 const at = (job: number) => ({ path: `/jobs/${job}/state` })
 

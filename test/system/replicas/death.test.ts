@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
-import { overEach, SETTLE_MS, startFleet, TTL_MS, type Begun } from '../../fence/replica/fleet.ts'
+import { overEach, SETTLE_MS, startFleet, TTL_MS, type Begun } from './fleet.ts'
 
 const at = (job: number) => ({ path: `/jobs/${job}/state` })
 const held = (job: number) => ({ path: `/jobs/${job}/held` })

@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
 import { temporaryFolder, until, write } from '../../support/harness.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
-import { startFleet, type SharedStore } from '../../fence/replica/fleet.ts'
+import { startFleet, type SharedStore } from './fleet.ts'
 import { CLI } from '../../support/built.ts'
 
 /** The store goes back to an earlier state: it was restored, or an asynchronous standby took over. */

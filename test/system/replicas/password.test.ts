@@ -4,7 +4,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { readMetric, request, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
-import { isReady, startFleet } from '../../fence/replica/fleet.ts'
+import { isReady, startFleet } from './fleet.ts'
 
 test('a wrong password keeps a replica from being ready, and it says so; a new one needs no restart', { skip: WITHOUT_POSTGRES }, async (t) => {
   const server = await startPostgres(t)

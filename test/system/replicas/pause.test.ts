@@ -3,7 +3,7 @@ import http from 'node:http'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
-import { overEach, startFleet } from '../../fence/replica/fleet.ts'
+import { overEach, startFleet } from './fleet.ts'
 
 const BODY_BYTES = 100 * 1024 * 1024
 const PIECE = Buffer.alloc(64 * 1024, 'x')

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
-import { overEach, startFleet } from '../../fence/replica/fleet.ts'
+import { overEach, startFleet } from './fleet.ts'
 
 overEach(1, (server) => {
   test('replicas that rename their scopes one after the other never write under two names at once', async (t) => {

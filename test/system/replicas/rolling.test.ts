@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { problem, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
-import { isReady, overEach, startFleet } from '../../fence/replica/fleet.ts'
+import { isReady, overEach, startFleet } from './fleet.ts'
 
 overEach(1, (server) => {
   test('while a replica with another scope template lives, the newer one refuses the writes of that route only', async (t) => {

@@ -6,7 +6,7 @@ import { CLI } from '../../support/built.ts'
 import { until, write } from '../../support/harness.ts'
 import { acquire, type Leased } from '../../lease/asks.ts'
 import type { Started } from '../../support/program.ts'
-import { startFleet, type SharedStore } from '../../fence/replica/fleet.ts'
+import { startFleet, type SharedStore } from './fleet.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
-import { overEach, startFleet } from '../../fence/replica/fleet.ts'
+import { overEach, startFleet } from './fleet.ts'
 
 const ROUTE_SETTLE_MS = 5_000
 

@@ -143,7 +143,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     this.#connection?.resume()
   }
 
-  cut(): void {
+  abort(): void {
     this.#abort(this.#abortedOutcome('unavailable'))
   }
 
@@ -266,7 +266,9 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   #complete(isSent: boolean): void {
     if (this.#stage === 'over') return
     const status = this.#status
-    this.#finish(isSent ? { kind: 'answered', status } : { kind: 'answered', status, early: true })
+    this.#finish(
+      isSent ? { kind: 'responded', status } : { kind: 'responded', status, early: true },
+    )
     // The exchange is over, so the upstream must not get more of this request.
     if (!isSent) this.#connection?.drop()
     else if (this.#isReusable) this.#connection?.release()
@@ -279,7 +281,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
 
   /** Checks whether the request may still be sent, and aborts it if not. */
   #continueOrAbort(): boolean {
-    if (this.#outgoing.mayContinue?.() === false) this.cut()
+    if (this.#outgoing.mayContinue?.() === false) this.abort()
     return this.#stage !== 'over'
   }
 
@@ -523,7 +525,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     this.#outgoing.upload?.destroy()
     this.#stopWatching?.()
     const { res } = this.#outgoing
-    if (outcome.kind !== 'answered' && res.headersSent) this.#resetClient()
+    if (outcome.kind !== 'responded' && res.headersSent) this.#resetClient()
     this.#resolve(outcome)
   }
 }

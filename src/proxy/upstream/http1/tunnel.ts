@@ -157,7 +157,7 @@ class Tunnel implements Exchange {
         // After a proper end, the client may still read the last bytes.
         if (!hasEnded) req.socket.destroy()
         this.#finish(
-          hasEnded ? { kind: 'answered', status: 101 } : { kind: 'unknown', why: 'reset' },
+          hasEnded ? { kind: 'responded', status: 101 } : { kind: 'unknown', why: 'reset' },
         )
       })
     })
@@ -184,13 +184,13 @@ class Tunnel implements Exchange {
     this.abortFor('overtaken')
   }
 
-  cut(): void {
+  abort(): void {
     this.abortFor('unavailable')
   }
 
   /** Called before bytes from the client are sent. */
   readonly #beforeSend = (): void => {
-    if (this.#outgoing.mayContinue?.() === false) this.cut()
+    if (this.#outgoing.mayContinue?.() === false) this.abort()
     else this.lastSentAt = performance.now()
   }
 
@@ -233,7 +233,7 @@ class Tunnel implements Exchange {
         return
       }
       res.end()
-      this.#finish({ kind: 'answered', status })
+      this.#finish({ kind: 'responded', status })
     })
   }
 

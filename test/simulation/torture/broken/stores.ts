@@ -94,7 +94,7 @@ export function landingLate(store: Store): Store {
         const evicts = each.evicts.map((it) =>
           it.session === each.session ? { ...it, number } : it,
         )
-        return store.commit({ ...each, number, evicts, answered: 0n })
+        return store.commit({ ...each, number, evicts, acknowledged: 0n })
       }
       const response = await next(commit)
       const given = late

@@ -45,7 +45,7 @@ export class WithoutSettling extends Barrier {
 
 /** Lets writes go on when the session is over. */
 export class WithoutCut extends Barrier {
-  override cutOff(): void {
+  override abortAll(): void {
     // Does nothing.
   }
 }
@@ -154,7 +154,7 @@ const endingWithClient = withSend((forwarder, outgoing) => {
   const exchange = forwarder.send(outgoing)
   const gone = new Promise<Outcome>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
   const ended = Promise.race([exchange.ended, gone])
-  return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
+  return { ended, overtake: () => exchange.overtake(), abort: () => exchange.abort() }
 })
 
 /** Treats a response with this status as the end of the write. */
@@ -162,12 +162,12 @@ const endingWithStatus = (status: number) =>
   withSend((forwarder, outgoing) => {
     const exchange = forwarder.send(outgoing)
     const ended = exchange.ended.then((ending) =>
-      ending.kind === 'answered' && ending.status === status ? FINAL : ending,
+      ending.kind === 'responded' && ending.status === status ? FINAL : ending,
     )
-    return { ended, overtake: () => exchange.overtake(), cut: () => exchange.cut() }
+    return { ended, overtake: () => exchange.overtake(), abort: () => exchange.abort() }
   })
 
-const FINAL: Outcome = { kind: 'answered', status: 200 }
+const FINAL: Outcome = { kind: 'responded', status: 200 }
 
 function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Partial<Builders> {
   return {

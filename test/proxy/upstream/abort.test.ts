@@ -77,7 +77,7 @@ describe('a write that is aborted', () => {
     const old = write(proxy.port, 41)
     await until(() => begun.length === 1 && upstream.seen[0]?.complete === true)
     const endedAt = performance.now()
-    state.exchanges[0]?.cut()
+    state.exchanges[0]?.abort()
     const response = await old
     assert.equal(response.status, 502)
     assert.equal(response.headers['fencing-result'], 'unknown')
@@ -95,7 +95,7 @@ describe('a write that is aborted', () => {
     const client = await connect(t, proxy.port)
     client.send(head(41, SMALL) + 'only this')
     await until(inFlight(proxy, 1))
-    state.exchanges[0]?.cut()
+    state.exchanges[0]?.abort()
     await until(() => client.received.includes('\r\n\r\n'))
     assert.match(client.received, /^HTTP\/1\.1 503 [^]*Fencing-Result: unavailable/)
     assert.equal((await write(proxy.port, 42)).status, 200)
@@ -109,7 +109,7 @@ describe('a write that is aborted', () => {
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0'))
     await until(() => client.received.includes('first half'))
-    state.exchanges[0]?.cut()
+    state.exchanges[0]?.abort()
     await until(() => client.reset)
   })
 
@@ -121,7 +121,7 @@ describe('a write that is aborted', () => {
       const proxy = await (transport === 'TLS' ? through(transport, start) : start)(t, url)
       const old = write(proxy.port, 41, { body: Buffer.alloc(length) })
       await until(() => (state.socket?.bytesWritten ?? 0) > length)
-      state.exchanges[0]?.cut()
+      state.exchanges[0]?.abort()
       assert.equal((await old).headers['fencing-result'], 'unknown')
       const [upstream] = sockets
       let bytes = 0
@@ -367,7 +367,7 @@ describe('an upgraded connection', () => {
     await until(() => client.received.includes('101'))
     client.send('one')
     await until(() => upstream.heard === 'one')
-    state.exchange?.cut()
+    state.exchange?.abort()
     assert.deepEqual(await ended, { kind: 'unknown', why: 'unavailable' })
     await until(() => client.ended && upstream.closed)
   })
