@@ -1,6 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import { after, before, describe, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
+import { CLI } from '../../support/built.ts'
 import { request, startUpstream, until, type Upstream, type Seen } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
@@ -88,7 +89,7 @@ export interface Fleet {
   /** Responses for `/held`, which the test gives. */
   readonly held: ServerResponse[]
   /** Starts a replica, and waits until it is ready. */
-  join(settings?: Partial<FileSettings>): Promise<Started>
+  join(settings?: Partial<FileSettings>, cli?: string): Promise<Started>
   /** Starts a replica while the server may be unavailable. */
   start(settings?: Partial<FileSettings>): Promise<Started>
 }
@@ -108,8 +109,9 @@ export async function startFleet(t: TestContext, server: Pick<Server, 'store'>):
   }
   const upstream = await startUpstream(t, respond, { onHead })
   const store = server.store(`fleet${fleets++}`)
-  const start = (settings: Partial<FileSettings> = {}) =>
+  const start = (settings: Partial<FileSettings> = {}, cli = CLI) =>
     startProgram(t, upstream.url, {
+      cli,
       settings: {
         store: { ...store, sessionTtl: `${TTL_MS}ms` },
         fence: { settle: `${SETTLE_MS}ms` },
@@ -121,8 +123,8 @@ export async function startFleet(t: TestContext, server: Pick<Server, 'store'>):
     begun,
     held,
     start,
-    async join(settings) {
-      const replica = await start(settings)
+    async join(settings, cli) {
+      const replica = await start(settings, cli)
       await until(() => isReady(replica), 'the replica is ready')
       return replica
     },

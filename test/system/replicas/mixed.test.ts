@@ -1,0 +1,49 @@
+/** During a rolling update, the last release and this build share a store. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { Overview } from '../../../src/admin/views.ts'
+import { leased, release } from '../../lease/asks.ts'
+import { request, until, write } from '../../support/harness.ts'
+import { releasedCli } from '../../support/releases.ts'
+import { overEach, startFleet } from './fleet.ts'
+
+const released = await releasedCli('70fe8ff')
+
+overEach(1, (server) => {
+  test('both versions accept each other’s leases, seals and admin queries', async (t) => {
+    const fleet = await startFleet(t, server())
+    const settings = { leases: {}, store: server().store('mixed') }
+    const old = await fleet.join(settings, released)
+    await until(() => old.events('leads').length > 0)
+    const current = await fleet.join(settings)
+    for (const { adminPort } of [old, current]) {
+      await until(async () => {
+        const { replicas } = JSON.parse(
+          (await request(adminPort, { path: '/overview' })).body,
+        ) as Overview
+        return replicas.length === 1 && replicas[0]?.trouble === undefined
+      })
+    }
+    const first = await leased(current.port, { scope: '/jobs/17' })
+    assert.equal((await write(current.port, first.token)).status, 200)
+    await release(current.port, first.lease)
+    const second = await leased(old.port, { scope: '/jobs/17' })
+    assert.equal((await write(old.port, second.token)).status, 200)
+    assert.equal((await write(current.port, first.token)).status, 409)
+  })
+
+  test('the release waits for a settle that this build recorded at its stop', async (t) => {
+    const fleet = await startFleet(t, server())
+    const old = await fleet.join({}, released)
+    const current = await fleet.join({ fence: { settle: '4s' } })
+    const timedOut = write(current.port, 41, { path: '/jobs/17/held' })
+    await until(() => fleet.held.length === 1)
+    const respondedAt = performance.now()
+    fleet.held[0]?.writeHead(504).end()
+    await timedOut
+    current.child.kill('SIGTERM')
+    assert.equal((await current.ended).code, 0)
+    assert.equal((await write(old.port, 42)).status, 200)
+    assert.ok((fleet.begun.at(-1)?.at ?? 0) - respondedAt >= 4_000)
+  })
+})
