@@ -60,7 +60,8 @@ test(
     const settings = parse(readFileSync('config/frameworks/webdav.yaml', 'utf8')) as FileSettings
     const proxy = await startProgram(t, nginx.url, {
       settings: { ...settings, upstream: { url: nginx.url } },
-      env: { FENCING_PROXY_FENCE_SETTLE: '300ms' },
+      // The sample lets an older upload finish, so a paused one ends by clientTimeout.
+      env: { FENCING_PROXY_FENCE_SETTLE: '300ms', FENCING_PROXY_CLIENT_TIMEOUT: '8s' },
     })
     const base = `http://127.0.0.1:${proxy.port}/files`
     const folder = await temporaryFolder(t)

@@ -436,15 +436,17 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     }
     this.#expired = false
     if (this.#deadline > now) this.#onTimeout()
-    else {
-      const isOvertakenUpload = this.#stage === 'sending' && !this.#discarding
-      this.#abort({ kind: 'unknown', why: isOvertakenUpload ? 'overtaken' : 'timeout' })
-    }
+    else this.#abort({ kind: 'unknown', why: this.#isOvertakenUpload ? 'overtaken' : 'timeout' })
     return this.#stage === 'over' ? Infinity : this.#waitsUntil
   }
 
   get #waitsUntil(): number {
     return Math.min(this.#lastActivityAt + this.#allowedMs(), this.#deadline)
+  }
+
+  /** With `onTakeover: finish`. If it fails, its client should learn of the newer owner, and not retry. */
+  get #isOvertakenUpload(): boolean {
+    return this.#stage === 'sending' && this.#deadline !== Infinity && !this.#discarding
   }
 
   #onTimeout(): void {
@@ -455,7 +457,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
         return
       }
       case 'client-body':
-        this.#abort(this.#abortedOutcome('client-timeout'))
+        this.#abort(this.#abortedOutcome(this.#isOvertakenUpload ? 'overtaken' : 'client-timeout'))
         return
       case 'client-read':
         this.#discard()
