@@ -155,7 +155,7 @@ function createLeasing(core: Core, atStart: NonNullable<Config['leases']>, telem
     clock,
     events,
   )
-  const relay = new Relay(replica, telemetry.refusals, seals)
+  const relay = core.isShared ? new Relay(replica, telemetry.refusals, seals) : undefined
   const whenNamed = async (scope: string) => {
     for (;;) {
       const routes = scopes.routesOf(scope)

@@ -83,7 +83,7 @@ export class Reloader {
     for (const listener of listeners) listener.setClientTimeout(config.clientTimeoutMs)
     if (port !== undefined && port !== previous?.certificates.port) {
       for (const listener of listeners) listener.renew(port)
-      leasing?.relay.useTls(port)
+      leasing?.relay?.useTls(port)
       peerClient?.useTls(port)
     }
     for (const route of routes.all) metrics.expect(route.label, route.config.mode)
