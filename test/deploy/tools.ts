@@ -12,6 +12,7 @@ export const CACHE = path.join(
 
 /** Where conda-forge has the programs that tests need, and its newest version. */
 const PACKAGES = {
+  consul: ['consul', '1.7.3'],
   helm: ['kubernetes-helm', '4.2.0'],
   kubectl: ['kubernetes-client', '1.34.3'],
   'kube-apiserver': ['kubernetes-server', '1.34.3'],

@@ -26,8 +26,8 @@ interface Language {
   /** As in `recipe=NAME`. */
   readonly recipe: string
   readonly commands: readonly string[]
-  /** The Debian packages with the commands, for CI; undefined if they are too large for that. */
-  readonly packages: string | undefined
+  /** The Debian packages with the commands. */
+  readonly packages: string
   /** How the program spells a TTL of 15 s, and one of 3 s. */
   readonly ttl: readonly [string, string]
   /** How it spells its wait for the lease, and a short one. Only if it reports failures in words. */
@@ -62,14 +62,14 @@ const LANGUAGES: readonly Language[] = [
   {
     recipe: 'lease-go',
     commands: ['go'],
-    packages: undefined,
+    packages: 'golang-go',
     ttl: ['15 * time.Second', '3 * time.Second'],
     run: (_, file) => ['go', 'run', file],
   },
   {
     recipe: 'lease-java',
     commands: ['java'],
-    packages: undefined,
+    packages: 'default-jdk-headless',
     ttl: ['15_000', '3_000'],
     run: (_, file) => ['java', file],
   },
@@ -226,12 +226,12 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
   }
 })
 
-/** Skips the test if the language is not on this machine. In CI, it fails if there are packages for it. */
+/** Skips the test if the language is not on this machine. In CI, it fails. */
 function isMissing(t: TestContext, { commands, packages }: Language): boolean {
   const missing = commands.filter((command) => !isInstalled(command))
   if (missing.length === 0) return false
   const why = `${missing.join(', ')} not found`
-  if (process.env['CI'] === 'true' && packages !== undefined) {
+  if (process.env['CI'] === 'true') {
     assert.fail(`${why}: apt-get install ${packages}`)
   }
   t.skip(why)

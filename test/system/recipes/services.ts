@@ -6,6 +6,7 @@ import net from 'node:net'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
 import { listenOn, until } from '../../support/harness.ts'
+import { provide } from '../../deploy/tools.ts'
 import { PATH, readRecipe } from './recipe.ts'
 
 /** A lease service with a recipe, as installed on this machine. */
@@ -13,8 +14,10 @@ export interface Service {
   /** As in `recipe=NAME`. */
   readonly recipe: string
   readonly commands: readonly string[]
-  /** The Debian packages with the commands; undefined if Debian has none. */
-  readonly packages: string | undefined
+  /** The Debian packages with the commands. */
+  readonly packages: string
+  /** A program that Debian does not have. */
+  readonly fromConda?: Parameters<typeof provide>[0]
   /** Starts the service with its data in `folder`. It stops when the test ends. */
   start(t: TestContext, folder: string): Promise<StartedService>
 }
@@ -106,8 +109,9 @@ const zookeeper: Service = {
 
 const consul: Service = {
   recipe: 'consul',
-  commands: ['consul', 'curl', 'jq'],
-  packages: undefined,
+  commands: ['curl', 'jq'],
+  packages: 'curl jq',
+  fromConda: 'consul',
   async start(t, folder) {
     const port = await freePort()
     const ports = { http: port, dns: -1, grpc: -1, serf_wan: -1 }
@@ -117,13 +121,14 @@ const consul: Service = {
       JSON.stringify({
         ...{ server: true, bootstrap_expect: 1, bind_addr: '127.0.0.1' },
         ...{ data_dir: path.join(folder, 'data'), performance: { raft_multiplier: 1 } },
+        disable_update_check: true,
         ports: { ...ports, serf_lan: await freePort(), server: await freePort() },
       }),
     )
     const env = { CONSUL_HTTP_ADDR: `127.0.0.1:${port}` }
     const open = () =>
-      startDaemon(t, 'consul', ['agent', '-config-file', config], () =>
-        succeeds('consul', ['kv', 'put', 'ready'], env),
+      startDaemon(t, provide('consul'), ['agent', '-config-file', config], () =>
+        succeeds(provide('consul'), ['kv', 'put', 'ready'], env),
       )
     let daemon = await open()
     return {
