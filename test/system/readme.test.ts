@@ -21,7 +21,7 @@ async function start(t: TestContext, command: string): Promise<number> {
   const api = spawn('bash', ['-c', `exec ${API.replace('9000', apiPort)}`], { stdio: 'inherit' })
   t.after(() => api.kill())
   const responses = () => fetch(`http://127.0.0.1:${apiPort}`).then(({ ok }) => ok, () => false) // prettier-ignore
-  await until(responses, 'the API answers')
+  await until(responses, 'the API responds')
   const folder = await temporaryFolder(t)
   const child = spawn('bash', ['-c', `exec ${command.replace('9000', apiPort)}`], {
     env: {
@@ -51,7 +51,7 @@ async function start(t: TestContext, command: string): Promise<number> {
   return portOf((JSON.parse(line) as { data: string }).data)
 }
 
-/** Runs a command of the README against the proxy on `port`. Returns the whole answer, with its head. */
+/** Runs a command of the README against the proxy on `port`. Returns the whole response, with its head. */
 async function ask(command: string, port: number): Promise<string> {
   const [curl = ''] = command.replace('8080', String(port)).split('#')
   const child = spawn('bash', ['-c', `${curl.trim()} -s -i`])

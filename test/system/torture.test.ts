@@ -149,7 +149,7 @@ async function told(...args: readonly string[]) {
   return { code, said }
 }
 
-test('a mistake in the options is named, with exit code 2 and what is allowed', async () => {
+test('an error in the options is named, with exit code 2 and what is allowed', async () => {
   const errors: [string[], RegExp][] = [
     [['--faults', 'earthquake'], /no fault "earthquake"; there are .*pause-worker.*kill-upstream/],
     [['--seconds', '0'], /--seconds must be a whole number from 1 to [0-9]+, not "0"/],

@@ -27,11 +27,11 @@ interface Got {
   readonly body: string
   /** Bytes of the body that curl sent. */
   readonly uploaded: number
-  /** The heads of requests and answers. */
+  /** The heads of requests and responses. */
   readonly heads: string
 }
 
-/** Runs curl. Throws if the HTTP exchange was not completed. A refusal is an ordinary answer. */
+/** Runs curl. Throws if the HTTP exchange was not completed. A refusal is an ordinary response. */
 async function curl(...args: readonly string[]): Promise<Got> {
   const { stdout, stderr } = await promisify(execFile)(
     'curl',

@@ -28,4 +28,4 @@ urlpatterns = [
     path("jobs/<str:job>/state", update),
 ]
 
-wsgi.answer(get_wsgi_application())
+wsgi.respond(get_wsgi_application())

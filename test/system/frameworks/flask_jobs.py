@@ -17,4 +17,4 @@ def update(job):
         abort(404)
 
 
-wsgi.answer(app)
+wsgi.respond(app)

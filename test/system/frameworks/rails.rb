@@ -30,10 +30,10 @@ $stdin.each_line do |line|
   }
   begin
     status, _, body = routes.call(env)
-    answer = +''
-    body.each { |text| answer << text } if status == 200
+    response = +''
+    body.each { |text| response << text } if status == 200
   rescue StandardError
-    answer = ''
+    response = ''
   end
-  puts(answer.empty? ? 'null' : answer)
+  puts(response.empty? ? 'null' : response)
 end

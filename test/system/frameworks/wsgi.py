@@ -5,7 +5,7 @@ import sys
 from urllib.parse import unquote_to_bytes
 
 
-def answer(application):
+def respond(application):
     for line in sys.stdin:
         path, _, query = json.loads(line).partition("?")
         environ = {

@@ -162,7 +162,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       assert.equal(await holderToken(proxy.port), undefined, 'given back')
     })
 
-    test(`${recipe}: paused and overtaken, it stops, and nothing of it reaches the backend`, async (t) => {
+    test(`${recipe}: paused and overtaken, it stops, and nothing of it reaches the upstream`, async (t) => {
       if (isMissing(t, language)) return
       const slow = gate()
       const upstream = await startUpstream(
@@ -210,7 +210,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       if (isMissing(t, language)) return
       const nowhere = await start(t, language, await freePort(), language.wait)
       assert.deepEqual(await nowhere.ended, [1, null])
-      assert.match(nowhere.said, /^[^\n]*(failed|answer|respon)[^\n]*\n$/)
+      assert.match(nowhere.said, /^[^\n]*(failed|respon)[^\n]*\n$/)
 
       const upstream = await startUpstream(t)
       const { port } = await startProxy(t, upstream.url, { leases: {} })

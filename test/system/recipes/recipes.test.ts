@@ -46,7 +46,7 @@ describe('recipes for tokens', { concurrency: true, timeout: 300_000 }, () => {
           'the paused owner wakes, writes on, is refused',
         )
         await a.ended
-        assert.equal(writesOf(a.token), before, 'nothing of it reached the backend any more')
+        assert.equal(writesOf(a.token), before, 'nothing of it reached the upstream any more')
         assert.equal(await result(b.token), 'accepted')
 
         await b.pause()

@@ -70,7 +70,7 @@ overEach(1, (server) => {
     for (const response of await Promise.all(waiting)) assert.equal(response.status, 200)
   })
 
-  test('a replica that starts while the store is away serves reads, and is ready with the first answer', async (t) => {
+  test('a replica that starts while the store is away serves reads, and is ready with the first response', async (t) => {
     const fleet = await startFleet(t, server())
     await server().kill()
     const replica = await fleet.start()

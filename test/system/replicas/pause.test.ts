@@ -21,7 +21,7 @@ function upload(port: number, token: number) {
     req.end()
   }
   req.on('drain', send)
-  // The answer comes before the end of the body, and then the connection is closed.
+  // The response comes before the end of the body, and then the connection is closed.
   req.on('error', () => undefined)
   req.on('response', (res) => {
     res.resume()
