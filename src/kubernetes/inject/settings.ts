@@ -159,7 +159,7 @@ const Annotations = z
     config: objectName('the name of a ConfigMap').optional(),
     scope: scopes.optional(),
     'native-sidecar': choice('auto', 'true', 'false').default('auto'),
-    // Measured on Node 20: 114 MB when idle; 229 MB and half a core at 3400 writes a second.
+    // docs/benchmarks.md has the measurements behind these defaults.
     'cpu-request': quantity('100m').default('100m'),
     'cpu-limit': quantity('500m').default('1'),
     'memory-request': quantity('64Mi').default('128Mi'),

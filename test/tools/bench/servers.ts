@@ -51,9 +51,9 @@ async function serving(port: number, ...processes: ChildProcess[]): Promise<Serv
 /** So much Node.js allows itself in a container with 512 MB, which is the injector's limit. */
 const IN_CONTAINER = '--max-old-space-size=256'
 
-/** What the image and the Debian package set, for env(1) and for Node.js. */
+/** What the image sets, for env(1) and for Node.js. */
 const ENVIRONMENT = 'MALLOC_TRIM_THRESHOLD_=131072'
-const FLAGS = [IN_CONTAINER, '--max-semi-space-size=4']
+const FLAGS = [IN_CONTAINER, '--max-semi-space-size=4', '--no-maglev']
 
 export function startSidecar({ node, cli }: Runtime, marks = 1): Start {
   return async (programs, upstreamPort) => {
