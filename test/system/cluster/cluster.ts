@@ -93,7 +93,9 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       assert.ok(pod)
       await cluster.bind(pod, NODE)
       await cluster.reportReady(pod, '10.1.0.1')
-      await until(async () => (await endpointsOf(name, 'numeric')).length > 0, 'there is an endpoint', 60_000) // prettier-ignore
+      for (const each of ['jobs-api', 'numeric']) {
+        await until(async () => (await endpointsOf(name, each)).length > 0, `${each} is ready`)
+      }
       assert.deepEqual(await endpointsOf(name, 'jobs-api'), ['10.1.0.1:15080'])
       assert.deepEqual(await endpointsOf(name, 'numeric'), ['10.1.0.1:9000'])
       const { code, output } = await check(name)

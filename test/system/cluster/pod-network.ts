@@ -58,7 +58,8 @@ export async function createPodNetwork(t: Lifetime): Promise<PodNetwork> {
   }
   let last = 9
 
-  await ip('link', 'add', bridge, 'type', 'bridge')
+  // Without an address of its own, a bridge takes that of a port. Pods lose the node when it changes.
+  await ip('link', 'add', bridge, 'address', '02:00:00:00:00:01', 'type', 'bridge')
   t.after(async () => {
     await Promise.all([...names].map(remove))
     await ip('link', 'delete', bridge)

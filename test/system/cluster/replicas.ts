@@ -223,7 +223,7 @@ function startOwners(t: TestContext, service: Service): Load {
     responses.set(kind, (responses.get(kind) ?? 0) + 1)
     return response
   }
-  /** What a client does with the responses, as the README says. */
+  /** What a client does with the responses, as docs/reference/http-api.md says. */
   const writeAsOwner = async (job: number, token: number) => {
     for (;;) {
       const response = await send(job, token)
