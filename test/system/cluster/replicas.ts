@@ -262,7 +262,7 @@ function startOwners(t: TestContext, service: Service): Load {
 }
 
 /**
- * Whether the README tells the owner to send the write again. A broken connection is like no response, and
+ * Whether the manual tells the owner to send the write again. A broken connection is like no response, and
  * the address of a Pod that has just gone may still be in use.
  */
 function isWorthAnotherTry({ status, result }: Response): boolean {
