@@ -1,4 +1,4 @@
-/** Parses and formats durations: `500ms`, `5s`, `2m`, `1h`. Days are only for periods without a timer. */
+/** Parses and formats durations. A duration is a whole number of milliseconds. */
 
 const UNITS = { h: 3_600_000, m: 60_000, s: 1000, ms: 1 } as const
 const DAY_MS = 24 * UNITS.h
@@ -6,12 +6,46 @@ const DAY_MS = 24 * UNITS.h
 /** Node's timers hold at most 2^31 − 1 ms. A longer delay would end at once. */
 export const MAX_DURATION_MS = 596 * UNITS.h
 
+/** A capital M alone is missing, because it can mean months. */
+const SPELLINGS: readonly (readonly [RegExp, number])[] = [
+  [/^(ms|msecs?|milliseconds?)$/i, UNITS.ms],
+  [/^(s|secs?|seconds?)$/i, UNITS.s],
+  [/^m$/, UNITS.m],
+  [/^(mins?|minutes?)$/i, UNITS.m],
+  [/^(h|hrs?|hours?)$/i, UNITS.h],
+  [/^(d|days?)$/i, DAY_MS],
+  [/^(w|weeks?)$/i, 7 * DAY_MS],
+]
+
+/** Parses `500ms`, `1.5s`, `1m30s`, `2 hours`, ISO 8601's `PT15S`, or `0`. Units must descend. */
+export function parsePeriod(text: string): number | undefined {
+  if (text.length > 64) return undefined
+  let rest = fromIso(text.trim())
+  if (rest === '0') return 0
+  let total = 0
+  let previousUnit = Infinity
+  do {
+    const [term = '', amount, name = ''] = /^(\d+|\d*\.\d+)\s?([a-z]+)\s?/i.exec(rest) ?? []
+    const unit = SPELLINGS.find(([spelling]) => spelling.test(name))?.[1]
+    if (unit === undefined || unit >= previousUnit) return undefined
+    total += Number(amount) * unit
+    previousUnit = unit
+    rest = rest.slice(term.length)
+  } while (rest !== '')
+  // In floating point, 1.1 × 1000 is not quite 1100.
+  const ms = Number(total.toPrecision(15))
+  return Number.isSafeInteger(ms) ? ms : undefined
+}
+
+function fromIso(text: string): string {
+  const [iso, date = '', time = ''] = /^P([\d.]+[WD])?(?:T((?:[\d.]+[HMS])+))?$/.exec(text) ?? []
+  return iso === undefined ? text : (date + time).toLowerCase()
+}
+
 /** Milliseconds; undefined if `text` is not a duration, or is longer than a timer can hold. */
 export function parseDuration(text: string): number | undefined {
-  const [, amount, unit] = /^(0|[1-9][0-9]{0,9})(h|m|s|ms)$/.exec(text) ?? []
-  if (amount === undefined || unit === undefined) return undefined
-  const ms = Number(amount) * UNITS[unit as keyof typeof UNITS]
-  return ms <= MAX_DURATION_MS ? ms : undefined
+  const ms = parsePeriod(text)
+  return ms !== undefined && ms <= MAX_DURATION_MS ? ms : undefined
 }
 
 /** Uses the largest unit that expresses `ms` exactly. */
@@ -23,10 +57,10 @@ export function formatDuration(ms: number): string {
   return `${ms}ms`
 }
 
-/** Parses a positive number of days, such as `30d`, into milliseconds. Otherwise returns undefined. */
+/** Parses 1 to 9999 whole days, such as `30d` or `720h`, into milliseconds. Otherwise returns undefined. */
 export function parseDays(text: string): number | undefined {
-  const [, days] = /^([1-9][0-9]{0,3})d$/.exec(text) ?? []
-  return days === undefined ? undefined : Number(days) * DAY_MS
+  const days = (parsePeriod(text) ?? 0) / DAY_MS
+  return Number.isInteger(days) && days >= 1 && days <= 9999 ? days * DAY_MS : undefined
 }
 
 export function formatDays(ms: number): string {

@@ -1,7 +1,11 @@
 import { readFile, stat } from 'node:fs/promises'
+import { decodeText, tooLarge } from './text-file.ts'
+
+/** The limit for configuration, certificate and key files. */
+export const MAX_FILE_BYTES = 4_000_000
 
 /**
- * Reads a file, but rejects pipes and character devices. Reading those could block a thread of Node's
+ * Reads a text file, but rejects pipes and character devices. Reading those could block a thread of Node's
  * small pool forever, and keep the process from exiting.
  */
 export async function readRegularFile(path: string): Promise<string> {
@@ -9,5 +13,6 @@ export async function readRegularFile(path: string): Promise<string> {
   if (found.isFIFO() || found.isCharacterDevice()) {
     throw new Error('it is a pipe or a device, and the proxy reads it again while it runs')
   }
-  return readFile(path, 'utf8')
+  if (found.size > MAX_FILE_BYTES) throw tooLarge(MAX_FILE_BYTES)
+  return decodeText(await readFile(path))
 }
