@@ -139,6 +139,20 @@ routes:
     # The default is the path without a final /**. Several routes may have the same scope.
     scope: /jobs/{job}
 
+    # The scopes that a client may name in the header Fencing-Token-Scope, for APIs that have the resource in
+    # the body. With declare, the route has a scope of its own only if scope is given.
+    # declare: ['/jobs/{job:int}']
+
+    # With declare. pass: a request with a token but no scope is forwarded unfenced, or fenced in the route's
+    # own scope if it has one.
+    # missingScope: reject
+
+    # The status of the responses stale and superseded. 412 stops clients that retry every 409.
+    # staleStatus: 409
+
+    # verbatim: the upstream gets the token headers as the client sent them, seals included. For signed requests.
+    # forwardToken: normalized
+
     # pass: a write without a token is forwarded unfenced. A token that is sent is always checked.
     missingToken: reject
 

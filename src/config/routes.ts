@@ -1,6 +1,7 @@
 /** The section `routes` of the configuration: the keys of a route, and the checks across keys and routes. */
 import { METHODS } from 'node:http'
 import * as z from 'zod'
+import { parseDeclared } from './declare.ts'
 import { parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
 import { choice, duration, list, mapping, ONCE, report, yesOrNo } from './values.ts'
 
@@ -16,6 +17,13 @@ const scopeTemplate = z
   .superRefine((scope, context) => {
     const parts = parseScope(scope)
     if ('error' in parts) context.addIssue(parts.error)
+  })
+
+const declaredPattern = z
+  .string({ error: 'must be a scope pattern such as /jobs/{job:int}' })
+  .superRefine((text, context) => {
+    const pattern = parseDeclared(text)
+    if ('error' in pattern) context.addIssue(pattern.error)
   })
 
 /** Methods that only read, unless a route lists GET. */
@@ -44,6 +52,9 @@ export const statuses = z.array(z.int({ error: STATUS }).min(200, STATUS).max(59
   error: 'must be a list of statuses, such as [202, 502, 504], or [] for none',
 })
 
+const DECLARE = "must be a list of scope patterns, such as ['/jobs/{job:int}']"
+const CLIENT_ERROR = 'must be a status from 400 to 499, such as 412'
+
 const route = mapping({
   path: pathPattern,
   segments: z
@@ -51,7 +62,15 @@ const route = mapping({
     .optional(),
   methods: list(fencedMethod, 'must be a list of methods; omit it to match every write').optional(),
   scope: scopeTemplate.optional(),
+  declare: list(declaredPattern, DECLARE).optional(),
   missingToken: choice('reject', 'pass').default('reject'),
+  missingScope: choice('reject', 'pass').optional(),
+  staleStatus: z
+    .int({ error: CLIENT_ERROR })
+    .min(400, CLIENT_ERROR)
+    .max(499, CLIENT_ERROR)
+    .optional(),
+  forwardToken: choice('normalized', 'verbatim').optional(),
   repeat: choice('many', 'once').default('many'),
   mode: choice('enforce', 'observe', 'pass').default('enforce'),
   settle: duration(0).optional(),
@@ -70,6 +89,7 @@ const Patterns = z.object({
   path: z.string(),
   segments: z.record(z.string(), z.unknown()).optional(),
   scope: z.string().optional(),
+  declare: z.array(z.string()).optional(),
   allow: z.array(z.string()),
 })
 
@@ -82,9 +102,10 @@ const checkedRoute = route.superRefine(
       if (segment.kind === 'name') names.set(segment.name, segment)
     checkCharacters(settings, context)
     checkUnfenced(settings, context)
+    checkMissingScope(settings, context)
     checkSegments(settings, names, context)
     if (settings.scope !== undefined) checkScope(settings.scope, names, context)
-    else if (settings.mode !== 'pass' && pattern.segments.some(({ kind }) => kind === 'any')) {
+    else if (hasOwnScope(settings) && pattern.segments.some(({ kind }) => kind === 'any')) {
       const message = 'must be given, because the path has a *, which has no name that a scope could use' // prettier-ignore
       report(context, ['scope'], message)
     }
@@ -105,22 +126,33 @@ function checkCharacters({ path, allow }: RouteSettings, context: z.RefinementCt
 
 function checkUnfenced(settings: RouteSettings, context: z.RefinementCtx): void {
   if (settings.mode !== 'pass') return
-  for (const key of ['settle', 'settleAfter', 'onTakeover'] as const) {
+  for (const key of ['declare', 'staleStatus', 'settle', 'settleAfter', 'onTakeover'] as const) {
     if (settings[key] === undefined) continue
     report(context, [key], 'has no effect with mode: pass, which fences nothing; remove it')
   }
 }
 
+function checkMissingScope(settings: RouteSettings, context: z.RefinementCtx): void {
+  if (settings.missingScope === undefined || settings.declare !== undefined) return
+  report(context, ['missingScope'], 'has no effect without declare; remove it')
+}
+
 function checkSegments(
-  { segments = {} }: RouteSettings,
+  { segments = {}, declare = [] }: RouteSettings,
   names: Names,
   context: z.RefinementCtx,
 ): void {
+  const declared = declare
+    .map(parseDeclared)
+    .flatMap((pattern) => ('error' in pattern ? [] : pattern.segments))
+    .filter((segment) => segment.kind === 'name')
   for (const name of Object.keys(segments)) {
-    const type = names.get(name)?.type
-    if (!names.has(name)) report(context, ['segments', name], unknownName(name, names))
-    else if (type !== undefined) {
-      const message = `must not name {${name}:${type}}, which already has a type in the path`
+    const uses = [...names.values(), ...declared].filter((segment) => segment.name === name)
+    const typed = uses.find(({ type }) => type !== undefined)
+    if (uses.length === 0) report(context, ['segments', name], unknownName(name, names))
+    else if (typed?.type !== undefined) {
+      const place = declared.includes(typed) ? 'declare' : 'the path'
+      const message = `must not name {${name}:${typed.type}}, which already has a type in ${place}`
       report(context, ['segments', name], message)
     }
   }
@@ -141,6 +173,11 @@ function unknownName(name: string, names: Names): string {
 }
 
 type RouteSettings = z.output<typeof route>
+
+/** Whether the route makes a scope from the request. With `declare`, it does so only if `scope` is given. */
+export function hasOwnScope({ mode, scope, declare }: RouteSettings): boolean {
+  return mode !== 'pass' && (scope !== undefined || declare === undefined)
+}
 
 /** The scope of a route. The default is its path without the types of names and without a final `/**`. */
 export function scopeOf({ path, scope }: RouteSettings): string {
