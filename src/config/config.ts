@@ -25,8 +25,10 @@ import {
   report,
   socketPathIn,
 } from './values.ts'
+import { clients, cors, maxToken } from './access.ts'
 import type { ConfigError } from './errors.ts'
 import { explain, keysOf, storeType, valueAt } from './introspect.ts'
+import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
 import { routes, scopeOf, statuses } from './routes.ts'
@@ -145,7 +147,15 @@ function isProxy(text: string): boolean {
 /** Headers that have another meaning, and so cannot carry the token. */
 const RESERVED_HEADERS = [
   ...['authorization', 'connection', 'content-.*', 'cookie', 'destination', 'expect'],
-  ...['fencing-(result|scope)', 'host', 'keep-alive', 'max-forwards', 'proxy-.*', 'te', 'trailer'],
+  ...[
+    'fencing-(key|result|scope)',
+    'host',
+    'keep-alive',
+    'max-forwards',
+    'proxy-.*',
+    'te',
+    'trailer',
+  ],
   ...['transfer-encoding', 'upgrade', 'via', 'x-forwarded-.*', 'x-request-id'],
 ]
 const IS_RESERVED = new RegExp(`^(${RESERVED_HEADERS.join('|')})$`, 'i')
@@ -201,7 +211,11 @@ const Settings = mapping({
       .string({ error: HEADER })
       .refine((name) => HEADER_NAME.test(name) && !IS_RESERVED.test(name), { error: HEADER })
       .default('Fencing-Token'),
+    max: maxToken.exactOptional(),
   }).prefault({}),
+  clients: clients.exactOptional(),
+  cors: cors.exactOptional(),
+  legacy: legacy.exactOptional(),
   store: store.prefault({}),
   data: z.string({ error: FOLDER }).min(1, { error: FOLDER }).optional(),
   history: mapping({
@@ -230,6 +244,10 @@ const Settings = mapping({
     }
     if (upstream.tls !== undefined && !upstream.url.startsWith('https:')) {
       report(context, ['upstream', 'tls'], 'must not be given, unless upstream.url begins with https://') // prettier-ignore
+    }
+    for (const [i, { certificate }] of settings.clients?.entries() ?? []) {
+      if (certificate === undefined || settings.tls?.clientCa !== undefined) continue
+      report(context, ['clients', i, 'certificate'], 'needs tls.clientCa, which verifies it')
     }
     for (const [i, { scope = '' }] of settings.routes.entries()) {
       const parts = parseScope(scope)
@@ -336,6 +354,10 @@ function complete(settings: ReturnType<typeof fillIn>) {
       keepAliveMs: upstream.keepAlive,
     },
     token,
+    /** Who may own which scopes. Undefined if everybody may. */
+    clients: settings.clients,
+    cors: settings.cors,
+    legacy: settings.legacy ?? [],
     store: completeStore(store),
     /** The data directory. */
     data: settings.data,
@@ -374,4 +396,8 @@ function completeStore(store: ReturnType<typeof fillIn>['store']) {
   return { ...others, sessionTtlMs: sessionTtl }
 }
 
-type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T
+type DeepReadonly<T> = T extends bigint
+  ? T
+  : T extends object
+    ? { readonly [K in keyof T]: DeepReadonly<T[K]> }
+    : T

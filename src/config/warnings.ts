@@ -2,6 +2,7 @@
 import { dirname, resolve } from 'node:path'
 import type { Config } from './config.ts'
 import { formatDuration } from '../base/duration.ts'
+import { legacyWarnings } from './legacy.ts'
 import { findPlaceholder, pathWarning, scopeWarning } from './placeholders.ts'
 import { longestWaitMs } from './settle.ts'
 import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'
@@ -13,6 +14,7 @@ export function configWarnings(config: Config): string[] {
     ...literalPrefix(config),
     ...foreignPlaceholders(config),
     ...shortTakeoverTimeout(config),
+    ...legacyWarnings(config.legacy),
   ]
 }
 

@@ -107,6 +107,9 @@ describe('defaults', () => {
       advertise: undefined,
       admin: { host: '127.0.0.1', port: 9901 },
       trustedProxies: [],
+      clients: undefined,
+      cors: undefined,
+      legacy: [],
       clientTimeoutMs: 30_000,
       shutdownTimeoutMs: 30_000,
       upstream: {
@@ -274,6 +277,9 @@ describe('environment variables', () => {
       advertise: { host: 'localhost', port: 1 },
       admin: { host: 'localhost', port: 2 },
       trustedProxies: ['10.0.0.0/8', '::1', 'unix:'],
+      clients: undefined,
+      cors: undefined,
+      legacy: [],
       clientTimeoutMs: 3_000,
       shutdownTimeoutMs: 4_000,
       upstream: {

@@ -24,13 +24,13 @@ const load = (settings: object) =>
 function settingsAt(path: readonly string[], type: string): string[] {
   const settings = path.reduceRight<object>(
     (inner, key) =>
-      key === 'routes'
-        ? { routes: [inner] }
+      key === 'routes' || key === 'clients'
+        ? { [key]: [inner] }
         : { [key]: key === 'store' ? { type, ...inner } : inner },
     { noSuchKey: 1 },
   )
   const [keys] = captures(JSON.stringify(load(settings)), /known here are ([\w, ]+)/g)
-  if (keys === undefined) return [path.join('.').replace('routes.', 'routes[].')]
+  if (keys === undefined) return [path.join('.').replace(/^(routes|clients)\./, '$1[].')]
   return keys.split(', ').flatMap((key) => settingsAt([...path, key], type))
 }
 

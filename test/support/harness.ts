@@ -69,12 +69,14 @@ const LEASES = {
 type SharedStore = Exclude<Config['store'], { type: 'sqlite' }>
 
 export type Overrides = {
-  [K in Exclude<keyof Config, 'store' | 'listen' | 'tls'>]?: Config[K] extends readonly unknown[]
-    ? Config[K]
-    : Partial<NonNullable<Config[K]>>
+  [
+    K in Exclude<keyof Config, 'store' | 'listen' | 'tls' | 'clients' | 'cors'>
+  ]?: Config[K] extends readonly unknown[] ? Config[K] : Partial<NonNullable<Config[K]>>
 } & {
   listen?: Config['listen']
   tls?: Config['tls']
+  clients?: Config['clients']
+  cors?: Config['cors']
   store?: Partial<Exclude<Config['store'], SharedStore>> | SharedStore
 }
 
@@ -101,6 +103,9 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
       ...overrides.upstream,
     },
     token: { header: 'Fencing-Token', ...overrides.token },
+    clients: overrides.clients,
+    cors: overrides.cors,
+    legacy: overrides.legacy ?? [],
     store:
       overrides.store?.type === 'postgres' || overrides.store?.type === 'etcd'
         ? overrides.store
