@@ -16,18 +16,17 @@ import {
   count,
   days,
   duration,
-  list,
   mapping,
-  megabytes,
   ONCE,
-  origin,
+  baseUrl,
+  size,
   addressOrSocket,
   report,
   socketPathIn,
 } from './values.ts'
 import { clients, cors, maxToken } from './access.ts'
 import type { ConfigError } from './errors.ts'
-import { explain, keysOf, storeType, valueAt } from './introspect.ts'
+import { explain, storeType, valueAt } from './explain.ts'
 import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
@@ -57,7 +56,7 @@ export type Loaded =
  * which overrides the defaults.
  */
 export function loadConfig(sources: Sources): Loaded {
-  const { given, errors } = gather(sources, KEYS)
+  const { given, errors } = gather(sources, Settings)
   if (given === undefined) return { ok: false, errors }
   const parsed = Settings.safeParse(given.settings, ONCE)
   if (!parsed.success) {
@@ -88,7 +87,7 @@ export interface DataFolder {
  */
 export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undefined {
   if (sources.flags.data !== undefined) return { path: sources.flags.data, from: '--data' }
-  const { given, errors } = gather({ ...sources, lenient: true }, KEYS)
+  const { given, errors } = gather({ ...sources, lenient: true }, Settings)
   if (given === undefined) return errors[0]
   const named = (...path: string[]) => {
     const value = valueAt(given.settings, path)
@@ -116,7 +115,7 @@ const leases = mapping(
     defaultTtl: duration(1).prefault('15s'),
     maxWaiting: count(0).default(1024),
   },
-  'must be {}, which turns leases on, or have keys such as maxTtl',
+  'must be true or false, or have keys such as maxTtl',
 ).superRefine(({ minTtl, maxTtl, defaultTtl }, context) => {
   const wrong = (key: string, message: string) => report(context, [key], message)
   if (minTtl > maxTtl)
@@ -161,7 +160,7 @@ const RESERVED_HEADERS = [
 const IS_RESERVED = new RegExp(`^(${RESERVED_HEADERS.join('|')})$`, 'i')
 const HEADER = 'must be the name of a header with no other meaning, such as Fencing-Token'
 
-const COLLECTOR = 'must be the origin of an OpenTelemetry collector that accepts OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces there' // prettier-ignore
+const COLLECTOR = 'must be the URL of an OpenTelemetry collector that accepts OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces below it' // prettier-ignore
 const FOLDER = 'must be the path of a folder'
 const ADVERTISED =
   'must name one address at which the other replicas reach this one, such as 10.0.0.7:8080; the port defaults to that of listen'
@@ -194,7 +193,9 @@ const Settings = mapping({
   advertise: addressOrIp(ADVERTISED)
     .refine(({ host }) => !EVERY_ADDRESS.test(host), { error: ADVERTISED })
     .optional(),
-  trustedProxies: list(trustedProxy, 'must be a list of IP addresses and networks').optional(),
+  trustedProxies: z
+    .array(trustedProxy, { error: 'must be a list of IP addresses and networks' })
+    .optional(),
   clientTimeout: duration(1).prefault('30s'),
   shutdownTimeout: duration(0).prefault('30s'),
   upstream: mapping({
@@ -211,7 +212,7 @@ const Settings = mapping({
       .string({ error: HEADER })
       .refine((name) => HEADER_NAME.test(name) && !IS_RESERVED.test(name), { error: HEADER })
       .default('Fencing-Token'),
-    max: maxToken.exactOptional(),
+    max: maxToken.optional(),
   }).prefault({}),
   clients: clients.exactOptional(),
   cors: cors.exactOptional(),
@@ -220,7 +221,7 @@ const Settings = mapping({
   data: z.string({ error: FOLDER }).min(1, { error: FOLDER }).optional(),
   history: mapping({
     keep: days().prefault('30d'),
-    maxSize: megabytes(1).prefault('64MB'),
+    maxSize: size(1e6, 99_999e6, 'MB').prefault('64MB'),
   }).prefault({}),
   fence: mapping({
     takeoverTimeout: duration(0).optional(),
@@ -231,7 +232,7 @@ const Settings = mapping({
   leases: leases.optional(),
   routes,
   unmatchedWrites: choice('reject', 'pass').default('reject'),
-  telemetry: mapping({ otlp: origin(COLLECTOR) }).exactOptional(),
+  telemetry: mapping({ otlp: baseUrl(COLLECTOR) }).exactOptional(),
   log: mapping({
     level: choice('trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent').default('info'),
   }).prefault({}),
@@ -264,8 +265,6 @@ const Settings = mapping({
   .superRefine((_, context) => report(context, ['advertise'], ADVERTISED), {
     when: ({ value }) => LacksAdvertise.safeParse(value, ONCE).success,
   })
-
-const KEYS = keysOf(Settings)
 
 /** Fills in the defaults that depend on other settings. */
 function fillIn(settings: z.output<typeof Settings>) {
@@ -384,7 +383,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
     /** The first match wins. `methods` are in upper case, and GET includes HEAD. */
     routes: settings.routes,
     unmatchedWrites,
-    /** The origin that receives spans. Undefined if tracing is off. */
+    /** The collector that receives spans. OpenTelemetry's variables can also name one. */
     telemetry: settings.telemetry,
     log,
   }

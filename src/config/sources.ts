@@ -2,24 +2,18 @@
  * Collects settings from a file, the environment and flags; each overrides the one before. The result records
  * the source of each setting. Only paths with unexpanded syntax are refused here; the schema checks the rest.
  */
-import { readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
-import { LineCounter, isNode, parseDocument, type Document } from 'yaml'
+import { parseBoolean } from '../base/boolean.ts'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
-import { yamlErrorOf, reportableErrors } from './yaml-errors.ts'
+import { readSettingsFile, type FileOptions, type SettingsFile } from './file.ts'
+import { isMapping, keysOf, type Key, type Schema } from './shape.ts'
+import { normalize, splitPatterns } from './normalize.ts'
 import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 
-export interface Sources {
+export interface Sources extends FileOptions {
   /** A YAML or JSON file. The default is the file that FENCING_PROXY_CONFIG names, or none. */
   readonly file?: string | undefined
-  /** The content of the file if the caller has already read it, or the error from that read. */
-  readonly text?: string | Error | undefined
   readonly env: Readonly<Record<string, string | undefined>>
   readonly flags: Flags
-  /** The directory that `file` is relative to. Default: the working directory. */
-  readonly cwd?: string | undefined
-  /** Uses the readable part of a file that has syntax errors. */
-  readonly lenient?: boolean | undefined
 }
 
 export interface Flags {
@@ -34,13 +28,6 @@ export interface Flags {
   readonly leases?: boolean | undefined
 }
 
-/** A setting that an environment variable can set. */
-export interface Key {
-  readonly path: readonly string[]
-  /** Converts text to the type that the file would have. Returns other text as it is. */
-  readonly fromText: (text: string) => unknown
-}
-
 export interface RawSettings {
   /** All sources as one tree, in the shape of the file. Not checked. */
   readonly settings: unknown
@@ -51,15 +38,15 @@ export interface RawSettings {
 /** `given` is undefined if the file could not be read, because its content is then unknown. */
 export function gather(
   sources: Sources,
-  keys: readonly Key[],
+  schema: Schema,
 ): { given: RawSettings | undefined; errors: ConfigError[] } {
-  const environment = fromEnvironment(sources.env, keys)
+  const environment = fromEnvironment(sources.env, keysOf(schema))
   const name = fileOf(sources)
-  const file = name === undefined ? NO_FILE : readFile(name, sources)
+  const file = name === undefined ? NO_FILE : readSettingsFile(name, sources)
   if ('errors' in file) {
     return { given: undefined, errors: [...file.errors, ...environment.errors] }
   }
-  const settings = file.settings ?? {}
+  const settings = normalize(schema, file.settings ?? {})
   const origins = new Map<string, string>()
   const flags = fromFlags(sources.flags)
   // If the environment turns leases off and a flag turns them on, the file's lease settings still apply.
@@ -138,10 +125,6 @@ function dropOverriddenStore(settings: unknown, environment: readonly Setting[])
   }
 }
 
-function isMapping(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
-}
-
 const routesOf = (patterns: readonly string[]) => patterns.map((path) => ({ path }))
 
 function fromFlags(flags: Flags): Setting[] {
@@ -150,7 +133,7 @@ function fromFlags(flags: Flags): Setting[] {
   const add = (flag: string, path: string[], value: unknown) =>
     settings.push({ path, value, from: `--${flag}` })
   if (upstream !== undefined) add('upstream', ['upstream', 'url'], upstream)
-  if (scope !== undefined) add('scope', ['routes'], routesOf(scope))
+  if (scope !== undefined) add('scope', ['routes'], routesOf(scope.flatMap(splitPatterns)))
   if (listen !== undefined) add('listen', ['listen'], listen)
   if (admin !== undefined) add('admin', ['admin'], admin)
   if (leases === true) add('leases', ['leases'], {})
@@ -194,13 +177,18 @@ function fromEnvironment(
     const from = `environment variable ${name}`
     const key = known.get(name)
     if (key !== undefined) {
-      settings.push({ path: key.path, value: key.fromText(text), from })
+      settings.push({ path: key.path, value: normalize(key.schema, text), from })
     } else if (name === SCOPE) {
-      const patterns = text.split(',').map((pattern) => pattern.trim())
+      const patterns = text
+        .trim()
+        .replace(/,$/, '')
+        .split(/[,\n]\s*/)
+        .map((pattern) => pattern.trim())
       settings.push({ path: ['routes'], value: routesOf(patterns), from })
     } else if (name === LEASES) {
-      if (text === 'true') settings.push({ path: ['leases'], value: {}, from })
-      else if (text === 'false') turnedOff.push({ path: ['leases'], value: undefined, from })
+      const isOn = parseBoolean(text)
+      if (isOn === true) settings.push({ path: ['leases'], value: {}, from })
+      else if (isOn === false) turnedOff.push({ path: ['leases'], value: undefined, from })
       else
         errors.push({
           path: 'leases',
@@ -234,86 +222,4 @@ function unknownVariable(name: string, names: readonly string[]): ConfigError {
   return { path: name, from: '', found: '', allowed: `unknown environment variable; ${hint}` }
 }
 
-interface SettingsFile {
-  readonly settings: unknown
-  from(path: readonly PropertyKey[]): string
-}
-
 const NO_FILE: SettingsFile = { settings: undefined, from: () => '' }
-
-function readFile(name: string, sources: Sources): SettingsFile | { errors: ConfigError[] } {
-  const errorAt = (from: string, allowed: string): ConfigError => ({
-    path: '',
-    from,
-    found: '',
-    allowed,
-  })
-  let text: string
-  try {
-    if (sources.text instanceof Error) throw sources.text
-    text = sources.text ?? readFileSync(resolve(sources.cwd ?? '', name), 'utf8')
-  } catch (error) {
-    return { errors: [errorAt('', `the configuration file ${name} ${reasonOf(error)}`)] }
-  }
-
-  const lines = new LineCounter()
-  const at = (offset: number) => {
-    const { line, col } = lines.linePos(offset)
-    return `${name}:${line}:${col}`
-  }
-  // Merge keys (<<) are not supported. They are reported as unknown keys.
-  const document = parseDocument(text, {
-    lineCounter: lines,
-    prettyErrors: false,
-    merge: false,
-    logLevel: 'error',
-  })
-  // The only warnings are about tags that YAML's core schema does not know.
-  const problems = reportableErrors([...document.errors, ...document.warnings])
-  if (problems.length > 0 && sources.lenient !== true) {
-    const errors = problems.map(({ code, message, pos }) => {
-      const { line, col, explanation } = yamlErrorOf(text, {
-        code,
-        message,
-        ...lines.linePos(pos[0]),
-      })
-      return errorAt(`${name}:${line}:${col}`, explanation)
-    })
-    return { errors }
-  }
-  try {
-    // Without a limit on aliases a few lines could expand to gigabytes.
-    const settings: unknown = document.toJS({ maxAliasCount: 100 })
-    return { settings, from: (path) => locate(document, path, at) ?? name }
-  } catch (error) {
-    return { errors: [errorAt(name, error instanceof Error ? error.message : String(error))] }
-  }
-}
-
-/** The position of the node at `path`, or of its nearest ancestor. */
-function locate(
-  document: Document.Parsed,
-  path: readonly PropertyKey[],
-  at: (offset: number) => string,
-): string | undefined {
-  for (let length = path.length; length > 0; length--) {
-    const node = document.getIn(path.slice(0, length), true)
-    if (isNode(node) && node.range) return at(node.range[0])
-  }
-  return undefined
-}
-
-function reasonOf(error: unknown): string {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined
-  switch (code) {
-    case 'ENOENT':
-    case 'ENOTDIR':
-      return 'does not exist'
-    case 'EACCES':
-      return 'may not be read by this user'
-    case 'EISDIR':
-      return 'is a directory'
-    default:
-      return `cannot be read: ${error instanceof Error ? error.message : String(error)}`
-  }
-}

@@ -3,6 +3,7 @@ import { isIP, isIPv4, isIPv6 } from 'node:net'
 import * as z from 'zod'
 import { type Address, type SocketPath, formatAddress } from '../base/address.ts'
 import { formatDays, formatDuration, parseDays, parseDuration } from '../base/duration.ts'
+import { formatSize, parseSize } from './size.ts'
 
 /** Parse options. Without them zod compiles a parser, which takes longer than parsing one configuration. */
 export const ONCE = { jitless: true }
@@ -12,13 +13,17 @@ export function textValue<T>(
   error: string,
   parse: (text: string) => T | undefined,
   print: (value: T) => string,
+  /** The usual unit, which the error suggests for a bare number. */
+  unit?: string,
 ) {
   // prettier-ignore
   return z.codec(z.string({ error: error }), z.custom<T>(), {
     decode: (text, context) => {
-      const value = parse(text)
+      const value = parse(text) ?? parse(text.trim())
       if (value !== undefined) return value
-      context.issues.push({ code: 'custom', message: error, input: text })
+      const lacksUnit = unit !== undefined && parse(text + unit) !== undefined && /\d$/.test(text)
+      const message = lacksUnit ? `${error}; add a unit, as in ${text}${unit}` : error
+      context.issues.push({ code: 'custom', message, input: text })
       return z.NEVER
     },
     encode: print,
@@ -31,24 +36,30 @@ export function duration(atLeastMs: number) {
     const ms = parseDuration(text)
     return ms !== undefined && ms >= atLeastMs ? ms : undefined
   }
-  return textValue(error, parse, formatDuration)
+  return textValue(error, parse, formatDuration, 's')
 }
 
-export const days = () => textValue('must be a number of days, such as 30d', parseDays, formatDays)
+export const days = () =>
+  textValue('must be a number of days, such as 30d', parseDays, formatDays, 'd')
 
-const MB = 1_000_000
-
-/** Bytes, written in megabytes. */
-export function megabytes(atLeast: number) {
-  const error = `must be a number of megabytes, such as 64MB, from ${atLeast}MB to 99999MB`
+/** A number of bytes. */
+export function size(atLeast: number, atMost: number, unit: 'KB' | 'MB') {
+  const error = `must be a size such as 64${unit}, from ${formatSize(atLeast)} to ${formatSize(atMost)}`
   const parse = (text: string) => {
-    const [, number] = /^([1-9][0-9]{0,4})MB$/.exec(text) ?? []
-    return number !== undefined && Number(number) >= atLeast ? Number(number) * MB : undefined
+    const bytes = parseSize(text)
+    return bytes !== undefined && bytes >= atLeast && bytes <= atMost ? bytes : undefined
   }
-  return textValue(error, parse, (bytes) => `${bytes / MB}MB`)
+  return textValue(error, parse, formatSize, unit)
 }
 
-export const address = (error: string) => textValue(error, parseAddress, formatAddress)
+/** A port alone is on loopback. */
+export const address = (error: string) =>
+  textValue(error, (text) => parseAddress(withHost(text, '127.0.0.1')), formatAddress)
+
+/** `:8080` means every address, as in Go programs. */
+function withHost(text: string, host: string): string {
+  return /^\d+$/.test(text) ? `${host}:${text}` : text.replace(/^\*?:(?=\d+$)/, '0.0.0.0:')
+}
 
 /** An address, or an IP address alone (IPv6 without brackets), which has port 0. */
 export const addressOrIp = (error: string) =>
@@ -68,13 +79,13 @@ function parseAddress(text: string): Address | undefined {
   return looksLikeIPv4 && !isIPv4(name) ? undefined : { host: name, port }
 }
 
-/** An address or a Unix socket. */
+/** An address or a Unix socket. A port alone is on every address. */
 export const addressOrSocket = (error: string) =>
   textValue<Address | SocketPath>(
     error,
     (text) => {
       const path = socketPathIn(text)
-      return path === undefined ? parseAddress(text) : { path }
+      return path === undefined ? parseAddress(withHost(text, '0.0.0.0')) : { path }
     },
     formatAddress,
   )
@@ -86,6 +97,14 @@ export function socketPathIn(text: string): string | undefined {
 }
 
 export const origin = (error: string) => textValue(error, parseOrigin, (url) => url)
+
+/** An origin with an optional path, and without a final slash. */
+export const baseUrl = (error: string) => textValue(error, parseBaseUrl, (url) => url)
+
+function parseBaseUrl(text: string): string | undefined {
+  const [, start = '', path = ''] = /^(\w+:\/\/[^/]*)([^\s?#]*)$/.exec(text) ?? []
+  return parseOrigin(start)?.concat(path.replace(/\/$/, ''))
+}
 
 /** An origin or a Unix socket, as text. */
 export const upstreamUrl = (error: string) =>

@@ -54,11 +54,6 @@ export function yamlErrorOf(text: string, reported: ParserError): YamlError {
       'a key must be unique in its mapping, and this one is there already; remove one of the two',
     )
   }
-  if (code === 'MULTIPLE_DOCS') {
-    return here(
-      'a second document begins here; remove the line ---, and whatever does not belong in this file',
-    )
-  }
   if (code === 'BLOCK_AS_IMPLICIT_KEY' || code === 'MULTILINE_IMPLICIT_KEY') {
     const deeper = deeperBelow(lines, line)
     if (!beginsLine && deeper !== undefined) {

@@ -350,7 +350,7 @@ describe('environment variables', () => {
   })
 
   test('FENCING_PROXY_LEASES is true or false', () => {
-    for (const text of ['yes', '1', '', 'TRUE']) {
+    for (const text of ['maybe', '2', '']) {
       const error = errorOf(load(NEEDED, { env: { FENCING_PROXY_LEASES: text } }))
       assert.equal(
         formatConfigError(error),
@@ -382,7 +382,7 @@ describe('environment variables', () => {
 
 describe('errors', () => {
   test('all are reported at once, each with its path, its source, the value and what is allowed', () => {
-    const content = `listen: 8080
+    const content = `listen: 80800
 fense: { settle: 5s }
 fence:
   settle: 5
@@ -404,9 +404,9 @@ routes:
     assert.deepEqual(summary.sort(), [
       'FENCING_PROXY_X||',
       'admin|--admin|found "x"',
-      `fence.settle|${path}:4:11|found 5`,
+      `fence.settle|${path}:4:11|found "5"`,
       `fense|${path}:2:8|`,
-      `listen|${path}:1:9|found 8080`,
+      `listen|${path}:1:9|found "80800"`,
       'log.level|environment variable FENCING_PROXY_LOG_LEVEL|found "loud"',
       `routes[0].path|${path}:9:11|found 5`,
       `routes[1].alow|${path}:14:11|`,
@@ -437,8 +437,8 @@ routes:
     assert.deepEqual(missing({ ...NEEDED, routes: [] }), ['routes found a list'])
   })
 
-  test('a key with nothing after it is an error', () => {
-    for (const key of ['listen', 'fence', 'token', 'leases', 'log', 'routes']) {
+  test('a key with nothing after it is an error, unless it is a section of defaults', () => {
+    for (const key of ['listen', 'tls', 'leases', 'routes']) {
       const error = errorOf(load({ ...NEEDED, [key]: null }))
       assert.equal(`${error.path} ${error.found}`, `${key} found nothing`)
     }
@@ -446,10 +446,10 @@ routes:
   })
 
   test('another value in place of a mapping is reported, even if a flag sets a key in it', () => {
-    const content = { ...NEEDED, upstream: 'http://127.0.0.1:9000' }
+    const content = { ...NEEDED, upstream: ['http://127.0.0.1:9000'] }
     const error = errorOf(load(content, { flags: { upstream: 'http://h' } }))
-    assert.match(formatConfigError(error), /^upstream: must have keys: url, .* \(found "http/)
-    assert.match(errorOf(load({ ...NEEDED, leases: true })).allowed, /^must be {}/)
+    assert.match(formatConfigError(error), /^upstream: must have keys: url, .* \(found a list/)
+    assert.match(errorOf(load({ ...NEEDED, leases: 'some' })).allowed, /^must be true or false/)
     assert.equal(errorsOf(load('[1, 2]'))[0]?.found, 'found a list')
     assert.equal(errorsOf(load('just text'))[0]?.found, 'found "just text"')
   })
@@ -712,12 +712,11 @@ describe('files', () => {
     assert.match(formatConfigError(error), /unique .*:5:1\)/)
   })
 
-  test('a second document, an unknown tag, a merge key and an alias without anchor are errors', () => {
+  test('a second document, an unknown tag and an alias without anchor are errors', () => {
     const needed = stringify(NEEDED)
     for (const content of [`${needed}---\n${needed}`, `${needed}listen: !x 127.0.0.1:1\n`]) {
       errorOf(load(content))
     }
-    assert.match(errorOf(load(`${needed}<<: { listen: a }`)).allowed, /unknown key/)
     assert.match(errorOf(load(`${needed}listen: *a`)).allowed, /alias/)
   })
 
@@ -754,7 +753,7 @@ describe('values', () => {
     for (const listen of ['127.0.0.1:0', 'localhost:65535', '[::1]:8080', '[::]:1', 'a-b.c:80']) {
       assert.ok(accepts({ listen }), listen)
     }
-    const wrong = ['8080', ':8080', 'h:', 'h:65536', 'h:08', '::1:80', '[::1]', '[h]:1', '1.2.3:4', '999.1.1.1:80', 'h:1 ', 'http://h:1', '*:80'] // prettier-ignore
+    const wrong = ['65536', 'h:', 'h:65536', 'h:08', '::1:80', '[::1]', '[h]:1', '1.2.3:4', '999.1.1.1:80', 'http://h:1'] // prettier-ignore
     for (const listen of wrong) assert.ok(!accepts({ listen }), listen)
   })
 
@@ -790,9 +789,15 @@ describe('values', () => {
     assert.ok(!accepts(upstream('http://h')))
   })
 
-  test('spans go to an origin', () => {
+  test('spans go to an HTTP URL without query or credentials', () => {
     assert.ok(accepts({ telemetry: { otlp: 'https://collector:4318/' } }))
-    for (const otlp of ['', 'collector:4318', 'grpc://collector', 'http://collector/v1/traces']) {
+    for (const otlp of [
+      '',
+      'collector:4318',
+      'grpc://collector',
+      'http://c/?a',
+      'http://u:p@c/a',
+    ]) {
       assert.ok(!accepts({ telemetry: { otlp } }), otlp)
     }
     assert.ok(!accepts({ telemetry: {} }))
@@ -816,9 +821,9 @@ describe('values', () => {
     }
   })
 
-  test('durations are a whole number with a unit, no longer than a timer holds', () => {
+  test('durations are whole milliseconds, no longer than a timer holds', () => {
     for (const settle of ['0s', '0ms', '1ms', '5s', '2m', '1h', '596h']) assert.ok(accepts({ fence: { settle } }), settle) // prettier-ignore
-    const wrong = ['5', '5 s', '1.5s', '-1s', '+1s', '05s', '1m30s', '5S', '597h', '9999999999h', '5d', ''] // prettier-ignore
+    const wrong = ['5', '1.5ms', '-1s', '+1s', '1s1m', '1m30', '5M', 'P1M', '1,500s', '597h', '9999999999h', '25d', ''] // prettier-ignore
     for (const settle of wrong) assert.ok(!accepts({ fence: { settle } }), settle)
     assert.ok(!accepts({ clientTimeout: '0s' }))
   })
@@ -833,7 +838,7 @@ describe('values', () => {
   })
 
   test('numbers are whole and bounded', () => {
-    for (const maxConnections of [0, -1, 1.5, '256', 1e9]) {
+    for (const maxConnections of [0, -1, 1.5, '', '1,024', 1e9]) {
       assert.ok(!accepts({ upstream: { ...NEEDED.upstream, maxConnections } }))
     }
     assert.ok(accepts({ fence: { maxWaiting: 0 } }))
@@ -912,7 +917,7 @@ describe('values', () => {
 
   test('allow takes single characters that would otherwise be refused', () => {
     assert.ok(accepts({ routes: [{ path: '/a', allow: [';', '/', '\\', '?', '#', '%', '|'] }] }))
-    for (const allow of [['a'], [';;'], [''], ['.'], ['\0'], ';']) {
+    for (const allow of [['a'], [';;'], [''], ['.'], ['\0'], ';/']) {
       assert.ok(!accepts({ routes: [{ path: '/a', allow }] }), String(allow))
     }
   })

@@ -1,55 +1,10 @@
-/** Walks the configuration schema to list the settings that variables can set, and to explain errors. */
-import * as z from 'zod'
-import { $ZodArray, $ZodDiscriminatedUnion, $ZodObject } from 'zod/v4/core'
+/** Explains the issues that the configuration schema finds. */
+import type * as z from 'zod'
+import { $ZodArray } from 'zod/v4/core'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
-import type { Key, RawSettings } from './sources.ts'
+import { keysOf, shapeOf, unwrap } from './shape.ts'
+import type { RawSettings } from './sources.ts'
 import { STORE_TYPES, STORES } from './store.ts'
-
-/** Removes any default and `optional` from a schema. */
-function unwrap(schema: z.core.$ZodType): z.core.$ZodType {
-  const optional =
-    schema instanceof z.ZodDefault ||
-    schema instanceof z.ZodPrefault ||
-    schema instanceof z.ZodOptional ||
-    schema instanceof z.ZodExactOptional
-  return optional ? unwrap(schema.unwrap()) : schema
-}
-
-function shapeOf(schema: z.core.$ZodType): Readonly<Record<string, z.core.$ZodType>> | undefined {
-  if (schema instanceof $ZodDiscriminatedUnion) {
-    const options = schema._zod.def.options.map((option) => Object.entries(shapeOf(option) ?? {}))
-    return Object.fromEntries(options.flat())
-  }
-  return schema instanceof $ZodObject ? schema._zod.def.shape : undefined
-}
-
-/** The settings below `schema` that an environment variable can set: all except lists of mappings. */
-export function keysOf(schema: z.core.$ZodType, path: readonly string[] = []): Key[] {
-  const inner = unwrap(schema)
-  const shape = shapeOf(inner)
-  if (shape !== undefined) {
-    return Object.entries(shape).flatMap(([key, value]) => keysOf(value, [...path, key]))
-  }
-  if (inner instanceof z.ZodArray && shapeOf(inner.element) !== undefined) return []
-  return [{ path, fromText: (text) => fromText(inner, text) }]
-}
-
-/** Converts the text of an environment variable to the type that `schema` expects. */
-function fromText(schema: z.core.$ZodType, text: string): unknown {
-  if (schema instanceof z.ZodArray) {
-    return splitList(text).map((item) => fromText(schema.element, item))
-  }
-  if (schema instanceof z.ZodNumber && /^[0-9]+$/.test(text)) return Number(text)
-  if (schema instanceof z.ZodBoolean && /^(true|false)$/.test(text)) return text === 'true'
-  return text
-}
-
-/** Splits `a,b` or `[a, "b"]`. Only `[]` is an empty list, because an empty variable is probably an accident. */
-function splitList(text: string): string[] {
-  const [, inBrackets] = /^\[(.*)\]$/s.exec(text.trim()) ?? []
-  if (inBrackets?.trim() === '') return []
-  return (inBrackets ?? text).split(',').map((item) => item.trim().replace(/^(["'])(.*)\1$/, '$2'))
-}
 
 function schemaBelow(schema: z.core.$ZodType, key: PropertyKey): z.core.$ZodType | undefined {
   if (schema instanceof $ZodArray) return schema._zod.def.element

@@ -1,0 +1,167 @@
+/** Reads the configuration file into plain values, and finds their positions for error messages. */
+import { resolve } from 'node:path'
+import { Composer, Lexer, LineCounter, Parser, isMap, isNode, isScalar, visit } from 'yaml'
+import type { CST, Document } from 'yaml'
+import { asError } from '../base/errors.ts'
+import { MAX_FILE_BYTES } from '../base/regular-file.ts'
+import { readTextFile } from '../base/text-file.ts'
+import type { ConfigError } from './errors.ts'
+import { reportableErrors, yamlErrorOf } from './yaml-errors.ts'
+
+export interface FileOptions {
+  /** The content of the file if the caller has already read it, or the error from that read. */
+  readonly text?: string | Error | undefined
+  /** The directory that the file's name is relative to. Default: the working directory. */
+  readonly cwd?: string | undefined
+  /** Uses the readable part of a file that has syntax errors. */
+  readonly lenient?: boolean | undefined
+}
+
+export interface SettingsFile {
+  readonly settings: unknown
+  from(path: readonly PropertyKey[]): string
+}
+
+/** These bound the parser's memory, its stack, and its quadratic search for duplicate keys. */
+const MAX_TOKENS = 1_000_000
+const MAX_DEPTH = 32
+const MAX_KEYS = 1000
+/** Without a limit, a few lines of aliases could expand to gigabytes. */
+const MAX_ALIASES = 20_000
+
+const SECOND_DOCUMENT =
+  'a second document begins here; remove the line ---, and whatever does not belong in this file'
+
+export function readSettingsFile(
+  name: string,
+  options: FileOptions,
+): SettingsFile | { errors: ConfigError[] } {
+  let text: string
+  try {
+    if (options.text instanceof Error) throw options.text
+    text = options.text ?? readTextFile(resolve(options.cwd ?? '', name), MAX_FILE_BYTES)
+  } catch (error) {
+    return { errors: [errorAt('', `the configuration file ${name} ${reasonOf(error)}`)] }
+  }
+  try {
+    return parse(name, plainWhitespace(text), options.lenient === true)
+  } catch (error) {
+    return { errors: [errorAt(name, asError(error).message)] }
+  }
+}
+
+function parse(
+  name: string,
+  text: string,
+  isLenient: boolean,
+): SettingsFile | { errors: ConfigError[] } {
+  const lines = new LineCounter()
+  const at = (offset: number) => {
+    const { line, col } = lines.linePos(offset)
+    return `${name}:${line}:${col}`
+  }
+  const [document, second] = documentsOf(text, lines)
+  if (document === undefined) return { settings: undefined, from: () => name }
+
+  // The only warnings are about tags that YAML's core schema does not know.
+  const problems = reportableErrors([...document.errors, ...document.warnings])
+  const errors = problems.map(({ code, message, pos }) => {
+    const error = yamlErrorOf(text, { code, message, ...lines.linePos(pos[0]) })
+    return errorAt(`${name}:${error.line}:${error.col}`, error.explanation)
+  })
+  if (second !== undefined && errors.length === 0) {
+    errors.push(errorAt(at(second.range[0]), SECOND_DOCUMENT))
+  }
+  if (errors.length > 0 && !isLenient) return { errors }
+  return { settings: valuesOf(document), from: (path) => locate(document, path, at) ?? name }
+}
+
+/** Converts CR line ends, and the no-break spaces that web pages put into indentation and around values. */
+function plainWhitespace(text: string): string {
+  return text
+    .replace(/\r\n?/g, '\n')
+    .replace(/[ \u00a0]+/g, (spaces: string, start: number, all: string) => {
+      const [before = '\n', after = '\n'] = [all[start - 1], all[start + spaces.length]]
+      return '\n:-,'.includes(before) || '\n#'.includes(after) ? ' '.repeat(spaces.length) : spaces
+    })
+}
+
+/** The documents that have content or errors. A leading or trailing `---` adds none. */
+function* documentsOf(text: string, lines: LineCounter): Generator<Document.Parsed, void> {
+  const composer = new Composer({ merge: true, logLevel: 'error' })
+  for (const document of composer.compose(syntaxOf(text, lines))) {
+    const { contents, errors } = document
+    const isEmpty = contents === null || (isScalar(contents) && contents.value === null)
+    if (!isEmpty || errors.length > 0) yield document
+  }
+}
+
+/** Parses the syntax, and throws at the first token that exceeds a limit. */
+function* syntaxOf(text: string, lines: LineCounter): Generator<CST.Token> {
+  const parser = new Parser(lines.addNewLine)
+  const exceeded = (limit: string) =>
+    new Error(`line ${lines.lineStarts.length} exceeds the limit of ${limit}`)
+  lines.addNewLine(0)
+  let tokens = 0
+  for (const token of new Lexer().lex(text)) {
+    yield* parser.next(token)
+    if (++tokens > MAX_TOKENS) throw exceeded(`${MAX_TOKENS} YAML tokens in a file`)
+    if (parser.stack.length > MAX_DEPTH) throw exceeded(`${MAX_DEPTH} levels of nesting`)
+    if (keysIn(parser.stack.at(-1)) > MAX_KEYS) throw exceeded(`${MAX_KEYS} keys in a mapping`)
+  }
+  yield* parser.end()
+}
+
+function keysIn(token: CST.Token | undefined): number {
+  if (token?.type === 'block-map') return token.items.length
+  return token?.type === 'flow-collection' && token.start.source === '{' ? token.items.length : 0
+}
+
+function valuesOf(document: Document.Parsed): unknown {
+  visit(document, {
+    // A number that would lose digits stays text: the token 1.10 is not 1.1.
+    Scalar(_key, node) {
+      if (typeof node.value === 'number' && String(node.value) !== node.source) {
+        node.value = node.source
+      }
+    },
+  })
+  const values: unknown = document.toJS({ maxAliasCount: MAX_ALIASES })
+  if (!isMap(document.contents)) return values
+  // As in Compose files, top-level x- keys hold anchors. $schema is for editors.
+  return Object.fromEntries(
+    Object.entries(values as object).filter(([key]) => !/^(x-|\$schema$)/.test(key)),
+  )
+}
+
+function errorAt(from: string, allowed: string): ConfigError {
+  return { path: '', from, found: '', allowed }
+}
+
+/** The position of the node at `path`, or of its nearest ancestor. */
+function locate(
+  document: Document.Parsed,
+  path: readonly PropertyKey[],
+  at: (offset: number) => string,
+): string | undefined {
+  for (let length = path.length; length > 0; length--) {
+    const node = document.getIn(path.slice(0, length), true)
+    if (isNode(node) && node.range) return at(node.range[0])
+  }
+  return undefined
+}
+
+function reasonOf(error: unknown): string {
+  const code = error instanceof Error && 'code' in error ? error.code : undefined
+  switch (code) {
+    case 'ENOENT':
+    case 'ENOTDIR':
+      return 'does not exist'
+    case 'EACCES':
+      return 'may not be read by this user'
+    case 'EISDIR':
+      return 'is a directory'
+    default:
+      return `cannot be read: ${error instanceof Error ? error.message : String(error)}`
+  }
+}

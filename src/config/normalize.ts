@@ -1,0 +1,80 @@
+/**
+ * Converts other ways to write a setting to the form that its schema expects. Only values with one meaning are
+ * converted. All others stay, so that the schema reports them. Pure.
+ */
+import * as z from 'zod'
+import { parseBoolean } from '../base/boolean.ts'
+import { isMapping, shapeOf, unwrap, type Schema } from './shape.ts'
+
+/** Returns a copy. Undefined means that the setting is absent. */
+export function normalize(outer: Schema, value: unknown): unknown {
+  const schema = unwrap(outer)
+  const shape = shapeOf(schema)
+  if (shape !== undefined) {
+    const mapping = asMapping(outer, shape, value)
+    return isMapping(mapping) ? normalizeKeys(shape, mapping) : mapping
+  }
+  if (schema instanceof z.ZodArray) {
+    return asList(value)?.map((item) => normalize(schema.element, item)) ?? value
+  }
+  if (typeof value !== 'string' && typeof value !== 'number') return value
+  const text = String(value)
+  if (schema instanceof z.ZodBoolean) return parseBoolean(text) ?? value
+  if (schema instanceof z.ZodNumber) return asNumber(text) ?? value
+  if (schema instanceof z.ZodEnum || schema instanceof z.ZodLiteral) {
+    const word = text.trim().toLowerCase()
+    return SYNONYMS.get(word) ?? word
+  }
+  return schema instanceof z.ZodCodec ? text : value
+}
+
+const SYNONYMS = new Map([
+  ['postgresql', 'postgres'],
+  ['sqlite3', 'sqlite'],
+  ['warning', 'warn'],
+])
+
+type Shape = Readonly<Record<string, Schema>>
+
+function normalizeKeys(shape: Shape, mapping: Record<string, unknown>): Record<string, unknown> {
+  const entries = Object.entries(mapping).map(([key, value]) => {
+    const schema = Object.hasOwn(shape, key) ? shape[key] : undefined
+    return [key, schema === undefined ? value : normalize(schema, value)] as const
+  })
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined))
+}
+
+function asMapping(schema: Schema, shape: Shape, value: unknown): unknown {
+  // All keys of the section are commented out. For an optional feature, that could mean on or off.
+  if (value === null) return schema instanceof z.ZodPrefault ? {} : value
+  if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean')
+    return value
+  if (schema instanceof z.ZodOptional || schema instanceof z.ZodExactOptional) {
+    const isOn = parseBoolean(String(value))
+    if (isOn !== undefined) return isOn ? {} : undefined
+  }
+  // As with the flags, a URL stands for the upstream, and a pattern for a route.
+  const [first] = Object.keys(shape)
+  return first === 'url' || first === 'path' ? { [first]: value } : value
+}
+
+/** Splits `a,b` or `[a, "b"]`. Only `[]` is an empty list, because an empty variable is probably an accident. */
+function asList(value: unknown): unknown[] | undefined {
+  if (Array.isArray(value)) return value as unknown[]
+  if (typeof value === 'number') return [value]
+  if (typeof value !== 'string') return undefined
+  const [, inBrackets] = /^\[(.*)\]$/s.exec(value.trim()) ?? []
+  if (inBrackets?.trim() === '') return []
+  const items = (inBrackets ?? value).trim().replace(/,$/, '').split(',')
+  return items.map((item) => item.trim().replace(/^(["'])(.*)\1$/, '$2'))
+}
+
+function asNumber(text: string): number | undefined {
+  const number = Number(text.replace(/(?<=\d)_(?=\d)/g, ''))
+  return text.trim() !== '' && Number.isFinite(number) ? number : undefined
+}
+
+/** Splits `/jobs/{job},/tasks/{task}`. Any other comma, as in `/a,b`, is part of its pattern. */
+export function splitPatterns(text: string): string[] {
+  return text.replace(/,\s*$/, '').split(/ ?,\s*(?=\/)/)
+}

@@ -1,0 +1,137 @@
+/** Settings as people write and save them mean the same as their plain form. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, describe, test } from 'node:test'
+import { parseDuration } from '../../src/base/duration.ts'
+import { loadConfig } from '../../src/config/config.ts'
+import { formatConfigError } from '../../src/config/errors.ts'
+import { parseSize } from '../../src/config/size.ts'
+import type { Sources } from '../../src/config/sources.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'fencing-spellings-'))
+after(() => rmSync(folder, { recursive: true }))
+
+const UPSTREAM = 'upstream:\n  url: http://127.0.0.1:9000\n'
+const PLAIN = `${UPSTREAM}routes:\n  - path: /büro/{job}/**\n`
+
+function load(content: string | Buffer, others: Partial<Sources> = {}) {
+  const file = join(folder, 'fencing.yaml')
+  writeFileSync(file, content)
+  return loadConfig({ file, env: {}, flags: {}, ...others })
+}
+
+function configOf(content: string | Buffer, others?: Partial<Sources>) {
+  const loaded = load(content, others)
+  assert.ok(loaded.ok, loaded.ok ? '' : loaded.errors.map(formatConfigError).join('\n'))
+  return loaded.config
+}
+
+function errorsOf(content: string, others?: Partial<Sources>) {
+  const loaded = load(content, others)
+  assert.ok(!loaded.ok, 'no error was found')
+  return loaded.errors.map(formatConfigError).join('\n')
+}
+
+describe('a file reads like a clean one', () => {
+  const utf16 = (text: string) => Buffer.from(text, 'utf16le')
+  const saved = {
+    'as PowerShell writes it': utf16(`\ufeff${PLAIN.replaceAll('\n', '\r\n')}`),
+    'in big-endian UTF-16': utf16(`\ufeff${PLAIN}`).swap16(),
+    'in UTF-16 without a byte order mark': utf16(PLAIN),
+    'in UTF-8 with a byte order mark': `\ufeff${PLAIN}`,
+    'with CR line ends': PLAIN.replaceAll('\n', '\r'),
+    'with no-break spaces': PLAIN.replaceAll(' ', '\u00a0'),
+    'between empty documents': `---\n# head\n---\n${PLAIN}---\n# end\n`,
+    'with empty sections and lists': `${PLAIN}log:\n  # level: debug\ntrustedProxies: []\n`,
+    'with a schema for the editor': `$schema: ./schema.json\n${PLAIN}`,
+    'in the form of the flags': 'upstream: http://127.0.0.1:9000\nroutes:\n  - /büro/{job}/**\n',
+  }
+  for (const [name, content] of Object.entries(saved)) {
+    test(name, () => assert.deepEqual(configOf(content), configOf(PLAIN)))
+  }
+})
+
+test('hundreds of routes can merge one anchor, and their own keys win', () => {
+  const routes = Array.from(
+    { length: 300 },
+    (_, i) => `  - { settle: ${i}s, <<: *d, path: /${i} }\n`,
+  )
+  const head = `x-defaults: &d { settle: 1h, methods: [PUT] }\n${UPSTREAM}routes:\n`
+  const last = configOf(head + routes.join('')).routes[299]
+  assert.deepEqual([last?.settle, last?.methods], [299_000, ['PUT']])
+})
+
+describe('a value means the same as its plain form', () => {
+  const forms = {
+    'listen: 8081': 'listen: 0.0.0.0:8081',
+    'listen: :8081': 'listen: 0.0.0.0:8081',
+    'admin: 9902': 'admin: 127.0.0.1:9902',
+    'leases: true': 'leases: {}',
+    'leases: off': '',
+    'store: { type: SQLite, create: No }': 'store: { create: false }',
+    'fence: { settle: 0, maxWaiting: "10_000" }': 'fence: { settle: 0s, maxWaiting: 10000 }',
+    'fence: { settleAfter: 202, maxWaiting: 1e3 }':
+      'fence: { settleAfter: [202], maxWaiting: 1000 }',
+    'history: { keep: 48h, maxSize: 1.5G }': 'history: { keep: 2d, maxSize: 1500MB }',
+    'log: { level: WARNING }': 'log: { level: warn }',
+    'token: { max: 1.10 }': "token: { max: '1.10' }",
+    'token: { max: 1234567890123456789 }': "token: { max: '1234567890123456789' }",
+    '    methods: PUT, delete': '    methods: [PUT, DELETE]',
+  }
+  for (const [typed, plain] of Object.entries(forms)) {
+    test(typed, () => assert.deepEqual(configOf(PLAIN + typed), configOf(PLAIN + plain)))
+  }
+})
+
+test('variables and flags take the same forms as the file', () => {
+  const env = {
+    FENCING_PROXY_LEASES: 'True',
+    FENCING_PROXY_STORE_CREATE: '0',
+    FENCING_PROXY_FENCE_SETTLE: '1m30s\r',
+  }
+  assert.deepEqual(
+    configOf(`${PLAIN}leases: false`, { env, flags: { listen: '81' } }),
+    configOf(
+      `${PLAIN}leases: {}\nstore: {create: false}\nfence: {settle: 90s}\nlisten: 0.0.0.0:81`,
+    ),
+  )
+})
+
+test('--scope splits a list of patterns, and keeps a comma inside a segment', () => {
+  const scope = ['/jobs/{job},/tasks/{t}, /c/{c},', '/a,b/{id}']
+  assert.deepEqual(
+    configOf(UPSTREAM, { flags: { scope } }).routes.map(({ path }) => path),
+    ['/jobs/{job}', '/tasks/{t}', '/c/{c}', '/a,b/{id}'],
+  )
+})
+
+test('durations and sizes have the right value', () => {
+  const durations = ['1m30s', '1.1s', '1h 5min', '2 Seconds', 'PT1M0.5S', '1d']
+  assert.deepEqual(
+    durations.map(parseDuration),
+    [90_000, 1100, 3_900_000, 2000, 60_500, 86_400_000],
+  )
+  const sizes = ['64Mi', '64MiB', '64 mb', '64M', '1.5k', '4096', 'Mi']
+  assert.deepEqual(sizes.map(parseSize), [2 ** 26, 2 ** 26, 64e6, 64e6, 1500, 4096, undefined])
+})
+
+test('a number without a unit gets the form that works', () => {
+  assert.match(errorsOf(`${PLAIN}leases: { defaultTtl: 15 }`), /add a unit, as in 15s/)
+  assert.match(errorsOf(`${PLAIN}clientTimeout: "15"`), /add a unit, as in 15s/)
+  assert.match(errorsOf(`${PLAIN}history: { keep: 7, maxSize: 64 }`), /as in 7d.*as in 64MB/s)
+})
+
+test('a file past a limit is refused, and the limit is named', () => {
+  assert.match(errorsOf('#'.repeat(4_000_001)), /limit of 4 MB/)
+  assert.match(errorsOf('', { file: '/dev/zero' }), /limit of 4 MB/)
+  assert.match(errorsOf('['.repeat(100_000)), /32 levels/)
+  assert.match(errorsOf('a: 1\n'.repeat(2000)), /line 100\d .* 1000 keys/)
+  assert.match(errorsOf(`[${'1,'.repeat(1_000_000)}]`), /YAML tokens/)
+  const merges = Array.from(
+    { length: 60 },
+    (_, i) => `x-${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`,
+  )
+  assert.match(errorsOf(`x-0: &a0 { a: 1 }\n${merges.join('\n')}`), /alias/)
+})
