@@ -3,7 +3,14 @@ import { test } from 'node:test'
 import { CASES } from '../simulation/protocol/cases.ts'
 
 // The model shares no code with the product, so a few cases keep it working. `npm run model` runs all.
-for (const name of ['crash-and-stop', 'leave-before-writes-end', 'leader', 'late-issues-apply']) {
+for (const name of [
+  'crash-and-stop',
+  'leave-before-writes-end',
+  'crossed-scopes',
+  'enter-scope-by-scope',
+  'leader',
+  'late-issues-apply',
+]) {
   test(`the protocol model gives the expected verdict for ${name}`, () => {
     const chosen = CASES.find((known) => known.name === name)
     assert.ok(chosen)

@@ -2,6 +2,7 @@
 import { explore, type Result } from './explore.ts'
 import { leaderModel, type LeaderDefect } from './leader.ts'
 import { protocolModel } from './protocol.ts'
+import { severalModel, type SeveralDefect, type Tokens } from './several.ts'
 import type { Defect, Faults, Options } from './state.ts'
 
 export interface Case {
@@ -28,6 +29,20 @@ function leader(defect?: LeaderDefect): Case {
   return { name: defect ?? 'leader', expected, run: () => explore(leaderModel(defect)) }
 }
 
+/** Each of the two writes is newer in one scope and older in the other. */
+const CROSSED: readonly Tokens[] = [[1, 2], [2, 1]] // prettier-ignore
+
+function several(name: string, writes: readonly Tokens[]): Case {
+  return { name, expected: 'holds', run: () => explore(severalModel(writes)) }
+}
+
+function severalBroken(defect: SeveralDefect, expected: Case['expected'], writes = CROSSED): Case {
+  return { name: defect, expected, run: () => explore(severalModel(writes, defect)) }
+}
+
+/** The second write takes both scopes over. */
+const OVERTAKING: readonly Tokens[] = [[1, 1], [2, 2]] // prettier-ignore
+
 export const CASES: readonly Case[] = [
   protocol('crash-and-stop', { crashes: 1, stops: 1 }),
   protocol('pause', { pauses: 1 }),
@@ -48,6 +63,14 @@ export const CASES: readonly Case[] = [
   broken('stop-without-settle', { stops: 1 }),
   broken('renewal-omits-mark', {}, 'stuck'),
   broken('presence-never-updated', {}, 'stuck'),
+  several('crossed-scopes', CROSSED),
+  several('crossed-scopes-and-new-owner', [...CROSSED, [2, 2]]),
+  several('several-scopes-and-one', [...OVERTAKING, [3, 0]]),
+  severalBroken('enter-scope-by-scope', 'stuck'),
+  severalBroken('no-second-comparison', 'unsafe'),
+  severalBroken('leave-while-waiting', 'unsafe'),
+  severalBroken('wake-ups-of-one-scope', 'stuck', OVERTAKING),
+  severalBroken('settle-in-one-scope', 'unsafe', [[1, 1], [0, 2]]), // prettier-ignore
   leader(),
   leader('any-session-issues'),
   leader('late-issues-apply'),
