@@ -1,7 +1,13 @@
 /** Prepares a database session: checks the server, and creates or upgrades the tables. */
 import pg from 'pg'
 import { codeOf, ReadOnlyError } from './errors.ts'
-import { postgresSchema, RETIRED_VERSION, SCHEMA_VERSION } from './schema.ts'
+import {
+  postgresRevision,
+  postgresSchema,
+  RETIRED_VERSION,
+  SCHEMA_REVISION,
+  SCHEMA_VERSION,
+} from './schema.ts'
 import type { PostgresSettings } from './settings.ts'
 import { StoreError } from '../store.ts'
 
@@ -34,12 +40,35 @@ export async function prepareSession(
     throw new StoreError(`a newer version of fencing-proxy has changed the schema ${schema}. Run that version or a newer one`) // prettier-ignore
   }
   if (version < SCHEMA_VERSION) await client.query(postgresSchema(schema))
-  else if (assumeDurable) await installAdditions(client, schema)
+  else if (assumeDurable) await installOptionalParts(client, schema)
+  try {
+    await installRevision(client, schema)
+  } catch (error) {
+    if (!(error instanceof pg.DatabaseError)) throw error
+    // The older revision works too. The store warns of it at its first commit.
+    await client.query('ROLLBACK')
+  }
   return roundTripMs
 }
 
-/** Installs the optional parts of the schema's version, if they are missing. See `SCHEMA_VERSION`. */
+/** Installs all that the schema lacks. Rejects if the role may not. */
 export async function installAdditions(client: pg.Client, schema: string): Promise<void> {
+  await installOptionalParts(client, schema)
+  await installRevision(client, schema)
+}
+
+async function installRevision(client: pg.Client, schema: string): Promise<void> {
+  const current = await query(
+    client,
+    `SELECT FROM pg_proc WHERE oid = to_regprocedure($1)
+       AND substring(prosrc FROM '-- revision ([0-9]+)')::integer >= ${SCHEMA_REVISION}`,
+    [`${pg.escapeIdentifier(schema)}.commit(jsonb)`],
+  )
+  if (current.length === 0) await client.query(postgresRevision(schema))
+}
+
+/** Installs the optional parts of the schema's version, if they are missing. See `SCHEMA_VERSION`. */
+async function installOptionalParts(client: pg.Client, schema: string): Promise<void> {
   if (!(await hasTable(client, schema, 'imported_seals')))
     await client.query(postgresSchema(schema))
 }
