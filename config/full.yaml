@@ -135,7 +135,8 @@ routes:
     # GET and HEAD count as writes, too.
     # methods: [PUT, POST]
 
-    # The unit of ownership. It may also use {header.Name}, {query.name}, {query.name:int} and {host}.
+    # The unit of ownership. It may also use {header.Name}, {query.name} and {host}. Headers and
+    # query parameters can have a type: {header.X-Job:int}.
     # The default is the path without a final /**. Several routes may have the same scope.
     scope: /jobs/{job}
 
@@ -173,6 +174,9 @@ routes:
 
     # true for upstreams that treat /Jobs/17 and /jobs/17 as the same path.
     caseInsensitive: false
+
+    # literal, for object stores: after the part that makes the scope, accept any key without dot segments.
+    # paths: strict
 
     # Characters that may be part of a segment, such as ";". Only for upstreams that read them that way.
     allow: []

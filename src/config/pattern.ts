@@ -36,7 +36,7 @@ export type Part =
   | { readonly kind: 'text'; readonly text: string }
   | { readonly kind: 'path'; readonly name: string }
   /** `name` is in lower case. */
-  | { readonly kind: 'header'; readonly name: string }
+  | { readonly kind: 'header'; readonly name: string; readonly type?: ValueType }
   | { readonly kind: 'query'; readonly name: string; readonly type?: ValueType }
   | { readonly kind: 'host' }
 
@@ -186,12 +186,18 @@ function parseValue(text: string): Part | PatternError {
   if (text === 'host') return { kind: 'host' }
   if (NAME.test(text)) return { kind: 'path', name: text }
   const [, source, name = ''] = /^(header|query)\.(.+)$/.exec(text) ?? []
+  const [, plain = '', type] = /^(.+):(.*)$/.exec(name) ?? []
   if (source === 'query') {
-    const [, plain = '', type] = /^(.+):(.*)$/.exec(name) ?? []
     return isValueType(type) ? { kind: 'query', name: plain, type } : { kind: 'query', name }
   }
   if (source === 'header' && HEADER_NAME.test(name)) {
     return { kind: 'header', name: name.toLowerCase() }
+  }
+  if (source === 'header' && HEADER_NAME.test(plain)) {
+    if (isValueType(type)) return { kind: 'header', name: plain.toLowerCase(), type }
+    return {
+      error: `{${text}} has an unknown type; there are {header.${plain}:int} and {header.${plain}:uuid}`,
+    }
   }
   const [typed] = /^[^:*.]+(?=:|\*\*$)/.exec(text) ?? []
   if (typed !== undefined)
@@ -199,6 +205,31 @@ function parseValue(text: string): Part | PatternError {
   return {
     error: `{${text}} is unknown; a scope can use names in the path, {header.Name}, {query.name} and {host}`,
   }
+}
+
+/**
+ * For `paths: literal`: the first of the final segments that the route neither restricts nor uses in
+ * its scope. Undefined if there is none, or if its position varies.
+ */
+export function keyStartOf(route: {
+  readonly path: string
+  readonly mode: string
+  readonly scope?: string | undefined
+  readonly segments?: object | undefined
+}): number | undefined {
+  const { path, mode, scope = '', segments: expressions = {} } = route
+  const pattern = parsePath(path)
+  if ('error' in pattern) return undefined
+  const { segments, rest } = pattern
+  const isFree = (segment: Segment) => {
+    if (segment.kind !== 'name') return segment.kind === 'any'
+    const { name, type, around } = segment
+    if (type !== undefined || around !== undefined || Object.hasOwn(expressions, name)) return false
+    return mode === 'pass' || !scope.includes(`{${name}}`)
+  }
+  const start = segments.findLastIndex((segment) => !isFree(segment)) + 1
+  const varies = segments.slice(0, start).some((segment) => segment.kind === 'name' && segment.many)
+  return varies || (start === segments.length && !rest) ? undefined : start
 }
 
 // The values that a name accepts. A framework may read `017`, `17.json` and `17-title` as 17, so a type

@@ -2,7 +2,7 @@
 import { METHODS } from 'node:http'
 import * as z from 'zod'
 import { parseDeclared } from './declare.ts'
-import { parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
+import { keyStartOf, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
 import { choice, duration, list, mapping, ONCE, report, yesOrNo } from './values.ts'
 
 const pathPattern = z
@@ -76,6 +76,7 @@ const route = mapping({
   settle: duration(0).optional(),
   settleAfter: statuses.optional(),
   onTakeover: choice('abort', 'finish').optional(),
+  paths: choice('strict', 'literal').optional(),
   caseInsensitive: yesOrNo().default(false),
   allow: z
     .array(z.enum(ALLOWABLE, { error: `must be one of ${ALLOWABLE.join(' ')}` }), {
@@ -103,6 +104,7 @@ const checkedRoute = route.superRefine(
     checkCharacters(settings, context)
     checkUnfenced(settings, context)
     checkMissingScope(settings, context)
+    checkLiteral(settings, context)
     checkSegments(settings, names, context)
     if (settings.scope !== undefined) checkScope(settings.scope, names, context)
     else if (hasOwnScope(settings) && pattern.segments.some(({ kind }) => kind === 'any')) {
@@ -135,6 +137,14 @@ function checkUnfenced(settings: RouteSettings, context: z.RefinementCtx): void 
 function checkMissingScope(settings: RouteSettings, context: z.RefinementCtx): void {
   if (settings.missingScope === undefined || settings.declare !== undefined) return
   report(context, ['missingScope'], 'has no effect without declare; remove it')
+}
+
+function checkLiteral(settings: RouteSettings, context: z.RefinementCtx): void {
+  if (settings.paths !== 'literal') return
+  const scope = hasOwnScope(settings) ? scopeOf(settings) : undefined
+  if (keyStartOf({ ...settings, scope }) !== undefined) return
+  const message = 'has no effect: it applies to the key after the segments that make the scope, and their number must be fixed; use a path such as /{bucket}/{job}/**' // prettier-ignore
+  report(context, ['paths'], message)
 }
 
 function checkSegments(
@@ -185,17 +195,22 @@ export function scopeOf({ path, scope }: RouteSettings): string {
 }
 
 /**
- * Whether `earlier` matches every write that `later` matches. Only routes with equal paths are compared. A
- * wider path may shadow a route on purpose, so `check` only warns of that.
+ * Reports each route whose writes all go to an earlier route with an equal path. A wider path may shadow a
+ * route on purpose, so `check` only warns of that.
  */
-function covers(earlier: RouteSettings, later: RouteSettings): boolean {
-  // Types make no difference: a value that does not fit is refused, and no later route is tried.
-  const shape = ({ path }: RouteSettings) => path.replace(/\{[^}*]*(\**)\}/g, '*$1')
-  return (
-    shape(earlier) === shape(later) &&
-    earlier.caseInsensitive === later.caseInsensitive &&
-    coversMethods(earlier, later)
-  )
+function checkRepeated(all: readonly RouteSettings[], context: z.RefinementCtx): void {
+  const byShape = new Map<string, (Methods & { index: number })[]>()
+  for (const [index, { path, caseInsensitive, methods }] of all.entries()) {
+    // Types make no difference: a value that does not fit is refused, and no later route is tried.
+    const shape = `${caseInsensitive} ${path.replace(/\{[^}*]*(\**)\}/g, '*$1')}`
+    const earlier = byShape.get(shape) ?? []
+    const first = earlier.find((one) => coversMethods(one, { methods }))
+    if (first === undefined) byShape.set(shape, [...earlier, { index, methods }])
+    else {
+      const message = `never matches: routes[${first.index}] already matches all of its writes`
+      report(context, [index, 'path'], message)
+    }
+  }
 }
 
 interface Methods {
@@ -209,11 +224,4 @@ export function coversMethods(earlier: Methods, later: Methods): boolean {
 }
 
 const ROUTES = 'must be a list of at least one route, each with a path such as /jobs/{job}/**'
-export const routes = list(checkedRoute, ROUTES).superRefine((all, context) => {
-  for (const [i, later] of all.entries()) {
-    const first = all.findIndex((earlier) => covers(earlier, later))
-    if (first === i) continue
-    const message = `never matches: routes[${first}] already matches all of its writes`
-    report(context, [i, 'path'], message)
-  }
-})
+export const routes = list(checkedRoute, ROUTES).superRefine(checkRepeated)

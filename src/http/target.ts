@@ -236,15 +236,19 @@ const EVERY_CONTROL = new RegExp(CONTROL, 'g')
  * case.
  */
 export function queryValue(query: string | undefined, name: string): string | TargetError {
-  if (query !== undefined && (NOT_VISIBLE_ASCII.test(query) || /[+;]/.test(query))) return QUERY_RAW
+  if (query !== undefined && (NOT_VISIBLE_ASCII.test(query) || query.includes(';')))
+    return QUERY_RAW
   let found: string | undefined
   for (const pair of query?.split('&') ?? []) {
     const equals = pair.indexOf('=')
-    const key = decode(equals === -1 ? pair : pair.slice(0, equals))
+    const spelled = equals === -1 ? pair : pair.slice(0, equals)
+    if (spelled.includes('+')) return QUERY_PLUS
+    const key = decode(spelled)
     const value = decode(equals === -1 ? '' : pair.slice(equals + 1))
     if (key === undefined || value === undefined) return QUERY_NOT_TEXT
     if (NOT_PLAINLY_DECODED.test(key)) return QUERY_NOT_TEXT
     if (!isReadAs(key, name)) continue
+    if (pair.includes('+')) return QUERY_PLUS
     if (NOT_PLAINLY_DECODED.test(value)) return QUERY_NOT_TEXT
     if (found !== undefined || key !== name) {
       return unscoped(
@@ -257,7 +261,8 @@ export function queryValue(query: string | undefined, name: string): string | Ta
   return unscoped(`The scope uses the query parameter "${name}". Give it a value.`)
 }
 
-const QUERY_RAW = ambiguous('The scope uses the query, which has a + or ;, spaces, control characters or 8-bit characters. Percent-encode them.') // prettier-ignore
+const QUERY_RAW = ambiguous('The scope uses the query, which has a ;, spaces, control characters or 8-bit characters. Percent-encode them.') // prettier-ignore
+const QUERY_PLUS = ambiguous('The scope uses the query, which has a + in a name or in the value for the scope. Only some servers read it as a space. Send %20 or %2B.') // prettier-ignore
 const QUERY_NOT_TEXT = ambiguous('The scope uses the query, which is not text in UTF-8, percent-encoded once. Encode it that way.') // prettier-ignore
 const NOT_PLAINLY_DECODED = new RegExp(`${CONTROL.source}|${ENCODING.source}`, 'i')
 

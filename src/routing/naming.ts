@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { Route } from '../config/config.ts'
-import { parsePath, type Segment } from '../config/pattern.ts'
+import { parsePath } from '../config/pattern.ts'
+import { ShapeIndex } from './shape-index.ts'
 
 /**
  * A digest of each route's scope naming rules, by route path. It includes earlier routes that may
@@ -10,33 +11,42 @@ import { parsePath, type Segment } from '../config/pattern.ts'
  * writer take over a leased scope. So would an older version that accepts unsealed tokens.
  */
 export function namingOf(routes: readonly Route[], leases: boolean): Record<string, string> {
-  const digest = (route: Route, index: number) => {
-    const rules = routes
-      .slice(0, index + 1)
-      .filter(({ path }) => mayOverlap(path, route.path))
-      .map(({ path, methods, scope, segments, caseInsensitive: folds }) => [path, methods, scope, segments, folds]) // prettier-ignore
-    return createHash('sha256')
-      .update(JSON.stringify([leases && 'sealed', rules]))
-      .digest('base64url')
-      .slice(0, 12)
+  const entries = routes.map((route) => {
+    const shape = outlineOf(route.path)
+    const key = JSON.stringify([shape.wanted, shape.rest])
+    return { path: route.path, rules: JSON.stringify(rulesOf(route)), shape, key, digest: '' }
+  })
+  const index = new ShapeIndex(entries)
+  // Routes with one outline overlap the same others, so one pass up to the last of them gives all digests.
+  for (const last of new Map(entries.map((entry) => [entry.key, entry])).values()) {
+    // Other versions compute the same text: the JSON of [leases && 'sealed', [rules, rules, …]].
+    const hash = createHash('sha256')
+    let text = `[${JSON.stringify(leases && 'sealed')},[`
+    for (const entry of index.overlapping(last.shape.wanted, last.shape.rest)) {
+      text += entry.rules
+      if (entry.key === last.key) {
+        hash.update(text)
+        text = ''
+        entry.digest = hash.copy().update(']]').digest('base64url').slice(0, 12)
+      }
+      if (entry === last) break
+      text += ','
+    }
   }
-  return Object.fromEntries(routes.map((route, index) => [route.path, digest(route, index)]))
+  return Object.fromEntries(entries.map(({ path, digest }) => [path, digest]))
 }
 
-/** Whether some path may match both patterns. True if in doubt. */
-function mayOverlap(one: string, other: string): boolean {
-  const [a, b] = [parsePath(one), parsePath(other)]
-  if ('error' in a || 'error' in b) return true
-  for (let i = 0; ; i++) {
-    const [x, y] = [a.segments[i], b.segments[i]]
-    if (x === undefined) return y === undefined || a.rest
-    if (y === undefined) return b.rest
-    if (isLong(x) || isLong(y)) return true
-    if (x.kind !== 'literal' || y.kind !== 'literal') continue
-    if (x.text.toLowerCase() !== y.text.toLowerCase()) return false
-  }
+function rulesOf({ path, methods, scope, segments, caseInsensitive }: Route): unknown[] {
+  return [path, methods, scope, segments, caseInsensitive]
 }
 
-function isLong(segment: Segment): boolean {
-  return segment.kind === 'name' && segment.many === true
+/** A wider pattern: it ignores case, the text around names, and what follows a `{name**}`. */
+function outlineOf(path: string) {
+  const pattern = parsePath(path)
+  if ('error' in pattern) throw new Error(`path ${path}: ${pattern.error}`)
+  const long = pattern.segments.findIndex((segment) => segment.kind === 'name' && segment.many)
+  const wanted = pattern.segments
+    .slice(0, long === -1 ? undefined : long + 1)
+    .map((segment) => (segment.kind === 'literal' ? segment.text.toLowerCase() : undefined))
+  return { wanted, rest: pattern.rest || long !== -1, long: -1, caseInsensitive: false }
 }

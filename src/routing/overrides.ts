@@ -6,8 +6,11 @@ import { METHODS } from 'node:http'
 import { listItems, type RequestHeaders } from '../http/headers.ts'
 import {
   ambiguous,
+  authorityOf,
   hostName,
   isReadAs,
+  readPath,
+  splitTarget,
   unscoped,
   type TargetError,
   type Target,
@@ -19,7 +22,7 @@ const METHOD = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
 // prettier-ignore
 const TWO_OVERRIDES = ambiguous('The headers and query parameters that override the method do not name exactly one. Send one of them, with one method.')
 // prettier-ignore
-const TWO_HOSTS = ambiguous('The scope uses the host, but Host, X-Forwarded-Host and Forwarded do not name the same one. Send only Host.')
+const TWO_HOSTS = ambiguous('The scope uses the host, but Host, X-Forwarded-Host, Forwarded, X-Original-URL and X-Rewrite-URL do not name the same one. Send only Host.')
 
 /**
  * The method, in upper case, that the request asks an upstream to use instead of its own. `path` is
@@ -60,19 +63,48 @@ function methodsInQuery(path: string): readonly string[] {
 
 const NONE: readonly string[] = []
 
-/**
- * IIS, Symfony and Laminas read X-Original-URL and X-Rewrite-URL. gunicorn strips SCRIPT_NAME from
- * the path.
- */
-const PATH_OVERRIDES = ['x-original-url', 'x-rewrite-url', 'script-name']
+/** IIS, Symfony and Laminas read these instead of the target. Some gateways repeat the target in them. */
+const URL_OVERRIDES = ['x-original-url', 'x-rewrite-url']
 
-/** Returns an error if the request asks the upstream to use another path. */
-export function pathOverride(headers: RequestHeaders): TargetError | undefined {
-  const override = PATH_OVERRIDES.find(
-    (name) => headers.has(name) || headers.twinOf(name) !== undefined,
+// prettier-ignore
+const SCRIPT_NAME = ambiguous('The header script-name names another path. Leave it out.')
+
+/** Returns an error if the request asks the upstream to use another path or query. */
+export function pathOverride(target: Target, headers: RequestHeaders): TargetError | undefined {
+  for (const name of URL_OVERRIDES) {
+    const values = headers.allWithTwins(name)
+    const [value] = values
+    if (value === undefined) continue
+    // A server joins repeated headers, which gives another path.
+    if (values.length > 1) return ambiguous(`The header ${name} is repeated. Send it once.`)
+    if (!repeats(value, target)) {
+      return ambiguous(`The header ${name} names another path or query than the request target. Repeat the target in it, or leave it out.`) // prettier-ignore
+    }
+  }
+  // gunicorn strips SCRIPT_NAME from the path.
+  return headers.allWithTwins('script-name').some((value) => value !== '') ? SCRIPT_NAME : undefined
+}
+
+/** Whether `url` has the target's path in some unambiguous spelling, and its query or none. */
+function repeats(url: string, { path }: Target): boolean {
+  const other = splitTarget(url)
+  if (other === undefined) return false
+  if (other.authority !== undefined && hostName(other.authority) === undefined) return false
+  if (other.path === path || other.path === path.split('?', 1)[0]) return true
+  const [ours, theirs] = [readPath(path), readPath(other.path)]
+  if ('detail' in ours || 'detail' in theirs) return false
+  return (
+    ours.disputes.length + theirs.disputes.length === 0 &&
+    ours.segments.join('/') === theirs.segments.join('/') &&
+    (theirs.query === undefined || theirs.query === (ours.query ?? ''))
   )
-  if (override === undefined) return undefined
-  return ambiguous(`The header ${override} names another path. Leave it out.`)
+}
+
+/** For scopes that use the query: returns an error if a header repeats the target without it. */
+export function hiddenQuery({ path }: Target, headers: RequestHeaders): TargetError | undefined {
+  const name = URL_OVERRIDES.find((one) => headers.allWithTwins(one)[0]?.includes('?') === false)
+  if (name === undefined || !path.includes('?')) return undefined
+  return ambiguous(`The scope uses the query, which the header ${name} lacks. Repeat the whole target in it, or leave it out.`) // prettier-ignore
 }
 
 /** The name of the request's host, if every header that names one agrees. */
@@ -85,6 +117,9 @@ export function agreedHost({ authority }: Target, headers: RequestHeaders): stri
   const claims = [...headers.all('x-forwarded-host')]
   for (const forwarded of headers.all('forwarded')) {
     for (const [, claim = ''] of forwarded.matchAll(/host\s*=\s*"?([^",;]*)/gi)) claims.push(claim)
+  }
+  for (const header of URL_OVERRIDES) {
+    for (const url of headers.allWithTwins(header)) claims.push(authorityOf(url) ?? '')
   }
   const others = listItems(claims).filter((claim) => hostName(claim) !== name)
   const twin = headers.twinOf('x-forwarded-host')

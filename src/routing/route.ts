@@ -8,14 +8,15 @@
 import { READS, type Route } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
 import type { RequestHeaders } from '../http/headers.ts'
+import { matchLiteral } from './literal.ts'
 import { hiddenHeader, methodOverride, pathOverride } from './overrides.ts'
 import { compileRoute, scopeIn, type CompiledRoute } from './scope.ts'
-import { readingsIn, spanIn, valueIn, type Shape } from './shape.ts'
+import { ShapeIndex } from './shape-index.ts'
+import { couldLeadTo, knownPartOf, readingsIn, spanIn, valueIn } from './shape.ts'
 import {
   ambiguous,
   disputed,
   hostName,
-  decodeFully,
   readPath,
   splitTarget,
   type TargetError,
@@ -73,6 +74,7 @@ export type OnLooseName = (route: CompiledRoute, name: string, text: string) => 
 export class Routes {
   /** In configuration order. The first match wins. */
   readonly all: readonly CompiledRoute[]
+  readonly index: ShapeIndex<CompiledRoute>
   /** The routes for which GET and HEAD are writes. */
   readonly #fencingReads: readonly CompiledRoute[]
   readonly #tokenHeader: string
@@ -91,6 +93,7 @@ export class Routes {
     onLooseName?: OnLooseName
   }) {
     this.all = routes.map(compileRoute)
+    this.index = new ShapeIndex(this.all)
     this.#unreported = new Set(this.all.filter(hasLooseName))
     this.#onLooseName = onLooseName
     this.#fencingReads = this.all.filter(({ methods }) => methods?.has('GET'))
@@ -156,7 +159,7 @@ export class Routes {
     if (resolution.kind === 'unmatched') return read
     if (resolution.kind !== 'refused' || targetErrorOf(target, headers) !== undefined)
       return resolution
-    return fencing.some(({ shape }) => couldLeadTo(shape, target.path)) ? resolution : read
+    return fencing.some(({ shape }) => couldLeadTo(shape.wanted, target.path)) ? resolution : read
   }
 
   /** An upgrade is a write, whatever its method is. Any route that matches its path covers it. */
@@ -186,13 +189,26 @@ export class Routes {
 
   /** Routes a write by its target alone. An undefined `method` stands for any write method. */
   #locate(method: string | undefined, target: Target, headers: RequestHeaders): WriteResolution {
+    const strict = this.#locateStrictly(method, target, headers)
+    if (strict.kind !== 'refused') return strict
+    const literal = matchLiteral(this.index, target.path, (route) => coversMethod(route, method))
+    if (literal === undefined) return strict
+    if ('error' in literal) return refused(literal.error, target.path, strictest(literal.routes))
+    const { route, path } = literal
+    return resolveIn(route, spanIn(route.shape, path.segments), path, target, headers)
+  }
+
+  #locateStrictly(
+    method: string | undefined,
+    target: Target,
+    headers: RequestHeaders,
+  ): WriteResolution {
     const path = readPath(target.path)
     if ('detail' in path) return refused(path, target.path)
     if (path.disputes.length > 0) return this.#locateDisputed(method, path, target, headers)
-    for (const route of this.all) {
+    for (const route of this.index.matching(path.segments)) {
       if (!coversMethod(route, method)) continue
-      const span = spanIn(route.shape, path.segments)
-      if (span !== 0) return resolveIn(route, span, path, target, headers)
+      return resolveIn(route, spanIn(route.shape, path.segments), path, target, headers)
     }
     const detail = `No configured route covers ${method ?? 'a write'} on this path. Nothing was forwarded.`
     return { kind: 'unmatched', path: target.path, detail }
@@ -210,7 +226,7 @@ export class Routes {
     headers: RequestHeaders,
   ): WriteResolution {
     const firsts: CompiledRoute[] = []
-    for (const route of this.all) {
+    for (const route of this.index.overlapping(...knownPartOf(path))) {
       const readings = coversMethod(route, method) ? readingsIn(route.shape, path) : 'none'
       if (readings !== 'none') firsts.push(route)
       if (readings === 'all') break
@@ -282,18 +298,9 @@ function resolveIn(
   return { kind: 'write', path: target.path, route, scope }
 }
 
-/** Whether any server could interpret `path` as having this shape. */
-function couldLeadTo({ wanted }: Shape, path: string): boolean {
-  const readings = decodeFully(path)
-  const texts = wanted.flatMap((one) =>
-    typeof one === 'object' ? [one.before, one.after] : (one ?? ''),
-  )
-  return readings === undefined || texts.every((text) => readings.includes(decodeFully(text) ?? ''))
-}
-
 /** An error that prevents a write from having a scope on any route. */
 function targetErrorOf(target: Target, headers: RequestHeaders): TargetError | undefined {
-  return namesHost(target) ? pathOverride(headers) : NO_HOST
+  return namesHost(target) ? pathOverride(target, headers) : NO_HOST
 }
 
 function namesHost({ authority }: Target): boolean {

@@ -1,8 +1,8 @@
 /** A compiled route: which writes it covers, and how it derives their scopes. Pure. */
 import type { Route } from '../config/config.ts'
-import { parseScope, valuesOf, type Part, type Values } from '../config/pattern.ts'
+import { keyStartOf, parseScope, valuesOf, type Part, type Values } from '../config/pattern.ts'
 import type { RequestHeaders } from '../http/headers.ts'
-import { agreedHost, hiddenHeader } from './overrides.ts'
+import { agreedHost, hiddenHeader, hiddenQuery } from './overrides.ts'
 import { compileShape, fold, misspelt, valueIn, type Name, type Shape } from './shape.ts'
 import {
   ambiguous,
@@ -26,11 +26,14 @@ export interface CompiledRoute {
   readonly scope: readonly ScopePart[]
   /** Names that restrict their values but are not part of the scope. */
   readonly others: readonly Name[]
+  /** With `paths: literal`, the first segment of the object key. */
+  readonly keyStart: number | undefined
 }
 
 export type ScopePart =
-  | Exclude<Part, { kind: 'path' | 'query' }>
+  | Exclude<Part, { kind: 'path' | 'query' | 'header' }>
   | { readonly kind: 'name'; readonly name: Name }
+  | { readonly kind: 'header'; readonly name: string; readonly values: Values | undefined }
   | { readonly kind: 'query'; readonly name: string; readonly values: Values | undefined }
 
 /** In UTF-8. Scopes are keys on disk and are sent in headers. */
@@ -54,6 +57,7 @@ export function compileRoute(config: Route): CompiledRoute {
     allow: new Set(config.allow),
     scope,
     others: shape.names.filter((name) => name.values !== undefined && !isInScope(name)),
+    keyStart: config.paths === 'literal' ? keyStartOf(config) : undefined,
   }
 }
 
@@ -61,8 +65,8 @@ function compileScope({ scope = '' }: Route, shape: Shape): ScopePart[] {
   const parts = parseScope(scope)
   if ('error' in parts) throw new Error(`scope ${scope}: ${parts.error}`)
   return parts.map((part) => {
-    if (part.kind === 'query') {
-      return { kind: 'query', name: part.name, values: part.type && valuesOf(part.type) }
+    if (part.kind === 'query' || part.kind === 'header') {
+      return { kind: part.kind, name: part.name, values: part.type && valuesOf(part.type) }
     }
     if (part.kind !== 'path') return part
     const name = shape.names.find((one) => one.name === part.name)
@@ -102,10 +106,14 @@ function valueOf(
   switch (part.kind) {
     case 'text':
       return part.text
-    case 'header':
-      return headerValue(part.name, headers)
+    case 'header': {
+      const value = headerValue(part.name, headers)
+      if (typeof value === 'object' || part.values === undefined) return value
+      return part.values.read(value) ?? misspelt(`The header ${part.name}`, part.values)
+    }
     case 'query': {
-      const value = queryValue(path.query, part.name.normalize('NFC'))
+      const value =
+        hiddenQuery(target, headers) ?? queryValue(path.query, part.name.normalize('NFC'))
       if (typeof value === 'object' || part.values === undefined) return value
       return part.values.read(value) ?? misspelt(`The query parameter "${part.name}"`, part.values)
     }

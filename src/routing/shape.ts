@@ -7,7 +7,7 @@
  */
 import type { Route } from '../config/config.ts'
 import { parsePath, valuesLike, valuesOf, type Values } from '../config/pattern.ts'
-import { ambiguous, foldCase, type TargetError, type Path } from '../http/target.ts'
+import { ambiguous, decodeFully, foldCase, type TargetError, type Path } from '../http/target.ts'
 
 export interface Shape {
   /** What each segment must be; undefined if it may be anything. */
@@ -36,7 +36,11 @@ export interface Name {
 }
 
 /** @throws if the pattern is invalid, which the configuration's schema has ruled out. */
-export function compileShape({ path, segments: expressions, caseInsensitive }: Route): Shape {
+export function compileShape({
+  path,
+  segments: expressions,
+  caseInsensitive,
+}: Pick<Route, 'path' | 'segments' | 'caseInsensitive'>): Shape {
   const pattern = parsePath(path)
   if ('error' in pattern) throw new Error(`path ${path}: ${pattern.error}`)
   const { segments, rest } = pattern
@@ -166,20 +170,45 @@ function mayBe(
   return before.startsWith(begins) || begins.startsWith(before)
 }
 
+/** The segments that all interpretations of a path share, and whether others may follow. */
+export function knownPartOf({ segments, disputes }: Path): [(string | undefined)[], boolean] {
+  const known: (string | undefined)[] = [...segments]
+  for (const { index, shifts } of disputes) {
+    known[index] = undefined
+    if (shifts) return [known.slice(0, index + 1), true]
+  }
+  return [known, false]
+}
+
+/** Whether any server could find the segments `wanted` in `path`. */
+export function couldLeadTo(wanted: Shape['wanted'], path: string): boolean {
+  const readings = decodeFully(path)
+  const texts = wanted.flatMap((one) =>
+    typeof one === 'object' ? [one.before, one.after] : (one ?? ''),
+  )
+  return readings === undefined || texts.every((text) => readings.includes(decodeFully(text) ?? ''))
+}
+
+/** A private-use character (Unicode, 23.5), which no pattern contains. */
+export const ANYTHING = '\ue000'
+
+/** A path with the shape, whose values match no literal. `{name**}` gets `span` segments. */
+export function sampleOf({ wanted, long }: Shape, span = 1): string[] {
+  return wanted.flatMap((one, i) => {
+    if (i === long) return Array.from({ length: span }, () => ANYTHING)
+    if (typeof one === 'string') return one
+    return one === undefined ? ANYTHING : `${one.before}${ANYTHING}${one.after}`
+  })
+}
+
 /** Whether every path that has the shape `later` also has the shape `earlier`. */
 export function hides(earlier: Shape, later: Shape): boolean {
   if (later.caseInsensitive && !earlier.caseInsensitive) return false
-  // A private-use character (Unicode, 23.5), which no pattern contains.
-  const anything = '\ue000'
   const many = earlier.wanted.length + 1
   for (const span of later.long === -1 ? [1] : [1, many]) {
     for (const further of later.rest ? [0, many] : [0]) {
-      const path = later.wanted.flatMap((wanted, i) => {
-        if (i === later.long) return Array.from({ length: span }, () => anything)
-        if (typeof wanted === 'string') return wanted
-        return wanted === undefined ? anything : `${wanted.before}${anything}${wanted.after}`
-      })
-      for (let n = 0; n < further; n++) path.push(anything)
+      const path = sampleOf(later, span)
+      for (let n = 0; n < further; n++) path.push(ANYTHING)
       if (spanIn(earlier, path) === 0) return false
     }
   }

@@ -222,6 +222,7 @@ describe('a value in a query', () => {
     ['%6Aob=1%37', '17'],
     ['job=a=b', 'a=b'],
     ['job=a%2Bb%3Bc', 'a+b;c'],
+    ['a=+&job=17&note=all+done', '17'],
     ['job=%c3%a9', 'é'],
     ['job=100%25', '100%'],
     ['other=%252f&job=1', '1'],
@@ -236,7 +237,7 @@ describe('a value in a query', () => {
     })
   } // prettier-ignore
 
-  for (const query of ['job=a+b', 'job=1;job=2', 'job=1&x=a+b', 'job=1;x', 'job=%zz', 'x=%ff&job=1', 'job=%', '%=1&job=1', 'job=\xe9', 'job=a\tb', 'job=a%00', 'job=%252541', 'job=%2541', '%256aob=2&job=1', 'job%00=2&job=1', 'job=1&x=\0', 'job=%c0%af', 'job=%u0031']) {
+  for (const query of ['job=a+b', 'job=1;job=2', 'job=1&+job=2', 'job=1&a+b', 'job=1&x=a+b;job=2', 'job=1;x', 'job=%zz', 'x=%ff&job=1', 'job=%', '%=1&job=1', 'job=\xe9', 'job=a\tb', 'job=a%00', 'job=%252541', 'job=%2541', '%256aob=2&job=1', 'job%00=2&job=1', 'job=1&x=\0', 'job=%c0%af', 'job=%u0031']) {
     test(`is read in more than one way in ${JSON.stringify(query)}`, () => {
       assert.equal(errorOf(queryValue(query, 'job')).result, 'ambiguous')
     })

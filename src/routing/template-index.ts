@@ -1,0 +1,47 @@
+/** Narrows down the scope templates that can produce a scope, by their literal text. Pure. */
+
+class Node {
+  /** The positions of the templates whose texts end here. */
+  readonly positions: number[] = []
+  readonly children = new Map<string, Node>()
+  /** The lengths of the keys of `children`. */
+  readonly lengths = new Set<number>()
+}
+
+export class TemplateIndex<T> {
+  readonly #items: readonly T[]
+  readonly #root = new Node()
+
+  /** `textsOf` returns a template's literal texts in order. The first is empty if it begins with a value. */
+  constructor(items: readonly T[], textsOf: (item: T) => readonly string[]) {
+    this.#items = items
+    for (const [position, item] of items.entries()) {
+      let node = this.#root
+      for (const text of textsOf(item)) {
+        const child = node.children.get(text) ?? new Node()
+        node.children.set(text, child)
+        node.lengths.add(text.length)
+        node = child
+      }
+      node.positions.push(position)
+    }
+  }
+
+  /** The items whose first text begins `scope` and whose other texts follow, in the order of `items`. */
+  candidates(scope: string): T[] {
+    // Each node that was reached, with the end of its text. The earliest occurrence leaves the most room.
+    const reached = new Map([[this.#root, 0]])
+    const found: number[] = []
+    for (const [node, from] of reached) {
+      for (const position of node.positions) found.push(position)
+      for (const length of node.lengths) {
+        const last = node === this.#root ? 0 : scope.length - length
+        for (let at = from; at <= last; at++) {
+          const child = node.children.get(scope.slice(at, at + length))
+          if (child !== undefined && !reached.has(child)) reached.set(child, at + length)
+        }
+      }
+    }
+    return found.sort((a, b) => a - b).map((position) => this.#items[position] as T)
+  }
+}
