@@ -27,6 +27,7 @@ import type { OpenedStore } from '../store/open.ts'
 import { IS_NEW } from '../store/sqlite/deferred.ts'
 import { StoreError, type Store } from '../store/store.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
+import { collectorOf } from '../telemetry/collector.ts'
 import { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { listenAddressesOf } from './addresses.ts'
 import type { Builders } from './builders.ts'
@@ -71,7 +72,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     { metrics, log, refusals },
     host,
   )
-  const tracing = await createTracing(config, refusals)
+  const tracing = await createTracing(config, log, refusals)
   const history = build.history({
     folder: config.data,
     ...config.history,
@@ -219,10 +220,12 @@ async function openStore(
 }
 
 /** OpenTelemetry takes time and memory to load, so it is loaded only if it is configured. */
-async function createTracing({ telemetry }: Config, refusals: ThrottledLog) {
-  if (telemetry === undefined) return undefined
+async function createTracing({ telemetry }: Config, log: Telemetry['log'], refusals: ThrottledLog) {
+  const warn = (message: string) => log.warn({ event: 'config_warning' }, message)
+  const collector = collectorOf(telemetry?.otlp, process.env, warn)
+  if (collector === undefined) return undefined
   const { Tracing } = await import('../telemetry/tracing.ts')
-  return new Tracing(telemetry.otlp, refusals)
+  return new Tracing(collector, refusals)
 }
 
 /** Falls back to the last count if the store fails or is slow: metrics matter most when the disk hangs. */

@@ -14,7 +14,8 @@ import {
   trace,
   type Span,
 } from '@opentelemetry/api'
-import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http'
+import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http'
+import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto'
 import {
   defaultResource,
   detectResources,
@@ -24,6 +25,7 @@ import {
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base'
 import type { WriteInfo } from '../base/sender.ts'
 import { isTls } from '../http/net/drop.ts'
+import type { Collector } from './collector.ts'
 import type { ThrottledLog } from './throttled-log.ts'
 import { readablePath } from '../http/target.ts'
 import { parentOf, replaceTrace } from '../http/trace.ts'
@@ -33,9 +35,9 @@ export class Tracing {
   readonly #provider: BasicTracerProvider
   readonly #spans = new WeakMap<IncomingMessage, Span>()
 
-  /** `otlp` is the address of the collector, without the path. */
-  constructor(otlp: string, refusals: ThrottledLog) {
-    const exporter = new OTLPTraceExporter({ url: `${otlp}/v1/traces` })
+  constructor({ otlp, url, protocol }: Collector, refusals: ThrottledLog) {
+    const exporter =
+      protocol === 'http/json' ? new JsonExporter({ url }) : new ProtobufExporter({ url })
     this.#provider = new BasicTracerProvider({
       resource: defaultResource()
         .merge(resourceFromAttributes({ 'service.name': 'fencing-proxy' }))
