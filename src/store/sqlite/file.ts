@@ -248,6 +248,8 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
     checkFormat(db, path)
     db.pragma('journal_mode = WAL')
     db.pragma('synchronous = FULL')
+    // On macOS, fsync leaves the data in the drive's cache. This has no effect elsewhere.
+    db.pragma('fullfsync = ON')
     // Only `checkpoint` below may move pages to the main file, because it keeps `run.complete` right.
     db.pragma('wal_autocheckpoint = 0')
     db.pragma('cache_size = -16384')
