@@ -65,7 +65,7 @@ VOLUME ["/var/lib/fencing-proxy"]
 EXPOSE 8080
 # Each check starts Node.js, so there are few once the proxy is healthy.
 HEALTHCHECK --interval=30s --start-period=30s --start-interval=1s --timeout=3s \
-  CMD ["node", "-e", "http.get('http://' + (process.env.FENCING_PROXY_ADMIN ?? '127.0.0.1:9901') + '/healthz', (response) => process.exit(response.statusCode === 200 ? 0 : 1))"]
+  CMD ["node", "-e", "http.get('http://' + (process.env.FENCING_PROXY_ADMIN ?? '9901').trim().replace(/^[*:]*(?=[0-9]+$)/, '127.0.0.1:') + '/healthz', (response) => process.exit(response.statusCode === 200 ? 0 : 1))"]
 # A stop waits up to shutdownTimeout (30s) for writes to end. Allow more than that: docker stop -t 40.
 # Under load, this saves 16 MB of memory for 4 % more CPU time, because V8 collects garbage sooner.
 # The Maglev compiler would keep another 30 MB under load, more than the default memory request allows.

@@ -22,6 +22,7 @@ export async function runProgram(host: Host, args: readonly string[]): Promise<b
     const { addToolCommands } = await import('./tools.ts')
     addToolCommands(program, host)
   }
+  warnOfRepeatedFlags(program, host)
   try {
     await program.parseAsync(args, { from: 'user' })
     return true
@@ -29,6 +30,20 @@ export async function runProgram(host: Host, args: readonly string[]): Promise<b
     if (!(error instanceof CommanderError)) throw error
     return error.exitCode === 0
   }
+}
+
+/** The last value of a flag wins, so that a script can override a default. A lost value gets a warning. */
+function warnOfRepeatedFlags(command: Command, host: Host): void {
+  for (const option of command.options.filter(({ required }) => required)) {
+    const given = new Set<string>()
+    command.on(`option:${option.name()}`, (value: string) => {
+      const isList = Array.isArray(command.getOptionValue(option.attributeName()))
+      if (given.add(value).size > 1 && !isList) {
+        host.say(`--${option.name()} is given more than once; only its last value counts`)
+      }
+    })
+  }
+  for (const subcommand of command.commands) warnOfRepeatedFlags(subcommand, host)
 }
 
 function createProgram(host: Host): Command {

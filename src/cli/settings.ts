@@ -20,7 +20,7 @@ export function withSettings(command: Command): Command {
     .option('--upstream <url>', 'the upstream, such as http://127.0.0.1:9000')
     .option(
       '--scope <pattern>',
-      "paths to fence, such as '/jobs/{job:int}/**'; may be repeated; replaces all routes of the file",
+      "paths to fence, such as '/jobs/{job:int}/**'; may be repeated, or a comma-separated list; replaces all routes of the file",
       (pattern: string, earlier: string[] | undefined) => [...(earlier ?? []), pattern],
     )
     .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
@@ -54,10 +54,15 @@ export function loadStoreSettings(
   return undefined
 }
 
+const MAX_SHOWN = 100
+
 export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): void {
   const number = errors.length === 1 ? 'an error' : `${errors.length} errors`
   host.fail('usage', `${number} in the configuration; nothing was started`)
-  for (const error of errors) process.stderr.write(`  ${formatConfigError(error)}\n`)
+  for (const error of errors.slice(0, MAX_SHOWN)) {
+    process.stderr.write(`  ${formatConfigError(error)}\n`)
+  }
+  if (errors.length > MAX_SHOWN) process.stderr.write(`  and ${errors.length - MAX_SHOWN} more\n`)
   if (!errors.some(isNeeded)) return
   process.stderr.write(
     `The upstream URL and the paths to fence are required. For example:\n  ${START}\n`,

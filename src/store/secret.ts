@@ -5,6 +5,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { decodeText } from '../base/text-file.ts'
 import { StoreError } from './store.ts'
 
 /** Paths of PEM files. */
@@ -18,7 +19,7 @@ export interface TlsFiles {
 /** Returns '' for a missing file. Strips trailing line breaks, which are usually accidental. */
 export async function readValue(folder: string, name: string): Promise<string> {
   try {
-    return (await readFile(join(folder, name), 'utf8')).replace(/[\r\n]+$/, '')
+    return decodeText(await readFile(join(folder, name))).replace(/[\r\n]+$/, '')
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return ''
     throw new StoreError(`store.secret: ${String(error)}`, { cause: error })

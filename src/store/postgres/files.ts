@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { userInfo } from 'node:os'
 import { join, resolve } from 'node:path'
+import { decodeText } from '../../base/text-file.ts'
 import { PARAMETERS, type ConnectionParameters } from '../../config/postgres-parameters.ts'
 import { parsePostgresUrl } from '../../config/postgres-url.ts'
 import { readValue } from '../secret.ts'
@@ -66,7 +67,9 @@ export async function readService(name: string): Promise<ConnectionParameters> {
     existsSync(system) && system,
   ]) {
     if (!file) continue
-    const lines = (await readFile(file, 'utf8')).split('\n').map((line) => line.trim())
+    const lines = decodeText(await readFile(file))
+      .split('\n')
+      .map((line) => line.trim())
     const start = lines.findIndex((line) => line.startsWith(`[${name}]`))
     if (start === -1) continue
     const parameters: Record<string, string> = {}
@@ -99,7 +102,7 @@ export async function readPassfile(
     throw new StoreError(`other users have access to the passfile ${file}. Give it the mode 0600`)
   }
   const unescape = (text = '') => text.replace(/\\(.)/g, '$1')
-  for (const line of (await readFile(file, 'utf8')).split(/\r?\n/)) {
+  for (const line of decodeText(await readFile(file)).split(/\r?\n/)) {
     const columns = PASSFILE_LINE.exec(line)?.slice(1)
     if (columns === undefined) continue
     if (keys.every((key, i) => columns[i] === '*' || key.includes(unescape(columns[i])))) {

@@ -9,6 +9,7 @@ import {
   parameterErrors,
   type ConnectionParameters,
 } from '../../config/postgres-parameters.ts'
+import { decodeText } from '../../base/text-file.ts'
 import { isPort } from '../../config/postgres-url.ts'
 import { readSecret, readService, readUrl, systemUser } from './files.ts'
 import { findTlsFiles, type TlsFiles } from '../secret.ts'
@@ -87,7 +88,7 @@ export async function readEndpoints(
   }
   parameters.sslmode = sslMode(parameters)
   if (passwordFile !== undefined) {
-    parameters.password = (await readFile(passwordFile, 'utf8')).replace(/\r?\n$/, '')
+    parameters.password = decodeText(await readFile(passwordFile)).replace(/\r?\n$/, '')
   }
   return toEndpoints(parameters, tls?.serverName)
 }

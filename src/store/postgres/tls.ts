@@ -1,10 +1,11 @@
 /** Translates libpq's TLS parameters, and its default files in ~/.postgresql, into Node's options. */
 import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { readdir, readFile } from 'node:fs/promises'
+import { readdir } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import tls from 'node:tls'
+import { readRegularFile } from '../../base/regular-file.ts'
 import type { ConnectionParameters } from '../../config/postgres-parameters.ts'
 import { homeFile } from './files.ts'
 import type { Endpoint } from './settings.ts'
@@ -85,8 +86,8 @@ async function readClientCertificate(
   const key = parameters.sslkey || homeFile('.postgresql/postgresql.key')
   if (key === undefined) throw new StoreError(`the certificate ${cert} (sslcert) needs sslkey`)
   return {
-    cert: await readFile(cert),
-    key: await readFile(key),
+    cert: await readRegularFile(cert),
+    key: await readRegularFile(key),
     passphrase: parameters.sslpassword,
   }
 }
@@ -97,5 +98,5 @@ async function filesIn(folder: string, pattern: RegExp): Promise<string[]> {
 }
 
 function readAll(files: readonly (string | undefined)[]): Promise<string[]> {
-  return Promise.all(files.flatMap((file) => (file ? [readFile(file, 'utf8')] : [])))
+  return Promise.all(files.flatMap((file) => (file ? [readRegularFile(file)] : [])))
 }
