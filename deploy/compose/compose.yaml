@@ -1,0 +1,39 @@
+# The proxy in front of an API. In this folder of a clone:
+#   docker compose up --build --wait
+#   curl -X PUT -H 'Fencing-Token: 42' http://127.0.0.1:8080/jobs/17 -d done
+#   docker compose exec fence fencing-proxy scopes
+name: fenced-api
+
+services:
+  # Replace this with your API. Publish none of its ports, because they would bypass the fence.
+  api:
+    image: node:24-slim
+    init: true
+    command:
+      - node
+      - --eval
+      - http.createServer((req, res) => req.pipe(res)).listen(9000)
+    networks: [fenced]
+
+  fence:
+    build: ../..
+    image: fencing-proxy:0.1.0
+    depends_on: [api]
+    environment:
+      FENCING_PROXY_UPSTREAM_URL: http://api:9000
+      FENCING_PROXY_SCOPE: /jobs/{job:int}/**
+    ports: ['127.0.0.1:8080:8080']
+    # Workers on the default network reach fence:8080, but not the API.
+    networks: [default, fenced]
+    volumes: ['marks:/var/lib/fencing-proxy']
+    read_only: true
+    restart: unless-stopped
+    # Longer than shutdownTimeout, so that a stop is clean.
+    stop_grace_period: 40s
+
+networks:
+  fenced: {}
+
+volumes:
+  # Without the marks, stale writes would pass. `docker compose down --volumes` deletes them.
+  marks: {}

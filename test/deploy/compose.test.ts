@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { parse } from 'yaml'
+import { startUpstream, write } from '../support/harness.ts'
+import { startProgram } from '../support/program.ts'
+
+interface Service {
+  environment: Record<string, string>
+  ports?: string[]
+  volumes: string[]
+}
+
+const { services } = parse(readFileSync('deploy/compose/compose.yaml', 'utf8')) as {
+  services: Record<'api' | 'fence', Service>
+}
+
+test("the Compose sample keeps the marks on the image's volume, and publishes only the fence", () => {
+  const [, volume] = /^VOLUME \["(.*)"\]/m.exec(readFileSync('Dockerfile', 'utf8')) ?? []
+  assert.deepEqual(services.fence.volumes, [`marks:${volume}`])
+  assert.equal(services.api.ports, undefined)
+})
+
+test('the variables of the Compose sample fence its API', async (t) => {
+  const { url } = await startUpstream(t)
+  const env = { ...services.fence.environment, FENCING_PROXY_UPSTREAM_URL: url }
+  const { port } = await startProgram(t, url, { env, settings: { routes: [] } })
+  assert.equal((await write(port, 42)).status, 200)
+  assert.equal((await write(port, 41)).status, 409)
+})
