@@ -240,6 +240,8 @@ export type ValueType = 'int' | 'uuid'
 export interface Values {
   /** Describes the values to clients, after "must be". */
   readonly description: string
+  /** A valid value. Regular expressions have none. */
+  readonly example?: string
   /** Returns the canonical form of the value, or undefined if `text` is invalid. */
   read(text: string): string | undefined
 }
@@ -254,10 +256,12 @@ const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i
 const TYPES: Readonly<Record<ValueType, Values>> = {
   int: {
     description: 'a plain number such as 17, without leading zeros and with at most 19 digits',
+    example: '17',
     read: (text) => (INT.test(text) ? text : undefined),
   },
   uuid: {
     description: 'a UUID with its four hyphens and nothing around it',
+    example: '00000000-0000-0000-0000-000000000017',
     read: (text) => (UUID.test(text) ? text.toLowerCase() : undefined),
   },
 }

@@ -11,27 +11,28 @@ import { RequestHeaders } from '../http/headers.ts'
 import type { Routes } from './route.ts'
 import { scopeIn, type CompiledRoute, type ScopePart } from './scope.ts'
 import { fold } from './shape.ts'
+import { TemplateIndex } from './template-index.ts'
 import { readPath } from '../http/target.ts'
 
 export class LeasableScopes {
   readonly #routes: () => Routes
-  #compiled: { readonly routes: Routes; readonly templates: readonly Template[] } | undefined
+  #compiled: { readonly routes: Routes; readonly index: TemplateIndex<Template> } | undefined
 
   constructor(routes: () => Routes) {
     this.#routes = routes
   }
 
-  /** Compiled on first use, because compiling is slow and rarely needed without leases. */
-  get #templates(): readonly Template[] {
+  /** The templates that may produce `text`. They are indexed on first use, because only leases need them. */
+  #candidates(text: string): Template[] {
     const routes = this.#routes()
     if (this.#compiled?.routes !== routes)
-      this.#compiled = { routes, templates: templatesOf(routes) }
-    return this.#compiled.templates
+      this.#compiled = { routes, index: new TemplateIndex(templatesOf(routes), textsOf) }
+    return this.#compiled.index.candidates(text.normalize('NFC'))
   }
 
   /** The scope `text`, in the Unicode form that writes use. Undefined if no route produces it. */
   find(text: string): string | undefined {
-    for (const template of this.#templates) {
+    for (const template of this.#candidates(text)) {
       const made = madeBy(template, text.normalize('NFC'))
       if (made === undefined) continue
       this.#routes().checkLooseNames(template.route, made.path)
@@ -42,7 +43,7 @@ export class LeasableScopes {
 
   /** The labels of all routes that can produce the scope `text`. */
   routesOf(text: string): string[] {
-    const makers = this.#templates.filter((each) => madeBy(each, text.normalize('NFC')))
+    const makers = this.#candidates(text).filter((each) => madeBy(each, text.normalize('NFC')))
     return makers.map(({ route }) => route.label)
   }
 
@@ -50,7 +51,9 @@ export class LeasableScopes {
   explain(text: string): string {
     const meant = this.meant(text)
     if (meant !== undefined) return `No write can have this scope. Ask for ${meant}.`
-    const templates = [...new Set(this.#templates.map(({ route }) => route.config.scope))]
+    const templates = [
+      ...new Set(templatesOf(this.#routes()).map(({ route }) => route.config.scope)),
+    ]
     return `No write can have this scope. The routes make scopes such as ${templates.slice(0, 5).join(', ')}.`
   }
 
@@ -68,21 +71,28 @@ export class LeasableScopes {
 
 interface Template {
   readonly route: CompiledRoute
-  /** Matches the whole scope, with a group for each value. */
-  readonly expression: RE2JS
+  /** Matches the whole scope, with a group for each value. Compiled on first use, which is slow. */
+  expression?: RE2JS
 }
 
 function templatesOf({ all }: Routes): Template[] {
-  return all.filter(({ scope }) => scope.length > 0).map(invert)
+  return all.filter(({ scope }) => scope.length > 0).map((route) => ({ route }))
 }
 
-function invert(route: CompiledRoute): Template {
+function textsOf({ route: { scope, config } }: Template): string[] {
+  const texts = scope.flatMap((part) =>
+    part.kind === 'text' ? fold(config, part.text.normalize('NFC')) : [],
+  )
+  return scope[0]?.kind === 'text' ? texts : ['', ...texts]
+}
+
+function invert(route: CompiledRoute): RE2JS {
   const parts = route.scope.map((part) =>
     part.kind === 'text'
       ? RE2JS.quote(fold(route.config, part.text.normalize('NFC')))
       : `(${anyOf(part, route)})`,
   )
-  return { route, expression: RE2JS.compile(parts.join(''), RE2JS.DOTALL) }
+  return RE2JS.compile(parts.join(''), RE2JS.DOTALL)
 }
 
 /** A pattern that only delimits a value. The value is validated later. */
@@ -98,11 +108,9 @@ function anyOf(
 }
 
 /** A request with the values in `text`, and its scope; undefined if the scope is not `text`. */
-function madeBy(
-  { route, expression }: Template,
-  text: string,
-): { path: string; scope: string } | undefined {
-  const found = expression.matcher(text)
+function madeBy(template: Template, text: string): { path: string; scope: string } | undefined {
+  const { route } = template
+  const found = (template.expression ??= invert(route)).matcher(text)
   if (!found.matches()) return undefined
   const { shape, allow } = route
   const segments = shape.wanted.map((wanted) => (typeof wanted === 'string' ? wanted : 'x'))

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { hiddenRoutes } from '../../src/cli/output/check.ts'
+import { routesOf } from '../../src/cli/output/check.ts'
+import { hiddenRoutes } from '../../src/routing/warnings.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { RequestHeaders } from '../../src/http/headers.ts'
 import { Routes } from '../../src/routing/route.ts'
@@ -52,7 +53,7 @@ for (const [name, requests] of Object.entries(RECIPES)) {
   test(`${name}.yaml`, () => {
     const loaded = loadConfig({ file: `config/frameworks/${name}.yaml`, env: {}, flags: {} })
     assert.ok(loaded.ok)
-    assert.deepEqual(hiddenRoutes(loaded.config), [])
+    assert.deepEqual(hiddenRoutes(routesOf(loaded.config)), [])
     const { routes } = loaded.config
     const all = new Routes({ routes, tokenHeader: 'fencing-token' })
     const became = Object.keys(requests).map((request) => {

@@ -2,35 +2,28 @@
 import { stringify } from 'yaml'
 import { REFUSALS } from '../../http/problems.ts'
 import { CertificateError, readPem } from '../../http/net/certificate.ts'
-import { coversMethods, type Config } from '../../config/config.ts'
+import type { Config } from '../../config/config.ts'
 import { withoutPassword } from '../../config/postgres-url.ts'
 import { configWarnings } from '../../config/warnings.ts'
 import { RequestHeaders } from '../../http/headers.ts'
 import { Routes, type Resolution } from '../../routing/route.ts'
-import { hides } from '../../routing/shape.ts'
+import type { CompiledRoute } from '../../routing/scope.ts'
+import { hiddenRoutes, nestedScopes } from '../../routing/warnings.ts'
 
 export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 })
 
-const routesOf = ({ routes, token }: Config) =>
+export const routesOf = ({ routes, token }: Config) =>
   new Routes({ routes, tokenHeader: token.header.toLowerCase() })
 
 /** Everything that is suspicious in a valid configuration. */
 export async function checkWarnings(config: Config): Promise<string[]> {
-  return [...configWarnings(config), ...hiddenRoutes(config), ...(await unusableFiles(config))]
-}
-
-/** A warning for each route that an earlier route shadows completely. */
-export function hiddenRoutes(config: Config): string[] {
-  const { all } = routesOf(config)
-  return all.flatMap((later, i) => {
-    const first = all.findIndex(
-      (earlier, j) =>
-        j < i && coversMethods(earlier.config, later.config) && hides(earlier.shape, later.shape),
-    )
-    const earlier = all[first]
-    if (earlier === undefined) return []
-    return `routes[${i}] ${later.label} never matches: routes[${first}] ${earlier.label} takes everything that it could. Put routes[${i}] before routes[${first}].`
-  })
+  const routes = routesOf(config)
+  return [
+    ...configWarnings(config),
+    ...hiddenRoutes(routes),
+    ...nestedScopes(routes),
+    ...(await unusableFiles(config)),
+  ]
 }
 
 /**
@@ -61,7 +54,6 @@ export function hasPassword({ store }: Config): boolean {
 /** One line for each path in `words`. A method may precede a path, in the same argument or a separate one. */
 export function explainPaths(config: Config, words: readonly string[]): string[] {
   const routes = routesOf(config)
-  const headers = new RequestHeaders(headersFor(routes))
   const lines: string[] = []
   let method: string | undefined
   for (const word of words.flatMap((text) => text.trim().split(/\s+/))) {
@@ -71,10 +63,12 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
     }
     // Encode what a person writes as a client would.
     const target = word.replace(/[^\x21-\x7e]+/g, encodeURIComponent)
-    const resolution =
+    const resolve = (headers: RequestHeaders) =>
       method === undefined
         ? routes.resolveUpgrade(target, headers)
         : routes.resolve(method, target, headers)
+    const first = resolve(headersFor(undefined))
+    const resolution = first.kind === 'refused' ? resolve(headersFor(first.route)) : first
     const asked = method === undefined ? word : `${method} ${word}`
     lines.push(`${asked}: ${explain(resolution, config)}`)
     method = undefined
@@ -82,10 +76,14 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
   return lines
 }
 
-/** Placeholder values for every header that a scope uses. Each shows the header's name. */
-function headersFor({ all }: Routes): string[] {
-  const names = all.flatMap(({ scope }) => scope.flatMap((part) => (part.kind === 'header' ? part.name : []))) // prettier-ignore
-  return ['Host', 'host', ...[...new Set(names)].flatMap((name) => [name, `{header.${name}}`])]
+/** Values for the headers that the route's scope uses: an example of its type, or the header's name. */
+function headersFor(route: CompiledRoute | undefined): RequestHeaders {
+  const values = new Map([['host', 'host']])
+  for (const part of route?.scope ?? []) {
+    if (part.kind === 'header')
+      values.set(part.name, part.values?.example ?? `{header.${part.name}}`)
+  }
+  return new RequestHeaders([...values].flat())
 }
 
 function explain(resolution: Resolution, { unmatchedWrites }: Config): string {

@@ -1,0 +1,106 @@
+/** What `check` finds by comparing routes with each other. Pure. */
+import { coversMethods } from '../config/config.ts'
+import type { Routes } from './route.ts'
+import type { CompiledRoute } from './scope.ts'
+import { ShapeIndex } from './shape-index.ts'
+import { ANYTHING, fold, hides, sampleOf } from './shape.ts'
+
+/** A warning for each route that an earlier route shadows completely. */
+export function hiddenRoutes({ all, index }: Routes): string[] {
+  return all.flatMap((later, i) => {
+    const takesAll = (one: CompiledRoute) =>
+      one === later || (coversMethods(one.config, later.config) && hides(one.shape, later.shape))
+    const earlier = index.matching(sampleOf(later.shape)).find(takesAll) ?? later
+    if (earlier === later) return []
+    const first = all.indexOf(earlier)
+    return `routes[${i}] ${later.label} never matches: routes[${first}] ${earlier.label} takes everything that it could. Put routes[${i}] before routes[${first}].`
+  })
+}
+
+/** A scope template of a route. */
+interface Template {
+  readonly route: CompiledRoute
+  readonly position: number
+  readonly text: string
+  /** The text with `ANYTHING` for each value. Equal for templates that differ only in their names. */
+  readonly sample: string
+}
+
+/**
+ * A warning for each scope that lies below another, by its name or by its route's path. Scopes have
+ * no hierarchy, so the owner of the parent can delete a child that another worker owns.
+ */
+export function nestedScopes({ all }: Routes): string[] {
+  const own = all.flatMap((route, i) => (route.scope.length === 0 ? [] : templateOf(route, i)))
+  const declared = all.flatMap(
+    (route, i) => route.config.declare?.map((text) => templateOf(route, i, text)) ?? [],
+  )
+  const parents = own.filter(({ route, sample }) => sample.includes(ANYTHING) || deletes(route))
+  const byName = new ShapeIndex(
+    distinct(parents).map((parent) => ({ parent, shape: shapeOf(parent) })),
+  )
+  const byPath = new ShapeIndex(
+    parents
+      .filter(({ route }) => deletes(route) && route.shape.long === -1)
+      .map((parent) => ({ parent, shape: { ...parent.route.shape, rest: false } })),
+  )
+  // Pairs of a parent and a child that its DELETE declares.
+  const guarded = new Set(
+    declared
+      .filter(({ route }) => deletes(route))
+      .map(({ route, position, sample }) => `${templateOf(route, position).sample}\n${sample}`),
+  )
+
+  const nested = [
+    ...own.map((child) => ({ child, path: sampleOf(child.route.shape) })),
+    ...declared.map((child) => ({ child, path: [] })),
+  ].flatMap(({ child, path }) => {
+    const found = [
+      ...prefixesOf(segmentsOf(child)).flatMap((prefix) => byName.matching(prefix)),
+      ...prefixesOf(path).flatMap((prefix) => byPath.matching(prefix)),
+    ].find(
+      ({ parent }) =>
+        parent.sample !== child.sample && !guarded.has(`${parent.sample}\n${child.sample}`),
+    )
+    return found === undefined ? [] : { ...child, parent: found.parent }
+  })
+  return distinct(nested).map(
+    ({ position, text, parent }) =>
+      `the scope ${text} of routes[${position}] is nested in the scope ${parent.text} of routes[${parent.position}]. They are fenced separately, so the owner of the parent can delete a child that another worker owns. Use the parent as the scope of both, or let the route for the parent's DELETE declare the children.`,
+  )
+}
+
+/** A route without a scope of its own stands for its path. */
+function templateOf(
+  route: CompiledRoute,
+  position: number,
+  text = route.config.scope ?? route.label,
+): Template {
+  const sample = fold(route.config, text.replace(/\{[^}]*\}/g, ANYTHING))
+  return { route, position, text, sample }
+}
+
+function deletes({ methods }: CompiledRoute): boolean {
+  return methods?.has('DELETE') ?? true
+}
+
+/** The first template with each sample. */
+function distinct<T extends Template>(templates: readonly T[]): T[] {
+  const firsts = new Map<string, T>()
+  for (const one of templates) if (!firsts.has(one.sample)) firsts.set(one.sample, one)
+  return [...firsts.values()]
+}
+
+function segmentsOf({ sample }: Template): string[] {
+  return sample.split(/[/:]/).filter((segment) => segment !== '')
+}
+
+function shapeOf(template: Template) {
+  const wanted = segmentsOf(template).map((text) => (text === ANYTHING ? undefined : text))
+  return { wanted, long: -1, rest: false, caseInsensitive: false }
+}
+
+/** Neither the empty prefix nor the whole. */
+function prefixesOf(segments: readonly string[]): string[][] {
+  return segments.slice(1).map((_, i) => segments.slice(0, i + 1))
+}
