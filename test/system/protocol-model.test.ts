@@ -10,6 +10,8 @@ for (const name of [
   'enter-scope-by-scope',
   'leader',
   'late-issues-apply',
+  'prune',
+  'prune-without-floor',
 ]) {
   test(`the protocol model gives the expected verdict for ${name}`, () => {
     const chosen = CASES.find((known) => known.name === name)

@@ -2,6 +2,7 @@
 import { explore, type Result } from './explore.ts'
 import { leaderModel, type LeaderDefect } from './leader.ts'
 import { protocolModel } from './protocol.ts'
+import { PRUNE_DEFECTS, pruneModel, type PruneDefect } from './prune.ts'
 import { severalModel, type SeveralDefect, type Tokens } from './several.ts'
 import type { Defect, Faults, Options } from './state.ts'
 
@@ -43,6 +44,11 @@ function severalBroken(defect: SeveralDefect, expected: Case['expected'], writes
 /** The second write takes both scopes over. */
 const OVERTAKING: readonly Tokens[] = [[1, 1], [2, 2]] // prettier-ignore
 
+function prune(defect?: PruneDefect): Case {
+  const expected = defect === undefined ? 'holds' : 'unsafe'
+  return { name: defect ?? 'prune', expected, run: () => explore(pruneModel(defect)) }
+}
+
 export const CASES: readonly Case[] = [
   protocol('crash-and-stop', { crashes: 1, stops: 1 }),
   protocol('pause', { pauses: 1 }),
@@ -75,6 +81,8 @@ export const CASES: readonly Case[] = [
   leader('any-session-issues'),
   leader('late-issues-apply'),
   leader('read-before-election'),
+  prune(),
+  ...PRUNE_DEFECTS.map(prune),
 ]
 
 /** These run only when they are named. */
