@@ -6,19 +6,18 @@ import { chart } from '../tools/bench/chart.ts'
 import { compare, type Result } from '../tools/bench/compare.ts'
 import { PER_SECOND, sendPaced } from '../tools/bench/load.ts'
 import { Programs } from '../tools/bench/programs.ts'
-import { markdown, ratio } from '../tools/bench/report.ts'
+import { ratio } from '../tools/bench/figures.ts'
+import { busyWarning, markdown } from '../tools/bench/report.ts'
 import { OWN } from '../tools/bench/runtime.ts'
 import { lackingPrograms, startUpstream } from '../tools/bench/servers.ts'
 import { listenOn, temporaryFolder } from '../support/harness.ts'
 
-const EFFORT = { rounds: 1, seconds: 1, warmUpSeconds: 1 }
+const EFFORT = { rounds: 2, seconds: 0.5, warmUpSeconds: 0.2 }
 
-function report(results: readonly Result[], others = 0): string {
-  return markdown({ date: '2026-01-01', machine: 'A machine', others, effort: EFFORT, results })
-}
+const report = (results: readonly Result[]) => markdown(results, EFFORT)
 
 test(
-  'the benchmark counts what each server responses to an old owner, and leaves nothing behind',
+  'the benchmark counts what each server responds to an old owner, and leaves nothing behind',
   { skip: lackingPrograms() },
   async (t) => {
     const folder = await temporaryFolder(t)
@@ -73,11 +72,13 @@ test('the report warns of unexpected responses and of a busy machine', () => {
     { ...common, server: 'fencing-proxy', responses: { 200: 9, 409: 1 } },
   ]
   assert.match(report(results), /⚠ fencing-proxy, takeovers: 1 × 409/)
-  assert.match(report(results, 0.43), /⚠ Other programs took 43 % of a core/)
-  assert.doesNotMatch(report(results.slice(0, 1), 0.01), /⚠/)
+  assert.match(busyWarning(0.43) ?? '', /⚠ Other programs took 43 % of a core/)
+  assert.doesNotMatch(report(results.slice(0, 1)), /⚠/)
+  assert.equal(busyWarning(0.01), undefined)
 })
 
 test('servers are compared round by round, so that a disturbed round disturbs both', () => {
   assert.equal(ratio([70, 700, 70], [100, 1000, 100]), '0.70 (0.70–0.70)')
+  assert.equal(ratio([50, 100, 200], [100, 100, 100]), '1.00 (0.18–5.59)')
   assert.equal(ratio([70], []), '–')
 })

@@ -7,19 +7,22 @@ import { cpus, release, totalmem } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { chart } from './chart.ts'
-import { compare, SITUATIONS, type Effort, type Result, type SituationName } from './compare.ts'
+import { compare, SITUATIONS, type Result, type SituationName } from './compare.ts'
+import { features } from './features.ts'
 import { pinThisProcess, Programs, watchOthers } from './programs.ts'
-import { markdown } from './report.ts'
+import { busyWarning, markdown } from './report.ts'
+import type { Effort } from './rounds.ts'
 import { findRuntimes, OWN } from './runtime.ts'
 import { lackingPrograms, startUpstream } from './servers.ts'
 
-const USAGE = `npm run bench -- [--quick] [--save]
-  --quick  a first look in two minutes, only on the Node.js of this machine; otherwise it takes twenty
-  --save   also write the report and its chart to docs/
+const USAGE = `npm run bench -- [--quick] [--only PART | --save]
+  --quick      a first look, only on the Node.js of this machine; a full run takes about twenty minutes
+  --only PART  servers, features or shared
+  --save       also write the report and its chart to docs/
 `
 
-const FULL: Effort = { rounds: 5, seconds: 2, warmUpSeconds: 6 }
-const QUICK: Effort = { rounds: 1, seconds: 1, warmUpSeconds: 1 }
+const FULL: Effort = { rounds: 10, seconds: 0.8, warmUpSeconds: 4 }
+const QUICK: Effort = { rounds: 2, seconds: 0.5, warmUpSeconds: 1 }
 
 function say(message: string): void {
   process.stderr.write(`${message}\n`)
@@ -31,9 +34,10 @@ function describeMachine(): string {
   return `${cpus()[0]?.model ?? 'An unknown processor'}, ${cpus().length} cores, ${gib} GiB, ${system}, kernel ${release()}`
 }
 
-async function bench(isQuick: boolean, isSaved: boolean): Promise<void> {
+async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise<void> {
   const lacking = lackingPrograms()
   if (lacking !== false) throw new Error(lacking)
+  if (isSaved && only !== undefined) throw new Error('--save needs all parts')
   // This folder is beside the compiled tests, so it is on the same disk as the checkout.
   const base = fileURLToPath(new URL('../../../bench', import.meta.url))
   const runtimes = isQuick ? [OWN] : findRuntimes(base, say)
@@ -42,29 +46,48 @@ async function bench(isQuick: boolean, isSaved: boolean): Promise<void> {
   const othersSince = watchOthers()
   const programs = new Programs(base)
   const results: Result[] = []
+  const sections: string[] = []
   try {
     const { port } = await startUpstream(programs)
-    for (const [i, name] of Object.keys(SITUATIONS).entries()) {
-      say(`${i + 1} of ${Object.keys(SITUATIONS).length}: ${name}`)
-      results.push(...(await compare(name as SituationName, programs, runtimes, port, effort)))
+    const parts = {
+      async servers() {
+        for (const name of Object.keys(SITUATIONS) as SituationName[]) {
+          say(`  ${name}`)
+          results.push(...(await compare(name, programs, runtimes, port, effort)))
+        }
+        return markdown(results, effort)
+      },
+      features: () => features(programs, port, effort),
+    }
+    const chosen = Object.entries(parts).filter(([name]) => name === (only ?? name))
+    if (chosen.length === 0) throw new Error(`there is no part ${only}`)
+    for (const [name, run] of chosen) {
+      say(name)
+      sections.push(await run())
+      process.stdout.write(`${sections.at(-1)}\n`)
     }
   } finally {
     await programs.close()
   }
-  const [date, machine] = [new Date().toISOString().slice(0, 10), describeMachine()]
-  const report = markdown({ date, machine, others: othersSince(), effort, results })
-  process.stdout.write(report)
+  const warning = busyWarning(othersSince())
+  if (warning !== undefined) {
+    process.stdout.write(warning)
+    sections.unshift(warning)
+  }
   if (!isSaved) return
-  writeFileSync('docs/benchmarks.md', report)
-  writeFileSync('docs/images/benchmark.svg', chart(results, `${date}. ${machine}`))
+  const origin = `${new Date().toISOString().slice(0, 10)}. ${describeMachine()}`
+  const head = `# Benchmarks\n\nMade by \`npm run bench\` on ${origin}.\n`
+  writeFileSync('docs/benchmarks.md', [head, ...sections].join('\n'))
+  writeFileSync('docs/images/benchmark.svg', chart(results, origin))
 }
 
 // Exit through process.exit, so that the programs end, too.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 try {
   const flag = { type: 'boolean', default: false } as const
-  const { quick, save } = parseArgs({ options: { quick: flag, save: flag } }).values
-  await bench(quick, save)
+  const options = { quick: flag, save: flag, only: { type: 'string' } } as const
+  const { quick, save, only } = parseArgs({ options }).values
+  await bench(quick, save, only)
 } catch (error) {
   say(`${error instanceof Error ? error.message : String(error)}\n\n${USAGE}`)
   process.exitCode = 1

@@ -1,5 +1,5 @@
 import { HTTP_PROXY, NGINX, SIDECAR, type Result } from './compare.ts'
-import { median } from './report.ts'
+import { median } from './figures.ts'
 
 const SERVERS = [HTTP_PROXY, NGINX, SIDECAR]
 const GROUPS = [

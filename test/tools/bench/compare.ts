@@ -1,6 +1,7 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { OWNER, sendBusy, sendPaced, type Responses, type Load } from './load.ts'
-import { cpuUsOf, residentMiBOf, type Programs } from './programs.ts'
+import { OWNER, type Load } from './load.ts'
+import { residentMiBOf, type Programs } from './programs.ts'
+import { measure, subjectOf, type Effort, type Subject } from './rounds.ts'
 import type { Runtime } from './runtime.ts'
 import { startHttpProxy, startNginxWithRedis, startSidecar, type Start } from './servers.ts'
 
@@ -11,20 +12,22 @@ export interface Situation {
   readonly isPaced?: boolean
   /** How many scopes the sidecar's store has at the start. */
   readonly marks?: number
+  /** Whether idle memory is reported. */
+  readonly startsIdle?: boolean
 }
 
-const OWNER_WRITES: Load = { bodyBytes: 128, token: OWNER, scopes: 1 }
-const TAKEOVERS: Load = { ...OWNER_WRITES, token: 'rising', scopes: 1000 }
+export const OWNER_WRITES: Load = { bodyBytes: 128, token: OWNER, scopes: 1 }
+export const TAKEOVERS: Load = { ...OWNER_WRITES, token: 'rising', scopes: 1000 }
 const MILLION = 1_000_000
 
 export const SITUATIONS = {
-  owner: { load: OWNER_WRITES },
+  owner: { load: OWNER_WRITES, startsIdle: true },
   takeovers: { load: TAKEOVERS },
   stale: { load: { ...OWNER_WRITES, token: OWNER - 1 } },
   large: { load: { ...OWNER_WRITES, bodyBytes: 1024 * 1024 } },
   pacedOwner: { load: OWNER_WRITES, isPaced: true },
   pacedTakeovers: { load: TAKEOVERS, isPaced: true },
-  million: { load: { ...OWNER_WRITES, scopes: MILLION }, marks: MILLION },
+  million: { load: { ...OWNER_WRITES, scopes: MILLION }, marks: MILLION, startsIdle: true },
 } satisfies Record<string, Situation>
 
 export type SituationName = keyof typeof SITUATIONS
@@ -44,7 +47,7 @@ interface Contestant {
 function contestantsIn({ isPaced, marks }: Situation, runtimes: readonly Runtime[]): Contestant[] {
   const onNode = (server: string, start: (runtime: Runtime) => Start) =>
     runtimes.map((runtime) => ({ server, node: runtime.version, start: start(runtime) }))
-  const sidecars = onNode(SIDECAR, (runtime) => startSidecar(runtime, marks))
+  const sidecars = onNode(SIDECAR, (runtime) => startSidecar(runtime, { marks }))
   // The others keep no marks that could make them slower.
   if (marks !== undefined) return sidecars
   const direct: Start = (_, port) => Promise.resolve({ port, processes: [], startMs: 0 })
@@ -56,78 +59,35 @@ function contestantsIn({ isPaced, marks }: Situation, runtimes: readonly Runtime
   ]
 }
 
-export type Figure = 'cpuUs' | 'p50Ms' | 'p99Ms' | 'startMs' | 'idleMiB' | 'loadedMiB'
-
 /** What was measured of a server in a situation. */
-export interface Result {
+export interface Result extends Pick<Subject, 'figures' | 'responses'> {
   readonly situation: SituationName
   readonly server: string
   readonly node: string | undefined
-  /** A value for each round, or one in all. `cpuUs` is for each request, of the server and its store. */
-  readonly figures: Readonly<Record<Figure, number[]>>
-  readonly responses: Responses
-}
-
-export interface Effort {
-  readonly rounds: number
-  readonly seconds: number
-  /**
-   * How long each server works before it is measured. After the start, Node's compilers make each request cheaper
-   * for a while. With 50 connections that is over after 2 to 4 s.
-   */
-  readonly warmUpSeconds: number
 }
 
 /** Node gives back what it needed for its start once it has been idle for some seconds. */
-const SETTLE_MS = 20_000
+const IDLE_MS = 20_000
 
-/** Measures all servers in one situation. They take turns, so that a disturbance affects all of them. */
+/** Measures all servers in one situation. */
 export async function compare(
   situation: SituationName,
   programs: Programs,
   runtimes: readonly Runtime[],
   upstreamPort: number,
-  { rounds, seconds, warmUpSeconds }: Effort,
+  effort: Effort,
 ): Promise<Result[]> {
   const conditions: Situation = SITUATIONS[situation]
-  const { load, isPaced } = conditions
-  const folder = programs.newFolder()
-  const opened = []
+  const results = []
+  const processes = []
   for (const { server, node, start } of contestantsIn(conditions, runtimes)) {
-    const { port, processes, startMs } = await start(programs, upstreamPort)
-    const figures = { cpuUs: [], p50Ms: [], p99Ms: [], startMs: [startMs], idleMiB: [], loadedMiB: [] } // prettier-ignore
-    const result: Result = { situation, server, node, figures, responses: {} }
-    opened.push({ result, port, processes, pids: processes.map(({ pid = 0 }) => pid) })
+    const started = await start(programs, upstreamPort)
+    processes.push(...started.processes)
+    results.push({ situation, server, node, ...subjectOf(started, conditions.load) })
   }
-  await wait(SETTLE_MS)
-  for (const { result, pids } of opened) result.figures.idleMiB.push(residentMiBOf(pids))
-
-  for (const { port } of opened) await sendBusy(folder, port, load, warmUpSeconds)
-  const send = (port: number, forSeconds: number) =>
-    isPaced ? sendPaced(port, load, forSeconds) : sendBusy(folder, port, load, forSeconds)
-  for (let round = 0; round < rounds; round++) {
-    for (const { result, port, pids } of opened) {
-      // The start does not count. The server was idle while the others had their turns, so Node has shrunk its
-      // young generation.
-      await send(port, 1)
-      const before = cpuUsOf(pids)
-      // Twice as long at a steady pace, to have enough slow writes for p99.
-      const { responses, latenciesMs } = await send(port, isPaced ? 2 * seconds : seconds)
-      const { cpuUs, loadedMiB, p50Ms, p99Ms } = result.figures
-      const total = Object.values(responses).reduce((sum, count) => sum + count, 0)
-      cpuUs.push((cpuUsOf(pids) - before) / total)
-      loadedMiB.push(residentMiBOf(pids))
-      if (isPaced) p50Ms.push(percentile(latenciesMs, 0.5))
-      if (isPaced) p99Ms.push(percentile(latenciesMs, 0.99))
-      for (const [response, count] of Object.entries(responses)) {
-        result.responses[response] = (result.responses[response] ?? 0) + count
-      }
-    }
-  }
-  await programs.stop(opened.flatMap(({ processes }) => processes))
-  return opened.map(({ result }) => result)
-}
-
-function percentile(sorted: readonly number[], share: number): number {
-  return sorted[Math.ceil(share * sorted.length) - 1] ?? NaN
+  if (conditions.startsIdle === true) await wait(IDLE_MS)
+  for (const { figures, pids } of results) figures.idleMiB.push(residentMiBOf(pids))
+  await measure(programs, results, effort, conditions.isPaced)
+  await programs.stop(processes)
+  return results
 }

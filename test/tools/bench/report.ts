@@ -1,5 +1,7 @@
-import { DIRECT, HTTP_PROXY, NGINX, SIDECAR, type Effort, type Figure, type Result, type SituationName } from './compare.ts' // prettier-ignore
+import { DIRECT, HTTP_PROXY, NGINX, SIDECAR, type Result, type SituationName } from './compare.ts' // prettier-ignore
+import { median, number, ratio, table } from './figures.ts'
 import { PER_SECOND } from './load.ts'
+import { TURN_SECONDS, type Effort, type Figure } from './rounds.ts'
 
 interface Table {
   readonly title: string
@@ -53,34 +55,21 @@ const TABLES: readonly Table[] = [
   },
 ]
 
-export interface Run {
-  readonly date: string
-  readonly machine: string
-  /** The share of a core that other programs took. */
-  readonly others: number
-  readonly effort: Effort
-  readonly results: readonly Result[]
+/** `others` is the share of a core that other programs took. From a tenth on, they distort the results. */
+export function busyWarning(others: number): string | undefined {
+  if (others < 0.1) return undefined
+  return `**⚠ Other programs took ${(others * 100).toFixed(0)} % of a core, so do not trust the figures.**\n`
 }
 
-/** From this share on, others distort the results. */
-const BUSY = 0.1
-
-/** The report in Markdown. */
-export function markdown({ date, machine, others, effort, results }: Run): string {
-  const warnings = [
-    ...(others < BUSY ? [] : [`Other programs took ${(others * 100).toFixed(0)} % of a core, so do not trust the figures.`]), // prettier-ignore
-    ...results.flatMap((result) => {
-      const others = Object.entries(result.responses).filter(
-        ([response]) => response !== expected(result),
-      )
-      return others.map(([response, count]) => `${result.server}, ${result.situation}: ${count} × ${response}`) // prettier-ignore
-    }),
-  ]
-  return `# Benchmarks
-
-Made by \`npm run bench\` on ${date}. ${machine}.
-
-${warnings.map((warning) => `**⚠ ${warning}**\n\n`).join('')}${TABLES.map((table) => section(table, results)).join('\n')}
+/** The comparison with other servers, in Markdown. */
+export function markdown(results: readonly Result[], effort: Effort): string {
+  const warnings = results.flatMap(
+    (result) =>
+    Object.entries(result.responses)
+      .filter(([status]) => status !== expected(result))
+      .map(([status, count]) => `**⚠ ${result.server}, ${result.situation}: ${count} × ${status}**\n\n`), // prettier-ignore
+  )
+  return `${warnings.join('')}${TABLES.map((one) => section(one, results)).join('\n')}
 ## How this is measured
 
 - \`${HTTP_PROXY}\` is version 1.18.1 with an agent that keeps connections. It fences nothing.
@@ -88,7 +77,8 @@ ${warnings.map((warning) => `**⚠ ${warning}**\n\n`).join('')}${TABLES.map((tab
 - The server under test has its own core. The load generator and the upstream share another.
 - The sidecar runs with the options of its image. Node.js has the heap that it takes in a container with 512 MB, which is the injector's limit. Idle memory is measured after 20 s.
 - CPU time is user and system time of all processes and threads, with the store.
-- Each server first works for ${effort.warmUpSeconds} s. Then the servers take turns, ${effort.rounds} times for ${effort.seconds} s each, and twice as long at a steady pace. Figures are medians. Comparisons are made within a round, with the lowest and the highest in brackets.
+- Each server first works for ${effort.warmUpSeconds} s, and then for ${effort.seconds} s in each of ${effort.rounds} rounds. Busy servers take turns every ${TURN_SECONDS * 1000} ms, on connections that stay open.
+- Figures are medians of the rounds. A ratio is the geometric mean of the rounds' ratios, with its 95 % confidence interval.
 - All responses are counted by status. If any status is unexpected, this page begins with a warning.
 `
 }
@@ -115,30 +105,10 @@ function section(
       ]
     }),
   )
-  const table = [head, head.map((_, i) => (i === 0 ? '---' : '---:')), ...lines]
-  return `## ${title}\n\n${about}\n\n${table.map((cells) => `| ${cells.join(' | ')} |\n`).join('')}`
+  return `## ${title}\n\n${about}\n\n${table(head, lines)}`
 }
 
 /** The status of every response, if nothing goes wrong. */
 function expected({ situation, server }: Result): string {
   return situation === 'stale' && server !== HTTP_PROXY ? '409' : '200'
-}
-
-/** Compares round by round, so that a disturbed round disturbs both. */
-export function ratio(values: readonly number[], bases: readonly number[]): string {
-  const ratios = values.map((value, i) => value / (bases[i] ?? Infinity))
-  if (bases.length === 0 || ratios.length === 0) return NONE
-  const [lowest, highest] = [Math.min(...ratios), Math.max(...ratios)]
-  return `${number(median(ratios), 2)} (${number(lowest, 2)}–${number(highest, 2)})`
-}
-
-export function median(values: readonly number[] = []): number | undefined {
-  return [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)]
-}
-
-const NONE = '–'
-
-function number(value: number | undefined, digits: number): string {
-  const format = { minimumFractionDigits: digits, maximumFractionDigits: digits }
-  return value?.toLocaleString('en', format) ?? NONE
 }

@@ -5,6 +5,7 @@ import { cpus } from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import Database from 'better-sqlite3'
+import { stringify } from 'yaml'
 import { freePort } from '../../support/free-port.ts'
 import { request, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
@@ -55,14 +56,28 @@ const IN_CONTAINER = '--max-old-space-size=256'
 const ENVIRONMENT = 'MALLOC_TRIM_THRESHOLD_=131072'
 const FLAGS = [IN_CONTAINER, '--max-semi-space-size=4', '--no-maglev']
 
-export function startSidecar({ node, cli }: Runtime, marks = 1): Start {
+export const JOBS = { path: '/jobs/{job:int}/**' }
+
+export interface Setup {
+  /** How many scopes the store has at the start. */
+  readonly marks?: number | undefined
+  readonly routes?: readonly object[]
+}
+
+export function startSidecar(
+  { node, cli }: Runtime,
+  { marks = 1, routes = [JOBS] }: Setup = {},
+): Start {
   return async (programs, upstreamPort) => {
     const data = programs.newFolder()
+    const config = path.join(data, 'fencing.yaml')
+    // Connections stay open between turns, as they do in the other servers.
+    writeFileSync(config, stringify({ routes, upstream: { keepAlive: '1h' } }))
     const start = async () => {
       const [port, admin] = [await freePort(), await freePort()]
       const child = programs.start(
         ...(['proxy', 'env', ENVIRONMENT, node, ...FLAGS, cli, 'serve'] as const),
-        ...['--scope=/jobs/{job:int}/**', `--data=${data}`],
+        ...[`--config=${config}`, `--data=${data}`],
         ...[`--upstream=http://127.0.0.1:${upstreamPort}`, `--listen=127.0.0.1:${port}`],
         `--admin=127.0.0.1:${admin}`,
       )
@@ -82,7 +97,8 @@ function multiplyMark(file: string, marks: number): void {
   store.exec(`
     CREATE TEMP TABLE first AS SELECT * FROM marks;
     WITH RECURSIVE job (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM job WHERE n < ${marks - 1})
-    INSERT INTO marks SELECT '/jobs/' || n, generation, number, raised_at, presence, spent_by, raised_by FROM first, job`)
+    INSERT INTO marks (scope, generation, number, raised_at, presence, spent_by, raised_by)
+    SELECT '/jobs/' || n, generation, number, raised_at, presence, spent_by, raised_by FROM first, job`)
   store.close()
 }
 

@@ -1,0 +1,83 @@
+/** Compares the sidecar with itself: with the latest release, with many routes, and with many scopes in a write. */
+import { releasedCli } from '../../support/releases.ts'
+import { OWNER_WRITES, TAKEOVERS } from './compare.ts'
+import { ratio, table } from './figures.ts'
+import type { Load } from './load.ts'
+import type { Programs } from './programs.ts'
+import { measure, subjectOf, type Effort } from './rounds.ts'
+import { OWN } from './runtime.ts'
+import { JOBS, startSidecar, type Start } from './servers.ts'
+
+const RELEASE = '70fe8ff'
+
+/** The route of the writes comes last. */
+function withRoutes(count: number): Start {
+  const others = Array.from({ length: count - 1 }, (_, i) => ({ path: `/kind${i}/{id:int}/**` }))
+  return startSidecar(OWN, { routes: [...others, JOBS] })
+}
+
+/** Returns a section of the report. */
+export async function features(
+  programs: Programs,
+  upstreamPort: number,
+  effort: Effort,
+): Promise<string> {
+  async function cpuOf(...setups: [Start, Load][]): Promise<number[][]> {
+    const processes = []
+    const subjects = []
+    for (const [start, load] of setups) {
+      const server = await start(programs, upstreamPort)
+      processes.push(...server.processes)
+      subjects.push(subjectOf(server, load))
+    }
+    await measure(programs, subjects, effort)
+    await programs.stop(processes)
+    const failed = subjects.find(({ responses }) => Object.keys(responses).join() !== '200')
+    if (failed !== undefined) throw new Error(`writes failed: ${JSON.stringify(failed.responses)}`)
+    return subjects.map(({ figures }) => figures.cpuUs)
+  }
+
+  async function startMs(start: Start): Promise<number> {
+    const server = await start(programs, upstreamPort)
+    await programs.stop(server.processes)
+    return server.startMs
+  }
+
+  const released = startSidecar({ ...OWN, cli: await releasedCli(RELEASE) })
+  const [own = [], before = [], control = [], few = [], many = []] = await cpuOf(
+    [withRoutes(1), OWNER_WRITES],
+    [released, OWNER_WRITES],
+    [withRoutes(1), OWNER_WRITES],
+    [withRoutes(10), OWNER_WRITES],
+    [withRoutes(1000), OWNER_WRITES],
+  )
+  const bulk = startSidecar(OWN, {
+    routes: [JOBS, { path: '/bulk', declare: ['/jobs/{job:int}'] }],
+  })
+  const takeovers = { ...TAKEOVERS, scopes: 20_000 }
+  const [single = [], singleBefore = [], hundred = []] = await cpuOf(
+    [bulk, takeovers],
+    [released, takeovers],
+    [bulk, { ...takeovers, declared: 100 }],
+  )
+  const starts: Record<'few' | 'many', number[]> = { few: [], many: [] }
+  for (let round = 0; round < effort.rounds; round++) {
+    starts.few.push(await startMs(withRoutes(10)))
+    starts.many.push(await startMs(withRoutes(1000)))
+  }
+
+  const perScope = hundred.map((cpuUs) => cpuUs / 100)
+  const rows = [
+    ["an owner's write, against a second process of the same build", ratio(control, own), '1.00'],
+    [`an owner's write, against release ${RELEASE}`, ratio(own, before), '1.05'],
+    [`a takeover, against release ${RELEASE}`, ratio(single, singleBefore), '1.05'],
+    ['a takeover of 100 scopes in one write, against 100 writes', ratio(perScope, single), '0.33'],
+    ["an owner's write with 1,000 routes, against 10", ratio(many, few), '1.10'],
+    ['the time to start with 1,000 routes, against 10', ratio(starts.many, starts.few), '2.00'],
+  ]
+  return `## The sidecar against itself
+
+CPU time on Node.js ${OWN.version}, measured in the same way. The first row shows the error of the method. Takeovers go to 20,000 scopes in turn, and writes match the last route.
+
+${table(['', 'ratio', 'target'], rows)}`
+}
