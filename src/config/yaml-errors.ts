@@ -43,6 +43,9 @@ export function yamlErrorOf(text: string, reported: ParserError): YamlError {
   }
   const beginsLine = (lines[line - 1] ?? '').slice(0, col - 1).trim() === ''
 
+  if (lines[line - 1]?.startsWith('```') === true) {
+    return here(`line ${line} is a Markdown code fence; remove it`)
+  }
   if (code === 'TAB_AS_INDENT') {
     return atIndent(line, 'is indented with a tab; YAML allows only spaces')
   }

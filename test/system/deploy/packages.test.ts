@@ -61,7 +61,7 @@ function assertLinksLead(folder: string): void {
   }
 }
 
-describe('the packages', { timeout: 300_000 }, () => {
+describe('the packages', { timeout: 900_000 }, () => {
   before(() => {
     if (made === undefined) makePackages(packages)
   })
@@ -85,6 +85,19 @@ describe('the packages', { timeout: 300_000 }, () => {
       program.stderr,
       /^fencing-proxy: SQLite is missing, .*--allow-scripts=better-sqlite3\n$/,
     )
+  })
+
+  test('npm builds a package from git, and it works outside the checkout', async (t) => {
+    const prefix = await temporaryFolder(t)
+    provideSqlite(prefix)
+    // npm's temporary clone is not below `prefix`.
+    const env = { ...process.env, npm_config_better_sqlite3_local_prebuilds: prefix }
+    const pack = ['pack', '--silent', '--prefer-offline', `git+file://${process.cwd()}`]
+    const { stdout } = await promisify(execFile)('npm', pack, { cwd: prefix, env })
+    const global = ['--global', '--prefix', prefix, '--allow-scripts=better-sqlite3']
+    npmInstall(prefix, ...global, `./${stdout.trim()}`)
+    await tryProgram(t, [path.join(prefix, 'bin/fencing-proxy')])
+    assertLinksLead(path.join(prefix, 'lib/node_modules/fencing-proxy'))
   })
 
   test('the client is a package without dependencies', async (t) => {
