@@ -28,6 +28,13 @@ admin: 127.0.0.1:9901
 # The longest wait for a request head, for the next chunk of a body, or for a WebSocket client to read.
 clientTimeout: 30s
 
+# How long a client's connection may be idle between requests. Choose more than the idle timeout of a load
+# balancer in front. The default is at least clientTimeout.
+idleTimeout: 75s
+
+# The limit for the target and the headers of a request. A larger request gets a 431.
+maxHeaderSize: 64KB
+
 # How long a stop waits for writes to end. If some take longer, the stop is not clean, and after the
 # next start newer owners of the scopes that were in use wait for fence.settle. Allow more time than this
 # before killing the process.
@@ -46,8 +53,14 @@ upstream:
   #   key: /run/secrets/proxy.key
   #   serverName: api.example.org
 
+  # The Host header for an API that is a virtual host. The default is the client's.
+  # host: api.example.org
+
   # If the upstream is silent for this long, the client gets a 504, and a write's outcome is unknown.
   responseTimeout: 60s
+
+  # The same for reads, such as long polls and event streams. The default is responseTimeout.
+  # readTimeout: 10m
 
   # Connections for writes. A write gets a 503 if none becomes free within responseTimeout.
   maxConnections: 256
@@ -63,6 +76,9 @@ upstream:
   # 2s). Otherwise a write may be sent just as the upstream closes the connection, and end as a 502 with an
   # unknown outcome.
   keepAlive: 1s
+
+  # An older connection is not reused, so that requests follow a change in DNS.
+  maxConnectionAge: 60s
 
 token:
   # The header in which clients send the fencing token.
@@ -191,3 +207,6 @@ unmatchedWrites: reject
 log:
   # trace, debug, info, warn, error, fatal or silent.
   level: info
+
+  # true: one line for each request, at any level.
+  access: false

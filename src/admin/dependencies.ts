@@ -21,6 +21,8 @@ export interface AdminDependencies extends Pick<OverviewDependencies, 'config' |
   readonly metrics: Metrics
   readonly log: Log
   readonly clock: Clock
+  /** Whether the data port accepts connections. */
+  readonly listening: () => boolean
   /** Reloads the configuration, as SIGHUP does. */
   readonly reload: (() => Promise<Reloaded>) | undefined
 }

@@ -23,6 +23,7 @@ import {
   addressOrSocket,
   report,
   socketPathIn,
+  yesOrNo,
 } from './values.ts'
 import { clients, cors, maxToken } from './access.ts'
 import type { ConfigError } from './errors.ts'
@@ -132,6 +133,15 @@ const ADDRESS = 'must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0
 const LISTEN = `${ADDRESS}; or a Unix socket, unix:/run/jobs/fence.sock, with a path of up to 107 bytes`
 const UPSTREAM = 'must be an origin, http://host:port or https://host:port, without path, query or credentials, because the target of each request is forwarded unchanged; or a Unix socket, unix:/run/jobs/api.sock, with a path of up to 107 bytes' // prettier-ignore
 
+const HOST =
+  'must be a host name with an optional port, such as api.example.org or api.example.org:8443'
+const hostHeader = z
+  .string({ error: HOST })
+  .regex(/^([\w.~-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?$/, { error: HOST })
+
+/** Longer than the 60 seconds for which common load balancers keep an idle connection. */
+const IDLE_TIMEOUT_MS = 75_000
+
 const PROXY =
   "must be an IP address or a network, such as 10.0.0.7 or 10.0.0.0/8, or 'unix:', in quotes, for every client of a Unix socket"
 const trustedProxy = z.string({ error: PROXY }).refine(isProxy, { error: PROXY })
@@ -197,15 +207,20 @@ const Settings = mapping({
     .array(trustedProxy, { error: 'must be a list of IP addresses and networks' })
     .optional(),
   clientTimeout: duration(1).prefault('30s'),
+  idleTimeout: duration(1).optional(),
+  maxHeaderSize: size(1e3, 2e6, 'KB').prefault('64KB'),
   shutdownTimeout: duration(0).prefault('30s'),
   upstream: mapping({
     url: upstreamUrl(UPSTREAM),
     tls: clientTls.exactOptional(),
+    host: hostHeader.optional(),
     responseTimeout: duration(1).prefault('60s'),
+    readTimeout: duration(1).optional(),
     maxConnections: count(1).default(256),
     maxReads: count(1).default(1024),
     maxPinnedConnections: count(1).default(1024),
     keepAlive: duration(1).prefault('1s'),
+    maxConnectionAge: duration(1).prefault('60s'),
   }).prefault({} as { url: string }),
   token: mapping({
     header: z
@@ -235,6 +250,7 @@ const Settings = mapping({
   telemetry: mapping({ otlp: baseUrl(COLLECTOR) }).exactOptional(),
   log: mapping({
     level: choice('trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent').default('info'),
+    access: yesOrNo().default(false),
   }).prefault({}),
 })
   .superRefine((settings, context) => {
@@ -273,7 +289,8 @@ function fillIn(settings: z.output<typeof Settings>) {
     route.mode === 'pass' ? route : { ...route, scope: scopeOf(route) },
   )
   const takeoverTimeout = settings.fence.takeoverTimeout ?? defaultTakeoverTimeoutMs(settings)
-  const others = { ...settings, routes, fence: { ...settings.fence, takeoverTimeout } }
+  const idleTimeout = settings.idleTimeout ?? Math.max(IDLE_TIMEOUT_MS, settings.clientTimeout)
+  const others = { ...settings, idleTimeout, routes, fence: { ...settings.fence, takeoverTimeout } }
   if (settings.store.type === 'postgres' || settings.store.type === 'etcd') {
     return {
       ...others,
@@ -336,6 +353,8 @@ function complete(settings: ReturnType<typeof fillIn>) {
     trustedProxies: settings.trustedProxies ?? [],
     /** The longest wait for a request head, and between two chunks of a body. */
     clientTimeoutMs: settings.clientTimeout,
+    idleTimeoutMs: settings.idleTimeout,
+    maxHeaderBytes: settings.maxHeaderSize,
     shutdownTimeoutMs: settings.shutdownTimeout,
     upstream: {
       /** An origin, such as `http://127.0.0.1:9000`. */
@@ -344,13 +363,17 @@ function complete(settings: ReturnType<typeof fillIn>) {
       socketPath: socket,
       /** Undefined if all TLS settings are the defaults. */
       tls: upstream.tls,
+      /** Replaces the client's Host header. */
+      host: upstream.host,
       responseTimeoutMs: upstream.responseTimeout,
+      readTimeoutMs: upstream.readTimeout ?? upstream.responseTimeout,
       /** Connections for writes. */
       maxConnections: upstream.maxConnections,
       /** Connections for reads. */
       maxReads: upstream.maxReads,
       maxPinnedConnections: upstream.maxPinnedConnections,
       keepAliveMs: upstream.keepAlive,
+      maxConnectionAgeMs: upstream.maxConnectionAge,
     },
     token,
     /** Who may own which scopes. Undefined if everybody may. */

@@ -14,6 +14,7 @@ export function configWarnings(config: Config): string[] {
     ...literalPrefix(config),
     ...foreignPlaceholders(config),
     ...shortTakeoverTimeout(config),
+    ...replacedHost(config),
     ...legacyWarnings(config.legacy),
   ]
 }
@@ -49,6 +50,15 @@ function foreignPlaceholders({ routes, unmatchedWrites }: Config): string[] {
     if (inScope !== undefined && !isRepeated) warnings.push(`routes[${i}].scope ${inScope}.`)
     return warnings
   })
+}
+
+function replacedHost({ upstream, routes }: Config): string[] {
+  if (upstream.host === undefined) return []
+  return routes.flatMap(({ path, scope = '' }, i) =>
+    scope.includes('{host}') && !path.includes('{host}')
+      ? `routes[${i}].scope uses the client's host, but upstream.host replaces it. Unless the API goes by X-Forwarded-Host, one resource then has several scopes. Remove {host}.`
+      : [],
+  )
 }
 
 function shortTakeoverTimeout(config: Config): string[] {

@@ -117,8 +117,13 @@ const PROBLEMS = {
   'bad-request': { status: 400, title: 'The request is not well formed', detail: 'See RFC 9112.' },
   'too-many-fields': {
     status: 431,
-    title: 'The request has too many headers',
+    title: 'The request has too many or too large headers',
     detail: 'Send fewer or shorter headers.',
+  },
+  'unknown-method': {
+    status: 501,
+    title: 'This method is not supported',
+    detail: 'Use a standard method.',
   },
   'http-version': {
     status: 505,
@@ -262,13 +267,13 @@ export function fail(
 }
 
 /** The text of a complete response, for a connection whose request could not be parsed. */
-export function rawFailure(problem: Problem, detail: string): string {
-  const { status, title } = PROBLEMS[problem]
-  const body = asciiJson({ type: typeOf(problem), title, status, detail })
+export function rawFailure(problem: Problem, details: ResponseDetails): string {
+  const { status, body } = problemOf(problem, details)
   return [
     `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}`,
     'Content-Type: application/problem+json',
     `Content-Length: ${body.length}`,
+    `X-Request-Id: ${details.requestId}`,
     'Connection: close',
     '',
     body,

@@ -2,13 +2,21 @@ import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { LINGER_MS } from '../http/body.ts'
 import { drop } from '../http/net/drop.ts'
+import type { Unparsed } from '../http/parse-error.ts'
 
 /** How many requests may wait on one connection for earlier responses. */
 const MAX_PIPELINED = 100
 
+export const TOO_MANY_PIPELINED: Unparsed = {
+  problem: 'bad-request',
+  detail: `More than ${MAX_PIPELINED} pipelined requests were waiting, so the connection was closed.`,
+}
+
 /** The state of a client connection that Node's server does not expose. */
 export class ClientConnection {
   readonly socket: Socket
+  /** The limit that its parser was created with. */
+  readonly maxHeaderBytes: number
   /** The response to the newest request. */
   newest: ServerResponse | undefined
   /** No request after the newest one is processed. */
@@ -19,8 +27,9 @@ export class ClientConnection {
   #sentBytes = 0
   #changedAt = performance.now()
 
-  constructor(socket: Socket) {
+  constructor(socket: Socket, maxHeaderBytes: number) {
     this.socket = socket
+    this.maxHeaderBytes = maxHeaderBytes
   }
 
   /** Whether another request would be processed. */
@@ -45,13 +54,9 @@ export class ClientConnection {
     return this.acceptsRequests && !this.owesResponse
   }
 
-  /** Counts a pipelined request. If too many are waiting, closes the connection and returns false. */
+  /** Counts a pipelined request. Returns false if too many are waiting. */
   mayPipeline(res: ServerResponse): boolean {
-    // Node still emits the remaining requests of a read after the connection has closed.
-    if (this.socket.destroyed || this.#waiting >= MAX_PIPELINED) {
-      this.socket.destroy()
-      return false
-    }
+    if (this.#waiting >= MAX_PIPELINED) return false
     this.#waiting++
     res.once('socket', () => this.#waiting--)
     return true

@@ -4,7 +4,7 @@ import { sendContinue } from '../http/endpoint.ts'
 import { encodeScope, fencingHeaders, type Result } from '../http/problems.ts'
 import type { Request } from './request.ts'
 import type { TokenHeader } from './token-header.ts'
-import type { Exchange, Forwarder, Outgoing } from './upstream/exchange.ts'
+import type { Exchange, Forwarder, OpenRead, Outgoing } from './upstream/exchange.ts'
 import { upstreamHeaders } from './upstream/headers.ts'
 import { WaitGroup } from './wait-group.ts'
 
@@ -22,12 +22,19 @@ export class Upstream {
   readonly #http: Forwarder
   readonly #tunnel: Forwarder
   readonly #tokenHeader: TokenHeader
+  readonly #host: string | undefined
 
-  /** `tunnel` carries upgraded connections. */
-  constructor(http: Forwarder, tunnel: Forwarder, tokenHeader: TokenHeader) {
+  /** `tunnel` carries upgraded connections. `host` replaces the client's Host header. */
+  constructor(
+    http: Forwarder,
+    tunnel: Forwarder,
+    tokenHeader: TokenHeader,
+    host: string | undefined,
+  ) {
     this.#http = http
     this.#tunnel = tunnel
     this.#tokenHeader = tokenHeader
+    this.#host = host
   }
 
   /** Sends a request, once. */
@@ -45,6 +52,7 @@ export class Upstream {
       upload,
       headers: upstreamHeaders(req, headers, {
         requestId: id,
+        upstreamHost: this.#host,
         tokenHeader: this.#tokenHeader.name,
         token: write?.scope === undefined ? this.#withoutSeal(request) : write.token,
         hasSeals: this.#tokenHeader.hasSeals,
@@ -56,6 +64,10 @@ export class Upstream {
       mayContinue,
       onTakeover,
     })
+  }
+
+  openReads(): readonly OpenRead[] {
+    return this.#http.openReads?.() ?? []
   }
 
   closeTunnels(): Promise<void> {

@@ -4,26 +4,29 @@ import net, { type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { setImmediate as afterReading, setTimeout as sleep } from 'node:timers/promises'
 import type { SecureContextOptions } from 'node:tls'
-import { rawFailure } from '../http/problems.ts'
 import type { ServerTls } from '../http/net/certificate.ts'
-import { transportOf, isTls } from '../http/net/drop.ts'
 import type { Proxy } from './proxy.ts'
-import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { REPLICA, contextForReplicas } from '../http/net/replica-tls.ts'
-import { ClientConnection, closeOverdue } from './connection.ts'
+import {
+  refuseUnparsed,
+  reportHandshake,
+  reportUnparsed,
+  type ListenerTelemetry,
+} from './client-errors.ts'
+import { ClientConnection, TOO_MANY_PIPELINED, closeOverdue } from './connection.ts'
 
-export interface ListenerSettings {
+export interface ListenerLimits {
   readonly clientTimeoutMs: number
-  /** Undefined for plain HTTP. */
-  readonly tls: ServerTls | undefined
+  readonly idleTimeoutMs: number
+  readonly maxHeaderBytes: number
 }
 
 export interface Listener {
   readonly server: Server
   /** Uses another certificate for new connections. Open connections stay open. */
   renew(tls: ServerTls): void
-  /** Applies a new `clientTimeout`. */
-  setClientTimeout(clientTimeoutMs: number): void
+  /** Open connections keep their `maxHeaderBytes`. */
+  setLimits(limits: ListenerLimits): void
   /**
    * Stops accepting connections. Requests on open connections are still handled, and each response
    * closes its connection. Resolves when no idle connection remains, or after DRAIN_MS.
@@ -56,9 +59,11 @@ const OVERDUE_POLL_MS = 500
  */
 export function createListener(
   proxy: Pick<Proxy, 'handle'>,
-  refusals: ThrottledLog,
-  { clientTimeoutMs, tls }: ListenerSettings,
+  telemetry: ListenerTelemetry,
+  limits: ListenerLimits,
+  tls: ServerTls | undefined,
 ): Listener {
+  const { clientTimeoutMs } = limits
   /** The open connections, without the upgraded ones that the proxy is handling. */
   const connections = new Map<Duplex, ClientConnection>()
   const options = {
@@ -90,11 +95,14 @@ export function createListener(
   const server: Server = secure ?? createServer(options)
   /** The event that fires when a connection is ready for HTTP. */
   const opened = secure === undefined ? 'connection' : 'secureConnection'
-  const setClientTimeout = (clientTimeoutMs: number) => {
-    server.headersTimeout = clientTimeoutMs
-    server.keepAliveTimeout = Math.max(clientTimeoutMs, 5_000)
+  const setLimits = (next: ListenerLimits) => {
+    limits = next
+    server.headersTimeout = limits.clientTimeoutMs
+    server.keepAliveTimeout = limits.idleTimeoutMs
+    // Node reads this for each new connection. Its types have it only as an option.
+    Object.assign(server, { maxHeaderSize: limits.maxHeaderBytes })
   }
-  setClientTimeout(clientTimeoutMs)
+  setLimits(limits)
   // Keep all headers. By default Node drops those beyond a limit, but still uses them for framing.
   server.maxHeadersCount = 0
   // A client that half-closes after its request still gets a response. Node's types lack this option.
@@ -128,7 +136,7 @@ export function createListener(
       socket.once('close', () => connections.delete(socket))
       handshakes.delete(connectionKey(socket))
     }
-    connections.set(socket, new ClientConnection(socket))
+    connections.set(socket, new ClientConnection(socket, limits.maxHeaderBytes))
     stopParsingAtUpgrades(socket)
     // Node calls this after the last response, and would close the connection at once.
     socket.destroySoon = () => socket.end()
@@ -142,7 +150,11 @@ export function createListener(
       req.resume()
       return
     }
-    if (res.socket === null && !connection.mayPipeline(res)) return
+    if (res.socket === null && !connection.mayPipeline(res)) {
+      reportUnparsed(telemetry, req.socket, TOO_MANY_PIPELINED)
+      req.socket.destroy()
+      return
+    }
     connection.newest = res
     if (req instanceof UpgradableRequest && req.saysUpgrade === true) {
       // The upgrade was declined, but the client may already be using the new protocol. Node has also
@@ -184,19 +196,16 @@ export function createListener(
 
   server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
     const connection = connections.get(socket)
-    if (connection === undefined) reportHandshake(refusals, error, socket)
-    if (connection === undefined || error.code === 'ECONNRESET') socket.destroy()
-    else if (connection.acceptsRequests) {
-      connection.stopAccepting()
-      if (connection.owesResponse) connection.endAfterResponses()
-      else socket.end(rawFailure(...reasonOf(error)))
-    }
+    if (connection === undefined) {
+      reportHandshake(telemetry, error, socket)
+      socket.destroy()
+    } else refuseUnparsed(telemetry, connection, error)
   })
 
   const idle = () => [...connections.values()].filter((connection) => connection.isIdle)
   return {
     server,
-    setClientTimeout,
+    setLimits,
     renew(renewed) {
       secure?.setSecureContext(contextOf(renewed))
       forReplicas = contextForReplicas(renewed)
@@ -231,38 +240,6 @@ function contextOf({ cert, key, clientCa }: ServerTls): SecureContextOptions {
 /** Identifies an open TCP connection. A TLS socket has the same key as its underlying socket. */
 function connectionKey({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`
-}
-
-/** Cause and fix, by OpenSSL error code. */
-const HANDSHAKE_ERRORS: Readonly<Record<string, string>> = {
-  ERR_SSL_HTTP_REQUEST: 'a client sent plain HTTP: give it a URL that begins with https://',
-  ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-    'a client presented no certificate: give it one that tls.clientCa has signed',
-  ERR_SSL_TLSV1_ALERT_UNKNOWN_CA:
-    'a client does not trust tls.cert: give it the certificate of the issuing CA',
-}
-
-/**
- * Logs a failed TLS handshake. Resets are not logged: they come from TCP health checks and from
- * clients that disconnect.
- */
-function reportHandshake(
-  refusals: ThrottledLog,
-  error: NodeJS.ErrnoException,
-  socket: Duplex,
-): void {
-  if (!isTls(socket)) return
-  // Why the client certificate was rejected. It is a code, although Node types it as an Error.
-  const certificateError = socket.authorizationError as Error | null
-  if (error.code === 'ECONNRESET' && certificateError === null) return
-  const result = String(certificateError ?? error.code)
-  refusals.warn(
-    // Node has already closed a TLS socket with a bad certificate. Only its transport has the address.
-    { event: 'handshake_failed', result, remote: transportOf(socket).remoteAddress },
-    certificateError === null
-      ? (HANDSHAKE_ERRORS[result] ?? 'a client could not connect over TLS')
-      : "a client's certificate was refused: it must be valid, and signed by tls.clientCa",
-  )
 }
 
 /**
@@ -310,14 +287,6 @@ function stopParsingAtUpgrades(socket: Socket): void {
     const next = onIncoming(req, keepAlive)
     return isUpgrade ? STOP_AFTER_HEAD : next
   }
-}
-
-function reasonOf({ code }: NodeJS.ErrnoException): Parameters<typeof rawFailure> {
-  const detail =
-    'The request is not HTTP/1.1 (RFC 9112), or its headers are too large or did not arrive in time.'
-  if (code === 'HPE_HEADER_OVERFLOW') return ['too-many-fields', detail]
-  if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return ['client-timeout', detail]
-  return ['bad-request', detail]
 }
 
 /**

@@ -1,9 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Endpoint } from '../http/endpoint.ts'
 import { drop } from '../http/net/drop.ts'
-import { fail } from '../http/problems.ts'
 import type { CompiledRoute } from '../routing/scope.ts'
 import type { Upstream } from './forward.ts'
+import { endOpenReads } from './open-reads.ts'
 import { UNROUTED, type Report } from './report.ts'
 import { isOptionsForProxy, readRequest, type Request } from './request.ts'
 import { resolve, type ProxySettings } from './settings.ts'
@@ -53,6 +53,7 @@ export class Proxy {
       if (res.socket === null && !(await isNext(req, res))) return
       this.#report.begin(req)
       const request = readRequest(req, res, upgradeHead, this.#readAhead)
+      this.#report.identified(req, 'problem' in request ? request.details.requestId : request.id)
       if ('problem' in request) this.#report.reject(req, res, request.problem, request.details)
       else await this.#dispatch(request)
     } catch (error) {
@@ -78,6 +79,7 @@ export class Proxy {
     this.#isStopping = true
     // Upgraded connections would not end by themselves.
     for (const upstream of this.#upstreams) void upstream.closeTunnels()
+    void endOpenReads(this.#upstreams)
     return this.whenIdle()
   }
 
@@ -121,7 +123,7 @@ export class Proxy {
     const target = resolve(settings, request)
     if (this.#isStopping) {
       res.shouldKeepAlive = false
-      if (target.kind === 'read') fail(req, res, 'stopping', { requestId: id })
+      if (target.kind === 'read') this.#report.reject(req, res, 'stopping', { requestId: id })
       else this.#report.refuse(request, 'unavailable', UNROUTED)
       return undefined
     }

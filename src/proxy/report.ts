@@ -13,6 +13,7 @@ import {
   type Result,
 } from '../http/problems.ts'
 import type { EndpointReport } from '../http/endpoint.ts'
+import type { AccessLog } from '../telemetry/access-log.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import type { Request } from './request.ts'
 import type { Decision } from '../fence/fence.ts'
@@ -45,6 +46,7 @@ export interface ReportDependencies {
   readonly metrics: Metrics
   readonly log: Log
   readonly refusals: ThrottledLog
+  readonly accessLog: AccessLog
   readonly history: History
   readonly clients: Clients
   readonly tracing: Tracing | undefined
@@ -59,15 +61,25 @@ export class Report {
   readonly #metrics: Metrics
   readonly #log: Log
   readonly #refusals: ThrottledLog
+  readonly #accessLog: AccessLog
   readonly #history: History
   readonly #clients: Clients
   readonly #tracing: Tracing | undefined
 
-  constructor({ metrics, log, refusals, history, clients, tracing }: ReportDependencies) {
+  constructor({
+    metrics,
+    log,
+    refusals,
+    accessLog,
+    history,
+    clients,
+    tracing,
+  }: ReportDependencies) {
     this.settle = new SettleWarnings({ metrics, log, history })
     this.#metrics = metrics
     this.#log = log
     this.#refusals = refusals
+    this.#accessLog = accessLog
     this.#history = history
     this.#clients = clients
     this.#tracing = tracing
@@ -82,8 +94,13 @@ export class Report {
     this.#tracing?.begin(req)
   }
 
+  identified(req: IncomingMessage, requestId: string): void {
+    this.#accessLog.begin(req, requestId)
+  }
+
   end(req: IncomingMessage, res: ServerResponse): void {
     this.#tracing?.end(req, res)
+    this.#accessLog.end(req, res)
   }
 
   failed(error: unknown): void {
@@ -128,6 +145,7 @@ export class Report {
   count(req: IncomingMessage, info: WriteInfo, result: Counted): void {
     this.#metrics.of(info.route).count(result)
     this.#tracing?.recordResult(req, info, result)
+    this.#accessLog.recordResult(req, info, result)
   }
 
   /** Rejects a request before the fence. The path is not logged, because it may contain a lease id. */

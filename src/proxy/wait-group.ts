@@ -3,6 +3,10 @@ export class WaitGroup {
   #count = 0
   readonly #onIdle: (() => void)[] = []
 
+  get count(): number {
+    return this.#count
+  }
+
   add(): void {
     this.#count++
   }

@@ -14,7 +14,7 @@ import { SuspendMeter } from '../fence/replica/suspend.ts'
 import { ScopeRenames } from '../fence/scope-renames.ts'
 import { Seals } from '../fence/seal.ts'
 import { Clients } from '../http/client.ts'
-import type { InheritedSocket } from '../http/net/sockets.ts'
+import { isListening, type InheritedSocket } from '../http/net/sockets.ts'
 import { createLeaseEndpoint, LEASES_OFF } from '../lease/endpoint.ts'
 import { Leases } from '../lease/leases.ts'
 import { Relay } from '../lease/relay.ts'
@@ -26,6 +26,7 @@ import { LeasableScopes } from '../routing/leasable.ts'
 import type { OpenedStore } from '../store/open.ts'
 import { IS_NEW } from '../store/sqlite/deferred.ts'
 import { StoreError, type Store } from '../store/store.ts'
+import { AccessLog } from '../telemetry/access-log.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { collectorOf } from '../telemetry/collector.ts'
 import { ThrottledLog } from '../telemetry/throttled-log.ts'
@@ -79,7 +80,8 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     warned: (message) => log.warn({ event: 'history_warning' }, message),
   })
   const clients = new Clients(() => settings.current.config.trustedProxies)
-  const telemetry: Telemetry = { metrics, log, refusals, history, tracing, clients }
+  const accessLog = new AccessLog(log, clients, () => settings.current.config.log.access)
+  const telemetry: Telemetry = { metrics, log, refusals, accessLog, history, tracing, clients }
 
   const core = createCore(settings, store, build, telemetry)
   const leasing = config.leases && createLeasing(core, config.leases, telemetry)
@@ -88,6 +90,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     leasing?.leases,
     telemetry,
     host,
+    (): boolean => listeners.every(({ server }) => isListening(server)),
   )
   const { replica, fence, barrier, renames, seals, isShared } = core
   const fencing = {
@@ -100,9 +103,8 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   }
   const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
   const proxy = new Proxy(() => settings.current, fencing, endpoints, new Report(telemetry))
-  const listening = { clientTimeoutMs: config.clientTimeoutMs, tls: certificates.port }
   const listeners = addresses.data.map((address) => ({
-    ...createListener(proxy, refusals, listening),
+    ...createListener(proxy, telemetry, config, certificates.port),
     address,
   }))
   return {
@@ -175,7 +177,13 @@ function createLeasing(core: Core, atStart: NonNullable<Config['leases']>, telem
   return { leases, relay, endpoint }
 }
 
-function createAdminApi(core: Core, leases: Leases | undefined, telemetry: Telemetry, host: Host) {
+function createAdminApi(
+  core: Core,
+  leases: Leases | undefined,
+  telemetry: Telemetry,
+  host: Host,
+  listening: () => boolean,
+) {
   const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
   const { metrics, log, history } = telemetry
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
@@ -193,6 +201,7 @@ function createAdminApi(core: Core, leases: Leases | undefined, telemetry: Telem
     leasable: scopes,
     config: () => settings.current.config,
     stopping: host.isStopping,
+    listening,
     reload: host.reloadConfig,
   })
   return { admin, peerClient, peerEndpoints }

@@ -80,7 +80,7 @@ export class Reloader {
     const { config, routes, certificates } = settings.current
     const { port, upstream } = certificates
     if (previous !== undefined) log.level = config.log.level
-    for (const listener of listeners) listener.setClientTimeout(config.clientTimeoutMs)
+    for (const listener of listeners) listener.setLimits(config)
     if (port !== undefined && port !== previous?.certificates.port) {
       for (const listener of listeners) listener.renew(port)
       leasing?.relay?.useTls(port)

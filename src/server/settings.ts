@@ -77,6 +77,7 @@ export class Settings {
         this.#build.forwarder(forwarding),
         createTunnel(forwarding),
         tokenHeader,
+        config.upstream.host,
       ),
       fence: {
         maxWaiting: fence.maxWaiting,

@@ -111,6 +111,8 @@ describe('defaults', () => {
       cors: undefined,
       legacy: [],
       clientTimeoutMs: 30_000,
+      idleTimeoutMs: 75_000,
+      maxHeaderBytes: 64_000,
       shutdownTimeoutMs: 30_000,
       upstream: {
         url: 'http://127.0.0.1:9000',
@@ -121,6 +123,9 @@ describe('defaults', () => {
         maxReads: 1024,
         maxPinnedConnections: 1024,
         keepAliveMs: 1_000,
+        host: undefined,
+        readTimeoutMs: 60_000,
+        maxConnectionAgeMs: 60_000,
       },
       token: { header: 'Fencing-Token' },
       store: { type: 'sqlite', path: 'data/fence.db', create: true },
@@ -147,7 +152,7 @@ describe('defaults', () => {
       ],
       unmatchedWrites: 'reject',
       telemetry: undefined,
-      log: { level: 'info' },
+      log: { level: 'info', access: false },
     })
   })
 
@@ -243,6 +248,12 @@ describe('environment variables', () => {
           FENCING_PROXY_UPSTREAM_MAX_READS: '8',
           FENCING_PROXY_UPSTREAM_MAX_PINNED_CONNECTIONS: '9',
           FENCING_PROXY_UPSTREAM_KEEP_ALIVE: '9ms',
+          FENCING_PROXY_UPSTREAM_HOST: 'five.example:81',
+          FENCING_PROXY_UPSTREAM_READ_TIMEOUT: '7m',
+          FENCING_PROXY_UPSTREAM_MAX_CONNECTION_AGE: '8s',
+          FENCING_PROXY_IDLE_TIMEOUT: '2s',
+          FENCING_PROXY_MAX_HEADER_SIZE: '9KB',
+          FENCING_PROXY_LOG_ACCESS: 'true',
           FENCING_PROXY_TOKEN_HEADER: 'Eight',
           FENCING_PROXY_STORE_TYPE: 'sqlite',
           FENCING_PROXY_STORE_PATH: '9',
@@ -281,6 +292,8 @@ describe('environment variables', () => {
       cors: undefined,
       legacy: [],
       clientTimeoutMs: 3_000,
+      idleTimeoutMs: 2_000,
+      maxHeaderBytes: 9_000,
       shutdownTimeoutMs: 4_000,
       upstream: {
         url: 'https://five',
@@ -291,6 +304,9 @@ describe('environment variables', () => {
         maxReads: 8,
         maxPinnedConnections: 9,
         keepAliveMs: 9,
+        host: 'five.example:81',
+        readTimeoutMs: 420_000,
+        maxConnectionAgeMs: 8_000,
       },
       token: { header: 'Eight' },
       store: { type: 'sqlite', path: '9', create: false },
@@ -312,7 +328,7 @@ describe('environment variables', () => {
       },
       unmatchedWrites: 'pass',
       telemetry: { otlp: 'http://collector:4318' },
-      log: { level: 'silent' },
+      log: { level: 'silent', access: true },
     })
   })
 

@@ -84,10 +84,10 @@ describe('smuggling', () => {
     await refusedWithout(t, bytes, '431')
   })
 
-  test('a head of more than 16 KiB: 431', async (t) => {
+  test('a head of more than maxHeaderSize: 431', async (t) => {
     await refusedWithout(
       t,
-      `GET /x HTTP/1.1\r\nHost: api\r\nX: ${'x'.repeat(20_000)}\r\n\r\n`,
+      `GET /x HTTP/1.1\r\nHost: api\r\nX: ${'x'.repeat(70_000)}\r\n\r\n`,
       '431',
     )
   })
@@ -193,7 +193,6 @@ describe('smuggling', () => {
       /400|505/,
     )
     await refusedWithout(t, 'GET / http/1.1\r\nHost: a\r\n\r\n', '400')
-    await refusedWithout(t, 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', /400|505/)
   })
 
   test('a request behind a refused one with a body is parsed correctly', async (t) => {

@@ -84,6 +84,8 @@ export type Overrides = {
 export function configFor(url: string, dataFolder: string, overrides: Overrides = {}): Config {
   return {
     clientTimeoutMs: overrides.clientTimeoutMs ?? 5_000,
+    idleTimeoutMs: overrides.idleTimeoutMs ?? 5_000,
+    maxHeaderBytes: overrides.maxHeaderBytes ?? 64_000,
     shutdownTimeoutMs: overrides.shutdownTimeoutMs ?? 5_000,
     unmatchedWrites: overrides.unmatchedWrites ?? 'reject',
     listen: overrides.listen ?? { host: '127.0.0.1', port: 0 },
@@ -95,11 +97,14 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
       url,
       socketPath: undefined,
       tls: undefined,
+      host: undefined,
       responseTimeoutMs: 5_000,
+      readTimeoutMs: overrides.upstream?.responseTimeoutMs ?? 5_000,
       maxConnections: 64,
       maxReads: 64,
       maxPinnedConnections: 64,
       keepAliveMs: 1_000,
+      maxConnectionAgeMs: 60_000,
       ...overrides.upstream,
     },
     token: { header: 'Fencing-Token', ...overrides.token },
@@ -128,7 +133,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
     leases: overrides.leases === undefined ? undefined : { ...LEASES, ...overrides.leases },
     routes: overrides.routes ?? [ROUTE],
     telemetry: overrides.telemetry && { otlp: '', ...overrides.telemetry },
-    log: { level: 'info', ...overrides.log },
+    log: { level: 'info', access: false, ...overrides.log },
   }
 }
 

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { chmodSync, lstatSync, unlinkSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, lstatSync, unlinkSync, writeFileSync } from 'node:fs'
 import { connect, type ListenOptions, type Server } from 'node:net'
 import { dirname } from 'node:path'
 import { formatAddress, type Address, type SocketPath } from '../../base/address.ts'
@@ -50,6 +50,12 @@ export async function listen(
  */
 export function bindable(host: string): string {
   return host === '::' ? '' : host
+}
+
+/** Whether clients can connect. They cannot if the file of a Unix socket was deleted. */
+export function isListening(server: Server): boolean {
+  const address = server.address()
+  return server.listening && (typeof address !== 'string' || existsSync(address))
 }
 
 /** Where a server listens: `host:port`, or `unix:/path`. Only `unix:` if systemd made the socket. */

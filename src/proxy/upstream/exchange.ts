@@ -74,9 +74,18 @@ export interface Exchange {
   readonly lastSentAt?: number | undefined
 }
 
+/** A read in progress, as a stop sees it. */
+export interface OpenRead {
+  /** The response of a download has a length. That of a stream has none. */
+  readonly kind: 'unanswered' | 'stream' | 'download'
+  stop(): void
+}
+
 /** Runs exchanges with the upstream. Tests substitute broken variants. */
 export interface Forwarder {
   send(outgoing: Outgoing): Exchange
+  /** Tunnels have none, because a stop closes them at once. */
+  openReads?(): readonly OpenRead[]
   /** Aborts every exchange and closes every connection. */
   close(): Promise<void>
 }
@@ -89,6 +98,8 @@ export interface ForwardSettings {
   /** Undefined for the defaults: the system CAs, no client certificate, the host in `url`. */
   readonly tls: UpstreamTls | undefined
   readonly responseTimeoutMs: number
+  /** How long the upstream may be silent during a read. */
+  readonly readTimeoutMs: number
   readonly clientTimeoutMs: number
   /** Connections for writes. */
   readonly maxConnections: number
@@ -98,6 +109,8 @@ export interface ForwardSettings {
   readonly maxPinnedConnections: number
   /** A connection that was idle for longer than this is not used again. */
   readonly keepAliveMs: number
+  /** Nor is one that is older than this. A new connection looks the upstream's name up again. */
+  readonly maxConnectionAgeMs: number
 }
 
 /** The contents of PEM files, and the name that the upstream's certificate must have. */

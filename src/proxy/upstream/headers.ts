@@ -5,10 +5,13 @@ import { peerAddress } from '../../http/client.ts'
 import { endToEnd, type RequestHeaders } from '../../http/headers.ts'
 import { hostOf } from '../../http/framing.ts'
 import { formatToken, type Token } from '../../base/token.ts'
+import { contradictsForwarded, contradictsScheme } from './scheme.ts'
 
 /** What the proxy tells the upstream about a request. */
 export interface ForwardingInfo {
   readonly requestId: string
+  /** Replaces the client's Host. */
+  readonly upstreamHost: string | undefined
   /** The name of the token header, as configured. */
   readonly tokenHeader: string
   readonly token: Token | undefined
@@ -29,7 +32,7 @@ export interface ForwardingInfo {
 export function upstreamHeaders(
   req: IncomingMessage,
   headers: RequestHeaders,
-  { requestId, tokenHeader, token, hasSeals, scope }: ForwardingInfo,
+  { requestId, upstreamHost, tokenHeader, token, hasSeals, scope }: ForwardingInfo,
 ): string[] {
   const tokenName = tokenHeader.toLowerCase()
   const isReplaced = scope !== undefined || hasSeals
@@ -37,16 +40,24 @@ export function upstreamHeaders(
     name === tokenName ? isReplaced : REPLACED.has(name) || claimsFencing(name),
   )
   const host = hostOf(req.url ?? '', headers)
-  if (host !== undefined) kept.push('Host', host)
+  const sentHost = upstreamHost ?? host
+  if (sentHost !== undefined) kept.push('Host', sentHost)
   kept.push('X-Request-Id', requestId)
   kept.push('Via', appended(headers.all('via'), `${req.httpVersion} fencing-proxy`))
   const remote = peerAddress(req.socket)
   kept.push('X-Forwarded-For', appended(headers.all('x-forwarded-for'), remote))
   // Only the first proxy knows these, so values from an earlier proxy are kept.
-  if (!headers.has('x-forwarded-proto')) {
-    kept.push('X-Forwarded-Proto', isTls(req.socket) ? 'https' : 'http')
+  const scheme = isTls(req.socket) ? 'https' : 'http'
+  if (!headers.has('x-forwarded-proto') && !contradictsScheme(headers, scheme)) {
+    kept.push('X-Forwarded-Proto', scheme)
   }
-  if (!headers.has('x-forwarded-host') && host !== undefined) kept.push('X-Forwarded-Host', host)
+  if (
+    host !== undefined &&
+    !headers.has('x-forwarded-host') &&
+    !contradictsForwarded(headers, 'host', host)
+  ) {
+    kept.push('X-Forwarded-Host', host)
+  }
   const [forwards] = headers.all('max-forwards')
   if (forwards !== undefined) kept.push('Max-Forwards', countedDown(req.method, forwards))
   if (token !== undefined) kept.push(tokenHeader, formatToken(token))

@@ -1,28 +1,72 @@
 import { STATUS_CODES, type ServerResponse } from 'node:http'
-import { endToEnd, listItems } from '../../http/headers.ts'
+import { endToEnd, listItems, namesOf } from '../../http/headers.ts'
+import type { ResponseHead } from './http1/parser.ts'
+import type { Outgoing } from './exchange.ts'
 
 /**
- * Filters the upstream's response head for the client. `headers` has alternating names and values;
- * `names` has only the names, in lower case.
+ * Passes the upstream's response heads and trailers to the client. Their strings are latin1, one
+ * character for each byte. Node treats a head as UTF-8 in three cases, which this file avoids.
  */
+
+/** Begins the response. `bytes` is the length of the body, if all of it has arrived. */
+export function passHead({ res, responseHeaders }: Outgoing, head: ResponseHead, bytes = 0): void {
+  const { status, phrase, names } = head
+  const passed = responseHeaders.concat(forwardedHeaders(res, head))
+  if (names.includes('content-length')) {
+    // Node decodes a Content-Disposition that follows the length.
+    if (names.includes('content-disposition')) moveLengthToEnd(passed)
+  } else if (names.includes('trailer') && canSendChunks(res, status)) {
+    for (const value of valuesOf('trailer', head)) passed.push('Trailer', value)
+  } else if (bytes > 0) {
+    // Otherwise Node would send it in chunks.
+    passed.push('Content-Length', bytes.toString())
+  }
+  res.sendDate = false
+  // Node writes a head with Expect at once, in the socket's default encoding.
+  const socket = names.includes('expect') ? res.socket : null
+  socket?.setDefaultEncoding('latin1')
+  res.writeHead(status, plainPhrase(status, phrase), passed)
+  socket?.setDefaultEncoding('utf8')
+}
+
+/** Sends the head before there is a body. `flushHeaders` would encode it as UTF-8. */
+export function flushHead(res: ServerResponse): void {
+  res.write('', 'latin1')
+}
+
+/** Call this before the response ends. Node leaves the trailers out unless it sends chunks. */
+export function passTrailers(res: ServerResponse, trailers: readonly string[]): void {
+  const passed = endToEnd(trailers, namesOf(trailers), isOursOrLength)
+  const pairs: [string, string][] = []
+  for (let i = 0; i + 1 < passed.length; i += 2) {
+    pairs.push([passed[i] as string, passed[i + 1] as string])
+  }
+  res.addTrailers(pairs)
+}
+
+function moveLengthToEnd(headers: string[]): void {
+  const at = namesOf(headers).indexOf('content-length')
+  if (at !== -1) headers.push(...headers.splice(2 * at, 2))
+}
+
+/** Node throws if any other response announces trailers. */
+function canSendChunks({ req }: ServerResponse, status: number): boolean {
+  return req.httpVersion === '1.1' && req.method !== 'HEAD' && status !== 204 && status !== 304
+}
 
 /**
  * The upstream's reason phrase, or the standard one if that has control characters. With those, Node
  * would throw instead of writing the response.
  */
-export function plainPhrase(status: number, phrase: string): string {
+function plainPhrase(status: number, phrase: string): string {
   return /^[\t\x20-\x7e\x80-\xff]*$/.test(phrase) ? phrase : (STATUS_CODES[status] ?? '')
 }
 
 /** The headers that the client gets. */
-export function forwardedHeaders(
-  res: ServerResponse,
-  status: number,
-  headers: readonly string[],
-  names: readonly string[],
-): string[] {
+function forwardedHeaders(res: ServerResponse, head: ResponseHead): string[] {
+  const { status, headers, names } = head
   const passed = endToEnd(headers, names, status === 204 ? isOursOrLength : isProxyHeader)
-  const protocols = status === 426 ? valuesOf('upgrade', headers, names) : []
+  const protocols = status === 426 ? valuesOf('upgrade', head) : []
   if (protocols.length > 0) {
     // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that header.
     const connection = res.shouldKeepAlive ? 'Upgrade' : 'close, Upgrade'
@@ -37,26 +81,24 @@ export function forwardedHeaders(
  */
 export function passInterim(
   res: ServerResponse,
-  status: number,
-  headers: readonly string[],
-  names: readonly string[],
+  { status, phrase, headers, names }: ResponseHead,
 ): void {
   const { socket } = res
   if (socket === null || res.headersSent || socket.writableNeedDrain) return
   const passed = endToEnd(headers, names, isOursOrLength)
-  let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\n`
+  let head = `HTTP/1.1 ${status} ${plainPhrase(status, phrase)}\r\n`
   for (let i = 0; i + 1 < passed.length; i += 2) head += `${passed[i]}: ${passed[i + 1]}\r\n`
   socket.write(`${head}\r\n`, 'latin1')
 }
 
 /** Whether the body has a transfer coding other than chunked. No client asked for one. */
-export function hasTransferCoding(headers: readonly string[], names: readonly string[]): boolean {
-  if (!names.includes('transfer-encoding')) return false
-  const codings = listItems(valuesOf('transfer-encoding', headers, names))
+export function hasTransferCoding(head: ResponseHead): boolean {
+  if (!head.names.includes('transfer-encoding')) return false
+  const codings = listItems(valuesOf('transfer-encoding', head))
   return codings.some((coding) => coding !== 'chunked' && coding !== 'identity')
 }
 
-function valuesOf(name: string, headers: readonly string[], names: readonly string[]): string[] {
+function valuesOf(name: string, { headers, names }: ResponseHead): string[] {
   return headers.filter((_, i) => i % 2 === 1 && names[(i - 1) / 2] === name)
 }
 

@@ -49,6 +49,7 @@ export class Connection {
   /** The idle limit, which the upstream's `Keep-Alive` header may lower. */
   #idleMs = 0
   #usableUntil: number
+  readonly #expiresAt: number
 
   constructor(socket: Socket, settings: ForwardSettings, pool: Pool) {
     this.#socket = socket
@@ -56,6 +57,7 @@ export class Connection {
     this.#pool = pool
     this.#parser.trustsBodiless = pool.isPinned
     this.#usableUntil = performance.now() + settings.keepAliveMs
+    this.#expiresAt = performance.now() + settings.maxConnectionAgeMs
     socket.on('data', this.#onData).on('end', this.#onEnd).on('close', this.#onClose)
   }
 
@@ -85,14 +87,15 @@ export class Connection {
   }
 
   /**
-   * Sends a latin1 string and then a body chunk. Calls `done` when the kernel has accepted both, or
+   * Sends a body chunk between two latin1 strings. Calls `done` when the kernel has accepted all, or
    * the connection has closed.
    */
-  writeChunk(text: string, chunk: Buffer, done: () => void): void {
+  writeChunk(before: string, chunk: Buffer, after: string, done: () => void): void {
     this.#hasSent = true
     this.#socket.cork()
-    if (text !== '') this.#socket.write(text, 'latin1')
-    this.#socket.write(chunk, done)
+    if (before !== '') this.#socket.write(before, 'latin1')
+    this.#socket.write(chunk, after === '' ? done : undefined)
+    if (after !== '') this.#socket.write(after, 'latin1', done)
     this.#socket.uncork()
   }
 
@@ -109,7 +112,7 @@ export class Connection {
   release(): void {
     this.#borrower = undefined
     this.#hasSent = false
-    this.#usableUntil = performance.now() + this.#idleMs
+    this.#usableUntil = Math.min(performance.now() + this.#idleMs, this.#expiresAt)
     this.#pool.giveBack(this)
   }
 

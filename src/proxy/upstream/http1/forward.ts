@@ -1,4 +1,5 @@
 import type { Outcome, UnknownReason, UnsentReason } from '../../../base/outcome.ts'
+import { READS } from '../../../config/config.ts'
 import { endWith } from '../../../http/problems.ts'
 import { discardBody } from '../../../http/body.ts'
 import { onDisconnect } from '../../../http/disconnect.ts'
@@ -7,10 +8,10 @@ import { connectorTo } from '../connect.ts'
 import type { Connection, Pool, Borrower } from './connection.ts'
 import { SharedPool } from './pool.ts'
 import { drop } from '../../../http/net/drop.ts'
-import type { Exchange, Forwarder, ForwardSettings, Outgoing } from '../exchange.ts'
+import type { Exchange, Forwarder, ForwardSettings, OpenRead, Outgoing } from '../exchange.ts'
 import { free } from '../free.ts'
 import { Pins, TOO_MANY_PINS, type PinningSettings } from './pins.ts'
-import { hasTransferCoding, forwardedHeaders, passInterim, plainPhrase } from '../response.ts'
+import { flushHead, hasTransferCoding, passHead, passInterim, passTrailers } from '../response.ts'
 import { isShareable } from '../reuse.ts'
 import { explainTlsRejection } from '../unreachable.ts'
 import { BodyCollector, type BodyCollectorEvents, type Upload } from '../upload.ts'
@@ -47,6 +48,7 @@ export function createForwarder(
       exchange.begin(outgoing.isWrite ? writes : reads, pins)
       return exchange
     },
+    openReads: () => deadlines.all.flatMap((exchange) => exchange.asOpenRead() ?? []),
     close() {
       for (const exchange of deadlines.all) exchange.stop()
       writes.close()
@@ -82,6 +84,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
 
   /** The status of the response; 0 until its head has arrived. */
   #status = 0
+  #hasLength = false
   /** The rest of the response is read and discarded. */
   #discarding = false
   /** Whether the response allows another exchange on the connection. */
@@ -156,6 +159,15 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     this.#abort(this.#abortedOutcome('stopping'))
   }
 
+  /** Undefined for a write. A POST on a route with `mode: pass` may be one, until it has a response. */
+  asOpenRead(): OpenRead | undefined {
+    const { isWrite, req } = this.#outgoing
+    if (isWrite) return undefined
+    const stop = () => this.stop()
+    if (this.#status !== 0) return { kind: this.#hasLength ? 'download' : 'stream', stop }
+    return READS.has(req.method ?? '') ? { kind: 'unanswered', stop } : undefined
+  }
+
   // Called by the BodyCollector.
 
   collecting(): void {
@@ -213,11 +225,11 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     return this.#stage === 'sent' && this.#connection?.hasQueued === false
   }
 
-  receive({ heads, body, isComplete, keepsAlive }: Received): void {
+  receive({ heads, body, trailers, isComplete, keepsAlive }: Received): void {
     if (this.#earlyChallenge === 'passed') throw new Error('the upstream did not read the request')
     this.#lastActivityAt = performance.now()
     // Most responses arrive in one read, and are forwarded in one write.
-    const isAtOnce = isComplete && heads.length > 0
+    const isAtOnce = isComplete && heads.length > 0 && trailers === undefined
     const text = isAtOnce ? body.map((chunk) => chunk.toString('latin1')).join('') : undefined
     for (const head of heads) {
       if (head.status < 200) this.#passInterim(head)
@@ -229,6 +241,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     if (this.#status === 0) return
     const { res } = this.#outgoing
     if (!this.#discarding && !res.destroyed) {
+      if (trailers !== undefined) passTrailers(res, trailers)
       if (text === undefined) this.#passChunks(body, isComplete)
       else endWith(res, text)
     }
@@ -337,7 +350,8 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
       if (isChunked) text += `${chunk.length.toString(16)}\r\n`
       upload.pause()
       isQueued = true
-      connection.writeChunk(text, left === 0 ? chunk.subarray(0, -1) : chunk, () => {
+      const bytes = left === 0 ? chunk.subarray(0, -1) : chunk
+      connection.writeChunk(text, bytes, isChunked ? '\r\n' : '', () => {
         free(chunk)
         isQueued = false
         if (this.#stage === 'over') return
@@ -348,7 +362,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
           upload.resume()
         }
       })
-      text = isChunked ? '\r\n' : ''
+      text = ''
     })
     // If the body was read ahead, this fires while its last chunk is still queued.
     upload.on('end', () => {
@@ -356,32 +370,27 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     })
   }
 
-  #passInterim({ status, headers, names }: ResponseHead): void {
+  #passInterim(head: ResponseHead): void {
     const { req, res } = this.#outgoing
-    if (!this.#discarding && req.httpVersion === '1.1') passInterim(res, status, headers, names)
+    if (!this.#discarding && req.httpVersion === '1.1') passInterim(res, head)
   }
 
   /** `text` is the whole body, if that is known already. */
-  #passHead({ status, phrase, headers, names }: ResponseHead, text = ''): void {
+  #passHead(head: ResponseHead, text = ''): void {
     // The coding is not forwarded, so the client would misread the body.
-    if (hasTransferCoding(headers, names)) throw new Error('unknown transfer coding')
-    this.#status = status
-    const { req, res, responseHeaders } = this.#outgoing
+    if (hasTransferCoding(head)) throw new Error('unknown transfer coding')
+    this.#status = head.status
+    this.#hasLength = head.names.includes('content-length')
+    const { req, res } = this.#outgoing
     if (this.#discarding || res.destroyed) return
     if (this.#stage !== 'sent' && this.#earlyChallenge === undefined) discardBody(req, res)
-    const passed = responseHeaders.concat(forwardedHeaders(res, status, headers, names))
-    // Otherwise Node would send it in chunks.
-    if (text !== '' && !names.includes('content-length')) {
-      passed.push('Content-Length', text.length.toString())
-    }
-    res.sendDate = false
-    res.writeHead(status, plainPhrase(status, phrase), passed)
+    passHead(this.#outgoing, head, text.length)
   }
 
   #passChunks(body: readonly Buffer[], isComplete: boolean): void {
     const { res } = this.#outgoing
     // An event stream or a long poll: the client gets the head before there is a body.
-    if (body.length === 0 && !isComplete) res.flushHeaders()
+    if (body.length === 0 && !isComplete) flushHead(res)
     let isTaken = true
     for (const chunk of body) {
       const copy = Buffer.from(chunk)
@@ -419,7 +428,8 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
 
   /** How long `#awaited` may be silent. */
   #allowedMs(): number {
-    const { clientTimeoutMs, responseTimeoutMs } = this.#settings
+    const { clientTimeoutMs, responseTimeoutMs, readTimeoutMs } = this.#settings
+    if (this.#awaited === 'upstream' && !this.#outgoing.isWrite) return readTimeoutMs
     const isClient = this.#awaited === 'client-body' || this.#awaited === 'client-read'
     return isClient ? clientTimeoutMs : responseTimeoutMs
   }

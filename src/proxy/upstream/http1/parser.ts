@@ -22,6 +22,8 @@ export interface Received {
   readonly heads: ResponseHead[]
   /** Chunks of the final response's body. They are views of the input, valid only in this turn. */
   readonly body: Buffer[]
+  /** Alternating names and values, if the final response has ended with trailers. */
+  trailers: readonly string[] | undefined
   /** The final response has ended. */
   isComplete: boolean
   /** The connection can be reused after this response. */
@@ -29,7 +31,7 @@ export interface Received {
 }
 
 /** Larger than for requests, because upstreams send many cookies, policies and links. */
-const MAX_HEAD_BYTES = 128 * 1024
+export const MAX_HEAD_BYTES = 128 * 1024
 
 /** Parses the responses on one connection. */
 export class ResponseParser {
@@ -144,13 +146,16 @@ export class ResponseParser {
     this.#isInBody = false
     // Only now does llhttp know that a response to a HEAD does not end with its connection.
     if (this.trustsBodiless) this.#keepsAlive = llhttp.llhttp_should_keep_alive(this.#address) === 1
+    if (this.#headers.length > 0) {
+      this.#received.trailers = this.#headers
+      this.#headers = []
+      this.#headBytes = 0
+    }
     this.#received.isComplete = true
     return PAUSED
   }
 
   #onHeader(start: number, length: number, isContinuation: boolean): number {
-    // Trailers are not forwarded.
-    if (this.#isInBody) return OK
     const text = this.#textAt(start, length)
     const before = isContinuation ? this.#headers.pop() : undefined
     this.#headers.push(before === undefined ? text : before + text)
@@ -165,7 +170,8 @@ export class ResponseParser {
 
   #countHead(bytes: number): number {
     this.#headBytes += bytes
-    return this.#headBytes > MAX_HEAD_BYTES ? this.#refuse('its head is too long') : OK
+    if (this.#headBytes <= MAX_HEAD_BYTES) return OK
+    return this.#refuse(this.#isInBody ? 'its trailers are too long' : 'its head is too long')
   }
 
   #refuse(error: string): number {
@@ -182,7 +188,7 @@ function announcesBody({ headers, names }: ResponseHead): boolean {
 const NOTHING = Buffer.alloc(0)
 
 function nothing(): Received {
-  return { heads: [], body: [], isComplete: false, keepsAlive: false }
+  return { heads: [], body: [], trailers: undefined, isComplete: false, keepsAlive: false }
 }
 
 // llhttp's constants and callback return codes.

@@ -53,7 +53,7 @@ export class Pins {
     const { url, socketPath, tls } = settings
     const upstream = {
       identity: JSON.stringify([url, socketPath, tls?.ca, tls?.serverName]),
-      settings: { ...settings, keepAliveMs: Infinity },
+      settings: { ...settings, keepAliveMs: Infinity, maxConnectionAgeMs: Infinity },
       // Without shared memory, because a tunnel may take the socket.
       connect: connectorTo(settings),
     }

@@ -7,12 +7,13 @@ import {
 import type { Socket } from 'node:net'
 import { asError } from '../../../base/errors.ts'
 import type { Outcome } from '../../../base/outcome.ts'
-import { endToEnd, namesOf } from '../../../http/headers.ts'
+import { namesOf } from '../../../http/headers.ts'
 import { connectorTo, type Connect } from '../connect.ts'
 import { drop } from '../../../http/net/drop.ts'
 import type { Exchange, Forwarder, ForwardSettings, Outgoing } from '../exchange.ts'
 import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
-import { isProxyHeader } from '../response.ts'
+import { MAX_HEAD_BYTES, type ResponseHead } from './parser.ts'
+import { flushHead, isProxyHeader, passHead, passInterim, passTrailers } from '../response.ts'
 import { explainTlsRejection } from '../unreachable.ts'
 import { createUpgrader } from './upgrade.ts'
 
@@ -43,7 +44,8 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       open.set(req, tunnel)
       void tunnel.ended.then(() => open.delete(req))
       req.url = outgoing.path
-      req.headers = toObject([...outgoing.headers, 'Connection', 'Upgrade', 'Upgrade', 'websocket'])
+      // http-proxy looks for `upgrade` in lower case.
+      req.headers = toObject([...outgoing.headers, 'Connection', 'Upgrade', 'upgrade', 'websocket'])
       // On an error, http-proxy would otherwise close the client's connection before the response.
       upgrade.socket.destroySoon = () => undefined
       try {
@@ -134,6 +136,10 @@ class Tunnel implements Exchange {
     const { req, res, path } = this.#outgoing
     // Exactly as the client sent it. http-proxy has parsed and reassembled it.
     proxyReq.path = path
+    proxyReq.setHeader('Upgrade', 'websocket')
+    // http-proxy has no option for this. Node reads it when the request gets its socket.
+    Object.assign(proxyReq, { maxHeaderSize: MAX_HEAD_BYTES })
+    proxyReq.on('information', (interim) => passInterim(res, headOf(interim)))
     proxyReq.on('upgrade', (proxyRes: IncomingMessage, upstream: Socket) => {
       clearTimeout(this.#deadline)
       this.#upstream = upstream
@@ -143,7 +149,10 @@ class Tunnel implements Exchange {
       // Comes before http-proxy's own listener, which passes the bytes on.
       req.socket.prependListener('data', this.#beforeSend)
       this.#addOurHeaders(proxyRes)
+      res.statusCode = 101
       res.detachSocket(req.socket)
+      // http-proxy writes the head as a string.
+      req.socket.setDefaultEncoding('latin1')
       // While the client does not read, http-proxy does not read from the upstream either, and would
       // miss its EOF. The timeout also fires on an idle tunnel, and again after new activity.
       req.socket.setTimeout(this.#settings.clientTimeoutMs).on('timeout', () => {
@@ -200,9 +209,9 @@ class Tunnel implements Exchange {
   }
 
   readonly #forwardResponse = (proxyRes: IncomingMessage): void => {
-    const { req, res, responseHeaders } = this.#outgoing
-    const status = proxyRes.statusCode ?? 0
-    const headers = endToEnd(proxyRes.rawHeaders, namesOf(proxyRes.rawHeaders), isProxyHeader)
+    const { req, res } = this.#outgoing
+    const head = headOf(proxyRes)
+    const { status } = head
     proxyRes.on('error', () => undefined)
     if (
       status === 401 &&
@@ -213,25 +222,26 @@ class Tunnel implements Exchange {
       res.shouldKeepAlive = true
       req.socket.setMaxListeners(req.socket.getMaxListeners() + 2)
     }
-    res.sendDate = false
     try {
-      res.writeHead(status, proxyRes.statusMessage, [...responseHeaders, ...headers])
+      passHead(this.#outgoing, head)
     } catch (error) {
       // The status is not valid, such as 099.
       this.fail(asError(error))
       return
     }
+    flushHead(res)
     proxyRes.on('data', (chunk: Buffer) => {
       this.#deadline.refresh()
-      if (res.write(chunk)) return
+      // A response on a socket that Node has handed over emits no 'drain'.
       proxyRes.pause()
-      res.once('drain', () => proxyRes.resume())
+      res.write(chunk, () => proxyRes.resume())
     })
     proxyRes.once('close', () => {
       if (!proxyRes.complete) {
         this.#abort({ kind: 'unknown', why: 'reset' })
         return
       }
+      passTrailers(res, proxyRes.rawTrailers)
       res.end()
       this.#finish({ kind: 'responded', status })
     })
@@ -283,21 +293,30 @@ class Tunnel implements Exchange {
     this.#resolve(outcome)
   }
 
-  #addOurHeaders({ headers }: IncomingMessage): void {
-    for (const name of Object.keys(headers)) {
-      if (isProxyHeader(name)) Reflect.deleteProperty(headers, name)
-    }
-    Object.assign(headers, toObject(this.#outgoing.responseHeaders))
+  /** http-proxy sends `headers`, in which Node has changed the names and dropped some repetitions. */
+  #addOurHeaders(proxyRes: IncomingMessage): void {
+    const { headers, names } = headOf(proxyRes)
+    const passed = headers.filter((_, i) => !isProxyHeader(names[Math.floor(i / 2)] as string))
+    proxyRes.headers = toObject([...passed, ...this.#outgoing.responseHeaders])
   }
 }
 
-/** Turns a list of names and values into an object. Repeated headers become an array. */
+function headOf(
+  message: Pick<IncomingMessage, 'statusCode' | 'statusMessage' | 'rawHeaders'>,
+): ResponseHead {
+  const { statusCode: status = 0, statusMessage: phrase = '', rawHeaders: headers } = message
+  return { status, phrase, headers, names: namesOf(headers) }
+}
+
+/** Turns a list of names and values into an object. Repeated headers become an array under the first name. */
 function toObject(headers: readonly string[]): OutgoingHttpHeaders & IncomingMessage['headers'] {
   // Without a prototype, because a header may be called "constructor".
   const object = Object.create(null) as Record<string, string | string[]>
-  for (let i = 0; i + 1 < headers.length; i += 2) {
-    const name = (headers[i] as string).toLowerCase()
-    const value = headers[i + 1] as string
+  const spellings = new Map<string, string>()
+  for (const [i, lowerCase] of namesOf(headers).entries()) {
+    const name = spellings.get(lowerCase) ?? (headers[2 * i] as string)
+    spellings.set(lowerCase, name)
+    const value = headers[2 * i + 1] as string
     const before = object[name]
     object[name] = before === undefined ? value : [before, value].flat()
   }

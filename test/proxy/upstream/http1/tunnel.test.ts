@@ -583,6 +583,7 @@ test('an upgrade that a newer owner has overtaken before it was sent never reach
     ...{ url: upstream.url, socketPath: undefined, tls: undefined },
     ...{ responseTimeoutMs: 5_000, clientTimeoutMs: 5_000, keepAliveMs: 5_000 },
     ...{ maxConnections: 1, maxReads: 1, maxPinnedConnections: 1 },
+    ...{ readTimeoutMs: 5_000, maxConnectionAgeMs: 5_000 },
   })
   t.after(() => tunnel.close())
   const endings: Promise<Outcome>[] = []
