@@ -16,7 +16,7 @@ const MAY_IMPORT = {
   telemetry: ['http', 'base'],
   http: ['base'],
   config: ['base'],
-  base: [],
+  base: ['client'],
   client: [],
 }
 

@@ -10,12 +10,16 @@ export interface Problem {
   readonly requestId?: string
   readonly scope?: string
   readonly token?: string
+  /** The stale scopes of a write to several. */
+  readonly scopes?: readonly string[]
+  /** The scope's mark. Only with `legacy: [marks-in-errors]`. */
+  readonly highest?: string
 }
 
 export abstract class LeaseError extends Error {
   readonly scope: string
 
-  constructor(scope: string, message: string, options?: ErrorOptions) {
+  constructor(scope: string, message: string, options?: { cause?: unknown }) {
     super(message, options)
     this.scope = scope
   }
@@ -94,9 +98,17 @@ export class LeaseUnavailableError extends LeaseError {
   override readonly name = 'LeaseUnavailableError'
   /** Undefined if there was no response. */
   readonly status: number | undefined
+  /** The body of a 5xx. */
+  readonly problem: Problem | undefined
 
-  constructor(scope: string, message: string, status?: number, options?: ErrorOptions) {
+  constructor(
+    scope: string,
+    message: string,
+    status?: number,
+    options?: { cause?: unknown; problem?: Problem },
+  ) {
     super(scope, message, options)
+    this.problem = options?.problem
     this.status = status
   }
 }

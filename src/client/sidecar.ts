@@ -1,5 +1,6 @@
 import { readText } from './body.ts'
 import { LeaseHeldError, LeaseRequestError, LeaseUnavailableError, type Problem } from './errors.ts'
+import { KEY_HEADER, headersOf, type HeaderSettings, type ScopedToken } from './headers.ts'
 import { acquireTimeoutMs, parseDuration, parseRetryAfterMs, renewalTimeoutMs } from './timing.ts'
 
 /** The body of a request for a lease. */
@@ -8,6 +9,8 @@ export interface LeaseRequest {
   readonly ttl: string | undefined
   readonly holder: string | undefined
   readonly wait: string | undefined
+  /** A repeated request with the same secret gets the same lease. */
+  readonly retrySecret: string | undefined
 }
 
 /** A lease as the service issued or renewed it. */
@@ -20,35 +23,57 @@ export interface IssuedLease {
   readonly until: number
 }
 
-type Fetch = typeof globalThis.fetch
+export interface SidecarSettings extends HeaderSettings {
+  readonly base: URL
+  readonly prefix: string
+  readonly takeoverTimeoutMs: number
+  readonly fetch: typeof globalThis.fetch
+}
+
+/** How long `retrySecret` is left out after a proxy has refused it. The proxy may be upgraded meanwhile. */
+const OMIT_SECRET_MS = 60_000
 
 /** Sends a client's requests to its sidecar and interprets the responses. */
 export class Sidecar {
-  readonly #base: URL
+  readonly #settings: SidecarSettings
   readonly #leases: string
-  readonly #tokenHeader: string
-  readonly #takeoverTimeoutMs: number
-  readonly #fetch: Fetch
+  /**
+   * Keeps the signals of a request alive for as long as its response's body. In Node 20, `AbortSignal.any`
+   * holds its sources weakly, and a timeout signal that is collected never fires.
+   */
+  readonly #signals = new WeakMap<object, unknown>()
+  #omitSecretUntil = 0
 
-  constructor(
-    base: URL,
-    prefix: string,
-    tokenHeader: string,
-    takeoverTimeoutMs: number,
-    fetch: Fetch,
-  ) {
-    this.#base = base
-    this.#leases = `${base.origin}${prefix}/leases`
-    this.#tokenHeader = tokenHeader
-    this.#takeoverTimeoutMs = takeoverTimeoutMs
-    this.#fetch = fetch
+  constructor(settings: SidecarSettings) {
+    this.#settings = settings
+    this.#leases = `${settings.base.origin}${settings.prefix}/leases`
+  }
+
+  /** False if the proxy is known to be of a release without `retrySecret`. */
+  get replaysGrants(): boolean {
+    return performance.now() >= this.#omitSecretUntil
+  }
+
+  headersOf(leases: readonly ScopedToken[]): Record<string, string> {
+    return headersOf(leases, this.#settings)
   }
 
   /** Rejects with the signal's reason or a `LeaseError`. */
   async acquire(request: LeaseRequest, signal: AbortSignal | undefined): Promise<IssuedLease> {
+    try {
+      if (this.replaysGrants) return await this.#acquire(request, signal)
+    } catch (error) {
+      if (!(error instanceof LeaseRequestError && error.message.includes('"retrySecret"')))
+        throw error
+      this.#omitSecretUntil = performance.now() + OMIT_SECRET_MS
+    }
+    return this.#acquire({ ...request, retrySecret: undefined }, signal)
+  }
+
+  async #acquire(request: LeaseRequest, signal: AbortSignal | undefined): Promise<IssuedLease> {
     const { scope, wait } = request
     const sentAt = performance.now()
-    const timeoutMs = acquireTimeoutMs(wait, this.#takeoverTimeoutMs)
+    const timeoutMs = acquireTimeoutMs(wait, this.#settings.takeoverTimeoutMs)
     const response = await this.#request(scope, 'POST', '', timeoutMs, signal, request)
     if (response.status === 409) {
       const { detail = '' } = problemOf(response.body)
@@ -79,33 +104,37 @@ export class Sidecar {
     if (response.status !== 410 && response.status !== 204) refuse(response, scope)
   }
 
-  /** Sends a request with the token. Any of `signals` aborts it. Throws a `TypeError` for another origin. */
-  send(
+  /** Sends a request with the tokens. Any of `signals` aborts it. Throws a `TypeError` for another origin. */
+  async send(
     input: string | URL | Request,
     init: RequestInit,
-    token: string,
+    leases: readonly ScopedToken[],
     signals: readonly AbortSignal[],
   ): Promise<Response> {
+    const { base, fetch } = this.#settings
     const [target, given]: [URL | Request, Partial<Request>] =
       typeof input === 'string' || input instanceof URL
-        ? [new URL(input, this.#base), {}]
+        ? [new URL(input, base), {}]
         : [input, input]
     const { origin } = target instanceof URL ? target : new URL(target.url)
-    if (origin !== this.#base.origin) {
-      throw new TypeError(`The token is for ${this.#base.origin} and is not sent to ${origin}.`)
+    if (origin !== base.origin) {
+      throw new TypeError(`The token is for ${base.origin} and is not sent to ${origin}.`)
     }
     const headers = new Headers(init.headers ?? given.headers)
-    headers.set(this.#tokenHeader, token)
+    for (const [name, value] of Object.entries(this.headersOf(leases))) headers.set(name, value)
     const own = init.signal ?? given.signal
-    return this.#fetch(target, {
+    // `fetch` leaves a listener on its signal until garbage is collected. A signal that lives as long
+    // as the lease would gather thousands of them, so each request gets a new one.
+    const signal = AbortSignal.any(own ? [...signals, own] : [...signals])
+    const response = await fetch(target, {
       ...init,
       headers,
       // Following a redirect could leak the token to another origin: fetch keeps custom headers.
       redirect: init.redirect === 'error' ? 'error' : 'manual',
-      // `fetch` leaves a listener on its signal until garbage is collected. A signal that lives as long
-      // as the lease would gather thousands of them, so each request gets a new one.
-      signal: AbortSignal.any(own ? [...signals, own] : [...signals]),
+      signal,
     })
+    if (response.body) this.#signals.set(response.body, [input, own, signal])
+    return response
   }
 
   /** Resolves to any response below 500. Rejects like `acquire`. */
@@ -117,6 +146,7 @@ export class Sidecar {
     signal: AbortSignal | undefined,
     body?: object,
   ): Promise<HttpResponse> {
+    const { fetch, key } = this.#settings
     // The timer and the caller's signal hold this controller. `AbortSignal.any` and
     // `AbortSignal.timeout` would hold theirs only weakly.
     const ending = new AbortController()
@@ -127,10 +157,13 @@ export class Sidecar {
     signal?.addEventListener('abort', onAbort)
     try {
       signal?.throwIfAborted()
-      const response = await this.#fetch(`${this.#leases}${path}`, {
+      const response = await fetch(`${this.#leases}${path}`, {
         ...(body && {
           body: JSON.stringify(body),
-          headers: { 'Content-Type': 'application/json' },
+          headers: {
+            'Content-Type': 'application/json',
+            ...(key !== undefined && { [KEY_HEADER]: key }),
+          },
         }),
         method,
         redirect: 'error',
@@ -143,12 +176,9 @@ export class Sidecar {
         body: parse(await readText(response, ending.signal)),
       }
       if (status < 500) return reply
-      const { detail = '' } = problemOf(reply.body)
-      throw new LeaseUnavailableError(
-        scope,
-        `Responded with ${status}. ${detail}`.trimEnd(),
-        status,
-      )
+      const problem = problemOf(reply.body)
+      const message = `Responded with ${status}. ${problem.detail ?? ''}`.trimEnd()
+      throw new LeaseUnavailableError(scope, message, status, { problem })
     } catch (error) {
       signal?.throwIfAborted()
       if (error instanceof LeaseUnavailableError) throw error
@@ -200,19 +230,6 @@ function unusable(scope: string, status: number): LeaseUnavailableError {
   )
 }
 
-/**
- * Whether a response says that `scope` has a newer owner, and how. The scopes are compared, because a
- * client may also use its token for another scope. A refusal there does not end the lease.
- */
-export function refusalOf(
-  { status, headers }: Response,
-  scope: string,
-): 'stale' | 'superseded' | undefined {
-  const result = headers.get('Fencing-Result')
-  if (status !== 409 || (result !== 'stale' && result !== 'superseded')) return undefined
-  return decode(headers.get('Fencing-Scope') ?? '') === scope ? result : undefined
-}
-
 /** How long to wait for the body of a refusal. */
 const EXPLAINED_WITHIN_MS = 1_000
 
@@ -231,15 +248,6 @@ export async function explanationOf(response: Response): Promise<Problem | undef
 
 function problemOf(body: unknown): Problem {
   return isObject(body) ? body : {}
-}
-
-/** Undefined if `text` is not percent-encoded UTF-8. */
-function decode(text: string): string | undefined {
-  try {
-    return decodeURIComponent(text)
-  } catch {
-    return undefined
-  }
 }
 
 /** Undefined if `text` is not JSON. */

@@ -1,6 +1,5 @@
 /** Pure calculations of renewal intervals and request timeouts. */
-
-const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 }
+import { parsePeriod } from './duration.ts'
 
 /** The longest delay of `setTimeout` (24.8 days). A longer one would fire at once. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1
@@ -16,12 +15,21 @@ export function acquireTimeoutMs(wait: string | undefined, takeoverTimeoutMs: nu
   return Math.max(parseDuration(wait ?? '') ?? 0, takeoverTimeoutMs) + RESPONSE_TIMEOUT_MS
 }
 
-/** The milliseconds in a duration such as `500ms`, `15s`, `2m` or `1h`; undefined if it is not one. */
+/** Like `parsePeriod`, for any value that a caller without types can pass. */
+export function periodOf(value: unknown): number | undefined {
+  return typeof value === 'string' ? parsePeriod(value) : undefined
+}
+
+/** The milliseconds in a duration such as `500ms`, `1.5s` or `1m30s`; undefined if it is not one. */
 export function parseDuration(text: string): number | undefined {
-  const [, amount, unit = ''] = /^(\d{1,10})(ms|s|m|h)$/.exec(text) ?? []
-  const size = UNITS[unit]
-  if (amount === undefined || size === undefined) return undefined
-  return Math.min(Number(amount) * size, MAX_TIMEOUT_MS)
+  const ms = periodOf(text)
+  return ms === undefined ? undefined : Math.min(ms, MAX_TIMEOUT_MS)
+}
+
+/** Spells a duration as every release of the proxy reads it. Other text stays, for the proxy to refuse. */
+export function portableDuration(text: string | undefined): string | undefined {
+  const ms = periodOf(text)
+  return ms === undefined ? text : `${ms}ms`
 }
 
 /** `Retry-After`, which is in seconds. One second if it is missing or a date, since clocks may differ. */
@@ -48,15 +56,9 @@ export function renewalTimeoutMs(ttlMs: number): number {
 }
 
 /** Node's `fetch` gives up after 300 s without a response. */
-const LONGEST_WAIT_MS = 240_000
+export const LONGEST_WAIT_MS = 240_000
 
-/** Splits a long wait across several requests. Text that is not a duration is returned unchanged. */
-export function waitsOf(wait: string | undefined): readonly (string | undefined)[] {
-  let restMs = wait === undefined ? undefined : parseDuration(wait)
-  if (restMs === undefined || restMs <= LONGEST_WAIT_MS) return [wait]
-  const waits: string[] = []
-  for (; restMs > 0; restMs -= LONGEST_WAIT_MS) {
-    waits.push(`${Math.min(restMs, LONGEST_WAIT_MS)}ms`)
-  }
-  return waits
+/** The pause after `failures` failed requests in a row. It doubles from 100 ms to 2 s, less up to a half. */
+export function backoffMs(failures: number, random: number): number {
+  return Math.min(50 * 2 ** failures, 2_000) * (1 - random / 2)
 }

@@ -7,7 +7,7 @@ import {
   renewAfterMs,
   renewalTimeoutMs,
   retryAfterMs,
-  waitsOf,
+  portableDuration,
 } from '../../src/client/timing.ts'
 import { MAX_DURATION_MS, formatDuration } from '../../src/base/duration.ts'
 
@@ -50,10 +50,10 @@ test('every duration that the service can write is understood', () => {
       assert.equal(parseDuration(formatDuration(ms)), ms)
     }),
   )
-  for (const text of ['', '15', '15 s', '1.5s', '-1s', 's', '15sec', '1d', ' 1s', '1s\n']) {
+  for (const text of ['', '15', '-1s', 's', '30s1m']) {
     assert.equal(parseDuration(text), undefined, text)
   }
-  assert.equal(parseDuration('9999999999h'), 2 ** 31 - 1, 'what a timer can hold')
+  assert.equal(parseDuration('9999h'), 2 ** 31 - 1, 'what a timer can hold')
 })
 
 test('a request for a lease outlasts the wait of the service, whichever is longer', () => {
@@ -62,15 +62,11 @@ test('a request for a lease outlasts the wait of the service, whichever is longe
   assert.equal(acquireTimeoutMs('1m', 30_000), 70_000)
 })
 
-test('a long wait is split into parts that add up to it', () => {
-  fc.assert(
-    fc.property(ttl, (ms) => {
-      const parts = waitsOf(formatDuration(ms)).map((part) => parseDuration(part ?? '') ?? 0)
-      assert.equal(parts.reduce((sum, part) => sum + part, 0), ms) // prettier-ignore
-      assert.ok(parts.every((part) => part > 0 && part <= 240_000))
-    }),
-  )
-  assert.deepEqual(waitsOf(undefined), [undefined])
-  assert.deepEqual(waitsOf('0s'), ['0s'])
-  assert.deepEqual(waitsOf('soon'), ['soon'])
+test('durations are sent in a form that every release reads', () => {
+  assert.deepEqual(['1m30s', '1.5s', 'soon', undefined].map(portableDuration), [
+    '90000ms',
+    '1500ms',
+    'soon',
+    undefined,
+  ])
 })

@@ -1,0 +1,126 @@
+import {
+  LeaseError,
+  LeaseHeldError,
+  LeaseLostError,
+  LeaseRequestError,
+  LeaseUnavailableError,
+} from './errors.ts'
+import { releaseEventually } from './lease.ts'
+import type { IssuedLease, Sidecar } from './sidecar.ts'
+import { pause, retry } from './timers.ts'
+import { LONGEST_WAIT_MS, backoffMs, periodOf, portableDuration } from './timing.ts'
+import type { LeaseTerms } from './types.ts'
+
+/** How long a request without a response is repeated once the wait is over. */
+const REPLAY_WITHIN_MS = 2_000
+
+/** The 503s that rule out a grant. */
+const NOT_GRANTED = /^urn:fencing-proxy:problem:lease-(busy|full)$/
+
+/** Gets a lease with most of its TTL left. Until `wait` has passed, only an invalid request or the signal ends it. */
+export async function acquire(sidecar: Sidecar, terms: LeaseTerms): Promise<IssuedLease> {
+  const { signal } = terms
+  return startOver(terms, async (wait) => {
+    const issued = await queue(sidecar, { ...terms, wait: wait() })
+    try {
+      const fresh = await refresh(sidecar, issued, signal)
+      signal?.throwIfAborted()
+      return fresh
+    } catch (error) {
+      // The caller never gets this lease and cannot release it.
+      void releaseEventually(sidecar, issued)
+      throw error
+    }
+  })
+}
+
+/**
+ * Repeats `attempt` for as long as `wait` lasts, if a lease that it got has ended before the caller could use it.
+ * Its argument returns the rest of the wait.
+ */
+export async function startOver<T>(
+  { wait, signal, onWait }: Omit<LeaseTerms, 'scope'>,
+  attempt: (rest: () => string | undefined) => Promise<T>,
+): Promise<T> {
+  const waitMs = periodOf(wait)
+  const endsAt = performance.now() + (waitMs ?? 0)
+  const restMs = () => Math.max(0, Math.ceil(endsAt - performance.now()))
+  for (let failures = 1; ; failures++) {
+    try {
+      return await attempt(() => (waitMs === undefined ? wait : `${restMs()}ms`))
+    } catch (error) {
+      signal?.throwIfAborted()
+      const hasEnded = error instanceof LeaseLostError || error instanceof LeaseUnavailableError
+      if (!hasEnded || restMs() === 0) throw error
+      onWait?.(error)
+      await pause(Math.min(backoffMs(failures, Math.random()), restMs()), signal)
+    }
+  }
+}
+
+/** Repeats one request for a lease until it is granted or `wait` has passed. */
+async function queue(sidecar: Sidecar, terms: LeaseTerms): Promise<IssuedLease> {
+  const { scope, holder, signal, onWait } = terms
+  const request = { scope, holder, ttl: portableDuration(terms.ttl), retrySecret: randomSecret() }
+  const waitMs = periodOf(terms.wait)
+  const beganAt = performance.now()
+  let restMs = waitMs ?? 0
+  let replayUntil: number | undefined
+  for (let tries = 1; ; tries++) {
+    // Only a refusal names the holder, so the first request does not wait if the caller wants to know.
+    const partMs = tries === 1 && onWait ? 0 : Math.min(Math.ceil(restMs), LONGEST_WAIT_MS)
+    const sentAt = performance.now()
+    try {
+      const wait = waitMs === undefined ? terms.wait : `${partMs}ms`
+      const issued = await sidecar.acquire({ ...request, wait }, signal)
+      // This may replay the grant of any earlier request.
+      return { ...issued, until: beganAt + issued.ttlMs }
+    } catch (error) {
+      signal?.throwIfAborted()
+      if (!isTemporary(error)) throw error
+      const isHeld = error instanceof LeaseHeldError
+      const spentMs = () => Math.max(performance.now() - sentAt, isHeld ? partMs : 0)
+      if (spentMs() < restMs) onWait?.(error)
+      else {
+        replayUntil ??= performance.now() + REPLAY_WITHIN_MS
+        const replays = sidecar.replaysGrants && mayBeGranted(error)
+        if (!replays || performance.now() >= replayUntil) throw error
+      }
+      // A balancer's timeout ends a long request. A pause after that would only delay the takeover.
+      if (!isHeld) await pause(Math.max(0, backoffMs(tries, Math.random()) - spentMs()), signal)
+      restMs = Math.max(0, restMs - spentMs())
+    }
+  }
+}
+
+/** The TTL counts from before any wait, so much of it may have passed. A renewal starts it again. */
+async function refresh(
+  sidecar: Sidecar,
+  issued: IssuedLease,
+  signal: AbortSignal | undefined,
+): Promise<IssuedLease> {
+  const { ttlMs, until } = issued
+  if (until - performance.now() > (ttlMs * 2) / 3) return issued
+  const renewed = await retry(ttlMs, ttlMs, signal, () => sidecar.renew(issued, signal))
+  if (renewed === undefined) throw new LeaseLostError(issued, 'over')
+  return renewed
+}
+
+/** Whether the same request may succeed later. */
+export function isTemporary(error: unknown): error is LeaseError {
+  if (error instanceof LeaseRequestError) return error.status === 408 || error.status === 429
+  return error instanceof LeaseError
+}
+
+/** Balancers and replicas report a lost response as 502, 503 or 504. */
+function mayBeGranted(error: LeaseError): boolean {
+  if (!(error instanceof LeaseUnavailableError)) return false
+  const { status, problem } = error
+  return status === undefined || (status >= 502 && !NOT_GRANTED.test(problem?.type ?? ''))
+}
+
+/** 128 random bits. */
+function randomSecret(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(16))
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
+}

@@ -1,0 +1,58 @@
+/** The fencing headers of requests and responses. */
+
+export const KEY_HEADER = 'Fencing-Key'
+export const SCOPE_HEADER = 'Fencing-Token-Scope'
+
+/** The most scopes that the proxy accepts in one write. */
+export const MAX_SCOPES = 100
+
+export interface ScopedToken {
+  readonly scope: string
+  readonly token: string
+}
+
+export interface HeaderSettings {
+  readonly tokenHeader: string
+  readonly sendScope: boolean
+  readonly key: string | undefined
+}
+
+export function headersOf(
+  pairs: readonly ScopedToken[],
+  { tokenHeader, sendScope, key }: HeaderSettings,
+): Record<string, string> {
+  const headers = { [tokenHeader]: pairs.map(({ token }) => token).join(', ') }
+  if (sendScope || pairs.length > 1) {
+    headers[SCOPE_HEADER] = pairs.map(({ scope }) => encodeScope(scope)).join(', ')
+  }
+  // A sealed token is its own proof.
+  if (key !== undefined && pairs.some(({ token }) => !token.includes('~')))
+    headers[KEY_HEADER] = key
+  return headers
+}
+
+/** Keys are checked early, because the error of `fetch` for an invalid header quotes its value. */
+export function isKey(text: string): boolean {
+  return /^[ -~]+$/.test(text)
+}
+
+/**
+ * Whether a `Fencing-Result` says that a write was refused because of a newer owner. The route chooses the
+ * error status. In observe mode, a write that succeeded can have such a result too.
+ */
+export function isOvertaken(result: unknown, status: number): result is 'stale' | 'superseded' {
+  return (result === 'stale' || result === 'superseded') && status >= 400
+}
+
+/** Undefined if `text` is not percent-encoded UTF-8. */
+export function decodeScope(text: string): string | undefined {
+  try {
+    return decodeURIComponent(text)
+  } catch {
+    return undefined
+  }
+}
+
+function encodeScope(scope: string): string {
+  return scope.replace(/[^\w/.~!$&'()*+;=:@-]+/g, encodeURIComponent)
+}

@@ -1,0 +1,44 @@
+import { LeaseUnavailableError } from './errors.ts'
+import { retryAfterMs } from './timing.ts'
+
+export type Timer = ReturnType<typeof setTimeout>
+
+/** A timer that does not keep a Node process alive. */
+export function background(ms: number, then: () => void): Timer {
+  const timer = setTimeout(then, ms)
+  // In browsers a timer is a number.
+  ;(timer as { unref?: () => void }).unref?.()
+  return timer
+}
+
+/** Repeats `attempt` while the service is unavailable. The last try begins after `withinMs`. */
+export async function retry<T>(
+  ttlMs: number,
+  withinMs: number,
+  signal: AbortSignal | undefined,
+  attempt: () => Promise<T>,
+): Promise<T> {
+  const lastAt = performance.now() + withinMs
+  for (;;) {
+    try {
+      return await attempt()
+    } catch (error) {
+      if (!(error instanceof LeaseUnavailableError) || performance.now() >= lastAt) throw error
+    }
+    const leftMs = lastAt - performance.now()
+    await pause(Math.min(retryAfterMs(ttlMs, Math.random()), leftMs), signal)
+  }
+}
+
+/** Ends early if `signal` is aborted. */
+export function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer)
+      signal?.removeEventListener('abort', end)
+      resolve()
+    }
+    const timer = setTimeout(end, ms)
+    signal?.addEventListener('abort', end)
+  })
+}
