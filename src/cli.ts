@@ -30,6 +30,7 @@ const ECHO_MS = 500
 const stopSignal = new Promise<NodeJS.Signals>((resolve) => {
   let first: { readonly signal: NodeJS.Signals; readonly at: number } | undefined
   const onSignal = (signal: NodeJS.Signals) => {
+    if (hooks.ownsSignals) return
     if (signal === 'SIGHUP' && hooks.reload !== undefined && hasTerminal === isatty(0)) {
       hooks.reload()
       return
@@ -91,7 +92,8 @@ const host: Host = {
     say(message)
     process.exitCode = EXIT_CODES[status]
   },
-  exit: (status, message) => exit(EXIT_CODES[status], message),
+  exit: (status, message) =>
+    exit(typeof status === 'number' ? status : EXIT_CODES[status], message),
 }
 
 if (serves) startStoreThread()

@@ -72,8 +72,13 @@ const program = await build({
   // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
   minifyWhitespace: true,
   lineLimit: 200,
-  // Each thread has a file of its own.
-  entryPoints: ['src/cli.ts', 'src/store/sqlite/worker.ts', 'src/telemetry/history/worker.ts'],
+  // Each thread and process has a file of its own.
+  entryPoints: [
+    'src/cli.ts',
+    'src/store/sqlite/worker.ts',
+    'src/telemetry/history/worker.ts',
+    'src/cli/commands/run/watchdog.ts',
+  ],
   outbase: 'src',
   splitting: true,
   // One level below `dist`, as `src/base/paths.ts` expects.
@@ -97,8 +102,27 @@ for (const file of ['index.html', 'icon.svg']) {
 }
 await writeFile(new URL('licenses.txt', dist), await licencesOf(program))
 await writeFile(new URL('page/licenses.txt', dist), await licencesOf(page))
+await buildCommonJsClient()
 await listPackages()
 await chmod(new URL('cli.js', dist), 0o755)
+
+/** The types are copied too, because TypeScript takes their module format from the nearest package.json. */
+async function buildCommonJsClient() {
+  await build({
+    ...common,
+    entryPoints: ['src/client/client.ts'],
+    outdir: 'dist/client/cjs',
+    format: 'cjs',
+    platform: 'node',
+    target: 'es2022',
+  })
+  const client = new URL('client/', dist)
+  await writeFile(new URL('cjs/package.json', client), '{ "type": "commonjs" }\n')
+  for (const name of await readdir(client)) {
+    if (name.endsWith('.d.ts'))
+      await copyFile(new URL(name, client), new URL(`cjs/${name}`, client))
+  }
+}
 
 /** Writes a CycloneDX SBOM, because vulnerability scanners cannot find packages in a bundle. */
 async function listPackages() {

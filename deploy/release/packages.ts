@@ -59,9 +59,8 @@ const DOCUMENTS = [
   ...['.github/CONTRIBUTING.md', '.github/SECURITY.md'],
 ]
 
-function layOutProgram(folder: string): void {
-  const isInstalled = (file: string) =>
-    !/^(dist\/(\.|client\b)|deploy\/(debian|release)\b)/.test(file)
+export function layOutProgram(folder: string): void {
+  const isInstalled = (file: string) => !/^(dist\/\.|deploy\/(debian|release)\b)/.test(file)
   for (const name of ['dist', ...DOCUMENTS]) {
     cpSync(name, path.join(folder, name), { recursive: true, filter: isInstalled })
   }
@@ -75,6 +74,7 @@ function layOutProgram(folder: string): void {
   write('man/fencing-proxy.1', 'manual')
   writeManifest(folder, {
     ...pick('name', 'version', 'description', 'license', 'type', 'engines', 'bin'),
+    ...pick('exports', 'typesVersions'),
     man: ['man/fencing-proxy.1'],
     dependencies: { 'better-sqlite3': MANIFEST.dependencies['better-sqlite3'] },
   })
@@ -89,7 +89,9 @@ export function layOutClient(folder: string): void {
     name: 'fencing-proxy-client',
     ...pick('version', 'license', 'type'),
     description: 'Takes leases from fencing-proxy, renews them, and adds their tokens to writes.',
-    exports: { types: './client.d.ts', default: './client.js' },
+    main: './cjs/client.js',
+    // Where `require` can load an ES module it does, so that a program has one copy of each error class.
+    exports: { 'module-sync': './client.js', require: './cjs/client.js', default: './client.js' },
     sideEffects: false,
   })
 }

@@ -11,10 +11,12 @@ export interface Host {
   /** Prints `message`, and sets the exit code. */
   readonly fail: (status: 'usage' | 'failed', message: string) => void
   /** Prints `message`, flushes the log, and ends the process. */
-  readonly exit: (status: 'clean' | 'failed', message?: string) => Promise<void>
+  readonly exit: (status: 'clean' | 'failed' | number, message?: string) => Promise<void>
 }
 
 export interface Hooks {
+  /** Set by a command that has its own signal handlers. */
+  ownsSignals?: true
   /** Called on SIGHUP. Without this hook, SIGHUP asks for a stop. */
   reload?: () => void
   /** Called first when the process exits with an error. Nothing may be admitted afterwards. */

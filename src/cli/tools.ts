@@ -1,10 +1,11 @@
-/** Adds the injector, store and admin commands, and connects them to the standard streams. */
+/** Adds the run, injector, store and admin commands, and connects them to the standard streams. */
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import type { Command } from 'commander'
 import { addConsoleCommands } from './commands/admin.ts'
 import { addInjectCommand } from './commands/inject.ts'
+import { addRunCommand } from './commands/run/command.ts'
 import type { RunningWebhook } from '../kubernetes/webhook.ts'
 import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from './commands/store.ts'
 import { version } from '../base/version.ts'
@@ -14,6 +15,7 @@ import { loadStoreSettings } from './settings.ts'
 
 export function addToolCommands(program: Command, host: Host): void {
   const { exitOnSignal, fail, say } = host
+  addRunCommand(program, host)
   addInjectCommand(program, {
     version: version(),
     read(file) {

@@ -1,0 +1,106 @@
+/** Starts the command under a watchdog, and passes signals on to it. */
+import { spawn, type ChildProcess } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { isatty } from 'node:tty'
+import { fileURLToPath } from 'node:url'
+import { asError, codeOf } from '../../../base/errors.ts'
+import { RUN_WATCHDOG } from '../../../base/paths.ts'
+import { EXIT, RunError, exitCodeOf } from './exit.ts'
+import { Processes, isInForeground } from './processes.ts'
+
+export const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const
+
+export interface Watchdog {
+  /** Marks the environment of the command's processes. */
+  readonly runId: string
+  watch(pid: number): void
+  close(): Promise<void>
+}
+
+export interface Child {
+  readonly exitCode: Promise<number>
+  readonly processes: Processes
+}
+
+export async function startWatchdog(graceMs: number): Promise<Watchdog> {
+  const runId = randomUUID()
+  const watchdog = spawn(process.execPath, [fileURLToPath(RUN_WATCHDOG), runId, `${graceMs}`], {
+    // It has to survive a SIGKILL to this process's group.
+    detached: true,
+    stdio: ['pipe', 'pipe', 'ignore'],
+    env: { ...process.env, NODE_OPTIONS: undefined },
+  })
+  const exited = once(watchdog, 'exit')
+  const isReady = await Promise.race([
+    once(watchdog.stdout, 'data').then(() => true),
+    exited.then(() => false),
+  ])
+  if (!isReady) throw new Error('the watchdog process did not start')
+  return {
+    runId,
+    watch: (pid) => void watchdog.stdin.write(`${pid}`),
+    async close() {
+      watchdog.kill('SIGKILL')
+      await exited
+    },
+  }
+}
+
+/** @throws RunError if the program cannot be started. */
+export async function startChild(
+  [program = '', ...args]: readonly string[],
+  env: NodeJS.ProcessEnv,
+  watchdog: Watchdog,
+): Promise<Child> {
+  // Node can give a child a process group only with a new session. That has no /dev/tty for password prompts.
+  const sharesTerminal = [0, 1, 2].some((fd) => isatty(fd)) && isInForeground()
+  // The command of a nested run also belongs to the outer one.
+  const runIds = `${env['FENCING_RUN_ID'] ?? ''} ${watchdog.runId}`.trim()
+  try {
+    const child = spawn(program, args, {
+      env: { ...env, FENCING_RUN_ID: runIds },
+      stdio: 'inherit',
+      detached: !sharesTerminal,
+    })
+    if (child.pid === undefined) throw asError((await once(child, 'error'))[0])
+    watchdog.watch(child.pid)
+    const processes = new Processes(watchdog.runId, child.pid)
+    passSignals(child, processes, sharesTerminal)
+    const exitCode = new Promise<number>((resolve) => {
+      child.once('exit', (code, signal) =>
+        resolve(signal === null ? (code ?? 1) : exitCodeOf(signal)),
+      )
+    })
+    return { exitCode, processes }
+  } catch (error) {
+    const code = codeOf(error)
+    if (code === 'ENOENT' || program === '')
+      throw new RunError(EXIT.notFound, `${program}: command not found`)
+    throw new RunError(
+      EXIT.notExecutable,
+      `${program}: cannot be executed (${code ?? asError(error).message})`,
+    )
+  }
+}
+
+function passSignals(child: ChildProcess, processes: Processes, sharesTerminal: boolean): void {
+  for (const signal of STOP_SIGNALS) {
+    process.on(signal, () => {
+      // The terminal has sent these to the command too. Many programs skip their cleanup at a second Ctrl-C.
+      const isTyped =
+        (signal === 'SIGINT' || signal === 'SIGQUIT') && sharesTerminal && isInForeground()
+      if (!isTyped) processes.signal(signal, 'SIGCONT')
+    })
+  }
+  // These would end a subprocess that does not expect them.
+  for (const signal of ['SIGUSR1', 'SIGUSR2'] as const) process.on(signal, () => child.kill(signal))
+  if (sharesTerminal) return
+  process.on('SIGWINCH', () => processes.signal('SIGWINCH'))
+  process.on('SIGTSTP', () => {
+    // The kernel discards SIGTSTP for a group whose parent is in another session.
+    processes.signal('SIGSTOP')
+    process.kill(process.pid, 'SIGSTOP')
+    processes.signal('SIGCONT')
+  })
+}

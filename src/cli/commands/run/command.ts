@@ -1,0 +1,50 @@
+/** Defines the subcommand `run`. */
+import type { Command } from 'commander'
+import type { Host } from '../../host.ts'
+import type { RunFlags } from './settings.ts'
+
+const AFTER_HELP = `
+Example:
+  fencing-proxy run --url http://127.0.0.1:8080 --scope /jobs/17 -- \\
+    curl -fT result {url}/jobs/17/result
+
+{url} and $FENCING_URL are a local URL that adds the token to each request.
+Exit codes: the command's own, or 75 the lease is held, 76 it was lost or a write
+was stale, 69 the proxy is unreachable, 124 --max-time, 2 usage.`
+
+export function addRunCommand(program: Command, host: Host): void {
+  const repeated = (value: string, earlier: readonly string[] = []) => [...earlier, value]
+  program
+    .enablePositionalOptions()
+    .command('run')
+    .description('run a command under a lease, and add the token to its requests')
+    .argument('<command...>', 'the program and its arguments')
+    .requiredOption('--url <url>', "the proxy's data port, such as http://127.0.0.1:8080")
+    .requiredOption('--scope <scope>', 'the scope to own, such as /jobs/17; repeatable', repeated)
+    .option('--ttl <duration>', "how long the lease lasts without a renewal (default: the proxy's)")
+    .option('--wait <duration>', 'how long to wait for the lease (default: not at all)')
+    .option('--holder <name>', 'the name that others see (default: host name and process id)')
+    .option('--grace <duration>', 'the time from SIGTERM to SIGKILL', '5s')
+    .option('--max-time <duration>', 'end the command after this time')
+    .option('--conflict-exit-code <number>', 'the exit code if the lease is held (default: 75)')
+    .option(
+      '--token <token>',
+      'send this token, and take no lease; once, or once for each scope',
+      repeated,
+    )
+    .option('--http-proxy', 'set http_proxy and HTTP_PROXY to the local URL')
+    .option('--host [name]', 'rewrite the Host header, to this name or to that of --url')
+    .option('--key-file <file>', "this client's key (default: $FENCING_KEY)")
+    .option('--tls-ca <file>', 'the CAs that verify the proxy, in PEM')
+    .option('--tls-cert <file>', 'the client certificate, in PEM')
+    .option('--tls-key <file>', 'its private key, in PEM')
+    .option('--prefix <path>', "the proxy's leases.prefix, if it was changed")
+    .option('--token-header <name>', "the proxy's token.header", 'Fencing-Token')
+    .option('--takeover-timeout <duration>', "the proxy's fence.takeoverTimeout, if above 70s")
+    .passThroughOptions()
+    .addHelpText('after', AFTER_HELP)
+    .action(async (command: string[], flags: RunFlags) => {
+      const { run } = await import('./run.ts')
+      await host.exit(await run(host, command, flags))
+    })
+}

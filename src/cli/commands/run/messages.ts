@@ -1,0 +1,92 @@
+/** The heads of the messages that `run` forwards, and its own responses. */
+import http from 'node:http'
+import type { Duplex } from 'node:stream'
+import type { RunSettings } from './settings.ts'
+
+/** Above the proxy's limits for requests and responses. */
+export const MAX_HEADER_BYTES = 1024 * 1024
+
+const HOP_BY_HOP = [
+  'connection',
+  'keep-alive',
+  'proxy-connection',
+  'upgrade',
+  'http2-settings',
+  'te',
+  'trailer',
+]
+
+type Header = [name: string, value: string]
+
+/**
+ * Copies the target and headers of `req` as they arrived. http-proxy would normalize the target, merge repeated
+ * headers and drop the framing of a chunked DELETE.
+ */
+export function copyHead(
+  req: http.IncomingMessage,
+  to: http.ClientRequest,
+  { url, host }: RunSettings,
+): void {
+  to.path = req.url ?? '/'
+  const headers = endToEnd(req)
+  const ownHost = hostOf(req)
+  if (to.hasHeader('content-length')) to.removeHeader('content-length')
+  for (const [name] of headers) to.removeHeader(name)
+  for (const [name, value] of headers) to.appendHeader(name, value)
+  if (host === undefined) return
+  to.setHeader('Host', host)
+  const destination = to.getHeader('destination')
+  if (typeof destination === 'string') {
+    to.setHeader('Destination', rebase(destination, ownHost, `${url.protocol}//${host}`))
+  }
+}
+
+/** The headers for the command, as alternating names and values. A redirect leads back to the local URL. */
+export function responseHeaders(
+  response: http.IncomingMessage,
+  req: http.IncomingMessage,
+  { host }: RunSettings,
+): string[] {
+  const ownHost = hostOf(req)
+  return endToEnd(response, 'transfer-encoding').flatMap(([name, value]) => [
+    name,
+    name.toLowerCase() === 'location' ? rebase(value, host ?? ownHost, `http://${ownHost}`) : value,
+  ])
+}
+
+/** Splits an absolute URL without normalizing it. */
+export function splitUrl(text = ''): { authority: string; rest: string } | undefined {
+  const [, authority, rest = ''] = /^[a-z][a-z\d+.-]*:\/\/([^/?#]*)(.*)$/is.exec(text) ?? []
+  return authority === undefined ? undefined : { authority, rest }
+}
+
+/** Responds with problem details. `to` is a socket after an upgrade or CONNECT. */
+export function refuse(to: http.ServerResponse | Duplex, status: number, detail: string): void {
+  const title = http.STATUS_CODES[status] ?? ''
+  const body = `${JSON.stringify({ title, status, detail })}\n`
+  const type = 'application/problem+json'
+  if (to instanceof http.ServerResponse) to.writeHead(status, { 'Content-Type': type }).end(body)
+  else
+    to.resume().end(
+      `HTTP/1.1 ${status} ${title}\r\nContent-Type: ${type}\r\nConnection: close\r\n\r\n${body}`,
+    )
+}
+
+function endToEnd({ rawHeaders }: http.IncomingMessage, ...dropped: string[]): Header[] {
+  const names = [...HOP_BY_HOP, ...dropped]
+  return rawHeaders.flatMap((name, index): Header[] =>
+    index % 2 === 0 && !names.includes(name.toLowerCase())
+      ? [[name, rawHeaders[index + 1] ?? '']]
+      : [],
+  )
+}
+
+function hostOf({ headersDistinct, socket }: http.IncomingMessage): string {
+  return headersDistinct['host']?.[0] ?? `${socket.localAddress ?? ''}:${socket.localPort ?? ''}`
+}
+
+/** Moves `url` to `origin` if it is at `authority`. */
+function rebase(url: string, authority: string, origin: string): string {
+  const parts = splitUrl(url)
+  return parts?.authority.toLowerCase() === authority.toLowerCase() ? origin + parts.rest : url
+}

@@ -1,0 +1,155 @@
+/** Validates the flags of `run`, and reads the files that they name. */
+import { readFile } from 'node:fs/promises'
+import { hostname } from 'node:os'
+import { MAX_DURATION_MS, formatDuration, parseDuration } from '../../../base/duration.ts'
+import { asError } from '../../../base/errors.ts'
+import { parseToken } from '../../../base/token.ts'
+import { MAX_SCOPES, isKey, type ScopedToken } from '../../../client/headers.ts'
+import type { ClientOptions, LeaseGroupTerms } from '../../../client/types.ts'
+import { CertificateError, readPem, type Pem } from '../../../http/net/certificate.ts'
+import { EXIT, RunError } from './exit.ts'
+
+export interface RunFlags {
+  readonly url: string
+  readonly scope: readonly string[]
+  readonly ttl?: string
+  readonly wait?: string
+  readonly holder?: string
+  readonly grace: string
+  readonly maxTime?: string
+  readonly conflictExitCode?: string
+  readonly token?: readonly string[]
+  readonly httpProxy?: true
+  readonly host?: string | true
+  readonly keyFile?: string
+  readonly tlsCa?: string
+  readonly tlsCert?: string
+  readonly tlsKey?: string
+  readonly prefix?: string
+  readonly tokenHeader: string
+  readonly takeoverTimeout?: string
+}
+
+export interface RunSettings {
+  readonly url: URL
+  /** Replaces the `Host` header. */
+  readonly host: string | undefined
+  readonly tls: Pem
+  readonly client: ClientOptions & { readonly tokenHeader: string }
+  readonly terms: LeaseGroupTerms
+  /** With these, no lease is taken. */
+  readonly tokens: readonly ScopedToken[] | undefined
+  readonly graceMs: number
+  readonly maxTimeMs: number | undefined
+  readonly conflictExitCode: number
+  readonly isHttpProxy: boolean
+}
+
+const LEASE_FLAGS = [
+  'ttl',
+  'wait',
+  'holder',
+  'conflictExitCode',
+  'prefix',
+  'takeoverTimeout',
+] as const
+
+/** @throws RunError that names the invalid flag. */
+export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Promise<RunSettings> {
+  const { scope: scopes, ttl, wait, prefix, tokenHeader, takeoverTimeout } = flags
+  const { holder = `${hostname()} (pid ${process.pid})`, conflictExitCode = `${EXIT.held}` } = flags
+  const url = URL.canParse(flags.url) ? new URL(flags.url) : undefined
+  if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
+    refuse('url', 'must have only a scheme, host and port, such as http://127.0.0.1:8080')
+  }
+  const host = flags.host === true ? url.host : flags.host
+  if (host !== undefined && !/^([\w.-]+|\[[\da-f:.]+\])(:\d+)?$/i.test(host)) {
+    refuse('host', 'must be a host with an optional port, such as api.example.com')
+  }
+  if (scopes.includes('')) refuse('scope', 'must not be empty')
+  if (scopes.length > MAX_SCOPES) refuse('scope', `can be given at most ${MAX_SCOPES} times`)
+  if (!/^\d+$/.test(conflictExitCode) || Number(conflictExitCode) > 255) {
+    refuse('conflictExitCode', 'must be a number from 0 to 255')
+  }
+  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(tokenHeader)) refuse('tokenHeader', 'must be a header name')
+  if (prefix !== undefined && !/^(\/[^/?#]+)+$/.test(prefix))
+    refuse('prefix', 'must be a path such as /_fencing')
+  for (const name of ['ttl', 'wait', 'takeoverTimeout'] as const)
+    durationOf(name, flags[name] ?? '0s')
+  const maxTimeMs = flags.maxTime === undefined ? undefined : durationOf('maxTime', flags.maxTime)
+  if (maxTimeMs === 0) refuse('maxTime', 'must be above 0; leave it out for no limit')
+  return {
+    url,
+    host,
+    tls: await readTls(flags, url),
+    client: { prefix, tokenHeader, takeoverTimeout, key: await readKey(flags, env) },
+    terms: { scopes, ttl, wait, holder },
+    tokens: tokensOf(flags),
+    graceMs: durationOf('grace', flags.grace),
+    maxTimeMs,
+    conflictExitCode: Number(conflictExitCode),
+    isHttpProxy: flags.httpProxy ?? false,
+  }
+}
+
+function durationOf(name: keyof RunFlags, text: string): number {
+  return (
+    parseDuration(text) ??
+    refuse(
+      name,
+      `must be a duration such as 15s or 1m30s, up to ${formatDuration(MAX_DURATION_MS)}`,
+    )
+  )
+}
+
+function tokensOf(flags: RunFlags): ScopedToken[] | undefined {
+  const { token: tokens, scope: scopes } = flags
+  if (tokens === undefined) return undefined
+  const unused = LEASE_FLAGS.find((name) => flags[name] !== undefined)
+  if (unused !== undefined) refuse(unused, 'cannot be used with --token, which takes no lease')
+  if (tokens.length !== 1 && tokens.length !== scopes.length) {
+    refuse('token', 'must be given once, or once for each --scope')
+  }
+  if (new Set(scopes).size < scopes.length) refuse('scope', 'names a scope twice')
+  return scopes.map((scope, index) => {
+    const token = tokens[index] ?? tokens[0] ?? ''
+    const isValid = parseToken(token.replace(/~[\w-]+$/, '')) !== undefined
+    return isValid ? { scope, token } : refuse('token', 'must be a token such as 42 or 3.42')
+  })
+}
+
+async function readKey({ keyFile }: RunFlags, env: NodeJS.ProcessEnv): Promise<string | undefined> {
+  const unreadable = (error: unknown) =>
+    refuse('keyFile', `cannot be read: ${asError(error).message}`)
+  const text =
+    keyFile === undefined ? env['FENCING_KEY'] : await readFile(keyFile, 'utf8').catch(unreadable)
+  // The proxy's own file has several keys during a rotation, and any of them is valid.
+  const key = text?.trim().split('\n')[0]?.trim()
+  if (key === undefined || isKey(key)) return key
+  const source = keyFile === undefined ? 'FENCING_KEY' : '--key-file'
+  throw new RunError(EXIT.usage, `${source} must hold a key of printable ASCII characters`)
+}
+
+async function readTls(
+  { tlsCa: ca, tlsCert: cert, tlsKey: key }: RunFlags,
+  url: URL,
+): Promise<Pem> {
+  if ((cert === undefined) !== (key === undefined))
+    refuse('tlsCert', 'and --tls-key need each other')
+  if (url.protocol !== 'https:' && (ca ?? cert) !== undefined) {
+    refuse('url', 'must begin with https:// if a --tls option is given')
+  }
+  try {
+    return await readPem({
+      ...(ca !== undefined && { ca }),
+      ...(cert !== undefined && key !== undefined && { cert, key }),
+    })
+  } catch (error) {
+    if (!(error instanceof CertificateError)) throw error
+    throw new RunError(EXIT.usage, `--tls-${error.setting}: ${error.message}`)
+  }
+}
+
+function refuse(name: keyof RunFlags, reason: string): never {
+  throw new RunError(EXIT.usage, `--${name.replace(/[A-Z]/g, '-$&').toLowerCase()} ${reason}`)
+}

@@ -1,0 +1,18 @@
+/**
+ * A process of its own that ends the command if `run` dies. `run` writes the command's process id to its standard
+ * input, and the kernel closes that pipe however `run` ends.
+ */
+import { text } from 'node:stream/consumers'
+import { Processes } from './processes.ts'
+
+const [runId = '', graceMs] = process.argv.slice(2)
+// Every environment would contain an empty id.
+if (!/^[\da-f-]{36}$/.test(runId)) throw new Error('Only "fencing-proxy run" starts this program.')
+
+// A service manager may signal all processes of a job.
+for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']) {
+  process.on(signal, () => undefined)
+}
+process.stdout.write('ready')
+const pid = await text(process.stdin)
+await new Processes(runId, pid === '' ? undefined : Number(pid)).end(Number(graceMs))

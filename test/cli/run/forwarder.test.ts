@@ -1,0 +1,164 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import http from 'node:http'
+import net from 'node:net'
+import path from 'node:path'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { describe, test } from 'node:test'
+import { WebSocket, WebSocketServer } from 'ws'
+import { selfSigned, selfSignedBy } from '../../support/certificate.ts'
+import { listenOn, startUpstream, temporaryFolder, write } from '../../support/harness.ts'
+import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
+
+/** Sends one request as written, and returns all that comes back. */
+function send(
+  local: URL,
+  line: string,
+  headers: readonly string[] = [],
+  body = '',
+): Promise<string> {
+  const socket = net.connect(Number(local.port), local.hostname)
+  socket.write(
+    [`${line} HTTP/1.1`, 'Host: Api:80', 'Connection: close', ...headers, '', body].join('\r\n'),
+  )
+  return text(socket)
+}
+
+const TOKEN = ['--token', '7']
+
+describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
+  test('forwards targets, headers and bodies as they are, and replaces only its own headers', async (t) => {
+    const { url, seen } = await startUpstream(
+      t,
+      ({ res }) => void res.writeHead(200, ['X-Two', 'a', 'X-Two', 'b']).end(),
+    )
+    const { local } = await startIdleRun(t, url, TOKEN, { FENCING_KEY: 'secret\n' })
+    for (const target of ['//a/../b/%2e/./\\c', '/a?', `/{a}?b='"&c=?`, '//[']) {
+      const response = await send(local, `GET ${target}`, [
+        'x-TWO: 1',
+        'x-TWO: 2',
+        'fencing-token: 99',
+      ])
+      assert.match(response, /X-Two: a\r\nX-Two: b/)
+      assert.equal(seen.at(-1)?.url, target)
+      assert.equal(
+        seen.at(-1)?.rawHeaders.join(' '),
+        'Host Api:80 x-TWO 1 x-TWO 2 Fencing-Token 7 Fencing-Token-Scope /jobs/17 Fencing-Key secret Connection keep-alive',
+      )
+    }
+    await send(local, 'DELETE /', ['Transfer-Encoding: chunked'], '1\r\na\r\n0\r\n\r\n')
+    await send(local, 'PUT /', ['Connection: Upgrade', 'Upgrade: h2c', 'Content-Length: 1'], 'b')
+    assert.deepEqual(
+      seen.slice(-2).map(({ body }) => body),
+      ['a', 'b'],
+    )
+
+    assert.match(await send(local, `PUT ${url}/a/../b`), /^HTTP\/1.1 200/)
+    assert.equal(seen.at(-1)?.url, '/a/../b')
+    const other = await startUpstream(t)
+    assert.match(await send(local, `PUT ${other.url}/`), /^HTTP\/1.1 403/)
+    assert.match(await send(local, `CONNECT 127.0.0.1:${other.port}`), /^HTTP\/1.1 405/)
+    assert.deepEqual([seen.length, other.connections], [7, 0])
+  })
+
+  test('--host rewrites Host and Destination, and leads redirects back', async (t) => {
+    const { url, seen } = await startUpstream(
+      t,
+      ({ res }) => void res.writeHead(307, { Location: 'https://jobs.example/c' }).end(),
+    )
+    const { local } = await startIdleRun(t, url, [...TOKEN, '--host', 'jobs.example'])
+    assert.match(
+      await send(local, 'MOVE /a', ['Destination: http://Api:80/b']),
+      /Location: http:\/\/Api:80\/c/,
+    )
+    assert.deepEqual(
+      [seen[0]?.headers.host, seen[0]?.headers['destination']],
+      ['jobs.example', 'http://jobs.example/b'],
+    )
+    await startRun(t, url, ['--host', 'jobs.example'], 'true').exits(69)
+    assert.deepEqual([seen[1]?.url, seen[1]?.headers.host], ['/_fencing/leases', 'jobs.example'])
+  })
+
+  test('streams in bounded memory, and passes on 100 Continue, early responses and truncation', async (t) => {
+    const server = http.createServer((req, res) => {
+      if (req.url === '/echo') req.pipe(res)
+      else if (req.url === '/early') res.writeHead(401).end('no')
+      else res.write('part', () => res.destroy())
+    })
+    t.after(() => server.close())
+    const { run, local } = await startIdleRun(
+      t,
+      `http://127.0.0.1:${await listenOn(server)}`,
+      TOKEN,
+    )
+    const MIB = 1024 * 1024
+    const mebibytes = (count: number) => Array<Buffer>(count).fill(Buffer.alloc(MIB))
+    const upload = http.request(`${local.origin}/echo`, {
+      method: 'PUT',
+      headers: { Expect: '100-continue' },
+    })
+    await once(upload, 'continue')
+    const sent = pipeline(mebibytes(300), upload)
+    const [response] = (await once(upload, 'response')) as [AsyncIterable<Buffer>]
+    let bytes = 0
+    for await (const chunk of response) bytes += chunk.length
+    await sent
+    assert.equal(bytes, 300 * MIB)
+    if (process.platform === 'linux') {
+      const peak = /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${run.child.pid}/status`, 'utf8'))?.[1]
+      assert.ok(Number(peak) * 1024 < bytes, `${peak} kB`)
+    }
+
+    const socket = net.connect(Number(local.port), local.hostname)
+    socket.write(`PUT /early HTTP/1.1\r\nHost: a\r\nContent-Length: ${32 * MIB}\r\n\r\n`)
+    await pipeline(mebibytes(32), socket)
+    assert.match(await text(socket), /^HTTP\/1.1 401/)
+
+    await assert.rejects(fetch(`${local.origin}/broken`).then((broken) => broken.text()))
+  })
+
+  test('carries WebSockets, and a stale handshake ends the run', async (t) => {
+    const { url, upstream, proxy } = await startFence(t, {})
+    new WebSocketServer({ server: upstream.server }).on('connection', (socket, { headers }) => {
+      socket.on('message', (data: Buffer) =>
+        socket.send(`${data.toString()} ${String(headers['fencing-token'])}`),
+      )
+    })
+    const { run, local } = await startIdleRun(t, url, TOKEN)
+    const socket = new WebSocket(`ws://${local.host}${SCOPE}`)
+    await once(socket, 'open')
+    socket.send('token')
+    assert.equal(String((await once(socket, 'message'))[0]), 'token 7')
+    await Promise.all([once(socket, 'close'), write(proxy.port, 8)])
+    await assert.rejects(once(new WebSocket(socket.url), 'open'), /409/)
+    await run.exits(76)
+  })
+
+  test('speaks TLS with a client certificate, and verifies the name of --url', async (t) => {
+    const server = await selfSigned(await temporaryFolder(t), 'IP:127.0.0.1')
+    const client = await selfSignedBy('/CN=worker-a', await temporaryFolder(t), 'DNS:worker-a')
+    const keyOf = (file: string) => path.join(file, '../tls.key')
+    const tls = { cert: server.file, key: keyOf(server.file), clientCa: client.file }
+    const { proxy, upstream } = await startFence(t, { leases: {}, tls })
+    const flags = [
+      '--tls-ca',
+      server.file,
+      '--tls-cert',
+      client.file,
+      '--tls-key',
+      keyOf(client.file),
+    ]
+    const { local } = await startIdleRun(t, `https://127.0.0.1:${proxy.port}`, flags)
+    assert.match(await send(local, `PUT ${SCOPE}`), /^HTTP\/1.1 200/)
+    assert.equal(upstream.seen[0]?.headers.host, 'Api:80')
+    const misnamed = await startIdleRun(t, `https://localhost:${proxy.port}`, [
+      ...flags,
+      ...TOKEN,
+      '--host',
+      '127.0.0.1',
+    ])
+    assert.match(await send(misnamed.local, `PUT ${SCOPE}`), /^HTTP\/1.1 502[^]*does not match/)
+  })
+})

@@ -1,0 +1,158 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { FencingClient } from '../../../src/client/client.ts'
+import { freePort } from '../../support/free-port.ts'
+import { until, write } from '../../support/harness.ts'
+import { pause } from '../../support/pause.ts'
+import { isStopped } from '../../support/stopped.ts'
+import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
+
+const put = (origin: string) => fetch(`${origin}${SCOPE}`, { method: 'PUT', body: 'x' })
+
+/** Processes that are hard to end: they ignore SIGTERM, leave the group or the session, or lack the environment. */
+const STUBBORN = `trap '' TERM; (env -i sleep 300 &)
+  ${process.platform === 'linux' ? '(env -i timeout 300 sleep 300 &); (setsid sleep 300 &)' : ''}
+  echo {url}`
+
+describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
+  test('the command gets its URL, token, scope and input, and keeps its exit code', async (t) => {
+    const { url, upstream, isHeld } = await startFence(t)
+    const run = startRun(
+      t,
+      url,
+      [],
+      'echo {url} $FENCING_URL $FENCING_TOKEN $FENCING_SCOPE; cat; exit 7',
+    )
+    const [local = '', variable, token = '', scope] = (await run.firstLine()).split(' ')
+    assert.deepEqual([variable, scope], [local, SCOPE])
+    assert.match(token, /^1~/)
+    if (process.platform === 'linux') assert.match(local, /^http:\/\/127\.[1-9]/)
+    assert.equal((await put(local)).status, 200)
+    assert.equal(upstream.seen[0]?.headers['fencing-token'], '1')
+    run.child.stdin.end('input')
+    await run.exits(7)
+    assert.match(run.stdout, /\ninput$/)
+    assert.equal(run.stderr, '')
+    assert.equal(await isHeld(), false)
+  })
+
+  test('a command that is killed, missing or not executable gets the exit code of a shell', async (t) => {
+    const { url, isHeld } = await startFence(t)
+    await startRun(t, url, [], 'kill -9 $$').exits(137)
+    await startRun(t, url, [], ['./no-such-program']).exits(127)
+    await startRun(t, url, [], ['./package.json']).exits(126)
+    assert.equal(await isHeld(), false)
+  })
+
+  test('a held lease is 75; a waiting run names the holder, obeys signals, and gets its turn', async (t) => {
+    const { url } = await startFence(t)
+    const lease = await new FencingClient(url).acquire({ scope: SCOPE, holder: 'worker-a' })
+    await startRun(t, url, [], 'exit 1').exits(75)
+    await startRun(t, url, ['--wait', '0.1s', '--conflict-exit-code', '0'], 'exit 1').exits(0)
+    const leaving = startRun(t, url, ['--wait', '1h'], 'echo ran')
+    const staying = startRun(t, url, ['--wait', '1h'], 'echo ran')
+    await until(() => leaving.stderr !== '' && staying.stderr !== '')
+    leaving.child.kill('SIGINT')
+    await leaving.exits(130)
+    await lease.release()
+    await staying.exits(0)
+    assert.deepEqual([leaving.stdout, staying.stdout], ['', 'ran\n'])
+    assert.equal(staying.stderr, 'fencing-proxy: waiting for /jobs/17. Held by worker-a.\n')
+  })
+
+  test('an unreachable proxy is 69, even if the command ignores the 502', async (t) => {
+    const url = `http://127.0.0.1:${await freePort()}`
+    const leased = startRun(t, url, [], 'true')
+    const { run, local } = await startIdleRun(t, url, ['--token', '1'])
+    assert.equal((await put(local.origin)).status, 502)
+    run.child.stdin.end()
+    for (const one of [run, leased]) {
+      await one.exits(69)
+      assert.match(one.stderr, /ECONNREFUSED/)
+    }
+  })
+
+  test('a scope that the proxy refuses is a usage error', async (t) => {
+    const { url, isHeld } = await startFence(t)
+    await startRun(t, url, ['--scope', '/tasks/1'], 'true').exits(2)
+    assert.equal(await isHeld(), false)
+  })
+
+  test('signals reach the command, which can still write while it stops', async (t) => {
+    const { url } = await startFence(t)
+    const signals = [
+      'SIGTERM',
+      'SIGINT',
+      'SIGHUP',
+      'SIGQUIT',
+      'SIGUSR1',
+      'SIGUSR2',
+      'SIGWINCH',
+    ] as const
+    const script = `for (const name of ${JSON.stringify(signals)}) process.on(name, () => console.log(name))
+      console.log('{url}', process.pid); process.stdin.resume()`
+    const run = startRun(t, url, [], [process.execPath, '-e', script])
+    const [local = '', pid] = (await run.firstLine()).split(' ')
+    run.child.kill('SIGTSTP')
+    await until(() => isStopped(Number(pid)) && isStopped(Number(run.child.pid)))
+    run.child.kill('SIGCONT')
+    await until(() => !isStopped(Number(pid)))
+    for (const signal of signals) {
+      run.child.kill(signal)
+      await until(() => run.stdout.includes(signal), signal)
+    }
+    assert.equal((await put(local)).status, 200)
+    run.child.stdin.end()
+    await run.exits(0)
+    assert.deepEqual(run.stdout.trim().split('\n').slice(1), signals)
+  })
+
+  test('after a pause past the lease, nothing is forwarded and every process ends', async (t) => {
+    const { url, upstream, isHeld } = await startFence(t)
+    const run = startRun(t, url, ['--ttl', '2s', '--grace', '100ms'], `${STUBBORN}; sleep 300`)
+    const local = await run.firstLine()
+    await pause(run.child)
+    const late = put(local).catch(() => undefined)
+    await until(async () => !(await isHeld()))
+    run.child.kill('SIGCONT')
+    await run.exits(76)
+    await late
+    assert.equal(upstream.seen.length, 0)
+    assert.match(run.stderr, /lease of \/jobs\/17 with token 1 is lost/)
+  })
+
+  test('no process outlives the command, or a kill -9 of the wrapper', async (t) => {
+    const { url } = await startFence(t)
+    await startRun(t, url, ['--grace', '100ms'], STUBBORN).exits(0)
+    const run = startRun(t, url, ['--grace', '100ms'], `${STUBBORN}; sleep 300`)
+    const local = await run.firstLine()
+    run.child.kill('SIGKILL')
+    await run.exits('SIGKILL')
+    await assert.rejects(put(local))
+  })
+
+  test('--max-time ends a paused command, and the lease is released only after its end', async (t) => {
+    const { url, upstream, isHeld } = await startFence(t)
+    const run = startRun(
+      t,
+      url,
+      ['--max-time', '1.5s', '--grace', '5m'],
+      `trap 'echo {url}; cat' TERM; kill -STOP $$`,
+    )
+    assert.equal((await put(await run.firstLine())).status, 409)
+    assert.equal(upstream.seen.length, 0)
+    assert.ok(await isHeld())
+    run.child.stdin.end()
+    await run.exits(124)
+    assert.equal(await isHeld(), false)
+  })
+
+  test('with --token, a stale write ends the command with 76', async (t) => {
+    const { url, proxy } = await startFence(t, {})
+    const { run, local } = await startIdleRun(t, url, ['--token', '41'])
+    assert.equal((await put(local.origin)).status, 200)
+    await write(proxy.port, 42)
+    assert.equal((await put(local.origin)).headers.get('Fencing-Result'), 'stale')
+    await run.exits(76)
+  })
+})
