@@ -56,7 +56,7 @@ export function withoutOrigin(target: string): string {
 export function readablePath(target: string): string {
   return withoutOrigin(target)
     .replace(/[?#].*/s, '')
-    .replace(/(leases\/+)[\w-]{24}(?![\w-])/g, '$1…')
+    .replace(/(leases\/+)(?:[\w-]{24}){1,2}(?![\w-])/g, '$1…')
 }
 
 /** Accepts origin-form, and absolute-form with http or https (RFC 9112, 3.2). Otherwise undefined. */
