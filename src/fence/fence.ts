@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
 import type { Sender } from '../base/sender.ts'
 import type { Barrier } from './barrier.ts'
-import { type KnownMark, MarkCache } from './mark-cache.ts'
+import { type KnownMark, MarkCache, type WarmLimits } from './mark-cache.ts'
 import type { PeerHooks, Replica } from './replica/replica.ts'
 import {
   ignoreStoreError,
@@ -72,6 +72,8 @@ export interface FenceSettings {
   readonly cachedMarks: number
   /** The replica may delete its presence in a scope that has been idle for this long. */
   readonly idleMs: number
+  /** It stays longer in clear scopes, unless their lease has ended. */
+  readonly warm?: WarmLimits | undefined
 }
 
 export interface FenceEvents {
@@ -127,8 +129,6 @@ export class Fence implements PeerHooks {
   /** By scope. */
   readonly #pending = new YoungMap<string, Pending>()
   #cancelTimeout: (() => void) | undefined
-  /** Scopes in which the store reported older writes at other replicas. */
-  readonly #blocked = new Set<string>()
   /** Scopes in which another replica waits for older writes of this one. */
   readonly #yielding = new Set<string>()
   /** Scopes whose presence in the store names an older token than the mark. */
@@ -147,7 +147,11 @@ export class Fence implements PeerHooks {
     this.#settings = settings
     this.#clock = clock
     this.#events = events
-    this.#marks = new MarkCache(settings().cachedMarks, (scope, mark) => this.#isUsed(scope, mark))
+    this.#marks = new MarkCache(
+      settings().cachedMarks,
+      (scope, mark) => this.#isUsed(scope, mark),
+      settings().warm?.scopes,
+    )
   }
 
   /**
@@ -232,10 +236,16 @@ export class Fence implements PeerHooks {
     void this.#barrier.whenYielded(scope).then(() => this.#yield(scope))
   }
 
-  notified(): void {
-    for (const scope of this.#blocked) {
-      if (this.#barrier.waitsElsewhere(scope)) this.#refresh(scope)
-      else this.#blocked.delete(scope)
+  leaveIfIdle(scope: string): void {
+    const mark = this.#marks.get(scope)
+    if (mark !== undefined) this.#isUsed(scope, mark, true)
+  }
+
+  notified(scopes: readonly string[]): void {
+    for (const scope of scopes) {
+      // A pending write may be about to wait.
+      if (this.#barrier.waitsElsewhere(scope) || this.#pending.has(scope)) this.#refresh(scope)
+      else this.#replica.stopWaiting(scope)
     }
   }
 
@@ -258,14 +268,14 @@ export class Fence implements PeerHooks {
     this.#yielding.delete(scope)
     const mark = this.#marks.get(scope)
     if (this.#barrier.has(scope) || this.#pending.has(scope)) this.#refresh(scope)
-    else if (mark !== undefined) this.#leave(scope, mark)
+    else if (mark !== undefined) this.#leave(scope, mark, true)
   }
 
-  #leave(scope: string, mark: KnownMark): void {
+  #leave(scope: string, mark: KnownMark, isWanted: boolean): void {
     mark.present = false
     mark.isClear = false
     this.#overlapped.delete(scope)
-    this.#replica.leave(scope)
+    this.#replica.leave(scope, isWanted)
   }
 
   /** Records where the older writes have ended. Otherwise the owner would wait for them after a restart. */
@@ -278,10 +288,21 @@ export class Fence implements PeerHooks {
   }
 
   /** Whether the scope has admitted, settling or pending writes. If not, deletes the presence there. */
-  #isUsed(scope: string, mark: KnownMark): boolean {
+  #isUsed(scope: string, mark: KnownMark, isWanted = false): boolean {
     if (this.#barrier.has(scope) || this.#pending.has(scope)) return true
-    if (mark.present) this.#leave(scope, mark)
+    if (mark.present) this.#leave(scope, mark, isWanted)
     return false
+  }
+
+  /** Leaves the warm scopes that have been idle for too long, or whose lease has ended. */
+  async #dropWarm(): Promise<void> {
+    const { warm, idleMs, leases } = this.#settings()
+    const due = this.#marks.age((warm?.ms ?? 0) / idleMs)
+    while (leases && due.length > 0) {
+      const scopes = due.splice(0, 1_000)
+      const leased = new Set(await this.#replica.leased(scopes))
+      for (const scope of scopes) if (!leased.has(scope)) this.#marks.dropIfWarm(scope)
+    }
   }
 
   /** Periodically drops idle marks, until the cache is empty. */
@@ -289,6 +310,7 @@ export class Fence implements PeerHooks {
     this.#cancelRotation = this.#clock.after(this.#settings().idleMs, () => {
       this.#cancelRotation = undefined
       this.#marks.rotate()
+      this.#dropWarm().catch(ignoreStoreError)
       if (!this.#marks.isEmpty) this.#rotateLater()
       this.#refreshPresences()
     })
@@ -483,8 +505,7 @@ export class Fence implements PeerHooks {
     }
     this.#barrier.overtake(scope, mark)
     // `older` is meaningful only if `token` is the mark.
-    if (isPresent && older) this.#blocked.add(scope)
-    else if (isPresent) this.#barrier.clear(scope)
+    if (isPresent && !older) this.#barrier.clear(scope)
     return this.#marks.set(scope, {
       token: mark,
       present: isPresent || known?.present === true,

@@ -17,38 +17,52 @@ export interface KnownMark {
   spentBy: string | undefined
 }
 
+/** How long, and in how many scopes, a replica stays present although they are idle. */
+export interface WarmLimits {
+  readonly ms: number
+  readonly scopes: number
+}
+
 /**
  * An approximate LRU cache of `limit` marks, in two generations. When the young map is full, it becomes
  * the old one. A mark that is not read before the next rotation is dropped, unless `isUsed` returns
  * true for it.
+ *
+ * Clear marks are first kept warm, up to `maxWarm` of them. So an owner that writes seldom, or to many replicas
+ * in turn, needs no commit.
  */
 export class MarkCache {
   #young = new Map<string, KnownMark>()
   #old = new Map<string, KnownMark>()
+  /** Longest idle first. `ticks` counts the calls of `age`. */
+  readonly #warm = new Map<string, { readonly mark: KnownMark; ticks: number }>()
+  readonly #maxWarm: number
   readonly #half: number
   /** How many marks the last rotation kept. If they counted, every new mark could cause a rotation. */
   #kept = 0
   readonly #isUsed: (scope: string, mark: KnownMark) => boolean
 
-  constructor(limit: number, isUsed: (scope: string, mark: KnownMark) => boolean) {
+  constructor(limit: number, isUsed: (scope: string, mark: KnownMark) => boolean, maxWarm = 0) {
+    this.#maxWarm = maxWarm
     this.#half = limit / 2
     this.#isUsed = isUsed
   }
 
   get isEmpty(): boolean {
-    return this.#young.size + this.#old.size === 0
+    return this.#young.size + this.#old.size + this.#warm.size === 0
   }
 
   get(scope: string): KnownMark | undefined {
     const young = this.#young.get(scope)
     if (young !== undefined) return young
-    const old = this.#old.get(scope)
+    const old = this.#old.get(scope) ?? this.#warm.get(scope)?.mark
     return old === undefined ? undefined : this.set(scope, old)
   }
 
   set(scope: string, mark: KnownMark): KnownMark {
     if (this.#young.size >= this.#half + this.#kept && !this.#young.has(scope)) this.rotate()
     this.#young.set(scope, mark)
+    if (this.#warm.size > 0) this.#warm.delete(scope)
     return mark
   }
 
@@ -58,13 +72,39 @@ export class MarkCache {
     this.#old = young
     this.#young = new Map()
     for (const [scope, mark] of dropped) {
-      if (!young.has(scope) && this.#isUsed(scope, mark)) this.#young.set(scope, mark)
+      if (young.has(scope)) continue
+      if (mark.isClear && this.#maxWarm > 0) this.#warm.set(scope, { mark, ticks: 0 })
+      else if (this.#isUsed(scope, mark)) this.#young.set(scope, mark)
+    }
+    for (const scope of this.#warm.keys()) {
+      if (this.#warm.size <= this.#maxWarm) break
+      this.dropIfWarm(scope)
     }
     this.#kept = this.#young.size
+  }
+
+  /**
+   * Drops the marks that have been warm for more than `maxTicks` calls. Returns the scopes that are due for a
+   * check: each after 1, 2, 4, 8 … calls.
+   */
+  age(maxTicks: number): string[] {
+    const due: string[] = []
+    for (const [scope, entry] of this.#warm) {
+      if (++entry.ticks > maxTicks) this.dropIfWarm(scope)
+      else if (Number.isInteger(Math.log2(entry.ticks))) due.push(scope)
+    }
+    return due
+  }
+
+  dropIfWarm(scope: string): void {
+    const mark = this.#warm.get(scope)?.mark
+    this.#warm.delete(scope)
+    if (mark !== undefined && this.#isUsed(scope, mark)) this.#young.set(scope, mark)
   }
 
   *entries(): Iterable<[string, KnownMark]> {
     yield* this.#young
     for (const entry of this.#old) if (!this.#young.has(entry[0])) yield entry
+    for (const [scope, { mark }] of this.#warm) yield [scope, mark]
   }
 }

@@ -26,6 +26,9 @@ const CACHED_MARKS = 50_000
  */
 const IDLE_MS = { shared: 10_000, alone: 60_000 }
 
+/** With a shared store, it stays longer where the owner may write again. That takes about 6 MB. */
+const WARM = { ms: 300_000, scopes: 20_000 }
+
 /** Everything that a reload or a renewed certificate can change. */
 export interface Snapshot extends ProxySettings {
   readonly certificates: Certificates
@@ -83,6 +86,7 @@ export class Settings {
         maxWaiting: fence.maxWaiting,
         cachedMarks: CACHED_MARKS,
         idleMs: store.type === 'sqlite' ? IDLE_MS.alone : IDLE_MS.shared,
+        warm: store.type === 'sqlite' ? undefined : WARM,
         commitTimeoutMs: Math.max(takeoverTimeoutMs, LEAST_COMMIT_MS),
         leases: leases !== undefined,
       },

@@ -6,6 +6,7 @@ import {
   type LeaseRow,
   type LeaseTerms,
   type MarkRow,
+  type Notice,
   type Raise,
   type Raised,
   type Refused,
@@ -38,7 +39,7 @@ export class MemoryStore implements SharedStore {
   readonly #scopes = new Map<string, Scope>()
   readonly #sessions = new Map<string, { number: bigint; about: string }>()
   readonly #evicted = new Set<string>()
-  readonly #listeners: (() => void)[] = []
+  readonly #listeners: ((notice?: Notice) => void)[] = []
   #leader: string | undefined
   #key: Buffer | undefined
   #isHalted = false
@@ -51,18 +52,19 @@ export class MemoryStore implements SharedStore {
     const refused = this.#begin(commit)
     if (refused !== undefined) return { refused }
     const { session, evicts, leads, leaves, returns, raises, keeps, forgets } = commit
-    let shouldNotify = false
-    for (const each of evicts) if (this.#evict(each)) shouldNotify = true
+    for (const each of evicts) if (this.#evict(each)) this.#notify()
     if (leads !== undefined && this.#isVacant(leads.over)) this.#leader = session
     const isLeader = this.#leader === session
-    for (const scope of leaves) if (this.#leave(scope, session)) shouldNotify = true
+    for (const scope of leaves)
+      if (this.#leave(scope, session)) this.#notify({ kind: 'released', scope })
     for (const { scope, by } of returns) {
       const found = this.#scopes.get(scope)
       if (found?.spentBy === by) found.spentBy = undefined
     }
+    const blockers = new Map<string, readonly string[]>()
     const raised = raises.map((raise) => {
-      const { response, notifies } = this.#raise(session, raise, isLeader)
-      if (notifies) shouldNotify = true
+      const { response, older } = this.#raise(session, raise, isLeader)
+      if (response.older) blockers.set(raise.scope, older)
       return response
     })
     for (const lease of isLeader ? keeps : []) {
@@ -73,11 +75,10 @@ export class MemoryStore implements SharedStore {
       const found = this.#scopes.get(scope)
       if (found?.lease?.token === token) found.lease = undefined
     }
-    if (shouldNotify) for (const notify of this.#listeners) notify()
-    return { raised, wanted: this.#wanted(session), sessions: this.#others(session), leader: this.#leader } // prettier-ignore
+    return { raised, blockers, wanted: this.#wanted(session), sessions: this.#others(session), leader: this.#leader } // prettier-ignore
   }
 
-  listen(notify: () => void): void {
+  listen(notify: (notice?: Notice) => void): void {
     this.#listeners.push(notify)
   }
 
@@ -111,6 +112,11 @@ export class MemoryStore implements SharedStore {
     await this.#open()
     const found = this.#scopes.get(scope)
     return found?.lease?.token === found?.mark ? found?.lease : undefined
+  }
+
+  async leased(scopes: readonly string[]): Promise<string[]> {
+    await this.#open()
+    return scopes.filter((scope) => this.#scopes.get(scope)?.lease !== undefined)
   }
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
@@ -182,11 +188,7 @@ export class MemoryStore implements SharedStore {
     return wanted
   }
 
-  #raise(
-    session: string,
-    raise: Raise,
-    isLeader: boolean,
-  ): { response: Raised; notifies: boolean } {
+  #raise(session: string, raise: Raise, isLeader: boolean): { response: Raised; older: string[] } {
     const { scope: name, to, oldest, rises, spentBy, by: raisedBy } = raise
     const scope = this.#scopes.get(name)
     const from = highest(scope?.mark, this.#floor)
@@ -215,11 +217,19 @@ export class MemoryStore implements SharedStore {
     present.presences.set(session, next)
     const older = [...present.presences].filter(([s, { oldest: o }]) => s !== session && o < token)
     const unnotified = older.filter(([, { wanted }]) => !wanted)
-    for (const [, presence] of unnotified) presence.wanted = true
+    for (const [other, presence] of unnotified) {
+      presence.wanted = true
+      this.#notify({ kind: 'wanted', scope: name, session: other })
+    }
+    if (becameNewer) this.#notify({ kind: 'released', scope: name })
     return {
       response: { mark: token, from, older: older.length > 0, spent },
-      notifies: becameNewer || unnotified.length > 0,
+      older: older.map(([other]) => other),
     }
+  }
+
+  #notify(notice?: Notice): void {
+    for (const notify of this.#listeners) notify(notice)
   }
 
   #wanted(session: string): Committed['wanted'] {
@@ -246,8 +256,8 @@ export class MemoryStore implements SharedStore {
   }
 }
 
-function unchanged(mark: Token | undefined): { response: Raised; notifies: boolean } {
-  return { response: { mark, from: mark, older: false, spent: false }, notifies: false }
+function unchanged(mark: Token | undefined): { response: Raised; older: string[] } {
+  return { response: { mark, from: mark, older: false, spent: false }, older: [] }
 }
 
 /** The token of a new lease, or undefined if the scope has used up its tokens. */

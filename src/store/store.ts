@@ -43,9 +43,9 @@ export interface Store {
   /**
    * Calls `notify` when a commit may return something new: another session is waiting for a presence of
    * this one, or a presence that this one waits for has changed. Notifications may be late, duplicated
-   * or lost. They only reduce latency.
+   * or lost. They only reduce latency. Without a `notice`, any scope may have changed.
    */
-  listen(notify: () => void): void
+  listen(notify: (notice?: Notice) => void): void
 
   /** The mark of one scope, or undefined if it has none. Rejects with a `StoreError`. */
   read(scope: string): Promise<MarkRow | undefined>
@@ -64,6 +64,9 @@ export interface Store {
 
   /** The lease of one scope, if its token is still the mark. Rejects with a `StoreError`. */
   lease(scope: string): Promise<LeaseRow | undefined>
+
+  /** Those of up to 1,000 scopes that have a stored lease. Rejects with a `StoreError`. */
+  leased?(scopes: readonly string[]): Promise<string[]>
 
   /**
    * Returns the key with which all replicas seal tokens. Stores `fresh` as the key if there is none
@@ -84,6 +87,13 @@ export interface Store {
   /** Later calls reject. Pending calls may still take effect. Never rejects. */
   close(): Promise<void>
 }
+
+/** A hint at what has changed. Nothing is admitted or refused because of it. */
+export type Notice =
+  /** A newer owner waits for the presence of `session`. */
+  | { readonly kind: 'wanted'; readonly scope: string; readonly session: string }
+  /** A wanted presence has risen or is gone. */
+  | { readonly kind: 'released'; readonly scope: string }
 
 /** One transaction. Its operations are applied in the order in which they are declared here. */
 export interface Commit {
@@ -154,6 +164,8 @@ export interface Committed {
   readonly refused?: undefined
   /** In the order of the commit's raises. */
   readonly raised: readonly Raised[]
+  /** By scope: the sessions that made a raise report `older`. A store need not name them. */
+  readonly blockers?: ReadonlyMap<string, readonly string[]>
   /** The scopes in which another session is waiting for this one's older writes, with their marks. */
   readonly wanted: readonly { readonly scope: string; readonly mark: Token }[]
   /** All other sessions in the store, including dead ones that are not yet evicted. */

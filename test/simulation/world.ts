@@ -8,6 +8,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
+  type Notice,
   type Store,
   type Refused,
 } from '../../src/store/store.ts'
@@ -192,9 +193,10 @@ export class Link implements Store {
     if (arrives && sent !== undefined) await this.#take(sent.commit).catch(() => undefined)
   }
 
-  listen(notify: () => void): void {
+  listen(notify: (notice?: Notice) => void): void {
     // An exclusive store sends no notifications.
-    if (this.#limitMs !== Infinity) this.#store.listen(() => this.#process.do(notify))
+    if (this.#limitMs !== Infinity)
+      this.#store.listen((notice) => this.#process.do(() => notify(notice)))
   }
   read = (scope: string) => this.#store.read(scope)
   list = (prefix: string, after: string | undefined, limit: number) =>
@@ -305,6 +307,7 @@ export class World {
     const settings = {
       ...SETTINGS,
       ...{ commitTimeoutMs: takeoverTimeoutMs, leases, cachedMarks: 2, idleMs: 70 },
+      ...(isShared && { warm: { ms: 140, scopes: 1 } }),
     }
     const fence = (this.#parts.fence ?? ((...args) => new Fence(...args)))(
       ...([replica, barrier, () => settings, clock, { takeover: () => undefined }] as const),

@@ -215,13 +215,14 @@ function withoutTimes(lease: LeaseRow | undefined): Partial<LeaseRow> | undefine
 
 type HttpResponse = Committed | Refused | 'rejected'
 
-/** The response without what the contract leaves open: the order of scopes and sessions. */
+/** The response without what the contract leaves open: the blockers, and the order of scopes and sessions. */
 async function responseOf(store: Store, commit: Commit): Promise<HttpResponse> {
   try {
     const response = await store.commit(commit)
     if (response.refused !== undefined) return response
     return {
       ...response,
+      blockers: new Map(),
       wanted: [...response.wanted].sort((a, b) => compareBytes(a.scope, b.scope)),
       sessions: [...response.sessions].sort((a, b) => compareBytes(a.session, b.session)),
     }

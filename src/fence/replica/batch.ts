@@ -28,7 +28,9 @@ export const NO_CHANGES: Batch = { changes: [], leaves: [] }
 export class Changes {
   /** In arrival order. */
   readonly #queue: Change[] = []
-  /** Presences to delete. All other changes have priority. */
+  /** Presences to delete that another replica waits for. */
+  readonly #wantedLeaves = new Set<string>()
+  /** Other presences to delete. */
   readonly #leaves = new Set<string>()
   readonly #maxSize: number
   /** The size limit of the next batch. It shrinks after a failure, and grows after a success. */
@@ -42,7 +44,7 @@ export class Changes {
   }
 
   get isEmpty(): boolean {
-    return this.#queue.length + this.#leaves.size === 0
+    return this.#queue.length + this.#wantedLeaves.size + this.#leaves.size === 0
   }
 
   /** Whether a caller is waiting for a change. None waits for `leave`. */
@@ -51,29 +53,48 @@ export class Changes {
   }
 
   add(change: Change): void {
-    if (change.do === 'raise' && this.#leaves.size > 0) this.#leaves.delete(change.raise.scope)
+    if (change.do === 'raise') this.#cancelLeave(change.raise.scope)
     this.#queue.push(change)
   }
 
-  leave(scope: string): void {
-    this.#leaves.add(scope)
+  leave(scope: string, isWanted: boolean): void {
+    if (isWanted) {
+      this.#leaves.delete(scope)
+      this.#wantedLeaves.add(scope)
+    } else if (!this.#wantedLeaves.has(scope)) this.#leaves.add(scope)
   }
 
-  /** Dequeues the next batch. Call `succeeded` or `failed` with it. */
+  /** The session is about to end, which deletes all its presences. */
+  dropLeaves(): void {
+    this.#wantedLeaves.clear()
+    this.#leaves.clear()
+  }
+
+  #cancelLeave(scope: string): void {
+    if (this.#wantedLeaves.size > 0) this.#wantedLeaves.delete(scope)
+    if (this.#leaves.size > 0) this.#leaves.delete(scope)
+  }
+
+  /**
+   * Dequeues the next batch. Call `succeeded` or `failed` with it. Leaves and other changes may each claim half
+   * of it, so neither starves. A raise causes at most one leave, so leaves cannot pile up.
+   */
   take(): Batch {
-    const changes = this.#queue.splice(0, this.#limit)
+    const room = Math.max(this.#limit - this.#queue.length, Math.floor(this.#limit / 2))
     const leaves: string[] = []
-    for (const scope of this.#leaves) {
-      if (changes.length + leaves.length >= this.#limit) break
-      leaves.push(scope)
-      this.#leaves.delete(scope)
+    for (const scopes of [this.#wantedLeaves, this.#leaves]) {
+      for (const scope of scopes) {
+        if (leaves.length === room) break
+        leaves.push(scope)
+        scopes.delete(scope)
+      }
     }
-    return { changes, leaves }
+    return { changes: this.#queue.splice(0, this.#limit - leaves.length), leaves }
   }
 
   /** `raised` has the results of the batch's raises, in order. */
-  succeeded({ changes }: Batch, raised: readonly Raised[]): void {
-    if (changes.length === 0) return
+  succeeded({ changes, leaves }: Batch, raised: readonly Raised[]): void {
+    if (changes.length + leaves.length === 0) return
     this.#limit = Math.min(2 * this.#limit, this.#maxSize)
     let next = 0
     for (const change of changes) {

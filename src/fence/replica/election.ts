@@ -20,6 +20,8 @@ export class Election {
   #role: 'follower' | 'leader' | 'resigned' = 'follower'
   /** The leader's session, as of the last commit. */
   #leader: string | undefined
+  #renewalsEndedAt = Infinity
+  #succession: { readonly result: Promise<boolean>; end(hasChanged: boolean): void } | undefined
 
   constructor(session: Session, peers: Peers) {
     this.#session = session
@@ -40,17 +42,54 @@ export class Election {
   }
 
   /**
+   * For a leader: no lease was renewed between this time and its election, because the previous leader's
+   * session had expired. Infinity if that is unknown.
+   */
+  get renewalsEndedAt(): number {
+    return this.#renewalsEndedAt
+  }
+
+  /**
+   * Defined while there is no leader, or one that this replica has never seen alive, as after a start.
+   * Resolves to true when the leader changes, and to false when it proves alive or this session ends.
+   */
+  get succession(): Promise<boolean> | undefined {
+    if (this.#role !== 'follower' || !this.#session.isValid || this.#isLeaderAlive) return undefined
+    if (this.#succession === undefined) {
+      let end: (hasChanged: boolean) => void = () => undefined
+      const result = new Promise<boolean>((resolve) => (end = resolve))
+      this.#succession = { result, end }
+    }
+    return this.#succession.result
+  }
+
+  /**
    * A bid for the next commit, if there is no leader or it has been silent for its session TTL. There is
    * no wait for `settle`: presences protect the writes, and a short lease has to survive its leader.
    */
   bid(now: number): Commit['leads'] {
     if (this.#role === 'resigned' || this.#leader === this.#session.id) return undefined
+    // After a lapse, it first has to learn who has led meanwhile.
+    if (!this.#session.isValid) return undefined
     const over = this.#peers.find(this.#leader)
     return over === undefined || over.since + over.about.sessionTtlMs <= now ? { over } : undefined
   }
 
-  /** Notes which session is the leader. Undefined if there is none, or if that is unknown. */
+  /** The session has lapsed. Even if this replica is still the leader afterwards, it reads the leases again. */
+  lapse(now: number): void {
+    const renewalsEndedAt = this.isLeader ? now : Infinity
+    this.#endSuccession(false)
+    this.follow(undefined)
+    this.#renewalsEndedAt = renewalsEndedAt
+  }
+
+  /** Notes the leader in a response, if there is one. Call it before that response renews the session. */
   follow(leader: string | undefined): void {
+    const peer = this.#peers.find(leader)
+    if (peer !== undefined) this.#renewalsEndedAt = peer.since + peer.about.sessionTtlMs
+    else if (leader === undefined && (this.isLeader || !this.#session.isValid))
+      this.#renewalsEndedAt = Infinity
+    if (leader !== this.#leader || this.#isLeaderAlive) this.#endSuccession(leader !== this.#leader)
     this.#leader = leader
     if (this.#role !== 'resigned') this.#become(leader === this.#session.id ? 'leader' : 'follower')
   }
@@ -58,6 +97,7 @@ export class Election {
   /** This replica never leads again. */
   resign(): void {
     this.#become('resigned')
+    this.#endSuccession(false)
   }
 
   /** Whether it has resigned, but the store still names it as the leader. */
@@ -85,6 +125,15 @@ export class Election {
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
     }
+  }
+
+  get #isLeaderAlive(): boolean {
+    return this.#peers.find(this.#leader)?.hasAdvanced === true
+  }
+
+  #endSuccession(hasChanged: boolean): void {
+    this.#succession?.end(hasChanged)
+    this.#succession = undefined
   }
 
   #become(role: 'follower' | 'leader' | 'resigned'): void {

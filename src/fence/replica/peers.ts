@@ -19,6 +19,8 @@ export interface Peer {
   readonly number: bigint
   /** When this number was first seen. */
   readonly since: number
+  /** Whether this replica has seen its number rise. If not, it may have been dead all along. */
+  readonly hasAdvanced: boolean
   readonly about: SessionInfo
 }
 
@@ -57,7 +59,13 @@ export class Peers {
         met.set(session, known)
         continue
       }
-      const peer = { session, number, since: now, about: this.#read(about) }
+      const peer = {
+        session,
+        number,
+        since: now,
+        hasAdvanced: known !== undefined,
+        about: this.#read(about),
+      }
       if (known !== undefined) this.#compare(known, peer)
       met.set(session, peer)
     }
@@ -71,6 +79,11 @@ export class Peers {
     }
     this.#compareNames()
     return true
+  }
+
+  /** Whether a known session is missing in `sessions`. */
+  anyHasEnded(sessions: readonly Session[]): boolean {
+    return sessions.filter(({ session }) => this.#all.has(session)).length < this.#all.size
   }
 
   /** The store now has this metadata. Call it before passing that commit's response to `meet`. */

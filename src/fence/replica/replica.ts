@@ -5,6 +5,7 @@ import {
   type Commit,
   type Committed,
   type LeaseRow,
+  type Notice,
   type Raise,
   type Raised,
   type Refused,
@@ -23,6 +24,7 @@ import {
 import { Election, type Leader } from './election.ts'
 import { Peers, type Peer, type SessionInfo } from './peers.ts'
 import { CLOCK_ERROR, Session, type SessionSettings } from './session.ts'
+import { Waits } from './waits.ts'
 
 /**
  * The commit loop of one replica. It sends the fence's changes to the store, one commit at a time. Each
@@ -51,8 +53,10 @@ export interface PeerHooks {
    * until they have ended and the store knows it.
    */
   wanted(scope: string, mark: Token): void
-  /** Writes at other replicas may have ended, so waiting writes should ask again. */
-  notified(): void
+  /** Another replica seems to wait in `scope`. Leaving it now, if it is idle, saves a commit. */
+  leaveIfIdle?(scope: string): void
+  /** Older writes at other replicas may have ended. For each scope: raise again, or call `stopWaiting`. */
+  notified(scopes: readonly string[]): void
   /** The session has lapsed: every write must be aborted. */
   abortAll(): void
   /** The session was deleted, with all its presences. */
@@ -100,6 +104,7 @@ export class Replica {
   readonly #peers: Peers
   readonly #announcement: Announcement
   readonly #changes: Changes
+  readonly #waits: Waits
   readonly #onOpened: (() => void)[] = []
   /** Spent tokens to return once the session is valid again: their scopes by spender. */
   readonly #owed = new Map<string, string>()
@@ -112,8 +117,10 @@ export class Replica {
   #isStopping = false
 
   #loop: 'idle' | 'scheduled' | Promise<void> = 'idle'
-  /** A notification came after the last commit was sent, so its response may be out of date. */
-  #wasNotified = false
+  /** They are handled between commits, because one may arrive before the response that it outdates. */
+  readonly #notices: (Notice | undefined)[] = []
+  /** When all waits are checked next, in case a notification was lost. */
+  #checkWaitsAt = -Infinity
   /** When the pending commit was sent. */
   #sentAt = Infinity
   #renewAt = -Infinity
@@ -143,8 +150,9 @@ export class Replica {
     })
     this.#election = new Election(this.#session, this.#peers)
     this.#changes = new Changes(store.maxRaises)
-    store.listen(() => {
-      this.#wasNotified = true
+    this.#waits = new Waits(this.#peers)
+    store.listen((notice) => {
+      this.#notices.push(notice)
       this.#schedule()
     })
   }
@@ -176,6 +184,7 @@ export class Replica {
     this.#isStopping = true
     // It was never started, so there is no session to end.
     if (this.#hooks === undefined) return this.#store.close()
+    if (clean && settlingMs === 0 && this.#isShared) this.#changes.dropLeaves()
     if (this.#loop instanceof Promise) await this.#loop
     await this.#run()
     this.#changes.rejectAll(new StoreError('the store is closed'))
@@ -215,7 +224,13 @@ export class Replica {
 
   /** The address of the leader, if that is another replica. */
   get leaderAddress(): string | undefined {
-    return this.#election.leaderAddress
+    const { leaderAddress } = this.#election
+    // That would be an earlier run of this replica.
+    return leaderAddress === this.address ? undefined : leaderAddress
+  }
+
+  get election(): Pick<Election, 'succession' | 'renewalsEndedAt'> {
+    return this.#election
   }
 
   /** Where the other replicas reach this one. */
@@ -270,9 +285,17 @@ export class Replica {
     return new Promise((resolve, reject) => this.#add({ do: 'raise', raise, resolve, reject }))
   }
 
-  /** Deletes the presence in a scope. If the commit fails, other replicas ask when they need the scope. */
-  leave(scope: string): void {
-    this.#changes.leave(scope)
+  /** No write waits for other replicas in this scope any more. */
+  stopWaiting(scope: string): void {
+    this.#waits.delete(scope)
+  }
+
+  /**
+   * Deletes the presence in a scope, ahead of others if it `isWanted`. If the commit fails, other replicas ask
+   * when they need the scope.
+   */
+  leave(scope: string, isWanted = false): void {
+    this.#changes.leave(scope, isWanted)
     this.#schedule()
   }
 
@@ -304,6 +327,11 @@ export class Replica {
   /** Reads a page of the stored leases. */
   leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
     return this.#store.leases(after, limit)
+  }
+
+  /** Those of the scopes that may have a lease. Rejects with a `StoreError`. */
+  async leased(scopes: readonly string[]): Promise<readonly string[]> {
+    return (await this.#store.leased?.(scopes)) ?? scopes
   }
 
   #change(what: SimpleChange): Promise<void> {
@@ -343,15 +371,15 @@ export class Replica {
       const now = this.#clock.now()
       // The session's timer stands still while the machine is suspended.
       this.#session.expireIfDue()
+      const wasNotified = this.#notices.length > 0 && this.#handleNotices()
       const onlyRenews = this.#mustOnlyRenew
       const announces = !onlyRenews && this.#announcement.isPending
       const silent = onlyRenews ? [] : this.#peers.silentAt(now)
-      const isDue = this.#wasNotified || announces || silent.length > 0 || now >= this.#renewAt
+      const isDue = wasNotified || announces || silent.length > 0 || now >= this.#renewAt
       if (!isDue && (onlyRenews || this.#changes.isEmpty)) break
-      this.#wasNotified = false
       this.#sentAt = now
       const batch = onlyRenews ? NO_CHANGES : this.#changes.take()
-      await this.#commit(batch, silent, isDue)
+      await this.#commit(batch, silent)
       for (let turns = batch.changes.length > 1 ? BUSY_TURNS : 1; turns > 0; turns--) {
         await new Promise<void>((resolve) => this.#clock.afterReading(resolve))
       }
@@ -359,6 +387,25 @@ export class Replica {
     this.#sentAt = Infinity
     this.#loop = 'idle'
     this.#wakeWhenDue()
+  }
+
+  /** Returns whether a commit is needed to learn more. */
+  #handleNotices(): boolean {
+    let needsCommit = false
+    const released = new Set<string>()
+    for (const notice of this.#notices.splice(0)) {
+      if (notice === undefined) {
+        this.#checkWaitsAt = -Infinity
+        needsCommit = true
+      } else if (notice.kind === 'released') {
+        if (this.#waits.has(notice.scope)) released.add(notice.scope)
+      } else if (notice.session === this.#session.id) {
+        this.#hooks?.leaveIfIdle?.(notice.scope)
+        needsCommit = true
+      }
+    }
+    if (released.size > 0) this.#hooks?.notified([...released])
+    return needsCommit
   }
 
   #wakeWhenDue(): void {
@@ -369,8 +416,7 @@ export class Replica {
     this.#cancelWake = this.#clock.after(next - this.#clock.now(), () => this.#schedule())
   }
 
-  /** `notifies`: writes that wait for other replicas should ask again afterwards. */
-  async #commit(batch: Batch, silent: readonly Peer[], notifies: boolean): Promise<void> {
+  async #commit(batch: Batch, silent: readonly Peer[]): Promise<void> {
     const commit = this.#draft(batch, silent)
     const info = this.#announcement.wanted
     try {
@@ -382,6 +428,8 @@ export class Replica {
         return
       }
       if (info !== this.#announcement.stored) this.#peers.told(info)
+      this.#waits.record(commit.raises, response)
+      if (this.#peers.anyHasEnded(response.sessions)) this.#checkWaitsAt = -Infinity
       if (!this.#peers.meet(response.sessions)) {
         this.#onRefused('lost', batch)
         return
@@ -389,7 +437,9 @@ export class Replica {
       this.#reportEvicted(silent)
       this.#onCommitted(commit, batch, response, validUntil)
       this.#announcement.confirm(info)
-      if (notifies) this.#hooks?.notified()
+      if (this.#sentAt < this.#checkWaitsAt) return
+      this.#checkWaitsAt = this.#renewAt
+      this.#hooks?.notified(this.#waits.mayHaveCleared())
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
       this.#onFailed(batch, error)
@@ -413,7 +463,6 @@ export class Replica {
     const { leaves, raises, forgets, keeps, returns } = toCommit(batch)
     // Bids and announcements go with other changes, or a busy replica would never send them.
     const isRunning = isOpen && !this.#isStopping
-    const bids = isRunning && this.#settings.leads === true
     return {
       session: id,
       number: this.#session.nextNumber(),
@@ -421,13 +470,18 @@ export class Replica {
       opens: isOpen ? undefined : JSON.stringify(wanted),
       tells: isRunning && isPending ? JSON.stringify(wanted) : undefined,
       evicts: silent.map(({ session, number }) => ({ session, number })),
-      leads: bids ? this.#election.bid(this.#clock.now()) : undefined,
+      leads: this.#bid(),
       leaves,
       returns,
       raises,
       keeps,
       forgets,
     }
+  }
+
+  #bid(): Commit['leads'] {
+    const mayLead = this.#settings.leads === true && !this.#isStopping
+    return mayLead ? this.#election.bid(this.#clock.now()) : undefined
   }
 
   #lastCommit(settlingMs: number): Commit {
@@ -447,7 +501,12 @@ export class Replica {
     }
   }
 
-  #onCommitted({ number }: Commit, batch: Batch, response: Committed, validUntil: number): void {
+  #onCommitted(
+    { number, leads }: Commit,
+    batch: Batch,
+    response: Committed,
+    validUntil: number,
+  ): void {
     this.#election.follow(response.leader)
     if (this.#failures.size > 0) this.#failures.clear()
     this.#renewAt = this.#sentAt + this.#renewalMs
@@ -456,6 +515,9 @@ export class Replica {
     if (!this.#session.isOpen) for (const listener of this.#onOpened) listener()
     this.#hasBegun = true
     this.#session.renew(number, validUntil)
+    // Lease requests wait for a leader, so the bid must not wait for the next renewal.
+    const isVacant = response.leader === undefined && leads === undefined
+    if (isVacant && this.#bid() !== undefined) this.#renewAt = -Infinity
     if (this.#owed.size > 0) this.#giveBackOwed()
     const { length } = batch.changes
     if (length > 0) this.#events.committed((this.#clock.now() - this.#sentAt) / 1000, length)
@@ -509,8 +571,7 @@ export class Replica {
     if (this.#isStopping) return
     this.#events.lapsed()
     this.#hooks?.abortAll()
-    // Even if it is still the leader after the lapse, it has to read the leases again.
-    this.#election.follow(undefined)
+    this.#election.lapse(this.#clock.now())
     this.#changes.rejectAll(this.#lastError)
   }
 

@@ -1,11 +1,13 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { joinToken, type Token } from '../../base/token.ts'
+import { cachedCount } from '../cached-count.ts'
 import {
+  ignoreStoreError,
   StoreError,
   type Commit,
   type Committed,
   type LeaseRow,
   type MarkRow,
+  type Notice,
   type Raise,
   type Raised,
   type Refused,
@@ -16,13 +18,7 @@ import type { EtcdSettings } from './access.ts'
 import { EtcdConnection } from './connection.ts'
 import { LoggedOutError } from './errors.ts'
 import type { Txn } from './link.ts'
-import {
-  Event_EventType,
-  type Event,
-  type KeyValue,
-  type ResponseOp,
-  type TxnResponse,
-} from './etcd_pb.ts'
+import type { KeyValue, TxnResponse } from './etcd_pb.ts'
 import {
   buildIssue,
   buildRaise,
@@ -42,7 +38,6 @@ import {
   readLease,
   readMark,
   readState,
-  splitMeasured,
   tokenIn,
   writeLease,
   writeState,
@@ -63,6 +58,7 @@ import {
   range,
   remove,
   removeAll,
+  rowsBelow,
   text,
   txn,
   unchanged,
@@ -79,7 +75,8 @@ import {
   type RaiseStep,
   type Step,
 } from './steps.ts'
-import { isHistoryKept, sweep } from './upkeep.ts'
+import { isHistoryKept, sweep, sweepOwn } from './upkeep.ts'
+import { Wanted, type WantedRead } from './wanted.ts'
 
 export type { EtcdSettings }
 
@@ -110,7 +107,8 @@ const READ_MS = 2_000
 /** The maximum number of attempts at a transaction that had no effect. */
 const MAX_TRIES = 5
 const PAGE = 1_000
-const WATCH_AGAIN_MS = 200
+/** How many keys one request reads singly. */
+const MAX_READS = 500
 
 const BUSY = 'too many conflicts with concurrent changes to the same records'
 
@@ -130,6 +128,7 @@ interface Done {
   readonly refused?: undefined
   readonly committed: Omit<Committed, 'raised'>
   readonly raised: ReadonlyMap<Raise, Raised>
+  readonly blockers: ReadonlyMap<string, readonly string[]>
   /** Raises to retry, because the mark changed after it was read. */
   readonly again: readonly RaiseStep[]
 }
@@ -145,6 +144,7 @@ interface View {
 
 class EtcdStore implements SharedStore {
   readonly maxRaises = MAX_STEPS
+  readonly count = cachedCount(() => this.#count())
   readonly #events: StoreEvents
   readonly #keys: Keys
   readonly #commits: EtcdConnection
@@ -154,23 +154,23 @@ class EtcdStore implements SharedStore {
   #view: View = { state: {}, stateRevision: 0n, leader: undefined, leaderRevision: 0n }
   /** All sessions in the last response. */
   #living: readonly string[] = []
-  /** The sessions that commit through this instance. */
-  readonly #own = new Set<string>()
-  /** The scopes in which our sessions wait for other sessions. */
-  readonly #waiting = new Set<string>()
-  readonly #listeners: (() => void)[] = []
+  readonly #wanted: Wanted
+  /** By our session: the scopes in which it may be present. */
+  readonly #present = new Map<string, Set<string>>()
 
   constructor(settings: EtcdSettings, events: StoreEvents) {
     this.#events = events
     this.#keys = new Keys(settings.prefix)
     this.#commits = new EtcdConnection(settings)
     this.#reads = new EtcdConnection(settings)
+    this.#wanted = new Wanted(this.#keys, this.#reads, this.#closing.signal)
   }
 
   async commit(commit: Commit): Promise<Committed | Refused> {
     const { session, number, acknowledged, opens, tells, raises } = commit
     const steps = stepsOf(commit)
     const raised = new Map<Raise, Raised>()
+    const blockers = new Map<string, readonly string[]>()
     let moved = 0
     for (let index = 0; ; index++) {
       const part = {
@@ -183,20 +183,25 @@ class EtcdStore implements SharedStore {
       }
       const done = await this.#commitPart(part)
       if (done.refused !== undefined) {
+        this.#forget(session)
         if (index === 0) return done
         throw new StoreError(`a part of the commit was refused: ${done.refused}`)
       }
       for (const [raise, response] of done.raised) raised.set(raise, response)
+      for (const [scope, sessions] of done.blockers) blockers.set(scope, sessions)
       if (done.again.length > 0 && ++moved === MAX_TRIES) throw new StoreError(BUSY)
       steps.unshift(...done.again)
       if (steps.length > 0) continue
-      return { ...done.committed, raised: raises.flatMap((raise) => raised.get(raise) ?? []) }
+      return {
+        ...done.committed,
+        blockers,
+        raised: raises.flatMap((raise) => raised.get(raise) ?? []),
+      }
     }
   }
 
-  listen(notify: () => void): void {
-    this.#listeners.push(notify)
-    if (this.#listeners.length === 1) void this.#watch()
+  listen(notify: (notice?: Notice) => void): void {
+    this.#wanted.listen(notify)
   }
 
   async read(scope: string): Promise<MarkRow | undefined> {
@@ -218,17 +223,20 @@ class EtcdStore implements SharedStore {
 
   async leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
     const leases: LeaseRow[] = []
+    const size = Math.max(limit, PAGE)
     for (let last = after; leases.length < limit;) {
-      const { rows, floor, revision } = await this.#page(this.#keys.leases, '', last, PAGE)
+      const { rows, floor, revision } = await this.#page(this.#keys.leases, '', last, size)
       // Read the marks at the revision of the leases. Otherwise a lease issued in between would be missed.
-      const gets = rows.map(([scope]) => get(this.#keys.marks + scope, revision))
-      const marks = ungrouped((await this.#request({ success: inGroups(gets) })).responses)
+      const marks = await this.#getEach(
+        rows.map(([scope]) => this.#keys.marks + scope),
+        revision,
+      )
       rows.forEach(([scope, value], i) => {
-        const lease = currentLease(scope, value, found(marks[i])[0], floor)
+        const lease = currentLease(scope, value, marks[i], floor)
         if (lease !== undefined) leases.push(lease)
       })
       last = rows.at(-1)?.[0]
-      if (rows.length < PAGE) break
+      if (rows.length < size) break
     }
     return leases.slice(0, limit)
   }
@@ -239,6 +247,11 @@ class EtcdStore implements SharedStore {
     const { responses } = await this.#request({ success: gets })
     const [stateRow, mark, row] = responses.map((response) => found(response)[0])
     return row && currentLease(scope, text(row.value), mark, stateOf(stateRow).state.floor)
+  }
+
+  async leased(scopes: readonly string[]): Promise<string[]> {
+    const rows = await this.#getEach(scopes.map((scope) => this.#keys.leases + scope))
+    return scopes.filter((_, i) => rows[i] !== undefined)
   }
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
@@ -253,7 +266,7 @@ class EtcdStore implements SharedStore {
     return Buffer.from(row.value)
   }
 
-  async count(): Promise<number> {
+  async #count(): Promise<number> {
     const { marks } = this.#keys
     const reply = await this.#request({
       success: [range(bytes(marks), endOf(marks), { countOnly: true })],
@@ -279,16 +292,21 @@ class EtcdStore implements SharedStore {
 
   /** Commits one part. Retries only if the attempt certainly had no effect. */
   async #commitPart(part: Part): Promise<Done | Refused> {
+    const scopes = part.steps.flatMap((step) => (step.kind === 'raise' ? step.scope : []))
+    // The watch may report a release before the response arrives.
+    for (const scope of scopes) this.#wanted.waiting.add(scope)
     for (let tries = 1; ; tries++) {
       try {
         const raises = await this.#compose(part)
-        const request = this.#transaction(part, [...raises.values()])
+        const wanted = this.#wanted.read(part.session)
+        const request = this.#transaction(part, [...raises.values()], wanted.op)
         const response = await this.#commits.txn(request, COMMIT_MS)
-        if (response.succeeded) return await this.#finish(part, raises, response)
+        if (response.succeeded) return await this.#finish(part, raises, wanted, response)
         const refused = this.#handleConflict(part, response)
         if (refused !== undefined) return { refused }
         if (tries === MAX_TRIES) throw new StoreError(BUSY)
       } catch (error) {
+        for (const scope of scopes) this.#present.get(part.session)?.add(scope)
         if (!(error instanceof LoggedOutError) || tries === MAX_TRIES) throw error
       }
     }
@@ -337,7 +355,7 @@ class EtcdStore implements SharedStore {
     )
   }
 
-  #transaction(part: Part, raises: readonly RaiseOp[]): Txn {
+  #transaction(part: Part, raises: readonly RaiseOp[], wanted: Op): Txn {
     const { session, stamp, since, opens, about, steps } = part
     const keys = this.#keys
     const { stateRevision, leaderRevision } = this.#view
@@ -359,7 +377,7 @@ class EtcdStore implements SharedStore {
         txn([], raises.map(({ op }) => op)),
         getAll(keys.sessions),
         getAll(keys.about),
-        getAll(keys.wantedOf(session)),
+        wanted,
         get(keys.leader),
       ],
       failure: [get(keys.state), get(keys.leader), get(me), get(keys.evicted + session)],
@@ -414,7 +432,8 @@ class EtcdStore implements SharedStore {
   async #finish(
     { session, opens, steps }: Part,
     raises: ReadonlyMap<RaiseStep, RaiseOp>,
-    { responses }: TxnResponse,
+    wantedRead: WantedRead,
+    { header, responses }: TxnResponse,
   ): Promise<Done> {
     const keys = this.#keys
     const [, , raiseResponses, sessionRows, aboutRows, wantedRows, leaderRows] = responses
@@ -423,9 +442,14 @@ class EtcdStore implements SharedStore {
     const [leaderSession] = found(leaderRows)
     this.#view = { ...this.#view, ...leaderOf(leaderSession) }
     this.#living = [...numbers.keys()]
-    this.#own.add(session)
+    if (opens) {
+      this.#wanted.opened(session)
+      this.#present.set(session, new Set())
+    }
+    const present = this.#present.get(session)
 
     const raised = new Map<Raise, Raised>()
+    const blockers = new Map<string, readonly string[]>()
     const again: RaiseStep[] = []
     const notifications: Op[] = []
     const replies = inner(raiseResponses).responses
@@ -438,18 +462,23 @@ class EtcdStore implements SharedStore {
       const { mark, from, spent } = response
       const older = response.older.filter((other) => numbers.has(other))
       raised.set(step.raise, { mark, from, older: older.length > 0, spent })
-      if (older.length > 0) this.#waiting.add(step.scope)
-      else this.#waiting.delete(step.scope)
+      if (needsLeader(step) || mark === step.raise.to) present?.add(step.scope)
+      if (older.length > 0) blockers.set(step.scope, older)
+      else this.#wanted.waiting.delete(step.scope)
       for (const other of older) {
         if (mark !== undefined && !response.notified.includes(other)) {
           notifications.push(wantLater(keys, step.scope, other, mark))
         }
       }
     }
-    for (const step of steps) if (step.kind === 'leave') this.#waiting.delete(step.scope)
+    for (const { scope } of steps.filter((step) => step.kind === 'leave')) {
+      this.#wanted.waiting.delete(scope)
+      present?.delete(scope)
+    }
     if (notifications.length > 0) await this.#notify(notifications)
     if (opens) void this.#maintain(true)
     else if (steps.some(({ kind }) => kind === 'evict')) void this.#maintain(false)
+    else if (steps.some(({ kind }) => kind === 'end')) await this.#sweepOwn(session)
 
     const { floor } = this.#view.state
     const sessions = [...numbers].flatMap(([other, stamp]) =>
@@ -457,9 +486,9 @@ class EtcdStore implements SharedStore {
         ? []
         : [{ session: other, number: numberIn(stamp), about: about.get(other) ?? '' }],
     )
-    const wanted = rowsBelow(keys.wantedOf(session), wantedRows).map(([scope, mark]) => ({
-      scope,
-      mark: atLeast(tokenIn(mark), floor),
+    const wanted = wantedRead.rows(wantedRows, header?.revision ?? 0n).map(({ key, value }) => ({
+      scope: text(key).slice(keys.wantedOf(session).length),
+      mark: atLeast(tokenIn(text(value)), floor),
     }))
     const leader = this.#view.leader
     return {
@@ -469,6 +498,7 @@ class EtcdStore implements SharedStore {
         leader: leader !== undefined && numbers.has(leader) ? leader : undefined,
       },
       raised,
+      blockers,
       again,
     }
   }
@@ -502,32 +532,18 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  async #watch(): Promise<void> {
-    const { signal } = this.#closing
-    const { wanted } = this.#keys
-    while (!signal.aborted) {
-      try {
-        await this.#reads.watch(bytes(wanted), endOf(wanted), (events) => {
-          // An empty list means a new watch, which may have missed changes.
-          if (events.length > 0 && !events.some((event) => this.#concerns(event))) return
-          for (const notify of this.#listeners) notify()
-        })
-      } catch (error) {
-        if (!(error instanceof StoreError)) throw error
-        await sleep(WATCH_AGAIN_MS, undefined, { signal }).catch(() => undefined)
-      }
-    }
+  /** If this fails, the next session that opens sweeps all presences. */
+  async #sweepOwn(session: string): Promise<void> {
+    const scopes = this.#present.get(session)
+    this.#forget(session)
+    const send = (request: Txn) => this.#commits.txn(request, COMMIT_MS)
+    if (scopes !== undefined)
+      await sweepOwn(send, this.#keys, session, scopes).catch(ignoreStoreError)
   }
 
-  /** Whether a newer owner now waits for one of our sessions, or older writes that we wait for have ended. */
-  #concerns({ type, kv }: Event): boolean {
-    if (kv === undefined) return false
-    const { name: session, rest: scope } = splitMeasured(
-      text(kv.key).slice(this.#keys.wanted.length),
-    )
-    if (type === Event_EventType.DELETE) return this.#waiting.has(scope)
-    // The waiting session rewrites the key with each raise, so only its creation matters.
-    return kv.version === 1n && this.#own.has(session)
+  #forget(session: string): void {
+    this.#wanted.ended(session)
+    this.#present.delete(session)
   }
 
   /** Best-effort maintenance. After a failure, it runs again when the next session opens. */
@@ -601,6 +617,16 @@ class EtcdStore implements SharedStore {
     }
   }
 
+  async #getEach(keys: readonly string[], revision?: bigint): Promise<(KeyValue | undefined)[]> {
+    const rows: (KeyValue | undefined)[] = []
+    for (let i = 0; i < keys.length; i += MAX_READS) {
+      const gets = keys.slice(i, i + MAX_READS).map((key) => get(key, revision))
+      const { responses } = await this.#request({ success: inGroups(gets) })
+      rows.push(...ungrouped(responses).map((response) => found(response)[0]))
+    }
+    return rows
+  }
+
   /** Retries once, on the next member. The request must be idempotent. */
   #request(request: Txn): Promise<TxnResponse> {
     return this.#reads.txn(request, READ_MS).catch(() => this.#reads.txn(request, READ_MS))
@@ -643,9 +669,4 @@ function stateOf(row: KeyValue | undefined): Pick<View, 'state' | 'stateRevision
 function leaderOf(row: KeyValue | undefined): Pick<View, 'leader' | 'leaderRevision'> {
   if (row === undefined) return { leader: undefined, leaderRevision: 0n }
   return { leader: text(row.value), leaderRevision: row.modRevision }
-}
-
-/** The keys in a range response, relative to `folder`, with their values. */
-function rowsBelow(folder: string, response: ResponseOp | undefined): [string, string][] {
-  return found(response).map(({ key, value }) => [text(key).slice(folder.length), text(value)])
 }

@@ -17,6 +17,7 @@ import { StoreError, type LeaseRow, type MarkRow } from '../store.ts'
  * | `sessions/SESSION`         | the number of the last commit, and its part |
  * | `about/SESSION`            | the session's metadata |
  * | `buried/SESSION`           | the time of the eviction |
+ * | `swept/SESSION`            | empty; the presences of this evicted session are deleted |
  * | `master`                   | the leader: the session that may change leases |
  * | `state`                    | whether commits are refused, and the lowest generation |
  * | `sealing`                  | the key that seals tokens |
@@ -32,6 +33,7 @@ export class Keys {
   readonly sessions: string
   readonly about: string
   readonly evicted: string
+  readonly swept: string
   readonly leader: string
   readonly state: string
   readonly sealing: string
@@ -47,6 +49,7 @@ export class Keys {
     this.sessions = `${prefix}sessions/`
     this.about = `${prefix}about/`
     this.evicted = `${prefix}buried/`
+    this.swept = `${prefix}swept/`
     this.leader = `${prefix}master`
     this.state = `${prefix}state`
     this.sealing = `${prefix}sealing`

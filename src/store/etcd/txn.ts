@@ -107,6 +107,11 @@ export function found(response: ResponseOp | undefined): readonly KeyValue[] {
   return response.response.value.kvs
 }
 
+/** The keys in a range response, relative to `folder`, with their values. */
+export function rowsBelow(folder: string, response: ResponseOp | undefined): [string, string][] {
+  return found(response).map(({ key, value }) => [text(key).slice(folder.length), text(value)])
+}
+
 /** The response to a nested transaction. */
 export function inner(response: ResponseOp | undefined): TxnResponse {
   if (response?.response.case !== 'responseTxn') throw new StoreError(MISMATCH)

@@ -1,57 +1,98 @@
 import type { Txn } from './link.ts'
 import type { TxnResponse } from './etcd_pb.ts'
 import { splitMeasured, type Keys } from './records.ts'
-import { bytes, endOf, found, get, getAll, put, range, remove, text, unchanged } from './txn.ts'
+import {
+  bytes,
+  endOf,
+  found,
+  get,
+  getAll,
+  inGroups,
+  put,
+  range,
+  remove,
+  removeAll,
+  rowsBelow,
+  text,
+  unchanged,
+  type Op,
+} from './txn.ts'
 
 type Send = (request: Txn) => Promise<TxnResponse>
 
 const DAY_MS = 86_400_000
-/** Small enough to delete in one transaction. */
-const PAGE = 100
+/** etcd visits the rest of a range for each page, so pages are large. */
+const PAGE = 5_000
+/** With the longest scopes, this many keys stay below etcd's limit on a request. */
+const WRITES = 500
 
 /**
  * Deletes obsolete keys: the presences and notifications of ended sessions, and eviction records that are older
- * than 30 days.
+ * than 30 days. Presences are ordered by scope, so it must read them all. It does that only if a session has
+ * ended that is not swept yet.
  */
 export async function sweep(send: Send, keys: Keys): Promise<void> {
-  const living = async (): Promise<ReadonlySet<string>> => {
-    const { responses } = await send({ success: [getAll(keys.sessions)] })
-    return new Set(found(responses[0]).map(({ key }) => text(key).slice(keys.sessions.length)))
+  const { responses } = await send({ success: [getAll(keys.evicted), getAll(keys.swept)] })
+  const evicted = new Map(rowsBelow(keys.evicted, responses[0]))
+  const swept = new Set(rowsBelow(keys.swept, responses[1]).map(([session]) => session))
+  const unswept = [...evicted.keys()].filter((session) => !swept.has(session))
+  if (unswept.length > 0) {
+    await sweepFolder(send, keys, keys.presences, (name) => splitMeasured(name).rest)
+    await sweepFolder(send, keys, keys.wanted, (name) => splitMeasured(name).name)
+    await write(
+      send,
+      unswept.map((session) => put(keys.swept + session, '')),
+    )
   }
-  await sweepFolder(send, keys.presences, async (rows) => {
-    // Read the sessions after the presences. A session opens before its presences exist, and never reopens.
-    const sessions = await living()
-    return rows.filter(([name]) => !sessions.has(splitMeasured(name).rest))
-  })
-  await sweepFolder(send, keys.wanted, async (rows) => {
-    const sessions = await living()
-    return rows.filter(([name]) => !sessions.has(splitMeasured(name).name))
-  })
   const monthAgo = Date.now() - 30 * DAY_MS
-  await sweepFolder(send, keys.evicted, (rows) => rows.filter(([, at]) => Number(at) < monthAgo))
+  const old = [...swept, ...unswept].filter(
+    (session) => Number(evicted.get(session) ?? 0) < monthAgo,
+  )
+  await write(
+    send,
+    old.flatMap((session) => [remove(keys.evicted + session), remove(keys.swept + session)]),
+  )
 }
 
-type Row = readonly [name: string, value: string]
+/** Deletes the keys of a session that has just ended. `scopes` must include all in which it was present. */
+export async function sweepOwn(
+  send: Send,
+  keys: Keys,
+  session: string,
+  scopes: Iterable<string>,
+): Promise<void> {
+  await write(send, [
+    ...[...scopes].map((scope) => remove(keys.presencesIn(scope) + session)),
+    removeAll(keys.wantedOf(session)),
+    put(keys.swept + session, ''),
+  ])
+}
 
 async function sweepFolder(
   send: Send,
+  keys: Keys,
   folder: string,
-  choose: (rows: readonly Row[]) => readonly Row[] | Promise<readonly Row[]>,
+  sessionOf: (name: string) => string,
 ): Promise<void> {
   for (let from = folder; ;) {
-    const { responses } = await send({
-      success: [range(bytes(from), endOf(folder), { limit: BigInt(PAGE) })],
-    })
-    const rows = found(responses[0]).map(({ key, value }): Row => [
-      text(key).slice(folder.length),
-      text(value),
-    ])
-    const chosen = await choose(rows)
-    if (chosen.length > 0) await send({ success: chosen.map(([name]) => remove(folder + name)) })
-    const last = rows.at(-1)
-    if (last === undefined || rows.length < PAGE) return
-    from = `${folder}${last[0]}\0`
+    // A session opens before its presences exist, and never reopens.
+    const page = range(bytes(from), endOf(folder), { limit: BigInt(PAGE), keysOnly: true })
+    const { responses } = await send({ success: [page, getAll(keys.sessions)] })
+    const names = rowsBelow(folder, responses[0]).map(([name]) => name)
+    const living = new Map(rowsBelow(keys.sessions, responses[1]))
+    const obsolete = names.filter((name) => !living.has(sessionOf(name)))
+    await write(
+      send,
+      obsolete.map((name) => remove(folder + name)),
+    )
+    if (names.length < PAGE) return
+    from = `${folder}${names.at(-1) ?? ''}\0`
   }
+}
+
+async function write(send: Send, ops: readonly Op[]): Promise<void> {
+  for (let i = 0; i < ops.length; i += WRITES)
+    await send({ success: inGroups(ops.slice(i, i + WRITES)) })
 }
 
 /**

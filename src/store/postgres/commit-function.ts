@@ -1,10 +1,8 @@
 import pg from 'pg'
 import { FIRST_ISSUED, joinToken, MAX_PART } from '../../base/token.ts'
+import { SESSION_CHANNEL } from './channels.ts'
 
 const LAST_TOKEN = joinToken(MAX_PART, MAX_PART)
-
-/** SQL for the notification channel of the column `session`. */
-export const SESSION_CHANNEL = "'fence ' || left(session, 14)"
 
 /**
  * The SQL of the stored function that applies a `Commit`.

@@ -5,6 +5,7 @@
  */
 import { randomInt } from 'node:crypto'
 import pg from 'pg'
+import { SESSION_CHANNEL } from './channels.ts'
 import { RETIRED_VERSION } from './schema.ts'
 import { hasTable, installAdditions, query, readFence } from './session.ts'
 
@@ -142,7 +143,8 @@ export class Merge {
       await query(
         target,
         `WITH record AS (INSERT INTO ${s}.sessions VALUES ($1, 0, '{}', 'infinity', true))
-         SELECT pg_notify($2, '${MERGED}')`,
+         SELECT pg_notify($2, '${MERGED}')
+         UNION ALL SELECT pg_notify(${SESSION_CHANNEL}, '${MERGED}') FROM ${s}.sessions WHERE buried_at IS NULL`,
         [recordOf(sourceName), this.#schema],
       )
     })

@@ -7,15 +7,20 @@ import {
   type Committed,
   type LeaseRow,
   type MarkRow,
-  type Raise,
+  type Notice,
   type Refused,
   type SharedStore,
   type StoreEvents,
 } from '../store.ts'
+import { cachedCount } from '../cached-count.ts'
+import { Channels } from './channels.ts'
+import { readResponse, writeCommit, type CommitResponse } from './commit-json.ts'
 import { Connection } from './connection.ts'
 import { MERGED } from './merge.ts'
+import { SCHEMA_REVISION } from './schema.ts'
 import { ImportedSeals } from './seals.ts'
 import type { PostgresSettings } from './settings.ts'
+import { decode, encode } from './text.ts'
 import { UpgradeGate } from './upgrade.ts'
 
 /** Well below the session TTL. */
@@ -26,41 +31,45 @@ const HEARTBEAT_MS = 2_000
 /** How many test notifications are sent before a warning that none arrive. */
 const NOTIFICATION_TRIES = 3
 
+const OLD_REVISION =
+  'the PostgreSQL schema is from an earlier release, and could not be updated. It works, but is slower and cannot be pruned. Let its owner run the SQL that `fencing-proxy store schema` prints'
+
 /** Returns at once. The store connects on demand, and creates the tables if they are missing. */
 export function openPostgres(settings: PostgresSettings, events: StoreEvents): SharedStore {
   return new PostgresStore(settings, events)
 }
 
 /**
- * A store in a PostgreSQL database. A commit is one call of a stored function (schema.ts), so it takes one
+ * A store in a PostgreSQL database. A commit is one call of a stored function (commit-function.ts), so it takes one
  * round trip and works through connection poolers.
  */
 class PostgresStore implements SharedStore {
   readonly maxRaises = 100
+  readonly count = cachedCount(() => this.#count())
   readonly #events: StoreEvents
-  /** The quoted schema name, which also names the notification channel. */
+  /** The quoted schema name. */
   readonly #schema: string
-  readonly #name: string
+  readonly #channels: Channels
   readonly #assumeDurable: boolean
   readonly #gate: UpgradeGate
   readonly #commits: Connection
   /** For reads and notifications. */
   readonly #reader: Connection
   readonly #imported: ImportedSeals
-  readonly #listeners: (() => void)[] = []
+  readonly #listeners: ((notice?: Notice) => void)[] = []
   readonly #warned = new Set<string>()
   #heartbeat: NodeJS.Timeout | undefined
   /** The payload of the test notification. */
   readonly #probePayload = `test ${randomUUID()}`
-  /** Our session. Its own notifications are ignored. */
-  #session = ''
+  /** The last subscription that the reader's connection has confirmed. */
+  #subscribed: string | undefined
   #tries = 0
   #receivesNotifications = false
 
   constructor(settings: PostgresSettings, events: StoreEvents) {
     this.#events = events
     this.#schema = pg.escapeIdentifier(settings.schema)
-    this.#name = settings.schema
+    this.#channels = new Channels(settings.schema)
     this.#assumeDurable = settings.assumeDurable ?? false
     this.#gate = new UpgradeGate(settings, (message) => this.#warn(message))
     this.#commits = new Connection(settings, this.#gate, (client) => this.#checkStandbys(client))
@@ -73,20 +82,29 @@ class PostgresStore implements SharedStore {
   }
 
   async commit(commit: Commit): Promise<Committed | Refused> {
-    this.#session = encode(commit.session)
     const call = `SELECT ${this.#schema}.commit($1) AS answer`
     const [row] = await this.#commits.query<{ answer: CommitResponse }>(
       call,
-      [write(commit, this.#assumeDurable)],
+      [writeCommit(commit, this.#assumeDurable)],
       COMMIT_MS,
     )
     if (row === undefined) throw new StoreError('PostgreSQL: the commit returned no result')
     const response = row.answer
-    if (response.refused !== undefined) return { refused: response.refused }
-    return read(response)
+    const session = encode(commit.session)
+    if (response.refused !== undefined) {
+      this.#channels.ended(session)
+      return { refused: response.refused }
+    }
+    const { revision = 0 } = response
+    if (revision < SCHEMA_REVISION) this.#warn(OLD_REVISION)
+    if (this.#channels.committed(session, revision) && this.#listeners.length > 0) {
+      // If this fails, the heartbeat repeats it.
+      this.#resubscribe().catch(() => undefined)
+    }
+    return readResponse(commit, response)
   }
 
-  listen(notify: () => void): void {
+  listen(notify: (notice?: Notice) => void): void {
     this.#listeners.push(notify)
     if (this.#heartbeat !== undefined) return
     // Errors are ignored here, because commits report them. The next heartbeat reconnects.
@@ -110,14 +128,31 @@ class PostgresStore implements SharedStore {
     return this.#marks('scope LIKE $1 AND scope > $2', [pattern, encode(after)], limit)
   }
 
-  leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
-    if (after === undefined) return this.#leases('true', [], limit)
-    return this.#leases('scope > $1', [encode(after)], limit)
+  async leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    const leases: LeaseRow[] = []
+    for (let last = after; leases.length < limit;) {
+      const rows = await (last === undefined
+        ? this.#leases('true', [], limit)
+        : this.#leases('scope > $1', [encode(last)], limit))
+      for (const { lease, isCurrent } of rows) if (isCurrent) leases.push(lease)
+      if (rows.length < limit) break
+      last = rows.at(-1)?.lease.scope
+    }
+    return leases.slice(0, limit)
   }
 
   async lease(scope: string): Promise<LeaseRow | undefined> {
-    const rows = await this.#leases('scope = $1', [encode(scope)], 1)
-    return rows[0]
+    const [row] = await this.#leases('scope = $1', [encode(scope)], 1)
+    return row?.isCurrent === true ? row.lease : undefined
+  }
+
+  async leased(scopes: readonly string[]): Promise<string[]> {
+    const rows = await this.#read<{ scope: string }>(
+      `SELECT scope FROM unnest($1::text[]) AS asked (scope)
+       WHERE (SELECT true FROM ${this.#schema}.leases l WHERE l.scope = asked.scope)`,
+      [scopes.map(encode)],
+    )
+    return rows.map(({ scope }) => decode(scope))
   }
 
   async sealingKey(fresh: Buffer): Promise<Buffer> {
@@ -132,7 +167,7 @@ class PostgresStore implements SharedStore {
     return this.#imported.keyOf(encode(scope), token)
   }
 
-  async count(): Promise<number> {
+  async #count(): Promise<number> {
     // Counting millions would take seconds.
     const [row] = await this.#read<{ count: string }>(
       `SELECT greatest(count(*), CASE WHEN count(*) = 100000 THEN
@@ -168,8 +203,8 @@ class PostgresStore implements SharedStore {
     const rows = await this.#read<{ scope: string; mark: string; at: string; by: string | null }>(
       `SELECT scope, greatest(mark, floor)::text AS mark, ${ms('raised_at')} AS at,
          CASE WHEN mark < floor THEN NULL ELSE raised_by END AS by
-       FROM ${this.#schema}.marks CROSS JOIN ${this.#schema}.fence
-       WHERE ${condition} ORDER BY scope LIMIT ${limit}`,
+       FROM (SELECT *, (SELECT floor FROM ${this.#schema}.fence) FROM ${this.#schema}.marks
+         WHERE ${condition} ORDER BY scope LIMIT ${limit}) AS page ORDER BY scope`,
       values,
     )
     return rows.map(({ scope, mark, at, by }) => ({
@@ -180,26 +215,36 @@ class PostgresStore implements SharedStore {
     }))
   }
 
-  async #leases(condition: string, values: unknown[], limit: number): Promise<LeaseRow[]> {
+  /** Looks up the mark of each lease by its key. A join may scan all marks, for every page. */
+  async #leases(
+    condition: string,
+    values: unknown[],
+    limit: number,
+  ): Promise<{ lease: LeaseRow; isCurrent: boolean }[]> {
+    const s = this.#schema
     const rows = await this.#read<
       Record<'scope' | 'token' | 'id' | 'holder' | 'ttl' | 'granted' | 'renewed', string> & {
         sealed: boolean
+        current: boolean | null
       }
     >(
-      `SELECT scope, token::text, id, holder, ttl_ms::text AS ttl, ${ms('granted_at')} AS granted, ${ms('renewed_at')} AS renewed, sealed
-       FROM ${this.#schema}.leases JOIN ${this.#schema}.marks USING (scope) CROSS JOIN ${this.#schema}.fence
-       WHERE token = greatest(mark, floor) AND ${condition} ORDER BY scope LIMIT ${limit}`,
+      `SELECT scope, token::text, id, holder, ttl_ms::text AS ttl, ${ms('granted_at')} AS granted, ${ms('renewed_at')} AS renewed, sealed,
+         token = (SELECT greatest(mark, (SELECT floor FROM ${s}.fence)) FROM ${s}.marks m WHERE m.scope = l.scope) AS current
+       FROM (SELECT * FROM ${s}.leases WHERE ${condition} ORDER BY scope LIMIT ${limit}) AS l ORDER BY scope`,
       values,
     )
-    return rows.map(({ scope, token, id, holder, ttl, granted, renewed, sealed }) => ({
-      scope: decode(scope),
-      token: BigInt(token) as Token,
-      id: decode(id),
-      holder: decode(holder),
-      ttlMs: Number(ttl),
-      grantedAt: Number(granted),
-      renewedAt: Number(renewed),
-      sealed,
+    return rows.map(({ scope, token, id, holder, ttl, granted, renewed, sealed, current }) => ({
+      isCurrent: current === true,
+      lease: {
+        scope: decode(scope),
+        token: BigInt(token) as Token,
+        id: decode(id),
+        holder: decode(holder),
+        ttlMs: Number(ttl),
+        grantedAt: Number(granted),
+        renewedAt: Number(renewed),
+        sealed,
+      },
     }))
   }
 
@@ -215,14 +260,29 @@ class PostgresStore implements SharedStore {
   }
 
   async #subscribe(client: pg.Client): Promise<void> {
-    client.on('notification', ({ payload }) => {
+    client.on('notification', (notification) => {
+      const { payload } = notification
       // If this fails, the heartbeat repeats it.
       if (payload === MERGED) this.#imported.refresh(COMMIT_MS).catch(() => undefined)
       if (payload === this.#probePayload) this.#receivesNotifications = true
-      else if (payload !== this.#session) this.#notify()
+      else if (!this.#channels.isEcho(notification)) this.#notify(this.#channels.read(notification))
     })
-    await client.query(`LISTEN ${this.#schema}`)
-    // Notifications may have been missed while disconnected.
+    const { subscription } = this.#channels
+    await client.query(subscription)
+    this.#onSubscribed(subscription)
+  }
+
+  async #resubscribe(): Promise<void> {
+    await this.#reader.open()
+    const { subscription } = this.#channels
+    if (subscription === this.#subscribed) return
+    await this.#reader.query(subscription, [], COMMIT_MS)
+    this.#onSubscribed(subscription)
+  }
+
+  #onSubscribed(subscription: string): void {
+    this.#subscribed = subscription
+    // Notifications may have been missed until now.
     this.#notify()
   }
 
@@ -230,6 +290,7 @@ class PostgresStore implements SharedStore {
   async #probeNotifications(): Promise<void> {
     // Also proves that the connection is alive.
     await this.#imported.refresh(COMMIT_MS)
+    await this.#resubscribe()
     if (this.#receivesNotifications || this.#tries > NOTIFICATION_TRIES) return
     if (this.#tries++ === NOTIFICATION_TRIES) {
       this.#warn('PostgreSQL accepts LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode') // prettier-ignore
@@ -238,13 +299,13 @@ class PostgresStore implements SharedStore {
     // Use the other connection, because a pooler may still deliver a client's own notifications.
     await this.#commits.query(
       'SELECT pg_notify($1, $2)',
-      [this.#name, this.#probePayload],
+      [this.#channels.names[0], this.#probePayload],
       COMMIT_MS,
     )
   }
 
-  #notify(): void {
-    for (const notify of this.#listeners) notify()
+  #notify(notice?: Notice): void {
+    for (const notify of this.#listeners) notify(notice)
   }
 
   #warn(message: string): void {
@@ -254,108 +315,7 @@ class PostgresStore implements SharedStore {
   }
 }
 
-/** The result of the stored function `commit`. Empty lists are null. */
-type CommitResponse =
-  | { readonly refused: Refused['refused'] }
-  | {
-      readonly refused?: undefined
-      readonly raised: readonly (readonly [mark: string | null, from: string | null, older: boolean, spent: boolean])[] | null // prettier-ignore
-      readonly wanted: readonly (readonly [scope: string, mark: string])[] | null
-      readonly sessions: readonly (readonly [session: string, number: string, about: string])[] | null // prettier-ignore
-      readonly master: string | null
-    }
-
-function read({
-  raised,
-  wanted,
-  sessions,
-  master,
-}: Extract<CommitResponse, { refused?: undefined }>): Committed {
-  return {
-    raised: (raised ?? []).map(([mark, from, older, spent]) => ({ mark: readToken(mark), from: readToken(from), older, spent })), // prettier-ignore
-    wanted: (wanted ?? []).map(([scope, mark]) => ({ scope: decode(scope), mark: BigInt(mark) as Token })), // prettier-ignore
-    sessions: (sessions ?? []).map(([session, number, about]) => ({ session: decode(session), number: BigInt(number), about: decode(about) })), // prettier-ignore
-    leader: master === null ? undefined : decode(master),
-  }
-}
-
-function readToken(text: string | null): Token | undefined {
-  return text === null ? undefined : (BigInt(text) as Token)
-}
-
-/** The argument of the stored function `commit`. Empty lists are omitted. */
-function write(commit: Commit, assumeDurable: boolean): string {
-  const { session, number, acknowledged, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
-  const steps = [
-    ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
-    ...raises.map(writeRaise),
-    ...returns.map(({ scope, by }) => ({ does: 'return', scope: encode(scope), spender: encode(by) })), // prettier-ignore
-  ]
-  return JSON.stringify({
-    session: encode(session),
-    number: String(number),
-    answered: String(acknowledged),
-    assumeDurable: assumeDurable || undefined,
-    opens: opens === undefined ? undefined : encode(opens),
-    tells: tells === undefined ? undefined : encode(tells),
-    buries: filled(evicts.map(writeSession)),
-    leads: leads === undefined ? undefined : leads.over === undefined ? {} : writeSession(leads.over), // prettier-ignore
-    steps: filled(steps),
-    forgets: filled(forgets.map(({ scope, token }) => ({ scope: encode(scope), token: String(token) }))), // prettier-ignore
-    keeps: filled(keeps.map(writeLease)),
-  })
-}
-
-function filled<T>(list: readonly T[]): readonly T[] | undefined {
-  return list.length === 0 ? undefined : list
-}
-
-function writeSession({ session, number }: { session: string; number: bigint }) {
-  return { session: encode(session), number: String(number) }
-}
-
-function writeRaise({ scope, to, oldest, rises, spentBy, by }: Raise, place: number) {
-  return {
-    does: 'raise',
-    scope: encode(scope),
-    place,
-    ...(typeof to === 'bigint'
-      ? { token: String(to) }
-      : { lease: encode(to.id), holder: encode(to.holder), ttl: to.ttlMs, sealed: true }),
-    oldest: oldest === undefined ? undefined : String(oldest),
-    rises,
-    spender: spentBy === undefined ? undefined : encode(spentBy),
-    who: by === undefined ? undefined : encode(by),
-  }
-}
-
-function writeLease(
-  { scope, token, id, holder, ttlMs, grantedAt, renewedAt, sealed }: LeaseRow,
-  place: number,
-) {
-  return {
-    place,
-    scope: encode(scope),
-    token: String(token),
-    id: encode(id),
-    holder: encode(holder),
-    ttl: ttlMs,
-    granted_at: new Date(grantedAt).toISOString(),
-    renewed_at: new Date(renewedAt).toISOString(),
-    sealed,
-  }
-}
-
 /** SQL for a time in ms since 1970. */
 function ms(column: string): string {
   return `round(extract(epoch FROM ${column}) * 1000)::text`
-}
-
-/** Escapes U+0000, which PostgreSQL cannot store in text. Preserves sort order and prefixes. */
-function encode(text: string): string {
-  return text.toWellFormed().replace(/[\0\x01]/g, (character) => (character === '\0' ? '\x01\x01' : '\x01\x02')) // prettier-ignore
-}
-
-function decode(text: string): string {
-  return text.replace(/\x01[\x01\x02]/g, (pair) => (pair === '\x01\x01' ? '\0' : '\x01'))
 }

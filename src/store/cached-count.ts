@@ -1,0 +1,17 @@
+/** Smaller counts are cheap, and always exact. */
+const CACHED_FROM = 5_000
+const MS_PER_MARK = 10
+const MAX_AGE_MS = 15 * 60_000
+
+/** Counting visits every mark. So the larger a count is, the longer the returned function reuses it. */
+export function cachedCount(count: () => Promise<number>): () => Promise<number> {
+  let last = 0
+  let validUntil = -Infinity
+  return async () => {
+    if (performance.now() < validUntil) return last
+    last = await count()
+    if (last >= CACHED_FROM)
+      validUntil = performance.now() + Math.min(last * MS_PER_MARK, MAX_AGE_MS)
+    return last
+  }
+}

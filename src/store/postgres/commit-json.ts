@@ -1,0 +1,101 @@
+/** The argument and the result of the stored function `commit`. */
+import type { Token } from '../../base/token.ts'
+import type { Commit, Committed, LeaseRow, Raise, Refused } from '../store.ts'
+import { decode, encode } from './text.ts'
+
+/** Empty lists are null. Revision 0 has neither `revision` nor `blockers`. */
+export type CommitResponse =
+  | { readonly refused: Refused['refused'] }
+  | {
+      readonly refused?: undefined
+      readonly raised: readonly (readonly [mark: string | null, from: string | null, older: boolean, spent: boolean, blockers?: readonly string[] | null])[] | null // prettier-ignore
+      readonly wanted: readonly (readonly [scope: string, mark: string])[] | null
+      readonly sessions: readonly (readonly [session: string, number: string, about: string])[] | null // prettier-ignore
+      readonly revision?: number
+      readonly master: string | null
+    }
+
+export function readResponse(
+  { raises }: Commit,
+  { raised, wanted, sessions, master }: Extract<CommitResponse, { refused?: undefined }>,
+): Committed {
+  const blockers = new Map<string, string[]>()
+  for (const [i, { scope }] of raises.entries()) {
+    const older = raised?.[i]?.[4]
+    if (older) blockers.set(scope, older.map(decode))
+  }
+  return {
+    blockers,
+    raised: (raised ?? []).map(([mark, from, older, spent]) => ({ mark: readToken(mark), from: readToken(from), older, spent })), // prettier-ignore
+    wanted: (wanted ?? []).map(([scope, mark]) => ({ scope: decode(scope), mark: BigInt(mark) as Token })), // prettier-ignore
+    sessions: (sessions ?? []).map(([session, number, about]) => ({ session: decode(session), number: BigInt(number), about: decode(about) })), // prettier-ignore
+    leader: master === null ? undefined : decode(master),
+  }
+}
+
+function readToken(text: string | null): Token | undefined {
+  return text === null ? undefined : (BigInt(text) as Token)
+}
+
+/** Empty lists are omitted. */
+export function writeCommit(commit: Commit, assumeDurable: boolean): string {
+  const { session, number, acknowledged, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
+  const steps = [
+    ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
+    ...raises.map(writeRaise),
+    ...returns.map(({ scope, by }) => ({ does: 'return', scope: encode(scope), spender: encode(by) })), // prettier-ignore
+  ]
+  return JSON.stringify({
+    session: encode(session),
+    number: String(number),
+    answered: String(acknowledged),
+    assumeDurable: assumeDurable || undefined,
+    opens: opens === undefined ? undefined : encode(opens),
+    tells: tells === undefined ? undefined : encode(tells),
+    buries: filled(evicts.map(writeSession)),
+    leads: leads === undefined ? undefined : leads.over === undefined ? {} : writeSession(leads.over), // prettier-ignore
+    steps: filled(steps),
+    forgets: filled(forgets.map(({ scope, token }) => ({ scope: encode(scope), token: String(token) }))), // prettier-ignore
+    keeps: filled(keeps.map(writeLease)),
+  })
+}
+
+function filled<T>(list: readonly T[]): readonly T[] | undefined {
+  return list.length === 0 ? undefined : list
+}
+
+function writeSession({ session, number }: { session: string; number: bigint }) {
+  return { session: encode(session), number: String(number) }
+}
+
+function writeRaise({ scope, to, oldest, rises, spentBy, by }: Raise, place: number) {
+  return {
+    does: 'raise',
+    scope: encode(scope),
+    place,
+    ...(typeof to === 'bigint'
+      ? { token: String(to) }
+      : { lease: encode(to.id), holder: encode(to.holder), ttl: to.ttlMs, sealed: true }),
+    oldest: oldest === undefined ? undefined : String(oldest),
+    rises,
+    spender: spentBy === undefined ? undefined : encode(spentBy),
+    who: by === undefined ? undefined : encode(by),
+  }
+}
+
+function writeLease(
+  { scope, token, id, holder, ttlMs, grantedAt, renewedAt, sealed }: LeaseRow,
+  place: number,
+) {
+  return {
+    place,
+    scope: encode(scope),
+    token: String(token),
+    id: encode(id),
+    holder: encode(holder),
+    ttl: ttlMs,
+    granted_at: new Date(grantedAt).toISOString(),
+    renewed_at: new Date(renewedAt).toISOString(),
+    sealed,
+  }
+}
