@@ -24,8 +24,9 @@ export class AccessLog {
   #entries: WeakMap<IncomingMessage, Entry> | undefined
 
   constructor(log: Log, clients: Clients, isOn: () => boolean) {
+    this.#log = log.child({ event: 'access' })
     // It has its own setting, so `log.level` does not hide it.
-    this.#log = log.child({ event: 'access' }, { level: 'info' })
+    this.#log.level = 'info'
     this.#clients = clients
     this.#isOn = isOn
   }
