@@ -1,6 +1,8 @@
 /** Defines the command line. A command loads its code when it starts, so that it does not pay for the others. */
 import { Command, CommanderError } from 'commander'
 import { version } from '../base/version.ts'
+import type { CheckFlags } from './commands/check.ts'
+import type { InitFlags } from './commands/init.ts'
 import type { Host } from './host.ts'
 import { withSettings, type SettingFlags } from './settings.ts'
 
@@ -14,6 +16,8 @@ A setting is taken from its flag, else from its environment variable (for
 fence.settle: FENCING_PROXY_FENCE_SETTLE), else from the file, else the default.
 Exit codes: 0 clean stop, 1 failure while starting or running, 2 usage or
 configuration.`
+
+const BASE_PATH = "where the API is served (default: the description's servers or basePath)"
 
 /** Runs the command that `args` name. Resolves to false if the arguments are invalid. */
 export async function runProgram(host: Host, args: readonly string[]): Promise<boolean> {
@@ -68,9 +72,23 @@ function createProgram(host: Host): Command {
         'print the complete effective configuration, or what is wrong with it; with paths, print the scope of a write to each of them',
       )
       .argument('[path...]', "such as /jobs/17, or with its method: 'PUT /jobs/17'"),
-  ).action(async (paths: string[], flags: SettingFlags) => {
-    const { runCheck } = await import('./commands/check.ts')
-    await runCheck(host, paths, flags)
-  })
+  )
+    .option('--openapi <file>', 'print the route and scope of each write in this API description')
+    .option('--base-path <path>', `with --openapi: ${BASE_PATH}`)
+    .option('--json', 'with --openapi: print JSON')
+    .action(async (paths: string[], flags: CheckFlags) => {
+      const { runCheck } = await import('./commands/check.ts')
+      await runCheck(host, paths, flags)
+    })
+  program
+    .command('init')
+    .description('print a configuration for an API description, with comments to review')
+    .requiredOption('--openapi <file>', 'Swagger 2 or OpenAPI 3, as JSON or YAML')
+    .requiredOption('--upstream <url>', 'the upstream, such as http://127.0.0.1:9000')
+    .option('--base-path <path>', BASE_PATH)
+    .action(async (flags: InitFlags) => {
+      const { runInit } = await import('./commands/init.ts')
+      await runInit(host, flags)
+    })
   return program
 }

@@ -6,6 +6,7 @@ import { asError } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
+import { MAX_ROUTES } from './routes.ts'
 import { reportableErrors, yamlErrorOf } from './yaml-errors.ts'
 
 export interface FileOptions {
@@ -77,7 +78,7 @@ function parse(
 }
 
 /** Converts CR line ends, and the no-break spaces that web pages put into indentation and around values. */
-function plainWhitespace(text: string): string {
+export function plainWhitespace(text: string): string {
   return text
     .replace(/\r\n?/g, '\n')
     .replace(/[ \u00a0]+/g, (spaces: string, start: number, all: string) => {
@@ -108,6 +109,8 @@ function* syntaxOf(text: string, lines: LineCounter): Generator<CST.Token> {
     if (++tokens > MAX_TOKENS) throw exceeded(`${MAX_TOKENS} YAML tokens in a file`)
     if (parser.stack.length > MAX_DEPTH) throw exceeded(`${MAX_DEPTH} levels of nesting`)
     if (keysIn(parser.stack.at(-1)) > MAX_KEYS) throw exceeded(`${MAX_KEYS} keys in a mapping`)
+    if (itemsIn(parser.stack.at(-1)) > MAX_ROUTES)
+      throw exceeded(`${MAX_ROUTES} routes or other items in a list`)
   }
   yield* parser.end()
 }
@@ -115,6 +118,12 @@ function* syntaxOf(text: string, lines: LineCounter): Generator<CST.Token> {
 function keysIn(token: CST.Token | undefined): number {
   if (token?.type === 'block-map') return token.items.length
   return token?.type === 'flow-collection' && token.start.source === '{' ? token.items.length : 0
+}
+
+function itemsIn(token: CST.Token | undefined): number {
+  if (token?.type !== 'block-seq' && token?.type !== 'flow-collection') return 0
+  // The last item may be only a comment or a comma.
+  return token.items.length - (token.items.at(-1)?.value === undefined ? 1 : 0)
 }
 
 function valuesOf(document: Document.Parsed): unknown {

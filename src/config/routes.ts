@@ -223,5 +223,9 @@ export function coversMethods(earlier: Methods, later: Methods): boolean {
   return later.methods?.every((method) => earlier.methods?.includes(method)) ?? false
 }
 
+export const MAX_ROUTES = 20_000
+
 const ROUTES = 'must be a list of at least one route, each with a path such as /jobs/{job}/**'
-export const routes = list(checkedRoute, ROUTES).superRefine(checkRepeated)
+export const routes = list(checkedRoute, ROUTES)
+  .max(MAX_ROUTES, `must have at most ${MAX_ROUTES} routes`)
+  .superRefine(checkRepeated)

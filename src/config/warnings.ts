@@ -13,6 +13,7 @@ export function configWarnings(config: Config): string[] {
     ...literalPaths(config),
     ...literalPrefix(config),
     ...foreignPlaceholders(config),
+    ...unknownQueryTypes(config),
     ...shortTakeoverTimeout(config),
     ...replacedHost(config),
     ...legacyWarnings(config.legacy),
@@ -58,6 +59,20 @@ function replacedHost({ upstream, routes }: Config): string[] {
     scope.includes('{host}') && !path.includes('{host}')
       ? `routes[${i}].scope uses the client's host, but upstream.host replaces it. Unless the API goes by X-Forwarded-Host, one resource then has several scopes. Remove {host}.`
       : [],
+  )
+}
+
+/** A parameter's name can have a colon, so only words that look like a type are reported. */
+const TYPE_LIKE = /\{query\.([^{}]+:(?:u?int\d*|integer|long|number|[gu]uid|str|string))\}/gi
+
+function unknownQueryTypes({ routes }: Config): string[] {
+  return routes.flatMap(({ scope = '' }, i) =>
+    Array.from(scope.matchAll(TYPE_LIKE), ([, name = '']) => name)
+      .filter((name) => !/:(?:int|uuid)$/.test(name))
+      .map(
+        (name) =>
+          `routes[${i}].scope uses a query parameter called "${name}". The only types are int and uuid.`,
+      ),
   )
 }
 

@@ -1,0 +1,26 @@
+/** Loads the API description of `init` and `check`. */
+import { readDescription, type Description } from '../routing/openapi/description.ts'
+import { DescriptionError } from '../routing/openapi/source.ts'
+import type { Host } from './host.ts'
+import { sanitize } from './output/sanitize.ts'
+
+/** Reports an error, and then returns undefined. */
+export async function loadDescription(
+  host: Host,
+  file: string,
+  basePath: string | undefined,
+): Promise<Description | undefined> {
+  if (basePath !== undefined && !/^\/[^{}?#]*$/.test(basePath)) {
+    host.fail('usage', '--base-path must be a path such as /api/v1, or / for none')
+    return undefined
+  }
+  try {
+    const description = await readDescription(file, basePath)
+    for (const warning of description.warnings) host.say(sanitize(warning))
+    return description
+  } catch (error) {
+    if (!(error instanceof DescriptionError)) throw error
+    host.fail('usage', sanitize(error.message))
+    return undefined
+  }
+}

@@ -1,0 +1,192 @@
+/** Tells what the routes do with each write of an API. It matches path templates, not example values. Pure. */
+import { READS, type Config } from '../../config/config.ts'
+import { valuesOf } from '../../config/pattern.ts'
+import { disputed, readPath } from '../../http/target.ts'
+import { matchLiteral } from '../literal.ts'
+import type { Routes } from '../route.ts'
+import type { CompiledRoute } from '../scope.ts'
+import { ANYTHING, spanIn, valueIn, type Name } from '../shape.ts'
+import { fullPath, isLiteral, type Operation, type PathSegment } from './operation.ts'
+
+/** `check --json` prints these fields, so their names are public. */
+export interface Coverage {
+  readonly method: string
+  readonly path: string
+  readonly result: 'fenced' | 'observed' | 'unfenced' | 'refused'
+  readonly route?: string
+  readonly scope?: string | undefined
+  readonly declare?: readonly string[] | undefined
+  /** Why the write is refused or unfenced, or when it is. */
+  readonly detail?: string | undefined
+  /** An error in the routes, with its remedy. */
+  readonly finding?: string | undefined
+}
+
+type Outcome = Omit<Coverage, 'method' | 'path'>
+
+const UNMATCHED: Readonly<Record<Config['unmatchedWrites'], Outcome>> = {
+  reject: { result: 'refused', detail: 'No route covers it.' },
+  pass: {
+    result: 'unfenced',
+    finding:
+      'No route covers it, and unmatchedWrites is pass. Add a route that fences it, or one with mode: pass.',
+  },
+}
+
+/** Reads are included if a route fences them. */
+export function coverageOf(
+  operations: readonly Operation[],
+  routes: Routes,
+  unmatchedWrites: Config['unmatchedWrites'],
+): Coverage[] {
+  return operations.flatMap((operation) => {
+    const { method } = operation
+    if (method === 'OPTIONS' || method === 'TRACE') return []
+    const routeOf = (segments: readonly PathSegment[]) =>
+      routes.index.matching(sampleOf(segments)).find((route) => coversMethod(route, method))
+    const variants = operation.bases.flatMap((base) =>
+      variantsOf(
+        { path: fullPath(operation, base), segments: [...base, ...operation.segments] },
+        routeOf,
+      ),
+    )
+    return variants.flatMap(({ path, segments }): Coverage | [] => {
+      const route = routeOf(segments)
+      if (route === undefined && READS.has(method)) return []
+      const detail = ambiguityOf(segments, method, routes, route)
+      if (detail !== undefined) return { method, path, result: 'refused', detail }
+      return {
+        method,
+        path,
+        ...(route === undefined
+          ? UNMATCHED[unmatchedWrites]
+          : outcomeOn(route, operation, segments)),
+      }
+    })
+  })
+}
+
+interface Variant {
+  readonly path: string
+  readonly segments: readonly PathSegment[]
+}
+
+/** Lists the values of an enum separately if some have routes of their own. */
+function variantsOf(
+  { path, segments }: Variant,
+  routeOf: (segments: readonly PathSegment[]) => CompiledRoute | undefined,
+): Variant[] {
+  const general = routeOf(segments)
+  for (const [i, segment] of segments.entries()) {
+    if (isLiteral(segment)) continue
+    const variants = segment.choices.map((choice) => {
+      const filled = segments.with(i, segment.before + choice + segment.after)
+      return {
+        path: path.split(`{${segment.name}}`).join(choice),
+        segments: routeOf(filled) === general ? segments : filled,
+      }
+    })
+    if (variants.some((variant) => variant.segments !== segments)) return variants
+  }
+  return [{ path, segments }]
+}
+
+function sampleOf(segments: readonly PathSegment[]): string[] {
+  return segments.map((one) => (isLiteral(one) ? one : one.before + ANYTHING + one.after))
+}
+
+/** Why the literal text of the path is refused, if it is. */
+function ambiguityOf(
+  segments: readonly PathSegment[],
+  method: string,
+  { index }: Routes,
+  route: CompiledRoute | undefined,
+): string | undefined {
+  if (route?.config.mode === 'observe') return undefined
+  // encodeURIComponent throws on a lone surrogate.
+  const encoded = sampleOf(segments).map((text) =>
+    encodeURIComponent(text.replace(/\p{Cs}/gu, '\ufffd')),
+  )
+  const target = `/${encoded.join('/')}`
+  const literal = matchLiteral(index, target, (one) => coversMethod(one, method))
+  if (literal !== undefined && 'route' in literal) return undefined
+  const path = readPath(target)
+  if ('detail' in path) return path.detail
+  const refused = path.disputes
+    .flatMap(({ characters }) => characters)
+    .filter((one) => route?.allow.has(one) !== true)
+  return refused.length === 0 ? undefined : disputed(refused).detail
+}
+
+const RESULTS = { enforce: 'fenced', observe: 'observed', pass: 'unfenced' } as const
+
+function outcomeOn(
+  route: CompiledRoute,
+  operation: Operation,
+  segments: readonly PathSegment[],
+): Outcome {
+  const { shape, label, config } = route
+  const refused = {
+    result: config.mode === 'observe' ? 'observed' : 'refused',
+    route: label,
+  } as const
+  const sample = sampleOf(segments)
+  const span = spanIn(shape, sample)
+  if (span === 'unclear') return { ...refused, detail: 'The path fits the route in two ways.' }
+
+  const conditions = conditionsOf(route, operation)
+  let finding: string | undefined
+  for (const name of shape.names) {
+    const value = valueIn(shape, { ...name, values: undefined }, sample, span) as string
+    if (value.split('/').every((text) => text === ANYTHING)) {
+      const segment = segments[name.index > shape.long ? name.index + span - 1 : name.index]
+      conditions.push(...typeCondition(name, segment))
+      continue
+    }
+    const falls = `"${value.replaceAll(ANYTHING, '{…}')}" falls into {${name.name}}`
+    const remedy = `Put a route for this operation before ${label}, with declare or the scope that it writes.`
+    // A regular expression cannot be tried without the parameter's value.
+    const isDecidable = !value.includes(ANYTHING) || name.values?.example !== undefined
+    const read = valueIn(shape, name, sample, span)
+    if (typeof read === 'object' && isDecidable)
+      return { ...refused, detail: read.detail, finding: `${falls}. ${remedy}` }
+    if (route.scope.some((part) => part.kind === 'name' && part.name === name)) {
+      finding ??= `${falls}, so the write gets a scope of its own, and a stale owner can pass. ${remedy}`
+    }
+  }
+  return {
+    result: RESULTS[config.mode],
+    route: label,
+    scope: route.scope.length === 0 ? undefined : config.scope,
+    declare: config.declare,
+    detail: conditions.length === 0 ? undefined : conditions.join(' '),
+    finding,
+  }
+}
+
+function typeCondition({ name, values }: Name, segment: PathSegment | undefined): string[] {
+  if (values === undefined || segment === undefined || isLiteral(segment)) return []
+  if (segment.type !== undefined && values === valuesOf(segment.type)) return []
+  return [`Refused unless {${name}} is ${values.description}.`]
+}
+
+function conditionsOf({ scope, config }: CompiledRoute, { parameters }: Operation): string[] {
+  if (config.mode !== 'enforce') return []
+  const conditions = scope.flatMap((part) => {
+    if (part.kind !== 'query' && part.kind !== 'header') return []
+    const isDescribed = parameters.some(
+      ({ location, name }) =>
+        location === part.kind && (location === 'header' ? name.toLowerCase() : name) === part.name,
+    )
+    return isDescribed
+      ? []
+      : `Refused without {${part.kind}.${part.name}}, which the operation does not describe.`
+  })
+  if (config.missingToken === 'pass') conditions.push('Unfenced without a token.')
+  if (config.missingScope === 'pass') conditions.push('Unfenced without a declared scope.')
+  return conditions
+}
+
+function coversMethod({ methods }: CompiledRoute, method: string): boolean {
+  return methods?.has(method) ?? !READS.has(method)
+}

@@ -1,0 +1,217 @@
+/**
+ * Reads the operations of a Swagger 2 or OpenAPI 3 description. It validates only what it reads,
+ * because many published descriptions break the specification in parts that do not affect routing.
+ */
+import { METHODS as HTTP_METHODS } from 'node:http'
+import { unescape } from 'node:querystring'
+import { READS } from '../../config/config.ts'
+import { segmentsOf, type Operation, type Parameter } from './operation.ts'
+import { References } from './references.ts'
+import {
+  child,
+  entriesOf,
+  errorAt,
+  isMapping,
+  itemsOf,
+  readSource,
+  textOf,
+  type Node,
+} from './source.ts'
+
+export interface Description {
+  readonly title: string
+  readonly operations: readonly Operation[]
+  readonly warnings: readonly string[]
+}
+
+const METHODS = ['get', 'head', 'options', 'trace', 'put', 'post', 'patch', 'delete']
+const OTHER_KEYS = ['$ref', 'summary', 'description', 'servers', 'parameters']
+/** Server variables multiply. */
+const MAX_BASES = 32
+
+type Bases = Operation['bases']
+
+/**
+ * `basePath` replaces the base paths of the description.
+ * @throws DescriptionError
+ */
+export async function readDescription(file: string, basePath?: string): Promise<Description> {
+  const source = readSource(file)
+  const root = { source, keys: [], value: source.value }
+  checkVersion(root)
+  const references = new References()
+  const basesOf = (...servers: (Node | undefined)[]): Bases =>
+    basePath === undefined ? describedBases(root, servers) : [baseOf(basePath)]
+
+  const operations: Operation[] = []
+  for (const [path, node] of await pathsOf(root, references)) {
+    if (!path.startsWith('/')) throw errorAt(node, 'a path must begin with /')
+    const item = new Map([...entriesOf(await references.follow(node)), ...entriesOf(node)])
+    for (const [method, written] of methodsOf(item)) {
+      const operation = await references.follow(written)
+      if (!isMapping(operation.value)) throw errorAt(operation, 'must be a mapping')
+      // The operation's own parameters override those of its path, so they come first.
+      const lists = [child(operation, 'parameters'), item.get('parameters')]
+      const nodes = await parameterNodes(lists, references)
+      const parameters: Parameter[] = []
+      for (const one of nodes) parameters.push(await parameterOf(one, references))
+      const segments = segmentsOf(path, parameters)
+      if (segments === undefined) throw errorAt(node, 'each { needs a name and a matching }')
+      operations.push({
+        method,
+        path,
+        segments,
+        bases: basesOf(child(operation, 'servers'), item.get('servers')),
+        summary: optionalText(operation, 'summary') ?? optionalText(operation, 'operationId') ?? '',
+        parameters,
+        takesList: !READS.has(method) && (await takesList(operation, nodes, references)),
+      })
+    }
+  }
+  const warnings = [...references.skipped].map(
+    (url) => `${url} was skipped, because nothing is read from the network. Its type is unknown.`,
+  )
+  return { title: optionalText(child(root, 'info'), 'title') ?? file, operations, warnings }
+}
+
+function checkVersion(root: Node): void {
+  const version = [child(root, 'openapi'), child(root, 'swagger')].find(
+    ({ value }) => value !== undefined,
+  )
+  if (version === undefined)
+    throw errorAt(root, 'not an API description: it has neither the key openapi nor swagger')
+  if (!/^(?:2(?:\.0)?|3(?:\.[012](?:\..*)?)?)$/.test(textOf(version).trim())) {
+    throw errorAt(
+      version,
+      `version ${textOf(version)} is not supported; use Swagger 2.0, or OpenAPI 3.0 to 3.2`,
+    )
+  }
+}
+
+async function pathsOf(root: Node, references: References): Promise<[string, Node][]> {
+  const paths = await references.follow(child(root, 'paths'))
+  if (paths.value === undefined) throw errorAt(paths, 'is missing')
+  // Azure lists operations that differ only in their query separately.
+  const entries = [...entriesOf(paths), ...entriesOf(child(root, 'x-ms-paths'))]
+  return entries.filter(([key]) => !key.startsWith('x-'))
+}
+
+/** The operations of a path item, by method. An unknown key is an error, because it may be a misspelt write. */
+function methodsOf(item: ReadonlyMap<string, Node>): [string, Node][] {
+  return [...item].flatMap(([key, node]): [string, Node][] => {
+    if (key.toLowerCase() === 'query' || HTTP_METHODS.includes(key.toUpperCase()))
+      return [[key.toUpperCase(), node]]
+    if (key === 'additionalOperations')
+      return methodsOf(new Map(entriesOf(node).filter(([name]) => name !== key)))
+    if (key === 'x-amazon-apigateway-any-method') {
+      return METHODS.filter((method) => !item.has(method)).map((method) => [
+        method.toUpperCase(),
+        node,
+      ])
+    }
+    if (key.startsWith('x-') || OTHER_KEYS.includes(key)) return []
+    throw errorAt(node, `unknown key; a path has ${[...METHODS, ...OTHER_KEYS].join(', ')}`)
+  })
+}
+
+async function parameterNodes(
+  lists: readonly (Node | undefined)[],
+  references: References,
+): Promise<Node[]> {
+  const nodes: Node[] = []
+  for (const list of lists) {
+    if (list === undefined) continue
+    for (const node of itemsOf(await references.follow(list)))
+      nodes.push(await references.follow(node))
+  }
+  return nodes
+}
+
+async function parameterOf(node: Node, references: References): Promise<Parameter> {
+  const [name, location] = [textOf(child(node, 'name')), textOf(child(node, 'in'))]
+  if (location !== 'path') return { name, location, type: undefined, choices: [] }
+  // Swagger 2 has the type in the parameter itself.
+  const written = child(node, 'schema')
+  const schema = written.value === undefined ? node : await schemaOf(written, references)
+  const isUuid = /^(?:uuid\d?|guid)$/i.test(optionalText(schema, 'format') ?? '')
+  const { value: minimum } = child(schema, 'minimum')
+  const isInt = hasType(schema, 'integer') && !(typeof minimum === 'number' && minimum < 0)
+  const choices = [child(schema, 'enum').value].flat().filter((one) => typeof one === 'string')
+  return { name, location, type: isInt ? 'int' : isUuid ? 'uuid' : undefined, choices }
+}
+
+/** Looks through the `allOf` that generators wrap around a reference. */
+async function schemaOf(node: Node, references: References): Promise<Node> {
+  const schema = await references.followIfLocal(node)
+  const wrapped = child(child(schema, 'allOf'), '0')
+  const isWrapper = wrapped.value !== undefined && child(schema, 'type').value === undefined
+  return isWrapper ? references.followIfLocal(wrapped) : schema
+}
+
+function hasType(schema: Node, type: string): boolean {
+  const types = [child(schema, 'type').value].flat().filter((one) => one !== 'null')
+  return types.length === 1 && types[0] === type
+}
+
+async function takesList(
+  operation: Node,
+  parameters: readonly Node[],
+  references: References,
+): Promise<boolean> {
+  const body = await references.followIfLocal(child(operation, 'requestBody'))
+  const bodies = [
+    ...entriesOf(child(body, 'content')).map(([, media]) => media),
+    ...parameters.filter((one) => child(one, 'in').value === 'body'),
+  ]
+  for (const one of bodies) {
+    if (hasType(await schemaOf(child(one, 'schema'), references), 'array')) return true
+  }
+  return false
+}
+
+/** The first of `overrides` that lists a server replaces the servers of the description. */
+function describedBases(root: Node, overrides: readonly (Node | undefined)[]): Bases {
+  const servers = [...overrides, child(root, 'servers')]
+    .map((node) => (node === undefined ? [] : itemsOf(node)))
+    .find((items) => items.length > 0)
+  const basePath = child(root, 'basePath')
+  const paths = servers?.flatMap(pathsOfServer) ?? [
+    basePath.value === undefined ? '' : textOf(basePath),
+  ]
+  return [...new Map(paths.map(baseOf).map((base) => [base.join('/'), base])).values()]
+}
+
+/** A scheme and a host, or a variable or host name that stands for them. */
+const ORIGIN = /^(?:[^/]*\/\/|\{|[\w-]+(?:\.[a-z]|:\d|(?:\.\d+){3}))[^/]*/i
+
+/** One path for each combination of the variables' values, the defaults first. */
+function pathsOfServer(server: Node): string[] {
+  const url = child(server, 'url')
+  let urls = [textOf(url).trim()]
+  for (const [name, variable] of entriesOf(child(server, 'variables'))) {
+    const values = [child(variable, 'default'), ...itemsOf(child(variable, 'enum'))]
+      .filter(({ value }) => value !== undefined)
+      .map(textOf)
+    if (values.length === 0) continue
+    const filled = urls.flatMap((one) => values.map((value) => one.split(`{${name}}`).join(value)))
+    urls = [...new Map(filled.map((one) => [one.replace(ORIGIN, ''), one])).values()]
+    if (urls.length > MAX_BASES)
+      throw errorAt(url, `has more than ${MAX_BASES} base paths; choose one with --base-path`)
+  }
+  const paths = urls.map((one) => one.replace(ORIGIN, ''))
+  if (paths.some((path) => /[{}]/.test(path)))
+    throw errorAt(url, 'has a variable without a default; add one, or use --base-path')
+  return paths
+}
+
+function baseOf(path: string): string[] {
+  const segments = path.replace(/[?#].*/s, '').split('/')
+  return segments
+    .filter((text) => !/^\.{0,2}$/.test(text))
+    .map((text) => unescape(text).normalize('NFC'))
+}
+
+function optionalText(node: Node, key: string): string | undefined {
+  const { value } = child(node, key)
+  return typeof value === 'string' ? value : undefined
+}

@@ -1,0 +1,145 @@
+/** Reads one file of an API description, and finds the positions of its values for error messages. */
+import {
+  CORE_SCHEMA,
+  EVENT_ID,
+  YAMLException,
+  getScalarValue,
+  loadAll,
+  mergeTag,
+  parseEvents,
+  type Event,
+} from 'js-yaml'
+import { asError } from '../../base/errors.ts'
+import { readTextFile } from '../../base/text-file.ts'
+import { plainWhitespace } from '../../config/file.ts'
+
+const MAX_BYTES = 64_000_000
+const YAML = { schema: CORE_SCHEMA.withTags(mergeTag), maxDepth: 200, maxTotalMergeKeys: 1_000_000 }
+
+/** The message names the place. It may quote the description, so sanitize it for a terminal. */
+export class DescriptionError extends Error {}
+
+export interface Source {
+  readonly name: string
+  readonly text: string
+  readonly value: unknown
+}
+
+/** A value in a file. */
+export interface Node {
+  readonly source: Source
+  readonly keys: readonly string[]
+  readonly value: unknown
+}
+
+export function readSource(name: string): Source {
+  let text: string
+  try {
+    text = readTextFile(name, MAX_BYTES)
+  } catch (error) {
+    throw new DescriptionError(`${name} cannot be read: ${asError(error).message}`)
+  }
+  try {
+    return { name, text, value: JSON.parse(text) }
+  } catch {
+    // The YAML parser also finds the place of an error in JSON.
+    return parseYaml(name, plainWhitespace(text))
+  }
+}
+
+function parseYaml(name: string, text: string): Source {
+  let documents: unknown[]
+  try {
+    documents = loadAll(text, YAML).filter((document) => document !== null)
+  } catch (error) {
+    if (!(error instanceof YAMLException)) throw error
+    const { mark, reason } = error
+    const place = mark === undefined ? name : `${name}:${mark.line + 1}:${mark.column + 1}`
+    throw new DescriptionError(`${place}: not valid JSON or YAML: ${reason}`)
+  }
+  if (documents.length > 1)
+    throw new DescriptionError(
+      `${name}: has ${documents.length} YAML documents; keep only the description`,
+    )
+  return { name, text, value: documents[0] }
+}
+
+export function isMapping(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+/** The node below `node`. Its value is undefined if it is absent or null. */
+export function child({ source, keys, value }: Node, key: string): Node {
+  const has = typeof value === 'object' && value !== null && Object.hasOwn(value, key)
+  const found = has ? (value as Record<string, unknown>)[key] : undefined
+  return { source, keys: [...keys, key], value: found ?? undefined }
+}
+
+/** The entries of a mapping that may be absent. */
+export function entriesOf(node: Node): [string, Node][] {
+  if (node.value === undefined) return []
+  if (!isMapping(node.value)) throw errorAt(node, 'must be a mapping')
+  return Object.keys(node.value).map((key) => [key, child(node, key)])
+}
+
+/** The items of a list that may be absent. */
+export function itemsOf(node: Node): Node[] {
+  if (node.value === undefined) return []
+  if (!Array.isArray(node.value)) throw errorAt(node, 'must be a list')
+  return node.value.map((_, i) => child(node, String(i)))
+}
+
+/** Accepts numbers too, because people leave the quotes off `swagger: 2.0`. */
+export function textOf(node: Node): string {
+  const { value } = node
+  if (typeof value === 'string' || typeof value === 'number') return String(value)
+  throw errorAt(node, value === undefined ? 'is missing' : 'must be text')
+}
+
+export function errorAt({ source, keys }: Node, message: string): DescriptionError {
+  const lines = source.text.slice(0, offsetOf(source.text, keys)).split(/\r\n?|\n/)
+  const place = `${source.name}:${lines.length}:${(lines.at(-1) ?? '').length + 1}`
+  return new DescriptionError([place, keys.join('.'), message].filter(Boolean).join(': '))
+}
+
+/** Where the entry at `keys` begins, or its nearest ancestor. */
+function offsetOf(text: string, keys: readonly string[]): number {
+  let events: Event[]
+  try {
+    events = parseEvents(text, YAML)
+  } catch {
+    // JSON can exceed the limits of the YAML parser. The keys still name the place.
+    return 0
+  }
+  let at = 1
+  let offset = 0
+  for (const key of keys) {
+    const isMap = events[at]?.type === EVENT_ID.MAPPING
+    if (!isMap && events[at]?.type !== EVENT_ID.SEQUENCE) break
+    const entry = childrenAt(events, at).find((position, i) => {
+      const event = events[position]
+      if (!isMap) return String(i) === key
+      return i % 2 === 0 && event?.type === EVENT_ID.SCALAR && getScalarValue(text, event) === key
+    })
+    if (entry === undefined) break
+    const event = events[entry] as Event
+    offset = Math.max(
+      offset,
+      'start' in event ? event.start : 'valueStart' in event ? event.valueStart : 0,
+    )
+    at = isMap ? entry + 1 : entry
+  }
+  return offset
+}
+
+/** The positions of the events that begin the keys, values or items of the collection at `at`. */
+function childrenAt(events: readonly Event[], at: number): number[] {
+  const positions: number[] = []
+  for (let i = at + 1, depth = 0; depth >= 0 && i < events.length; i++) {
+    const type = events[i]?.type
+    if (type === EVENT_ID.POP) depth--
+    else if (depth === 0) positions.push(i)
+    if (type === EVENT_ID.MAPPING || type === EVENT_ID.SEQUENCE) depth++
+  }
+  return positions
+}
