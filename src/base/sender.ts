@@ -14,10 +14,19 @@ export interface Client {
 export interface WriteInfo {
   /** The route's label. */
   readonly route: string
-  readonly scope?: string
+  readonly scope?: string | undefined
   readonly token?: Token
   /** This write has spent its token on a `repeat: once` route. */
   readonly once?: boolean
+  /** The newer token that has taken the scope over. */
+  readonly overtakenBy?: Token | undefined
+  /** If the request has several scopes: its write in each. */
+  readonly parts?: readonly WritePart[] | undefined
+}
+
+export interface WritePart extends WriteInfo {
+  readonly scope: string
+  readonly token: Token
 }
 
 /** Who sent a write, and what it was. */

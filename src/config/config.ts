@@ -31,7 +31,7 @@ import { explain, storeType, valueAt } from './explain.ts'
 import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
-import { routes, scopeOf, statuses } from './routes.ts'
+import { hasOwnScope, routes, scopeOf, statuses } from './routes.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
 import { gather, type Sources } from './sources.ts'
 import { store } from './store.ts'
@@ -286,7 +286,7 @@ const Settings = mapping({
 function fillIn(settings: z.output<typeof Settings>) {
   const { listen } = settings
   const routes = settings.routes.map((route) =>
-    route.mode === 'pass' ? route : { ...route, scope: scopeOf(route) },
+    hasOwnScope(route) ? { ...route, scope: scopeOf(route) } : route,
   )
   const takeoverTimeout = settings.fence.takeoverTimeout ?? defaultTakeoverTimeoutMs(settings)
   const idleTimeout = settings.idleTimeout ?? Math.max(IDLE_TIMEOUT_MS, settings.clientTimeout)

@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import { within, type Clock } from '../base/clock.ts'
 import type { Token } from '../base/token.ts'
 import { YoungMap } from '../base/young-map.ts'
 import { Write, type Place, OUTSIDE, type WaitResult } from './write.ts'
@@ -92,10 +92,11 @@ export class Barrier {
     this.overtake(write.scope, write.token)
     const scope = this.#scopes.get(write.scope) ?? this.#open(write.scope, write.token)
     if (elsewhere) scope.elsewhere = true
-    if (!this.#mustWait(scope)) {
+    const isFree = !this.#mustWait(scope)
+    if (isFree && write.parts === undefined) {
       write.place = SENDING
       scope.sending.push(write)
-    } else if (scope.waiting.length < this.#settings().maxWaiting) {
+    } else if (isFree || scope.waiting.length < this.#settings().maxWaiting) {
       write.place = { at: 'waiting', since: this.#clock.now() }
       scope.waiting.push(write)
     } else return false
@@ -184,6 +185,42 @@ export class Barrier {
       default:
         return place satisfies never
     }
+  }
+
+  // The parts of a request with several scopes have these methods instead of `turn`. A part waits even in
+  // a free scope, until `Admission` passes or withdraws it.
+
+  /** What `turn` would yield for the part at this moment. */
+  check(part: Write): WaitResult | 'blocked' {
+    if (part.left) return 'left'
+    if (part.overtakenBy !== undefined) return 'stale'
+    if (part.place.at !== 'waiting') return 'unavailable'
+    const scope = this.#scopeOf(part)
+    if (this.#waitsTooLong(scope)) return 'unavailable'
+    return this.#mustWait(scope) ? 'blocked' : 'go'
+  }
+
+  /** When a wait that begins now times out. */
+  deadline(): number {
+    return this.#clock.now() + this.#settings().takeoverTimeoutMs
+  }
+
+  /** Resolves to true when the parts should be checked again, or to false at the deadline. */
+  async whenChanged(parts: readonly Write[], deadline: number): Promise<boolean> {
+    const changed = new Promise<void>((resolve) => {
+      for (const { place } of parts) if (place.at === 'waiting') place.changed = resolve
+    })
+    const leftMs = deadline - this.#clock.now()
+    return leftMs > 0 && within(this.#clock, leftMs, changed)
+  }
+
+  /** `check` has just yielded `go` for every part. The caller must call `end` after the exchange. */
+  pass(part: Write): void {
+    this.#stopWaiting(this.#scopeOf(part), part, 'go')
+  }
+
+  withdraw(part: Write): void {
+    if (part.place.at !== 'outside') this.#refuse(part, 'left')
   }
 
   /** Handles a client disconnect. A waiting write is dropped; one that is being sent continues. */
@@ -350,7 +387,10 @@ export class Barrier {
       if (scope.settling.length === 0) this.#settlingScopes--
     }
     if (!this.#mustWait(scope)) {
-      for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'go')
+      for (const write of [...scope.waiting]) {
+        if (write.parts === undefined) this.#stopWaiting(scope, write, 'go')
+        else if (write.place.at === 'waiting') write.place.changed?.()
+      }
     } else if (this.#waitsTooLong(scope)) {
       for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
     }
@@ -399,6 +439,7 @@ export class Barrier {
       scope.sending.push(write)
     } else write.place = OUTSIDE
     place.resolve?.(turn)
+    place.changed?.()
   }
 }
 

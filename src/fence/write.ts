@@ -1,7 +1,7 @@
 import type { Sender } from '../base/sender.ts'
 import type { Token } from '../base/token.ts'
 
-/** One write, from its decision to its end. The proxy creates it; Fence and Barrier update it. */
+/** A write in one scope, from its decision to its end. The proxy creates it; Fence and Barrier update it. */
 export class Write {
   readonly scope: string
   readonly token: Token
@@ -11,6 +11,8 @@ export class Write {
   readonly once: boolean
   /** For logs and `Raise.by`. Computed on demand, because most writes never need it. */
   readonly sender: (() => Sender) | undefined
+  /** If the request has several scopes: its write in each, this one included. See `admission.ts`. */
+  parts: readonly Write[] | undefined
   /** The client has disconnected. If the write was not sent yet, it must not be. */
   left = false
   /** The newest token that has taken the scope over from this write. */
@@ -52,6 +54,8 @@ export type Place =
       readonly since: number
       resolve?: (turn: WaitResult) => void
       cancel?: () => void
+      /** For a part: its scope is free, or it has stopped waiting. */
+      changed?: () => void
     }
   | { readonly at: 'sending' }
 

@@ -240,6 +240,8 @@ export interface ResponseDetails {
   /** Overrides the default, for a result with several statuses (`unknown`: 502, 504 or 408). */
   readonly status?: number | undefined
   readonly scope?: string | undefined
+  /** For a write with several scopes: those that caused the refusal. */
+  readonly scopes?: readonly string[] | undefined
   /** The token of the request, never another: a client that reads a newer token could send it. */
   readonly token?: Token | undefined
   /** In seconds. Overrides the default. */
@@ -253,7 +255,14 @@ export function refuse(
   result: Refusal,
   details: ResponseDetails,
 ): void {
-  write(req, res, result, REFUSALS[result], details, fencingHeaders(result, details.scope))
+  write(
+    req,
+    res,
+    result,
+    REFUSALS[result],
+    details,
+    fencingHeaders(result, details.scopes ?? details.scope),
+  )
 }
 
 /** Responds with a `Problem`. Does nothing if a response has already begun. */
@@ -280,13 +289,29 @@ export function rawFailure(problem: Problem, details: ResponseDetails): string {
   ].join('\r\n')
 }
 
+/** The response headers `Fencing-Result` and `Fencing-Scope`, if known: alternating names and values. */
+export function fencingHeaders(
+  result: Result | undefined,
+  scope: string | readonly string[] | undefined,
+): string[] {
+  if (scope === undefined) return result === undefined ? [] : ['Fencing-Result', result]
+  const value =
+    typeof scope === 'string' ? encodeScope(scope) : encodeScopes(scope, MAX_LIST_LENGTH)
+  if (result === undefined) return ['Fencing-Scope', value]
+  return ['Fencing-Result', result, 'Fencing-Scope', value]
+}
+
 /**
- * The headers `Fencing-Result` and, if the scope is known, `Fencing-Scope`: alternating names and
- * values.
+ * A list in a response ends with the item that reaches this length. By default, nginx turns a response
+ * with more than 4 KB of headers into a 502, although the write was applied.
  */
-export function fencingHeaders(result: Result, scope: string | undefined): string[] {
-  if (scope === undefined) return ['Fencing-Result', result]
-  return ['Fencing-Result', result, 'Fencing-Scope', encodeScope(scope)]
+const MAX_LIST_LENGTH = 2048
+
+/** Several scopes as a header value. Items that would begin after `maxLength` are left out. */
+export function encodeScopes(scopes: readonly string[], maxLength = Infinity): string {
+  const list = scopes.map((scope) => encodeScope(scope).replaceAll(',', '%2C')).join(', ')
+  const end = list.indexOf(',', maxLength)
+  return end === -1 ? list : list.slice(0, end)
 }
 
 /** A scope as a header value. Characters not allowed in a path are percent-encoded as UTF-8. */
@@ -314,7 +339,7 @@ export function problemOf(
 function document(
   name: string,
   entry: Entry,
-  { requestId, detail, status, scope, token, retryAfter }: ResponseDetails,
+  { requestId, detail, status, scope, scopes, token, retryAfter }: ResponseDetails,
 ): { status: number; headers: string[]; body: string } {
   const body = asciiJson({
     type: typeOf(name),
@@ -323,6 +348,7 @@ function document(
     detail: detail ?? entry.detail,
     requestId,
     scope,
+    scopes,
     token: token === undefined ? undefined : formatToken(token),
   })
   const headers = [

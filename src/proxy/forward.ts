@@ -1,7 +1,7 @@
 import type { WriteInfo } from '../base/sender.ts'
-import type { Token } from '../base/token.ts'
+import { formatToken } from '../base/token.ts'
 import { sendContinue } from '../http/endpoint.ts'
-import { encodeScope, fencingHeaders, type Result } from '../http/problems.ts'
+import { encodeScope, encodeScopes, fencingHeaders, type Result } from '../http/problems.ts'
 import type { Request } from './request.ts'
 import type { TokenHeader } from './token-header.ts'
 import type { Exchange, Forwarder, OpenRead, Outgoing } from './upstream/exchange.ts'
@@ -42,8 +42,8 @@ export class Upstream {
     const { req, res, id, framing, upload, upgrade, headers } = request
     const { write, result, mayContinue, onTakeover } = options
     sendContinue(request)
-    const fencing =
-      result === undefined ? scopeHeader(write?.scope) : fencingHeaders(result, write?.scope)
+    const scopes = write?.parts?.map(({ scope }) => scope) ?? write?.scope
+    const fencing = fencingHeaders(result, scopes)
     return (upgrade === undefined ? this.#http : this.#tunnel).send({
       req,
       res,
@@ -54,9 +54,10 @@ export class Upstream {
         requestId: id,
         upstreamHost: this.#host,
         tokenHeader: this.#tokenHeader.name,
-        token: write?.scope === undefined ? this.#withoutSeal(request) : write.token,
+        token: write?.scope === undefined ? this.#withoutSeals(request) : tokensOf(write),
         hasSeals: this.#tokenHeader.hasSeals,
-        scope: write?.scope,
+        isVerbatim: request.route?.forwardToken === 'verbatim',
+        scope: typeof scopes === 'string' ? encodeScope(scopes) : scopes && encodeScopes(scopes),
       }),
       responseHeaders: ['X-Request-Id', id, ...fencing],
       isWrite: write !== undefined,
@@ -79,14 +80,13 @@ export class Upstream {
     await Promise.all([this.#http.close(), this.#tunnel.close()])
   }
 
-  /** The token of a request that needs none. Undefined if there is no seal to remove. */
-  #withoutSeal({ headers }: Request): Token | undefined {
-    if (!this.#tokenHeader.hasSeals) return undefined
-    const presented = this.#tokenHeader.read(headers)
-    return typeof presented === 'string' ? undefined : presented.token
+  /** The tokens of a request that needs none. Undefined if there is no seal to remove. */
+  #withoutSeals({ headers }: Request): string | undefined {
+    return this.#tokenHeader.hasSeals ? this.#tokenHeader.withoutSeals(headers) : undefined
   }
 }
 
-function scopeHeader(scope: string | undefined): string[] {
-  return scope === undefined ? [] : ['Fencing-Scope', encodeScope(scope)]
+function tokensOf({ token, parts }: WriteInfo): string | undefined {
+  if (parts !== undefined) return parts.map((part) => formatToken(part.token)).join(', ')
+  return token === undefined ? undefined : formatToken(token)
 }

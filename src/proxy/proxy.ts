@@ -121,6 +121,7 @@ export class Proxy {
   #route(request: Request, settings: ProxySettings): Promise<'reroute' | undefined> | undefined {
     const { req, res, id } = request
     const target = resolve(settings, request)
+    request.route = settings.routes.routeOf(target)?.config
     if (this.#isStopping) {
       res.shouldKeepAlive = false
       if (target.kind === 'read') this.#report.reject(req, res, 'stopping', { requestId: id })

@@ -16,6 +16,7 @@ import type { EndpointReport } from '../http/endpoint.ts'
 import type { AccessLog } from '../telemetry/access-log.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import type { Request } from './request.ts'
+import { isOvertaken } from '../fence/admission.ts'
 import type { Decision } from '../fence/fence.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
@@ -41,6 +42,8 @@ type Counted =
   | 'refused'
   /** Handled by the proxy itself, such as `OPTIONS *`. */
   | 'answered'
+
+export type NotAdmitted = Exclude<Decision, { verdict: 'admitted' }> | TokenRejection
 
 export interface ReportDependencies {
   readonly metrics: Metrics
@@ -177,7 +180,7 @@ export class Report {
     info: WriteInfo,
     {
       detail = refusal === 'unknown' && info.once === true ? UNKNOWN_ONCE : undefined,
-      status,
+      status = REFUSALS[refusal].status === 409 ? request.route?.staleStatus : undefined,
       event = 'write_refused',
     }: {
       detail?: string
@@ -186,13 +189,16 @@ export class Report {
     } = {},
   ): void {
     const { req, res, upload, id } = request
-    const { route, scope, token } = info
+    const causes = causesOf(refusal, info)
     this.count(req, info, refusal)
-    if (!NOTED_BEFORE.has(refusal)) {
-      const entry = { event, route, scope, token, result: refusal }
-      this.#history.note(entry, () => this.senderOf(request))
-    }
-    if (!LOGGED_BEFORE.has(refusal)) {
+    for (const part of info.parts ?? [info]) {
+      const { route, scope, token } = part
+      const isCause = causes.includes(part)
+      if (!isCause || !NOTED_BEFORE.has(refusal)) {
+        const entry = { event, route, scope, token, result: isCause ? refusal : 'other_scope' }
+        this.#history.note(entry, () => this.senderOf(request))
+      }
+      if (isCause && LOGGED_BEFORE.has(refusal)) continue
       this.#refusals.warn(
         {
           event,
@@ -200,16 +206,18 @@ export class Report {
           route,
           scope,
           token: token === undefined ? undefined : formatToken(token),
-          reason: detail,
+          reason: isCause ? detail : undefined,
           ...loggedRequest(request),
         },
-        REFUSALS[refusal].title,
+        isCause ? REFUSALS[refusal].title : 'The write was refused in another of its scopes',
         () => this.#clients.of(req),
       )
     }
     // Discards the buffered body. `refuse` handles the unread rest.
     upload?.destroy()
-    refuse(req, res, refusal, { requestId: id, scope, token, detail, status })
+    const { scope, token } = causes[0] ?? info
+    const scopes = info.parts && causes.flatMap((part) => part.scope ?? [])
+    refuse(req, res, refusal, { requestId: id, scope, scopes, token, detail, status })
   }
 
   /** The client disconnected and gets no response. Closes the socket, which may be only half-closed. */
@@ -219,8 +227,24 @@ export class Report {
     req.socket.destroy()
   }
 
-  /** Reports a stale or unissued token. */
-  badToken(
+  /** Reports the stale or unissued tokens of a write, if that is why the fence did not admit it. */
+  badTokens(
+    request: Request,
+    mode: 'enforce' | 'observe',
+    write: Write,
+    reason: NotAdmitted,
+  ): void {
+    if (reason.verdict === 'stale') this.#stale(request, mode, write)
+    if (reason.verdict === 'unissued') this.#badToken(request, mode, write, reason)
+  }
+
+  #stale(request: Request, mode: 'enforce' | 'observe', write: Write): void {
+    this.#metrics.staleWrites.inc({ route: write.route, mode })
+    for (const part of partsOf(write).filter(isOvertaken))
+      this.#badToken(request, mode, part, { verdict: 'stale', highest: part.overtakenBy })
+  }
+
+  #badToken(
     request: Request,
     mode: 'enforce' | 'observe',
     write: Write,
@@ -231,7 +255,6 @@ export class Report {
     }: { verdict: 'stale' | 'unissued'; highest: Token | undefined; detail?: string },
   ): void {
     const { route, scope, token } = write
-    if (verdict === 'stale') this.#metrics.staleWrites.inc({ route, mode })
     const result = mode === 'observe' ? 'observed' : undefined
     this.#history.note(
       { event: `${verdict}_write`, route, scope, token, mark: highest, result },
@@ -254,19 +277,13 @@ export class Report {
   }
 
   /** Responds to a write that the fence did not admit. */
-  notAdmitted(
-    request: Request,
-    write: Write,
-    decision: Exclude<Decision, { verdict: 'admitted' }> | TokenRejection,
-  ): void {
+  notAdmitted(request: Request, write: Write, decision: NotAdmitted): void {
     const { verdict } = decision
     if (verdict === 'left') {
       this.clientDisconnected(request, write)
       return
     }
-    if (verdict === 'stale' || verdict === 'unissued') {
-      this.badToken(request, 'enforce', write, decision)
-    }
+    this.badTokens(request, 'enforce', write, decision)
     this.refuse(request, verdict, write, 'detail' in decision ? { detail: decision.detail } : {})
   }
 
@@ -274,7 +291,7 @@ export class Report {
   refusedAtBarrier(request: Request, write: Write, turn: Exclude<WaitResult, 'go'>): void {
     switch (turn) {
       case 'stale':
-        this.badToken(request, 'enforce', write, { verdict: turn, highest: write.overtakenBy })
+        this.#stale(request, 'enforce', write)
         this.refuse(request, turn, write)
         return
       case 'busy':
@@ -317,9 +334,9 @@ export class Report {
 
   /** Reports an owner's write to which the upstream has responded. */
   accepted(req: IncomingMessage, write: Write): void {
-    const { route, scope, token, sender } = write
     this.count(req, write, 'accepted')
-    this.#history.note({ event: 'write', route, scope, token }, sender)
+    for (const { route, scope, token, sender } of partsOf(write))
+      this.#history.note({ event: 'write', route, scope, token }, sender)
   }
 
   /** Reports the end of an admitted write, and responds if the upstream did not. */
@@ -328,13 +345,23 @@ export class Report {
       this.accepted(request.req, write)
       return
     }
+    if (outcome.kind === 'unknown')
+      this.#metrics.unknownOutcomes.inc({ route: write.route, reason: outcome.why })
+    for (const part of partsOf(write)) this.#noResponse(request, part, outcome)
+    this.respondToOutcome(request, outcome, write)
+  }
+
+  #noResponse(
+    request: Request,
+    write: Write,
+    outcome: Exclude<Outcome, { kind: 'responded' }>,
+  ): void {
     const { route, scope, token, sender } = write
     if (outcome.kind === 'unknown') {
       this.#history.note(
         { event: 'outcome_unknown', route, scope, token, result: outcome.why },
         sender,
       )
-      this.#metrics.unknownOutcomes.inc({ route, reason: outcome.why })
       this.#log.warn(
         {
           event: 'outcome_unknown',
@@ -347,21 +374,20 @@ export class Report {
         'it is unknown whether the upstream applied this write; newer owners wait until it has settled',
       )
     }
-    if (outcome.why === 'overtaken') {
+    if (outcome.why === 'overtaken' && write.overtakenBy !== undefined) {
       const mark = write.overtakenBy
       this.#history.note({ event: 'superseded', route, scope, token, mark }, sender)
       this.#log.info(
         {
           event: 'superseded',
           ...loggedWrite(write),
-          highest: write.overtakenBy === undefined ? undefined : formatToken(write.overtakenBy),
+          highest: formatToken(mark),
           requestId: request.id,
           ...this.#clients.of(request.req),
         },
         'a newer owner took over before this write was fully sent',
       )
     }
-    this.respondToOutcome(request, outcome, write)
   }
 
   /** Responds to a write that got no upstream response. */
@@ -426,6 +452,18 @@ const READ_PROBLEMS = {
   stopping: 'stopping',
   unavailable: 'read-failed',
 } as const
+
+function partsOf(write: Write): readonly Write[] {
+  return write.parts ?? [write]
+}
+
+/** The parts of a write in whose scopes it was refused. If one token is at fault, `info` is its part. */
+function causesOf(refusal: Refusal, info: WriteInfo): readonly WriteInfo[] {
+  if (info.parts === undefined || REFUSALS[refusal].status === 403) return [info]
+  return refusal === 'stale' || refusal === 'superseded'
+    ? info.parts.filter(isOvertaken)
+    : info.parts
+}
 
 function loggedRequest({ req, id }: Request) {
   return { method: req.method, path: readablePath(req.url ?? ''), requestId: id }

@@ -1,6 +1,7 @@
 /** Validates the head of a request. */
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Route } from '../config/config.ts'
 import { checkHead, type Framing } from '../http/framing.ts'
 import { RequestHeaders } from '../http/headers.ts'
 import type { Problem, ResponseDetails } from '../http/problems.ts'
@@ -20,6 +21,8 @@ export interface Request {
   readonly upgrade: Outgoing['upgrade']
   /** The request has not waited yet. See `onDisconnect`. */
   isNew: boolean
+  /** The settings of its route, once it is routed. */
+  route: Route | undefined
 }
 
 interface Invalid {
@@ -51,7 +54,7 @@ export function readRequest(
   const problem = unsupported(method, headers)
   if (problem !== undefined) return { problem, details: { requestId: id } }
   const upload = uploadOf(req, framing, readAhead)
-  return { req, res, id, method, headers, framing, upload, upgrade, isNew: true }
+  return { req, res, id, method, headers, framing, upload, upgrade, isNew: true, route: undefined }
 }
 
 /** The final recipient responds to such an OPTIONS, for the whole server (RFC 9110, 7.6.2 and 9.3.7). */

@@ -1,6 +1,8 @@
 import type { Outcome } from '../base/outcome.ts'
 import type { WriteInfo } from '../base/sender.ts'
 import type { Result } from '../http/problems.ts'
+import { isObserved } from '../routing/route.ts'
+import { claimsOf } from './claims.ts'
 import type { Report } from './report.ts'
 import type { Request } from './request.ts'
 import { resolve, type ProxySettings } from './settings.ts'
@@ -84,8 +86,7 @@ export class Unfenced {
 
 function isFenced(settings: ProxySettings, request: Request): boolean {
   const target = resolve(settings, request)
-  if (target.kind !== 'write') return false
-  const { mode, missingToken } = target.route.config
-  const passes = missingToken === 'pass' && settings.tokenHeader.read(request.headers) === 'missing'
-  return mode === 'enforce' && !passes
+  if (target.kind !== 'write' || isObserved(target)) return false
+  const claims = claimsOf(settings.tokenHeader, request.headers, target)
+  return !('result' in claims && claims.passes === true)
 }

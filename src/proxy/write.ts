@@ -5,20 +5,24 @@
  * sent in one turn of the event loop.
  */
 import type { Outcome } from '../base/outcome.ts'
-import { settleRuleOf, type SettleRule } from '../config/settle.ts'
+import type { Sender } from '../base/sender.ts'
+import type { SettleRule } from '../config/settle.ts'
+import { Admission, type Parts, type Rejected } from '../fence/admission.ts'
 import type { Barrier } from '../fence/barrier.ts'
-import type { Decision, Fence } from '../fence/fence.ts'
+import type { Fence } from '../fence/fence.ts'
 import type { ScopeRenames } from '../fence/scope-renames.ts'
-import type { PresentedToken, Seals, TokenRejection } from '../fence/seal.ts'
+import type { Seals } from '../fence/seal.ts'
 import { Write } from '../fence/write.ts'
 import { onDisconnect } from '../http/disconnect.ts'
-import { REFUSALS, type Result } from '../http/problems.ts'
-import type { Covered } from '../routing/route.ts'
-import type { Report } from './report.ts'
+import type { Result } from '../http/problems.ts'
+import { isObserved, type Covered } from '../routing/route.ts'
+import { claimsOf, type Claims } from './claims.ts'
+import type { NotAdmitted, Report } from './report.ts'
 import type { Request } from './request.ts'
 import { resolve, type ProxySettings } from './settings.ts'
-import { settleMsAfter } from './settle.ts'
+import { settleMsAfter, settleRuleFor } from './settle.ts'
 import type { Unfenced } from './unfenced.ts'
+import { verify } from './verify.ts'
 
 /** The components that decide whether a write may pass. */
 export interface Fencing {
@@ -47,26 +51,27 @@ export async function handleWrite(
   target: Covered,
 ): Promise<'reroute' | undefined> {
   const { fence, barrier, renames, report, mayContinue } = deps
-  const { path, scope, route } = target
-  const { mode, missingToken, repeat, onTakeover } = route.config
+  const { path, route } = target
 
-  // 1. Read the token.
-  const presented = settings.tokenHeader.read(request.headers)
-  if (typeof presented === 'string') {
-    const info = { route: route.label, scope }
-    const passes = mode === 'observe' || (presented === 'missing' && missingToken === 'pass')
-    if (passes) return deps.unfenced.write(request, settings, path, info, presented)
-    const detail = `${REFUSALS[presented].detail} The header is ${settings.tokenHeader.name}.`
-    report.refuse(request, presented, info, { detail })
+  // 1. Read the tokens: one for each scope of the write.
+  const claims = claimsOf(settings.tokenHeader, request.headers, target)
+  if ('result' in claims) {
+    const { result, detail, passes = false } = claims
+    const info = { route: route.label, scope: target.scope }
+    if (passes || isObserved(target))
+      return deps.unfenced.write(request, settings, path, info, result)
+    report.refuse(request, result, info, { detail })
     return
   }
-  const sender = () => report.senderOf(request)
-  const write = new Write(scope, presented.token, route.label, repeat === 'once', sender)
-  if (mode === 'observe') return observeWrite(deps, settings, request, target, write, presented)
+  const parts = partsOf(claims, () => report.senderOf(request))
+  const admission = new Admission(fence, barrier, parts)
+  // In reports, the first part stands for the request.
+  const write = parts[0]
+  if (isObserved(target)) return observeWrite(deps, settings, request, target, admission, claims)
 
-  // 2. Make sure that no write to this resource is in progress under another scope name.
-  if (renames.holds(write.route)) {
-    const isReleased = await wait(deps, request, write, 'barrier', renames.released())
+  // 2. Make sure that no write to these resources is in progress under another scope name.
+  if (parts.some((part) => renames.holds(part.route))) {
+    const isReleased = await wait(deps, request, admission, 'barrier', renames.released())
     if (write.left || !isReleased) {
       if (write.left) report.clientDisconnected(request, write)
       else report.refuse(request, 'busy', write, { detail: RENAMED })
@@ -74,55 +79,54 @@ export async function handleWrite(
     }
     if (deps.currentSettings() !== settings) return 'reroute'
   }
-  if (deps.isDisputed(write.route)) {
+  if (parts.some((part) => deps.isDisputed(part.route))) {
     report.refuse(request, 'unavailable', write, { detail: DISPUTED })
     return
   }
 
-  renames.begin(write.route)
+  for (const part of parts) renames.begin(part.route)
   let settleMs = 0
   try {
-    // 3. Compare the token with the mark. A newer token is admitted only when it is on disk.
-    let decision = decide(deps, write, presented, 'decide')
-    if (decision instanceof Promise) {
+    // 3. Verify all tokens, then compare each with its mark. A newer one is admitted only when it is on disk.
+    let rejected = decide(deps, admission, claims, 'decide')
+    if (rejected instanceof Promise) {
       settings.routes.checkLooseNames(route, path)
-      decision = await wait(deps, request, write, 'commit', decision)
+      rejected = await wait(deps, request, admission, 'commit', rejected)
     }
-    if (decision.verdict !== 'admitted') {
-      report.notAdmitted(request, write, decision)
+    if (rejected !== undefined) {
+      report.notAdmitted(request, rejected.write, rejected.reason)
       return
     }
 
-    // 4. Wait at the barrier until older writes have ended.
-    let turn = barrier.turn(write)
-    if (turn instanceof Promise) turn = await wait(deps, request, write, 'barrier', turn)
+    // 4. Wait at the barrier until older writes have ended, in every scope.
+    let turn = admission.turn()
+    if (turn instanceof Promise) turn = await wait(deps, request, admission, 'barrier', turn)
     if (turn !== 'go') {
       await fence.giveBack(write)
       report.refusedAtBarrier(request, write, turn)
       return
     }
 
-    // 5. Forward once, unless the mark has risen since the barrier opened.
+    // 5. Forward once, unless a mark has risen since the barrier opened.
     let outcome: Outcome = { kind: 'unknown', why: 'reset' }
     let sinceSentMs = 0
     report.inFlight(write, 1)
     try {
-      if (write.overtakenBy === undefined) {
-        write.sentAt = performance.now()
-        write.settleMs = route.config.settle ?? settings.config.fence.settleMs
+      if (!admission.isOvertaken) {
+        const sentAt = performance.now()
+        const { onTakeover, settle = settings.config.fence.settleMs } = route.config
         const options = { write, result: 'accepted', mayContinue, onTakeover } as const
         const exchange = settings.upstream.send(request, path, options)
-        write.exchange = exchange
+        admission.send(exchange, sentAt, settle)
         outcome = await exchange.ended
         if (exchange.lastSentAt !== undefined) sinceSentMs = performance.now() - exchange.lastSentAt
-        report.exchanged(request, write.route, write.sentAt, outcome)
+        report.exchanged(request, write.route, sentAt, outcome)
       } else outcome = { kind: 'unsent', why: 'overtaken' }
     } finally {
       // 6. Leave the barrier. Newer owners keep waiting if the upstream may still be working.
       const rule = currentSettleRule(deps, settings, request, target)
       settleMs = settleMsAfter(outcome, rule, sinceSentMs)
-      write.exchange = undefined
-      barrier.end(write, settleMs)
+      admission.end(settleMs)
       report.inFlight(write, -1)
       if (request.upgrade === undefined)
         report.settle.observe(write.route, rule, outcome, sinceSentMs)
@@ -131,7 +135,7 @@ export async function handleWrite(
     report.writeEnded(request, write, outcome)
     return
   } finally {
-    renames.end(write.route, settleMs)
+    for (const part of parts) renames.end(part.route, settleMs)
   }
 }
 
@@ -141,21 +145,21 @@ async function observeWrite(
   settings: ProxySettings,
   request: Request,
   { path, route }: Covered,
-  write: Write,
-  presented: PresentedToken,
+  admission: Admission,
+  claims: Claims,
 ): Promise<undefined> {
   const { fence, report, unfenced } = deps
-  const resultOf = (decision: Decided): Result => {
-    const { verdict } = decision
-    if (verdict === 'stale' || verdict === 'unissued')
-      report.badToken(request, 'observe', write, decision)
-    return verdict === 'admitted' || verdict === 'left' ? 'accepted' : verdict
+  const write = admission.parts[0]
+  const resultOf = (rejected: Decided): Result => {
+    if (rejected === undefined || rejected.reason.verdict === 'left') return 'accepted'
+    report.badTokens(request, 'observe', rejected.write, rejected.reason)
+    return rejected.reason.verdict
   }
-  const decision = decide(deps, write, presented, 'observe')
+  const decision = decide(deps, admission, claims, 'observe')
   if (decision instanceof Promise) settings.routes.checkLooseNames(route, path)
   const pending = decision instanceof Promise ? decision.then(resultOf) : resultOf(decision)
 
-  const info = { route: write.route, scope: write.scope, token: write.token }
+  const info = { route: write.route, scope: write.scope, token: write.token, parts: write.parts }
   const resultNow = pending instanceof Promise ? undefined : pending
   const outcome = await unfenced.exchange(request, settings, path, info, resultNow)
   const result = await pending
@@ -165,35 +169,44 @@ async function observeWrite(
   else report.count(request.req, info, result)
 }
 
-type Decided = Decision | TokenRejection
+function partsOf(claims: Claims, sender: () => Sender): Parts {
+  return claims.map(
+    ({ scope, token, route }) =>
+      new Write(scope, token, route.label, route.config.repeat === 'once', sender),
+  ) as [Write, ...Write[]]
+}
 
-/** With leases on, the seal is checked first. Otherwise a stale owner could send its successor's number. */
+/** Undefined if the write is admitted. */
+type Decided = Rejected<NotAdmitted> | undefined
+
+/** No mark rises unless every token has passed `verify`. */
 function decide(
-  { fence, seals }: Fencing,
-  write: Write,
-  presented: PresentedToken,
+  { seals }: Fencing,
+  admission: Admission,
+  claims: Claims,
   how: 'decide' | 'observe',
 ): Decided | Promise<Decided> {
-  const rejection = seals?.verifyToken(write.scope, presented)
-  if (rejection instanceof Promise) return rejection.then((found) => found ?? fence[how](write))
-  return rejection ?? fence[how](write)
+  const rejected = verify(seals, claims, admission.parts)
+  if (rejected instanceof Promise)
+    return rejected.then<Decided>((found) => found ?? admission.decide(how))
+  return rejected ?? admission.decide(how)
 }
 
 /** Awaits a step, and watches the client meanwhile. If it disconnects, the write is never sent. */
 async function wait<T>(
-  { barrier, report }: WriteDependencies,
+  { report }: WriteDependencies,
   request: Request,
-  write: Write,
+  admission: Admission,
   where: 'commit' | 'barrier',
   step: Promise<T>,
 ): Promise<T> {
   const { req, res, upload } = request
-  const leave = () => barrier.leave(write)
+  const leave = () => admission.leave()
   res.once('close', leave)
   const stopWatching = onDisconnect(req.socket, leave, request.isNew)
   request.isNew = false
   if (upload !== undefined) upload.waits = true
-  const endWait = report.waiting(req, write, where)
+  const endWait = report.waiting(req, admission.parts[0], where)
   try {
     return await step
   } finally {
@@ -208,13 +221,13 @@ function currentSettleRule(
   { currentSettings }: WriteDependencies,
   settings: ProxySettings,
   request: Request,
-  { route }: Covered,
+  target: Covered,
 ): SettleRule {
   const current = currentSettings()
-  const target = current === settings ? undefined : resolve(current, request)
-  return target?.kind === 'write'
-    ? settleRuleOf(current.config, target.route.config)
-    : settleRuleOf(settings.config, route.config)
+  const now = current === settings ? undefined : resolve(current, request)
+  return now?.kind === 'write'
+    ? settleRuleFor(current.config, now)
+    : settleRuleFor(settings.config, target)
 }
 
 const RENAMED =

@@ -1,5 +1,5 @@
 /**
- * Decides which scopes can be leased: those that a route can produce. If one worker could lease
+ * Decides which scopes can be leased: those that a route can produce or declares. If one worker could lease
  * `/jobs/17` and another `/jobs/17/`, both would hold "the" lease, and their tokens would never be
  * compared.
  *
@@ -8,26 +8,38 @@
  */
 import { RE2JS } from 're2js'
 import { RequestHeaders } from '../http/headers.ts'
+import { declaredScope, segmentsOf, type DeclaredPattern } from './declared.ts'
 import type { Routes } from './route.ts'
-import { scopeIn, type CompiledRoute, type ScopePart } from './scope.ts'
+import { MAX_SCOPE_BYTES, scopeIn, type CompiledRoute, type ScopePart } from './scope.ts'
 import { fold } from './shape.ts'
+import { ShapeIndex } from './shape-index.ts'
 import { TemplateIndex } from './template-index.ts'
 import { readPath } from '../http/target.ts'
 
 export class LeasableScopes {
   readonly #routes: () => Routes
-  #compiled: { readonly routes: Routes; readonly index: TemplateIndex<Template> } | undefined
+  #compiled: Indexes | undefined
 
   constructor(routes: () => Routes) {
     this.#routes = routes
   }
 
-  /** The templates that may produce `text`. They are indexed on first use, because only leases need them. */
-  #candidates(text: string): Template[] {
+  /** Built on first use, because only leases need them. */
+  get #indexes(): Indexes {
     const routes = this.#routes()
-    if (this.#compiled?.routes !== routes)
-      this.#compiled = { routes, index: new TemplateIndex(templatesOf(routes), textsOf) }
-    return this.#compiled.index.candidates(text.normalize('NFC'))
+    if (this.#compiled?.routes !== routes) {
+      const templates = new TemplateIndex(templatesOf(routes), textsOf)
+      const patterns = routes.all.flatMap((route) =>
+        route.declared.map((one) => ({ ...one, route })),
+      )
+      this.#compiled = { routes, templates, declared: new ShapeIndex(patterns) }
+    }
+    return this.#compiled
+  }
+
+  /** The templates that may produce `text`. */
+  #candidates(text: string): Template[] {
+    return this.#indexes.templates.candidates(text.normalize('NFC'))
   }
 
   /** The scope `text`, in the Unicode form that writes use. Undefined if no route produces it. */
@@ -38,22 +50,32 @@ export class LeasableScopes {
       this.#routes().checkLooseNames(template.route, made.path)
       return made.scope
     }
-    return undefined
+    return this.#declaring(text).length > 0 ? text.normalize('NFC') : undefined
+  }
+
+  /** The routes on which a client can declare exactly this scope. */
+  #declaring(text: string): CompiledRoute[] {
+    if (Buffer.byteLength(text) > MAX_SCOPE_BYTES) return []
+    const scope = text.normalize('NFC')
+    return this.#indexes.declared
+      .matching(segmentsOf(scope))
+      .map(({ route }) => route)
+      .filter(({ declared }) => declaredScope(declared, scope) === scope)
   }
 
   /** The labels of all routes that can produce the scope `text`. */
   routesOf(text: string): string[] {
     const makers = this.#candidates(text).filter((each) => madeBy(each, text.normalize('NFC')))
-    return makers.map(({ route }) => route.label)
+    return [...makers.map(({ route }) => route), ...this.#declaring(text)].map(({ label }) => label)
   }
 
   /** The error message for a scope that no route produces, with a suggestion. */
   explain(text: string): string {
     const meant = this.meant(text)
     if (meant !== undefined) return `No write can have this scope. Ask for ${meant}.`
-    const templates = [
-      ...new Set(templatesOf(this.#routes()).map(({ route }) => route.config.scope)),
-    ]
+    const made = templatesOf(this.#routes()).map(({ route }) => route.config.scope)
+    const declared = this.#routes().all.flatMap(({ config }) => config.declare ?? [])
+    const templates = [...new Set([...made, ...declared])]
     return `No write can have this scope. The routes make scopes such as ${templates.slice(0, 5).join(', ')}.`
   }
 
@@ -63,10 +85,18 @@ export class LeasableScopes {
     const spellings = [path, path.map(encode)].map((segments) => `/${segments.join('/')}`)
     for (const target of spellings) {
       const resolution = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
-      if (resolution.kind === 'write') return resolution.scope
+      if (resolution.kind === 'write' && resolution.scope !== undefined) return resolution.scope
     }
-    return undefined
+    const patterns = this.#indexes.declared.matching(path)
+    const scope = declaredScope(patterns, `/${path.join('/')}`.normalize('NFC'))
+    return scope === undefined ? undefined : this.find(scope)
   }
+}
+
+interface Indexes {
+  readonly routes: Routes
+  readonly templates: TemplateIndex<Template>
+  readonly declared: ShapeIndex<DeclaredPattern & { readonly route: CompiledRoute }>
 }
 
 interface Template {

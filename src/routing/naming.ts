@@ -36,8 +36,10 @@ export function namingOf(routes: readonly Route[], leases: boolean): Record<stri
   return Object.fromEntries(entries.map(({ path, digest }) => [path, digest]))
 }
 
-function rulesOf({ path, methods, scope, segments, caseInsensitive }: Route): unknown[] {
-  return [path, methods, scope, segments, caseInsensitive]
+function rulesOf({ path, methods, scope, segments, caseInsensitive, declare }: Route): unknown[] {
+  const rules = [path, methods, scope, segments, caseInsensitive]
+  // Without `declare`, the digest must equal that of versions which lack the key.
+  return declare === undefined ? rules : [...rules, declare]
 }
 
 /** A wider pattern: it ignores case, the text around names, and what follows a `{name**}`. */

@@ -8,6 +8,7 @@
 import { READS, type Route } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
 import type { RequestHeaders } from '../http/headers.ts'
+import { TOKEN_SCOPE } from '../http/scope-header.ts'
 import { matchLiteral } from './literal.ts'
 import { hiddenHeader, methodOverride, pathOverride } from './overrides.ts'
 import { compileRoute, scopeIn, type CompiledRoute } from './scope.ts'
@@ -23,6 +24,7 @@ import {
   type Path,
   type Target,
 } from '../http/target.ts'
+import { isVerbatim, verbatimRouteOf } from './verbatim.ts'
 
 export type Resolution = Read | WriteResolution
 
@@ -40,7 +42,15 @@ export interface Covered {
   readonly kind: 'write'
   readonly path: string
   readonly route: CompiledRoute
-  readonly scope: string
+  /** The scope that the route makes. Undefined if it has only those that the client declares. */
+  readonly scope: string | undefined
+  /** Where a MOVE or COPY writes, if that is another scope. The request then lists its scopes. */
+  readonly destination?: Covered
+}
+
+/** Whether the fence only reports on the write. */
+export function isObserved({ route, destination }: Covered): boolean {
+  return route.config.mode === 'observe' && (destination === undefined || isObserved(destination))
 }
 
 /** A write on a route with `mode: pass`. */
@@ -78,6 +88,7 @@ export class Routes {
   /** The routes for which GET and HEAD are writes. */
   readonly #fencingReads: readonly CompiledRoute[]
   readonly #tokenHeader: string
+  readonly #hasVerbatim: boolean
   /** Routes with an untyped `{name}` for which `onLooseName` has not been called yet. */
   readonly #unreported: Set<CompiledRoute>
   readonly #onLooseName: OnLooseName | undefined
@@ -98,6 +109,7 @@ export class Routes {
     this.#onLooseName = onLooseName
     this.#fencingReads = this.all.filter(({ methods }) => methods?.has('GET'))
     this.#tokenHeader = tokenHeader
+    this.#hasVerbatim = this.all.some(isVerbatim)
   }
 
   /** `target` is as received, one character per byte. */
@@ -119,6 +131,13 @@ export class Routes {
     if (sameResolution(plain, other)) return plain
     const error = [plain, other].find((one) => one.kind === 'refused') ?? TWO_METHODS
     return refused(error, split.path, strictest(routesOf([plain, other])))
+  }
+
+  /** The route whose settings apply to a request. A read has one only for `forwardToken: verbatim`. */
+  routeOf(resolution: Resolution): CompiledRoute | undefined {
+    if (resolution.kind === 'unmatched') return undefined
+    if (resolution.kind !== 'read') return resolution.route
+    return this.#hasVerbatim ? verbatimRouteOf(this.index, resolution.path) : undefined
   }
 
   /**
@@ -240,7 +259,7 @@ export class Routes {
     return refused(disputed(characters), target.path, strictest(firsts))
   }
 
-  /** MOVE and COPY write to their Destination (RFC 4918, 9.8 and 9.9), so it must be in the same scope. */
+  /** MOVE and COPY write to their Destination (RFC 4918, 9.8 and 9.9), so they need its scope, too. */
   #withDestination(
     method: string,
     source: Exclude<WriteResolution, Refused>,
@@ -260,6 +279,14 @@ export class Routes {
     let error = ELSEWHERE
     if (destination.kind === 'refused') error = ambiguous(`Destination: ${destination.detail}`)
     else if (sameScope(source, destination)) return source
+    else if (
+      source.kind === 'write' &&
+      destination.kind === 'write' &&
+      destination.scope !== undefined
+    ) {
+      if (headers.has(TOKEN_SCOPE)) return { ...source, destination }
+      error = TWO_SCOPES
+    }
     return refused(error, target.path, strictest(routesOf([source, destination])))
   }
 }
@@ -273,7 +300,10 @@ function hasLooseName({ scope }: CompiledRoute): boolean {
  * Whether a route covers `method`. An undefined method stands for any write. It skips a `pass` route
  * that lists methods, because that route does not cover the others.
  */
-function coversMethod({ methods, config }: CompiledRoute, method: string | undefined): boolean {
+export function coversMethod(
+  { methods, config }: CompiledRoute,
+  method: string | undefined,
+): boolean {
   if (method === undefined) return methods === undefined || config.mode !== 'pass'
   // GET and HEAD are the only reads that get here.
   return methods?.has(method) ?? (method !== 'GET' && method !== 'HEAD')
@@ -293,7 +323,7 @@ function resolveIn(
     if (typeof value === 'object') return refused(value, target.path, route)
   }
   if (route.config.mode === 'pass') return { kind: 'pass', path: target.path, route }
-  const scope = scopeIn(route, span, path, target, headers)
+  const scope = route.scope.length === 0 ? undefined : scopeIn(route, span, path, target, headers)
   if (typeof scope === 'object') return refused(scope, target.path, route)
   return { kind: 'write', path: target.path, route, scope }
 }
@@ -318,6 +348,8 @@ const NO_DESTINATION = ambiguous('Destination must be exactly one path, or one h
 // prettier-ignore
 const ELSEWHERE = ambiguous('Destination is in another scope than the target, and a token covers only one scope.')
 // prettier-ignore
+const TWO_SCOPES = ambiguous(`${ELSEWHERE.detail} List both scopes in Fencing-Token-Scope, with a token for each.`)
+// prettier-ignore
 const TWO_CUTS = ambiguous('The path fits its route in two ways, which may lead to two scopes. Choose other names.')
 
 function refused(error: TargetError, path: string | undefined, route?: CompiledRoute): Refused {
@@ -334,7 +366,8 @@ function sameScope(
   other: Exclude<WriteResolution, Refused>,
 ): boolean {
   if (one.kind !== 'write' || other.kind !== 'write') return one.kind === other.kind
-  return one.scope === other.scope
+  if (one.scope === undefined && one.route !== other.route) return false
+  return one.scope === other.scope && one.destination?.scope === other.destination?.scope
 }
 
 function routesOf(resolutions: readonly WriteResolution[]): (CompiledRoute | undefined)[] {

@@ -2,6 +2,7 @@
 import type { Route } from '../config/config.ts'
 import { keyStartOf, parseScope, valuesOf, type Part, type Values } from '../config/pattern.ts'
 import type { RequestHeaders } from '../http/headers.ts'
+import { compileDeclared, type DeclaredPattern } from './declared.ts'
 import { agreedHost, hiddenHeader, hiddenQuery } from './overrides.ts'
 import { compileShape, fold, misspelt, valueIn, type Name, type Shape } from './shape.ts'
 import {
@@ -22,8 +23,10 @@ export interface CompiledRoute {
   /** Undefined: every write. */
   readonly methods: ReadonlySet<string> | undefined
   readonly allow: ReadonlySet<string>
-  /** Empty if the route fences nothing. */
+  /** Empty if the route makes no scope of its own. */
   readonly scope: readonly ScopePart[]
+  /** The scopes that a client may name. */
+  readonly declared: readonly DeclaredPattern[]
   /** Names that restrict their values but are not part of the scope. */
   readonly others: readonly Name[]
   /** With `paths: literal`, the first segment of the object key. */
@@ -44,7 +47,8 @@ const TOO_LONG = unscoped(`The scope of this request is longer than ${MAX_SCOPE_
 
 export function compileRoute(config: Route): CompiledRoute {
   const shape = compileShape(config)
-  const scope = config.mode === 'pass' ? [] : compileScope(config, shape)
+  const scope =
+    config.mode === 'pass' || config.scope === undefined ? [] : compileScope(config, shape)
   const isInScope = (name: Name) => scope.some((part) => part.kind === 'name' && part.name === name)
   const methods = config.methods && new Set(config.methods)
   // Servers run their GET handler for a HEAD.
@@ -56,6 +60,7 @@ export function compileRoute(config: Route): CompiledRoute {
     methods,
     allow: new Set(config.allow),
     scope,
+    declared: compileDeclared(config),
     others: shape.names.filter((name) => name.values !== undefined && !isInScope(name)),
     keyStart: config.paths === 'literal' ? keyStartOf(config) : undefined,
   }

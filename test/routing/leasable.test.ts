@@ -59,7 +59,7 @@ test('every scope that a write has can be leased', () => {
       const place = all.resolve('PUT', target, new RequestHeaders(['T', 't']))
       if (place.kind !== 'write') return
       leased++
-      assert.equal(new LeasableScopes(() => all).find(place.scope), place.scope)
+      assert.equal(new LeasableScopes(() => all).find(place.scope ?? assert.fail('no scope')), place.scope)
     }),
     { numRuns: 5_000 },
   )

@@ -50,7 +50,7 @@ function covered(asked: Asked): Covered {
 }
 
 function scope(asked: Asked): string {
-  return covered(asked).scope
+  return covered(asked).scope ?? assert.fail('no scope')
 }
 
 function refused(asked: Asked): Refused {

@@ -95,7 +95,11 @@ function explain(resolution: Resolution, { unmatchedWrites }: Config): string {
     case 'write': {
       const { label, config } = resolution.route
       const methods = config.methods === undefined ? '' : ` for ${config.methods.join(', ')}`
-      return `scope ${resolution.scope}, by route ${label}${methods}`
+      const scopes = [
+        ...(resolution.scope === undefined ? [] : [`scope ${resolution.scope}`]),
+        ...(config.declare === undefined ? [] : [`declared scopes ${config.declare.join(', ')}`]),
+      ]
+      return `${scopes.join(' and ')}, by route ${label}${methods}`
     }
     case 'unmatched':
       return unmatchedWrites === 'pass'

@@ -1,10 +1,9 @@
 import type { IncomingMessage } from 'node:http'
-import { encodeScope } from '../../http/problems.ts'
 import { isTls } from '../../http/net/drop.ts'
 import { peerAddress } from '../../http/client.ts'
 import { endToEnd, type RequestHeaders } from '../../http/headers.ts'
 import { hostOf } from '../../http/framing.ts'
-import { formatToken, type Token } from '../../base/token.ts'
+import { TOKEN_SCOPE } from '../../http/scope-header.ts'
 import { contradictsForwarded, contradictsScheme } from './scheme.ts'
 
 /** What the proxy tells the upstream about a request. */
@@ -14,12 +13,15 @@ export interface ForwardingInfo {
   readonly upstreamHost: string | undefined
   /** The name of the token header, as configured. */
   readonly tokenHeader: string
-  readonly token: Token | undefined
+  /** Its new value: a token, or a list. */
+  readonly token: string | undefined
+  /** The client's token headers stay as they are, because a signature covers them. */
+  readonly isVerbatim: boolean
   /** Tokens have seals. The upstream must not see them, because it could leak them. */
   readonly hasSeals: boolean
   /**
-   * Undefined for reads, and for writes that no route covers. They keep their token header, unless
-   * tokens have seals.
+   * The value of `Fencing-Scope`. Undefined for reads, and for writes without a scope. They keep their
+   * token header, unless tokens have seals.
    */
   readonly scope: string | undefined
 }
@@ -32,13 +34,14 @@ export interface ForwardingInfo {
 export function upstreamHeaders(
   req: IncomingMessage,
   headers: RequestHeaders,
-  { requestId, upstreamHost, tokenHeader, token, hasSeals, scope }: ForwardingInfo,
+  { requestId, upstreamHost, tokenHeader, token, isVerbatim, hasSeals, scope }: ForwardingInfo,
 ): string[] {
   const tokenName = tokenHeader.toLowerCase()
   const isReplaced = scope !== undefined || hasSeals
-  const kept = endToEnd(headers.raw, headers.names, (name) =>
-    name === tokenName ? isReplaced : REPLACED.has(name) || claimsFencing(name),
-  )
+  const kept = endToEnd(headers.raw, headers.names, (name) => {
+    if (isVerbatim && (name === tokenName || name === TOKEN_SCOPE)) return false
+    return name === tokenName ? isReplaced : REPLACED.has(name) || claimsFencing(name)
+  })
   const host = hostOf(req.url ?? '', headers)
   const sentHost = upstreamHost ?? host
   if (sentHost !== undefined) kept.push('Host', sentHost)
@@ -60,8 +63,8 @@ export function upstreamHeaders(
   }
   const [forwards] = headers.all('max-forwards')
   if (forwards !== undefined) kept.push('Max-Forwards', countedDown(req.method, forwards))
-  if (token !== undefined) kept.push(tokenHeader, formatToken(token))
-  if (scope !== undefined) kept.push('Fencing-Scope', encodeScope(scope))
+  if (token !== undefined && !isVerbatim) kept.push(tokenHeader, token)
+  if (scope !== undefined) kept.push('Fencing-Scope', scope)
   return kept
 }
 

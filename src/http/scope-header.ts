@@ -1,0 +1,30 @@
+/** Lists of scopes in headers: percent-encoded, and separated by commas. Pure. */
+import { headerText } from './target.ts'
+
+/** The request header in which a client names the scope of each token, whatever `token.header` is. */
+export const TOKEN_SCOPE = 'fencing-token-scope'
+
+/** The most scopes that a request can list. */
+export const MAX_SCOPES = 100
+
+/** The items of a list, which may be spread over several lines. Empty ones stay, because position counts. */
+export function itemsOf(values: readonly string[]): readonly string[] {
+  if (!values.some((value) => value.includes(','))) return values
+  return values.join(',').split(',').map(trimBlanks)
+}
+
+/** `trim` would also remove the byte A0, in which a UTF-8 character may end. */
+function trimBlanks(text: string): string {
+  return /[^ \t](?:.*[^ \t])?/s.exec(text)?.[0] ?? ''
+}
+
+/** An item as a scope in NFC. Undefined if it is empty or not UTF-8. */
+export function decodeScope(item: string): string | undefined {
+  const text = item === '' ? undefined : headerText(item)
+  if (text?.includes('%') !== true) return text
+  try {
+    return decodeURIComponent(text).normalize('NFC')
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,116 @@
+/** Finds the scopes that a write needs, and the token that the client sent for each. Pure. */
+import type { PresentedToken } from '../fence/seal.ts'
+import type { RequestHeaders } from '../http/headers.ts'
+import { REFUSALS } from '../http/problems.ts'
+import { declaredScope } from '../routing/declared.ts'
+import type { Covered } from '../routing/route.ts'
+import { MAX_SCOPE_BYTES, type CompiledRoute } from '../routing/scope.ts'
+import { fold } from '../routing/shape.ts'
+import { tokenError, type Pair, type TokenError, type TokenHeader } from './token-header.ts'
+
+/** The client claims to own `scope` with this token. */
+export interface Claim extends PresentedToken {
+  readonly scope: string
+  /** The route that made or accepted the scope. */
+  readonly route: CompiledRoute
+}
+
+/** The route's own scope comes first. No scope is there twice. */
+export type Claims = readonly [Claim, ...Claim[]]
+
+/** The write cannot be fenced. */
+export interface Unclaimed extends TokenError {
+  /** `missingToken` or `missingScope` lets it pass. */
+  readonly passes?: boolean
+}
+
+export function claimsOf(
+  header: TokenHeader,
+  headers: RequestHeaders,
+  target: Covered,
+): Claims | Unclaimed {
+  const pairs = header.readPairs(headers)
+  if (pairs === undefined) return fromToken(header, headers, target)
+  return 'result' in pairs ? pairs : fromPairs(pairs, target)
+}
+
+/** The client has named no scope. */
+function fromToken(
+  header: TokenHeader,
+  headers: RequestHeaders,
+  { route, scope }: Covered,
+): Claims | Unclaimed {
+  const { declare, missingToken, missingScope } = route.config
+  const presented = header.read(headers)
+  if (presented === 'missing') {
+    const detail = `${REFUSALS.missing.detail} The header is ${header.name}.`
+    return { result: 'missing', detail, passes: missingToken === 'pass' }
+  }
+  if (scope === undefined || (declare !== undefined && missingScope !== 'pass')) {
+    const problem = `This route needs the scope of each token in the header Fencing-Token-Scope. ${accepted(route)}`
+    return { ...unscoped(problem), passes: missingScope === 'pass' }
+  }
+  if (presented === 'malformed') {
+    return {
+      result: presented,
+      detail: `${REFUSALS.malformed.detail} The header is ${header.name}.`,
+    }
+  }
+  return [{ scope, route, token: presented.token, seal: presented.seal }]
+}
+
+function fromPairs(pairs: readonly Pair[], target: Covered): Claims | Unclaimed {
+  const { route, destination } = target
+  const claims: Claim[] = []
+  const needed = destination === undefined ? [target] : [target, destination]
+  let others = pairs
+  for (const { scope, route } of needed) {
+    if (scope === undefined) continue
+    const own = others.filter((pair) => isSpellingOf(scope, route, pair.scope))
+    if (own.length === 0) {
+      return unscoped(
+        `This request writes to the scope ${scope}, which Fencing-Token-Scope does not list.`,
+      )
+    }
+    for (const { token, seal } of own) claims.push({ scope, route, token, seal })
+    others = others.filter((pair) => !own.includes(pair))
+  }
+  // A client sends all that it holds. Without `declare`, the request cannot write to the rest.
+  for (const { scope: text, token, seal } of route.declared.length > 0 ? others : []) {
+    const scope = declaredScope(route.declared, text)
+    if (Buffer.byteLength(scope ?? text) > MAX_SCOPE_BYTES) return TOO_LONG
+    if (scope === undefined)
+      return unscoped(`The scope ${text} fits no pattern of this route. ${accepted(route)}`)
+    claims.push({ scope, route, token, seal })
+  }
+  if (claims.length > 1) {
+    if (new Set(claims.map(({ scope }) => scope)).size < claims.length) return TWO_SPELLINGS
+    if (claims.some((claim) => claim.route.config.repeat === 'once')) return ONCE
+  }
+  // There is a pair, and a route has a scope of its own or `declare`.
+  return claims as [Claim, ...Claim[]]
+}
+
+/** Whether a client may write `text` for `scope`, because the route accepts both spellings in a request. */
+function isSpellingOf(scope: string, { config }: CompiledRoute, text: string): boolean {
+  if (text === scope) return true
+  const hasUuid = [config.path, config.scope].some((pattern) => pattern?.includes(':uuid}'))
+  const spelled = hasUuid ? text.replace(UUID, (uuid) => uuid.toLowerCase()) : text
+  return fold(config, spelled) === scope.normalize('NFC')
+}
+
+const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi
+
+function accepted({ config }: CompiledRoute): string {
+  return `It accepts ${(config.declare ?? []).join(', ')}.`
+}
+
+function unscoped(problem: string): Unclaimed {
+  return tokenError('unscoped', problem)
+}
+
+const TOO_LONG = unscoped(`A scope is longer than ${MAX_SCOPE_BYTES} bytes. Use shorter names.`)
+const TWO_SPELLINGS = unscoped(
+  'Fencing-Token-Scope lists one scope in two spellings. List it once.',
+)
+const ONCE = unscoped('This route takes each token once, so a write can have only one scope.')

@@ -1,0 +1,54 @@
+/** Matches the scopes that clients name against the patterns in a route's `declare`. Pure. */
+import type { Route } from '../config/config.ts'
+import { asPath } from '../config/declare.ts'
+import { compileShape, fold, spanIn, valueIn, type Shape } from './shape.ts'
+
+export interface DeclaredPattern {
+  readonly shape: Shape
+  /** `/`, or nothing for scopes such as `job-17`. */
+  readonly root: string
+}
+
+export function compileDeclared(route: Route): DeclaredPattern[] {
+  return (route.declare ?? []).map((pattern) => ({
+    shape: compileShape({ ...route, path: asPath(pattern) }),
+    root: pattern.startsWith('/') ? '/' : '',
+  }))
+}
+
+/**
+ * The scope that `text` names, spelled as a path would make it. Undefined if it fits no pattern. `text`
+ * is decoded, and in NFC.
+ */
+export function declaredScope(
+  patterns: readonly DeclaredPattern[],
+  text: string,
+): string | undefined {
+  const root = text.startsWith('/') ? '/' : ''
+  const segments = segmentsOf(text)
+  if (segments.some((segment) => NO_NAME.test(segment))) return undefined
+  for (const pattern of patterns) {
+    const scope = pattern.root === root ? spell(pattern.shape, segments) : undefined
+    if (scope !== undefined) return root + scope
+  }
+  return undefined
+}
+
+export function segmentsOf(scope: string): string[] {
+  return scope === '/' ? [] : asPath(scope).slice(1).split('/')
+}
+
+/** No path makes a scope with such a segment, so it could only be a second name for a resource. */
+const NO_NAME = /^\.{0,2}$|\p{Cc}/u
+
+function spell(shape: Shape, segments: readonly string[]): string | undefined {
+  const span = spanIn(shape, segments)
+  if (span === 0 || span === 'unclear') return undefined
+  const spelled = shape.wanted.map((wanted) => (typeof wanted === 'string' ? wanted : ''))
+  for (const name of shape.names) {
+    const value = valueIn(shape, name, segments, span)
+    if (typeof value === 'object') return undefined
+    spelled[name.index] = `${name.around?.before ?? ''}${value}${name.around?.after ?? ''}`
+  }
+  return fold(shape, spelled.join('/'))
+}
