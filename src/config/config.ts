@@ -196,7 +196,7 @@ const LacksAdvertise = z.object({
   advertise: z.undefined().optional(),
 })
 
-const Settings = mapping({
+export const Settings = mapping({
   listen: addressOrSocket(LISTEN).prefault('0.0.0.0:8080'),
   tls: serverTls.exactOptional(),
   admin: address(ADDRESS).prefault('127.0.0.1:9901'),

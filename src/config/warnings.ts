@@ -13,6 +13,7 @@ export function configWarnings(config: Config): string[] {
     ...literalPaths(config),
     ...literalPrefix(config),
     ...foreignPlaceholders(config),
+    ...misreadPaths(config),
     ...unknownQueryTypes(config),
     ...shortTakeoverTimeout(config),
     ...replacedHost(config),
@@ -74,6 +75,15 @@ function unknownQueryTypes({ routes }: Config): string[] {
           `routes[${i}].scope uses a query parameter called "${name}". The only types are int and uuid.`,
       ),
   )
+}
+
+function misreadPaths({ routes }: Config): string[] {
+  return routes.flatMap(({ path }, i) => {
+    const where = `routes[${i}].path ${path}`
+    if (path.includes('\ufffd')) return `${where} has invalid bytes. Save the file as UTF-8.`
+    if (!/,\/|\},\w+\//.test(path)) return []
+    return `${where} is one pattern with a literal comma. Give each pattern its own route, and begin it with /.`
+  })
 }
 
 function shortTakeoverTimeout(config: Config): string[] {

@@ -9,6 +9,7 @@ import { loadConfig } from '../../src/config/config.ts'
 import { formatConfigError } from '../../src/config/errors.ts'
 import { parseSize } from '../../src/config/size.ts'
 import type { Sources } from '../../src/config/sources.ts'
+import { configWarnings } from '../../src/config/warnings.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'fencing-spellings-'))
 after(() => rmSync(folder, { recursive: true }))
@@ -134,4 +135,10 @@ test('a file past a limit is refused, and the limit is named', () => {
     (_, i) => `x-${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`,
   )
   assert.match(errorsOf(`x-0: &a0 { a: 1 }\n${merges.join('\n')}`), /alias/)
+})
+
+test('a path that probably never matches gets a warning', () => {
+  const warningsOf = (content: string | Buffer) => configWarnings(configOf(content)).join()
+  assert.match(warningsOf(Buffer.from(PLAIN, 'latin1')), /Save the file as UTF-8/)
+  assert.match(warningsOf(`${PLAIN}  - path: /a/{a},/b/{b}`), /literal comma/)
 })
