@@ -35,6 +35,10 @@ export class EtcdMember {
     this.#args = args
   }
 
+  get pid(): number | undefined {
+    return this.#child?.pid
+  }
+
   start(): void {
     this.#child = spawn('etcd', [...this.place, ...this.#args], { stdio: 'ignore' })
   }

@@ -1,0 +1,88 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { after, test, type TestContext } from 'node:test'
+import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
+import type { Notice } from '../../../../src/store/store.ts'
+import { newName, open } from '../../../store/postgres/client.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
+import { raise, Replica, token } from '../../../store/session.ts'
+import { temporaryFolder, until } from '../../../support/harness.ts'
+import { releasedCli } from '../../../support/releases.ts'
+
+if (WITHOUT_POSTGRES === false) {
+  const server = await startPostgres({ after })
+
+  /** A session, with the notifications that it has received. */
+  const listening = async (t: TestContext, schema: string, url = server.url) => {
+    const { store, warnings } = open(t, { url, schema })
+    const replica = new Replica(store)
+    await replica.commit({ opens: '' })
+    const notices: (Notice | undefined)[] = []
+    store.listen((notice) => notices.push(notice))
+    await until(() => notices.splice(0).length > 0, 'it listens')
+    return Object.assign(replica, { notices, warnings })
+  }
+
+  test('a takeover notifies only the two sessions that it concerns', async (t) => {
+    const schema = newName()
+    const [a, b, c] = [
+      await listening(t, schema),
+      await listening(t, schema),
+      await listening(t, schema),
+    ]
+    const scope = '/a\0 é\n'
+    await a.raise(scope, token('1'))
+    const { blockers } = await b.commit({ raises: [raise(scope, token('2'))] })
+    assert.deepEqual(blockers, new Map([[scope, [a.session]]]))
+    await a.commit({ leaves: [scope] })
+    // Notifications arrive in order, so this one shows that no earlier one is on its way.
+    await c.raise('/c', token('1'))
+    await b.raise('/c', token('2'))
+    await until(() => [a, b, c].every(({ notices }) => notices.length > 0))
+    assert.deepEqual(a.notices, [{ kind: 'wanted', scope, session: a.session }])
+    assert.deepEqual(b.notices, [{ kind: 'released', scope }])
+    assert.deepEqual(c.notices, [{ kind: 'wanted', scope: '/c', session: c.session }])
+  })
+
+  test('a role that may not update the schema of 70fe8ff works with it, and follows a later update', async (t) => {
+    const schema = newName()
+    const config = path.join(await temporaryFolder(t), 'config.json')
+    const store = { type: 'postgres', url: server.url, schema }
+    await writeFile(
+      config,
+      JSON.stringify({
+        store,
+        upstream: { url: 'http://127.0.0.1:1' },
+        fence: { settle: '1s' },
+        routes: [{ path: '/{a}' }],
+      }),
+    )
+    const command = [
+      await releasedCli('70fe8ff'),
+      'store',
+      'schema',
+      '--role=guest',
+      `--config=${config}`,
+    ]
+    await server.sql(
+      `CREATE ROLE guest LOGIN; ${execFileSync(process.execPath, command).toString()}`,
+    )
+    const url = server.url.replace('postgres@', 'guest@')
+    const [a, b] = [await listening(t, schema, url), await listening(t, schema, url)]
+    assert.match(a.warnings.join(), /store schema/)
+    await a.raise('/a', token('1'))
+    a.notices.length = 0
+    assert.equal((await b.raise('/a', token('2'))).older, true)
+    await until(() => a.notices.length > 0)
+
+    await server.sql(postgresSchema(schema, 'guest'))
+    let next = 0
+    await until(async () => {
+      await a.raise(`/${++next}`, token('1'))
+      await b.raise(`/${next}`, token('2'))
+      return a.notices.some((notice) => notice?.kind === 'wanted')
+    })
+  })
+}

@@ -1,0 +1,98 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { FIRST_ISSUED } from '../../../../src/base/token.ts'
+import { EtcdConnection } from '../../../../src/store/etcd/connection.ts'
+import { Keys, writeMark } from '../../../../src/store/etcd/records.ts'
+import { inGroups, put } from '../../../../src/store/etcd/txn.ts'
+import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
+import { startEtcd } from '../../../store/etcd/server.ts'
+import { startPostgres } from '../../../store/postgres/server.ts'
+import type { Lifetime } from '../../../support/harness.ts'
+import type { SharedStore } from '../../../system/replicas/fleet.ts'
+
+/** A server with one fence in it. */
+export interface StoreServer {
+  readonly version: string
+  readonly pid: number
+  readonly settings: SharedStore
+  /** Its transactions that have written, and the bytes of its write-ahead log. */
+  counters(): Promise<{ transactions: number; bytes: number }>
+  /** The size after the server's own routine maintenance. */
+  size(): Promise<{ marks: number; bytes: number }>
+}
+
+/** `finished` is the number of marks that it has from the start. */
+export type StartStore = (t: Lifetime, finished: number) => Promise<StoreServer>
+
+export async function postgres(t: Lifetime, finished: number) {
+  const server = await startPostgres(t, { shared_buffers: '128MB', full_page_writes: 'on' })
+  const [about] = await server.sql(`${postgresSchema('fence')}
+    INSERT INTO fence.marks (scope, mark) SELECT '/jobs/' || i || '-done', 1 FROM generate_series(1, ${finished}) i;
+    SELECT split_part(version(), ' ', 2) AS version`)
+  await server.sql('VACUUM ANALYZE fence.marks')
+  const number = async (sql: string) => Number((await server.sql(`SELECT (${sql}) AS n`))[0]?.['n'])
+  const store: StoreServer = {
+    version: String(about?.['version']),
+    pid: parseInt(readFileSync(`${server.folder}/postmaster.pid`, 'latin1')),
+    settings: { type: 'postgres', url: server.url, schema: 'fence' },
+    counters: async () => ({
+      transactions: await number('txid_snapshot_xmax(txid_current_snapshot())'),
+      bytes: await number("pg_current_wal_lsn() - '0/0'"),
+    }),
+    async size() {
+      await server.sql('VACUUM fence.marks, fence.presences, fence.leases, fence.sessions')
+      return {
+        marks: await number('SELECT count(*) FROM fence.marks'),
+        bytes: await number('SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables'),
+      }
+    },
+  }
+  return { ...store, server }
+}
+
+export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> {
+  const cluster = await startEtcd(t, {
+    args: ['--heartbeat-interval=100', '--election-timeout=500'],
+  })
+  const [member] = cluster.members
+  assert.ok(member?.pid !== undefined)
+  const settings = { endpoints: cluster.endpoints, prefix: '/fence/' }
+  const { marks } = new Keys(settings.prefix)
+  const connection = new EtcdConnection(settings)
+  t.after(() => connection.close())
+  const value = writeMark(FIRST_ISSUED, Date.now())
+  for (let first = 0; first < finished; first += 1_000) {
+    const puts = Array.from({ length: 1_000 }, (_, i) =>
+      put(`${marks}/jobs/${first + i}-done`, value),
+    )
+    await connection.txn({ success: inGroups(puts) }, 30_000)
+  }
+  const metrics = async (...names: string[]) => {
+    const text = await (await fetch(`${member.endpoint}/metrics`)).text()
+    return names.map((name) => Number(new RegExp(`^etcd_${name} (.*)`, 'm').exec(text)?.[1]))
+  }
+  const versions = (await (await fetch(`${member.endpoint}/version`)).json()) as {
+    etcdserver: string
+  }
+  return {
+    version: versions.etcdserver,
+    pid: member.pid,
+    settings: { type: 'etcd', ...settings },
+    async counters() {
+      const [transactions = NaN, bytes = NaN] = await metrics(
+        'server_proposals_committed_total',
+        'disk_wal_write_bytes_total',
+      )
+      return { transactions, bytes }
+    },
+    async size() {
+      await cluster.ctl('compact', '--physical', String(await cluster.revision()))
+      const { count = 0 } = JSON.parse(
+        await cluster.ctl('get', '--prefix', marks, '--limit=1', '-w', 'json'),
+      ) as { count?: number }
+      // The quota applies to this size.
+      const [bytes = NaN] = await metrics('mvcc_db_total_size_in_bytes')
+      return { marks: count, bytes }
+    },
+  }
+}
