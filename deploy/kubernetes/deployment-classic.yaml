@@ -64,6 +64,19 @@ spec:
             httpGet: { path: /readyz, port: fence-admin }
           livenessProbe:
             httpGet: { path: /healthz, port: fence-admin }
+          # Keeps the proxy serving until the API stops listening, for at most 42 of the 45 seconds.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - node
+                  - -e
+                  - |-
+                    setTimeout(process.exit, 42000);
+                    const poll = () => net.connect(9000, '127.0.0.1', function () { this.destroy() })
+                    .on('error', (error) => ['ECONNREFUSED', 'ENOENT'].includes(error.code) && process.exit())
+                    .on('close', () => setTimeout(poll, 250));
+                    poll()
           resources:
             requests: { cpu: 50m, memory: 128Mi }
             limits: { memory: 512Mi }

@@ -1,7 +1,5 @@
 /** Adds the run, injector, store and admin commands, and connects them to the standard streams. */
 import { once } from 'node:events'
-import { readFile } from 'node:fs/promises'
-import { text } from 'node:stream/consumers'
 import type { Command } from 'commander'
 import { addConsoleCommands } from './commands/admin.ts'
 import { addInjectCommand } from './commands/inject.ts'
@@ -18,12 +16,14 @@ export function addToolCommands(program: Command, host: Host): void {
   addRunCommand(program, host)
   addInjectCommand(program, {
     version: version(),
-    read(file) {
-      exitOnSignal()
-      return file === '-' ? text(process.stdin) : readFile(file, 'utf8')
-    },
-    finish({ code, output, messages }) {
-      process.stdout.write(output)
+    exitOnSignal,
+    stdin: () => process.stdin,
+    async finish({ code, output, messages }) {
+      for (const chunk of output) {
+        // If the write fails, the stream's error handler ends the process.
+        if (!process.stdout.write(chunk))
+          await new Promise((go) => process.stdout.once('drain', go))
+      }
       for (const message of messages) say(message)
       process.exitCode = code
     },

@@ -114,7 +114,9 @@ export const upstreamUrl = (error: string) =>
     (url) => url,
   )
 
-function parseOrigin(text: string): string | undefined {
+function parseOrigin(typed: string): string | undefined {
+  // In Kubernetes, http://[$(POD_IP)]:8080 has to work for both IPv6 and IPv4.
+  const text = typed.replace(/(?<=\/\/)\[(\d+(?:\.\d+){3})\]/, '$1')
   if (!/^https?:\/\//i.test(text) || !URL.canParse(text)) return undefined
   const url = new URL(text)
   // This also rules out an empty query, a fragment and a user.

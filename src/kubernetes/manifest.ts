@@ -1,129 +1,148 @@
-/** Injects into manifests before they reach a cluster. Pure. */
-import { Cluster, isFenced, labels, relate, type Relations, type Service } from './audit/cluster.ts'
-import { isDenied } from './inject/denial.ts'
-import type { Path } from './model/jsonpatch.ts'
-import { fixEgress, fixPolicy, fixService } from './audit/fixes.ts'
-import { parseDocuments, printObject } from './model/objects.ts'
-import { decide } from './inject/patch.ts'
-import { isTcp, type Pod } from './model/pod.ts'
-import { patternWarnings } from './inject/patterns.ts'
-import type { Injector } from './inject/settings.ts'
-import { takesOverName } from './inject/sidecar.ts'
+/**
+ * Injects into manifests before they reach a cluster. Pure.
+ *
+ * The input is read twice, one object at a time. The first pass finds what has to change, and keeps
+ * only outlines. The second one writes.
+ */
+import { parseBoolean } from '../base/boolean.ts'
 import {
-  isMapping,
-  itemsOf,
-  nameOf,
-  readManifest,
-  readTemplate,
-  warningsOf,
-} from './inject/workload.ts'
+  Cluster,
+  isFenced,
+  labels,
+  relate,
+  targetOf,
+  type Relations,
+  type Service,
+} from './audit/cluster.ts'
+import { fixEgress, fixPolicy, fixService } from './audit/fixes.ts'
+import type { Denied } from './inject/denial.ts'
+import { decide } from './inject/patch.ts'
+import { patternWarnings } from './inject/patterns.ts'
+import { takesOverName } from './inject/pod-fence.ts'
+import type { Injector } from './inject/settings.ts'
+import { nameOf, readTemplate, warningsOf, type Manifest } from './inject/workload.ts'
+import type { Path } from './model/jsonpatch.ts'
+import { isTcp, type Pod } from './model/pod.ts'
+import { replaceAt } from './model/values.ts'
+import { readObjects, writeObjects, type Edit, type Input, type Place } from './text/objects.ts'
 
 export type Result =
   | {
       readonly kind: 'injected'
-      /** Every document. Those without a Pod that asks for a fence are unchanged. */
-      readonly yaml: string
+      /** Every document, in chunks. Whatever needs no change is as it was typed. */
+      readonly yaml: Iterable<string>
       readonly warnings: readonly string[]
     }
   /** If any object is refused, there is no output: the others must not be applied without it. */
   | { readonly kind: 'refused'; readonly reasons: readonly string[] }
   | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
 
-export function injectManifests(text: string, injector: Injector): Result {
-  const parsed = parseDocuments(text)
-  if ('errors' in parsed) return { kind: 'unreadable', errors: parsed.errors }
-  const report: Report = { warnings: [], reasons: [], errors: [], unsteered: new Map() }
-  const before = parsed.documents.map((document): unknown => document.toJS())
-  const named = namePorts(before, injector, report)
-  const injected = named.map((object) => injectObject(object, injector, report))
-  const after = report.errors.length > 0 ? before : fixObjects(injected, injector, report)
-  if (report.errors.length > 0) return { kind: 'unreadable', errors: report.errors }
-  if (report.reasons.length > 0) return { kind: 'refused', reasons: report.reasons }
-  const texts = parsed.documents.map((document, index) => {
-    if (after[index] !== before[index]) return printObject(after[index])
-    document.directives.docStart = null
-    return document.toString({ lineWidth: 0 })
+export function injectManifests(inputs: readonly Input[], settings: Injector): Result {
+  const injector = { ...settings, replacesMirrors: true }
+  const report = emptyReport()
+  const cluster = new Cluster()
+  const edits = new Map<Place, Edit>()
+  const nameless = new Map<Place, Nameless>()
+  const injectAgain: Edit = (object) => injectObject(object, injector, emptyReport())
+
+  const errors = readObjects(inputs, (object, place) => {
+    const injected = injectObject(object, injector, report, (found) => nameless.set(place, found))
+    if (injected !== object) edits.set(place, injectAgain)
+    return nameless.has(place) ? undefined : cluster.add(injected, place)
   })
-  return { kind: 'injected', yaml: texts.join('---\n'), warnings: report.warnings }
+  if (errors.length > 0) return { kind: 'unreadable', errors }
+
+  const names = namePorts(nameless, cluster.services, report)
+  for (const [place, { object }] of nameless) {
+    const named = applyChanges(object, names.get(place) ?? [])
+    cluster.add(injectObject(named, injector, report), place)
+    edits.set(place, () => injectAgain(named))
+  }
+  for (const [place, changes] of fixObjects(cluster, report)) {
+    if (changes.length > 0) edits.set(place, (object) => applyChanges(object, changes))
+  }
+  if (report.reasons.length > 0) return { kind: 'refused', reasons: report.reasons }
+  return { kind: 'injected', yaml: writeObjects(inputs, edits), warnings: report.warnings }
 }
 
 interface Report {
   readonly warnings: string[]
   readonly reasons: string[]
-  readonly errors: string[]
-  /** The message that lists the steering options, for each object that has not chosen one. */
+  /** The objects that are refused if a Service bypasses their fence, each with its steering options. */
   readonly unsteered: Map<string, string>
 }
+
+const emptyReport = (): Report => ({ warnings: [], reasons: [], unsteered: new Map() })
 
 interface Change {
   readonly path: Path
   readonly value: unknown
 }
 
-/**
- * Names the port of an app that would be refused without a name, if a Service in the same file targets
- * it. `fixObjects` then lets the Service use the name.
- */
-function namePorts(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
-  const cluster = new Cluster(injector)
-  for (const object of objects) cluster.add(object)
-  const relations = relate(cluster)
-  const changes = new Map<unknown, Change[]>()
-  for (const service of cluster.services) {
-    // Clients of a headless Service connect to the Pods themselves.
-    if (service.spec.clusterIP === 'None') continue
-    const ports = (service.spec.ports ?? []).filter(isTcp)
-    for (const { label, source, path, pod } of relations.podsOf(service)) {
-      const decision = decide(pod, injector)
-      if (!isDenied(decision) || decision.nameless === undefined) continue
-      const { number, path: place } = decision.nameless
-      const isTargeted = ports.some(({ port, targetPort }) => (targetPort ?? port) === number)
-      if (!isTargeted || changes.has(source)) continue
-      // A common name such as `http` could attract traffic from Services that are meant for other Pods.
-      const name = `http-${number}`
-      changes.set(source, [{ path: [...path, ...place, 'name'], value: name }])
-      report.warnings.push(
-        `${label}: port ${number} had no name, and is called ${name} now; Pods that already run get no traffic until they are replaced`,
-      )
-      // If a Service cannot use the new name, the Pod is still refused, regardless of its steering.
-      report.unsteered.set(label, decision.reason)
-    }
-  }
-  return objects.map((object) => applyChanges(object, changes))
+/** An object that is refused unless the port at `path` gets a name. */
+type Nameless = NonNullable<Denied['nameless']> & {
+  readonly object: Manifest
+  readonly reason: string
 }
 
-/** Returns the object with its Pods fenced, or `value` itself if there is nothing to change. */
-function injectObject(value: unknown, injector: Injector, report: Report): unknown {
-  const read = readManifest(value)
-  if ('error' in read) {
-    report.errors.push(read.error)
-    return value
+/** Names the ports that a Service in the input targets. `fixObjects` then lets the Service use the name. */
+function namePorts(
+  nameless: ReadonlyMap<Place, Nameless>,
+  services: Service[],
+  report: Report,
+): Map<Place, Change[]> {
+  const pods = new Cluster()
+  for (const [place, { object }] of nameless) pods.add(object, place)
+  const relations = relate({ subjects: pods.subjects, services, policies: [] })
+  const changes = new Map<Place, Change[]>()
+  for (const service of services) {
+    // Clients of a headless Service connect to the Pods themselves.
+    if (service.spec.clusterIP === 'None') continue
+    const targets = (service.spec.ports ?? []).filter(isTcp).map(targetOf)
+    for (const { label, place } of relations.podsOf(service)) {
+      const port = nameless.get(place)
+      if (port === undefined || !targets.includes(port.number) || changes.has(place)) continue
+      // A common name such as `http` could attract traffic from Services that are meant for other Pods.
+      const name = `http-${port.number}`
+      changes.set(place, [{ path: [...port.path, 'name'], value: name }])
+      report.warnings.push(
+        `${label}: port ${port.number} had no name, and is called ${name} now; Pods that already run get no traffic until they are replaced`,
+      )
+      // If a Service cannot use the new name, the Pod is still refused, regardless of its steering.
+      report.unsteered.set(label, port.reason)
+    }
   }
-  const { object } = read
-  const items = itemsOf(object)
-  if (items !== undefined) {
-    const injected = items.map((item) => injectObject(item, injector, report))
-    return injected.some((item, i) => item !== items[i]) ? { ...object, items: injected } : value
-  }
+  return changes
+}
+
+/**
+ * Returns the object with its Pods fenced, or `object` itself if there is nothing to change. With
+ * `postpone`, a port without a name is passed to it, and is not yet a reason to refuse.
+ */
+function injectObject(
+  object: Manifest,
+  injector: Injector,
+  report: Report,
+  postpone?: (found: Nameless) => void,
+): Manifest {
   const name = nameOf(object)
   const template = readTemplate(object)
   if (template.kind === 'none') {
-    // Text in a ConfigMap has its quotes escaped, so it does not count.
-    if (JSON.stringify(object.spec ?? null).includes(`"${injector.prefix}/inject":"true"`)) {
+    if (asksWithin(object.spec, `${injector.prefix}/inject`)) {
       report.warnings.push(
         `${name}: not fenced: its Pods are made by another program, so only the injector's webhook can fence them`,
       )
     }
-    return value
+    return object
   }
-  if (template.kind === 'invalid') {
-    report.errors.push(`${name}: ${template.error}`)
-    return value
-  }
+  // The cluster reports this error.
+  if (template.kind === 'invalid') return object
   const decision = decide(template.pod, injector, template.claimTemplates)
   if (decision.kind === 'denied') {
-    report.reasons.push(`${name}: ${decision.reason}`)
-    return value
+    const { reason, nameless: port } = decision
+    if (port === undefined || postpone === undefined) report.reasons.push(`${name}: ${reason}`)
+    else postpone({ object, reason, number: port.number, path: [...template.path, ...port.path] })
+    return object
   }
   if (decision.warning !== undefined) report.warnings.push(`${name}: ${decision.warning}`)
   const pod = decision.kind === 'injected' ? decision.pod : template.pod
@@ -133,14 +152,24 @@ function injectObject(value: unknown, injector: Injector, report: Report): unkno
     if (about !== 'missing-label' && about !== 'refused')
       report.warnings.push(`${name}: ${message}`)
   }
-  if (decision.kind === 'ignored' || decision.patch.length === 0) return value
-  if (decision.unsteered !== undefined) report.unsteered.set(name, decision.unsteered)
+  if (decision.kind === 'ignored' || decision.patch.length === 0) return object
+  report.warnings.push(...decision.risks.map((risk) => `${name}: ${risk}`))
+  if (decision.unsteered !== undefined && injector.strict === true) {
+    report.unsteered.set(name, decision.unsteered)
+  }
   if (displacesPullSecrets(template.pod, decision.pod)) {
     report.warnings.push(
       `${name}: it has imagePullSecrets now, so the pull secrets of its ServiceAccount no longer apply; if the other images need them, add them to the manifest`,
     )
   }
   return replaceAt(object, template.path, decision.pod)
+}
+
+function asksWithin(value: unknown, annotation: string): boolean {
+  if (typeof value !== 'object' || value === null) return false
+  return Object.entries(value).some(([key, member]) =>
+    key === annotation ? parseBoolean(String(member)) === true : asksWithin(member, annotation),
+  )
 }
 
 /** Only a Pod without pull secrets inherits those of its ServiceAccount. In the webhook it already has them. */
@@ -150,12 +179,9 @@ function displacesPullSecrets(before: Pod, after: Pod): boolean {
 }
 
 /** Fixes the Services and NetworkPolicies that the fences in the same file have broken. */
-function fixObjects(objects: readonly unknown[], injector: Injector, report: Report): unknown[] {
-  const cluster = new Cluster(injector)
-  for (const object of objects) cluster.add(object)
-  report.errors.push(...cluster.errors)
+function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
   const relations = relate(cluster)
-  const changes = new Map<unknown, Change[]>()
+  const changes = new Map<Place, Change[]>()
 
   for (const service of cluster.services) {
     reportHeadless(service, relations, report)
@@ -164,15 +190,14 @@ function fixObjects(objects: readonly unknown[], injector: Injector, report: Rep
     for (const { target, value, past } of ours) {
       const now = `now has targetPort ${value ?? ''}: ${target} bypasses the fence of ${labels(past)}` // prettier-ignore
       const not = `targetPort ${target} bypasses the fence of ${labels(past)}, and no other value suits all Pods behind it; give the port one name in all of them, and use that`
-      // A user who chose this steering explicitly gets a warning instead of a refusal.
-      const isChosen = !past.some(({ label }) => report.unsteered.has(label))
-      const lines = value === undefined && !isChosen ? report.reasons : report.warnings
+      const isRefused = past.some(({ label }) => report.unsteered.has(label))
+      const lines = value === undefined && isRefused ? report.reasons : report.warnings
       lines.push(`${service.label}: ${value === undefined ? not : now}`)
     }
-    changes.set(service.source, ours.filter(({ value }) => value !== undefined)) // prettier-ignore
+    changes.set(service.place, ours.filter(({ value }) => value !== undefined)) // prettier-ignore
   }
   for (const policy of cluster.policies) {
-    const { label, source } = policy
+    const { label, place } = policy
     const found = fixPolicy(policy, relations)
     const ours = found.filter(({ blocked }) => blocked.some(({ fence }) => takesOverName(fence)))
     for (const { added, removed, kept, blocked } of ours) {
@@ -191,9 +216,9 @@ function fixObjects(objects: readonly unknown[], injector: Injector, report: Rep
         `${label}: now allows egress to port ${added.join(', ')}, where they reach ${labels(blocked)}`,
       )
     }
-    changes.set(source, [...ours, ...ourEgress])
+    changes.set(place, [...ours, ...ourEgress])
   }
-  return objects.map((object) => applyChanges(object, changes))
+  return changes
 }
 
 /** Clients of a headless Service connect to the Pods directly, so changing the Service cannot reroute them. */
@@ -210,23 +235,6 @@ function reportHeadless(service: Service, relations: Relations, report: Report):
   }
 }
 
-/** Returns the object with its changes, or `value` itself if there are none. */
-function applyChanges(value: unknown, changes: ReadonlyMap<unknown, readonly Change[]>): unknown {
-  if (isMapping(value) && Array.isArray(value.items)) {
-    const items: readonly unknown[] = value.items
-    const changed = items.map((item) => applyChanges(item, changes))
-    return changed.some((item, i) => item !== items[i]) ? { ...value, items: changed } : value
-  }
-  return (changes.get(value) ?? []).reduce(
-    (object, { path, value: wanted }) => replaceAt(object, path, wanted),
-    value,
-  )
-}
-
-function replaceAt(object: unknown, [key, ...rest]: Path, value: unknown): unknown {
-  if (key === undefined) return value
-  if (Array.isArray(object)) {
-    return object.map((item: unknown, i) => (i === key ? replaceAt(item, rest, value) : item))
-  }
-  return isMapping(object) ? { ...object, [key]: replaceAt(object[key], rest, value) } : object
+function applyChanges(object: Manifest, changes: readonly Change[]): Manifest {
+  return changes.reduce((changed, { path, value }) => replaceAt(changed, path, value), object)
 }

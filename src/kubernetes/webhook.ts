@@ -9,7 +9,7 @@ import * as z from 'zod'
 import { CertificateError, expiryOf, readPem, watchPem } from '../http/net/certificate.ts'
 import type { Log } from '../base/log.ts'
 import { addressOf, bindable } from '../http/net/sockets.ts'
-import { decide, refusalOf } from './inject/patch.ts'
+import { decide, refusalOf, risksOf } from './inject/patch.ts'
 import { fits, errorIn, readPod } from './model/pod.ts'
 import { patternWarnings } from './inject/patterns.ts'
 import type { Injector } from './inject/settings.ts'
@@ -202,9 +202,9 @@ function mutate(request: AdmissionRequest, injector: Injector): AdmissionResult 
     case 'denied':
       return refused(403, decision.reason)
     case 'injected': {
-      const refusal = refusalOf(decision)
+      const refusal = refusalOf(decision, injector)
       if (refusal !== undefined) return refused(403, refusal.reason)
-      const warnings = patternWarnings(decision.pod)
+      const warnings = [...risksOf(decision, injector), ...patternWarnings(decision.pod)]
       return decision.patch.length === 0
         ? { result: 'unchanged', warnings }
         : { result: 'injected', patch: decision.patch, warnings: [decision.warning, ...warnings] }

@@ -18,7 +18,10 @@ export const CASES: [what: string, pod: Pod, asks: boolean][] = [
   ['inject: "false"', podWith({ [key]: 'false' }), false],
   ['inject: "false" beside a misspelt key', podWith({ [key]: 'false', 'fencing-proxy.io/scpoe': '/a' }), false], // prettier-ignore
   ['inject: "true"', podWith({ [key]: 'true' }), true],
-  ['an inject that is neither', podWith({ [key]: 'yes' }), true],
+  ['inject: "False"', podWith({ [key]: 'False' }), false],
+  ['inject: " no"', podWith({ [key]: ' no' }), false],
+  ['the label alone, as "True"', podWith(undefined, { [key]: 'True' }), true],
+  ['an inject that is neither', podWith({ [key]: 'maybe' }), true],
   ['an empty inject', podWith({ [key]: '' }), true],
   ['a misspelt inject', podWith({ 'fencing-proxy.io/injcet': 'true' }), true],
   ['a misspelt inject beside known keys', podWith({ 'fencing-proxy.io/injcet': 'true', 'fencing-proxy.io/scope': '/a' }), true], // prettier-ignore

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import { test } from 'node:test'
-import { runInject, runInjectCheck } from '../../src/cli/commands/inject-run.ts'
+import { runInject, runInjectCheck } from '../kubernetes/texts.ts'
 import { at, ofKind, readObjects } from './objects.ts'
 import { assertValid } from './schema.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { parse, parseAllDocuments } from 'yaml'
-import { injectManifests } from '../../src/kubernetes/manifest.ts'
+import { injectManifests } from './texts.ts'
 import { APP, ENOUGH, INJECTOR, podOf, prefixed, without } from './inject/samples.ts'
 
 type Json = Record<string, unknown>
@@ -77,16 +77,6 @@ metadata:
     assert.match(yaml, /name: three # stays/)
   })
 
-  test('an empty file gives an empty one', () => {
-    for (const text of ['', '---\n', '# nothing\n']) {
-      assert.deepEqual(injectManifests(text, INJECTOR), {
-        kind: 'injected',
-        yaml: '',
-        warnings: [],
-      })
-    }
-  })
-
   test('unknown fields are kept, wherever they are', () => {
     const object = objectOf('Deployment', { status: { x: [1, { y: null }] }, 'x-top': true })
     const [after] = injected(textOf(object)).documents
@@ -96,34 +86,6 @@ metadata:
     assert.deepEqual((injected(textOf(pod)).documents[0]?.spec as Json)['x-spec'], { deep: ['x'] })
   })
 
-  test('values are read as kubectl reads them, and written so that every tool reads the same', () => {
-    const text = `
-kind: Pod
-metadata:
-  annotations: {${Object.entries(prefixed(ENOUGH)).map(([key, value]) => `${key}: "${value}"`).join(', ')}}
-  labels: {a: "yes", b: "on", c: "1e3", d: "0x1f", e: "null", f: "1_000", g: "12:30", h: 'n'}
-spec:
-  volumes:
-    - {name: data, persistentVolumeClaim: {claimName: data}}
-    - {name: keys, secret: {secretName: keys, defaultMode: 0400}}
-  containers:
-    - name: app
-      image: example/app:1
-      args: [2026-12-01, 12:30:45, ~, "~", 1.0]
-      tty: yes
-      ports: [{name: http, containerPort: 8080}]
-`
-    // The unquoted ~ in args is not a string. Kubernetes would refuse it too.
-    assert.match(JSON.stringify(injectManifests(text, INJECTOR)), /unreadable.*args\.2: must be a string/) // prettier-ignore
-    const { documents } = injected(text.replace(', ~, "~", 1.0', ', "~"'))
-    const [pod] = documents as [{ metadata: { labels: Json }; spec: { volumes: Json[]; containers: Json[] } }] // prettier-ignore
-    const { a, b, c, d, e, f, g, h } = pod.metadata.labels
-    assert.deepEqual({ a, b, c, d, e, f, g, h }, { a: 'yes', b: 'on', c: '1e3', d: '0x1f', e: 'null', f: '1_000', g: '12:30', h: 'n' }) // prettier-ignore
-    assert.deepEqual(pod.spec.volumes[1]?.secret, { secretName: 'keys', defaultMode: 0o400 })
-    assert.deepEqual(pod.spec.containers[0]?.args, ['2026-12-01', '12:30:45', '~'])
-    assert.equal(pod.spec.containers[0].tty, true)
-  }) // prettier-ignore
-
   test('what charts get wrong and kubectl takes is taken: a key twice, an annotation without a value', () => {
     const secret = 'kind: Secret\nmetadata: { name: web, annotations: { helm.sh/resource-policy: } }\n'
     const twice = textOf(objectOf('Pod')).replace('"image":', '"image":"example/old:1","image":')
@@ -131,13 +93,6 @@ spec:
     assert.deepEqual(first, parse(secret))
     assert.match(JSON.stringify(pod), /"name":"app","image":"example\/app:1"/)
   }) // prettier-ignore
-
-  test('anchors, merge keys and long lines survive', () => {
-    const long = 'word '.repeat(60).trim()
-    const text = textOf(objectOf('Pod')).replace(/}$/, `,"x-base": &base {"a":1,"b":"${long}"},"x-use":{"<<": *base,"c":2}}`) // prettier-ignore
-    const [pod] = injected(text.replace('"<<"', '<<')).documents
-    assert.deepEqual(pod?.['x-use'], { a: 1, b: long, c: 2 })
-  })
 
   test('a claim template of a StatefulSet is a volume of its Pods', () => {
     const volumeClaimTemplates = [{ metadata: { name: 'marks' }, spec: {} }]
@@ -198,7 +153,7 @@ describe('messages', () => {
       ['just text', /not a Kubernetes object/],
       ['- kind: Pod', /not a Kubernetes object/],
       ['metadata: {}', /not a Kubernetes object: kind/],
-      [textOf(objectOf('Pod', { spec: { containers: [value] } })), /^Pod web: spec\.containers\.0\.ports/], // prettier-ignore
+      [textOf(objectOf('Pod', { spec: { containers: [value] } })), /: Pod web: spec\.containers\.0\.ports/], // prettier-ignore
       [textOf(objectOf('Pod')).replace('"true"', 'true'), /inject: must be a string \(quote it\)/],
       [textOf({ kind: 'List', items: [null] }), /not a Kubernetes object/],
     ]

@@ -9,7 +9,7 @@ import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import tls from 'node:tls'
 import { parse } from 'yaml'
-import { injectManifests } from '../../src/kubernetes/manifest.ts'
+import { injectManifests } from './texts.ts'
 import type { Pod } from '../../src/kubernetes/model/pod.ts'
 import {
   startWebhook,
@@ -251,6 +251,33 @@ describe('/mutate', () => {
     const newer = await startOne(t, { injector: { ...INJECTOR, image: 'example/fencing-proxy:3' } })
     const upgraded = patched(object, responseOf(await newer.ask('/mutate', reviewOf(object))))
     assert.equal(containerOf(upgraded, 'fencing-proxy').image, 'example/fencing-proxy:3')
+  })
+
+  test('only a strict injector refuses Pods that the first release admitted', async (t) => {
+    const strict = await startOne(t)
+    const lenient = await startOne(t, { injector: { ...INJECTOR, strict: false } })
+    const annotations = { steering: 'named-port' }
+    const withApp = (more: object) => podOf({ annotations, containers: [{ ...APP, ...more }] })
+    const second = { name: 'web-1', ownerReferences: [{ kind: 'StatefulSet', name: 'web' }] }
+    for (const [pod, reason] of [
+      [podOf(), /no annotation says how clients reach the fence/],
+      [
+        withApp({ volumeMounts: [{ name: 'data', mountPath: '/data' }] }),
+        /mounts the whole volume/,
+      ],
+      [withApp({ ports: [{ name: 'tcp', containerPort: 8080 }] }), /name of another protocol/],
+      [withApp({ ports: [{ containerPort: 9000 }, ...APP.ports] }), /more than one port/],
+      [podOf({ annotations, metadata: second }), /not the first replica/],
+    ] as const) {
+      const refused = responseOf(await strict.ask('/mutate', reviewOf(pod)))
+      assert.match(refused.status?.message ?? '', reason)
+      const admitted = responseOf(await lenient.ask('/mutate', reviewOf(pod)))
+      assert.match(admitted.warnings?.join() ?? '', reason)
+      const fenced = patched(pod, admitted)
+      assert.ok(containerOf(fenced, 'fencing-proxy').args?.includes('http://127.0.0.1:8080'))
+      const again = responseOf(await lenient.ask('/mutate', reviewOf(fenced)))
+      assert.deepEqual([again.allowed, again.patch], [true, undefined])
+    }
   })
 
   test('a mirror Pod is allowed with a warning', async (t) => {

@@ -1,7 +1,8 @@
 # The image of the injector and of its sidecars.
 image:
-  # Required: where your nodes can pull it from, such as registry.example.com/fencing-proxy.
-  repository: ""
+  # Where your nodes can pull it from, such as registry.example.com/fencing-proxy. The default works
+  # only if they already have the image.
+  repository: fencing-proxy
   # Empty: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
@@ -15,6 +16,14 @@ sidecar:
   # Added to the Pods with a sidecar, such as [{name: registry}]. Create this Secret in each of their
   # namespaces.
   imagePullSecrets: []
+
+# Refuses Pods whose fence may not work, such as those that do not say how clients reach it. Otherwise
+# they are admitted with a warning. Set it in new installations. It is off so that an upgrade stops no Pod.
+strict: false
+
+# An image with iptables and a shell, for steering: redirect on nodes without nftables. Connections from
+# inside the Pod are then not redirected. Empty: the sidecar's image sets nftables rules.
+redirectImage: ""
 
 # The prefix of annotations and labels.
 prefix: fencing-proxy.io

@@ -25,6 +25,10 @@ leases: false
 # Other settings, as in config/full.yaml, such as {fence: {settle: 10s}}.
 config: {}
 
+# Secrets with the keys of config.clients, such as [worker-keys]. Each entry of a Secret becomes a file in
+# /run/client-keys. A changed key needs no restart.
+clientKeys: []
+
 # How long a stop waits for writes to end.
 shutdownSeconds: 30
 

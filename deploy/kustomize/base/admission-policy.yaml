@@ -18,22 +18,23 @@ spec:
     - name: asks-for-a-fence
       expression: >-
         has(object.metadata.annotations) && 'fencing-proxy.io/inject' in object.metadata.annotations
-        ? object.metadata.annotations['fencing-proxy.io/inject'] != 'false'
+        ? !(object.metadata.annotations['fencing-proxy.io/inject'].trim().lowerAscii() in ['false', 'no', 'off', '0'])
         : (has(object.metadata.annotations) && object.metadata.annotations.exists(key,
-        key.startsWith('fencing-proxy.io/') && !key.matches('/(app-port|app-socket|port-variable|app-moved-to|container|steering|proxy-port|admin-port|store|store-name|store-secret|store-ca|store-volume|store-claim|allow-ephemeral-store|config|scope|native-sidecar|cpu-request|cpu-limit|memory-request|memory-limit|image|leases|settle|log-level|shutdown-grace-seconds|status|fenced)$'))) ||
+        key.startsWith('fencing-proxy.io/') && !key.matches('/(app-port|app-address|app-socket|port-variable|app-moved-to|container|steering|proxy-port|admin-port|store|store-name|store-secret|store-ca|store-volume|store-claim|allow-ephemeral-store|config|client-keys|scope|native-sidecar|cpu-request|cpu-limit|memory-request|memory-limit|image|leases|settle|token-max|cors-origins|legacy|log-level|shutdown-grace-seconds|status|fenced)$'))) ||
         (has(object.metadata.labels) && 'fencing-proxy.io/inject' in object.metadata.labels &&
-        object.metadata.labels['fencing-proxy.io/inject'] == 'true')
+        object.metadata.labels['fencing-proxy.io/inject'].lowerAscii() in ['true', 'yes', 'on', '1'])
     # A static Pod runs whatever the API server says.
     - name: is-no-mirror
       expression: >-
         !(has(object.metadata.annotations) &&
         'kubernetes.io/config.mirror' in object.metadata.annotations)
   validations:
+    # In manifests that the first release injected, the sidecar is called fence-proxy.
     - expression: >-
-        object.spec.containers.exists(c, c.name == 'fencing-proxy' && !has(c.command) &&
+        object.spec.containers.exists(c, c.name in ['fencing-proxy', 'fence-proxy'] && !has(c.command) &&
         has(c.args) && '--upstream' in c.args) ||
         (has(object.spec.initContainers) && object.spec.initContainers.exists(c,
-        c.name == 'fencing-proxy' && !has(c.command) && has(c.args) && '--upstream' in c.args &&
+        c.name in ['fencing-proxy', 'fence-proxy'] && !has(c.command) && has(c.args) && '--upstream' in c.args &&
         has(c.restartPolicy) && c.restartPolicy == 'Always'))
       message: >-
         the Pod asks for a fence (it has an annotation or label of fencing-proxy.io/), but has no container

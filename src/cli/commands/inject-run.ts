@@ -7,10 +7,13 @@ import {
   errorsInDefaults,
   type Injector,
 } from '../../kubernetes/inject/settings.ts'
+import type { Input } from '../../kubernetes/text/objects.ts'
 import { startWebhook, WebhookStartError, type RunningWebhook } from '../../kubernetes/webhook.ts'
 
 export interface InjectorFlags {
   readonly image: string
+  readonly redirectImage?: string | undefined
+  readonly strict?: boolean | undefined
   readonly cpuRequest?: string | undefined
   readonly cpuLimit?: string | undefined
   readonly memoryRequest?: string | undefined
@@ -23,7 +26,7 @@ export interface InjectorFlags {
 }
 
 export interface ServeFlags extends InjectorFlags {
-  /** `HOST:PORT`. */
+  /** `HOST:PORT`, or the port alone. */
   readonly listen: string
   readonly tlsCert: string
   readonly tlsKey: string
@@ -32,8 +35,8 @@ export interface ServeFlags extends InjectorFlags {
 /** What a command writes, and its exit code. */
 export interface Outcome {
   readonly code: 0 | 1 | 2
-  /** For standard output. */
-  readonly output: string
+  /** For standard output, in chunks. */
+  readonly output: Iterable<string>
   /** Lines for standard error. */
   readonly messages: readonly string[]
 }
@@ -42,9 +45,9 @@ export interface Outcome {
 export async function runInjectServe(flags: ServeFlags, log: Log): Promise<RunningWebhook> {
   const injector = readFlags(flags)
   if ('errors' in injector) throw new WebhookStartError(injector.errors.join('; '))
-  const [, host, digits] = /^(.+):([0-9]{1,5})$/.exec(flags.listen) ?? []
+  const [, host = '0.0.0.0', digits] = /^(?:(.+)?:)?([0-9]{1,5})$/.exec(flags.listen) ?? []
   const port = Number(digits)
-  if (host === undefined || port > 65535) {
+  if (digits === undefined || port > 65535) {
     throw new WebhookStartError(`--listen ${flags.listen}: must be HOST:PORT, such as 0.0.0.0:8443`)
   }
   const listen = { host: host.replace(/^\[(.*)\]$/, '$1'), port }
@@ -52,14 +55,11 @@ export async function runInjectServe(flags: ServeFlags, log: Log): Promise<Runni
   return startWebhook({ listen, certificate, injector }, log)
 }
 
-/**
- * Code 1: an object is refused, and nothing is written. Code 2: the flags or the text are wrong.
- * `file` is the file that held the text, or `-`.
- */
-export function runInject(text: string, flags: InjectorFlags, file = '-'): Outcome {
+/** Code 1: an object is refused, and nothing is written. Code 2: the flags or the text are wrong. */
+export function runInject(inputs: readonly Input[], flags: InjectorFlags): Outcome {
   const injector = readFlags(flags)
-  if ('errors' in injector) return { code: 2, output: '', messages: injector.errors }
-  const result = injectManifests(text, injector)
+  if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }
+  const result = injectManifests(inputs, injector)
   switch (result.kind) {
     case 'injected': {
       // Each fenced Pod has a line. Without any, silence would look like success.
@@ -67,22 +67,20 @@ export function runInject(text: string, flags: InjectorFlags, file = '-'): Outco
       return { code: 0, output: result.yaml, messages }
     }
     case 'refused':
-      return { code: 1, output: '', messages: result.reasons }
+      return { code: 1, output: [], messages: result.reasons }
     case 'unreadable':
-      return unreadable(file, result.errors)
+      return { code: 2, output: [], messages: result.errors }
   }
 }
 
 /** Code 1: there is a way around the fence. Code 2: the flags or the text are wrong. */
-export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): Outcome {
+export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): Outcome {
   const injector = readFlags(flags)
-  if ('errors' in injector) return { code: 2, output: '', messages: injector.errors }
-  const checked = checkManifests(text, injector)
-  if (checked.kind === 'unreadable') return unreadable(file, checked.errors)
+  if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }
+  const checked = checkManifests(inputs, injector)
+  if (checked.kind === 'unreadable') return { code: 2, output: [], messages: checked.errors }
   const { findings, fenced, asking, warnings } = checked
-  const output = findings
-    .map(({ way, object, message }) => `${way}: ${object}: ${message}\n`)
-    .join('')
+  const output = findings.map(({ way, object, message }) => `${way}: ${object}: ${message}\n`)
   if (findings.length > 0) return { code: 1, output, messages: warnings }
   // Say how much was checked: silence would look like safety even if nothing was.
   const messages: string[] = []
@@ -93,20 +91,15 @@ export function runInjectCheck(text: string, flags: InjectorFlags, file = '-'): 
   if (asking === 1) messages.push(`1 Pod or template asks for a fence: it gets ${later}`)
   if (asking > 1) messages.push(`${asking} Pods and templates ask for a fence: they get ${later}`)
   if (messages.length === 0) messages.push(nothingAsks(injector))
-  return { code: 0, output: '', messages: [...warnings, ...messages] }
+  return { code: 0, output: [], messages: [...warnings, ...messages] }
 }
 
 const nothingAsks = ({ prefix }: Injector) =>
   `nothing here asks for a fence; a Pod template does so with the annotation ${prefix}/inject: "true"`
 
-function unreadable(file: string, errors: readonly string[]): Outcome {
-  const name = file === '-' ? 'standard input' : file
-  return { code: 2, output: '', messages: errors.map((error) => `${name}: ${error}`) }
-}
-
 function readFlags(flags: InjectorFlags): Injector | { readonly errors: readonly string[] } {
   const { image, prefix = DEFAULT_PREFIX, kubernetesVersion, openshift } = flags
-  const { imagePullSecret: pullSecrets = [] } = flags
+  const { imagePullSecret: pullSecrets = [], redirectImage, strict } = flags
   const errors: string[] = []
   const minor = /^v?1\.([0-9]{1,3})(?![0-9])/.exec(kubernetesVersion ?? '')?.[1]
   if (kubernetesVersion !== undefined && minor === undefined) {
@@ -115,8 +108,10 @@ function readFlags(flags: InjectorFlags): Injector | { readonly errors: readonly
   if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(prefix)) {
     errors.push(`--prefix ${prefix}: must be a domain name such as ${DEFAULT_PREFIX}`)
   }
-  if (!/^[a-z0-9]\S*$/i.test(image)) {
-    errors.push(`--image ${JSON.stringify(image)}: must be an image reference`)
+  for (const [flag, value] of Object.entries({ image, 'redirect-image': redirectImage })) {
+    if (value !== undefined && !/^[a-z0-9]\S*$/i.test(value)) {
+      errors.push(`--${flag} ${JSON.stringify(value)}: must be an image reference`)
+    }
   }
   for (const name of pullSecrets) {
     if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(name)) {
@@ -137,5 +132,14 @@ function readFlags(flags: InjectorFlags): Injector | { readonly errors: readonly
   errors.push(...errorsInDefaults(defaults).map((error) => `--${error}`))
   if (errors.length > 0) return { errors }
   const kubernetesMinor = minor === undefined ? undefined : Number(minor)
-  return { image, prefix, kubernetesMinor, defaults, pullSecrets, assignsUsers: openshift }
+  return {
+    image,
+    redirectImage,
+    strict,
+    prefix,
+    kubernetesMinor,
+    defaults,
+    pullSecrets,
+    assignsUsers: openshift,
+  }
 }

@@ -1,5 +1,6 @@
 /** The subcommand `inject`. Streams, signals and exit codes are left to the host. */
 import type { Command } from 'commander'
+import type { InputFlags } from './inject-input.ts'
 import type { InjectorFlags, Outcome, ServeFlags } from './inject-run.ts'
 import { CHECK_COMMAND, DEFAULT_PREFIX } from '../../kubernetes/inject/settings.ts'
 import type { RunningWebhook } from '../../kubernetes/webhook.ts'
@@ -8,10 +9,11 @@ import type { Log } from '../../base/log.ts'
 export interface Host {
   /** This program's version. The injected image has the same, unless a flag names another image. */
   readonly version: string
-  /** Reads a file, or standard input for `-`. Rejects if that fails. */
-  read(file: string): Promise<string>
+  /** Lets a signal end the process. */
+  exitOnSignal(): void
+  stdin(): AsyncIterable<Buffer>
   /** Writes the outcome of a command, and exits with its code. */
-  finish(outcome: Outcome): void
+  finish(outcome: Outcome): Promise<void>
   log(level: string): Log
   /** Runs the webhook until the process is asked to stop. Resolves when the webhook is closed. */
   serve(start: Promise<RunningWebhook>): Promise<void>
@@ -23,7 +25,11 @@ Examples:
   ${CHECK_COMMAND}
 Exit codes: 0 done (check: no way around the fence found), 1 refused (check: a way around found), 2 usage.`
 
-type FileFlags = InjectorFlags & { readonly file: string }
+type FileFlags = InjectorFlags & InputFlags
+
+const FILE = 'YAML or JSON, or a directory of such files; - is standard input; may be repeated'
+const RECURSIVE = 'also read the subdirectories of a directory'
+const collect = (file: string, files: readonly string[] = []) => [...files, file]
 
 export function addInjectCommand(program: Command, host: Host): void {
   const image = `fencing-proxy:${host.version}`
@@ -36,30 +42,29 @@ export function addInjectCommand(program: Command, host: Host): void {
       .description('add the sidecar to every Pod in a manifest whose annotations ask for a fence')
       .enablePositionalOptions()
       // Not a required option: commander would require it for `serve` too.
-      .option('-f, --file <file>', 'YAML or JSON; - is standard input')
+      .option('-f, --file <file>', FILE, collect)
+      .option('-R, --recursive', RECURSIVE)
       .option(
         '--image <image>',
         'the image of the sidecar, from where the nodes can pull it',
         image,
       )
+      .hook('preSubcommand', passOptionsOn)
       .addHelpText('after', afterHelp(image)),
   ).action(async ({ file, ...flags }: Partial<FileFlags> & InjectorFlags) => {
     if (file === undefined)
       return inject.error("error: required option '-f, --file <file>' not specified")
-    const { runInject } = await import('./inject-run.ts')
-    host.finish(await runOnFile(file, host, (text) => runInject(text, flags, file)))
+    await runOnFiles('runInject', { ...flags, file }, host)
   })
 
   withInjector(
     inject
       .command('check')
       .description('print every way around the fence in manifests, or in the objects of a cluster')
-      .requiredOption('-f, --file <file>', 'YAML or JSON; - is standard input')
+      .requiredOption('-f, --file <file>', FILE, collect)
+      .option('-R, --recursive', RECURSIVE)
       .option('--image <image>', 'the image of the sidecar', image),
-  ).action(async ({ file, ...flags }: FileFlags) => {
-    const { runInjectCheck } = await import('./inject-run.ts')
-    host.finish(await runOnFile(file, host, (text) => runInjectCheck(text, flags, file)))
-  })
+  ).action((flags: FileFlags) => runOnFiles('runInjectCheck', flags, host))
 
   withInjector(
     inject
@@ -77,6 +82,11 @@ export function addInjectCommand(program: Command, host: Host): void {
 
 function withInjector(command: Command): Command {
   return command
+    .option('--strict', 'refuse Pods whose fence may not work, instead of warning of them')
+    .option(
+      '--redirect-image <image>',
+      'an image with iptables, for steering: redirect on nodes without nftables',
+    )
     .option('--cpu-request <quantity>', 'of each sidecar, unless an annotation says otherwise')
     .option('--cpu-limit <quantity>')
     .option('--memory-request <quantity>')
@@ -93,32 +103,22 @@ function withInjector(command: Command): Command {
     )
 }
 
-async function runOnFile(
-  file: string,
-  host: Host,
-  command: (text: string) => Outcome,
-): Promise<Outcome> {
-  let text: string
-  try {
-    text = await host.read(file)
-  } catch (error) {
-    return { code: 2, output: '', messages: [`-f ${file}: ${reasonOf(error)}`] }
+/** Options before the name of a subcommand count as its own. */
+function passOptionsOn(inject: Command, subcommand: Command): void {
+  for (const [name, value] of Object.entries(inject.opts())) {
+    if (inject.getOptionValueSource(name) === 'cli') subcommand.setOptionValue(name, value)
   }
-  return command(text)
 }
 
-function reasonOf(error: unknown): string {
-  const remedy = 'give the path of a manifest, or - for standard input'
-  const code = error instanceof Error && 'code' in error ? error.code : undefined
-  switch (code) {
-    case 'ENOENT':
-    case 'ENOTDIR':
-      return `does not exist; ${remedy}`
-    case 'EISDIR':
-      return `is a directory; ${remedy}`
-    case 'EACCES':
-      return 'may not be read by this user; grant read permission, or pipe it in with -f -'
-    default:
-      return `cannot be read: ${error instanceof Error ? error.message : String(error)}`
-  }
+async function runOnFiles(
+  command: 'runInject' | 'runInjectCheck',
+  flags: FileFlags,
+  host: Host,
+): Promise<void> {
+  host.exitOnSignal()
+  const { readInputs } = await import('./inject-input.ts')
+  const commands = await import('./inject-run.ts')
+  const inputs = await readInputs(flags, () => host.stdin())
+  if ('error' in inputs) return host.finish({ code: 2, output: [], messages: [inputs.error] })
+  return host.finish(commands[command](inputs, flags))
 }

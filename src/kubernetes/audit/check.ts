@@ -13,6 +13,7 @@ import {
   portsOf,
   relate,
   resolvePort,
+  targetOf,
   type EndpointSlice,
   type Fenced,
   type NetworkPolicy,
@@ -23,9 +24,8 @@ import {
 } from './cluster.ts'
 import type { Path } from '../model/jsonpatch.ts'
 import { fixEgress, fixPolicy, fixService, type EgressChange, type PolicyChange } from './fixes.ts'
-import { parseObjects } from '../model/objects.ts'
+import { readObjects, type Input } from '../text/objects.ts'
 import { containersOf, findContainer, isTcp, type Container, type Pod } from '../model/pod.ts'
-import { patternWarnings } from '../inject/patterns.ts'
 import type { Injector } from '../inject/settings.ts'
 import { SIDECAR } from '../inject/sidecar.ts'
 import { SHARED, type Warning } from '../inject/workload.ts'
@@ -70,12 +70,10 @@ export type Checked =
     }
   | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
 
-export function checkManifests(text: string, injector: Injector): Checked {
-  const parsed = parseObjects(text)
-  if ('errors' in parsed) return { kind: 'unreadable', errors: parsed.errors }
+export function checkManifests(inputs: readonly Input[], injector: Injector): Checked {
   const cluster = new Cluster(injector)
-  for (const object of parsed.objects) cluster.add(object)
-  if (cluster.errors.length > 0) return { kind: 'unreadable', errors: cluster.errors }
+  const errors = readObjects(inputs, (object, place) => cluster.add(object, place))
+  if (errors.length > 0) return { kind: 'unreadable', errors }
 
   const findings = cluster.warnings.map(({ about, object, message }): Finding => {
     return { way: about, object, message }
@@ -90,11 +88,9 @@ export function checkManifests(text: string, injector: Injector): Checked {
     })
   }
   const fenced = cluster.subjects.filter(isFenced)
-  findings.push(...findBypasses(cluster, fenced))
+  for (const finding of findBypasses(cluster, fenced)) findings.push(finding)
   const asking = fenced.filter(({ pendingInjection }) => pendingInjection).length
-  const warnings = fenced.flatMap(({ label, pod }) =>
-    patternWarnings(pod).map((warning) => `${label}: ${warning}`),
-  )
+  const warnings = cluster.notes
   return { kind: 'checked', fenced: fenced.length - asking, asking, findings, warnings }
 }
 
@@ -143,10 +139,13 @@ function checkIngress({ label }: NetworkPolicy, change: PolicyChange): Finding {
     removed.length === 0
       ? `add "${lines}" to ${formatPath(path)}`
       : `in ${formatPath(path)}, replace "- port: ${removed.join(', ')}" with "${lines}"`
+  const problem = change.dependsOnPlugin
+    ? `may be blocked, depending on the network plugin: this policy allows port ${added.join(', ')} only by its name, and some plugins do not find the port names of a native sidecar`
+    : `get no response, although the Pods are ready: they connect to port ${added.join(', ')}, which this policy does not allow`
   return {
     way: 'cut-off',
     object: label,
-    message: `clients of ${labels(pods)} get no response, although the Pods are ready: they connect to port ${added.join(', ')}, which this policy does not allow; ${remedy}${kept === undefined ? '' : ` (${kept})`}`,
+    message: `clients of ${labels(pods)} ${problem}; ${remedy}${kept === undefined ? '' : ` (${kept})`}`,
   }
 }
 
@@ -239,8 +238,7 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
 
 /** Whether a container has the sidecar's user ID, which exempts it from the redirect. */
 function isExempt({ pod, fence: { appPort } }: Fenced): (container: Container) => boolean {
-  const userOf = (container: Container | undefined) =>
-    container?.securityContext?.runAsUser ?? pod.spec.securityContext?.runAsUser
+  const userOf = (container: Container | undefined) => container?.securityContext?.runAsUser
   const user = userOf(findContainer(pod, SIDECAR)?.container)
   return (container) =>
     appPort !== undefined &&
@@ -326,7 +324,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
     )
   }
   for (const { name, port, targetPort } of service.spec.ports ?? []) {
-    const target = targetPort ?? port
+    const target = targetOf({ port, targetPort })
     const past = open.filter(({ pod, fence }) => resolvePort(pod, target) === fence.openPort)
     if (past.length > 0 && typeof target === 'string') {
       add(

@@ -1,13 +1,22 @@
 /** The objects that `check` examines: Pods, and the objects that select or scale them. Pure. */
 import * as z from 'zod'
-import { containersOf, fits, isTcp, errorIn, type Pod } from '../model/pod.ts'
-import { decide, refusalOf } from '../inject/patch.ts'
-import { asksForFence, type Injector } from '../inject/settings.ts'
-import { readFence, type PodFence } from '../inject/sidecar.ts'
 import {
-  itemsOf,
+  containersOf,
+  fits,
+  isTcp,
+  errorIn,
+  Texts,
+  type Container,
+  type Pod,
+} from '../model/pod.ts'
+import { decide, refusalOf, risksOf } from '../inject/patch.ts'
+import { patternWarnings } from '../inject/patterns.ts'
+import { asksForFence, type Injector } from '../inject/settings.ts'
+import { readFence, type PodFence } from '../inject/pod-fence.ts'
+import { findSidecar, SIDECAR } from '../inject/sidecar.ts'
+import type { Place } from '../text/objects.ts'
+import {
   nameOf,
-  readManifest,
   readTemplate,
   warningsOf,
   type Manifest,
@@ -15,11 +24,10 @@ import {
 } from '../inject/workload.ts'
 
 const PortReference = z.union([z.string(), z.int()])
-const Labels = z.record(z.string(), z.string())
 
 const Service = z.looseObject({
   spec: z.looseObject({
-    selector: Labels.nullish(),
+    selector: Texts.nullish(),
     clusterIP: z.string().nullish(),
     ports: z
       .array(
@@ -35,7 +43,7 @@ const Service = z.looseObject({
 })
 
 const Selector = z.looseObject({
-  matchLabels: Labels.nullish(),
+  matchLabels: Texts.nullish(),
   matchExpressions: z
     .array(
       z.object({ key: z.string(), operator: z.string(), values: z.array(z.string()).nullish() }),
@@ -104,27 +112,22 @@ const Status = z.looseObject({
     .nullish(),
 })
 
-/** An object's name in findings, and its namespace. */
-interface Named {
+/** An object's name in findings, its namespace, and its place in the input. */
+interface Read {
   readonly label: string
   readonly namespace: string
-}
-
-/** An object as it was read. */
-interface Read extends Named {
-  readonly source: object
+  readonly place: Place
 }
 
 /** A Pod of a cluster, or a manifest's Pod as it will be after injection. */
 export interface Subject extends Read {
-  /** The path from `source` to the Pod. */
-  readonly path: readonly string[]
   readonly name: string
   readonly live: boolean
   /** Whether the fence is not in the manifest yet: the injector is going to add it. */
   readonly pendingInjection: boolean
+  /** Only the fields that `outline` keeps. */
   readonly pod: Pod
-  readonly labels: Readonly<Record<string, string>>
+  readonly labels: Texts
   readonly addresses: readonly string[]
   /** The Pod's controller, such as `Deployment web`; undefined if it has none. */
   readonly workload: string | undefined
@@ -167,96 +170,114 @@ export class Cluster {
   readonly slices: EndpointSlice[] = []
   readonly scalers: Scaler[] = []
   readonly warnings: (Warning & { readonly object: string })[] = []
-  /** Why objects could not be read. */
-  readonly errors: string[] = []
-  readonly #injector: Injector
+  /** What is probably wrong, but may be intended. */
+  readonly notes: string[] = []
+  readonly #injector: Injector | undefined
 
-  constructor(injector: Injector) {
+  /** With an injector, a manifest's Pods are added as it would make them. Otherwise, as they are. */
+  constructor(injector?: Injector) {
     this.#injector = injector
   }
 
-  /** Adds an object, or every object of a list. Ignores kinds that have nothing to do with Pods. */
-  add(value: unknown): void {
-    const read = readManifest(value)
-    if ('error' in read) {
-      this.errors.push(read.error)
-      return
-    }
-    const { object } = read
-    const items = itemsOf(object)
-    if (items !== undefined) {
-      for (const item of items) this.add(item)
-      return
-    }
-    const named = { label: nameOf(object), namespace: object.metadata?.namespace ?? 'default' }
-    const group = KINDS.get(object.kind)
+  /** Returns why the object cannot be read, if so. Ignores kinds that have nothing to do with Pods. */
+  add(object: Manifest, place: Place): string | undefined {
+    const { kind, apiVersion, metadata, spec, ports, endpoints } = object
+    const named = { label: nameOf(object), namespace: metadata?.namespace || 'default', place }
+    const group = KINDS.get(kind)
+    if (group === undefined) return this.#addPods(object, named)
+    if (typeof apiVersion === 'string' && groupOf(apiVersion) !== group) return undefined
+    if (kind === 'EndpointSlice')
+      return read(EndpointSlice, named, { ports, endpoints }, this.slices)
     // A patch for another tool may have no spec.
-    if (group !== undefined && object.kind !== 'EndpointSlice' && !object.spec) return
-    if (group === undefined) {
-      this.#addPods(object, named)
-    } else if (typeof object.apiVersion !== 'string' || groupOf(object.apiVersion) === group) {
-      if (object.kind === 'Service') this.#read(Service, named, object, this.services)
-      else if (object.kind === 'NetworkPolicy')
-        this.#read(NetworkPolicy, named, object, this.policies) // prettier-ignore
-      else if (object.kind === 'EndpointSlice')
-        this.#read(EndpointSlice, named, object, this.slices) // prettier-ignore
-      else this.#read(Scaler, named, object, this.scalers)
-    }
+    if (!spec) return undefined
+    if (kind === 'Service') return read(Service, named, { spec }, this.services)
+    if (kind === 'NetworkPolicy') return read(NetworkPolicy, named, { spec }, this.policies)
+    return read(Scaler, named, { spec }, this.scalers)
   }
 
-  #read<T>(schema: z.ZodType<T, T>, named: Named, object: Manifest, into: (Read & T)[]): void {
-    if (fits(schema, object)) into.push({ ...object, ...named, source: object })
-    else this.errors.push(`${named.label}: ${errorIn(schema, object)}`)
-  }
-
-  #addPods(object: Manifest, named: Named): void {
+  #addPods(object: Manifest, named: Read): string | undefined {
     const { metadata } = object
     const isPod = object.kind === 'Pod'
     // A Deployment's ReplicaSet says no more than the Deployment, which an operator may own.
     if (MADE_BY_WORKLOADS.includes(object.kind) && (metadata?.ownerReferences ?? []).length > 0) {
-      return
+      return undefined
     }
     const template = readTemplate(object)
-    if (template.kind === 'none') return
-    if (template.kind === 'invalid') {
-      this.errors.push(`${named.label}: ${template.error}`)
-      return
-    }
+    if (template.kind === 'none') return undefined
+    if (template.kind === 'invalid') return `${named.label}: ${template.error}`
     const live = isPod && typeof metadata?.uid === 'string'
     const status = live ? Status.safeParse(object).data?.status : undefined
-    if (status?.phase === 'Succeeded' || status?.phase === 'Failed') return
+    if (status?.phase === 'Succeeded' || status?.phase === 'Failed') return undefined
 
     const pod = live ? template.pod : this.#preview(object, template.pod, template.claimTemplates)
     const fence = readFence(pod)
+    if (fence !== undefined) this.#note(object, patternWarnings(pod))
+    const prefix = this.#injector?.prefix
     this.subjects.push({
-      ...named,
-      source: object,
-      path: template.path,
+      label: named.label,
+      namespace: named.namespace,
+      place: named.place,
       name: metadata?.name ?? '',
       live,
       pendingInjection: fence !== undefined && !live && readFence(template.pod) === undefined,
-      pod,
+      pod: outline(pod, fence),
       labels: pod.metadata?.labels ?? {},
       addresses: (status?.podIPs ?? []).map(({ ip }) => ip),
       workload: isPod ? ownerOf(object) : `${object.kind} ${metadata?.name ?? ''}`,
-      asks: asksForFence(pod.metadata?.annotations ?? {}, this.#injector.prefix),
+      asks: prefix !== undefined && asksForFence(pod.metadata?.annotations ?? {}, prefix),
       fence,
     })
+    return undefined
+  }
+
+  #note(object: Manifest, notes: readonly string[]): void {
+    this.notes.push(...notes.map((note) => `${nameOf(object)}: ${note}`))
   }
 
   /** A manifest's Pod as it will be in the cluster. */
   #preview(object: Manifest, pod: Pod, claimTemplates: readonly string[]): Pod {
+    if (this.#injector === undefined) return pod
     const decision = decide(pod, this.#injector, claimTemplates)
+    this.#note(object, risksOf(decision, this.#injector))
     const label = nameOf(object)
     for (const warning of warningsOf(object, pod, decision, this.#injector)) {
       this.warnings.push({ ...warning, object: label })
     }
     // A workload's warnings have already reported this.
-    const refusal = object.kind === 'Pod' ? refusalOf(decision) : undefined
+    const refusal = object.kind === 'Pod' ? refusalOf(decision, this.#injector) : undefined
     if (refusal !== undefined) {
       this.warnings.push({ about: 'refused', object: label, message: refusal.reason })
     }
     return decision.kind === 'injected' ? decision.pod : pod
+  }
+}
+
+function read<T>(schema: z.ZodType<T, T>, named: Read, fields: object, into: (Read & T)[]) {
+  if (!fits(schema, fields)) return `${named.label}: ${errorIn(schema, fields)}`
+  into.push(Object.assign(fields, named))
+  return undefined
+}
+
+/** The fields that the audit reads. All Pods of a large cluster would not fit into memory. */
+function outline(pod: Pod, fence: PodFence | undefined): Pod {
+  const sidecar = findSidecar(pod)?.container
+  const reduce = (container: Container): Container => ({
+    name: container === sidecar ? SIDECAR : container.name,
+    ports: container.ports,
+    restartPolicy: container.restartPolicy,
+    securityContext: {
+      runAsUser: container.securityContext?.runAsUser ?? pod.spec.securityContext?.runAsUser,
+    },
+    volumeMounts: fence?.socketVolume === undefined ? undefined : container.volumeMounts,
+  })
+  const { containers, initContainers, hostNetwork, restartPolicy } = pod.spec
+  return {
+    spec: {
+      containers: containers.map(reduce),
+      initContainers: initContainers?.map(reduce),
+      hostNetwork,
+      restartPolicy,
+    },
   }
 }
 
@@ -273,7 +294,7 @@ function ownerOf({ metadata }: Manifest): string | undefined {
   if (owner === undefined) return undefined
   for (const [kind, label] of Object.entries(HASHES)) {
     const hash = metadata?.labels?.[label]
-    if (owner.kind === 'ReplicaSet' && hash !== undefined && owner.name.endsWith(`-${hash}`)) {
+    if (owner.kind === 'ReplicaSet' && hash && owner.name.endsWith(`-${hash}`)) {
       return `${kind} ${owner.name.slice(0, -hash.length - 1)}`
     }
   }
@@ -290,7 +311,11 @@ export interface Relations {
   podsBehind(policy: NetworkPolicy, rule: EgressRule): readonly Subject[]
 }
 
-export function relate({ subjects, services, policies }: Cluster): Relations {
+export function relate({
+  subjects,
+  services,
+  policies,
+}: Pick<Cluster, 'subjects' | 'services' | 'policies'>): Relations {
   const select = selectorOver(subjects)
   const pods = new Map<Service | NetworkPolicy, readonly Subject[]>()
   const restricting = new Map<Subject, NetworkPolicy[]>()
@@ -326,12 +351,12 @@ function selectorOver(subjects: readonly Subject[]) {
     const { namespace } = subject
     add(byNamespace, namespace, subject)
     for (const [key, value] of Object.entries(subject.labels)) {
-      add(byLabel, `${namespace}/${key}=${value}`, subject)
+      add(byLabel, `${namespace}/${key}=${value ?? ''}`, subject)
     }
   }
   return (namespace: string, selector: Selector): readonly Subject[] => {
     const candidates = Object.entries(selector.matchLabels ?? {})
-      .map(([key, value]) => byLabel.get(`${namespace}/${key}=${value}`) ?? [])
+      .map(([key, value]) => byLabel.get(`${namespace}/${key}=${value ?? ''}`) ?? [])
       .concat([byNamespace.get(namespace) ?? []])
       .reduce((least, found) => (found.length < least.length ? found : least))
     return candidates.filter((subject) => matches(selector, subject.labels))
@@ -344,15 +369,14 @@ function add<K, V>(groups: Map<K, V[]>, key: K, value: V): void {
   else group.push(value)
 }
 
-export function matches(
-  { matchLabels, matchExpressions }: Selector,
-  labels: Readonly<Record<string, string>>,
-): boolean {
+export function matches({ matchLabels, matchExpressions }: Selector, labels: Texts): boolean {
   return (
-    Object.entries(matchLabels ?? {}).every(([key, value]) => labels[key] === value) &&
+    Object.entries(matchLabels ?? {}).every(
+      ([key, value]) => key in labels && (labels[key] ?? '') === (value ?? ''),
+    ) &&
     (matchExpressions ?? []).every(({ key, operator, values }) => {
       const value = labels[key]
-      const isListed = value !== undefined && (values ?? []).includes(value)
+      const isListed = value !== undefined && (values ?? []).includes(value ?? '')
       switch (operator) {
         case 'In':
           return isListed
@@ -375,10 +399,18 @@ export function allowsIngress({ ports }: Rule, pod: Pod, number: number): boolea
 }
 
 export function covers({ port, endPort, protocol }: PolicyPort, pod: Pod, number: number): boolean {
-  if ((protocol ?? 'TCP') !== 'TCP') return false
+  if (!isTcp({ protocol })) return false
   if (port === undefined || port === null) return true
   const from = resolvePort(pod, port)
   return from !== undefined && from <= number && number <= (endPort ?? from)
+}
+
+/** Kubernetes takes a targetPort of 0 or "" for a missing one. */
+export function targetOf({
+  port,
+  targetPort,
+}: NonNullable<Service['spec']['ports']>[number]): string | number {
+  return targetPort || port
 }
 
 /** The port number that a targetPort stands for. A Service takes the first port with the name. */

@@ -12,6 +12,7 @@ import {
   labels,
   portsOf,
   resolvePort,
+  targetOf,
   type EgressRule,
   type Fenced,
   type NetworkPolicy,
@@ -35,6 +36,8 @@ export interface PolicyChange {
   readonly removed: readonly number[]
   /** Why the app's port has to stay open, if it does. */
   readonly kept: string | undefined
+  /** Whether the rule allows the proxy's port by a name that only some network plugins find. */
+  readonly dependsOnPlugin: boolean
 }
 
 export function fixPolicy(policy: NetworkPolicy, relations: Relations): PolicyChange[] {
@@ -62,7 +65,11 @@ export function fixPolicy(policy: NetworkPolicy, relations: Relations): PolicyCh
     const path = ['spec', 'ingress', index, 'ports']
     // Some charts list a port twice.
     const closed = [...new Set(removed.map(({ port }) => Number(port)))]
-    return [{ path, value, blocked, added, removed: closed, kept }]
+    const dependsOnPlugin = blocked.every(
+      ({ fence }) =>
+        fence.entryPort === fence.proxyPort && ports.some((port) => isUncertain(port, fence)),
+    )
+    return [{ path, value, blocked, added, removed: closed, kept, dependsOnPlugin }]
   })
 }
 
@@ -188,7 +195,7 @@ export function fixService(service: Service, relations: Relations): ServiceChang
   const chosen = relations.podsOf(service).filter(isServer)
   const fenced = chosen.filter(isFenced)
   return (service.spec.ports ?? []).flatMap((entry, index): ServiceChange[] => {
-    const target = entry.targetPort ?? entry.port
+    const target = targetOf(entry)
     if (typeof target !== 'number' || !isTcp(entry)) return []
     const past = fenced.filter(({ fence }) => fence.openPort === target)
     const [first] = past

@@ -1,4 +1,5 @@
 /** Finds the port to fence, and the new name for it. Pure. */
+import { portOfAppUrl } from './app-address.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { isOtherSidecar } from './mesh.ts'
 import {
@@ -24,6 +25,8 @@ export interface AppPort {
   readonly newName: string
   /** The port on which the sidecar listens: this one, if the app listens on a socket instead. */
   readonly proxyPort: number
+  /** Why this may be the wrong port. */
+  readonly risk?: Denied | undefined
 }
 
 /** `former` is the sidecar of an earlier injection, if there was one. */
@@ -79,9 +82,8 @@ function findFenced(pod: Pod, former: Placed | undefined): Fenced | undefined {
     ?.map(({ name }) => name)
     .find((name) => name !== ADMIN_PORT_NAME && name !== OWN_PORT_NAME)
   const port =
-    ports.find(
-      ({ containerPort }) => after('--upstream') === `http://127.0.0.1:${containerPort}`,
-    ) ?? ports.find(({ name }) => from && name === appName(from, ''))
+    ports.find(({ containerPort }) => portOfAppUrl(after('--upstream')) === containerPort) ??
+    ports.find(({ name }) => from && name === appName(from, ''))
   return port === undefined ? undefined : { port, originalName: from ?? port.name }
 }
 
@@ -105,7 +107,10 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
   // Others may have added containers since the port was chosen, and the choice must not change.
   const kept = found.find(({ isFenced }) => isFenced)
   const isClear = asked === undefined || found.length === 1
-  const app = kept ?? (isClear ? findApi(found) : undefined)
+  const sure = kept ?? (isClear ? findApi(found) : undefined)
+  // The first release considered only ports with a name.
+  const named = found.filter(({ originalName }) => originalName !== '')
+  const app = sure ?? (isClear && named.length === 1 ? named[0] : undefined)
 
   if (found.length === 0 && candidates[0] !== undefined && asked !== undefined) {
     const protocol = candidates[0].port.protocol ?? ''
@@ -122,27 +127,20 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
       `add the port of the API to the ports of its container${correct}; the Pod declares: ${known}`,
     )
   }
-  if (app === undefined) {
-    const all = found.map((one) => {
-      const obstacle = findObstacle(one)
-      return obstacle === undefined ? describe(one) : `${describe(one)} (${obstacle})`
-    })
-    return deny(
-      `more than one port could be the one to fence: ${all.join(', ')}`,
-      'set app-port to the one to fence, and container if two containers declare it',
-    )
-  }
+  if (app === undefined) return ambiguous(found)
+  let risk = sure === undefined ? ambiguous(found) : undefined
   const probe = findProbe(app)
   const obstacle = probe ?? (asked === undefined && kept === undefined ? findObstacle(app) : undefined) // prettier-ignore
   if (obstacle !== undefined) {
     const name = app.originalName || app.port.containerPort
-    return deny(
+    risk ??= deny(
       `port ${describe(app)} has ${obstacle}, and only HTTP/1 without TLS can be fenced`,
       probe === undefined
         ? `set app-port: "${name}" if it does serve plain HTTP/1, or set app-port to a port that does`
         : 'set app-port to a port that serves plain HTTP/1, or switch this port and its probe to plain HTTP/1',
     )
   }
+  if (risk !== undefined && (probe !== undefined || app.originalName === '')) return risk
   if (steering === 'named-port' && app.originalName === '') {
     const number = app.port.containerPort
     const denied = deny(
@@ -152,7 +150,18 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
     const path = ['spec', 'containers', app.containerIndex, 'ports', app.portIndex]
     return { ...denied, nameless: { number, path } }
   }
-  return app
+  return { ...app, risk }
+}
+
+function ambiguous(found: readonly Declared[]): Denied {
+  const all = found.map((one) => {
+    const obstacle = findObstacle(one)
+    return obstacle === undefined ? describe(one) : `${describe(one)} (${obstacle})`
+  })
+  return deny(
+    `more than one port could be the one to fence: ${all.join(', ')}`,
+    'set app-port to the one to fence, and container if two containers declare it',
+  )
 }
 
 function describe({ container, port, originalName }: Declared): string {

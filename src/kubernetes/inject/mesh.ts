@@ -7,6 +7,7 @@
 import * as z from 'zod'
 import type { Draft } from '../model/jsonpatch.ts'
 import { findContainer, type Container, type Pod } from '../model/pod.ts'
+import { portOfAppUrl } from './app-address.ts'
 import { SIDECAR } from './sidecar.ts'
 
 /**
@@ -45,7 +46,7 @@ const MESHES = [
 export function keepOutOfMesh(draft: Draft, adminPort: number): void {
   for (const { proxy, setup, flag, annotation } of MESHES) {
     if (findContainer(draft.pod, proxy) === undefined) continue
-    const annotated = draft.pod.metadata?.annotations?.[annotation]
+    const annotated = draft.pod.metadata?.annotations?.[annotation] ?? undefined
     draft.set(['metadata', 'annotations', annotation], addPort(annotated, adminPort))
 
     const found = findContainer(draft.pod, setup)
@@ -134,6 +135,6 @@ function parseJson(text: unknown): unknown {
  */
 export function warnOfDapr(pod: Pod, upstream: string, proxyPort: number): string {
   const port = pod.metadata?.annotations?.['dapr.io/app-port']
-  if (upstream !== `http://127.0.0.1:${port}`) return ''
+  if (portOfAppUrl(upstream) !== Number(port)) return ''
   return `Dapr calls the app on port ${port}, bypassing the fence: set dapr.io/app-port to "${proxyPort}"`
 }

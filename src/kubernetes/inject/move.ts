@@ -2,6 +2,7 @@
  * Moves the app to another port, so that the sidecar can listen on the one that the app declares.
  * Pure.
  */
+import { portOfAppUrl } from './app-address.ts'
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { containersOf, isTcp, type Container, type Pod } from '../model/pod.ts'
@@ -53,8 +54,8 @@ export function planMove(
 function findFormer(pod: Pod, sidecar: Container | undefined): number | undefined {
   const args = sidecar?.args ?? []
   const upstream = args[args.indexOf('--upstream') + 1] ?? ''
-  const port = Number(/^http:\/\/127\.0\.0\.1:(\d+)$/.exec(upstream)?.[1])
-  return port > 0 && ownerOf(pod, port) === undefined ? port : undefined
+  const port = portOfAppUrl(upstream)
+  return port !== undefined && ownerOf(pod, port) === undefined ? port : undefined
 }
 
 /** The user's container that declares the port. */

@@ -8,6 +8,7 @@
  * because anybody can write annotations.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { parseBoolean } from '../../base/boolean.ts'
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { Draft, type Operation } from '../model/jsonpatch.ts'
@@ -36,16 +37,27 @@ export interface Injected {
   readonly patch: readonly Operation[]
   /** The message that lists the steering options, if the Pod has not chosen one. */
   readonly unsteered: string | undefined
+  /** The reasons for which a strict injector would have refused the Pod, apart from its steering. */
+  readonly risks: readonly string[]
   readonly warning: string
 }
 
 /** Why the webhook refuses the Pod, if it does. */
-export function refusalOf(decision: Decision): Denied | undefined {
+export function refusalOf(decision: Decision, { strict }: Injector): Denied | undefined {
   if (decision.kind === 'denied') return decision
   if (decision.kind === 'ignored' || decision.unsteered === undefined) return undefined
-  return deny('no annotation says how clients reach the fence', decision.unsteered)
+  return strict === true ? deny(UNSTEERED, decision.unsteered) : undefined
 }
 
+/** The warnings for a Pod that the webhook admits only because it is not strict. */
+export function risksOf(decision: Decision, { strict }: Injector): readonly string[] {
+  if (decision.kind !== 'injected' || strict === true) return []
+  const { risks, unsteered } = decision
+  if (unsteered === undefined) return risks
+  return [...risks, `${UNSTEERED}, so steering is "named-port"; ${unsteered}`]
+}
+
+const UNSTEERED = 'no annotation says how clients reach the fence'
 const MIRROR = 'kubernetes.io/config.mirror'
 const DEFAULT_CONTAINER = 'kubectl.kubernetes.io/default-container'
 
@@ -70,7 +82,9 @@ export function decide(
   }
   // The plan refers to its Pod, which must not change with the draft.
   const planned = legacy === undefined ? pod : structuredClone(draft.pod)
-  const plan = planFence(planned, asked.wanted, injector, claimTemplates)
+  // The first release's image has the same tag as later ones, but would not find its store.
+  const settings = legacy === undefined ? injector : { ...injector, replacesMirrors: true }
+  const plan = planFence(planned, asked.wanted, settings, claimTemplates)
   if (isDenied(plan)) return plan
 
   renameAppPort(draft, plan.app)
@@ -90,15 +104,15 @@ export function decide(
   }
   markFenced(draft, plan.app.container.name, injector.prefix)
   keepOutOfMesh(draft, asked.wanted['admin-port'])
-  const { unsteered, warning } = plan
-  return { kind: 'injected', pod: draft.pod, patch: draft.operations, unsteered, warning }
+  const { unsteered, risks, warning } = plan
+  return { kind: 'injected', pod: draft.pod, patch: draft.operations, unsteered, risks, warning }
 }
 
 /** Servers before 1.28 call a webhook by label only. A Pod with the label is meant to be fenced. */
 function checkLabel(pod: Pod, prefix: string): Decision {
   const key = `${prefix}/inject`
   const { labels, annotations } = pod.metadata ?? {}
-  if (labels?.[key] !== 'true' || annotations?.[key] !== undefined) {
+  if (parseBoolean(labels?.[key] ?? '') !== true || annotations?.[key] !== undefined) {
     return { kind: 'ignored', warning: undefined }
   }
   return deny(
@@ -146,7 +160,7 @@ function updateActions(draft: Draft, { app, move }: Plan): void {
       const { port, host } = action?.[kind] ?? {}
       if (port === undefined) continue
       // An HTTP probe passes through the sidecar. A TCP probe would find the sidecar alive, not the
-      // app. And a sidecar that is not native stops while the app's preStop hook still runs.
+      // app. And a hook may run while the sidecar does not.
       const needsApp = !host && (kind === 'tcpSocket' || at[0] === 'lifecycle')
       const now = follow(port, app, move, needsApp)
       if (now === port) continue

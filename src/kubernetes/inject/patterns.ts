@@ -1,10 +1,11 @@
 /** Warns about the path patterns of a Pod's sidecar, injected or not. Pure. */
+import { splitPatterns } from '../../config/normalize.ts'
 import { pathWarning } from '../../config/placeholders.ts'
-import { findContainer, type Container, type Pod } from '../model/pod.ts'
-import { SIDECAR } from './sidecar.ts'
+import type { Container, Pod } from '../model/pod.ts'
+import { findSidecar } from './sidecar.ts'
 
 export function patternWarnings(pod: Pod): string[] {
-  const sidecar = findContainer(pod, SIDECAR)?.container
+  const sidecar = findSidecar(pod)?.container
   if (sidecar === undefined) return []
   return patternsOf(sidecar).flatMap((pattern) => {
     // Kubernetes reads $$ as $.
@@ -18,5 +19,7 @@ function patternsOf({ args, env }: Container): string[] {
     all[i - 1] === '--scope' ? argument : (/^--scope=(.*)$/.exec(argument)?.[1] ?? []),
   )
   const variable = env?.find(({ name }) => name === 'FENCING_PROXY_SCOPE')?.value
-  return flags.length === 0 && typeof variable === 'string' ? variable.split(',') : flags
+  return flags.length === 0 && typeof variable === 'string'
+    ? splitPatterns(variable)
+    : flags.flatMap(splitPatterns)
 }

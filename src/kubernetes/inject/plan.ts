@@ -1,22 +1,17 @@
 /** Plans a Pod's fence, or says why the Pod is refused. Pure. */
 import { findAppPort, type AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
+import { findForeign, keepMirror } from './images.ts'
 import { warnOfDapr } from './mesh.ts'
 import { planMove, type Move } from './move.ts'
-import { findContainer, type Container, type Placed, type Pod, type Volume } from '../model/pod.ts'
+import { findContainer, type Container, type Pod, type Volume } from '../model/pod.ts'
+import { readFence, takesOverName } from './pod-fence.ts'
 import { findBypassPorts } from './protocol.ts'
+import { fitResources, warnOfResources } from './resources.ts'
 import { CHECK_COMMAND, LOWEST_PORT, type Injector, type PodSettings } from './settings.ts'
-import {
-  OWN_PORT_NAME,
-  REDIRECT,
-  SIDECAR,
-  readFence,
-  redirectContainer,
-  sidecar,
-  takesOverName,
-} from './sidecar.ts'
+import { OWN_PORT_NAME, REDIRECT, SIDECAR, redirectContainer, sidecar } from './sidecar.ts'
 import { chooseUpstream, type Upstream } from './upstream.ts'
-import { chooseConfig, chooseStore } from './volumes.ts'
+import { chooseConfig, chooseKeys, chooseStore } from './volumes.ts'
 
 export interface Plan {
   readonly app: AppPort
@@ -29,11 +24,13 @@ export interface Plan {
   readonly newVolumes: readonly Volume[]
   readonly newSysctls: readonly Sysctl[]
   /**
-   * The message that lists the steering options, if the Pod has not chosen one. The webhook refuses the Pod
+   * The message that lists the steering options, if the Pod has not chosen one. A strict webhook refuses the Pod
    * then: by default clients connect to another port, and only `inject -f` can change their Services
    * and NetworkPolicies for that.
    */
   readonly unsteered: string | undefined
+  /** The reasons for which a strict injector would have refused the Pod. */
+  readonly risks: readonly string[]
   /** One line for the user who applies the Pod. */
   readonly warning: string
 }
@@ -57,7 +54,9 @@ export function planFence(
   }
   const image = wanted.image ?? injector.image
   const former = findContainer(pod, SIDECAR)
-  const foreign = findForeign(former, image) ?? findForeign(findContainer(pod, REDIRECT), image)
+  const foreign =
+    findForeign(former?.container, image) ??
+    findForeign(findContainer(pod, REDIRECT)?.container, injector.redirectImage ?? image)
   if (foreign !== undefined) return foreign
 
   const app = findAppPort(pod, wanted, former)
@@ -70,42 +69,50 @@ export function planFence(
   if (isDenied(low)) return low
   const mode = chooseMode(pod, wanted, injector.kubernetesMinor)
   if (isDenied(mode)) return mode
-  const second = findSecondReplica(pod, wanted)
-  if (second !== undefined) return second
   const store = chooseStore(pod, wanted, claimTemplates, injector.assignsUsers === true)
   if (isDenied(store)) return store
   const config = chooseConfig(pod, wanted)
   if (isDenied(config)) return config
+  const keys = chooseKeys(pod, wanted)
+  if (isDenied(keys)) return keys
   const shutdown = chooseShutdown(pod, wanted)
   if (isDenied(shutdown)) return shutdown
-  const redirect = planRedirect(wanted, injector, app, image)
+  const redirect = planRedirect(pod, wanted, injector, app, image)
   if (isDenied(redirect)) return redirect
+  const risks = [app.risk, findSecondReplica(pod, wanted), store.risk].flatMap((one) => one ?? [])
+  if (injector.strict === true && risks[0] !== undefined) return risks[0]
 
+  const ours = sidecar({
+    wanted,
+    image: chooseImage(pod, SIDECAR, image, injector),
+    native: mode.native,
+    portName: choosePortName(wanted, app),
+    proxyPort: app.proxyPort,
+    upstream: upstream.url,
+    socketMount: upstream.sidecarMount,
+    storeMounts: store.mounts,
+    shutdownSeconds: shutdown.seconds,
+    graceSeconds: shutdown.grace,
+    assignsUsers: injector.assignsUsers === true,
+  })
+  const fitted = fitResources(pod, ours)
+  const redirectsInside = wanted.steering === 'redirect' && injector.redirectImage === undefined
   return {
     app,
     move,
     upstream,
-    sidecar: sidecar({
-      wanted,
-      image,
-      native: mode.native,
-      portName: choosePortName(wanted, app),
-      proxyPort: app.proxyPort,
-      upstream: upstream.url,
-      socketMount: upstream.sidecarMount,
-      storeMounts: store.mounts,
-      shutdownSeconds: shutdown.seconds,
-      assignsUsers: injector.assignsUsers === true,
-    }),
+    sidecar: fitted,
     native: mode.native,
-    redirect: redirect.container,
-    newVolumes: [...store.added, ...config.added, ...upstream.added],
+    redirect: redirect.container && fitResources(pod, redirect.container, fitted),
+    newVolumes: [...store.added, ...config.added, ...keys.added, ...upstream.added],
     newSysctls: low.sysctls,
     unsteered: listSteerings(pod, wanted, app, injector.prefix),
+    risks: risks.map(({ reason }) => reason),
     warning: [
-      ...steeringWarning(pod, wanted, app, move),
-      wanted.steering === 'redirect' ? '' : warnOfDapr(pod, upstream.url, app.proxyPort),
+      ...steeringWarning(pod, wanted, app, move, redirectsInside),
+      redirectsInside ? '' : warnOfDapr(pod, upstream.url, app.proxyPort),
       store.warning,
+      warnOfResources(ours, fitted),
     ]
       .filter((part) => part !== '')
       .join('; '),
@@ -129,25 +136,9 @@ function findSecondReplica({ metadata }: Pod, { store }: PodSettings): Denied | 
   )
 }
 
-function findForeign(present: Placed | undefined, ours: string): Denied | undefined {
-  if (present === undefined) return undefined
-  const { name, image } = present.container
-  if (repository(image ?? '') === repository(ours)) return undefined
-  return deny(
-    `the Pod already has a container named ${name}, with the image ${image ?? '(none)'} instead of ${ours}`,
-    'rename or remove it',
-  )
-}
-
-/**
- * An image without its tag and digest, so that another version of our image counts as ours. Webhooks
- * that check signatures write `index.docker.io/` before images of Docker Hub.
- */
-function repository(image: string): string {
-  return image
-    .replace(/@.*$/, '')
-    .replace(/:[^:/]*$/, '')
-    .replace(/^(index\.)?docker\.io\/(library\/)?/, '')
+function chooseImage(pod: Pod, name: string, ours: string, injector: Injector): string {
+  if (injector.replacesMirrors === true) return ours
+  return keepMirror(findContainer(pod, name)?.container, ours)
 }
 
 /**
@@ -213,11 +204,14 @@ function openLowPorts(
 }
 
 /** The proxy must stop before the kubelet kills it: after a kill, its next start has to settle. */
-function chooseShutdown(pod: Pod, wanted: PodSettings): { seconds: number } | Denied {
+function chooseShutdown(
+  pod: Pod,
+  wanted: PodSettings,
+): { seconds: number; grace: number } | Denied {
   const grace = pod.spec.terminationGracePeriodSeconds ?? 30
   const asked = wanted['shutdown-grace-seconds']
-  if (asked === undefined) return { seconds: Math.max(1, grace - 5) }
-  if (asked < grace) return { seconds: asked }
+  if (asked === undefined) return { seconds: Math.max(1, grace - 5), grace }
+  if (asked < grace) return { seconds: asked, grace }
   return deny(
     `shutdown-grace-seconds: "${asked}" is not below the Pod's terminationGracePeriodSeconds, which is ${grace}`,
     'lower the first or raise the second',
@@ -225,19 +219,23 @@ function chooseShutdown(pod: Pod, wanted: PodSettings): { seconds: number } | De
 }
 
 function planRedirect(
+  pod: Pod,
   wanted: PodSettings,
-  { assignsUsers }: Injector,
+  injector: Injector,
   { port, proxyPort }: AppPort,
   image: string,
 ): { container: Container | undefined } | Denied {
   if (wanted.steering !== 'redirect') return { container: undefined }
+  const { assignsUsers, redirectImage } = injector
   if (assignsUsers === true) {
     return deny(
       'steering: "redirect" has to know the user of the sidecar, and this cluster assigns users (the injector has the flag --openshift)',
       'let the app listen elsewhere: see port-variable, app-moved-to and app-socket',
     )
   }
-  return { container: redirectContainer(image, port.containerPort, proxyPort) }
+  const tool = redirectImage === undefined ? 'nft' : 'iptables'
+  const chosen = chooseImage(pod, REDIRECT, redirectImage ?? image, injector)
+  return { container: redirectContainer(chosen, tool, port.containerPort, proxyPort) }
 }
 
 function listSteerings(
@@ -267,15 +265,22 @@ function probeWarning({ container, port, originalName }: AppPort): string {
 }
 
 /** Says what is fenced, and what remains to be done. */
-function steeringWarning(pod: Pod, wanted: PodSettings, app: AppPort, move: Move): string[] {
+function steeringWarning(
+  pod: Pod,
+  wanted: PodSettings,
+  app: AppPort,
+  move: Move,
+  redirectsInside: boolean,
+): string[] {
   const { port, originalName, container } = app
   const number = port.containerPort
   // The kubelet gives the folder to the fsGroup, and so every socket in it.
   const mode = typeof pod.spec.securityContext?.fsGroup === 'number' ? '0660' : '0666'
   const remaining = {
     'named-port': `port ${number} stays open on the Pod's own address: close it with a NetworkPolicy`,
-    redirect:
-      'connections from inside the Pod pass the fence, too, unless they come from user 65532',
+    redirect: redirectsInside
+      ? 'connections from inside the Pod pass the fence, too, unless they come from user 65532'
+      : 'connections from inside the Pod are not redirected, because the injector has --redirect-image',
     'same-port':
       wanted['app-socket'] === undefined
         ? `the app listens on ${move.port} instead, which stays open unless a NetworkPolicy allows only ${number}, or the app listens on 127.0.0.1`

@@ -26,3 +26,30 @@ table inet fence {
 }
 `
 }
+
+const CHAIN = 'FENCE_INBOUND'
+
+/**
+ * A shell script for the image in `--redirect-image`, which has iptables instead of nft. It redirects
+ * only connections from outside the Pod. It fails if a rule cannot be set, and may run twice.
+ */
+export function iptablesScript(appPort: number, proxyPort: number): string {
+  return `set -eu
+redirect() {
+  printf '%s' '*nat
+:${CHAIN} - [0:0]
+-A ${CHAIN} -p tcp --dport ${appPort} -j REDIRECT --to-ports ${proxyPort}
+COMMIT
+' | "$1-restore" --noflush
+  "$1" -t nat -C PREROUTING -j ${CHAIN} 2>/dev/null || "$1" -t nat -I PREROUTING 1 -j ${CHAIN}
+}
+redirect iptables
+if [ -r /proc/net/if_inet6 ] && read -r _ </proc/net/if_inet6; then redirect ip6tables; fi
+`
+}
+
+/** Whether a container's command is one of the above. */
+export function setsOurRules(command: unknown): boolean {
+  const script: unknown = Array.isArray(command) ? command.at(-1) : undefined
+  return typeof script === 'string' && [CHAIN, 'table inet fence'].some((s) => script.includes(s))
+}

@@ -1,14 +1,37 @@
 /** The settings: a Pod's, from its annotations, and the injector's, from its flags. */
 import * as z from 'zod'
-import { loadConfig } from '../../config/config.ts'
-import { parseDuration } from '../../base/duration.ts'
-import { formatConfigError, nearest } from '../../config/errors.ts'
+import { parseBoolean } from '../../base/boolean.ts'
+import { nearest } from '../../config/errors.ts'
+import type { Texts } from '../model/pod.ts'
 import { parseQuantity } from '../model/quantity.ts'
+import {
+  appPort,
+  authority,
+  choice,
+  duration,
+  image,
+  number,
+  objectName,
+  quantity,
+  scopes,
+  seconds,
+  secretNames,
+  setting,
+  socketPath,
+  storeName,
+  variable,
+} from './annotation-values.ts'
 
 /** The injector's settings, which hold for every Pod. */
 export interface Injector {
   /** The image of the sidecar, unless a Pod names another. */
   readonly image: string
+  /** Whether that image also replaces a mirror's copy of it, in a Pod that was injected before. */
+  readonly replacesMirrors?: boolean | undefined
+  /** An image with iptables and a shell, for `steering: redirect`. Default: nft in the sidecar's image. */
+  readonly redirectImage?: string | undefined
+  /** Whether Pods with a risk are refused. Otherwise they get a warning, as the first release admitted them. */
+  readonly strict?: boolean | undefined
   /** The prefix of annotations and labels, without the slash. */
   readonly prefix: string
   /**
@@ -38,92 +61,6 @@ export const WRITTEN = ['status', 'fenced']
 /** Only root may listen on the ports below. */
 export const LOWEST_PORT = 1024
 
-const valid = (values: string) => ({ error: `valid: ${values}` })
-
-function choice<const T extends readonly string[]>(...values: T) {
-  return z.enum(values, valid(values.map((value) => `"${value}"`).join(', ')))
-}
-
-const UP_TO_5_DIGITS = /^[1-9][0-9]{0,4}$/
-
-function number(from: number, to: number) {
-  const message = valid(`a number from ${from} to ${to}`)
-  return z
-    .string()
-    .regex(UP_TO_5_DIGITS, message)
-    .transform(Number)
-    .refine((n) => n >= from && n <= to, message)
-}
-
-const quantity = (example: string) =>
-  z
-    .string()
-    .refine(
-      (text) => (parseQuantity(text) ?? 0) > 0,
-      valid(`a quantity above 0, such as ${example}`),
-    )
-
-/** The name of a Kubernetes object (RFC 1123 subdomain). The server may allow fewer characters. */
-const objectName = (what: string) =>
-  z
-    .string()
-    .max(253, valid(what))
-    .regex(/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/, valid(what))
-
-const PORT = 'the name or the number of a port that a container declares'
-
-/** Up to 15 letters, digits and single hyphens, at least one letter (RFC 6335). */
-const PORT_NAME = /^(?=.*[a-z])(?!.*--)[a-z0-9]([-a-z0-9]{0,13}[a-z0-9])?$/
-
-const appPort = z
-  .string()
-  .refine((text) => UP_TO_5_DIGITS.test(text) || PORT_NAME.test(text), valid(PORT))
-  .transform((text) => (UP_TO_5_DIGITS.test(text) ? Number(text) : text))
-
-const variable = z
-  .string()
-  .regex(/^[A-Za-z_][A-Za-z0-9_.-]*$/, valid('the name of an environment variable, such as PORT'))
-
-const STORE_NAME = valid(
-  'a name such as jobs-api: letters, digits and single hyphens, a letter first',
-)
-/** The name of one fence in a shared store. It becomes a schema of PostgreSQL, in which - is written _. */
-const storeName = z
-  .string()
-  .max(40, valid('a name of at most 40 characters'))
-  .regex(/^(?!pg-)[a-z]([a-z0-9]|-(?=[a-z0-9]))*$/, STORE_NAME)
-
-const AUTHORITY = valid('the name of a Secret with ca.crt, or configmap/ and that of a ConfigMap')
-/** The Secret or ConfigMap with the store's CA certificate. */
-const authority = z
-  .string()
-  .regex(/^((secret|configmap)\/)?[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$/, AUTHORITY)
-  .transform((text) => {
-    const [name = '', kind] = text.split('/').reverse()
-    return { kind: kind === 'configmap' ? ('configMap' as const) : ('secret' as const), name }
-  })
-
-const SOCKET = valid('the path of a Unix socket in a folder of its own, such as /run/app/api.sock')
-const socketPath = z
-  .string()
-  // The kernel takes 107 bytes, and the path may be a little longer in the sidecar.
-  .max(100, valid('a path of at most 100 characters'))
-  .regex(/^(\/(?!\.{1,2}(\/|$))[\w.@+-]+){2,}$/, SOCKET)
-
-const scopes = z
-  .string()
-  .transform((text) => text.split(',').map((pattern) => pattern.trim()))
-  .superRefine((patterns, context) => {
-    // Refuse here whatever the sidecar would refuse when it starts.
-    const loaded = loadConfig({ env: {}, flags: { upstream: 'http://app', scope: patterns } })
-    if (!loaded.ok) {
-      const errors = loaded.errors.map(formatConfigError).join('; ')
-      context.addIssue(
-        `valid: path patterns such as /jobs/{job:int}/**, separated by commas; ${errors}`,
-      )
-    }
-  })
-
 /** Where the app listens, if it has left its port to the sidecar. */
 const MOVED = ['app-socket', 'port-variable', 'app-moved-to'] as const
 
@@ -142,6 +79,7 @@ const Annotations = z
   .strictObject({
     inject: choice('true', 'false'),
     'app-port': appPort.optional(),
+    'app-address': choice('loopback', 'pod').optional(),
     'app-socket': socketPath.optional(),
     'port-variable': variable.optional(),
     'app-moved-to': number(1, 65535).optional(),
@@ -155,8 +93,9 @@ const Annotations = z
     'store-ca': authority.optional(),
     'store-volume': objectName('the name of a volume of the Pod').optional(),
     'store-claim': objectName('the name of a PersistentVolumeClaim').optional(),
-    'allow-ephemeral-store': choice('true').optional(),
+    'allow-ephemeral-store': choice('true', 'false').optional(),
     config: objectName('the name of a ConfigMap').optional(),
+    'client-keys': secretNames.optional(),
     scope: scopes.optional(),
     'native-sidecar': choice('auto', 'true', 'false').default('auto'),
     // docs/benchmarks.md has the measurements behind these defaults.
@@ -164,17 +103,17 @@ const Annotations = z
     'cpu-limit': quantity('500m').default('1'),
     'memory-request': quantity('64Mi').default('128Mi'),
     'memory-limit': quantity('128Mi').default('512Mi'),
-    image: z
-      .string()
-      .regex(/^[a-z0-9][\w./:@-]*$/i, valid('an image reference'))
-      .optional(),
+    image: image.optional(),
     leases: choice('true', 'false').optional(),
-    settle: z
-      .string()
-      .refine((text) => parseDuration(text) !== undefined, valid('a duration such as 30s'))
-      .optional(),
+    settle: duration.optional(),
+    'token-max': setting('FENCING_PROXY_TOKEN_MAX', 'a token').optional(),
+    'cors-origins': setting(
+      'FENCING_PROXY_CORS_ORIGINS',
+      'origins, separated by commas',
+    ).optional(),
+    legacy: setting('FENCING_PROXY_LEGACY', 'behaviours, separated by commas').optional(),
     'log-level': choice('trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent').optional(),
-    'shutdown-grace-seconds': number(1, 3600).optional(),
+    'shutdown-grace-seconds': seconds.pipe(number(1, 3600)).optional(),
   })
   .superRefine((given, context) => {
     const refuse = (key: keyof typeof given, message: string) =>
@@ -203,12 +142,25 @@ const Annotations = z
     }
     const [needed, needless] = given.store === 'sqlite' ? [[], SHARED_STORE] : [NEEDED, VOLUME]
     for (const key of needless) {
+      if (key === 'allow-ephemeral-store' && given[key] === 'false') continue
       if (given[key] !== undefined) refuse(key, `store is "${given.store}", which has no use for it; remove this`) // prettier-ignore
     }
     for (const key of needed) {
       // The ConfigMap may have it. If not, the proxy says so when it starts.
       if (key === 'settle' && given.config !== undefined) continue
       if (given[key] === undefined) refuse(key, `store: "${given.store}" needs it; ${WHY_NEEDED[key]}`) // prettier-ignore
+    }
+    if (given['app-address'] !== undefined && given['app-socket'] !== undefined) {
+      refuse(
+        'app-address',
+        'app-socket is set too, and the app listens in one place; keep one of them',
+      )
+    }
+    if (given['client-keys'] !== undefined && given.config === undefined) {
+      refuse(
+        'client-keys',
+        'keys alone restrict nobody; set config to a ConfigMap whose config.yaml lists the clients',
+      )
     }
     if (given.config !== undefined && given.scope !== undefined) {
       refuse('scope', 'config is set too, and its ConfigMap has the routes; keep one of them')
@@ -245,13 +197,13 @@ export type Asked =
   | { readonly kind: 'invalid'; readonly errors: readonly string[] }
 
 /** Whether a Pod's annotations ask for a fence, even if they are invalid. */
-export function asksForFence(all: Readonly<Record<string, string>>, prefix: string): boolean {
+export function asksForFence(all: Texts, prefix: string): boolean {
   return asks(withoutPrefix(all, prefix))
 }
 
 /** Reads which fence a Pod asks for. Each error names the key, its value and what is valid. */
 export function readAnnotations(
-  all: Readonly<Record<string, string>>,
+  all: Texts,
   prefix: string,
   defaults: Injector['defaults'] = {},
 ): Asked {
@@ -281,17 +233,17 @@ function describe({ path, message }: z.core.$ZodIssue, given: Readonly<Record<st
 }
 
 /** The annotations that the injector reads, with the prefix removed. */
-function withoutPrefix(all: Readonly<Record<string, string>>, prefix: string) {
+function withoutPrefix(all: Texts, prefix: string) {
   const given: Record<string, string> = {}
   for (const [key, value] of Object.entries(all)) {
     const name = key.slice(prefix.length + 1)
-    if (key.startsWith(`${prefix}/`) && !WRITTEN.includes(name)) given[name] = value
+    if (key.startsWith(`${prefix}/`) && !WRITTEN.includes(name)) given[name] = value?.trim() ?? ''
   }
   return given
 }
 
 function asks(given: Readonly<Record<string, string>>): boolean {
-  if (given.inject !== undefined) return given.inject !== 'false'
+  if (given.inject !== undefined) return parseBoolean(given.inject) !== false
   // Known keys ask for nothing without `inject`. An unknown key may be a misspelt `inject`.
   return !Object.keys(given).every((key) => KEYS.includes(key))
 }

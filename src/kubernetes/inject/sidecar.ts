@@ -1,16 +1,16 @@
 /** The containers that are added to a Pod: the sidecar, and the one that redirects. Pure. */
 import { INSTALLED_DATA, VOLUME_ROOT_VARIABLE } from '../../config/volume.ts'
 import { parseQuantity } from '../model/quantity.ts'
-import { redirectRules } from './redirect.ts'
+import { POD_IP_VARIABLE } from './app-address.ts'
+import { waitForApp } from './pre-stop.ts'
+import { iptablesScript, redirectRules } from './redirect.ts'
 import {
   findContainer,
-  isTcp,
   isWithin,
   type Container,
   type Mount,
   type Placed,
   type Pod,
-  type Volume,
 } from '../model/pod.ts'
 import type { PodSettings } from './settings.ts'
 
@@ -23,6 +23,7 @@ export const STORE_VOLUME = 'fence-store'
 export const DATA_VOLUME = 'fence-data'
 export const SECRET_VOLUME = 'fence-store-secret'
 export const CONFIG_VOLUME = 'fence-config'
+export const KEYS_VOLUME = 'fence-client-keys'
 export const SOCKET_VOLUME = 'fence-socket'
 
 export const DATA = INSTALLED_DATA
@@ -33,6 +34,8 @@ const CONFIG = '/etc/fencing-proxy'
 export const APP_FOLDER = '/run/app'
 /** The mount path of the Secret with the connection settings of a shared store. */
 export const SECRET_FOLDER = '/run/store'
+/** The mount path of the Secrets with the clients' keys. */
+const KEYS_FOLDER = '/run/client-keys'
 /** The user that distroless images call nonroot. The app is not likely to run as this user. */
 const USER = 65532
 
@@ -50,6 +53,8 @@ export interface SidecarPlan {
   /** The data folder, and the root of its volume or the Secret of a shared store. */
   readonly storeMounts: readonly Mount[]
   readonly shutdownSeconds: number
+  /** The Pod's terminationGracePeriodSeconds. */
+  readonly graceSeconds: number
   /** Whether the cluster gives the container its user. */
   readonly assignsUsers: boolean
 }
@@ -75,6 +80,7 @@ export function sidecar(plan: SidecarPlan): Container {
     env: [
       { name: 'FENCING_PROXY_SHUTDOWN_TIMEOUT', value: `${plan.shutdownSeconds}s` },
       ...settingsOf(wanted),
+      ...(wanted['app-address'] === 'pod' ? [podIpAs(POD_IP_VARIABLE)] : []),
       // The root file system is read-only, and so is /tmp.
       { name: 'SQLITE_TMPDIR', value: DATA },
     ],
@@ -105,9 +111,18 @@ export function sidecar(plan: SidecarPlan): Container {
       ...(wanted.config === undefined
         ? []
         : [{ name: CONFIG_VOLUME, mountPath: CONFIG, readOnly: true }]),
+      ...(wanted['client-keys'] === undefined
+        ? []
+        : [{ name: KEYS_VOLUME, mountPath: KEYS_FOLDER, readOnly: true }]),
       ...(socketMount === undefined ? [] : [socketMount]),
     ],
-    ...(plan.native ? { restartPolicy: 'Always' } : {}),
+    ...(plan.native
+      ? { restartPolicy: 'Always' }
+      : {
+          lifecycle: {
+            preStop: { exec: { command: waitForApp(plan.upstream, plan.graceSeconds) } },
+          },
+        }),
   }
 }
 
@@ -124,18 +139,23 @@ function settingsOf(wanted: PodSettings) {
     FENCING_PROXY_HISTORY_MAX_SIZE: store === 'sqlite' ? undefined : '64MB',
     FENCING_PROXY_FENCE_SETTLE: settle,
     FENCING_PROXY_LEASES: leases,
+    FENCING_PROXY_TOKEN_MAX: wanted['token-max'],
+    FENCING_PROXY_CORS_ORIGINS: wanted['cors-origins'],
+    FENCING_PROXY_LEGACY: wanted.legacy,
     FENCING_PROXY_LOG_LEVEL: level,
   }
   const given = Object.entries(variables).flatMap(([variable, value]) =>
     value === undefined ? [] : [{ name: variable, value }],
   )
-  if (store === 'sqlite') return given
-  const fieldRef = { apiVersion: 'v1', fieldPath: 'status.podIP' }
-  return [...given, { name: 'FENCING_PROXY_ADVERTISE', valueFrom: { fieldRef } }]
+  return store === 'sqlite' ? given : [...given, podIpAs('FENCING_PROXY_ADVERTISE')]
+}
+
+function podIpAs(name: string) {
+  return { name, valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath: 'status.podIP' } } }
 }
 
 /** The variables that identify the store. */
-const STORE = {
+export const STORE = {
   type: 'FENCING_PROXY_STORE_TYPE',
   schema: 'FENCING_PROXY_STORE_SCHEMA',
   prefix: 'FENCING_PROXY_STORE_PREFIX',
@@ -159,12 +179,23 @@ function probe(path: string, port: number, periodSeconds: number, failureThresho
 }
 
 /** The init container that redirects the app's port. Only it gets root and a capability. */
-export function redirectContainer(image: string, appPort: number, proxyPort: number): Container {
+export function redirectContainer(
+  image: string,
+  tool: 'nft' | 'iptables',
+  appPort: number,
+  proxyPort: number,
+): Container {
   const resources = { cpu: '10m', memory: '32Mi' }
   return {
     name: REDIRECT,
     image,
-    command: ['nft', redirectRules(appPort, proxyPort, USER)],
+    ...(tool === 'nft'
+      ? { command: ['nft', redirectRules(appPort, proxyPort, USER)] }
+      : {
+          command: ['/bin/sh', '-c', iptablesScript(appPort, proxyPort)],
+          // iptables-legacy needs NET_RAW, and a place for its lock.
+          env: [{ name: 'XTABLES_LOCKFILE', value: '/dev/shm/xtables.lock' }],
+        }),
     resources: { requests: resources, limits: resources },
     securityContext: {
       allowPrivilegeEscalation: false,
@@ -173,7 +204,10 @@ export function redirectContainer(image: string, appPort: number, proxyPort: num
       // Only a process of root gets the added capability.
       runAsUser: 0,
       runAsGroup: 0,
-      capabilities: { drop: ['ALL'], add: ['NET_ADMIN'] },
+      capabilities: {
+        drop: ['ALL'],
+        add: tool === 'nft' ? ['NET_ADMIN'] : ['NET_ADMIN', 'NET_RAW'],
+      },
       seccompProfile: { type: 'RuntimeDefault' },
     },
   }
@@ -184,6 +218,11 @@ export function findLegacySidecar(pod: Pod): Placed | undefined {
   const placed = findContainer(pod, 'fence-proxy')
   const isOurs = placed?.container.ports?.some(({ name }) => name === ADMIN_PORT_NAME) === true
   return isOurs && findContainer(pod, SIDECAR) === undefined ? placed : undefined
+}
+
+/** The sidecar, under the name that any release gave it. */
+export function findSidecar(pod: Pod): Placed | undefined {
+  return findContainer(pod, SIDECAR) ?? findLegacySidecar(pod)
 }
 
 /** Fields that the API server and other webhooks may set. They do not matter to the fence. */
@@ -203,18 +242,20 @@ export function rewrite(present: Container, ours: Container): Container {
   const kept = Object.entries(present).filter(([key]) => NOT_OURS.includes(key))
   const env = (present.env ?? []).filter(
     ({ name }) =>
-      !name.startsWith('FENCING_PROXY_') && name !== VOLUME_ROOT_VARIABLE && !named(ours.env, name),
+      !name.startsWith('FENCING_PROXY_') &&
+      ![VOLUME_ROOT_VARIABLE, POD_IP_VARIABLE].includes(name) &&
+      !named(ours.env, name),
   )
   const mounts = (present.volumeMounts ?? []).filter(
     ({ mountPath }) =>
-      ![DATA, VOLUME_ROOT, CONFIG, APP_FOLDER, SECRET_FOLDER].some((folder) =>
+      ![DATA, VOLUME_ROOT, CONFIG, APP_FOLDER, SECRET_FOLDER, KEYS_FOLDER].some((folder) =>
         isWithin(mountPath, folder),
       ),
   )
   const whole: Container = { ...ours, ...Object.fromEntries(kept) }
   if (env.length > 0) whole.env = [...(ours.env ?? []), ...env]
   if (mounts.length > 0) whole.volumeMounts = [...(ours.volumeMounts ?? []), ...mounts]
-  whole.resources = keepSpelling(present.resources, ours.resources)
+  whole.resources = keepSpelling(present.resources, ours.resources) as Container['resources']
   // Where the cluster assigns users, it has done so before it calls the injector again.
   const runAsUser = ours.securityContext?.runAsUser ?? present.securityContext?.runAsUser
   if (runAsUser !== undefined) whole.securityContext = { ...ours.securityContext, runAsUser }
@@ -237,117 +278,4 @@ function keepSpelling(present: unknown, ours: unknown): unknown {
   }
   const same = parseQuantity(String(present)) === parseQuantity(String(ours))
   return same ? present : ours
-}
-
-/** The fence of a Pod, read from its containers, injected or not. */
-export interface PodFence {
-  readonly proxyPort: number
-  /** The name that the sidecar gives to that port, if it declares it. */
-  readonly portName: string | undefined
-  /** The port that clients connect to: the app's, if it is redirected. */
-  readonly entryPort: number
-  /** The app's port, unless it listens on a Unix socket. */
-  readonly appPort: number | undefined
-  /**
-   * The app's port, if connections from outside the Pod reach it. They do not if they are redirected
-   * to the proxy.
-   */
-  readonly openPort: number | undefined
-  /** Whether the sidecar is an init container. Some network plugins do not find its port by name. */
-  readonly native: boolean
-  /** The volume with the app's socket, if it listens on one. */
-  readonly socketVolume: string | undefined
-  /** The volume with the marks; undefined if a StatefulSet is going to add it, or if the store is shared. */
-  readonly storeVolume: Volume | undefined
-  /**
-   * The store that replicas share, such as `postgres jobs_api (Secret jobs-db-app)`. Pods with the same one
-   * are one fence. Undefined if the Pod has a store of its own.
-   */
-  readonly sharedStore: string | undefined
-}
-
-/** Undefined if no container has the name of our sidecar and runs the proxy. */
-export function readFence(pod: Pod): PodFence | undefined {
-  const placed = findContainer(pod, SIDECAR)
-  if (placed === undefined || hasItems(placed.container.command)) return undefined
-  const { container, list } = placed
-  const upstream = settingOf(container, 'upstream')
-  if ((upstream ?? settingOf(container, 'config')) === undefined) return undefined
-
-  const declared = (container.ports ?? []).filter(({ name }) => name !== ADMIN_PORT_NAME)
-  const proxyPort = portIn(settingOf(container, 'listen')) ?? declared[0]?.containerPort ?? 8080
-  const volumeOf = (path: string) =>
-    container.volumeMounts?.find(({ mountPath }) => isWithin(path, mountPath))?.name
-  const socket = /^unix:(.*)$/.exec(upstream ?? '')?.[1]
-  const storeVolume = volumeOf(settingOf(container, 'data') ?? DATA)
-  const appPort = appPortOf(pod, upstream)
-  const sharedStore = readSharedStore(pod, container)
-  const isRedirected = findContainer(pod, REDIRECT) !== undefined
-  return {
-    proxyPort,
-    portName: declared.find((port) => port.containerPort === proxyPort)?.name ?? undefined,
-    entryPort: isRedirected ? (appPort ?? proxyPort) : proxyPort,
-    appPort,
-    openPort: isRedirected ? undefined : appPort,
-    native: list === 'initContainers',
-    socketVolume: socket === undefined ? undefined : volumeOf(socket),
-    storeVolume:
-      sharedStore === undefined
-        ? pod.spec.volumes?.find(({ name }) => name === storeVolume)
-        : undefined,
-    sharedStore,
-  }
-}
-
-/**
- * Whether the sidecar has taken over the name of the app's port, but not its number. With any other
- * steering, clients use the ports that they used before, or the user routes them.
- */
-export function takesOverName({ portName, proxyPort, appPort }: PodFence): boolean {
-  return appPort !== undefined && appPort !== proxyPort && ![undefined, OWN_PORT_NAME].includes(portName) // prettier-ignore
-}
-
-function readSharedStore(pod: Pod, sidecar: Container): string | undefined {
-  const valueOf = (variable: string) => {
-    const value = sidecar.env?.find(({ name }) => name === variable)?.value
-    return typeof value === 'string' ? value : undefined
-  }
-  const place = valueOf(STORE.schema) ?? valueOf(STORE.prefix)
-  if (place === undefined) return undefined
-  const folder = valueOf(STORE.secret)
-  const mount = sidecar.volumeMounts?.find(({ mountPath }) => mountPath === folder)
-  const volume = pod.spec.volumes?.find(({ name }) => name === mount?.name)
-  const secret = volume?.secret?.secretName ?? volume?.projected?.sources?.[0]?.secret?.name
-  // The same name in two databases is two fences.
-  return `${valueOf(STORE.type) ?? ''} ${place}${secret ? ` (Secret ${secret})` : ''}`
-}
-
-function hasItems(value: unknown): boolean {
-  return Array.isArray(value) && value.length > 0
-}
-
-/** A setting of the proxy: from `--name value`, `--name=value`, or its variable. */
-function settingOf({ args, env }: Container, name: string): string | undefined {
-  const flag = `--${name}`
-  const at = (args ?? []).findLastIndex((one) => one === flag || one.startsWith(`${flag}=`))
-  const found = args?.[at]
-  if (found !== undefined) return found === flag ? args?.[at + 1] : found.slice(flag.length + 1)
-  const variable = env?.find((one) => one.name === `FENCING_PROXY_${name.toUpperCase()}`)?.value
-  return typeof variable === 'string' ? variable : undefined
-}
-
-function portIn(address: string | undefined): number | undefined {
-  const digits = /:(\d+)\/?$/.exec(address ?? '')?.[1]
-  return digits === undefined ? undefined : Number(digits)
-}
-
-/** Where the app listens in this Pod. If only the configuration file says so, its first port counts. */
-function appPortOf(pod: Pod, upstream: string | undefined): number | undefined {
-  if (upstream === undefined) {
-    const others = pod.spec.containers.filter(({ name }) => name !== SIDECAR)
-    return others.flatMap(({ ports }) => ports ?? []).find(isTcp)?.containerPort
-  }
-  const [, tls, host] =
-    /^http(s?):\/\/(127\.[\d.]+|localhost|\[::1\])(?=[:/]|$)/.exec(upstream) ?? []
-  return host === undefined ? undefined : (portIn(upstream) ?? (tls === 's' ? 443 : 80))
 }

@@ -1,5 +1,6 @@
-/** Chooses how the sidecar reaches the app: over loopback, or over a Unix socket in a shared folder. Pure. */
+/** Chooses how the sidecar reaches the app: over TCP, or over a Unix socket in a shared folder. Pure. */
 import { dirname } from 'node:path/posix'
+import { appUrl } from './app-address.ts'
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { isWithin, type Container, type Mount, type Pod, type Volume } from '../model/pod.ts'
@@ -27,7 +28,7 @@ export function chooseUpstream(
 ): Upstream | Denied {
   const socket = wanted['app-socket']
   if (socket === undefined) {
-    const url = `http://127.0.0.1:${port}`
+    const url = appUrl(wanted['app-address'], port)
     return { url, sidecarMount: undefined, appMount: undefined, added: [] }
   }
   const present = findMount(app.container, dirname(socket))

@@ -1,4 +1,4 @@
-/** Chooses the volumes for the sidecar's marks and for its configuration. Pure. */
+/** Chooses the volumes for the sidecar's marks, configuration and client keys. Pure. */
 import { deny, isDenied, type Denied } from './denial.ts'
 import { normalize } from 'node:path/posix'
 import { isDeepStrictEqual } from 'node:util'
@@ -9,6 +9,7 @@ import {
   CONFIG_VOLUME,
   DATA,
   DATA_VOLUME,
+  KEYS_VOLUME,
   SECRET_FOLDER,
   SECRET_VOLUME,
   SIDECAR,
@@ -40,6 +41,8 @@ const RIGHTS =
 export interface Storage {
   /** The sidecar's mounts. */
   readonly mounts: readonly Mount[]
+  /** Set if another container can read the store. */
+  readonly risk?: Denied | undefined
   /** The volumes that the Pod does not have yet. */
   readonly added: readonly Volume[]
   /** For the owner of the Pod; empty if there is nothing to say. */
@@ -63,17 +66,17 @@ export function chooseStore(
       container.name !== SIDECAR &&
       container.volumeMounts?.some((mount) => names.includes(mount.name) && seesMarks(mount)),
   )
-  if (seeing !== undefined) {
-    return deny(
+  const risk =
+    seeing &&
+    deny(
       `container ${seeing.container.name} mounts the whole volume ${name}, and the marks would be among its files`,
       'give the marks a claim of their own, with store-claim or another claim template; or let that container mount a subPath of the volume. If an earlier sidecar has used this volume, a new claim needs its fence.db and fence.db-wal: copy both while the Pod is stopped',
     )
-  }
   const mounts = [
     { name, mountPath: DATA, subPath: SUB_PATH },
     { name, mountPath: VOLUME_ROOT },
   ]
-  return { mounts, added, warning }
+  return { mounts, added, warning, risk }
 }
 
 /** The volume itself, and others of the Pod that are the same claim. */
@@ -164,6 +167,16 @@ export function chooseConfig(pod: Pod, wanted: PodSettings): { added: readonly V
   )
   if (isThere) return { added: [] }
   return addVolume(volumes, { name: CONFIG_VOLUME, configMap: { name: wanted.config } }, '')
+}
+
+/** The volume with the clients' keys, if the Pod does not have it yet. The kubelet keeps it up to date. */
+export function chooseKeys(pod: Pod, wanted: PodSettings): { added: readonly Volume[] } | Denied {
+  if (wanted['client-keys'] === undefined) return { added: [] }
+  const volumes = pod.spec.volumes ?? []
+  const sources = wanted['client-keys'].map((name) => ({ secret: { name } }))
+  const volume = { name: KEYS_VOLUME, projected: { defaultMode: 0o644, sources } }
+  if (volumes.some((one) => isDeepStrictEqual(one, volume))) return { added: [] }
+  return addVolume(volumes, volume, '')
 }
 
 function checkVolume(

@@ -1,17 +1,15 @@
 /** Reads the Pod templates of workloads, and warns of what will not work. Pure. */
 import * as z from 'zod'
-import { decide, refusalOf, type Decision } from './patch.ts'
-import { Metadata, fits, errorIn, readPod, text, type Pod } from '../model/pod.ts'
+import { decide, refusalOf, risksOf, type Decision } from './patch.ts'
+import { Metadata, fits, errorIn, readPod, type Pod } from '../model/pod.ts'
+import { isMapping } from '../model/values.ts'
 import { patternWarnings } from './patterns.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
-import { readFence, takesOverName } from './sidecar.ts'
+import { readFence, takesOverName } from './pod-fence.ts'
 
 const ManifestSchema = z.looseObject({
   kind: z.string(),
-  // Some charts write annotations without a value, which Kubernetes takes for an empty one.
-  metadata: Metadata.extend({
-    annotations: z.record(z.string(), text.nullable()).nullish(),
-  }).nullish(),
+  metadata: Metadata.nullish(),
 })
 
 /** Any Kubernetes object. */
@@ -39,16 +37,11 @@ const TEMPLATE_PATHS: ReadonlyMap<string, readonly string[]> = new Map([
 /** The template path of other kinds, such as Argo's Rollout and OpenShift's DeploymentConfig. */
 const USUAL_PATH = ['spec', 'template']
 
-/** The objects of a list; undefined if `object` is not a list. */
-export function itemsOf(object: Manifest): unknown[] | undefined {
-  return object.kind.endsWith('List') && Array.isArray(object.items) ? object.items : undefined
-}
-
 /** `Deployment orders/web`. */
 export function nameOf({ kind, metadata }: Manifest): string {
   const name = metadata?.name ?? metadata?.generateName ?? '(no name)'
   const namespace = metadata?.namespace
-  return `${kind} ${namespace === undefined || namespace === null ? name : `${namespace}/${name}`}`
+  return `${kind} ${namespace ? `${namespace}/${name}` : name}`
 }
 
 export type Template =
@@ -110,9 +103,10 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
   const warnings = warningsOf(object, template.pod, decision, injector)
   const messages = [
     ...warnings.map(({ message }) => message),
+    ...risksOf(decision, injector),
     ...patternWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
   ]
-  if (decision.kind !== 'injected' || decision.unsteered !== undefined) return messages
+  if (decision.kind !== 'injected' || refusalOf(decision, injector) !== undefined) return messages
   const fence = readFence(decision.pod)
   if (fence === undefined || !takesOverName(fence)) return messages
   const [now, before] = [fence.entryPort, fence.appPort ?? 0]
@@ -147,7 +141,7 @@ export function warningsOf(
       message: `its Pods start unfenced on a server before 1.28, which calls the injector for labelled Pods only: add ${prefix}/inject: "true" to spec.template.metadata.labels`,
     })
   }
-  const refusal = refusalOf(decision)
+  const refusal = refusalOf(decision, injector)
   if (refusal !== undefined) {
     found.push({ about: 'refused', message: `its Pods will be refused: ${refusal.reason}` })
   }
@@ -185,9 +179,4 @@ function lacksLabel(pod: Pod, { prefix, kubernetesMinor }: Injector): boolean {
 
 function member(value: unknown, key: string): unknown {
   return isMapping(value) ? value[key] : undefined
-}
-
-/** Whether the value is an object, and not a list. */
-export function isMapping(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

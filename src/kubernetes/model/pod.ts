@@ -33,6 +33,9 @@ const Mount = z.looseObject({
   subPathExpr: text.nullish(),
 })
 
+const Amounts = z.record(z.string(), z.unknown())
+const Resources = z.looseObject({ requests: Amounts.nullish(), limits: Amounts.nullish() })
+
 const Container = z.looseObject({
   name: text,
   image: text.nullish(),
@@ -41,6 +44,7 @@ const Container = z.looseObject({
   envFrom: z.array(z.looseObject({})).nullish(),
   restartPolicy: text.nullish(),
   securityContext: z.looseObject({ runAsUser: z.int().nullish() }).nullish(),
+  resources: Resources.nullish(),
   ports: z.array(Port).nullish(),
   volumeMounts: z.array(Mount).nullish(),
   livenessProbe: Action.nullish(),
@@ -65,7 +69,9 @@ const Volume = z.looseObject({
     .nullish(),
 })
 
-const Texts = z.record(z.string(), text)
+/** Some charts write annotations and labels without a value, which Kubernetes takes for an empty one. */
+export const Texts = z.record(z.string(), text.nullable())
+export type Texts = Readonly<z.output<typeof Texts>>
 
 export const Metadata = z.looseObject({
   name: text.nullish(),
@@ -84,6 +90,7 @@ const PodSchema = z.looseObject({
     initContainers: z.array(Container).nullish(),
     volumes: z.array(Volume).nullish(),
     imagePullSecrets: z.array(z.looseObject({ name: text.nullish() })).nullish(),
+    resources: Resources.nullish(),
     hostNetwork: z.boolean().nullish(),
     restartPolicy: text.nullish(),
     terminationGracePeriodSeconds: z.int().nullish(),
@@ -125,7 +132,7 @@ export interface Placed {
 }
 
 export function isTcp(port: Pick<Port, 'protocol'>): boolean {
-  return (port.protocol ?? 'TCP') === 'TCP'
+  return !port.protocol || port.protocol === 'TCP'
 }
 
 /** Whether an absolute path is `folder`, or lies in it. */

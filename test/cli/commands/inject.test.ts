@@ -1,16 +1,13 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
-import { readFile, writeFile } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { Readable } from 'node:stream'
 import { test, type TestContext } from 'node:test'
 import { Command, CommanderError } from 'commander'
 import { addInjectCommand } from '../../../src/cli/commands/inject.ts'
-import {
-  runInject,
-  runInjectCheck,
-  runInjectServe,
-  type Outcome,
-} from '../../../src/cli/commands/inject-run.ts'
+import { runInjectServe } from '../../../src/cli/commands/inject-run.ts'
+import { joined, runInject, runInjectCheck } from '../../kubernetes/texts.ts'
 import { WebhookStartError } from '../../../src/kubernetes/webhook.ts'
 import { createLog } from '../../../src/base/log.ts'
 import { temporaryFolder } from '../../support/harness.ts'
@@ -20,8 +17,14 @@ const FENCED = JSON.stringify({ kind: 'Pod', ...podOf() })
 const REFUSED = JSON.stringify({ kind: 'Pod', ...podOf({ metadata: { name: 'a', annotations: prefixed(without('scope')) } }) }) // prettier-ignore
 const log = createLog('silent', { write: () => undefined })
 
+type Outcome = ReturnType<typeof joined>
+
 /** Runs a command line, and returns its outcome. */
-async function command(t: TestContext, text: string, ...args: string[]): Promise<Outcome | Error> {
+async function command(
+  t: TestContext,
+  text: string | Buffer,
+  ...args: string[]
+): Promise<Outcome | Error> {
   const file = path.join(await temporaryFolder(t), 'pod.yaml')
   await writeFile(file, text)
   const program = new Command('fencing-proxy').exitOverride()
@@ -29,8 +32,9 @@ async function command(t: TestContext, text: string, ...args: string[]): Promise
   let ended: Outcome | Error | undefined
   addInjectCommand(program, {
     version: '1.2.3',
-    read: (name) => (name === '-' ? Promise.resolve(text) : readFile(name, 'utf8')),
-    finish: (outcome) => (ended = outcome),
+    exitOnSignal: () => undefined,
+    stdin: () => Readable.from([Buffer.from(text)]),
+    finish: (outcome) => Promise.resolve(void (ended = joined(outcome))),
     log: () => log,
     serve: async (start) => {
       try {
@@ -73,7 +77,7 @@ test('a missing file, and missing or unknown flags, are usage errors', async (t)
   for (const [file, words] of [
     ['/nowhere/x.yaml', `does not exist; ${remedy}`],
     [import.meta.filename + '/x.yaml', `does not exist; ${remedy}`],
-    [import.meta.dirname, `is a directory; ${remedy}`],
+    [import.meta.dirname, 'cannot be read: the directory has no .yaml, .yml or .json file'],
   ] as const) {
     for (const args of [['inject'], ['inject', 'check']]) {
       const ended = await command(t, '', ...args, '-f', file)
@@ -133,7 +137,7 @@ test('a check that finds nothing says how many Pods are fenced, and how many wil
   const nothing = 'nothing here asks for a fence; a Pod template does so with the annotation fencing-proxy.io/inject: "true"' // prettier-ignore
   assert.deepEqual(runInject('{kind: Pod, spec: {containers: [{name: a}]}}', flags).messages, [nothing]) // prettier-ignore
   const cases: [documents: string[], messages: string[]][] = [
-    [[], [nothing]],
+    [['{kind: List, items: []}'], [nothing]],
     [[fenced], [isFenced]],
     [[asking], [asks]],
     [
@@ -175,10 +179,55 @@ test('all wrong flags are reported at once, and nothing starts', async () => {
     for (const [i, pattern] of words.entries()) assert.match(messages[i] ?? '', pattern)
   }
   const serving = { image: 'x', tlsCert: 'c', tlsKey: 'k' }
-  for (const listen of ['8443', ':8443', 'host:', 'host:99999']) {
+  for (const listen of ['host', 'host:', 'host:99999']) {
     await assert.rejects(runInjectServe({ ...serving, listen }, log), (error) => {
       return error instanceof WebhookStartError && error.message.startsWith(`--listen ${listen}: must be HOST:PORT`)
     })
   }
   await assert.rejects(runInjectServe({ ...serving, ...flags, listen: '[::1]:0' }, log), /--prefix/)
 }) // prettier-ignore
+
+test('every -f is read: repeated, with commas, before the subcommand, or a directory', async (t) => {
+  const folder = await temporaryFolder(t)
+  const [open, ok] = [path.join(folder, 'sub/open.json'), path.join(folder, 'ok.yaml')]
+  await mkdir(path.dirname(open))
+  await writeFile(open, FENCED)
+  await writeFile(ok, 'kind: ConfigMap')
+  await writeFile(path.join(folder, 'empty.yaml'), '')
+  for (const [code, ...args] of [
+    [1, 'check', '-f', open, '-f', ok],
+    [1, 'check', '-f', `${open},${ok}`],
+    [1, '-f', open, 'check', '-f', ok],
+    [1, 'check', '-R', '-f', folder],
+    [0, 'check', '-f', folder],
+    [2, 'check', '-f', '-', '-f', ok],
+  ] as const) {
+    const ended = await command(t, '', 'inject', ...args)
+    assert.equal('output' in ended && ended.code, code, args.join(' '))
+  }
+  const both = await command(t, '', 'inject', '-f', ok, '-f', open)
+  assert.match('output' in both ? both.output : '', /^kind: ConfigMap\n---\nkind: Pod\n/)
+})
+
+test('empty input is a usage error, and an empty List is not', () => {
+  for (const run of [runInject, runInjectCheck]) {
+    for (const text of ['', '\n', '---\n', '# nothing\n', 'null\n']) {
+      const { code, messages } = run(text, { image: 'x' })
+      assert.equal(code, 2)
+      assert.match(messages.join(), /^standard input: is empty/)
+    }
+    for (const items of ['[]', 'null'])
+      assert.equal(run(`kind: List\nitems: ${items}`, { image: 'x' }).code, 0)
+  }
+})
+
+test('UTF-16 and byte order marks are read, and other encodings are refused', async (t) => {
+  const text = 'kind: ConfigMap\r\ndata: {a: Zürich}\r\n'
+  const utf16 = () => Buffer.from(`\ufeff${text}`, 'utf16le')
+  for (const bytes of [`\ufeff${text}`, utf16(), utf16().swap16()]) {
+    const ended = await command(t, bytes, 'inject', '-f', '-')
+    assert.equal('output' in ended && ended.output, text)
+  }
+  const ended = await command(t, Buffer.from(text, 'latin1'), 'inject', '-f', 'FILE')
+  assert.match('output' in ended ? ended.messages.join() : '', /neither UTF-8 nor UTF-16/)
+})

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
 import { parse } from 'yaml'
-import { checkManifests, type Finding } from '../../../src/kubernetes/audit/check.ts'
-import { injectManifests } from '../../../src/kubernetes/manifest.ts'
+import type { Finding } from '../../../src/kubernetes/audit/check.ts'
+import { checkManifests, injectManifests } from '../texts.ts'
 import {
   APP,
   ENOUGH,

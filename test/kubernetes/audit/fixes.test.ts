@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { parseAllDocuments } from 'yaml'
-import { runInject, runInjectCheck } from '../../../src/cli/commands/inject-run.ts'
+import { runInject, runInjectCheck } from '../texts.ts'
 
 const FLAGS = { image: 'fencing-proxy:1' }
 const LABELS = { 'app.kubernetes.io/name': 'shop', 'app.kubernetes.io/instance': 'eu' }
@@ -72,7 +72,7 @@ function fix(objects: readonly Json[], kubernetesVersion = '1.32') {
 
 /** Why `inject` writes nothing. */
 function refusal(objects: readonly Json[]): string {
-  const { code, output, messages } = runInject(textOf(objects), FLAGS)
+  const { code, output, messages } = runInject(textOf(objects), { ...FLAGS, strict: true })
   assert.deepEqual({ code, output }, { code: 1, output: '' })
   return messages.join('\n')
 }
@@ -328,4 +328,27 @@ spec:
   ports: [{ port: 80, targetPort: http }] # by name
 `
   assert.match(runInject(text, FLAGS).output, /# the shop\n(.*\n)*.*# by name/)
+})
+
+test('a policy that names the port of a native sidecar blocks clients only with some network plugins', () => {
+  const found = (port: string | number) =>
+    runInjectCheck(textOf([app(), policy([{ port }])]), { ...FLAGS, kubernetesVersion: '1.33' })
+      .output
+  assert.match(found('http'), /may be blocked, depending on the network plugin.*port: 15080/)
+  assert.match(found(8080), /get no response/)
+})
+
+test('a targetPort of 0 stands for the port of the Service', () => {
+  const { spec } = fix([app(), service({ port: 8080, targetPort: 0, protocol: '' })])
+  assert.deepEqual(spec.ports, [{ port: 8080, targetPort: 'http', protocol: '' }])
+})
+
+test('without --strict, a headless Service that bypasses the fence gives a warning', () => {
+  const headless = {
+    ...service(),
+    spec: { selector: LABELS, clusterIP: 'None', ports: [{ port: 8080 }] },
+  }
+  const { code, messages } = runInject(textOf([app(), headless]), FLAGS)
+  assert.equal(code, 0)
+  assert.match(messages.join(), /clients of the headless Service shop .* bypassing the fence/)
 })

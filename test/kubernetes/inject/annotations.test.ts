@@ -45,7 +45,7 @@ describe('who asks for a fence', () => {
     assert.match(reason, /fencing-proxy\.io\/injct: unknown key \(did you mean inject\?\)/)
   })
 
-  for (const value of ['True', 'True ', 'yes', '1', '', 'true,b=c', ' true', 'TRUE']) {
+  for (const value of ['', 'true,b=c', 'maybe', '2']) {
     test(`inject: ${JSON.stringify(value)} is refused with what is valid`, () => {
       const reason = denial(podOf({ annotations: { inject: value } }))
       assert.ok(reason.includes(`fencing-proxy.io/inject: ${JSON.stringify(value)}: valid: "true", "false"`), reason) // prettier-ignore
@@ -71,6 +71,11 @@ describe('a wrong value is refused, and the message names the key, the value and
     ['app-socket', 'unix:/run/app/api.sock', /the path of a Unix socket/],
     ['app-socket', '/run/../api.sock', /the path of a Unix socket/],
     ['app-socket', '/run/app/', /the path of a Unix socket/],
+    ['app-address', '10.0.0.1', /"loopback", "pod"/],
+    ['client-keys', 'a,B', /names of Secrets/],
+    ['token-max', 'many', /a token/],
+    ['cors-origins', '*', /origins/],
+    ['legacy', 'all', /bare-tokens/],
     ['container', 'My App', /the name of a container/],
     ['steering', 'iptables', /"named-port", "redirect", "none"/],
     ['proxy-port', '80', /a number from 1024 to 65535/],
@@ -85,16 +90,16 @@ describe('a wrong value is refused, and the message names the key, the value and
     ['store-secret', 'DB', /the name of a Secret/],
     ['store-ca', 'file/ca', /the name of a Secret with ca\.crt, or configmap\/ and that of a ConfigMap/],
     ['settle', '30', /a duration such as 30s/],
-    ['leases', 'on', /"true", "false"/],
+    ['leases', 'some', /"true", "false"/],
     ['store-volume', 'Data', /the name of a volume/],
     ['store-claim', '_', /the name of a PersistentVolumeClaim/],
-    ['allow-ephemeral-store', 'yes', /"true"/],
+    ['allow-ephemeral-store', 'maybe', /"true"/],
     ['config', '', /the name of a ConfigMap/],
     ['scope', 'jobs/{job}', /path patterns such as .*a path must begin with \//],
     ['scope', '/jobs/*', /has a \*, which has no name/],
     ['scope', '', /path patterns/],
-    ['scope', '/a,,/b', /path patterns/],
-    ['native-sidecar', 'yes', /"auto", "true", "false"/],
+    ['scope', ',', /path patterns/],
+    ['native-sidecar', 'maybe', /"auto", "true", "false"/],
     ['cpu-request', '100 m', /a quantity above 0, such as 100m/],
     ['cpu-request', '2', /at most cpu-limit, which is 1/],
     ['cpu-limit', '-1', /a quantity above 0/],
@@ -104,7 +109,7 @@ describe('a wrong value is refused, and the message names the key, the value and
     ['image', 'not an image', /an image reference/],
     ['log-level', 'verbose', /"trace", "debug", "info"/],
     ['shutdown-grace-seconds', '0', /a number from 1 to 3600/],
-    ['shutdown-grace-seconds', '10s', /a number from 1 to 3600/],
+    ['shutdown-grace-seconds', '1.5s', /a number from 1 to 3600/],
   ] // prettier-ignore
   for (const [key, value, valid] of cases) {
     test(`${key}: ${JSON.stringify(value)}`, () => {
@@ -273,4 +278,53 @@ describe('the sidecar gets what the annotations ask for', () => {
     assert.equal(containerOf(pod, 'second').ports?.[0]?.name, 'web-app')
     assert.equal(containerOf(pod, 'app').ports?.[0]?.name, 'http')
   })
+})
+
+test('other spellings of a value give the same Pod', () => {
+  const specOf = (key: string, value: string) =>
+    inject(podOf({ annotations: { [key]: value } })).pod.spec
+  for (const [key, usual, ...others] of [
+    ['inject', 'true', 'True', ' TRUE ', 'yes', '1'],
+    ['leases', 'true', 'on'],
+    ['native-sidecar', 'false', 'No'],
+    ['steering', 'none', 'None\n'],
+    ['settle', '90s', '1m30s', '1.5m'],
+    ['shutdown-grace-seconds', '10', '10s'],
+    ['scope', '/a/{a},/b/{b}', '/a/{a}\n/b/{b}\n', '/a/{a}, /b/{b},'],
+  ] as const) {
+    for (const other of others) assert.deepEqual(specOf(key, other), specOf(key, usual), other)
+  }
+})
+
+test('token-max, cors-origins and legacy become settings of the sidecar', () => {
+  const annotations = {
+    'token-max': '0.99',
+    'cors-origins': 'https://a.example\nhttps://b.example',
+    legacy: 'bare-tokens, remote-scopes',
+  }
+  const variables = containerOf(inject(podOf({ annotations })).pod, 'fencing-proxy').env ?? []
+  const env = Object.fromEntries(variables.map(({ name, value }) => [name, value ?? '']))
+  const loaded = loadConfig({ env, flags: { upstream: 'http://app', scope: ['/{a}'] } })
+  assert.ok(loaded.ok)
+  assert.deepEqual(loaded.config.cors?.origins, ['https://a.example', 'https://b.example'])
+  assert.deepEqual(loaded.config.legacy, ['bare-tokens', 'remote-scopes'])
+  assert.equal(env.FENCING_PROXY_TOKEN_MAX, '0.99')
+})
+
+test('client-keys mounts whole Secrets, which the kubelet updates, in the sidecar only', () => {
+  const keys = { 'client-keys': 'billing, reports' }
+  assert.match(denial(podOf({ annotations: keys })), /keys alone restrict nobody/)
+  const { pod } = inject(only({ ...without('scope'), config: 'fence', ...keys }))
+  const volume = pod.spec.volumes?.at(-1)
+  assert.deepEqual(volume?.projected?.sources, [
+    { secret: { name: 'billing' } },
+    { secret: { name: 'reports' } },
+  ])
+  assert.deepEqual(containerOf(pod, 'fencing-proxy').volumeMounts?.at(-1), {
+    name: volume.name,
+    mountPath: '/run/client-keys',
+    readOnly: true,
+  })
+  assert.equal(containerOf(pod, 'app').volumeMounts, undefined)
+  assert.deepEqual(inject(pod).patch, [])
 })

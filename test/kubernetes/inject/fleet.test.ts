@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { runInject } from '../../../src/cli/commands/inject-run.ts'
+import { runInject } from '../texts.ts'
 import { containerOf, denial, inject, podOf } from './samples.ts'
 
 /** Tests the injector's settings that hold for every Pod. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
-import { readFence } from '../../../src/kubernetes/inject/sidecar.ts'
+import { readFence } from '../../../src/kubernetes/inject/pod-fence.ts'
 import { APP, REAL_ENOUGH, containerOf, denial, inject, parsePod, podOf, prefixed, realPod, type Annotations, type Parts } from './samples.ts' // prettier-ignore
 
 /** Apps that leave their port to the sidecar, and listen on another (`port-variable`, `app-moved-to`). */

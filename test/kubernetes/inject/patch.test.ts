@@ -3,7 +3,7 @@ import { describe, test } from 'node:test'
 import { Draft } from '../../../src/kubernetes/model/jsonpatch.ts'
 import { decide } from '../../../src/kubernetes/inject/patch.ts'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
-import { readFence } from '../../../src/kubernetes/inject/sidecar.ts'
+import { readFence } from '../../../src/kubernetes/inject/pod-fence.ts'
 import { applyPatch } from './rfc6902.ts'
 import { APP, ENOUGH, INJECTOR, REAL_ENOUGH, containerOf, denial, inject, parsePod, podOf, prefixed, realPod, reviews, without, type Annotations } from './samples.ts' // prettier-ignore
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { runInject, runInjectCheck } from '../../../src/cli/commands/inject-run.ts'
+import { runInject, runInjectCheck } from '../../kubernetes/texts.ts'
 import type { Container, Pod } from '../../../src/kubernetes/model/pod.ts'
 import { until } from '../../support/harness.ts'
 import { at, ofKind, readObjects, type KubernetesObject } from '../../deploy/objects.ts'
@@ -10,6 +10,7 @@ import { kubectl } from '../../deploy/tools.ts'
 import { containerOf, denial, parsePod } from '../../kubernetes/inject/samples.ts'
 import { installInjector, lackingCluster, NODE, startCluster } from './installation.ts'
 import { testManifests } from './manifests.ts'
+import { testPodVariants } from './pod-variants.ts'
 import { lackingNetwork } from './pod-network.ts'
 import { testOtherInjectors } from './mesh.ts'
 import { testReplicas } from './replicas.ts'
@@ -327,6 +328,8 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       installation.injector.resume()
     }
   })
+
+  await t.test('accepts less usual Pods after injection', (sub) => testPodVariants(sub, cluster))
 
   await t.test('shares Pods with other injectors, in either order', (sub) =>
     testOtherInjectors(sub, cluster, responses),

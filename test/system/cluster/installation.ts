@@ -69,7 +69,7 @@ export async function installInjector(t: TestContext, cluster: Cluster): Promise
   const release = 'fencing-proxy-injector'
   const place = ['--namespace', NAMESPACE]
   const upgrade = async () => {
-    await helm('upgrade', '--install', release, CHART, ...place, '--create-namespace', '--set', `port=${port},image.repository=fencing-proxy`) // prettier-ignore
+    await helm('upgrade', '--install', release, CHART, ...place, '--create-namespace', '--set', `port=${port},image.repository=fencing-proxy,strict=true`) // prettier-ignore
   }
   const objects = async () => {
     const hooks = '/apis/admissionregistration.k8s.io/v1'

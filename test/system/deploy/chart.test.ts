@@ -108,11 +108,11 @@ describe('the chart', { skip }, () => {
     await helm('lint', '--strict', 'deploy/helm/fencing-proxy-injector')
   })
 
-  test('refuses an image that no node can have, until its user names one', async () => {
+  test('is strict, and has a redirect image, only on request', async () => {
     const template = ['template', 'x', CHART, '--kube-version', '1.36.2']
-    await assert.rejects(helm(...template), /image\.repository is not set\. Build the image, push it.*\n  --set image\.repository=/) // prettier-ignore
-    // As after `kind load docker-image fencing-proxy:0.1.0`.
-    await helm(...template, '--set', 'image.repository=fencing-proxy')
+    assert.doesNotMatch(await helm(...template), /--strict|--redirect-image/)
+    const rendered = await helm(...template, '--set', 'strict=true,redirectImage=iptables:1')
+    assert.match(rendered, /- --redirect-image=iptables:1\n +- --strict\n/)
   })
 
   test('takes null for every value, or says what is missing', async () => {

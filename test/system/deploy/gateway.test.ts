@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
+import { loadConfig } from '../../../src/config/config.ts'
 import { freePort } from '../../support/free-port.ts'
 import {
   listenOn,
@@ -39,6 +40,40 @@ function bare({ metadata, ...object }: KubernetesObject): object {
 }
 
 describe('the chart of the gateway', { skip }, () => {
+  test('mounts the keys of its clients, and passes their settings on', async () => {
+    const client = ['name=billing', 'keyFile=/run/client-keys/billing', 'scopes={/jobs}'].map(
+      (one) => `config.clients[0].${one}`,
+    )
+    const more = [
+      'config.token.max=4294967295',
+      'config.legacy={remote-scopes}',
+      'config.cors.origins={https://app.example}',
+    ]
+    const objects = await render('clientKeys={worker-keys}', ...client, ...more)
+    assertValid(objects)
+    const spec = at(ofKind(objects, 'StatefulSet'), 'spec.template.spec')
+    assert.deepEqual(at(spec, 'volumes.0'), {
+      name: 'client-keys',
+      projected: { sources: [{ secret: { name: 'worker-keys' } }] },
+    })
+    assert.deepEqual(at(spec, 'containers.0.volumeMounts.2'), {
+      name: 'client-keys',
+      mountPath: '/run/client-keys',
+      readOnly: true,
+    })
+    const [text] = Object.values(ofKind(objects, 'ConfigMap')['data'] as Record<string, string>)
+    const loaded = loadConfig({
+      file: 'config.yaml',
+      text,
+      env: {},
+      flags: { upstream: 'http://app', scope: ['/jobs/{job}'] },
+    })
+    assert.ok(loaded.ok)
+    assert.equal(loaded.config.clients?.[0]?.name, 'billing')
+    await assert.rejects(render(...client), /Name a Secret in clientKeys/)
+    await assert.rejects(render('clientKeys={worker-keys}'), /keys alone restrict nobody/)
+  })
+
   test('makes what the static manifest has, which also routes the old Service to the gateway', async () => {
     const rendered = await render('networkPolicy.enabled=true')
     const overrides = MANIFEST.filter(({ metadata }) => metadata.name !== 'jobs-api')

@@ -3,7 +3,7 @@ import { execFile, spawn, spawnSync, type ChildProcess } from 'node:child_proces
 import { once } from 'node:events'
 import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
-import { redirectRules } from '../../../src/kubernetes/inject/redirect.ts'
+import { iptablesScript, redirectRules } from '../../../src/kubernetes/inject/redirect.ts'
 import { until } from '../../support/harness.ts'
 import { skipReason } from '../../support/needs.ts'
 
@@ -138,6 +138,14 @@ describe('redirection in a network namespace', { skip }, () => {
       })
     }
   }
+
+  test('the script for --redirect-image redirects connections from outside the Pod', async (t) => {
+    await startPod(t, app, fence)
+    await inNamespace(pod, 'sh', '-c', iptablesScript(8080, 15080))
+    for (const address of ['10.99.0.2', 'fd99::2'])
+      assert.equal(await connect(node, address, 8080), 'fence, app')
+    assert.equal(await connect(pod, '127.0.0.1', 8080), 'app')
+  })
 
   test('a second run changes nothing, and other rules stay', async (t) => {
     await startPod(t, app, fence)

@@ -78,6 +78,12 @@ spec:
             {{- if include "injector.isOpenShift" . }}
             - --openshift
             {{- end }}
+            {{- with .Values.redirectImage }}
+            - --redirect-image={{ . }}
+            {{- end }}
+            {{- if .Values.strict }}
+            - --strict
+            {{- end }}
           ports:
             - { name: https, containerPort: {{ include "injector.port" . }}, protocol: TCP }
           startupProbe:

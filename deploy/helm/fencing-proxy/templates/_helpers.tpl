@@ -50,6 +50,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- fail (printf "\n\nconfig.%s is decided by the chart. Remove it, and look at the value %s.\n" $key $instead) }}
 {{- end }}
 {{- end }}
+{{- if and .Values.clientKeys (not .Values.config.clients) }}
+{{- fail "\n\nclientKeys is set, but keys alone restrict nobody. List the clients in config.clients.\n" }}
+{{- end }}
+{{- range .Values.config.clients }}
+{{- if and .keyFile (not (and $.Values.clientKeys (hasPrefix "/run/client-keys/" (toString .keyFile)))) }}
+{{- fail (printf "\n\nThe gateway has no file %s. Name a Secret in clientKeys, and set keyFile to /run/client-keys/ENTRY.\n" .keyFile) }}
+{{- end }}
+{{- end }}
 {{- if hasKey .Values.config "store" }}
 {{- fail "\n\nconfig.store is set, but the gateway keeps its marks in a volume of its own. If you have PostgreSQL or etcd, you need no gateway: let the injector put a proxy beside each replica of the API (annotation fencing-proxy.io/store).\n" }}
 {{- end }}

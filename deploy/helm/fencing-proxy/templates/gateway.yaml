@@ -128,8 +128,19 @@ spec:
             {{- with .Values.config }}
             - { name: config, mountPath: /etc/fencing-proxy, readOnly: true }
             {{- end }}
+            {{- if .Values.clientKeys }}
+            - { name: client-keys, mountPath: /run/client-keys, readOnly: true }
+            {{- end }}
       {{- if or .Values.config .Values.storage.existingClaim }}
       volumes:
+        {{- with .Values.clientKeys }}
+        - name: client-keys
+          projected:
+            sources:
+              {{- range . }}
+              - secret: { name: {{ quote . }} }
+              {{- end }}
+        {{- end }}
         {{- with .Values.config }}
         - name: config
           configMap: { name: {{ $name }} }

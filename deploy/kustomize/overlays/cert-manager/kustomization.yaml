@@ -4,8 +4,9 @@ kind: Kustomization
 resources:
   - ../../base
   - certificate.yaml
-# For the Prometheus operator:
+# Use the first in a new installation. The second is for the Prometheus operator.
 # components:
+#   - ../../components/strict
 #   - ../../components/service-monitor
 patches:
   - target: { group: admissionregistration.k8s.io, kind: .*WebhookConfiguration }

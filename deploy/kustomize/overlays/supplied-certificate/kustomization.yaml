@@ -4,8 +4,9 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - ../../base
-# For the Prometheus operator:
+# Use the first in a new installation. The second is for the Prometheus operator.
 # components:
+#   - ../../components/strict
 #   - ../../components/service-monitor
 secretGenerator:
   - name: fencing-proxy-injector-tls

@@ -1,0 +1,132 @@
+/** The schemas of annotation values. Each error says what is valid. */
+import * as z from 'zod'
+import { parseBoolean } from '../../base/boolean.ts'
+import { formatDuration, parseDuration } from '../../base/duration.ts'
+import { loadConfig } from '../../config/config.ts'
+import { formatConfigError } from '../../config/errors.ts'
+import type { Sources } from '../../config/sources.ts'
+import { parseQuantity } from '../model/quantity.ts'
+
+const valid = (values: string) => ({ error: `valid: ${values}` })
+
+/** Ignores letter case, and accepts the usual spellings of "true" and "false". */
+export function choice<const T extends readonly string[]>(...values: T) {
+  const message = valid(values.map((value) => `"${value}"`).join(', '))
+  return z
+    .string(message)
+    .transform((text): unknown => String(parseBoolean(text) ?? text).toLowerCase())
+    .pipe(z.enum(values, message))
+}
+
+/** Items are separated by commas or line breaks. */
+const list = z
+  .string()
+  .transform((text) => text.split(/[,\n]/).flatMap((item) => item.trim() || []))
+
+/** Rewrites `1m30s` as `90s`, because a Pod may name the image of a release that reads only that. */
+export const duration = z.string().transform((text, context) => {
+  const ms = parseDuration(text)
+  if (ms === undefined) context.addIssue('valid: a duration such as 30s')
+  return ms === undefined || /^[1-9]\d*(ms|s|m|h)$/.test(text) ? text : formatDuration(ms)
+})
+
+/** Turns a duration into a number of seconds, and leaves other text as it is. */
+export const seconds = z.string().transform((text) => {
+  const ms = parseDuration(text)
+  return ms === undefined ? text : String(ms / 1000)
+})
+
+const UP_TO_5_DIGITS = /^[1-9][0-9]{0,4}$/
+
+export function number(from: number, to: number) {
+  const message = valid(`a number from ${from} to ${to}`)
+  return z
+    .string()
+    .regex(UP_TO_5_DIGITS, message)
+    .transform(Number)
+    .refine((n) => n >= from && n <= to, message)
+}
+
+export const quantity = (example: string) =>
+  z
+    .string()
+    .refine(
+      (text) => (parseQuantity(text) ?? 0) > 0,
+      valid(`a quantity above 0, such as ${example}`),
+    )
+
+/** The name of a Kubernetes object (RFC 1123 subdomain). The server may allow fewer characters. */
+export const objectName = (what: string) =>
+  z
+    .string()
+    .max(253, valid(what))
+    .regex(/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/, valid(what))
+
+const PORT = 'the name or the number of a port that a container declares'
+
+/** Up to 15 letters, digits and single hyphens, at least one letter (RFC 6335). */
+const PORT_NAME = /^(?=.*[a-z])(?!.*--)[a-z0-9]([-a-z0-9]{0,13}[a-z0-9])?$/
+
+export const appPort = z
+  .string()
+  .refine((text) => UP_TO_5_DIGITS.test(text) || PORT_NAME.test(text), valid(PORT))
+  .transform((text) => (UP_TO_5_DIGITS.test(text) ? Number(text) : text))
+
+export const image = z.string().regex(/^[a-z0-9][\w./:@-]*$/i, valid('an image reference'))
+
+export const variable = z
+  .string()
+  .regex(/^[A-Za-z_][A-Za-z0-9_.-]*$/, valid('the name of an environment variable, such as PORT'))
+
+const STORE_NAME = valid(
+  'a name such as jobs-api: letters, digits and single hyphens, a letter first',
+)
+/** The name of one fence in a shared store. It becomes a schema of PostgreSQL, in which - is written _. */
+export const storeName = z
+  .string()
+  .max(40, valid('a name of at most 40 characters'))
+  .regex(/^(?!pg-)[a-z]([a-z0-9]|-(?=[a-z0-9]))*$/, STORE_NAME)
+
+const AUTHORITY = valid('the name of a Secret with ca.crt, or configmap/ and that of a ConfigMap')
+/** The Secret or ConfigMap with the store's CA certificate. */
+export const authority = z
+  .string()
+  .regex(/^((secret|configmap)\/)?[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$/, AUTHORITY)
+  .transform((text) => {
+    const [name = '', kind] = text.split('/').reverse()
+    return { kind: kind === 'configmap' ? ('configMap' as const) : ('secret' as const), name }
+  })
+
+const SECRETS = 'names of Secrets, separated by commas'
+export const secretNames = list.pipe(z.array(objectName(SECRETS)).min(1, valid(SECRETS)))
+
+const SOCKET = valid('the path of a Unix socket in a folder of its own, such as /run/app/api.sock')
+export const socketPath = z
+  .string()
+  // The kernel takes 107 bytes, and the path may be a little longer in the sidecar.
+  .max(100, valid('a path of at most 100 characters'))
+  .regex(/^(\/(?!\.{1,2}(\/|$))[\w.@+-]+){2,}$/, SOCKET)
+
+/** Refuses here whatever the sidecar would refuse when it starts. */
+function loadable(what: string, sourcesOf: (items: string[]) => Pick<Sources, 'env' | 'flags'>) {
+  return list.superRefine((items, context) => {
+    const { env, flags } = sourcesOf(items)
+    const loaded = loadConfig({
+      env,
+      flags: { upstream: 'http://app', scope: ['/{all}'], ...flags },
+    })
+    if (!loaded.ok)
+      context.addIssue(`valid: ${what}; ${loaded.errors.map(formatConfigError).join('; ')}`)
+  })
+}
+
+export const scopes = loadable(
+  'path patterns such as /jobs/{job:int}/**, separated by commas',
+  (scope) => ({ env: {}, flags: { scope } }),
+)
+
+/** The value of one of the proxy's environment variables. */
+export const setting = (name: string, what: string) =>
+  loadable(what, (items) => ({ env: { [name]: items.join() }, flags: {} })).transform((items) =>
+    items.join(),
+  )

@@ -1,0 +1,78 @@
+/**
+ * Fits our containers into a Pod's own `spec.resources`, which stay as the user set them. Pure.
+ *
+ * The API server refuses a Pod whose containers together request more than the Pod, or in which one
+ * has a higher limit than the Pod. Amounts are lowered and not omitted, because a LimitRange would
+ * fill in its defaults.
+ */
+import { containersOf, type Container, type Pod } from '../model/pod.ts'
+import { parseQuantity } from '../model/quantity.ts'
+import { REDIRECT, SIDECAR } from './sidecar.ts'
+
+const RESOURCES = ['cpu', 'memory'] as const
+type Resource = (typeof RESOURCES)[number]
+
+/** `beside` is our other container, if it runs at the same time. */
+export function fitResources(pod: Pod, ours: Container, beside?: Container): Container {
+  const budget = pod.spec.resources
+  const fitted = {
+    requests: { ...ours.resources?.requests },
+    limits: { ...ours.resources?.limits },
+  }
+  for (const resource of RESOURCES) {
+    const request = amountOf(budget?.requests, resource)
+    const limit = amountOf(budget?.limits, resource)
+    const total = request ?? limit
+    if (total === undefined) continue
+    const used = requestedByOthers(pod, resource)
+    const room = Math.max(0, total - used - requestOf(beside, resource))
+    for (const [amounts, most] of [
+      [fitted.requests, room],
+      [fitted.limits, limit ?? Infinity],
+    ] as const) {
+      // The Pod's request defaults to its limit only while no container has a request or a limit.
+      if (request === undefined && used === 0) Reflect.deleteProperty(amounts, resource)
+      else if ((amountOf(amounts, resource) ?? 0) > most) amounts[resource] = format(most, resource)
+    }
+  }
+  return { ...ours, resources: fitted }
+}
+
+/** Says so if the sidecar gets less than it requests. */
+export function warnOfResources(wanted: Container, fitted: Container): string {
+  const short = RESOURCES.filter((one) => requestOf(fitted, one) < requestOf(wanted, one))
+  if (short.length === 0) return ''
+  const needs = short.map((one) => `${format(requestOf(wanted, one), one)} of ${one}`)
+  return `the sidecar shares the Pod's spec.resources: leave it ${needs.join(' and ')}`
+}
+
+/** Native sidecars run all the time. Other init containers run one at a time, before the app. */
+function requestedByOthers(pod: Pod, resource: Resource): number {
+  let [sidecars, main, init] = [0, 0, 0]
+  for (const { list, container } of containersOf(pod)) {
+    if ([SIDECAR, REDIRECT].includes(container.name)) continue
+    const request = requestOf(container, resource)
+    if (list === 'containers') main += request
+    else if (container.restartPolicy === 'Always') sidecars += request
+    else init = Math.max(init, request)
+  }
+  return sidecars + Math.max(main, init)
+}
+
+function requestOf(container: Container | undefined, resource: Resource): number {
+  const { requests, limits } = container?.resources ?? {}
+  return amountOf(requests, resource) ?? amountOf(limits, resource) ?? 0
+}
+
+/** In thousandths, which is the precision of Kubernetes. */
+function amountOf(amounts: Record<string, unknown> | null | undefined, resource: Resource) {
+  const amount = parseQuantity(String(amounts?.[resource]))
+  return amount === undefined ? undefined : Math.round(amount * 1000)
+}
+
+function format(thousandths: number, resource: Resource): string {
+  if (thousandths === 0) return '0'
+  if (resource === 'cpu') return `${thousandths}m`
+  const bytes = Math.floor(thousandths / 1000)
+  return bytes % 2 ** 20 === 0 ? `${bytes / 2 ** 20}Mi` : String(bytes)
+}

@@ -1,0 +1,21 @@
+/** Trees of mappings, lists and scalars, as JSON has them. Pure. */
+import type { Path } from './jsonpatch.ts'
+
+export type Mapping = Record<string, unknown>
+
+export function isMapping(value: unknown): value is Mapping {
+  return (
+    typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype
+  )
+}
+
+export function isList(value: unknown): value is readonly unknown[] {
+  return Array.isArray(value)
+}
+
+/** Returns a copy with `value` at `path`. The value must suit that place. */
+export function replaceAt<T>(tree: T, [key, ...rest]: Path, value: unknown): T {
+  if (key === undefined) return value as T
+  if (isList(tree)) return tree.with(Number(key), replaceAt(tree[Number(key)], rest, value)) as T
+  return isMapping(tree) ? { ...tree, [key]: replaceAt(tree[key], rest, value) } : tree
+}

@@ -1,0 +1,147 @@
+/** Parses one YAML document as kubectl does. Pure. Both functions throw an UnreadableError. */
+import {
+  Composer,
+  isAlias,
+  isScalar,
+  isSeq,
+  Lexer,
+  Parser,
+  type CST,
+  type ParsedNode,
+  type Scalar,
+  type YAMLError,
+  type YAMLMap,
+} from 'yaml'
+import { isList, isMapping } from '../model/values.ts'
+import {
+  MAX_ALIASED_LIST_BYTES,
+  MAX_DEPTH,
+  MAX_TOKENS,
+  TOO_DEEP,
+  UnreadableError,
+} from './limits.ts'
+import { resolvePlain, TypedNumber, type Numbers } from './scalars.ts'
+
+export interface Syntax {
+  /** The text to which the ranges of the nodes refer. */
+  readonly text: string
+  readonly root: ParsedNode | null
+}
+
+/** How many characters may be parsed again, in all, to indent continuation lines. */
+const REPAIR_BUDGET = 500_000
+
+export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
+  // kubectl ends the last line, which matters in a block scalar.
+  let text: string | undefined = typed.endsWith('\n') ? typed : `${typed}\n`
+  let first: YAMLError | undefined
+  for (let spent = 0; text !== undefined && spent < REPAIR_BUDGET + 2 * typed.length;) {
+    // Some charts have a key twice. kubectl takes the last one.
+    const composer = new Composer({ schema: 'failsafe', uniqueKeys: false, keepSourceTokens: true })
+    const [document] = composer.compose(tokenize(text, maxTokens), true, text.length)
+    const error: YAMLError | undefined = document?.errors.find(
+      ({ message }) => !message.startsWith('Comments must be separated'),
+    )
+    if (error === undefined) return { text, root: document?.contents ?? null }
+    first ??= error
+    spent += text.length
+    text = indentContinuation(text, error)
+  }
+  throw new UnreadableError(`not valid YAML: ${first?.message.slice(0, 200)}`, typed, first?.pos[0])
+}
+
+function* tokenize(text: string, maxTokens: number): Generator<CST.Token> {
+  const parser = new Parser()
+  let count = 0
+  for (const lexeme of new Lexer().lex(text)) {
+    if (++count > maxTokens) {
+      throw new UnreadableError(`an object has more than the limit of ${maxTokens} YAML tokens`)
+    }
+    // The stack also holds the document and a scalar.
+    if (parser.stack.length > MAX_DEPTH + 2)
+      throw new UnreadableError(TOO_DEEP, text, parser.offset)
+    for (const token of parser.next(lexeme)) {
+      yield token
+      // Every further token would be an error too.
+      if (token.type === 'error') return
+    }
+  }
+  yield* parser.end()
+}
+
+/** Within quotes and brackets, kubectl accepts lines with less indentation than YAML requires. */
+function indentContinuation(
+  text: string,
+  { message, pos: [offset] }: YAMLError,
+): string | undefined {
+  if (!/^Missing closing|must be sufficiently indented/.test(message)) return undefined
+  const content = text.slice(offset).search(/\S/)
+  if (content < 0) return undefined
+  const start = text.lastIndexOf('\n', offset + content) + 1
+  const above = text.slice(0, start).trimEnd()
+  const indent = /^[ -]*/.exec(above.slice(above.lastIndexOf('\n') + 1))?.[0].length ?? 0
+  return text.slice(0, start) + ' '.repeat(indent + 1) + text.slice(start).trimStart()
+}
+
+/** Expands aliases into copies, so that a change in one place cannot show in another. */
+export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
+  const anchors = new Map<string, ParsedNode>()
+  const targets = new Map<ParsedNode, ParsedNode>()
+  const anchored = new Set<ParsedNode>()
+  let count = 0
+  const fail = (message: string, node: ParsedNode) =>
+    new UnreadableError(message, text, node.range[0])
+
+  function convert(node: ParsedNode | null, depth: number): unknown {
+    if (node === null) return null
+    if (depth > MAX_DEPTH) throw fail(TOO_DEEP, node)
+    if (++count > MAX_TOKENS)
+      throw fail(`aliases expand to more than the limit of ${MAX_TOKENS} values`, node)
+    if (isAlias(node)) {
+      // An anchor's name may be reused, so only the first visit of a node resolves or sets it.
+      const target = targets.get(node) ?? anchors.get(node.source)
+      if (target === undefined) throw fail(noAnchor(node.source), node)
+      targets.set(node, target)
+      return convert(target, depth)
+    }
+    if (node.anchor !== undefined && !anchored.has(node)) {
+      anchored.add(node)
+      anchors.set(node.anchor, node)
+    }
+    if (isScalar(node)) return scalarOf(node, numbers)
+    if (isSeq(node)) return node.items.map((item) => convert(item, depth + 1))
+    return Object.fromEntries(node.items.flatMap((pair) => entriesOf(pair, depth + 1)))
+  }
+
+  /** As in kubectl, a merge overrides the keys above it, and its first mapping overrides the others. */
+  function entriesOf(
+    { key, value }: YAMLMap.Parsed['items'][number],
+    depth: number,
+  ): [string, unknown][] {
+    const [name, member] = [convert(key, depth), convert(value, depth)]
+    if (!isScalar(key)) return [[String(name), member]]
+    if (key.source !== '<<' || key.type !== 'PLAIN') return [[keyOf(key), member]]
+    return (isList(member) ? member.toReversed() : [member]).flatMap((merged) => {
+      if (!isMapping(merged))
+        throw fail('not valid YAML: << needs a mapping, or a list of them', key)
+      return Object.entries(merged)
+    })
+  }
+
+  return convert(root, 0)
+}
+
+const noAnchor = (name: string) =>
+  `the alias *${name} has no anchor before it in its document (or in its item, in a List above ${MAX_ALIASED_LIST_BYTES / 1e6} MB)`
+
+export function keyOf(key: Scalar.Parsed): string {
+  return String(scalarOf(key, 'values'))
+}
+
+function scalarOf({ source, type, tag }: Scalar.Parsed, numbers: Numbers): unknown {
+  if (tag === 'tag:yaml.org,2002:binary') return Buffer.from(source, 'base64').toString()
+  const isText = tag === undefined ? type !== 'PLAIN' : !/:(int|float|bool|null)$/.test(tag)
+  const value = isText ? source : resolvePlain(source)
+  const isUnusual = typeof value === 'number' && String(value) !== source
+  return isUnusual && numbers === 'as-typed' ? new TypedNumber(source) : value
+}

@@ -1,0 +1,58 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import path from 'node:path'
+import { test } from 'node:test'
+import { parse } from 'yaml'
+import { containersOf } from '../../../src/kubernetes/model/pod.ts'
+import { CHART, helm, lackingTools } from '../../deploy/tools.ts'
+import { containerOf, inject, INJECTOR, parsePod, podOf } from '../../kubernetes/inject/samples.ts'
+import { checkManifests } from '../../kubernetes/texts.ts'
+import { CLI } from '../../support/built.ts'
+import { releasedCli } from '../../support/releases.ts'
+
+function injectWith(cli: string, pod: object, flags: readonly string[]) {
+  const options = { input: JSON.stringify(pod), encoding: 'utf8', stdio: 'pipe' } as const
+  return parsePod(
+    parse(execFileSync(process.execPath, [cli, 'inject', '-f', '-', ...flags], options)),
+  )
+}
+
+for (const release of ['05c7c57', '70fe8ff'] as const) {
+  test(`a Pod that ${release} injected counts as fenced, and gets the new sidecar`, async () => {
+    const flags = release === '05c7c57' ? ['--redirect-image', 'iptables:1'] : []
+    for (const annotations of [{}, { steering: 'redirect' }]) {
+      const old = injectWith(await releasedCli(release), podOf({ annotations }), flags)
+      const live = { ...old, metadata: { ...old.metadata, uid: '1' } }
+      const checked = checkManifests(JSON.stringify(live), INJECTOR)
+      assert.equal(checked.kind === 'checked' && checked.fenced, 1)
+
+      const { pod, unsteered } = inject(old)
+      assert.equal(unsteered, undefined)
+      assert.equal(containersOf(pod).length, containersOf(old).length)
+      assert.deepEqual(
+        containerOf(pod, 'fencing-proxy'),
+        containerOf(inject(podOf({ annotations })).pod, 'fencing-proxy'),
+      )
+      const imagesOf = (one: typeof pod) =>
+        containersOf(one).map(({ container }) => container.image)
+      assert.deepEqual(imagesOf(injectWith(CLI, old, flags)), imagesOf(old))
+    }
+  })
+
+  test(`the charts take the values.yaml of ${release}`, { skip: lackingTools() }, async () => {
+    const charts = path.join(await releasedCli(release), '../../deploy/helm')
+    const injector = `${charts}/fencing-proxy-injector/values.yaml`
+    assert.match(
+      await helm('template', CHART, '-f', injector, '--set', 'image.repository=x'),
+      /--image=x:/,
+    )
+    const gateway = `${charts}/fencing-proxy/values.yaml`
+    if (!existsSync(gateway)) return
+    const needed = 'image.repository=x,api.selector.app=a,api.port=80,scope={/a}'
+    assert.match(
+      await helm('template', 'deploy/helm/fencing-proxy', '-f', gateway, '--set', needed),
+      /--scope=\/a/,
+    )
+  })
+}
