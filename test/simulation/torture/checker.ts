@@ -1,6 +1,7 @@
 import { formatToken, parseToken, type Token } from '../../../src/base/token.ts'
 import type { Happening } from './history.ts'
 import { HELD_WITHIN_MS } from './settings.ts'
+import { byScope } from './several.ts'
 
 /**
  * Decides from the merged history of a run whether the sidecar kept its promise. It does not know how
@@ -59,8 +60,10 @@ export interface Promised {
 }
 
 /** The first violation of the guarantee in a history that may still go on. */
-export function check(happenings: readonly Happening[], promised: Promised): Violation | undefined {
+export function check(history: readonly Happening[], promised: Promised): Violation | undefined {
+  const happenings = byScope(history)
   const account = collect(happenings)
+  const newerSent = firstSentAboveAnyPart(account)
   const found = [
     ...account.strays,
     ...findStuck(account, happenings),
@@ -69,7 +72,7 @@ export function check(happenings: readonly Happening[], promised: Promised): Vio
   ]
   for (const trace of account.scopes.values()) {
     found.push(
-      ...findDisorder(account, trace, promised),
+      ...findDisorder(account, trace, newerSent, promised),
       ...trace.writes.flatMap(findUntruth),
       ...findBaselessRefusals(trace),
       ...findForgottenMarks(trace, promised),
@@ -83,6 +86,8 @@ export function check(happenings: readonly Happening[], promised: Promised): Vio
 /** All that the histories say of one write. */
 interface WriteTrace {
   readonly id: string
+  /** The same for all parts of a write in several scopes. */
+  readonly request: string
   readonly scope: string
   readonly token: Token
   readonly sent: number
@@ -178,6 +183,7 @@ function collect(happenings: readonly Happening[]): Account {
       case 'sent': {
         const trace: WriteTrace = {
           id: it.write,
+          request: it.partOf ?? it.write,
           scope: it.scope,
           token: tokenOf(it.token),
           sent: it.at,
@@ -324,6 +330,7 @@ function continueLease(trace: LeaseTrace, it: OfLease): void {
 function findDisorder(
   account: Account,
   { writes, leases }: ScopeTrace,
+  newerSent: (write: WriteTrace) => number,
   promised: Promised,
 ): Violation[] {
   const found: Violation[] = []
@@ -332,7 +339,6 @@ function findDisorder(
   for (const it of [...begun, ...leases.filter(isGranted)].toSorted(byToken)) {
     append(groups, it.token, it)
   }
-  const newerSent = firstSentAbove(writes, leases)
   // Of the older writes, the one that ended last, and the one that was applied last.
   let lastEnd: { write: WriteTrace; at: number } | undefined
   let lastLanding: { write: WriteTrace; at: number } | undefined
@@ -462,7 +468,7 @@ function landsBy(account: Account, write: WriteTrace, { settleMs }: Promised): n
 
 /** How many writes landed later than `settle` allows: more than the sidecar can be asked to wait for. */
 export function countBeyondSettle(happenings: readonly Happening[], promised: Promised): number {
-  const account = collect(happenings)
+  const account = collect(byScope(happenings))
   const isBeyond = (write: WriteTrace) =>
     write.applied.some(({ at }) => at > landsBy(account, write, promised))
   return [...account.writes.values()].filter(isBeyond).length
@@ -505,6 +511,17 @@ function firstSentAbove(
     const perhaps = open.find(({ until }) => until > write.sent)?.sent ?? Infinity
     return Math.min(first.get(write.token) ?? Infinity, perhaps)
   }
+}
+
+/** A takeover in any of its scopes may abort a write. */
+function firstSentAboveAnyPart({ scopes }: Account): (write: WriteTrace) => number {
+  const first = new Map<string, number>()
+  const known = ({ request }: WriteTrace) => first.get(request) ?? Infinity
+  for (const { writes, leases } of scopes.values()) {
+    const inScope = firstSentAbove(writes, leases)
+    for (const write of writes) first.set(write.request, Math.min(known(write), inScope(write)))
+  }
+  return known
 }
 
 type GrantedLease = LeaseTrace & { readonly token: Token; readonly granted: number }
@@ -724,9 +741,10 @@ function earliestEndOf(lease: LeaseTrace, restarts: readonly Restart[]): number 
 
 /** The events of a violation's scope, from its beginning to its end. */
 export function stretch(
-  happenings: readonly Happening[],
+  history: readonly Happening[],
   { since, at, scope, writes }: Violation,
 ): Happening[] {
+  const happenings = byScope(history)
   const account = collect(happenings)
   const ports = new Set(writes.map((write) => account.writes.get(write)?.port))
   const concerns = (it: Happening): boolean => {

@@ -4,6 +4,7 @@ import { numberOf } from '../../lease/asks.ts'
 import { CONDUCT_HEADER, type Conduct } from './conduct.ts'
 import type { NewEvent } from './history.ts'
 import { SILENCE_SECONDS } from './settings.ts'
+import { BULK_PATH, isList } from './several.ts'
 import { afterSeconds } from './silence.ts'
 
 /** A write as its worker plans it. */
@@ -100,7 +101,7 @@ export class Client {
       kind: 'sent',
       write: id,
       scope,
-      token: numberOf(token),
+      token: token.split(', ').map(numberOf).join(', '),
       bytes,
       how: inWords(plan, bytes),
       faults: plan.faults,
@@ -110,10 +111,11 @@ export class Client {
       host: '127.0.0.1',
       port: plan.port,
       method,
-      path: `${scope}/state`,
+      path: isList(scope) ? BULK_PATH : `${scope}/state`,
       agent: this.#agent,
       headers: {
         'Fencing-Token': token,
+        ...(isList(scope) && { 'Fencing-Token-Scope': scope }),
         'X-Request-Id': id,
         [CONDUCT_HEADER]: JSON.stringify(plan.conduct),
         ...framing,
@@ -181,7 +183,8 @@ export class Client {
         if (!res.complete) return
         const told = { status: res.statusCode ?? 0, result: resultOf(res) }
         const refusal = isRefused ? `${res.rawHeaders.join('\n')}\n${body}` : undefined
-        end({ kind: 'received', write: id, ...told }, { ...told, refusal })
+        const scopes = res.headers['fencing-scope']?.toString().split(', ')
+        end({ kind: 'received', write: id, ...told, scopes }, { ...told, refusal })
         // An early response ends the upload.
         if (!req.writableEnded) req.destroy()
       })

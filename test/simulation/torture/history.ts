@@ -60,12 +60,16 @@ export type NewEvent =
       readonly faults: readonly string[]
       /** Where the token comes from, if nobody gave it to this worker for this scope. */
       readonly stolen?: string
+      /** The write in several scopes from which `byScope` made this one. */
+      readonly partOf?: string
     }
   | {
       readonly kind: 'received'
       readonly write: string
       readonly status: number
       readonly result: string
+      /** The scopes that the response names. */
+      readonly scopes?: readonly string[] | undefined
     }
   | { readonly kind: 'left'; readonly write: string }
   | { readonly kind: 'broken'; readonly write: string; readonly why: string }

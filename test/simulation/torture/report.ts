@@ -45,13 +45,14 @@ export function tally(happenings: readonly Happening[]): Tally {
       case 'broken':
         count(results, 'no response: the connection broke')
         break
-      case 'begun': {
-        const token = parseToken(it.token) ?? 0n
-        const before = newest.get(it.scope)
-        if (before !== undefined && token > before) counts.takeovers++
-        if (before === undefined || token > before) newest.set(it.scope, token)
+      case 'begun':
+        for (const [i, scope] of it.scope.split(', ').entries()) {
+          const token = parseToken(it.token.split(', ')[i] ?? '') ?? 0n
+          const before = newest.get(scope)
+          if (before !== undefined && token > before) counts.takeovers++
+          if (before === undefined || token > before) newest.set(scope, token)
+        }
         break
-      }
       case 'granted':
       case 'renewed':
       case 'released':

@@ -53,6 +53,7 @@ export const FAULTS = [
   'leave',
   'old-token',
   'stolen-token',
+  'several-scopes',
   'kill-sidecar',
   'stop-sidecar',
   'pause-sidecar',

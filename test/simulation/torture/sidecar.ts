@@ -9,6 +9,7 @@ import type { BrokenName } from './broken/variants.ts'
 import { now, type NewEvent } from './history.ts'
 import { endedWithin, isRunning, kill, startProgram, within } from './processes.ts'
 import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
+import { BULK_PATH } from './several.ts'
 import type { StoreSettings } from './store.ts'
 
 /** The run cannot go on, because the sidecar or a part of the test does not work. */
@@ -186,7 +187,7 @@ function writeConfig(place: Place, name: string): string {
     store: store ?? { path: path.join(data, 'fence.db') },
     data,
     fence: { takeoverTimeout: `${takeoverTimeoutMs}ms`, settle: `${settleMs}ms` },
-    routes: [{ path: '/jobs/{job}/**' }],
+    routes: [{ path: '/jobs/{job}/**' }, { path: BULK_PATH, declare: ['/jobs/{job}'] }],
     ...(grantor === 'sidecar' && { leases: {} }),
   }
   const file = path.join(folder, `${name}.json`)

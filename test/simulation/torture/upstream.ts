@@ -9,6 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { CONDUCT_HEADER, type Conduct } from './conduct.ts'
 import { appendTo, now } from './history.ts'
 import { APPLIED_WITHIN_MS } from './settings.ts'
+import { scopeAtUpstream } from './several.ts'
 
 const [history = ''] = process.argv.slice(2)
 const append = appendTo(history)
@@ -21,7 +22,7 @@ function tell(said: FromUpstream): void {
 
 async function take(req: IncomingMessage, res: ServerResponse): Promise<void> {
   const write = String(req.headers['x-request-id'])
-  const scope = (req.url ?? '').replace(/\/[^/]*$/, '')
+  const scope = scopeAtUpstream(req)
   const token = String(req.headers['fencing-token'])
   append({ kind: 'begun', write, scope, token, port: req.socket.remotePort ?? 0 })
   tell({ begun: write })

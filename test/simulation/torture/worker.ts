@@ -115,15 +115,35 @@ async function steal(thief: Thief, scope: string): Promise<void> {
   await client.write(write)
 }
 
+/** Adds up to two scopes to a write, in any order: with a new lease, or with the token of an earlier one. */
+async function withOtherScopes(planned: Plan): Promise<Plan> {
+  const pairs = new Map([[planned.scope, planned.token]])
+  for (const scope of [random.pick(task.scopes), random.pick(task.scopes)]) {
+    if (pairs.has(scope)) continue
+    const taken = await takeLease(scope)
+    if (taken !== undefined) remember(scope, taken)
+    const token = taken ?? (random.chance(0.3) ? old.get(scope)?.at(-1) : undefined)
+    if (token !== undefined) pairs.set(scope, token)
+  }
+  if (pairs.size === 1) return planned
+  const [scope, token] = [[...pairs.keys()].join(', '), [...pairs.values()].join(', ')]
+  return { ...planned, scope, token, faults: [...planned.faults, 'several-scopes'] }
+}
+
+function remember(scope: string, token: string): void {
+  old.set(scope, [...(old.get(scope) ?? []), token].slice(-3))
+}
+
 async function useLease(scope: string, token: string): Promise<void> {
   const tokens = old.get(scope) ?? []
-  old.set(scope, [...tokens, token].slice(-3))
+  remember(scope, token)
   for (let i = random.between(1, 6); i > 0 && !isStopping; i--) {
     if (thief !== undefined && random.chance(0.2)) await steal(thief, scope)
     const [first, ...more] = tokens
     const isOld = first !== undefined && faults.has('old-token') && random.chance(0.25)
     const mine = isOld ? random.pick([first, ...more]) : token
-    const planned = plan(scope, mine, isOld)
+    let planned = plan(scope, mine, isOld)
+    if (faults.has('several-scopes') && random.chance(0.4)) planned = await withOtherScopes(planned)
     const write = client.write(planned)
     underway.add(write)
     void write.finally(() => underway.delete(write))

@@ -75,6 +75,42 @@ class WithoutClearing extends Barrier {
   }
 }
 
+/** A write in several scopes enters each as soon as it is free, and blocks it while it waits for the rest. */
+class ScopeByScope extends Barrier {
+  override check(part: Write): ReturnType<Barrier['check']> {
+    if (part.place.at === 'sending') return 'go'
+    const state = super.check(part)
+    if (state === 'go') super.pass(part)
+    return state
+  }
+  override pass(): void {
+    // `check` has done it.
+  }
+}
+
+/** A write in several scopes never looks again at one that it has found free. */
+class WithoutSecondComparison extends Barrier {
+  readonly #passed = new WeakSet<Write>()
+  override check(part: Write): ReturnType<Barrier['check']> {
+    if (this.#passed.has(part)) return 'go'
+    const state = super.check(part)
+    if (state !== 'go') return state
+    this.#passed.add(part)
+    this.withdraw(part)
+    return 'go'
+  }
+  override pass(part: Write): void {
+    this.enter(part)
+    super.pass(part)
+  }
+}
+
+class SettlingInFirstScope extends Barrier {
+  override end(write: Write, settleMs: number): void {
+    super.end(write, (write.parts?.[0] ?? write) === write ? settleMs : 0)
+  }
+}
+
 /** Forwards a write first, and commits its mark when the exchange is over. */
 function committingAfterForward(): Partial<Builders> {
   const owed = new Map<string, () => void>()
@@ -198,6 +234,13 @@ export const BROKEN = {
   'no settling after a 504': endingWithStatus(504),
   'no settling after an early response': endingWithStatus(413),
   'settling forgotten at a clean stop': withStore(forgettingSettleAtStop),
+  'scopes entered one by one': withInFlight((settings, clock) => new ScopeByScope(settings, clock)),
+  'scopes compared only once': withInFlight(
+    (settings, clock) => new WithoutSecondComparison(settings, clock),
+  ),
+  'settling in the first scope only': withInFlight(
+    (settings, clock) => new SettlingInFirstScope(settings, clock),
+  ),
   'float tokens': withStore(keepingFloats),
   'grant before the commit': withStore(grantingBeforeCommit),
   'leases forgotten at a restart': withStore((store) =>

@@ -35,7 +35,7 @@ export interface ForwardedWrite extends SentWrite {
   readonly upstream: HeldWrite
 }
 
-/** The steps that a schedule can take at one proxy. All concern one scope. */
+/** The steps that a schedule can take at one proxy. They concern /jobs/1, unless a plan names others. */
 export class ProxyUnderTest {
   readonly process: Sidecar
   /** Its connection to a shared store. */
@@ -62,8 +62,8 @@ export class ProxyUnderTest {
   }
 
   /** Sends a write, and resolves when the upstream holds all of it. */
-  async hold(token: string): Promise<ForwardedWrite> {
-    const write = await this.#forward(() => this.send(token))
+  async hold(token: string, plan: Partial<Plan> = {}): Promise<ForwardedWrite> {
+    const write = await this.#forward(() => this.send(token, plan))
     await write.upstream.received()
     return write
   }
@@ -86,6 +86,14 @@ export class ProxyUnderTest {
     const write = await this.#admit(() => this.send(token), isBlocked)
     if (this.#upstream.writes.has(write.id)) await this.finish(write)
     return write
+  }
+
+  /** Sends a write in several scopes, and resolves when it waits in /jobs/1. */
+  takeOverSeveral(scopes: string, tokens: string): Promise<SentWrite> {
+    return this.#admit(
+      () => this.send(tokens, { scope: scopes }),
+      () => this.#hasWaiter(),
+    )
   }
 
   send(token: string, plan: Partial<Plan> = {}, parts?: number): SentWrite {

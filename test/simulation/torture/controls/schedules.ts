@@ -70,6 +70,44 @@ const REPLICAS: readonly Schedule[] = [
   },
 ]
 
+const SEVERAL: readonly Schedule[] = [
+  {
+    name: 'a takeover in one scope of a write that waits in another',
+    catches: { 'scopes entered one by one': 6, 'scopes compared only once': 1 },
+    async run(proxy) {
+      const older = await proxy.hold('1')
+      const both = await proxy.takeOverSeveral('/jobs/1, /jobs/2', '2, 2')
+      await proxy.finish(proxy.send('3', { scope: '/jobs/2' }))
+      await proxy.finish(older)
+      await proxy.finish(both)
+    },
+  },
+  {
+    name: 'a write waits for another replica in both of its scopes',
+    catches: {},
+    store: 'etcd',
+    async run(a, b) {
+      const [one, two] = [await a.hold('1'), await a.hold('1', { scope: '/jobs/2' })]
+      const both = await b.takeOverSeveral('/jobs/1, /jobs/2', '2, 2')
+      await a.finish(one)
+      await b.write('2')
+      await a.finish(two)
+      await b.finish(both)
+    },
+  },
+  {
+    name: 'the API works on in several scopes',
+    catches: { 'settling in the first scope only': 1 },
+    async run(proxy) {
+      const older = await proxy.hold('1, 1', { scope: '/jobs/2, /jobs/1' })
+      older.upstream.reset()
+      await older.response()
+      await proxy.takeOver('2')
+      older.upstream.apply()
+    },
+  },
+]
+
 const BARRIER: readonly Schedule[] = [
   {
     name: 'a takeover during a write',
@@ -210,4 +248,4 @@ const LEASES: readonly Schedule[] = [
   },
 ]
 
-export const SCHEDULES = [...REPLICAS, ...BARRIER, ...SETTLING, ...MARKS, ...LEASES]
+export const SCHEDULES = [...REPLICAS, ...SEVERAL, ...BARRIER, ...SETTLING, ...MARKS, ...LEASES]

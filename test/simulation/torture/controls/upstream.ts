@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { listenOn, until, type Lifetime } from '../../../support/harness.ts'
 import type { NewEvent } from '../history.ts'
+import { scopeAtUpstream } from '../several.ts'
 
 type Append = (happened: NewEvent) => void
 
@@ -19,7 +20,7 @@ export class HeldWrite {
     this.#res = res
     this.#append = append
     this.#port = req.socket.remotePort ?? 0
-    const scope = (req.url ?? '').replace(/\/[^/]*$/, '')
+    const scope = scopeAtUpstream(req)
     const token = String(req.headers['fencing-token'])
     append({ kind: 'begun', write: this.id, scope, token, port: this.#port })
     req.on('data', (chunk: Buffer) => (this.#bytes += chunk.length))
