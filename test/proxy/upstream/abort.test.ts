@@ -238,8 +238,9 @@ test('a body that was read ahead does not end while its last chunk is still queu
           return
         }
         const send = socket.write.bind(socket) as (chunk: string | Buffer, encoding?: string) => boolean // prettier-ignore
-        const write = (chunk: string | Buffer, next?: string | (() => void)) => {
+        const write = (chunk: string | Buffer, ...rest: (string | (() => void) | undefined)[]) => {
           written.push(chunk.toString('latin1'))
+          const next = rest.at(-1)
           if (typeof next === 'function') leaving.push(next)
           return send(chunk, 'latin1')
         }
@@ -262,10 +263,10 @@ test('a body that was read ahead does not end while its last chunk is still queu
   await older
   await until(() => leaving.length === 1)
   for (let i = 0; i < 10; i++) await proxy.metric('fencing_waiting')
-  assert.equal(written.at(-1), body)
+  assert.deepEqual(written.slice(-2), [body, '\r\n'])
   leaving[0]?.()
   await until(() => client.received.includes('HTTP/1.1 200 '))
-  assert.equal(written.at(-1), '\r\n0\r\n\r\n')
+  assert.equal(written.at(-1), '0\r\n\r\n')
 })
 
 describe('a proxy that was paused for too long', () => {

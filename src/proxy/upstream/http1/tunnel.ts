@@ -241,7 +241,13 @@ class Tunnel implements Exchange {
         this.#abort({ kind: 'unknown', why: 'reset' })
         return
       }
-      passTrailers(res, proxyRes.rawTrailers)
+      try {
+        passTrailers(res, proxyRes.rawTrailers)
+      } catch (error) {
+        // With --insecure-http-parser, Node reads trailers that it refuses to write.
+        this.fail(asError(error))
+        return
+      }
       res.end()
       this.#finish({ kind: 'responded', status })
     })

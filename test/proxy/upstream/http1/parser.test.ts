@@ -127,6 +127,13 @@ function read(chunks: readonly Buffer[]): HttpResponse | undefined {
   return { status, phrase, headers, body }
 }
 
+test('trailers have a limit, like a head', () => {
+  const trailers = (count: number) => Array<string>(count).fill(`X-T: ${'x'.repeat(60_000)}\r\n`)
+  const statusWith = (count: number) =>
+    read([`${CHUNKED}0\r\n`, ...trailers(count), '\r\n'].map((text) => Buffer.from(text)))?.status
+  assert.deepEqual([statusWith(2), statusWith(3)], [200, undefined])
+})
+
 describe('a connection', () => {
   const whole = `${OK}Content-Length: 2\r\n\r\nok`
   for (const [name, bytes, keeps] of [
