@@ -35,7 +35,7 @@ export class TemplateIndex<T> {
     for (const [node, from] of reached) {
       for (const position of node.positions) found.push(position)
       for (const length of node.lengths) {
-        const last = node === this.#root ? 0 : scope.length - length
+        const last = Math.min(scope.length - length, node === this.#root ? 0 : Infinity)
         for (let at = from; at <= last; at++) {
           const child = node.children.get(scope.slice(at, at + length))
           if (child !== undefined && !reached.has(child)) reached.set(child, at + length)

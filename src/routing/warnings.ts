@@ -2,7 +2,6 @@
 import { coversMethods } from '../config/config.ts'
 import type { Routes } from './route.ts'
 import type { CompiledRoute } from './scope.ts'
-import { ShapeIndex } from './shape-index.ts'
 import { ANYTHING, fold, hides, sampleOf } from './shape.ts'
 
 /** A warning for each route that an earlier route shadows completely. */
@@ -28,7 +27,8 @@ interface Template {
 
 /**
  * A warning for each scope that lies below another, by its name or by its route's path. Scopes have
- * no hierarchy, so the owner of the parent can delete a child that another worker owns.
+ * no hierarchy, so the owner of the parent can delete a child that another worker owns. A literal in
+ * place of the parent's name is taken for a sibling, as in `/jobs/templates/{id}` and `/jobs/{job}`.
  */
 export function nestedScopes({ all }: Routes): string[] {
   const own = all.flatMap((route, i) => (route.scope.length === 0 ? [] : templateOf(route, i)))
@@ -36,13 +36,10 @@ export function nestedScopes({ all }: Routes): string[] {
     (route, i) => route.config.declare?.map((text) => templateOf(route, i, text)) ?? [],
   )
   const parents = own.filter(({ route, sample }) => sample.includes(ANYTHING) || deletes(route))
-  const byName = new ShapeIndex(
-    distinct(parents).map((parent) => ({ parent, shape: shapeOf(parent) })),
-  )
-  const byPath = new ShapeIndex(
-    parents
-      .filter(({ route }) => deletes(route) && route.shape.long === -1)
-      .map((parent) => ({ parent, shape: { ...parent.route.shape, rest: false } })),
+  const byName = groupBy(distinct(parents), segmentsOf)
+  const byPath = groupBy(
+    parents.filter(({ route }) => deletes(route)),
+    ({ route }) => sampleOf(route.shape),
   )
   // Pairs of a parent and a child that its DELETE declares.
   const guarded = new Set(
@@ -56,13 +53,13 @@ export function nestedScopes({ all }: Routes): string[] {
     ...declared.map((child) => ({ child, path: [] })),
   ].flatMap(({ child, path }) => {
     const found = [
-      ...prefixesOf(segmentsOf(child)).flatMap((prefix) => byName.matching(prefix)),
-      ...prefixesOf(path).flatMap((prefix) => byPath.matching(prefix)),
+      ...prefixesOf(segmentsOf(child)).flatMap((prefix) => byName.get(prefix) ?? []),
+      ...prefixesOf(path).flatMap((prefix) => byPath.get(prefix) ?? []),
     ].find(
-      ({ parent }) =>
+      (parent) =>
         parent.sample !== child.sample && !guarded.has(`${parent.sample}\n${child.sample}`),
     )
-    return found === undefined ? [] : { ...child, parent: found.parent }
+    return found === undefined ? [] : { ...child, parent: found }
   })
   return distinct(nested).map(
     ({ position, text, parent }) =>
@@ -95,12 +92,23 @@ function segmentsOf({ sample }: Template): string[] {
   return sample.split(/[/:]/).filter((segment) => segment !== '')
 }
 
-function shapeOf(template: Template) {
-  const wanted = segmentsOf(template).map((text) => (text === ANYTHING ? undefined : text))
-  return { wanted, long: -1, rest: false, caseInsensitive: false }
+function groupBy(
+  templates: readonly Template[],
+  pathOf: (template: Template) => readonly string[],
+): Map<string, Template[]> {
+  const groups = new Map<string, Template[]>()
+  for (const template of templates) {
+    const key = keyOf(pathOf(template))
+    groups.set(key, [...(groups.get(key) ?? []), template])
+  }
+  return groups
 }
 
-/** Neither the empty prefix nor the whole. */
-function prefixesOf(segments: readonly string[]): string[][] {
-  return segments.slice(1).map((_, i) => segments.slice(0, i + 1))
+/** The keys of all prefixes but the empty one and the whole. */
+function prefixesOf(segments: readonly string[]): string[] {
+  return segments.slice(1).map((_, i) => keyOf(segments.slice(0, i + 1)))
+}
+
+function keyOf(segments: readonly string[]): string {
+  return segments.join('/').toLowerCase()
 }

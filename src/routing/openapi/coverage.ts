@@ -71,7 +71,7 @@ interface Variant {
   readonly segments: readonly PathSegment[]
 }
 
-/** Lists the values of an enum separately if some have routes of their own. */
+/** Lists the values of an enum separately if some have routes of their own, and values with slashes if they have none. */
 function variantsOf(
   { path, segments }: Variant,
   routeOf: (segments: readonly PathSegment[]) => CompiledRoute | undefined,
@@ -79,6 +79,14 @@ function variantsOf(
   const general = routeOf(segments)
   for (const [i, segment] of segments.entries()) {
     if (isLiteral(segment)) continue
+    if (segment.isLong && general !== undefined) {
+      const longer = segments.toSpliced(i, 1, { ...segment, after: '' }, { ...segment, before: '' })
+      if (routeOf(longer) === undefined)
+        return [
+          { path, segments },
+          { path: `${path} (with slashes)`, segments: longer },
+        ]
+    }
     const variants = segment.choices.map((choice) => {
       const filled = segments.with(i, segment.before + choice + segment.after)
       return {

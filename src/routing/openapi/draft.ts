@@ -56,11 +56,11 @@ export function draftRoutes(operations: readonly Operation[]): Draft {
 function orderOf({ segments }: Entry): string {
   const keys = segments.map((segment) => {
     if (isLiteral(segment)) return `1${segment}`
-    const { before, after, isLong } = segment
-    return `${isLong ? 3 : 2}${999_999 - before.length - after.length}${before}/${after}`
+    const { before, after } = segment
+    return `2${999_999 - before.length - after.length}${before}/${after}`
   })
   // A path that ends in a name would also take the longer ones.
-  return [...keys, segments.every(isLiteral) ? '0' : '4'].join('\0')
+  return [...keys, segments.every(isLiteral) ? '0' : '3'].join('\0')
 }
 
 function isExpressible(segments: readonly PathSegment[]): boolean {
@@ -80,29 +80,25 @@ function resourceRoutes({ collection, id, writes }: Resource): Entry[] {
     const prefix = prefixOf(operation)
     const rest = operation.segments.slice(prefix.length)
     const spelled = id.map((variable, i) => ({ ...variable, after: (rest[i] as Variable).after }))
-    // No /** can follow a {name**}, so each operation needs its whole path.
-    return [...prefix, ...spelled, ...(isLong ? rest.slice(id.length).map(anonymous) : [])]
+    // The suffix of a value with slashes need not be in its first segment.
+    const ids = isLong ? [spelled, id] : [spelled]
+    return ids.map((one) => [...prefix, ...one])
   })
   return groups.map(({ segments, operations }) => ({
     segments,
     operations,
-    path: patternOf(segments) + (isLong ? '' : '/**'),
+    path: `${patternOf(segments)}/**`,
     scope: scopeOf(segments) === scope ? undefined : scope,
     notes: [
+      ...(isLong ? ['REVIEW: the id can have slashes. Its first segment makes the scope.'] : []),
       ...childrenNote(operations, id.length),
       ...readNotes(operations, 'add a route with mode: pass above'),
     ],
   }))
 }
 
-function anonymous(segment: PathSegment, i: number): PathSegment {
-  return isLiteral(segment) ? segment : { ...segment, name: `part${i}`, type: undefined }
-}
-
 function scopeOf(segments: readonly PathSegment[]): string {
-  return patternOf(
-    segments.map((one) => (isLiteral(one) ? one : { ...one, type: undefined, isLong: false })),
-  )
+  return patternOf(segments.map((one) => (isLiteral(one) ? one : { ...one, type: undefined })))
 }
 
 /** A longer list of unrelated resources is not worth repeating for every POST. */
@@ -111,7 +107,7 @@ const MAX_GUESSES = 100
 /** Routes for the writes that have no id in their path. */
 function literalRoutes(writes: readonly Operation[], resources: readonly Resource[]): Entry[] {
   const written = resources.filter((resource) => resource.writes.length > 0)
-  return groupByPath(writes, ({ segments }) => segments).map(({ segments, operations }) => {
+  return groupByPath(writes, ({ segments }) => [segments]).map(({ segments, operations }) => {
     const [first] = operations
     const canonical = [...(first.bases[0] ?? []), ...prefixOf(first)]
     const methods = [...new Set(operations.map(({ method }) => method))].sort()
@@ -165,7 +161,9 @@ function membersOf(path: readonly string[], resources: readonly Resource[]): Res
   const above = resources.filter(
     ({ collection }) => sharedLength(path, collection) === collection.length,
   )
-  return nearest(path, above)
+  const members = nearest(path, above)
+  const written = members.filter(({ writes }) => writes.length > 0)
+  return written.length > 0 ? written : members
 }
 
 /** The resources that share the most leading segments with `path`. */
@@ -182,18 +180,20 @@ function sharedLength(path: readonly string[], collection: readonly string[]): n
   return differs === -1 ? collection.length : differs
 }
 
-/** Groups operations by the path that `pathOf` gives them, below each of their bases. */
+/** Groups operations by the paths that `pathsOf` gives them, below each of their bases. */
 function groupByPath(
   operations: readonly Operation[],
-  pathOf: (operation: Operation) => readonly PathSegment[],
+  pathsOf: (operation: Operation) => (readonly PathSegment[])[],
 ) {
   const groups = new Map<
     string,
     { segments: PathSegment[]; operations: [Operation, ...Operation[]] }
   >()
   for (const operation of operations) {
-    for (const base of operation.bases) {
-      const segments = [...base, ...pathOf(operation)]
+    const paths = operation.bases.flatMap((base) =>
+      pathsOf(operation).map((path) => [...base, ...path]),
+    )
+    for (const segments of paths) {
       const group = groups.get(patternOf(segments))
       if (group === undefined)
         groups.set(patternOf(segments), { segments, operations: [operation] })

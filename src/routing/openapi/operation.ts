@@ -32,7 +32,7 @@ export type PathSegment = string | Variable
 export interface Variable extends Omit<Parameter, 'location'> {
   readonly before: string
   readonly after: string
-  /** Whether its value may have slashes: `{+name}`, `{key+}`, `{name=shelves/*}`. */
+  /** Whether its value may have slashes: `{+name}`, `{key+}`. */
   readonly isLong: boolean
 }
 
@@ -44,9 +44,7 @@ export function segmentsOf(
   const texts = path
     // Descriptions add a query or a fragment to tell operations with the same path apart.
     .replace(/\{?[?#].*/s, '')
-    .replace(/\{([^{}=]*)=([^{}]*)\}/g, (_, name: string, glob) =>
-      glob === '*' ? `{${name}}` : `{${name}+}`,
-    )
+    .replace(/\{([^{}=]*)=([^{}]*)\}/g, (_, name: string, glob: string) => expand(name, glob))
     // Generators leave the placeholders of their frameworks.
     .replace(/\/:(\w+)/g, '/{$1}')
     .replace(/\/\*\*?(?=\/|$)/g, '/{path+}')
@@ -60,6 +58,11 @@ export function segmentsOf(
     segments.push(pieces.length === 1 ? unescape(text) : variableOf(pieces, parameters))
   }
   return segments
+}
+
+/** gRPC gateways write `{name=shelves/*}` for `shelves/{name}`. */
+function expand(name: string, glob: string): string {
+  return glob.replace(/\*\*?/g, (stars) => (stars === '*' ? `{${name}}` : `{${name}+}`))
 }
 
 /** `pieces` alternates between literal text and names. */

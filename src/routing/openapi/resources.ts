@@ -58,7 +58,8 @@ function commonId(ids: readonly (readonly Variable[])[]): Variable[] {
     while (names.has(name)) name += '_id'
     names.add(name)
     const isLong = ids.some((id) => id[i]?.isLong)
-    const type = ids.every((id) => id[i]?.type === variable.type) ? variable.type : undefined
+    const type =
+      !isLong && ids.every((id) => id[i]?.type === variable.type) ? variable.type : undefined
     return { ...variable, name, isLong, type, after: withoutSuffix(variable.after) }
   })
 }
@@ -71,8 +72,8 @@ export function withoutSuffix(text: string): string {
 export function patternOf(segments: readonly PathSegment[]): string {
   const texts = segments.map((segment) => {
     if (isLiteral(segment)) return segment
-    const { name, type, before, after, isLong } = segment
-    return `${before}{${name}${isLong ? '**' : type === undefined ? '' : `:${type}`}}${after}`
+    const { name, type, before, after } = segment
+    return `${before}{${name}${type === undefined ? '' : `:${type}`}}${after}`
   })
   return `/${texts.join('/')}`
 }

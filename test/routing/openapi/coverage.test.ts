@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { coverageOf } from '../../../src/routing/openapi/coverage.ts'
+import { configured } from '../configured.ts'
+import { described } from './described.ts'
+
+// prettier-ignore
+const CASES: [call: string, route: object, expected: RegExp][] = [
+  ['PUT /db/{id}/files/{n}', { path: '/db/{doc}/**' }, /^fenced$/],
+  ['POST /db/_bulk_docs', { path: '/db/{doc}/**' }, /^fenced FINDING "_bulk_docs" falls into {doc}/],
+  ['POST /db/_bulk_docs', { path: '/db/{doc}/**', scope: '/db' }, /^fenced$/],
+  ['POST /jobs/search', { path: '/jobs/{job:int}' }, /^refused .*plain number.* FINDING/],
+  ['POST /jobs/{n}:cancel', { path: '/jobs/{job}' }, /FINDING "{…}:cancel"/],
+  ['POST /files/{id}/lock', { path: '/files/{file**}' }, /FINDING "{…}\/lock"/],
+  ['PUT /Jobs/{n}.json', { path: '/jobs/{job:int}.json', caseInsensitive: true }, /^fenced$/],
+  ['PUT /jobs/{slug}', { path: '/jobs/{job:int}' }, /^fenced Refused unless {job}/],
+  ['POST /job', { path: '/job', scope: '{query.id}' }, /^fenced Refused without {query.id}/],
+  ['POST /login', { path: '/{any}', mode: 'pass' }, /^unfenced$/],
+  ['POST /login', { path: '/login', mode: 'observe' }, /^observed$/],
+  ['POST /login', { path: '/login', methods: ['PUT'] }, /^unfenced FINDING No route/],
+  ['POST /rpc', { path: '/rpc', declare: ['/{a}'], missingToken: 'pass' }, /^fenced Unfenced without/],
+  ['PUT /a/b;c', { path: '/a/**' }, /^refused The path has ;/],
+  ['PUT /a/b;c', { path: '/a/**', paths: 'literal' }, /^fenced$/],
+  ['PUT /{kind}/{n}', { path: '/jobs/{job:int}' }, /^fenced\nunfenced FINDING/],
+  ['PUT /b/{key+}', { path: '/b/{key}' }, /^fenced\nunfenced FINDING/],
+  ['PUT /v1/{name=shelves/*/books/*}:move', { path: '/v1/shelves/{shelf}/**' }, /^fenced$/],
+  ['GET /a', { path: '/a' }, /^$/],
+  ['GET /a', { path: '/a', methods: ['GET'] }, /^fenced$/],
+]
+
+for (const [call, route, expected] of CASES) {
+  test(`${call} on ${JSON.stringify(route)}`, async (t) => {
+    const { operations } = await described(t, [call])
+    const lines = coverageOf(operations, configured(route), 'pass').map(
+      ({ result, detail, finding }) =>
+        [result, detail, finding && `FINDING ${finding}`].filter(Boolean).join(' '),
+    )
+    assert.match(lines.join('\n'), expected)
+  })
+}
