@@ -6,6 +6,7 @@
  * segments.
  */
 import { RE2JS } from 're2js'
+import { memoize } from '../base/memoize.ts'
 import { findPlaceholder } from './placeholders.ts'
 
 export interface PathPattern {
@@ -45,7 +46,10 @@ export interface PatternError {
   readonly error: string
 }
 
-export function parsePath(pattern: string): PathPattern | PatternError {
+/** Validation, routing and naming each parse every pattern, and do so again at a reload. */
+export const parsePath = memoize(20_000, readPattern)
+
+function readPattern(pattern: string): PathPattern | PatternError {
   if (!pattern.startsWith('/')) return { error: 'a path must begin with /' }
   if (pattern === '/') return { segments: [], rest: false }
   const texts = pattern.slice(1).split('/')
@@ -274,6 +278,10 @@ export function valuesOf(type: ValueType): Values {
   return TYPES[type]
 }
 
+// Many routes share an expression, and compiling it is slow.
+const compile = memoize(2000, (text) => RE2JS.compile(text))
+const compileIgnoringCase = memoize(2000, (text) => RE2JS.compile(text, RE2JS.CASE_INSENSITIVE))
+
 /**
  * Values that match a regular expression as a whole. Text that nearly matches can keep a backtracking
  * engine, such as JavaScript's own, busy for hours. RE2 takes linear time, and so has neither
@@ -281,7 +289,7 @@ export function valuesOf(type: ValueType): Values {
  */
 export function valuesLike(expression: string, ignoreCase = false): Values | PatternError {
   try {
-    const compiled = RE2JS.compile(expression, ignoreCase ? RE2JS.CASE_INSENSITIVE : 0)
+    const compiled = ignoreCase ? compileIgnoringCase(expression) : compile(expression)
     return {
       description: `text that matches ${expression}`,
       read: (text) => (text.length <= LONGEST && compiled.testExact(text) ? text : undefined),

@@ -112,7 +112,7 @@ const checkedRoute = route.superRefine(
       report(context, ['scope'], message)
     }
   },
-  { when: ({ value }) => Patterns.safeParse(value, ONCE).success },
+  { when: ({ value, issues }) => issues.length === 0 || Patterns.safeParse(value, ONCE).success },
 )
 
 type Names = ReadonlyMap<string, NamedSegment>

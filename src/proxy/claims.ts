@@ -76,7 +76,7 @@ function fromPairs(pairs: readonly Pair[], target: Covered): Claims | Unclaimed 
     others = others.filter((pair) => !own.includes(pair))
   }
   // A client sends all that it holds. Without `declare`, the request cannot write to the rest.
-  for (const { scope: text, token, seal } of route.declared.length > 0 ? others : []) {
+  for (const { scope: text, token, seal } of route.config.declare !== undefined ? others : []) {
     const scope = declaredScope(route.declared, text)
     if (Buffer.byteLength(scope ?? text) > MAX_SCOPE_BYTES) return TOO_LONG
     if (scope === undefined)

@@ -2,6 +2,7 @@
 import type { Route } from '../config/config.ts'
 import { asPath } from '../config/declare.ts'
 import { compileShape, fold, spanIn, valueIn, type Shape } from './shape.ts'
+import { ShapeIndex } from './shape-index.ts'
 
 export interface DeclaredPattern {
   readonly shape: Shape
@@ -9,11 +10,12 @@ export interface DeclaredPattern {
   readonly root: string
 }
 
-export function compileDeclared(route: Route): DeclaredPattern[] {
-  return (route.declare ?? []).map((pattern) => ({
+export function compileDeclared(route: Route): ShapeIndex<DeclaredPattern> {
+  const patterns = (route.declare ?? []).map((pattern) => ({
     shape: compileShape({ ...route, path: asPath(pattern) }),
     root: pattern.startsWith('/') ? '/' : '',
   }))
+  return new ShapeIndex(patterns)
 }
 
 /**
@@ -21,13 +23,13 @@ export function compileDeclared(route: Route): DeclaredPattern[] {
  * is decoded, and in NFC.
  */
 export function declaredScope(
-  patterns: readonly DeclaredPattern[],
+  patterns: ShapeIndex<DeclaredPattern>,
   text: string,
 ): string | undefined {
   const root = text.startsWith('/') ? '/' : ''
   const segments = segmentsOf(text)
   if (segments.some((segment) => NO_NAME.test(segment))) return undefined
-  for (const pattern of patterns) {
+  for (const pattern of patterns.matching(segments)) {
     const scope = pattern.root === root ? spell(pattern.shape, segments) : undefined
     if (scope !== undefined) return root + scope
   }

@@ -30,7 +30,7 @@ export class LeasableScopes {
     if (this.#compiled?.routes !== routes) {
       const templates = new TemplateIndex(templatesOf(routes), textsOf)
       const patterns = routes.all.flatMap((route) =>
-        route.declared.map((one) => ({ ...one, route })),
+        route.declared.items.map((one) => ({ ...one, route })),
       )
       this.#compiled = { routes, templates, declared: new ShapeIndex(patterns) }
     }
@@ -87,8 +87,7 @@ export class LeasableScopes {
       const resolution = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
       if (resolution.kind === 'write' && resolution.scope !== undefined) return resolution.scope
     }
-    const patterns = this.#indexes.declared.matching(path)
-    const scope = declaredScope(patterns, `/${path.join('/')}`.normalize('NFC'))
+    const scope = declaredScope(this.#indexes.declared, `/${path.join('/')}`.normalize('NFC'))
     return scope === undefined ? undefined : this.find(scope)
   }
 }

@@ -5,6 +5,7 @@ import type { RequestHeaders } from '../http/headers.ts'
 import { compileDeclared, type DeclaredPattern } from './declared.ts'
 import { agreedHost, hiddenHeader, hiddenQuery } from './overrides.ts'
 import { compileShape, fold, misspelt, valueIn, type Name, type Shape } from './shape.ts'
+import type { ShapeIndex } from './shape-index.ts'
 import {
   ambiguous,
   headerText,
@@ -26,7 +27,7 @@ export interface CompiledRoute {
   /** Empty if the route makes no scope of its own. */
   readonly scope: readonly ScopePart[]
   /** The scopes that a client may name. */
-  readonly declared: readonly DeclaredPattern[]
+  readonly declared: ShapeIndex<DeclaredPattern>
   /** Names that restrict their values but are not part of the scope. */
   readonly others: readonly Name[]
   /** With `paths: literal`, the first segment of the object key. */

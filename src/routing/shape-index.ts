@@ -18,12 +18,12 @@ class Node {
 
 /** Every result is in the order of `items`, so the first match still wins. */
 export class ShapeIndex<T extends { readonly shape: Indexed }> {
-  readonly #items: readonly T[]
+  readonly items: readonly T[]
   readonly #sensitive = new Node()
   readonly #insensitive: Node | undefined
 
   constructor(items: readonly T[]) {
-    this.#items = items
+    this.items = items
     for (const [position, { shape }] of items.entries()) {
       let node = shape.caseInsensitive ? (this.#insensitive ??= new Node()) : this.#sensitive
       for (const [i, wanted] of shape.wanted.entries())
@@ -56,7 +56,7 @@ export class ShapeIndex<T extends { readonly shape: Indexed }> {
 
   #inOrder(found: number[]): T[] {
     const positions = found.length < 2 ? found : [...new Set(found)].sort((a, b) => a - b)
-    return positions.map((position) => this.#items[position] as T)
+    return positions.map((position) => this.items[position] as T)
   }
 }
 

@@ -50,7 +50,7 @@ export function nestedScopes({ all }: Routes): string[] {
 
   const nested = [
     ...own.map((child) => ({ child, path: sampleOf(child.route.shape) })),
-    ...declared.map((child) => ({ child, path: [] })),
+    ...distinct(declared).map((child) => ({ child, path: [] })),
   ].flatMap(({ child, path }) => {
     const found = [
       ...prefixesOf(segmentsOf(child)).flatMap((prefix) => byName.get(prefix) ?? []),

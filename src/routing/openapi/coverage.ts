@@ -3,7 +3,7 @@ import { READS, type Config } from '../../config/config.ts'
 import { valuesOf } from '../../config/pattern.ts'
 import { disputed, readPath } from '../../http/target.ts'
 import { matchLiteral } from '../literal.ts'
-import type { Routes } from '../route.ts'
+import { coversMethod, type Routes } from '../route.ts'
 import type { CompiledRoute } from '../scope.ts'
 import { ANYTHING, spanIn, valueIn, type Name } from '../shape.ts'
 import { fullPath, isLiteral, type Operation, type PathSegment } from './operation.ts'
@@ -193,8 +193,4 @@ function conditionsOf({ scope, config }: CompiledRoute, { parameters }: Operatio
   if (config.missingToken === 'pass') conditions.push('Unfenced without a token.')
   if (config.missingScope === 'pass') conditions.push('Unfenced without a declared scope.')
   return conditions
-}
-
-function coversMethod({ methods }: CompiledRoute, method: string): boolean {
-  return methods?.has(method) ?? !READS.has(method)
 }

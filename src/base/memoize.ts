@@ -1,0 +1,15 @@
+/** Caches the results of a pure function. It starts afresh when it has `limit` of them. */
+export function memoize<T extends object>(
+  limit: number,
+  compute: (text: string) => T,
+): (text: string) => T {
+  const results = new Map<string, T>()
+  return (text) => {
+    const known = results.get(text)
+    if (known !== undefined) return known
+    if (results.size >= limit) results.clear()
+    const result = compute(text)
+    results.set(text, result)
+    return result
+  }
+}
