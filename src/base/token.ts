@@ -46,6 +46,11 @@ export function nextToken(token: Token): Token | undefined {
   return token === LAST ? undefined : ((token + 1n) as Token)
 }
 
+/** The highest of the tokens that are defined. */
+export function highest(...tokens: readonly (Token | undefined)[]): Token | undefined {
+  return tokens.reduce((a, b) => (a === undefined || (b !== undefined && b > a) ? b : a), undefined)
+}
+
 export function splitToken(token: Token): { generation: bigint; number: bigint } {
   return { generation: token >> 63n, number: token & MAX_PART }
 }

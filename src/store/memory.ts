@@ -1,8 +1,24 @@
-import { FIRST_ISSUED, joinToken, nextToken, type Token } from '../base/token.ts'
+import { highest, joinToken, nextToken, type Token } from '../base/token.ts'
+import {
+  firstToken,
+  impliedMark,
+  isGrant,
+  isOlderVersion,
+  mayBePruned,
+  OLDER_VERSION,
+  SCAN_PAGE,
+  type Floors,
+  type Lowering,
+  type Maintenance,
+  type ScopeMark,
+  type StoredMark,
+} from './maintenance.ts'
+import { pages } from './pages.ts'
 import {
   StoreError,
   type Commit,
   type Committed,
+  type ImportedKey,
   type LeaseRow,
   type LeaseTerms,
   type MarkRow,
@@ -26,6 +42,7 @@ interface Scope {
   raisedBy: string | undefined
   spentBy: string | undefined
   lease: LeaseRow | undefined
+  lastGrant?: Token | undefined
   /** By session. */
   readonly presences: Map<string, Presence>
 }
@@ -36,6 +53,15 @@ interface Scope {
  */
 export class MemoryStore implements SharedStore {
   readonly maxRaises = 100
+  readonly maintenance: Maintenance = {
+    status: () =>
+      this.#open().then(() => ({ ...this.#floors, hasOlderVersion: this.#hasOlderVersion })),
+    scan: (prefix) => pages((after) => this.#scan(prefix, after)),
+    unused: (marks) => this.#open().then(() => this.#unused(marks)),
+    prune: (marks, floor) => this.#open().then(() => this.#prune(marks, floor)),
+    lower: (lowering) => this.#open().then(() => this.#lower(lowering)),
+  }
+  readonly #imported = new Map<string, ImportedKey>()
   readonly #scopes = new Map<string, Scope>()
   readonly #sessions = new Map<string, { number: bigint; about: string }>()
   readonly #evicted = new Set<string>()
@@ -43,8 +69,7 @@ export class MemoryStore implements SharedStore {
   #leader: string | undefined
   #key: Buffer | undefined
   #isHalted = false
-  /** No mark counts as lower than this. */
-  #floor: Token | undefined
+  #floors: Floors = {}
   #isClosed = false
 
   async commit(commit: Commit): Promise<Committed | Refused> {
@@ -124,6 +149,16 @@ export class MemoryStore implements SharedStore {
     return (this.#key ??= fresh)
   }
 
+  async importKeys(keys: readonly ImportedKey[]): Promise<void> {
+    await this.#open()
+    for (const key of keys) this.#imported.set(key.scope, key)
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    const imported = this.#imported.get(scope)
+    return imported?.token === token ? imported.key : undefined
+  }
+
   async count(): Promise<number> {
     await this.#open()
     return this.#scopes.size
@@ -137,7 +172,7 @@ export class MemoryStore implements SharedStore {
   resume(generation: bigint): Promise<void> {
     this.#isHalted = false
     const first = joinToken(generation, 0n)
-    this.#floor = highest(this.#floor, first)
+    this.#floors = { ...this.#floors, floor: highest(this.#floors.floor, first) }
     for (const scope of this.#scopes.values()) {
       if (scope.mark < first) Object.assign(scope, { mark: first, raisedAt: Date.now(), raisedBy: undefined, spentBy: undefined }) // prettier-ignore
     }
@@ -191,17 +226,21 @@ export class MemoryStore implements SharedStore {
   #raise(session: string, raise: Raise, isLeader: boolean): { response: Raised; older: string[] } {
     const { scope: name, to, oldest, rises, spentBy, by: raisedBy } = raise
     const scope = this.#scopes.get(name)
-    const from = highest(scope?.mark, this.#floor)
+    const from = highest(scope?.mark, this.#floors.floor)
     const lease = typeof to === 'bigint' ? undefined : to
-    const token = typeof to === 'bigint' ? to : isLeader ? issue(from, to, scope?.lease) : undefined
+    const token =
+      typeof to === 'bigint' ? to : isLeader ? issue(scope, to, this.#floors) : undefined
     if (token === undefined) return unchanged(undefined)
+    if (scope === undefined && mayBePruned(token, this.#floors))
+      return unchanged(impliedMark(token, this.#floors))
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
-      return unchanged(from)
+      return unchanged(scope === undefined ? impliedMark(token, this.#floors) : from)
     }
     const present: Scope = scope ?? { mark: token, raisedAt: Date.now(), raisedBy: undefined, spentBy: undefined, lease: undefined, presences: new Map() } // prettier-ignore
     this.#scopes.set(name, present)
     if (from !== token) {
       Object.assign(present, { mark: token, raisedAt: Date.now(), raisedBy, spentBy: undefined })
+      if (isGrant(raisedBy)) present.lastGrant = token
     }
     if (lease !== undefined) {
       const now = Date.now()
@@ -226,6 +265,39 @@ export class MemoryStore implements SharedStore {
       response: { mark: token, from, older: older.length > 0, spent },
       older: older.map(([other]) => other),
     }
+  }
+
+  async #scan(prefix: string, after: string | undefined): Promise<StoredMark[]> {
+    return (await this.list(prefix, after, SCAN_PAGE)).map((row) => {
+      const { lastGrant, lease } = this.#scopes.get(row.scope) ?? {}
+      return { ...row, raisedBy: row.raisedBy, lastGrant: highest(lastGrant, lease?.token) }
+    })
+  }
+
+  #unused(marks: readonly ScopeMark[]): ScopeMark[] {
+    return marks.filter(({ scope, mark }) => {
+      const found = this.#scopes.get(scope)
+      return found?.mark === mark && found.lease?.token !== mark && found.presences.size === 0
+    })
+  }
+
+  #prune(marks: readonly ScopeMark[], floor: Token): number {
+    if (this.#hasOlderVersion) throw new StoreError(OLDER_VERSION)
+    const unused = this.#unused(marks)
+    this.#floors = { ...this.#floors, issueFloor: highest(this.#floors.issueFloor, floor) }
+    for (const { scope } of unused) this.#scopes.delete(scope)
+    return unused.length
+  }
+
+  #lower({ session, scope, mark, to, by, lastGrant }: Lowering): boolean {
+    const found = this.#scopes.get(scope)
+    if (found?.mark !== mark || this.#others(session).length > 0) return false
+    Object.assign(found, { mark: to, raisedAt: Date.now(), raisedBy: by, spentBy: undefined, lease: undefined, lastGrant }) // prettier-ignore
+    return true
+  }
+
+  get #hasOlderVersion(): boolean {
+    return [...this.#sessions.values()].some(({ about }) => isOlderVersion(about))
   }
 
   #notify(notice?: Notice): void {
@@ -261,18 +333,10 @@ function unchanged(mark: Token | undefined): { response: Raised; older: string[]
 }
 
 /** The token of a new lease, or undefined if the scope has used up its tokens. */
-function issue(
-  mark: Token | undefined,
-  { id }: LeaseTerms,
-  lease: LeaseRow | undefined,
-): Token | undefined {
-  if (lease?.id === id && lease.token === mark) return lease.token
-  return mark === undefined ? FIRST_ISSUED : nextToken(mark)
-}
-
-function highest(a: Token | undefined, b: Token | undefined): Token | undefined {
-  if (a === undefined || b === undefined) return a ?? b
-  return a > b ? a : b
+function issue(scope: Scope | undefined, { id }: LeaseTerms, floors: Floors): Token | undefined {
+  if (scope === undefined) return firstToken(floors)
+  const { mark, lease } = scope
+  return lease?.id === id && lease.token === mark ? mark : nextToken(mark)
 }
 
 function isAfter(scope: string, after: string | undefined): boolean {

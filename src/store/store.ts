@@ -1,4 +1,5 @@
 import type { Token } from '../base/token.ts'
+import type { Maintenance } from './maintenance.ts'
 
 /**
  * The durable state of a fence: marks, leases, sessions and presences. Replicas change it through one
@@ -26,6 +27,9 @@ import type { Token } from '../base/token.ts'
 export interface Store {
   /** The maximum number of changes in one commit. All kinds count, except evictions. */
   readonly maxRaises: number
+
+  /** Deletes and lowers marks. Commits only raise them. */
+  readonly maintenance: Maintenance
 
   /** Connects ahead of a commit, which would otherwise do that itself. Rejects with a `StoreError`. */
   connect?(): Promise<void>
@@ -142,8 +146,10 @@ export interface Commit {
 export interface Raise {
   readonly scope: string
   /**
-   * The token. With `LeaseTerms`, the store issues the next token (1 if there is no mark) and replaces
-   * the scope's lease. A retry is idempotent: if the mark belongs to a lease with this id, the store
+   * The token. With `LeaseTerms`, the store issues the next token (`firstToken` if there is no mark) and
+   * replaces the scope's lease.
+   *
+   * A retry is idempotent: if the mark belongs to a lease with this id, the store
    * returns the same token.
    */
   readonly to: Token | LeaseTerms
@@ -155,7 +161,7 @@ export interface Raise {
   readonly spentBy: string | undefined
   /**
    * Identifies who raised the mark, and is stored only if the mark rises. JSON of up to 1000
-   * characters, opaque to the store and for display only.
+   * characters. The store only checks it with `isGrant`.
    */
   readonly by?: string | undefined
 }
@@ -179,6 +185,7 @@ export interface Raised {
   /**
    * The scope's mark after the raise. Undefined if there is none and `rises` was false. Also undefined
    * if no lease could be issued: the session is not the leader, or the scope has run out of tokens.
+   * If the issue floor refuses the token, this is the token after the floor.
    */
   readonly mark: Token | undefined
   /** The scope's mark before the raise. Undefined if it had none, or if `mark` is undefined. */
@@ -227,6 +234,23 @@ export interface SharedStore extends Store {
    * even if a lower mark or none is recorded. Rejects with a `StoreError`.
    */
   resume(generation: bigint): Promise<void>
+
+  /** Stores up to `maxRaises` keys for `importedKey`. Rejects with a `StoreError`. */
+  importKeys(keys: readonly ImportedKey[]): Promise<void>
+
+  /** For a store with a space quota. Undefined if its servers do not tell. Never rejects. */
+  usage?(): Promise<Usage | undefined>
+}
+
+export interface ImportedKey {
+  readonly scope: string
+  readonly token: Token
+  readonly key: Buffer
+}
+
+export interface Usage {
+  readonly bytes: number
+  readonly quotaBytes: number
 }
 
 export interface MarkRow {

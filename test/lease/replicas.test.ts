@@ -59,6 +59,7 @@ class Link {
       this.isCut ? Promise.reject(new StoreError('the store is out of reach')) : call()
     const link: Store = {
       maxRaises: store.maxRaises,
+      maintenance: store.maintenance,
       commit: (commit) =>
         reach(async () => {
           await this.delay

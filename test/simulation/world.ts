@@ -128,6 +128,10 @@ export class Link implements Store {
     this.#limitMs = limitMs
   }
 
+  get maintenance(): Store['maintenance'] {
+    return this.#store.maintenance
+  }
+
   get pending(): number {
     return this.#sent.length
   }

@@ -1,15 +1,10 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { describe, test } from 'node:test'
-import {
-  StoreError,
-  type Commit,
-  type Committed,
-  type Store,
-  type Refused,
-} from '../../src/store/store.ts'
+import { StoreError, type Store } from '../../src/store/store.ts'
 import { MemoryStore } from '../../src/store/memory.ts'
 import { migrate } from '../../src/store/migrate.ts'
+import { withCalls } from '../support/store.ts'
 import { token, join, fill, marksIn, leasesIn, ignore, run } from './migration.ts'
 
 describe('a migration between stores', () => {
@@ -138,20 +133,8 @@ describe('a migration between stores', () => {
   })
 })
 
-function withCommit(store: Store, commit: (commit: Commit) => Promise<Committed | Refused>): Store {
-  // prettier-ignore
-  return {
-    maxRaises: store.maxRaises,
-    commit,
-    listen: (notify) => store.listen(notify),
-    read: (scope) => store.read(scope),
-    list: (...page) => store.list(...page),
-    leases: (...page) => store.leases(...page),
-    lease: (scope) => store.lease(scope),
-    sealingKey: (fresh) => store.sealingKey(fresh),
-    count: () => store.count(),
-    close: () => store.close(),
-  }
+function withCommit(store: MemoryStore, commit: Store['commit']): MemoryStore {
+  return withCalls(store, { commit })
 }
 
 describe('the command store', () => {

@@ -6,7 +6,7 @@ import { openStore } from '../../src/store/open.ts'
 /** Stores that a test changes. */
 
 /** Wraps a store, and replaces some of its calls. */
-export function withCalls(store: Store, calls: Partial<Store>): Store {
+export function withCalls<S extends Store>(store: S, calls: Partial<Store>): S {
   const get = (target: Store, key: keyof Store): unknown => {
     if (key in calls) return calls[key]
     const value: unknown = target[key]

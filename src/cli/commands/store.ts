@@ -1,15 +1,16 @@
 /** The subcommands `store` and `restore`. Streams, signals and exit codes are left to the host. */
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import type { Command } from 'commander'
 import type { Config } from '../../config/config.ts'
 import { MAX_PART } from '../../base/token.ts'
 import { formatDuration } from '../../base/duration.ts'
 import { crashSettleMs } from '../../config/settle.ts'
+import { INSTALLED_DATA } from '../../config/volume.ts'
 import { StoreError, type StoreEvents } from '../../store/store.ts'
 import { migrate, type Migrated } from '../../store/migrate.ts'
 import { openShared, openStore, type SharedStoreConfig } from '../../store/open.ts'
 import { restore, type Restored } from '../../store/sqlite/restore.ts'
+import { warningsTo, withInstalledData } from '../local-store.ts'
 
 export interface Host {
   /**
@@ -48,7 +49,7 @@ export function addStoreCommand(program: Command, host: Host): void {
   store
     .command('migrate')
     .description(
-      'copy marks, leases and the sealing key from the file of a stopped proxy; can be repeated',
+      'copy marks, the issue floor, leases and keys from the file of a stopped proxy; can be repeated',
     )
     .requiredOption('--from <file>', 'the store of the old proxy, such as data/fence.db')
     .option(...CONFIG)
@@ -66,9 +67,6 @@ export function addStoreCommand(program: Command, host: Host): void {
     )
 }
 
-/** The data directory of the image, the injector and the systemd unit. */
-const INSTALLED = '/var/lib/fencing-proxy'
-
 export function addRestoreCommand(program: Command, host: Host): void {
   program
     .command('restore')
@@ -77,7 +75,7 @@ export function addRestoreCommand(program: Command, host: Host): void {
     )
     .argument('<file>', 'what `fencing-proxy backup` has written')
     .option('--config <file>', 'the configuration of the proxy')
-    .option('--data <directory>', `where its store is (default: data, or else ${INSTALLED})`)
+    .option('--data <directory>', `where its store is (default: data, or else ${INSTALLED_DATA})`)
     .action((file: string, { config, data }: { config?: string; data?: string }) =>
       runRestore(host, file, config, data),
     )
@@ -91,13 +89,12 @@ async function runRestore(
 ) {
   const config = host.load(configFile, data)
   if (config === undefined) return
-  const { store } = config
+  const { store } = withInstalledData(config)
   if (store.type !== 'sqlite') {
     host.fail('usage', restoreOf(store))
     return
   }
-  const isElsewhere = store.path === join('data', 'fence.db') && !existsSync('data') && existsSync(INSTALLED) // prettier-ignore
-  const path = isElsewhere ? join(INSTALLED, 'fence.db') : store.path
+  const { path } = store
   try {
     const restored = await restore(file, path, crashSettleMs(config), (message) =>
       host.say(message),
@@ -234,12 +231,7 @@ async function withShared(
     )
     return
   }
-  const events: StoreEvents = {
-    // The caller reports the error.
-    failed: () => undefined,
-    warned: (message) => host.say(message),
-    died: () => undefined,
-  }
+  const events = warningsTo((message) => host.say(message))
   const storage = await openShared(store, events)
   try {
     await use(storage, store, events)

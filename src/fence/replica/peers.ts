@@ -12,6 +12,8 @@ export interface SessionInfo {
   readonly names: Readonly<Record<string, string>>
   /** It has stopped cleanly while writes were settling. `silenceMs` is the time that they had left. */
   readonly stopped?: true
+  /** The store refuses to prune while a session lacks this. See `FLOOR_TAG`. */
+  readonly knowsIssueFloor?: boolean
 }
 
 export interface Peer {

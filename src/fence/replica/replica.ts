@@ -139,7 +139,7 @@ export class Replica {
     // The file lock proves that the last user of an unshared store is dead.
     const sessionTtlMs = this.#isShared ? settings.sessionTtlMs : 0
     const { settleMs, names = {} } = settings
-    const info = { sessionTtlMs, silenceMs: sessionTtlMs + settleMs, names }
+    const info = { sessionTtlMs, silenceMs: sessionTtlMs + settleMs, names, knowsIssueFloor: true }
     this.#announcement = new Announcement(info)
     this.#peers = new Peers(info, clock)
     this.#session = new Session(settings, clock, {

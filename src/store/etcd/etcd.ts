@@ -5,6 +5,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
+  type ImportedKey,
   type LeaseRow,
   type MarkRow,
   type Notice,
@@ -13,11 +14,15 @@ import {
   type Refused,
   type SharedStore,
   type StoreEvents,
+  type Usage,
 } from '../store.ts'
 import type { EtcdSettings } from './access.ts'
 import { EtcdConnection } from './connection.ts'
 import { LoggedOutError } from './errors.ts'
+import { ImportedKeys } from './imported-keys.ts'
 import type { Txn } from './link.ts'
+import { EtcdMaintenance } from './maintenance.ts'
+import { readUsage } from './quota.ts'
 import type { KeyValue, TxnResponse } from './etcd_pb.ts'
 import {
   buildIssue,
@@ -31,18 +36,16 @@ import {
 } from './raise.ts'
 import {
   atLeast,
-  beyond,
   digits,
+  is,
   Keys,
   numberIn,
   readLease,
   readMark,
-  readState,
   tokenIn,
   writeLease,
-  writeState,
-  type State,
 } from './records.ts'
+import { stateOf, writeState, type State } from './state.ts'
 import {
   bytes,
   endOf,
@@ -63,7 +66,6 @@ import {
   txn,
   unchanged,
   ungrouped,
-  type Comparison,
   type Op,
 } from './txn.ts'
 import {
@@ -145,6 +147,9 @@ interface View {
 class EtcdStore implements SharedStore {
   readonly maxRaises = MAX_STEPS
   readonly count = cachedCount(() => this.#count())
+  readonly maintenance: EtcdMaintenance
+  readonly #imported: ImportedKeys
+  readonly #settings: EtcdSettings
   readonly #events: StoreEvents
   readonly #keys: Keys
   readonly #commits: EtcdConnection
@@ -163,6 +168,9 @@ class EtcdStore implements SharedStore {
     this.#keys = new Keys(settings.prefix)
     this.#commits = new EtcdConnection(settings)
     this.#reads = new EtcdConnection(settings)
+    this.#settings = settings
+    this.maintenance = new EtcdMaintenance((request) => this.#request(request), this.#keys)
+    this.#imported = new ImportedKeys((request) => this.#request(request), this.#keys)
     this.#wanted = new Wanted(this.#keys, this.#reads, this.#closing.signal)
   }
 
@@ -205,20 +213,37 @@ class EtcdStore implements SharedStore {
   }
 
   async read(scope: string): Promise<MarkRow | undefined> {
-    const { state, marks, raisers } = this.#keys
-    const gets = [get(state), get(marks + scope), get(raisers + scope)]
+    const { state, marks, setters, raisers } = this.#keys
+    const gets = [get(state), get(marks + scope), get(setters + scope), get(raisers + scope)]
     const { responses } = await this.#request({ success: gets })
-    const [stateRow, row, raiser] = responses.map((response) => found(response)[0])
+    const [stateRow, row, ...by] = responses.map((response) => found(response)[0])
     const { floor } = stateOf(stateRow).state
-    return row && readMark(scope, text(row.value), raiser && text(raiser.value), floor)
+    return (
+      row &&
+      readMark(
+        scope,
+        text(row.value),
+        by.map((each) => each && text(each.value)),
+        floor,
+      )
+    )
   }
 
   async list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
-    const { marks, raisers } = this.#keys
+    const { marks, setters, raisers } = this.#keys
     // Every raiser has a mark, so a page of raisers covers at least the scopes of a page of marks.
-    const { rows, others, floor } = await this.#page(marks, prefix, after, limit, raisers)
-    const raisedBy = new Map(others)
-    return rows.map(([scope, value]) => readMark(scope, value, raisedBy.get(scope), floor))
+    const { rows, others, floor } = await this.#page(marks, prefix, after, limit, [
+      setters,
+      raisers,
+    ])
+    return rows.map(([scope, value]) =>
+      readMark(
+        scope,
+        value,
+        others.map((by) => by.get(scope)),
+        floor,
+      ),
+    )
   }
 
   async leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
@@ -263,7 +288,20 @@ class EtcdStore implements SharedStore {
     })
     const [row] = found(responses.at(-1))
     if (row === undefined) throw new StoreError('etcd: there is no sealing key')
+    await this.#imported.refresh()
     return Buffer.from(row.value)
+  }
+
+  importKeys(keys: readonly ImportedKey[]): Promise<void> {
+    return this.#imported.add(keys)
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    return this.#imported.keyOf(scope, token)
+  }
+
+  usage(): Promise<Usage | undefined> {
+    return readUsage(this.#settings)
   }
 
   async #count(): Promise<number> {
@@ -280,7 +318,10 @@ class EtcdStore implements SharedStore {
   }
 
   resume(generation: bigint): Promise<void> {
-    return this.#changeState(({ floor }) => ({ floor: atLeast(joinToken(generation, 0n), floor) }))
+    return this.#changeState(({ floor, issueFloor }) => ({
+      issueFloor,
+      floor: atLeast(joinToken(generation, 0n), floor),
+    }))
   }
 
   close(): Promise<void> {
@@ -321,6 +362,7 @@ class EtcdStore implements SharedStore {
       keys: this.#keys,
       session,
       floor: state.floor,
+      issueFloor: state.issueFloor,
       others: others.slice(0, MAX_NOTIFIED),
     }
     const raises = steps.filter((step) => step.kind === 'raise')
@@ -379,6 +421,8 @@ class EtcdStore implements SharedStore {
         getAll(keys.about),
         wanted,
         get(keys.leader),
+        // The first commit records the version of the layout.
+        ...(stateRevision === 0n ? [put(keys.state, writeState({})), get(keys.state)] : []),
       ],
       failure: [get(keys.state), get(keys.leader), get(me), get(keys.evicted + session)],
     } // prettier-ignore
@@ -436,7 +480,9 @@ class EtcdStore implements SharedStore {
     { header, responses }: TxnResponse,
   ): Promise<Done> {
     const keys = this.#keys
-    const [, , raiseResponses, sessionRows, aboutRows, wantedRows, leaderRows] = responses
+    const [, , raiseResponses, sessionRows, aboutRows, wantedRows, leaderRows, , stateRows] =
+      responses
+    if (stateRows !== undefined) this.#view = { ...this.#view, ...stateOf(found(stateRows)[0]) }
     const about = new Map(rowsBelow(keys.about, aboutRows))
     const numbers = new Map(rowsBelow(keys.sessions, sessionRows))
     const [leaderSession] = found(leaderRows)
@@ -579,17 +625,17 @@ class EtcdStore implements SharedStore {
 
   /**
    * Reads a page of rows whose names begin with `prefix` and sort after `after`. `others` is the same range of
-   * the folder `second`.
+   * each folder in `more`.
    */
   async #page(
     folder: string,
     prefix: string,
     after: string | undefined,
     limit: number,
-    second?: string,
+    more: readonly string[] = [],
   ): Promise<{
     rows: [string, string][]
-    others: [string, string][]
+    others: Map<string, string>[]
     floor: Token | undefined
     revision: bigint
   }> {
@@ -602,16 +648,12 @@ class EtcdStore implements SharedStore {
       return range(from, endOf(of + prefix), { limit: BigInt(limit) })
     }
     const response = await this.#request({
-      success: [
-        get(this.#keys.state),
-        pageOf(folder),
-        ...(second === undefined ? [] : [pageOf(second)]),
-      ],
+      success: [get(this.#keys.state), pageOf(folder), ...more.map(pageOf)],
     })
     const [state] = found(response.responses[0])
     return {
       rows: rowsBelow(folder, response.responses[1]),
-      others: second === undefined ? [] : rowsBelow(second, response.responses[2]),
+      others: more.map((each, i) => new Map(rowsBelow(each, response.responses[2 + i]))),
       floor: stateOf(state).state.floor,
       revision: response.header?.revision ?? 0n,
     }
@@ -631,11 +673,6 @@ class EtcdStore implements SharedStore {
   #request(request: Txn): Promise<TxnResponse> {
     return this.#reads.txn(request, READ_MS).catch(() => this.#reads.txn(request, READ_MS))
   }
-}
-
-/** Checks that the value of `key` begins with `number`. */
-function is(key: string, number: bigint): Comparison[] {
-  return [isAbove(key, digits(number)), isBelow(key, beyond(number))]
 }
 
 function end(keys: Keys, session: string): Op[] {
@@ -659,11 +696,6 @@ function currentLease(
 ): LeaseRow | undefined {
   const lease = readLease(scope, value)
   return mark && atLeast(tokenIn(text(mark.value)), floor) === lease.token ? lease : undefined
-}
-
-function stateOf(row: KeyValue | undefined): Pick<View, 'state' | 'stateRevision'> {
-  if (row === undefined) return { state: {}, stateRevision: 0n }
-  return { state: readState(text(row.value)), stateRevision: row.modRevision }
 }
 
 function leaderOf(row: KeyValue | undefined): Pick<View, 'leader' | 'leaderRevision'> {

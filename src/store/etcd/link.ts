@@ -8,6 +8,7 @@ import { Auth, KV, Watch, type TxnRequestSchema, type TxnResponse } from './etcd
 import { StoreError } from '../store.ts'
 
 export type Txn = MessageInitShape<typeof TxnRequestSchema>
+export type Send = (request: Txn) => Promise<TxnResponse>
 
 /** How many round trips a request gets on top of its time limit. A large one takes several. */
 const ROUND_TRIPS = 4

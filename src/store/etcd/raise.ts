@@ -1,4 +1,5 @@
-import { FIRST_ISSUED, nextToken, type Token } from '../../base/token.ts'
+import { highest, nextToken, type Token } from '../../base/token.ts'
+import { firstToken, impliedMark, isGrant, mayBePruned, type Floors } from '../maintenance.ts'
 import type { LeaseTerms, Raise, Raised } from '../store.ts'
 import type { KeyValue, TxnResponse } from './etcd_pb.ts'
 import type { RaiseStep } from './steps.ts'
@@ -44,11 +45,9 @@ export interface RaiseResponse extends Omit<Raised, 'older'> {
   readonly notified: readonly string[]
 }
 
-export interface RaiseContext {
+export interface RaiseContext extends Floors {
   readonly keys: Keys
   readonly session: string
-  /** No mark counts as lower than this. */
-  readonly floor: Token | undefined
   /** The sessions to notify if they are present with older tokens. */
   readonly others: readonly string[]
 }
@@ -62,18 +61,24 @@ export interface Seen {
 export function buildRaise(step: RaiseStep, token: Token, context: RaiseContext): RaiseOp {
   const { keys, floor } = context
   const { scope, raise } = step
-  if (floor !== undefined && token < floor) return buildMarkRead(step, context)
+  if (floor !== undefined && token < floor) return buildMarkRead(step, token, context)
   const mark = bytes(keys.marks + scope)
   const rises = raise.rises || token === floor
   const isPresent = present(step, token, context)
   const isNot = [get(mark), ...leaveIfAsked(step, context)]
+  // A comparison is false if there is no mark. So only the first form can create one.
+  const creates = rises && !mayBePruned(token, context)
   return {
-    op: rises
+    op: creates
       ? txn([isAbove(mark, beyond(token))], isNot, isPresent)
-      : txn([isAbove(mark, digits(token)), isBelow(mark, beyond(token))], isPresent, isNot),
+      : txn(
+          [isAbove(mark, digits(rises ? 0n : token)), isBelow(mark, beyond(token))],
+          isPresent,
+          isNot,
+        ),
     read: ({ succeeded, responses }) =>
-      succeeded === rises
-        ? readMarkOnly(responses, floor)
+      succeeded === creates
+        ? readMarkOnly(responses, token, context)
         : readPresent(responses, raise, token, context),
   }
 }
@@ -90,9 +95,10 @@ export function buildIssue(
   const from = highest(seen.mark && tokenIn(text(seen.mark.value)), floor)
   const lease = seen.lease && readLease(scope, text(seen.lease.value))
   const isHeld = lease?.id === terms.id && lease.token === from
-  const token = isHeld ? from : from === undefined ? FIRST_ISSUED : nextToken(from)
+  const next = seen.mark && from !== undefined ? nextToken(from) : firstToken(context)
+  const token = isHeld ? from : next
   if (token === undefined) return refuseIssue(step, context)
-  if (!raise.rises && token !== from) return buildMarkRead(step, context)
+  if (!raise.rises && token !== from) return buildMarkRead(step, token, context)
   const now = Date.now()
   const { id, holder, ttlMs } = terms
   const row = { scope, token, id, holder, ttlMs, grantedAt: now, renewedAt: now, sealed: true }
@@ -118,10 +124,10 @@ export function refuseIssue(step: RaiseStep, context: RaiseContext): RaiseOp {
 }
 
 /** Reads the mark without raising it. */
-function buildMarkRead(step: RaiseStep, context: RaiseContext): RaiseOp {
+function buildMarkRead(step: RaiseStep, token: Token, context: RaiseContext): RaiseOp {
   return {
     op: txn([], [get(context.keys.marks + step.scope), ...leaveIfAsked(step, context)]),
-    read: ({ responses }) => readMarkOnly(responses, context.floor),
+    read: ({ responses }) => readMarkOnly(responses, token, context),
   }
 }
 
@@ -151,7 +157,7 @@ function present({ raise, leaves }: RaiseStep, token: Token, context: RaiseConte
   }
   // The floor already counted as the mark, so a raise to it records no raiser.
   if (by !== undefined && token !== floor)
-    rises.push(put(keys.raisers + scope, writeRaiser(token, by)))
+    rises.push(put((isGrant(by) ? keys.raisers : keys.setters) + scope, writeRaiser(token, by)))
   return [
     txn([isAbove(mark, current)], joins, rises),
     put(there + session, oldest === token ? current : digits(oldest)),
@@ -200,14 +206,10 @@ function readPresent(
 
 function readMarkOnly(
   [response]: TxnResponse['responses'],
-  floor: Token | undefined,
+  token: Token,
+  floors: Floors,
 ): RaiseResponse {
   const [row] = found(response)
-  const mark = highest(row && tokenIn(text(row.value)), floor)
+  const mark = row ? highest(tokenIn(text(row.value)), floors.floor) : impliedMark(token, floors)
   return { mark, from: mark, older: [], notified: [], spent: false }
-}
-
-function highest(a: Token | undefined, b: Token | undefined): Token | undefined {
-  if (a === undefined || b === undefined) return a ?? b
-  return a > b ? a : b
 }

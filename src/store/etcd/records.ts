@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import type { Token } from '../../base/token.ts'
 import { StoreError, type LeaseRow, type MarkRow } from '../store.ts'
+import { isAbove, isBelow, type Comparison } from './txn.ts'
 
 /**
  * Keys and values in etcd. Numbers and tokens are written as 32 hex digits, so that byte order equals numeric
@@ -10,7 +11,9 @@ import { StoreError, type LeaseRow, type MarkRow } from '../store.ts'
  * |----------------------------|-------|
  * | `marks/SCOPE`              | the token, and the time of the raise |
  * | `spent/SCOPE`              | who has spent the mark |
- * | `raisers/SCOPE`            | a token, and who has raised the mark to it; earlier versions ignore it |
+ * | `raisers/SCOPE`            | the token of the last lease, and who got it; earlier releases store any raiser here |
+ * | `setters/SCOPE`            | a token, and who has raised the mark to it without a lease |
+ * | `imported/SCOPE`           | the token of a migrated lease, and the key that sealed it |
  * | `leases/SCOPE`             | the token, and the lease as JSON |
  * | `presences/N/SCOPE/SESSION`| the oldest token that may be in flight |
  * | `wanted/N/SESSION/SCOPE`   | the mark; a newer owner waits for this session's older writes |
@@ -19,7 +22,7 @@ import { StoreError, type LeaseRow, type MarkRow } from '../store.ts'
  * | `buried/SESSION`           | the time of the eviction |
  * | `swept/SESSION`            | empty; the presences of this evicted session are deleted |
  * | `master`                   | the leader: the session that may change leases |
- * | `state`                    | whether commits are refused, and the lowest generation |
+ * | `state`                    | the version of this layout, whether commits are refused, and the floors (state.ts) |
  * | `sealing`                  | the key that seals tokens |
  * | `dated`                    | a timestamp, to detect that etcd is never compacted |
  *
@@ -40,6 +43,8 @@ export class Keys {
   readonly dated: string
   readonly spent: string
   readonly raisers: string
+  readonly setters: string
+  readonly imported: string
 
   constructor(prefix: string) {
     this.marks = `${prefix}marks/`
@@ -56,6 +61,8 @@ export class Keys {
     this.dated = `${prefix}dated`
     this.spent = `${prefix}spent/`
     this.raisers = `${prefix}raisers/`
+    this.setters = `${prefix}setters/`
+    this.imported = `${prefix}imported/`
   }
 
   /** The key prefix of a scope's presences. A session name follows it. */
@@ -92,6 +99,11 @@ export function beyond(value: bigint): string {
   return `${digits(value)}~`
 }
 
+/** Checks that the value of `key` begins with `number`. */
+export function is(key: string, number: bigint): Comparison[] {
+  return [isAbove(key, digits(number)), isBelow(key, beyond(number))]
+}
+
 export function numberIn(value: string): bigint {
   if (!NUMBER.test(value)) throw damaged('token or session number')
   return BigInt(`0x${value.slice(0, DIGITS)}`)
@@ -109,18 +121,18 @@ export function writeRaiser(token: Token, by: string): string {
   return `${digits(token)} ${by}`
 }
 
-/** Ignores a `raiser` that belongs to an earlier mark. */
+/** Ignores those of `raisers` that belong to an earlier mark. */
 export function readMark(
   scope: string,
   value: string,
-  raiser: string | undefined,
+  raisers: readonly (string | undefined)[],
   floor: Token | undefined,
 ): MarkRow {
   const mark = atLeast(tokenIn(value), floor)
   const raisedAt = Number(value.slice(DIGITS + 1))
   if (Number.isNaN(raisedAt)) throw damaged(`mark for ${scope}`)
-  const isRaiser = raiser !== undefined && tokenIn(raiser) === mark
-  return { scope, mark, raisedAt, raisedBy: isRaiser ? raiser.slice(DIGITS + 1) : undefined }
+  const raiser = raisers.find((each) => each !== undefined && tokenIn(each) === mark)
+  return { scope, mark, raisedAt, raisedBy: raiser?.slice(DIGITS + 1) }
 }
 
 /** The effective mark. */
@@ -148,28 +160,7 @@ export function readLease(scope: string, value: string): LeaseRow {
   return { scope, token: tokenIn(value), ...rest }
 }
 
-/** Whether the store is halted, and the lowest token that it accepts. */
-export interface State {
-  /** Why commits are refused. */
-  readonly halted?: string
-  readonly floor?: Token
-}
-
-export function writeState({ halted, floor }: State): string {
-  return JSON.stringify({ halted, floor: floor === undefined ? undefined : digits(floor) })
-}
-
-const StoredState = z.object({ halted: z.string().optional(), floor: z.string().optional() })
-
-export function readState(value: string): State {
-  const { halted, floor } = parse(StoredState, value, 'state')
-  return {
-    ...(halted !== undefined && { halted }),
-    ...(floor !== undefined && { floor: tokenIn(floor) }),
-  }
-}
-
-function parse<T>(schema: z.ZodType<T>, json: string, what: string): T {
+export function parse<T>(schema: z.ZodType<T>, json: string, what: string): T {
   try {
     return schema.parse(JSON.parse(json))
   } catch {

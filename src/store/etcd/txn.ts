@@ -81,6 +81,11 @@ export function unchanged(key: Text, revision: bigint): Comparison {
   return { key: bytes(key), target: Of.MOD, result: Is.EQUAL, targetUnion }
 }
 
+/** Checks that no key in `folder` was modified after `revision`. With 0, that the folder is empty. */
+export function noneSince(folder: string, revision: bigint): Comparison {
+  return { ...unchanged(folder, revision + 1n), result: Is.LESS, rangeEnd: endOf(folder) }
+}
+
 // A comparison of values is false if the key does not exist.
 export function equals(key: Text, value: Text): Comparison {
   return compareValue(key, Is.EQUAL, value)
@@ -133,7 +138,7 @@ export function text(bytes: Uint8Array): string {
 }
 
 /** The first key after all keys with `prefix`. UTF-8 has no byte 0xFF, so the increment never carries. */
-export function endOf(prefix: string): Uint8Array {
+export function endOf(prefix: Text): Uint8Array {
   const end = Buffer.from(prefix)
   end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1)
   return end

@@ -1,5 +1,4 @@
-import type { Txn } from './link.ts'
-import type { TxnResponse } from './etcd_pb.ts'
+import type { Send } from './link.ts'
 import { splitMeasured, type Keys } from './records.ts'
 import {
   bytes,
@@ -17,8 +16,6 @@ import {
   unchanged,
   type Op,
 } from './txn.ts'
-
-type Send = (request: Txn) => Promise<TxnResponse>
 
 const DAY_MS = 86_400_000
 /** etcd visits the rest of a range for each page, so pages are large. */

@@ -1,5 +1,7 @@
 import pg from 'pg'
 import { FIRST_ISSUED, joinToken, MAX_PART } from '../../base/token.ts'
+import { FLOOR_TAG } from '../maintenance.ts'
+import { IS_PRUNED, isGrantSql, PRUNED_VERSION, recordGrants } from './maintenance-schema.ts'
 import { SESSION_CHANNEL } from './channels.ts'
 
 const LAST_TOKEN = joinToken(MAX_PART, MAX_PART)
@@ -50,6 +52,7 @@ DECLARE
   was numeric;       -- the mark before the raise
   becomes numeric;   -- and after it
   since numeric;     -- the oldest token that is under way here
+  pruned numeric;    -- the issue floor, once it is read
   spent boolean;
   raiser text;       -- who has raised the mark, if this raise does it
   raised json[];
@@ -71,9 +74,13 @@ BEGIN
     PERFORM set_config('client_min_messages', 'warning', true);
   END IF;
 
-  -- A halt or resume waits for the commits that have begun.
+  -- A halt, a resume and a rise of the issue floor wait for the commits that have begun.
   LOCK TABLE ${s}.fence IN ROW SHARE MODE;
   IF c ? 'opens' THEN
+    -- An older proxy checks the version only when it connects.
+    IF strpos(c->>'opens', '${FLOOR_TAG}') = 0 AND EXISTS (SELECT FROM ${s}.issue_floor WHERE one) THEN
+      RAISE EXCEPTION '${IS_PRUNED}';
+    END IF;
     INSERT INTO ${s}.sessions (session, number, about)
       SELECT me, n, c->>'opens' FROM ${s}.fence WHERE halted IS NULL;
   ELSE
@@ -116,6 +123,7 @@ BEGIN
   SELECT * INTO fence FROM ${s}.fence;
 
   IF c ? 'steps' THEN
+    <<steps>>
     FOR step IN
       SELECT * FROM jsonb_to_recordset(c->'steps') AS s (
         scope text, does text, place integer, token numeric, oldest numeric, rises boolean, spender text, who text,
@@ -147,6 +155,16 @@ BEGIN
           PERFORM FROM ${s}.leases WHERE scope = step.scope AND id = step.lease AND token = was;
           becomes := CASE WHEN FOUND THEN was ELSE coalesce(was + 1, ${FIRST_ISSUED}) END;
         END IF;
+        IF old.scope IS NULL AND fence.version >= ${PRUNED_VERSION} THEN
+          IF pruned IS NULL THEN SELECT token INTO pruned FROM ${s}.issue_floor WHERE one; END IF;
+          IF step.lease IS NOT NULL THEN
+            becomes := greatest(becomes, pruned + 1);
+          ELSIF pruned >= coalesce(was, 0) AND (becomes <= pruned OR NOT step.rises) THEN
+            was := CASE WHEN becomes <= pruned THEN pruned + 1 END;
+            raised[step.place + 1] := json_build_array(was::text, was::text, false, false);
+            CONTINUE steps;
+          END IF;
+        END IF;
         -- After a loss of marks, what is recorded may rise to the lowest mark, which counted before.
         raiser := CASE WHEN becomes IS DISTINCT FROM was THEN step.who END;
         EXIT WHEN old.scope IS NOT NULL OR becomes < was OR becomes > ${LAST_TOKEN}
@@ -168,6 +186,9 @@ BEGIN
 
       spent := false;
       IF old.mark < becomes THEN
+        IF ${isGrantSql('old.raised_by')} AND NOT ${isGrantSql('raiser')} THEN
+          ${recordGrants(s, 'VALUES (step.scope, old.mark)')};
+        END IF;
         UPDATE ${s}.marks SET mark = becomes, raised_at = now(), spent_by = step.spender, raised_by = raiser
           WHERE scope = step.scope;
       ELSIF old.spent_by IS NOT NULL THEN

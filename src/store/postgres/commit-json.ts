@@ -33,7 +33,7 @@ export function readResponse(
   }
 }
 
-function readToken(text: string | null): Token | undefined {
+export function readToken(text: string | null): Token | undefined {
   return text === null ? undefined : (BigInt(text) as Token)
 }
 

@@ -1,7 +1,7 @@
 import type pg from 'pg'
 import { toStoreError } from './errors.ts'
 import { loginAtAny } from './login.ts'
-import { prepareSession, query } from './session.ts'
+import { installAdditions, prepareSession, query } from './session.ts'
 import { readEndpoints, type PostgresSettings } from './settings.ts'
 import type { UpgradeGate } from './upgrade.ts'
 import { StoreError } from '../store.ts'
@@ -11,6 +11,7 @@ const SILENCE_MS = 1_250
 /** The most that the distance to the server adds to the time limit of a query. */
 const MAX_ALLOWANCE_MS = 1_000
 const MAX_ATTEMPTS = 8
+const INSTALL_MS = 5_000
 
 interface Link {
   readonly client: pg.Client
@@ -59,7 +60,17 @@ export class Connection {
     values: unknown[],
     limitMs: number,
   ): Promise<Row[]> {
-    return this.#inTurn((link) => this.#query<Row>(link, text, values, limitMs))
+    return this.#inTurn((link) =>
+      this.#within(link, limitMs, query<Row>(link.client, text, values)),
+    )
+  }
+
+  /** Installs all that the schema lacks. Rejects with a `StoreError`. */
+  installAdditions(): Promise<void> {
+    const { schema } = this.#settings
+    return this.#inTurn((link) =>
+      this.#within(link, INSTALL_MS, installAdditions(link.client, schema)),
+    )
   }
 
   /** Connects without a query. Rejects with a `StoreError`. */
@@ -83,19 +94,14 @@ export class Connection {
     return result
   }
 
-  async #query<Row extends pg.QueryResultRow>(
-    link: Link,
-    text: string,
-    values: unknown[],
-    limitMs: number,
-  ): Promise<Row[]> {
+  async #within<T>(link: Link, limitMs: number, pending: Promise<T>): Promise<T> {
     let timer: NodeJS.Timeout | undefined
     const late = new Promise<never>((_, reject) => {
       const waitMs = limitMs + Math.min(Math.round(2 * link.roundTripMs), MAX_ALLOWANCE_MS)
       timer = setTimeout(() => reject(new Error(`no response within ${limitMs} ms`)), waitMs)
     })
     try {
-      return await Promise.race([query<Row>(link.client, text, values), late])
+      return await Promise.race([pending, late])
     } catch (error) {
       this.#drop(link)
       throw toStoreError(error)

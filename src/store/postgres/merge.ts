@@ -6,6 +6,7 @@
 import { randomInt } from 'node:crypto'
 import pg from 'pg'
 import { SESSION_CHANNEL } from './channels.ts'
+import { copyIssueFloor, prepareCopy } from './merge-floor.ts'
 import { RETIRED_VERSION } from './schema.ts'
 import { hasTable, installAdditions, query, readFence } from './session.ts'
 
@@ -96,22 +97,26 @@ export class Merge {
          WHERE $1::text IS NULL OR scope > $1 ORDER BY scope LIMIT ${PAGE}`,
         [after],
       )
-      if (rows.length === 0) return count
+      if (rows.length === 0) break
       // Locks the marks in the same order as a commit does.
-      await transaction(target, () =>
-        query(
+      await transaction(target, async () => {
+        const isUnpruned = await prepareCopy(target, this.#schema, jsonArray(rows))
+        await query(
           target,
           `INSERT INTO ${s}.marks AS m
-           SELECT * FROM json_populate_recordset(NULL::${s}.marks, $1) ORDER BY scope COLLATE "C"
+           SELECT * FROM json_populate_recordset(NULL::${s}.marks, $1) r WHERE ${isUnpruned}
+           ORDER BY scope COLLATE "C"
            ON CONFLICT (scope) DO UPDATE SET mark = excluded.mark, spent_by = excluded.spent_by,
              raised_at = excluded.raised_at, raised_by = excluded.raised_by
            WHERE (m.mark, m.spent_by IS NOT NULL) < (excluded.mark, excluded.spent_by IS NOT NULL)`,
           [jsonArray(rows)],
-        ),
-      )
+        )
+      })
       count += rows.length
       after = rows.at(-1)?.scope
     }
+    await copyIssueFloor(this.#source, target, this.#schema)
+    return count
   }
 
   /** Copies the sealing key, the leases, the floor and a halt, and records the merge. */

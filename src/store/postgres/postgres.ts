@@ -5,6 +5,7 @@ import {
   StoreError,
   type Commit,
   type Committed,
+  type ImportedKey,
   type LeaseRow,
   type MarkRow,
   type Notice,
@@ -16,11 +17,12 @@ import { cachedCount } from '../cached-count.ts'
 import { Channels } from './channels.ts'
 import { readResponse, writeCommit, type CommitResponse } from './commit-json.ts'
 import { Connection } from './connection.ts'
+import { PostgresMaintenance } from './maintenance.ts'
 import { MERGED } from './merge.ts'
 import { SCHEMA_REVISION } from './schema.ts'
 import { ImportedSeals } from './seals.ts'
 import type { PostgresSettings } from './settings.ts'
-import { decode, encode } from './text.ts'
+import { decode, encode, ms } from './text.ts'
 import { UpgradeGate } from './upgrade.ts'
 
 /** Well below the session TTL. */
@@ -46,6 +48,7 @@ export function openPostgres(settings: PostgresSettings, events: StoreEvents): S
 class PostgresStore implements SharedStore {
   readonly maxRaises = 100
   readonly count = cachedCount(() => this.#count())
+  readonly maintenance: PostgresMaintenance
   readonly #events: StoreEvents
   /** The quoted schema name. */
   readonly #schema: string
@@ -74,6 +77,7 @@ class PostgresStore implements SharedStore {
     this.#gate = new UpgradeGate(settings, (message) => this.#warn(message))
     this.#commits = new Connection(settings, this.#gate, (client) => this.#checkStandbys(client))
     this.#reader = new Connection(settings, this.#gate, (client) => this.#subscribe(client))
+    this.maintenance = new PostgresMaintenance(this.#reader, settings.schema)
     this.#imported = new ImportedSeals(this.#reader, settings.schema)
   }
 
@@ -161,6 +165,10 @@ class PostgresStore implements SharedStore {
     if (row === undefined) throw new StoreError('PostgreSQL: there is no sealing key')
     await this.#imported.refresh(COMMIT_MS)
     return row.key
+  }
+
+  importKeys(keys: readonly ImportedKey[]): Promise<void> {
+    return this.#imported.add(keys.map((key) => ({ ...key, scope: encode(key.scope) })))
   }
 
   importedKey(scope: string, token: Token): Buffer | undefined {
@@ -313,9 +321,4 @@ class PostgresStore implements SharedStore {
     this.#warned.add(message)
     this.#events.warned(message)
   }
-}
-
-/** SQL for a time in ms since 1970. */
-function ms(column: string): string {
-  return `round(extract(epoch FROM ${column}) * 1000)::text`
 }

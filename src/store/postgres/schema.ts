@@ -1,5 +1,6 @@
 import pg from 'pg'
 import { commitFunction } from './commit-function.ts'
+import { maintenanceSchema } from './maintenance-schema.ts'
 
 /**
  * The version that `postgresSchema` creates. Increase it with every change that all proxies need. The next
@@ -153,7 +154,7 @@ export function postgresRevision(schema: string): string {
 
 /** These must not alter existing tables, so that they wait for neither commits nor backups. */
 function revisedParts(schema: string): string {
-  return commitFunction(schema, SCHEMA_REVISION)
+  return `${maintenanceSchema(pg.escapeIdentifier(schema))}\n${commitFunction(schema, SCHEMA_REVISION)}`
 }
 
 function begin(schema: string): string {

@@ -1,11 +1,13 @@
+import { randomUUID } from 'node:crypto'
 import pg from 'pg'
 import type { Token } from '../../base/token.ts'
+import type { ImportedKey } from '../store.ts'
 import type { Connection } from './connection.ts'
 import { recordOf } from './merge.ts'
 
 const READ_MS = 5_000
 
-/** The table `imported_seals`, kept in memory so that a wrong seal costs no query. Only a merge changes it. */
+/** The table `imported_seals`, kept in memory so that a wrong seal costs no query. Merges and migrations add to it. */
 export class ImportedSeals {
   readonly #connection: Connection
   readonly #schema: string
@@ -20,6 +22,25 @@ export class ImportedSeals {
   keyOf(scope: string, token: Token): Buffer | undefined {
     const row = this.#byScope.get(scope)
     return row?.token === String(token) ? row.key : undefined
+  }
+
+  /** Counts as a merge, so that running replicas read the table at their next `refresh`. */
+  async add(keys: readonly ImportedKey[]): Promise<void> {
+    const s = this.#schema
+    await this.#connection.installAdditions()
+    await this.#connection.query(
+      `WITH seals AS (
+         INSERT INTO ${s}.imported_seals SELECT * FROM unnest($1::text[], $2::numeric[], $3::bytea[])
+         ON CONFLICT (scope) DO UPDATE SET token = excluded.token, key = excluded.key
+       ) INSERT INTO ${s}.sessions VALUES ($4, 0, '{}', 'infinity', true)`,
+      [
+        keys.map(({ scope }) => scope),
+        keys.map(({ token }) => String(token)),
+        keys.map(({ key }) => key),
+        recordOf(randomUUID()),
+      ],
+      READ_MS,
+    )
   }
 
   /** Costs one small query within `limitMs`, unless there was a merge. Rejects with a `StoreError`. */

@@ -1,6 +1,7 @@
 /** Prepares a database session: checks the server, and creates or upgrades the tables. */
 import pg from 'pg'
 import { codeOf, ReadOnlyError } from './errors.ts'
+import { PRUNED_VERSION } from './maintenance-schema.ts'
 import {
   postgresRevision,
   postgresSchema,
@@ -36,7 +37,7 @@ export async function prepareSession(
   if (version === RETIRED_VERSION) {
     throw new StoreError(`the schema ${schema} is retired: ${halted}`)
   }
-  if (version > SCHEMA_VERSION) {
+  if (version > PRUNED_VERSION) {
     throw new StoreError(`a newer version of fencing-proxy has changed the schema ${schema}. Run that version or a newer one`) // prettier-ignore
   }
   if (version < SCHEMA_VERSION) await client.query(postgresSchema(schema))

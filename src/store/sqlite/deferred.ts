@@ -1,5 +1,6 @@
 import { monotonicClock, within } from '../../base/clock.ts'
 import type { Token } from '../../base/token.ts'
+import type { Maintenance } from '../maintenance.ts'
 import {
   DiskError,
   StoreError,
@@ -97,6 +98,12 @@ export class DeferredStore implements EmbeddedStore {
       else
         monotonicClock.after(TRY_AGAIN_MS, () => this.#isClosed || void this.#follow(this.#open()))
     }
+  }
+
+  /** Throws the cause while the store is not open. */
+  get maintenance(): Maintenance {
+    if (this.#store === undefined) throw this.#problem
+    return this.#store.maintenance
   }
 
   listen(notify: () => void): void {

@@ -29,7 +29,7 @@ import {
   isKnownVersion,
   migrate,
   NEW_STORE,
-  SCHEMA_VERSION,
+  PRUNED_VERSION,
 } from './schema.ts'
 
 /**
@@ -290,7 +290,7 @@ function checkFormat(db: Database.Database, path: string): void {
   if (isKnownVersion(Number(schema))) return
   throw new StoreFileError(
     'unknown',
-    `the store ${path} has schema ${String(schema)}, and this program knows schema ${SCHEMA_VERSION}; run the version of fencing-proxy that wrote it, or a newer one`,
+    `the store ${path} has schema ${String(schema)}, and this program knows schema ${PRUNED_VERSION}; run the version of fencing-proxy that wrote it, or a newer one`,
   )
 }
 

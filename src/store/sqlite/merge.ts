@@ -1,6 +1,7 @@
 /** Merges two SQLite stores that have fenced the same API. */
 import type { Database } from 'better-sqlite3'
 import { joinToken, type Token } from '../../base/token.ts'
+import { mergeMarks } from './merge-marks.ts'
 
 /**
  * Adds `source` to `target` in one transaction. Repeating it changes nothing. Both come from `openFile`, so they
@@ -12,14 +13,10 @@ import { joinToken, type Token } from '../../base/token.ts'
  * @returns how many marks were added or raised
  */
 export function mergeStores(target: Database, source: Database): number {
-  /** Runs `change` on the target for each row that `query` finds in the source. Returns the changed rows. */
+  /** Runs `change` on the target for each row that `query` finds in the source. */
   const copy = (query: string, change: string) => {
     const statement = target.prepare(change)
-    let changed = 0
-    for (const row of source.prepare(query).safeIntegers().iterate()) {
-      changed += statement.run(row).changes
-    }
-    return changed
+    for (const row of source.prepare(query).safeIntegers().iterate()) statement.run(row)
   }
 
   return target.transaction(() => {
@@ -33,7 +30,7 @@ export function mergeStores(target: Database, source: Database): number {
     }
     copy('SELECT * FROM left_behind', KEEP_OLDEST_WRITE)
     copy('SELECT about FROM earlier_runs', COPY_RUN)
-    return copy('SELECT * FROM marks', RAISE_MARK)
+    return mergeMarks(target, source).taken
   })()
 }
 
@@ -74,13 +71,6 @@ const COPY_LEASE = `
   SELECT $scope, $id, $generation, $number, $holder, $ttl_ms, $granted_at, $renewed_at, $sealed
   WHERE NOT EXISTS (
     SELECT 1 FROM marks WHERE scope = $scope AND (generation, number) >= ($generation, $number))`
-
-const RAISE_MARK = `
-  INSERT INTO marks (scope, generation, number, raised_at, presence, spent_by, raised_by)
-  VALUES ($scope, $generation, $number, $raised_at, 0, $spent_by, $raised_by)
-  ON CONFLICT (scope) DO UPDATE SET generation = $generation, number = $number,
-    raised_at = $raised_at, spent_by = $spent_by, raised_by = $raised_by
-  WHERE ($generation, $number) > (generation, number)`
 
 const KEEP_OLDEST_WRITE = `
   INSERT INTO left_behind (scope, generation, number) VALUES ($scope, $generation, $number)

@@ -26,7 +26,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
-import { maxSilenceMsOf } from '../migrate.ts'
+import { maxSilenceMsOf } from '../command-session.ts'
 import { backUp } from './backup.ts'
 import {
   AUXILIARY_SUFFIXES,
@@ -43,6 +43,7 @@ import {
   type FileProblem,
 } from './file.ts'
 import { locateStore, openLocated, type StoreLocation } from './location.ts'
+import { mergeMarks } from './merge-marks.ts'
 import { StoreError } from '../store.ts'
 
 export interface Restored {
@@ -202,34 +203,20 @@ const UNFIT: Readonly<Record<FileProblem, string>> = {
   unknown: 'is of a version of fencing-proxy that this one does not know; use that version, or a newer one', // prettier-ignore
 }
 
-/** Raises the marks of `db` to those of the store `from`, and ends all leases. */
+/** Raises the marks and the issue floor of `db` to those of the store `from`, and ends all leases. */
 function takeMarks(db: Database, from: string): { taken: number; kept: number } {
-  db.prepare('ATTACH ? AS other').run(from)
+  const { db: source } = openFile(from, false)
   try {
     return db.transaction(() => {
-      const { changes: taken } = db.prepare(TAKE).run()
-      const kept = db.prepare<[], number>(COUNT_KEPT).pluck().get() ?? 0
       db.exec(END_LEASES)
-      return { taken, kept }
+      return mergeMarks(db, source)
     })()
   } finally {
-    db.exec('DETACH other')
+    closeStore(source)
   }
 }
 
-const END_LEASES = 'DELETE FROM main.leases; DELETE FROM main.sealing_key'
-
-const TAKE = `
-  INSERT INTO main.marks (scope, generation, number, raised_at, presence, spent_by, raised_by)
-    SELECT scope, generation, number, raised_at, presence, spent_by, raised_by
-    FROM other.marks WHERE true
-    ON CONFLICT (scope) DO UPDATE SET generation = excluded.generation, number = excluded.number,
-      raised_at = excluded.raised_at, spent_by = excluded.spent_by, raised_by = excluded.raised_by
-    WHERE (excluded.generation, excluded.number) > (generation, number)`
-
-const COUNT_KEPT = `
-  SELECT count(*) FROM main.marks AS m LEFT JOIN other.marks AS o USING (scope)
-  WHERE o.scope IS NULL OR (m.generation, m.number) > (o.generation, o.number)`
+const END_LEASES = 'DELETE FROM leases; DELETE FROM sealing_key'
 
 /** Merges the marks of a store that has lost its `-wal` into the draft. Returns how many were higher. */
 function salvage(store: string, draft: string): number {

@@ -3,7 +3,9 @@ import type { Database } from 'better-sqlite3'
 
 /** "fenc" */
 export const APPLICATION_ID = 0x66656e63
-export const SCHEMA_VERSION = 6
+const SCHEMA_VERSION = 6
+/** The same tables, with an issue floor. Only the first prune sets it, so that older releases refuse the store. */
+export const PRUNED_VERSION = 7
 
 /** The SQL that upgrades each older version to the next. */
 const MIGRATIONS: Readonly<Record<number, string>> = {
@@ -111,15 +113,29 @@ export const BEGIN_RUN = `
   UPDATE marks SET presence = 0 WHERE presence <> 0;
 `
 
+/**
+ * Tables that older releases ignore. `issue_floor` has one row after the first prune. `last_grants` has the token
+ * of a scope's last lease, if something else has raised the mark since.
+ */
+const ADDITIONS = `
+  CREATE TABLE IF NOT EXISTS issue_floor (generation INTEGER NOT NULL, number INTEGER NOT NULL) STRICT;
+  CREATE TABLE IF NOT EXISTS last_grants (
+    scope TEXT NOT NULL PRIMARY KEY,
+    generation INTEGER NOT NULL,
+    number INTEGER NOT NULL
+  ) STRICT, WITHOUT ROWID;
+`
+
 /** Whether this program can open a store of this version. */
 export function isKnownVersion(version: number): boolean {
-  return version === SCHEMA_VERSION || MIGRATIONS[version] !== undefined
+  return version >= 1 && version <= PRUNED_VERSION
 }
 
 /** Upgrades the store to the current schema. */
 export function migrate(db: Database): void {
   const schema = Number(db.pragma('user_version', { simple: true }))
-  if (schema === SCHEMA_VERSION) return
+  db.exec(ADDITIONS)
+  if (schema >= SCHEMA_VERSION) return
   for (let next = schema; next < SCHEMA_VERSION; next++) db.exec(MIGRATIONS[next] ?? '')
   db.pragma(`user_version = ${SCHEMA_VERSION}`)
 }

@@ -1,5 +1,7 @@
 import type { Worker } from 'node:worker_threads'
 import type { Token } from '../../base/token.ts'
+import type { Maintenance } from '../maintenance.ts'
+import { pages } from '../pages.ts'
 import {
   DiskError,
   StoreError,
@@ -40,6 +42,13 @@ interface Waiting {
  */
 export class SqliteStore implements EmbeddedStore {
   readonly maxRaises = 1000
+  readonly maintenance: Maintenance = {
+    status: async () => ({ ...(await this.#call('floors', undefined)), hasOlderVersion: false }),
+    scan: (prefix) => pages((after) => this.#call('scan', [prefix, after])),
+    unused: (marks) => this.#call('unused', marks),
+    prune: (marks, floor) => this.#call('prune', [marks, floor]),
+    lower: (lowering) => this.#call('lower', lowering),
+  }
   /** The store is new and has no marks. */
   readonly created: boolean
   readonly #importedKeys: Opened['importedKeys']

@@ -1,7 +1,18 @@
 import { parentPort, type MessagePort } from 'node:worker_threads'
 import type { Database } from 'better-sqlite3'
 import { preloadSqliteDriver } from '../../base/sqlite-driver.ts'
-import { FIRST_ISSUED, joinToken, nextToken, splitToken, type Token } from '../../base/token.ts'
+import { highest, joinToken, nextToken, splitToken, type Token } from '../../base/token.ts'
+import {
+  firstToken,
+  GRANT_TAG,
+  impliedMark,
+  isGrant,
+  mayBePruned,
+  type Floors,
+  type Lowering,
+  type ScopeMark,
+  type StoredMark,
+} from '../maintenance.ts'
 import {
   DiskError,
   StoreError,
@@ -13,6 +24,14 @@ import {
 import { backUp } from './backup.ts'
 import { checkpoint, explain, reserveWal, type OpenedFile } from './file.ts'
 import { locateStore, openLocated } from './location.ts'
+import {
+  lowerMark,
+  pruneMarks,
+  readIssueFloor,
+  RECORD_GRANT,
+  scanMarks,
+  unusedMarks,
+} from './maintenance.ts'
 import { readImportedKeys, type ImportedKeys } from './merge.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
@@ -52,6 +71,11 @@ export interface Requests {
   readonly lease: string
   readonly sealingKey: Uint8Array
   readonly count: undefined
+  readonly floors: undefined
+  readonly scan: readonly [prefix: string, after: string | undefined]
+  readonly unused: readonly ScopeMark[]
+  readonly prune: readonly [marks: readonly ScopeMark[], floor: Token]
+  readonly lower: Lowering
 }
 
 export interface Responses {
@@ -62,6 +86,11 @@ export interface Responses {
   readonly lease: LeaseRow | undefined
   readonly sealingKey: Uint8Array
   readonly count: number
+  readonly floors: Floors
+  readonly scan: StoredMark[]
+  readonly unused: ScopeMark[]
+  readonly prune: number
+  readonly lower: boolean
 }
 
 type Call = {
@@ -111,12 +140,14 @@ class Marks {
   /** Earlier runs may have left writes behind. */
   #hasLeftBehind: boolean
   #scopes: number
+  #floors: Floors
   #rowsSinceCheckpoint = 0
 
   constructor({ db, earlier }: OpenedFile) {
     this.#db = db
     this.#hasLeftBehind = earlier.length > 0
     this.#sql = prepare(db)
+    this.#floors = { issueFloor: readIssueFloor(db) }
     this.#scopes = this.#sql.count.get() ?? 0
   }
 
@@ -146,6 +177,16 @@ class Marks {
         return this.#sql.sealingKey.get() ?? payload
       case 'count':
         return this.#scopes
+      case 'floors':
+        return this.#floors
+      case 'scan':
+        return scanMarks(this.#db, ...payload)
+      case 'unused':
+        return unusedMarks(this.#db, payload)
+      case 'prune':
+        return this.#prune(...payload)
+      case 'lower':
+        return lowerMark(this.#db, payload)
       default:
         return method satisfies never
     }
@@ -163,6 +204,14 @@ class Marks {
   close(): void {
     this.#db.prepare('UPDATE run SET complete = 1 WHERE complete = 0').run()
     this.#db.close()
+  }
+
+  #prune(marks: readonly ScopeMark[], floor: Token): number {
+    const deleted = pruneMarks(this.#db, marks, floor)
+    this.#floors = { issueFloor: highest(this.#floors.issueFloor, floor) }
+    this.#scopes -= deleted
+    this.#rowsSinceCheckpoint += deleted + 1
+    return deleted
   }
 
   /** One transaction, with one fsync. If nothing changes, nothing is written. */
@@ -209,6 +258,10 @@ class Marks {
     const lease = typeof to === 'bigint' ? undefined : to
     const token = typeof to === 'bigint' ? to : this.#issue(scope, from, to)
     if (token === undefined) return [undefined, undefined, false, false]
+    if (from === undefined && mayBePruned(token, this.#floors)) {
+      const mark = impliedMark(token, this.#floors)
+      return [mark, mark, false, false]
+    }
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
       return [from, from, false, false]
     }
@@ -222,6 +275,9 @@ class Marks {
         this.#sql.join.run(presence, spender ?? spentBy ?? null, scope)
       }
     } else {
+      if (row?.[4] === 1n && !isGrant(by)) {
+        this.#sql.recordGrant.run({ scope, generation: row[0], number: row[1] })
+      }
       const { generation, number } = splitToken(token)
       this.#sql.rise.run(
         ...[scope, generation, number, Date.now(), presence, spentBy ?? null, by ?? null],
@@ -237,7 +293,7 @@ class Marks {
 
   /** The token of a new lease, or undefined if the scope has used up its tokens. */
   #issue(scope: string, mark: Token | undefined, { id }: LeaseTerms): Token | undefined {
-    if (mark === undefined) return FIRST_ISSUED
+    if (mark === undefined) return firstToken(this.#floors)
     const isIssued = this.#sql.findLease.get(scope, id, ...partsOf(mark)) !== undefined
     return isIssued ? mark : nextToken(mark)
   }
@@ -253,7 +309,13 @@ class Marks {
   }
 }
 
-type MarkColumns = [generation: bigint, number: bigint, presence: bigint, spentBy: string | null]
+type MarkColumns = [
+  generation: bigint,
+  number: bigint,
+  presence: bigint,
+  spentBy: string | null,
+  isGrant: bigint | null,
+]
 type RowColumns = [
   scope: string,
   generation: bigint,
@@ -281,7 +343,8 @@ function prepare(db: Database) {
     count: db.prepare<[], number>('SELECT count(*) FROM marks').pluck(),
     find: db
       .prepare<[string], MarkColumns>(
-        'SELECT generation, number, presence, spent_by FROM marks WHERE scope = ?',
+        `SELECT generation, number, presence, spent_by, instr(raised_by, '${GRANT_TAG}') > 0
+         FROM marks WHERE scope = ?`,
       )
       .raw()
       .safeIntegers(),
@@ -290,6 +353,7 @@ function prepare(db: Database) {
          (scope, generation, number, raised_at, presence, spent_by, raised_by)
        VALUES (?, ?, ?, ?, ?, ?, ?)`,
     ),
+    recordGrant: db.prepare<[object]>(RECORD_GRANT),
     join: db.prepare<[bigint, string | null, string]>(
       'UPDATE marks SET presence = ?, spent_by = ? WHERE scope = ?',
     ),

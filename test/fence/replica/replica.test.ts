@@ -149,7 +149,7 @@ describe('commits', () => {
     await replica.raise(raise('a', token('1')))
     const told = commits.map(({ tells }) => tells && (JSON.parse(tells) as unknown))
     assert.deepEqual(told, [
-      { sessionTtlMs: 0, silenceMs: 70, names: { route: 'digest' } },
+      { sessionTtlMs: 0, silenceMs: 70, knowsIssueFloor: true, names: { route: 'digest' } },
       undefined,
     ])
   })

@@ -197,12 +197,12 @@ describe('an SQLite store does not open, and says why', () => {
   })
 
   test('if its schema is newer, or none that ever was', async () => {
-    for (const schema of [7, 0]) {
+    for (const schema of [8, 0]) {
       const path = newPath()
       await makeStore(path)
       withDatabase(path, (db) => db.pragma(`user_version = ${schema}`))
       await refuses(path, [
-        new RegExp(`has schema ${schema}, and this program knows schema 6`),
+        new RegExp(`has schema ${schema}, and this program knows schema 7`),
         /run the version of fencing-proxy/,
       ])
     }

@@ -5,7 +5,8 @@ import path from 'node:path'
 import { after, before, describe, test } from 'node:test'
 import pg from 'pg'
 import type { PostgresSettings } from '../../../../src/store/postgres/settings.ts'
-import { postgresSchema, SCHEMA_VERSION } from '../../../../src/store/postgres/schema.ts'
+import { PRUNED_VERSION } from '../../../../src/store/postgres/maintenance-schema.ts'
+import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
 import { joinToken } from '../../../../src/base/token.ts'
 import { selfSigned } from '../../../support/certificate.ts'
 import { temporaryFolder, until } from '../../../support/harness.ts'
@@ -173,7 +174,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const settings = newSettings()
     const a = await join(t, settings)
     await a.raise('/jobs/1', token('5'))
-    await server.sql(`UPDATE ${settings.schema}.fence SET version = ${SCHEMA_VERSION + 1}`)
+    await server.sql(`UPDATE ${settings.schema}.fence SET version = ${PRUNED_VERSION + 1}`)
     assert.match(await refusal(opening(settings, t)), /newer version of fencing-proxy/)
     await server.sql(`UPDATE ${settings.schema}.fence SET version = 0; DROP FUNCTION ${settings.schema}.commit`) // prettier-ignore
     const b = await join(t, settings)

@@ -1,0 +1,45 @@
+/** For commands that open the store of a proxy themselves. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { DATA, type Config } from '../config/config.ts'
+import { INSTALLED_DATA, STORE_FILE } from '../config/volume.ts'
+import { openShared } from '../store/open.ts'
+import { locateStore } from '../store/sqlite/location.ts'
+import { SqliteStore } from '../store/sqlite/sqlite.ts'
+import { StoreError, type Store, type StoreEvents } from '../store/store.ts'
+
+/** Uses the data directory of the image and the systemd unit, if the default one does not exist. */
+export function withInstalledData(config: Config): Config {
+  if (config.data !== DATA || existsSync(DATA) || !existsSync(INSTALLED_DATA)) return config
+  const { store } = config
+  const isInData = store.type === 'sqlite' && store.path === join(DATA, STORE_FILE)
+  const path = join(INSTALLED_DATA, STORE_FILE)
+  return { ...config, data: INSTALLED_DATA, store: isInData ? { ...store, path } : store }
+}
+
+/** Failures reach the command as rejections, so only warnings need reporting. */
+export function warningsTo(warned: (message: string) => void): StoreEvents {
+  return { warned, failed: () => undefined, died: () => undefined }
+}
+
+/** Never creates an SQLite store. Rejects with a `StoreError`. */
+export async function withStore<T>(
+  config: Config['store'],
+  warn: (message: string) => void,
+  use: (store: Store) => Promise<T>,
+): Promise<T> {
+  if (config.type === 'sqlite') {
+    const { path, root } = locateStore(config.path)
+    if (root === undefined && !existsSync(path)) {
+      throw new StoreError(`there is no store ${path}. Name it with --data DIR, or --config FILE`)
+    }
+  }
+  const store = await (config.type === 'sqlite'
+    ? SqliteStore.open({ path: config.path, create: false }, warningsTo(warn))
+    : openShared(config, warningsTo(warn)))
+  try {
+    return await use(store)
+  } finally {
+    await store.close()
+  }
+}

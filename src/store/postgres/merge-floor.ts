@@ -1,0 +1,75 @@
+/** The part of a merge (merge.ts) that concerns pruning. Every step can be repeated. */
+import pg from 'pg'
+import { OLDER_VERSION, SCAN_PAGE, UNKNOWN_HOLDER } from '../maintenance.ts'
+import { pages } from '../pages.ts'
+import { StoreError } from '../store.ts'
+import { isGrantSql, recordGrants } from './maintenance-schema.ts'
+import { hasTable, installAdditions, query } from './session.ts'
+
+/**
+ * Prepares the copy of the marks in `json`, in its transaction. Records each grant that may lose against another
+ * kind of mark. Returns the SQL condition for those rows `r` that the target cannot have pruned.
+ */
+export async function prepareCopy(
+  target: pg.Client,
+  schema: string,
+  json: string,
+): Promise<string> {
+  if (!(await hasTable(target, schema, 'issue_floor'))) return 'true'
+  const s = pg.escapeIdentifier(schema)
+  const [ours, theirs] = [isGrantSql('m.raised_by'), isGrantSql('r.raised_by')]
+  await query(target, `LOCK TABLE ${s}.fence IN ROW SHARE MODE`)
+  // Locks every existing mark, so that none is pruned before the copy.
+  const grants = `WITH locked AS MATERIALIZED (
+      SELECT scope, CASE WHEN ${ours} = ${theirs} THEN NULL WHEN ${ours} THEN m.mark ELSE r.mark END AS token
+      FROM ${s}.marks m JOIN json_populate_recordset(NULL::${s}.marks, $1) r USING (scope)
+      ORDER BY scope FOR UPDATE OF m
+    ) SELECT * FROM locked WHERE token IS NOT NULL`
+  await query(target, recordGrants(s, grants), [json])
+  return `NOT EXISTS (SELECT FROM ${s}.issue_floor WHERE token >= r.mark)
+    OR EXISTS (SELECT FROM ${s}.marks WHERE scope = r.scope)`
+}
+
+/**
+ * Copies the last grants and the issue floor, after the marks. Where the source may have pruned a higher mark
+ * than the target has, the target's mark rises above the floor.
+ */
+export async function copyIssueFloor(
+  source: pg.Client,
+  target: pg.Client,
+  schema: string,
+): Promise<void> {
+  if (!(await hasTable(source, schema, 'issue_floor'))) return
+  const s = pg.escapeIdentifier(schema)
+  const [{ floor, grants } = {}] = await query<Partial<Record<'floor' | 'grants', string | null>>>(
+    source,
+    `SELECT (SELECT token::text FROM ${s}.issue_floor) AS floor,
+       (SELECT json_agg(g)::text FROM ${s}.last_grants g) AS grants`,
+  )
+  if (floor === null && grants === null) return
+  await installAdditions(target, schema)
+  const rows = `SELECT * FROM json_populate_recordset(NULL::${s}.last_grants, $1)`
+  await query(target, recordGrants(s, rows), [grants])
+  if (floor === null) return
+
+  const refused = await query(target, `SELECT WHERE ${s}.prune('{}', '{}', $1) IS NULL`, [floor])
+  if (refused.length > 0) throw new StoreError(OLDER_VERSION)
+  const low = `SELECT scope FROM ${s}.marks WHERE mark <= $1 AND ($2::text IS NULL OR scope > $2)
+    ORDER BY scope LIMIT ${SCAN_PAGE}`
+  for await (const page of pages((after) =>
+    query<{ scope: string }>(target, low, [floor, after]),
+  )) {
+    const pruned = await query<{ scope: string }>(
+      source,
+      `SELECT scope FROM unnest($1::text[]) AS t (scope)
+       WHERE NOT EXISTS (SELECT FROM ${s}.marks WHERE scope = t.scope)`,
+      [page.map(({ scope }) => scope)],
+    )
+    await query(
+      target,
+      `UPDATE ${s}.marks SET mark = $1::numeric + 1, raised_at = now(), raised_by = $2, spent_by = NULL
+       WHERE scope = ANY ($3) AND mark <= $1`,
+      [floor, UNKNOWN_HOLDER, pruned.map(({ scope }) => scope)],
+    )
+  }
+}

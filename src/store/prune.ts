@@ -1,0 +1,96 @@
+/** Deletes the marks of finished scopes, while proxies use the store. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatToken, highest, MAX_PART, splitToken, type Token } from '../base/token.ts'
+import { OLDER_VERSION, PRUNE_BATCH, type Maintenance, type StoredMark } from './maintenance.ts'
+import { batches } from './pages.ts'
+import { StoreError } from './store.ts'
+
+export interface PruneRequest {
+  readonly prefix: string
+  /** How long ago the mark must have last risen. The wall clock only selects marks: pruning any is safe. */
+  readonly unusedForMs: number
+  readonly dryRun: boolean
+}
+
+/** The totals so far. All values are JSON. A dry run reports what a real one would. */
+export interface PruneProgress {
+  readonly scanned: number
+  readonly pruned: number
+  readonly kept: {
+    /** Not known to be issued by a lease. */
+    readonly external: number
+    readonly recent: number
+    /** With a lease or a presence. */
+    readonly inUse: number
+  }
+  /** Null until a store's first mark is pruned. */
+  readonly issueFloor: string | null
+}
+
+export const FIRST_PRUNE =
+  'this store was never pruned. Once a mark is deleted, older releases of fencing-proxy refuse the store, so you cannot roll back'
+
+export const NEEDS_LEASES =
+  'leases are off, so the tokens are external. Only marks that leases issued can be pruned, because the proxy cannot make another source continue above a deleted mark'
+
+/**
+ * Yields before the first change, after each transaction, and at the end. The caller may stop at any of these.
+ * Rejects with a `StoreError`.
+ */
+export async function* prune(
+  store: Maintenance,
+  { prefix, unusedForMs, dryRun }: PruneRequest,
+): AsyncGenerator<PruneProgress> {
+  const status = await store.status()
+  if (status.hasOlderVersion) throw new StoreError(OLDER_VERSION)
+  const raisedBefore = Date.now() - unusedForMs
+  const kept = { external: 0, recent: 0, inUse: 0 }
+  let pruned = 0
+  let floor: Token | undefined = status.issueFloor
+  const progress = (): PruneProgress => ({
+    scanned: pruned + kept.external + kept.recent + kept.inUse,
+    pruned,
+    kept: { ...kept },
+    issueFloor: floor === undefined ? null : formatToken(floor),
+  })
+  yield progress()
+
+  const pause = pacer()
+  for await (const page of store.scan(prefix)) {
+    const issued = page.filter(isIssued)
+    const old = issued.filter(({ raisedAt }) => raisedAt <= raisedBefore)
+    kept.external += page.length - issued.length
+    kept.recent += issued.length - old.length
+    for (const batch of batches(old, PRUNE_BATCH)) {
+      const unused = await store.unused(batch)
+      floor = highest(floor, ...unused.map(({ mark }) => mark))
+      let deleted = unused.length
+      if (!dryRun && deleted > 0 && floor !== undefined) deleted = await store.prune(unused, floor)
+      pruned += deleted
+      kept.inUse += batch.length - deleted
+      yield progress()
+      await pause()
+    }
+    if (old.length > 0) continue
+    yield progress()
+    await pause()
+  }
+}
+
+function isIssued({ mark, lastGrant, raisedBy }: StoredMark): boolean {
+  // Only a wrong token leads into the last generation. As the floor, it could leave new scopes without tokens.
+  if (lastGrant === undefined || splitToken(mark).generation === MAX_PART) return false
+  // `fencing-proxy release` ends a lease by raising the mark by one.
+  return mark === lastGrant || (mark === lastGrant + 1n && raisedBy?.startsWith('{"by":') === true)
+}
+
+const MAX_PAUSE_MS = 500
+
+/** Each pause lasts as long as the work before it, which leaves a busy store to the writes half of the time. */
+function pacer(): () => Promise<void> {
+  let since = performance.now()
+  return async () => {
+    await sleep(Math.min(performance.now() - since, MAX_PAUSE_MS))
+    since = performance.now()
+  }
+}
