@@ -60,7 +60,8 @@ export class Overrides {
     by,
   }: OverrideRequest): Promise<Raised | Problem> {
     const { fence, leases, scopes } = this.#dependencies
-    const scope = scopes.find(named)
+    // A lease can lack a route: after a reload, or with `any-lease-name`.
+    const scope = scopes.find(named) ?? (leases?.find(named) === undefined ? undefined : named)
     if (scope === undefined) {
       return { title: 'There is no such scope', status: 400, detail: scopes.explain(named) }
     }

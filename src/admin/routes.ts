@@ -1,13 +1,16 @@
 /** The routes of the admin port and the admin socket, without the probes (see `probes.ts`). */
-import { createServer, type RequestListener } from 'node:http'
+import { createServer, type IncomingMessage, type RequestListener } from 'node:http'
 import fastify, {
   type FastifyInstance,
   type FastifyReply,
   type FastifyRequest,
   type onRequestHookHandler,
 } from 'fastify'
+import { LEGACY_HINTS } from '../base/legacy.ts'
 import { capitalized } from '../base/text.ts'
-import { HistoryError, type HistoryEvent } from '../telemetry/history/history.ts'
+import { formatToken, parseToken } from '../base/token.ts'
+import { acceptJson, schemaError } from '../http/json-api.ts'
+import { HistoryError } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import { StoreError } from '../store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
@@ -15,11 +18,23 @@ import { createBackup } from './backup.ts'
 import type { OverrideRequest } from './overrides.ts'
 import type { AdminListeners } from './listeners.ts'
 import { isLocalRequest } from './loopback.ts'
+import { rowOf } from './queries/compose.ts'
 import type { Marks } from './queries/marks.ts'
 import { overviewOf } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
 import { Scopes, type ListQuery } from './queries/scopes.ts'
+import {
+  HISTORY,
+  LIST,
+  PLAIN_GET,
+  RAISE,
+  RELEASE,
+  RELOAD,
+  inexactNumberIn,
+  timeOf,
+  type HistoryFilter,
+} from './schemas.ts'
 import type { Problem } from './views.ts'
 
 /**
@@ -38,6 +53,8 @@ export async function createRoutes(
     logger: false,
     bodyLimit: 32 * 1024,
     routerOptions: { maxParamLength: 8192 },
+    ajv: { customOptions: { removeAdditional: false } },
+    schemaErrorFormatter: schemaError,
     // This server does not listen. `AdminListeners` passes the requests in.
     serverFactory: (handler) => {
       listener = handler
@@ -46,14 +63,21 @@ export async function createRoutes(
   })
   const scopes = new Scopes({ marks, local, others, settlingMs: () => replica.settlingMs })
   setErrorHandler(app, log)
+  acceptJson(app)
+  app.addHook('preValidation', ({ body }, _reply, done) => done(inexactNumberIn(body)))
 
   app.addHook('onRequest', (_request, reply, done) => {
     reply.headers({ ...PAGE_HEADERS, 'Cache-Control': 'no-store' })
     done()
   })
+  const isHere = (req: IncomingMessage) => listeners.isFromSocket(req) || isLocalRequest(req)
   const onlyHere: onRequestHookHandler = ({ raw }, reply, done) => {
-    if (listeners.isFromSocket(raw) || isLocalRequest(raw)) done()
+    if (isHere(raw)) done()
     else void refuse(reply, ONLY_HERE)
+  }
+  const hereOrLegacy: onRequestHookHandler = ({ raw }, reply, done) => {
+    if (isHere(raw) || dependencies.config().legacy.includes('remote-scopes')) done()
+    else void refuse(reply, { ...ONLY_HERE, hint: LEGACY_HINTS['remote-scopes'] })
   }
   const onlySocket: onRequestHookHandler = ({ raw }, reply, done) => {
     if (listeners.isFromSocket(raw)) done()
@@ -75,26 +99,27 @@ export async function createRoutes(
 
   // For this machine.
 
-  app.get('/overview', { onRequest: onlyHere }, (request) =>
+  app.get('/overview', { onRequest: onlyHere, schema: PLAIN_GET }, (request) =>
     withLimit(request, () => overviewOf({ ...dependencies, scopes, marks })),
   )
 
   app.get<{ Querystring: ListQuery }>(
     '/scopes',
-    { onRequest: onlyHere, schema: { querystring: LIST } },
+    { onRequest: hereOrLegacy, schema: LIST },
     (request) => withLimit(request, () => scopes.list(request.query)),
   )
 
   // The scope may be percent-encoded or not, and may lack its leading slash.
   app.get<{ Params: { '*': string } }>(
     '/scopes/*',
-    { onRequest: onlyHere },
+    { onRequest: hereOrLegacy, schema: PLAIN_GET },
     async (request, reply) => {
       const named = request.params['*']
       const { views, trouble } = await withLimit(request, () =>
         scopes.view([named, `/${named}`], SHOWN_ENTRIES),
       )
-      if (views[0] !== undefined) return views[0]
+      // Other hosts get no history and no client addresses.
+      if (views[0] !== undefined) return isHere(request.raw) ? views[0] : rowOf(views[0])
       if (trouble !== undefined) throw new StoreError(trouble)
       const meant = leasable.meant(named)
       const hint = meant === undefined || meant === named ? '' : ` Perhaps ${meant} is meant.`
@@ -102,21 +127,22 @@ export async function createRoutes(
         title: 'No such scope',
         status: 404,
         detail: `No mark is recorded for this scope.${hint}`,
+        scope: named,
       })
     },
   )
 
   app.get<{ Querystring: HistoryFilter }>(
     '/history',
-    { onRequest: onlyHere, schema: { querystring: HISTORY } },
+    { onRequest: onlyHere, schema: HISTORY },
     (request) => {
       const { event, since, before, ...query } = request.query
       return withLimit(request, () =>
         scopes.history({
           ...query,
           ...(event !== undefined && { events: event }),
-          ...(since !== undefined && { since: Date.parse(since) }),
-          ...(before !== undefined && { before: Date.parse(before) }),
+          ...(since !== undefined && { since: timeOf('since', since) }),
+          ...(before !== undefined && { before: timeOf('before', before) }),
         }),
       )
     },
@@ -134,18 +160,24 @@ export async function createRoutes(
   }
   app.post<{ Body: OverrideRequest }>(
     '/release',
-    { onRequest: onlySocket, schema: { body: bodyOf('scope', 'by') } },
-    ({ body: { scope, lease, by } }, reply) => override({ scope, lease, by }, reply),
+    { onRequest: onlySocket, schema: RELEASE },
+    ({ body }, reply) => override(body, reply),
   )
   app.post<{ Body: OverrideRequest }>(
     '/raise',
-    { onRequest: onlySocket, schema: { body: bodyOf('scope', 'token', 'by') } },
-    ({ body }, reply) => override(body, reply),
+    { onRequest: onlySocket, schema: RAISE },
+    ({ body }, reply) => {
+      const { max } = dependencies.config().token
+      if (max === undefined || (parseToken(body.token ?? '') ?? max) <= max)
+        return override(body, reply)
+      const detail = `token.max is ${formatToken(max)}, so no owner could write again. Nothing was changed.`
+      return refuse(reply, { title: 'The token is above token.max', status: 400, detail })
+    },
   )
-  app.post('/reload', { onRequest: onlySocket }, (_request, reply) =>
+  app.post('/reload', { onRequest: onlySocket, schema: RELOAD }, (_request, reply) =>
     dependencies.reload === undefined ? refuse(reply, NO_RELOAD) : dependencies.reload(),
   )
-  app.get('/backup', { onRequest: onlySocket }, async (_request, reply) => {
+  app.get('/backup', { onRequest: onlySocket, schema: PLAIN_GET }, async (_request, reply) => {
     if (!isEmbedded(store)) return refuse(reply, SHARED_STORE)
     const { size, content } = await createBackup(store, dependencies.config().data)
     return reply.type('application/vnd.sqlite3').header('Content-Length', size).send(content)
@@ -156,7 +188,7 @@ export async function createRoutes(
   app.setNotFoundHandler(async ({ method, url, raw }, reply) => {
     const file = page.get(url.replace(/\?.*/, ''))
     if (file === undefined || (method !== 'GET' && method !== 'HEAD')) return refuse(reply, NO_PATH)
-    if (!listeners.isFromSocket(raw) && !isLocalRequest(raw)) return refuse(reply, ONLY_HERE)
+    if (!isHere(raw)) return refuse(reply, ONLY_HERE)
     return reply.headers(PAGE_HEADERS).type(file.type).send(file.content)
   })
 
@@ -202,58 +234,7 @@ const TITLES: Readonly<Record<number, string>> & { readonly 400: string } = {
   503: 'The store is unavailable',
 }
 
-// Request schemas.
-
 const SHOWN_ENTRIES = 200
-
-const TEXT = { type: 'string', maxLength: 4096 } as const
-
-const LIST = {
-  type: 'object',
-  additionalProperties: false,
-  properties: {
-    prefix: { ...TEXT, default: '' },
-    q: TEXT,
-    waiting: { type: 'boolean', default: false },
-    held: { type: 'boolean', default: false },
-    after: TEXT,
-    limit: { type: 'integer', minimum: 1, maximum: 1000, default: 100 },
-  },
-} as const
-
-interface HistoryFilter {
-  readonly scope?: string
-  readonly event?: readonly HistoryEvent[]
-  readonly text?: string
-  readonly since?: string
-  readonly before?: string
-  readonly limit: number
-}
-
-const HISTORY = {
-  type: 'object',
-  additionalProperties: false,
-  properties: {
-    scope: TEXT,
-    // Each event costs a separate query.
-    event: { type: 'array', items: { type: 'string' }, uniqueItems: true, maxItems: 32 },
-    text: TEXT,
-    since: { type: 'string', format: 'date-time' },
-    before: { type: 'string', format: 'date-time' },
-    limit: { type: 'integer', minimum: 1, maximum: 1000, default: 200 },
-  },
-} as const
-
-function bodyOf(...required: readonly (keyof OverrideRequest)[]) {
-  const properties = {
-    scope: { ...TEXT, minLength: 1 },
-    token: { type: 'string', maxLength: 64 },
-    lease: { type: 'string', maxLength: 64 },
-    // Stored with the mark, where space is limited.
-    by: { type: 'string', maxLength: 128, pattern: '^\\P{C}+$' },
-  }
-  return { type: 'object', additionalProperties: false, required, properties }
-}
 
 // Refusals.
 

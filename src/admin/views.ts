@@ -157,4 +157,17 @@ export interface Problem {
   readonly title: string
   readonly status: number
   readonly detail: string
+  /** The scope that was not found, as the request named it. */
+  readonly scope?: string
+  /** Names the value of `legacy` that an older program needs. */
+  readonly hint?: string
+}
+
+/** `GET /healthz` and `GET /readyz`. */
+export interface Health {
+  readonly status: string
+  /** Why the proxy currently refuses some requests, if it does. */
+  readonly trouble?: string | undefined
+  /** Why the store cannot be reached. */
+  readonly reason?: string | undefined
 }

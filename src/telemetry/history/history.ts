@@ -28,38 +28,41 @@ export class HistoryError extends Error {
 }
 
 /** The names are those of the log's events. `write` stands for accepted writes. */
-export type HistoryEvent =
-  | 'started'
-  | 'stopped'
-  | 'reloaded'
+export const HISTORY_EVENTS = [
+  'started',
+  'stopped',
+  'reloaded',
   /** Writes of the owner that got an upstream response. */
-  | 'write'
+  'write',
   /** The scope has its first mark, or a newer one. */
-  | 'takeover'
-  | 'lease_granted'
-  | 'lease_expired'
-  | 'lease_released'
-  | 'lease_abandoned'
+  'takeover',
+  'lease_granted',
+  'lease_expired',
+  'lease_released',
+  'lease_abandoned',
   /** A client requested a lease that another client holds. */
-  | 'lease_refused'
-  | 'stale_write'
-  | 'unissued_write'
+  'lease_refused',
+  'stale_write',
+  'unissued_write',
   /** Refused for another reason, which is `result`. */
-  | 'write_refused'
+  'write_refused',
   /** Waited at the barrier for too long. */
-  | 'barrier_timeout'
-  | 'superseded'
-  | 'outcome_unknown'
+  'barrier_timeout',
+  'superseded',
+  'outcome_unknown',
   /** Manual overrides. */
-  | 'released_by_hand'
-  | 'raised_by_hand'
+  'released_by_hand',
+  'raised_by_hand',
   /**
    * Events were dropped by the rate limit, or because the disk failed. `count` is their number. `result` is their
    * type, unless there were several.
    */
-  | 'left_out'
+  'left_out',
   /** A write took longer than its route's `settle`. */
-  | 'settle_too_short'
+  'settle_too_short',
+] as const
+
+export type HistoryEvent = (typeof HISTORY_EVENTS)[number]
 
 export interface NewEvent {
   readonly event: HistoryEvent

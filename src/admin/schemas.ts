@@ -1,0 +1,72 @@
+/** The requests of the admin API. docs/reference/openapi.yaml is generated from them, and from `views.ts`. */
+import { invalid, NO_INPUT, objectSchema } from '../http/json-api.ts'
+import { HISTORY_EVENTS, type HistoryEvent } from '../telemetry/history/history.ts'
+
+const text = (description: string, maxLength = 4096) => ({ type: 'string', maxLength, description })
+const flag = (description: string) => ({ type: 'boolean', default: false, description })
+const time = (description: string) => ({ type: 'string', format: 'date-time', description })
+const LIMIT = { type: 'integer', minimum: 1, maximum: 1000 }
+
+export const PLAIN_GET = { querystring: NO_INPUT }
+
+export const LIST = {
+  querystring: objectSchema({
+    prefix: { ...text('Only scopes that begin with this text.'), default: '' },
+    q: text('A part of the name of a scope or a holder.'),
+    waiting: flag('Only scopes in which a client waits.'),
+    held: flag('Only scopes with a lease.'),
+    after: text('The `next` of the previous page.'),
+    limit: { ...LIMIT, default: 100 },
+  }),
+}
+
+export const HISTORY = {
+  querystring: objectSchema({
+    scope: text('Only entries of this scope.'),
+    // Each event costs a separate query.
+    event: { type: 'array', items: { type: 'string', enum: HISTORY_EVENTS }, uniqueItems: true },
+    text: text('A part of a scope, holder, client name or address, in any letter case.'),
+    since: time('Only entries that end at this time or later.'),
+    before: time('Only entries that begin before this time.'),
+    limit: { ...LIMIT, default: 200 },
+  }),
+}
+
+export interface HistoryFilter {
+  readonly scope?: string
+  readonly event?: readonly HistoryEvent[]
+  readonly text?: string
+  readonly since?: string
+  readonly before?: string
+  readonly limit: number
+}
+
+const OVERRIDE = {
+  scope: { ...text('The scope, exactly as it is listed.'), minLength: 1 },
+  lease: text("Refuses the request if the scope's lease has another token than this.", 64),
+  // Stored with the mark, where space is limited.
+  by: { ...text("The operator's name, for the history.", 128), pattern: '^\\P{C}+$' },
+}
+
+export const RELEASE = { querystring: NO_INPUT, body: objectSchema(OVERRIDE, ['scope', 'by']) }
+
+export const RAISE = {
+  querystring: NO_INPUT,
+  body: objectSchema({ ...OVERRIDE, token: text('The new mark.', 64) }, ['scope', 'token', 'by']),
+}
+
+export const RELOAD = { querystring: NO_INPUT, body: NO_INPUT }
+
+/** Throws for the few times that the format `date-time` allows and `Date` does not, such as leap seconds. */
+export function timeOf(key: string, value: string): number {
+  const ms = Date.parse(value)
+  if (Number.isNaN(ms)) throw invalid(`${key} must be a time such as 2026-01-31T12:00:00Z`)
+  return ms
+}
+
+/** The validator turns numbers into text. But the token 1.10 has become 1.1 by then, and a large one is rounded. */
+export function inexactNumberIn(body: unknown): Error | undefined {
+  const isInexact = (value: unknown) => typeof value === 'number' && !Number.isSafeInteger(value)
+  const [key] = Object.entries(body ?? {}).find(([, value]) => isInexact(value)) ?? []
+  return key === undefined ? undefined : invalid(`${key} must be a string, in quotes`)
+}

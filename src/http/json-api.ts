@@ -1,0 +1,96 @@
+/** How the lease API and the admin API read requests. They honour each input, or refuse it by name. */
+import type { FastifyInstance, FastifySchemaValidationError } from 'fastify'
+import { encodingOf } from '../base/text-file.ts'
+
+/** The JSON Schema of a body or a query. Unknown keys are errors. */
+export function objectSchema<const P extends Record<string, object>>(
+  properties: P,
+  required: readonly (keyof P & string)[] = [],
+) {
+  return { type: 'object', additionalProperties: false, required, properties } as const
+}
+
+export const NO_INPUT = objectSchema({})
+
+/**
+ * Makes `app` read JSON bodies. A missing or empty body counts as `{}`. Other media types are refused even if
+ * they contain JSON, because any web page can send those without a CORS preflight.
+ */
+export function acceptJson(app: FastifyInstance): void {
+  app.removeAllContentTypeParsers()
+  app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, ({ headers }, bytes, done) => {
+    const body = bytes.length === 0 ? undefined : parseBody(bytes, headers['content-type'] ?? '')
+    if (body instanceof Error) done(body)
+    else done(null, body)
+  })
+  app.addHook('preValidation', (request, _reply, done) => {
+    const { method, headers } = request
+    const isRead = method === 'GET' || method === 'HEAD'
+    const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
+    if (!isRead) request.body ??= {}
+    done(isRead && hasBody ? invalid(`A ${method} takes no body. Use the query`) : undefined)
+  })
+}
+
+/** Returns the value, or an `Error`. */
+function parseBody(bytes: Buffer, contentType: string): unknown {
+  if (!/^application\/json\s*(;|$)/i.test(contentType)) {
+    return invalid('Send it as JSON, with Content-Type: application/json', 415)
+  }
+  const text = decode(bytes, encodingOf(bytes)) ?? decode(bytes, charsetOf(contentType))
+  if (text === undefined) return invalid('The body is not valid UTF-8')
+  try {
+    const value: unknown = JSON.parse(text)
+    const key = repeatedKey(text)
+    return key === undefined ? value : invalid(`The body has ${JSON.stringify(key)} twice`)
+  } catch {
+    return invalid('The body is not JSON')
+  }
+}
+
+function charsetOf(contentType: string): string {
+  return /;\s*charset="?([\w-]+)/i.exec(contentType)?.[1] ?? 'utf-8'
+}
+
+/** Undefined for invalid bytes. Replacing them could give two scopes the same name. */
+function decode(bytes: Buffer, encoding: string): string | undefined {
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes)
+  } catch {
+    return undefined
+  }
+}
+
+/** `JSON.parse` would keep only the last value. No valid body is nested, so depth does not matter. */
+function repeatedKey(json: string): string | undefined {
+  const keys = new Set<string>()
+  for (const [, literal = '', colon] of json.matchAll(/("(?:[^"\\]|\\.)*")\s*(:)?/g)) {
+    if (colon === undefined) continue
+    const key = JSON.parse(literal) as string
+    if (keys.has(key)) return key
+    keys.add(key)
+  }
+  return undefined
+}
+
+/** Fastify passes such an error to the error handler, which responds with its status. */
+export function invalid(message: string, statusCode = 400): Error {
+  return Object.assign(new Error(message), { statusCode })
+}
+
+/** Describes the first schema violation in a request. */
+export function schemaError([first]: FastifySchemaValidationError[], where: string): Error {
+  const { keyword = '', instancePath = '', message = 'is invalid', params = {} } = first ?? {}
+  const whole = where === 'body' ? 'The body' : 'The query'
+  const subject = instancePath === '' ? whole : instancePath.slice(1)
+  const inBody = instancePath === '' ? 'must be a JSON object' : 'must be a string, in quotes'
+  const messages: Readonly<Record<string, string>> = {
+    additionalProperties: `has ${JSON.stringify(params['additionalProperty'])}, which is unknown`,
+    required: `lacks ${JSON.stringify(params['missingProperty'])}`,
+    minLength: 'must not be empty',
+    maxLength: 'is too long',
+    enum: `must be one of ${[params['allowedValues']].flat().join(', ')}`,
+    type: where === 'body' ? inBody : `must be one ${String(params['type'])}`,
+  }
+  return new Error(`${subject} ${messages[keyword] ?? message}`)
+}
