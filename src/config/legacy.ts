@@ -1,12 +1,10 @@
-/** The setting `legacy`. Each value restores one unsafe behaviour of commit 05c7c57. */
+/** The setting `legacy`, and its warnings. */
 import * as z from 'zod'
+import { LEGACY, type Legacy } from '../base/legacy.ts'
 import { choice } from './values.ts'
 
-const VALUES = ['bare-tokens', 'marks-in-errors', 'any-lease-name', 'remote-scopes'] as const
-export type Legacy = (typeof VALUES)[number]
-
-export const legacy = z.array(choice(...VALUES), {
-  error: `must be a list with any of ${VALUES.join(', ')}`,
+export const legacy = z.array(choice(...LEGACY), {
+  error: `must be a list with any of ${LEGACY.join(', ')}`,
 })
 
 const RISKS: Readonly<Record<Legacy, string>> = {
@@ -20,9 +18,4 @@ export function legacyWarnings(values: readonly Legacy[]): string[] {
   return values.map(
     (value) => `legacy has ${value}. ${RISKS[value]} Remove it when no program needs it.`,
   )
-}
-
-/** For the refusal that a program meets if it relies on the old behaviour. */
-export function legacyHint(value: Legacy): string {
-  return `For older programs, the proxy has the setting legacy: [${value}].`
 }

@@ -184,6 +184,11 @@ export class Fence implements PeerHooks {
     return this.#raiseFor(scope, to, by)
   }
 
+  /** For reports only: another replica may have raised the mark since. */
+  cachedMark(scope: string): Token | undefined {
+    return this.#marks.get(scope)?.token
+  }
+
   #raiseFor(scope: string, to: LeaseTerms | Token, by: string): Promise<Granted> {
     return new Promise((resolve, reject) => {
       const grant: PendingGrant = { to, by, resolve, reject }

@@ -6,6 +6,7 @@ import {
   type KeyObject,
 } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
+import { LEGACY_HINTS } from '../base/legacy.ts'
 import { ignoreStoreError, type Store } from '../store/store.ts'
 import { formatToken, parseToken, type Token } from '../base/token.ts'
 import { UnsealedLeases } from './unsealed.ts'
@@ -35,9 +36,10 @@ export function parsePresented(text: string): PresentedToken | undefined {
 export type TokenRejection =
   | {
       readonly verdict: 'unissued'
-      readonly highest: undefined
+      readonly highest: Token | undefined
       /** What the client can do. */
       readonly detail: string
+      readonly hint?: string
     }
   /** The token cannot be verified, because the store is unavailable. */
   | { readonly verdict: 'unavailable' }
@@ -47,6 +49,7 @@ const BARE: TokenRejection = {
   highest: undefined,
   detail:
     'The token is only a number. Nothing was forwarded. Send the complete token of your lease, with the "~" and what follows it.',
+  hint: LEGACY_HINTS['bare-tokens'],
 }
 
 const FOREIGN: TokenRejection = {
@@ -65,10 +68,10 @@ const CACHED_SEALS = 50_000
 type Purpose = 'token' | ReplicaPurpose
 
 /**
- * `relay` signs a relayed lease request; `question` and `answer` sign a peer request and its response.
- * These strings are HMAC inputs, so all versions must agree on them.
+ * `relay` and `credentials` sign a relayed lease request; `question` and `answer` sign a peer request and
+ * its response. These strings are HMAC inputs, so all versions must agree on them.
  */
-type ReplicaPurpose = 'relay' | 'question' | 'answer'
+type ReplicaPurpose = 'relay' | 'credentials' | 'question' | 'answer'
 
 /** Creates and verifies seals, with the key that all replicas share. */
 export class Seals {
@@ -102,7 +105,12 @@ export class Seals {
   /** Resolves to a function that writes a token with its seal. Rejects with a `StoreError`. */
   async sealer(): Promise<(scope: string, token: Token) => string> {
     const key = await this.#fetchKey()
-    return (scope, token) => `${formatToken(token)}~${sealOf(key, scope, token)}`
+    return (scope, token) => {
+      // An imported lease keeps the seal that it was granted with.
+      const imported = this.#store.importedKey?.(scope, token)
+      const seal = sealOf(imported === undefined ? key : createSecretKey(imported), scope, token)
+      return `${formatToken(token)}~${seal}`
+    }
   }
 
   /**

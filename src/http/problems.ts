@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { STATUS_CODES } from 'node:http'
 import { discardBody } from './body.ts'
+import { ownCorsHeaders } from './cors.ts'
 import { formatToken, type Token } from '../base/token.ts'
 
 /**
@@ -65,6 +66,11 @@ export const REFUSALS = {
     title: 'This token was never issued',
     detail:
       'The token is higher than any that was issued for this scope. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token.',
+  },
+  forbidden: {
+    status: 403,
+    title: 'This client may not own this scope',
+    detail: 'Send the key of a client whose scopes cover this one. Nothing was forwarded.',
   },
   incomplete: {
     status: 408,
@@ -178,6 +184,7 @@ const PROBLEMS = {
     title: 'The upstream did not respond in time',
     detail: 'This was a read; it can be tried again.',
   },
+  forbidden: REFUSALS.forbidden,
   'leases-off': {
     status: 404,
     title: 'The lease service is off',
@@ -242,8 +249,12 @@ export interface ResponseDetails {
   readonly scope?: string | undefined
   /** For a write with several scopes: those that caused the refusal. */
   readonly scopes?: readonly string[] | undefined
-  /** The token of the request, never another: a client that reads a newer token could send it. */
+  /** The token of the request. A client that read a newer one could send it, so only `legacy` reveals that. */
   readonly token?: Token | undefined
+  /** The mark, with `legacy: [marks-in-errors]`. */
+  readonly highest?: Token | undefined
+  /** Names the value of `legacy` that an older program needs. */
+  readonly hint?: string | undefined
   /** In seconds. Overrides the default. */
   readonly retryAfter?: number | undefined
 }
@@ -339,7 +350,7 @@ export function problemOf(
 function document(
   name: string,
   entry: Entry,
-  { requestId, detail, status, scope, scopes, token, retryAfter }: ResponseDetails,
+  { requestId, detail, status, scope, scopes, token, highest, hint, retryAfter }: ResponseDetails,
 ): { status: number; headers: string[]; body: string } {
   const body = asciiJson({
     type: typeOf(name),
@@ -350,6 +361,8 @@ function document(
     scope,
     scopes,
     token: token === undefined ? undefined : formatToken(token),
+    highest: highest === undefined ? undefined : formatToken(highest),
+    hint,
   })
   const headers = [
     'Content-Type', 'application/problem+json',
@@ -387,7 +400,7 @@ function write(
 ): void {
   if (res.headersSent || res.destroyed) return
   const { status, headers, body } = document(name, entry, details)
-  headers.push('Content-Length', body.length.toString(), ...fencing)
+  headers.push('Content-Length', body.length.toString(), ...fencing, ...ownCorsHeaders(res))
   discardBody(req, res)
   res.writeHead(status, STATUS_CODES[status] ?? '', headers)
   endWith(res, body)

@@ -1,6 +1,8 @@
+import type { Legacy } from '../base/legacy.ts'
 import type { Log } from '../base/log.ts'
 import type { Seals } from '../fence/seal.ts'
 import type { Clients } from '../http/client.ts'
+import type { Permissions } from '../http/permissions.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
@@ -16,6 +18,9 @@ export interface LeaseEndpointSettings {
   readonly defaultTtlMs: number
   /** How long a request body may take to arrive. */
   readonly clientTimeoutMs: number
+  /** Undefined if everybody may own every scope. */
+  readonly permissions: Permissions | undefined
+  readonly legacy: readonly Legacy[]
 }
 
 export interface LeaseEndpointDependencies {

@@ -1,3 +1,4 @@
+import { isListedPreflight } from '../http/cors.ts'
 import { sendContinue, type Endpoint } from '../http/endpoint.ts'
 import { fail } from '../http/problems.ts'
 import { withoutOrigin } from '../http/target.ts'
@@ -15,8 +16,9 @@ export interface LeaseEndpoint extends Endpoint {
 
 /** Tells clients that ask for a lease at the default path that the service is off. */
 export const LEASES_OFF: Endpoint = {
-  covers: ({ req: { method, url } }) =>
-    (method === 'POST' || method === 'DELETE') && isBelow('/_fencing', url),
+  covers: ({ req: { method, url }, res }) =>
+    (method === 'POST' || method === 'DELETE' || isListedPreflight(res)) &&
+    isBelow('/_fencing', url),
   handle: (_, report) => report.reject('leases-off'),
 }
 

@@ -1,5 +1,6 @@
 import type { LeaseRow } from '../store/store.ts'
 import type { Token } from '../base/token.ts'
+import { hasRetryTag, haveSameRetryTag } from './id.ts'
 
 /**
  * The lease state machine: who holds a scope, who waits for it, and when that changes. Pure functions
@@ -12,10 +13,12 @@ import type { Token } from '../base/token.ts'
 
 /** A request for the lease of a scope. Compared by identity. */
 export interface AcquireRequest {
-  /** The id of the lease, if it is granted. */
+  /** The id of the lease, if it is granted. A replay has the id of the request that it repeats. */
   readonly id: string
   readonly holder: string
   readonly ttlMs: number
+  /** False if the holder gets the token without a seal. Default: true. */
+  readonly sealed?: boolean | undefined
   readonly askedAt: number
   /** Its deadline in the queue. Equals `askedAt` if it does not wait. */
   readonly waitsUntil: number
@@ -30,6 +33,8 @@ export interface Lease {
   readonly ttlMs: number
   /** Its holder was given the token with a seal. */
   readonly sealed: boolean
+  /** It was acquired with a `retrySecret`, and has not been renewed. */
+  readonly isReplayable: boolean
   /** For display only. */
   readonly grantedAt: number
   /** When it expires, unless it is renewed before. */
@@ -67,7 +72,15 @@ type Holding =
       readonly lease: Lease
       readonly from: Token | undefined
     }
-  | { readonly is: 'held'; readonly lease: Lease }
+  /**
+   * A replay waits for older writes too, because an earlier leader may have stopped before they ended.
+   * The lease does not expire meanwhile. A failed replay leaves it alone, because it may be in use.
+   */
+  | {
+      readonly is: 'held'
+      readonly lease: Lease
+      readonly replay?: { readonly to: AcquireRequest; readonly until: number }
+    }
 
 export type Event =
   | { readonly is: 'asked'; readonly request: AcquireRequest }
@@ -88,7 +101,7 @@ export type Event =
   | { readonly is: 'dropped'; readonly id: string }
   /** The client disconnected before the response. */
   | { readonly is: 'left'; readonly request: AcquireRequest }
-  | { readonly is: 'renewed' }
+  | { readonly is: 'renewed'; readonly ttlMs?: number }
   | { readonly is: 'released' }
   /** The lease was granted, but the response did not reach the client. */
   | { readonly is: 'abandoned' }
@@ -106,6 +119,8 @@ export type Effect =
       /** How long it waited for older writes. */
       readonly clearedMs: number
     }
+  /** A replay has restarted the TTL. */
+  | { readonly do: 'restart'; readonly lease: Lease }
   | { readonly do: 'respond'; readonly to: AcquireRequest; readonly response: LeaseResult }
   | { readonly do: 'end'; readonly lease: Lease; readonly why: End }
 
@@ -125,7 +140,7 @@ export type End = 'expired' | 'released' | 'abandoned'
 
 export const FREE: LeaseState = { now: { is: 'free' }, queue: [] }
 
-/** Renewals are stored only for leases with a TTL above this. */
+/** Every renewal is stored for leases with a TTL above this. */
 export const SHORT_MS = 60_000
 
 /** The minimum remaining time of a restored long lease, so that its holder can renew it. */
@@ -144,6 +159,7 @@ export function restored(
   const leftMs = ttlMs <= SHORT_MS ? ttlMs : renewedAt + ttlMs - wallNow
   const lease: Lease = {
     ...{ id, token, holder, ttlMs, sealed },
+    isReplayable: hasRetryTag(id) && renewedAt === grantedAt,
     // The wall clock may have been set back meanwhile.
     grantedAt: now - Math.max(0, wallNow - grantedAt),
     until: now + Math.min(ttlMs, Math.max(MIN_REMAINING_MS, leftMs)),
@@ -171,7 +187,7 @@ export function step(
   limits: Limits,
 ): { state: LeaseState; effects: Effect[] } {
   const effects: Effect[] = []
-  const due = pass(state, now, limits, effects)
+  const due = applyToReplay(pass(state, now, limits, effects), event, now, effects)
   const after = pass(apply(due, event, now, limits, effects), now, limits, effects)
   return { state: after, effects }
 }
@@ -179,9 +195,60 @@ export function step(
 /** When something becomes due without an event, or undefined if nothing will. */
 export function dueAt({ now, queue }: LeaseState): number | undefined {
   const times = queue.map(({ waitsUntil }) => waitsUntil)
-  if (now.is === 'held') times.push(now.lease.until)
+  if (now.is === 'held') times.push((now.replay ?? now.lease).until)
   if (now.is === 'clearing' || (now.is === 'granting' && !now.left)) times.push(now.until)
   return times.length === 0 ? undefined : Math.min(...times)
+}
+
+/** The pending request, or else the lease, that has the same `retrySecret` as the new id `id`. */
+export function originalOf(
+  { now, queue }: LeaseState,
+  id: string,
+): AcquireRequest | Lease | undefined {
+  if (now.is === 'free' || !hasRetryTag(id)) return undefined
+  const current = now.is === 'held' ? (now.replay?.to ?? now.lease) : now.to
+  const candidates = now.is === 'held' && !now.lease.isReplayable ? queue : [current, ...queue]
+  return candidates.find((candidate) => haveSameRetryTag(id, candidate.id))
+}
+
+/** Ends the pending replay of a held lease, if `event` decides it. */
+function applyToReplay(
+  state: LeaseState,
+  event: Event,
+  now: number,
+  effects: Effect[],
+): LeaseState {
+  const { now: holding, queue } = state
+  if (holding.is !== 'held' || holding.replay === undefined) return state
+  const { to } = holding.replay
+  let { lease } = holding
+  if ('id' in event && event.id !== lease.id) return state
+  switch (event.is) {
+    case 'cleared': {
+      // A long lease is stored with a short TTL until its first response.
+      const ttlMs = lease.ttlMs === SHORT_MS ? Math.max(SHORT_MS, to.ttlMs) : lease.ttlMs
+      lease = { ...lease, ttlMs, until: now + ttlMs }
+      effects.push(
+        { do: 'restart', lease },
+        { do: 'respond', to, response: { is: 'granted', lease } },
+      )
+      break
+    }
+    case 'renewed':
+      effects.push({ do: 'respond', to, response: { is: 'held', lease } })
+      break
+    case 'dropped':
+    case 'released':
+    case 'abandoned':
+      effects.push({ do: 'respond', to, response: { is: 'unavailable' } })
+      break
+    case 'left':
+      if (event.request !== to) return state
+      break
+    default:
+      return state
+  }
+  return { now: { is: 'held', lease }, queue }
 }
 
 function apply(
@@ -195,6 +262,15 @@ function apply(
   switch (event.is) {
     case 'asked': {
       const { request } = event
+      const turn = { to: request, until: deadlineOf(request, now, limits) }
+      if (holding.is === 'granting' && holding.to.id === request.id) {
+        // A replay takes over the grant that its first attempt has left.
+        return { now: { is: 'granting', ...turn, left: false }, queue }
+      }
+      if (holding.is === 'held' && holding.lease.id === request.id) {
+        effects.push({ do: 'clear', lease: holding.lease })
+        return { now: { ...holding, replay: turn }, queue }
+      }
       if (holding.is === 'free' || request.waitsUntil > now) {
         // Nobody waits for a free scope, and `pass` grants it to the first in the queue.
         if (queue.length < Math.max(limits.maxWaiting, holding.is === 'free' ? 1 : 0)) {
@@ -212,9 +288,9 @@ function apply(
     }
     case 'granted': {
       if (holding.is !== 'granting' || holding.to.id !== event.id) return state
-      const { id, holder, ttlMs } = holding.to
+      const { id, holder, ttlMs, sealed = true } = holding.to
       const lease: Lease = {
-        ...{ id, holder, ttlMs, token: event.token, sealed: true },
+        ...{ id, holder, ttlMs, token: event.token, sealed, isReplayable: hasRetryTag(id) },
         ...{ grantedAt: now, until: now + ttlMs },
       }
       if (holding.left) {
@@ -261,7 +337,8 @@ function apply(
       return { now: holding, queue: queue.filter((request) => request !== event.request) }
     case 'renewed': {
       if (holding.is !== 'held') throw new Error('only a lease that is held can be renewed')
-      const lease = { ...holding.lease, until: now + holding.lease.ttlMs }
+      const { ttlMs = holding.lease.ttlMs } = event
+      const lease = { ...holding.lease, ttlMs, until: now + ttlMs, isReplayable: false }
       return { now: { is: 'held', lease }, queue }
     }
     case 'released':
@@ -279,7 +356,11 @@ function apply(
 /** Applies what is due by `now`: expires the lease, grants a free scope, and times out requests. */
 function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[]): LeaseState {
   let { now: holding, queue } = state
-  if (holding.is === 'held' && holding.lease.until <= now) {
+  if (holding.is === 'held' && holding.replay !== undefined && holding.replay.until <= now) {
+    effects.push({ do: 'respond', to: holding.replay.to, response: { is: 'busy' } })
+    holding = { is: 'held', lease: holding.lease }
+  }
+  if (holding.is === 'held' && holding.replay === undefined && holding.lease.until <= now) {
     effects.push({ do: 'end', lease: holding.lease, why: 'expired' })
     holding = { is: 'free' }
   }
@@ -298,12 +379,7 @@ function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[])
   const [next, ...rest] = queue
   if (holding.is === 'free' && next !== undefined) {
     effects.push({ do: 'grant', to: next })
-    const until = Math.max(
-      next.waitsUntil,
-      next.askedAt + limits.takeoverTimeoutMs,
-      now + limits.commitTimeoutMs,
-    )
-    holding = { is: 'granting', to: next, until, left: false }
+    holding = { is: 'granting', to: next, until: deadlineOf(next, now, limits), left: false }
     queue = rest
   }
   if (queue.some(({ waitsUntil }) => waitsUntil <= now)) {
@@ -313,6 +389,11 @@ function pass(state: LeaseState, now: number, limits: Limits, effects: Effect[])
     queue = queue.filter(({ waitsUntil }) => waitsUntil > now)
   }
   return { now: holding, queue }
+}
+
+/** When a request fails, if its turn comes at `now`. */
+function deadlineOf({ waitsUntil, askedAt }: AcquireRequest, now: number, limits: Limits): number {
+  return Math.max(waitsUntil, askedAt + limits.takeoverTimeoutMs, now + limits.commitTimeoutMs)
 }
 
 function leaseOf(holding: Holding): Lease | undefined {

@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto'
 import type { Clock } from '../base/clock.ts'
 import type { Fence, Granted } from '../fence/fence.ts'
 import type { Barrier } from '../fence/barrier.ts'
@@ -7,10 +6,12 @@ import type { Replica } from '../fence/replica/replica.ts'
 import { Write, type WaitResult } from '../fence/write.ts'
 import { ignoreStoreError, StoreError, type LeaseRow } from '../store/store.ts'
 import { nextToken, type Token } from '../base/token.ts'
+import { newLeaseId } from './id.ts'
 import {
   FREE,
   SHORT_MS,
   dueAt,
+  originalOf,
   restored,
   step,
   type LeaseResult,
@@ -36,6 +37,17 @@ export interface LeaseEvents {
     clearedMs: number,
   ): void
   ended(scope: string, lease: Lease, why: End, heldMs: number): void
+}
+
+export interface AcquireTerms extends Omit<AcquireRequest, 'id' | 'askedAt' | 'waitsUntil'> {
+  readonly waitMs: number
+  /** A request with the same secret is a replay. It gets the same lease, until that is renewed. */
+  readonly retrySecret?: string | undefined
+}
+
+export interface Held {
+  readonly scope: string
+  readonly lease: Lease
 }
 
 export interface Acquiring {
@@ -68,10 +80,10 @@ interface Entry {
 
 /**
  * The leader's in-memory table of leases. A client gets its lease only after the grant is durable and
- * all older writes of the scope have ended. A release is durable before it is confirmed.
+ * all older writes of the scope have ended. A release or a new TTL is durable before it is confirmed.
  *
  * No response waits for any other change to be stored:
- * - Renewals of short leases are not stored at all. The next leader restarts their TTL.
+ * - Renewals of short leases are stored only if they end a `retrySecret`. The next leader restarts the TTL.
  * - A long lease is stored with a short TTL until the response, so an undelivered one expires soon.
  * - An expiry is stored afterwards. A crash in between revives the lease for a while. That delays other
  *   clients, but lets no stale write through.
@@ -86,8 +98,8 @@ export class Leases implements Leader {
   readonly #scopes = new Map<string, Entry>()
   /** The scopes that are held, by the id of their lease. */
   readonly #byId = new Map<string, string>()
-  /** Requests that have no response yet. */
-  readonly #responses = new Map<AcquireRequest, (response: LeaseResult) => void>()
+  /** Requests that have no response yet, each with the clients that wait for it. */
+  readonly #responses = new Map<AcquireRequest, Set<(response: LeaseResult) => void>>()
   /** The placeholder write with which each pending grant waits at the barrier, by lease id. */
   readonly #clearing = new Map<string, Write>()
   /** Defined once the leases are being read, or are known. */
@@ -164,36 +176,66 @@ export class Leases implements Leader {
   }
 
   /** Requests the lease of `scope`. The response may take the longer of `waitMs` and `takeoverTimeoutMs`. */
-  acquire(
-    scope: string,
-    terms: Pick<AcquireRequest, 'holder' | 'ttlMs' | 'requestId' | 'traceId'> & { waitMs: number },
-  ): Acquiring {
-    const { holder, ttlMs, waitMs, requestId, traceId } = terms
-    const askedAt = this.#clock.now()
-    const id = randomBytes(18).toString('base64url')
-    const waitsUntil = askedAt + waitMs
-    const request: AcquireRequest = { id, holder, ttlMs, askedAt, waitsUntil, requestId, traceId }
-    const response = new Promise<LeaseResult>((resolve) => this.#responses.set(request, resolve))
+  acquire(scope: string, terms: AcquireTerms): Acquiring {
+    const now = this.#clock.now()
+    const request = this.#requestOf(scope, terms, now)
+    const clients = this.#responses.get(request) ?? new Set()
+    this.#responses.set(request, clients)
+    let respond: (response: LeaseResult) => void
+    const response = new Promise<LeaseResult>((resolve) => clients.add((respond = resolve)))
     if (this.#stopped) this.#respond(request, { is: 'unavailable' })
-    else this.#apply(scope, { is: 'asked', request })
+    else if (clients.size === 1) this.#apply(scope, { is: 'asked', request }, now)
     return {
       response,
       leave: () => {
-        if (this.#responses.has(request)) this.#apply(scope, { is: 'left', request })
+        if (!this.#responses.has(request) || !clients.delete(respond) || clients.size > 0) return
+        this.#apply(scope, { is: 'left', request })
         this.#responses.delete(request)
       },
     }
   }
 
+  /** A replay shares the request that it repeats while that is pending, and otherwise takes its id. */
+  #requestOf(scope: string, terms: AcquireTerms, now: number): AcquireRequest {
+    const { holder, ttlMs, sealed, waitMs, retrySecret, requestId, traceId } = terms
+    const id = newLeaseId(retrySecret)
+    const attempt = { askedAt: now, waitsUntil: now + waitMs, requestId, traceId }
+    // An expired lease cannot be replayed.
+    this.#findAt(scope, now)
+    const original = originalOf(this.#scopes.get(scope)?.state ?? FREE, id)
+    if (original === undefined || 'token' in original) {
+      return { id: original?.id ?? id, holder, ttlMs, sealed, ...attempt }
+    }
+    return this.#responses.has(original) ? original : { ...original, ...attempt }
+  }
+
   /** Restarts the TTL of a lease. Returns undefined if the lease has ended or never existed. */
-  renew(id: string): { scope: string; lease: Lease } | undefined {
+  renew(id: string): Held | undefined {
+    return this.#renew(id, { is: 'renewed' })
+  }
+
+  /**
+   * Renews a lease with a new TTL. That is durable first: the next leader would otherwise end the lease
+   * earlier than its holder expects. Rejects with a `StoreError`; either TTL may then be stored.
+   */
+  async renewFor(id: string, ttlMs: number): Promise<Held | undefined> {
+    const held = this.renew(id)
+    if (held === undefined || held.lease.ttlMs === ttlMs) return held
+    await this.#replica.keep(this.#rowOf(held.scope, { ...held.lease, ttlMs }))
+    this.#assertLeading()
+    return this.#renew(id, { is: 'renewed', ttlMs })
+  }
+
+  #renew(id: string, renewal: Extract<Event, { is: 'renewed' }>): Held | undefined {
     const now = this.#clock.now()
-    const scope = this.#scopeOf(id, now)
-    if (scope === undefined) return undefined
-    this.#apply(scope, { is: 'renewed' }, now)
+    const before = this.findById(id, now)
+    if (before === undefined) return undefined
+    const { scope } = before
+    this.#apply(scope, renewal, now)
     const lease = this.#findAt(scope, now)
     if (lease === undefined) return undefined
-    this.#record(scope, lease)
+    // This also stores a shortened TTL again, which a concurrent renewal may have overwritten.
+    if (before.lease.ttlMs > SHORT_MS || before.lease.isReplayable) this.#record(scope, lease)
     return { scope, lease }
   }
 
@@ -202,11 +244,8 @@ export class Leases implements Leader {
    * never existed. If it rejects with a `StoreError`, the lease stays active.
    */
   async release(id: string): Promise<boolean> {
-    const asked = this.#clock.now()
-    const scope = this.#scopeOf(id, asked)
-    const lease = scope === undefined ? undefined : this.#findAt(scope, asked)
-    if (scope === undefined || lease === undefined) return false
-    return this.#end(scope, lease)
+    const held = this.findById(id)
+    return held !== undefined && this.#end(held.scope, held.lease)
   }
 
   /**
@@ -230,21 +269,37 @@ export class Leases implements Leader {
     return { granted, lease }
   }
 
-  async #end(scope: string, { id, token }: Lease): Promise<boolean> {
-    await this.#replica.forget(scope, token)
-    // The store ignores the deletion if this replica is no longer the leader.
-    if (!this.#replica.isLeading) throw new StoreError('this replica is no longer the leader')
+  async #end(scope: string, lease: Lease): Promise<boolean> {
+    await this.#replica.forget(scope, lease.token)
+    this.#assertLeading()
     const now = this.#clock.now()
-    if (this.#scopeOf(id, now) === undefined) return false
+    const held = this.findById(lease.id, now)
+    if (held === undefined) return false
+    // A renewal in the meantime may have stored the lease again.
+    if (held.lease !== lease) this.#replica.forget(scope, lease.token).catch(ignoreStoreError)
     this.#apply(scope, { is: 'released' }, now)
     return true
+  }
+
+  /** The store ignores changes to leases if this replica is no longer the leader. */
+  #assertLeading(): void {
+    if (!this.#replica.isLeading) throw new StoreError('this replica is no longer the leader')
   }
 
   /** Ends a lease at once, because its response did not reach the client. */
   abandon(id: string): void {
     const now = this.#clock.now()
-    const scope = this.#scopeOf(id, now)
-    if (scope !== undefined) this.#apply(scope, { is: 'abandoned' }, now)
+    const held = this.findById(id, now)
+    if (held !== undefined) this.#apply(held.scope, { is: 'abandoned' }, now)
+  }
+
+  /** Returns undefined if the lease is over at `now`, or never existed. */
+  findById(id: string, now = this.#clock.now()): Held | undefined {
+    const scope = this.#byId.get(id)
+    if (scope === undefined) return undefined
+    // `#findAt` ends the lease if that is due.
+    const lease = this.#findAt(scope, now)
+    return lease?.id === id ? { scope, lease } : undefined
   }
 
   /** The current lease of `scope`. */
@@ -309,13 +364,6 @@ export class Leases implements Leader {
     for (const write of this.#clearing.values()) this.#barrier.leave(write)
   }
 
-  /** The scope of a lease, or undefined if the lease is over at `now`. */
-  #scopeOf(id: string, now: number): string | undefined {
-    const scope = this.#byId.get(id)
-    // `#findAt` ends the lease if that is due.
-    return scope !== undefined && this.#findAt(scope, now)?.id === id ? scope : undefined
-  }
-
   /**
    * Applies an event to a scope. If the event depends on a lookup, pass the `now` of that lookup:
    * the lease could expire between two readings of the clock.
@@ -344,12 +392,16 @@ export class Leases implements Leader {
         void this.#grant(scope, effect.to)
         return
       case 'clear':
-        void this.#clear(scope, effect.lease)
+        // The wait of an earlier replay may still go on.
+        if (!this.#clearing.has(effect.lease.id)) void this.#clear(scope, effect.lease)
+        return
+      case 'restart':
+        if (effect.lease.ttlMs > SHORT_MS) this.#record(scope, effect.lease)
         return
       case 'begin': {
         const { lease, request, from, clearedMs } = effect
         this.#byId.set(lease.id, scope)
-        this.#record(scope, lease)
+        if (lease.ttlMs > SHORT_MS) this.#record(scope, lease)
         this.#events.granted(scope, lease, request, from, clearedMs)
         return
       }
@@ -362,10 +414,8 @@ export class Leases implements Leader {
         const write = this.#clearing.get(lease.id)
         if (write !== undefined) this.#barrier.leave(write)
         this.#events.ended(scope, lease, why, this.#clock.now() - lease.grantedAt)
-        // The store reports a failure itself. The next grant of the scope replaces the lease. A renewal
-        // of a long lease may have been recorded after its release.
-        if (why !== 'released' || lease.ttlMs > SHORT_MS)
-          this.#replica.forget(scope, lease.token).catch(ignoreStoreError)
+        // The store reports a failure itself. The next grant of the scope replaces the lease.
+        if (why !== 'released') this.#replica.forget(scope, lease.token).catch(ignoreStoreError)
         return
       }
       default:
@@ -374,11 +424,25 @@ export class Leases implements Leader {
   }
 
   async #grant(scope: string, to: AcquireRequest): Promise<void> {
-    const { id, holder, requestId, traceId } = to
+    const { id, holder, sealed = true, requestId, traceId } = to
     const ttlMs = Math.min(to.ttlMs, SHORT_MS)
     const by = JSON.stringify({ holder, requestId, traceId })
     try {
       const { token, from } = await this.#fence.grant(scope, { id, holder, ttlMs }, by)
+      if (!sealed) {
+        // A store takes every new lease as sealed.
+        const now = Date.now()
+        await this.#replica.keep({
+          scope,
+          id,
+          token,
+          holder,
+          ttlMs,
+          sealed,
+          grantedAt: now,
+          renewedAt: now,
+        })
+      }
       this.#apply(scope, { is: 'granted', id, token, from })
     } catch (error) {
       ignoreStoreError(error)
@@ -386,13 +450,17 @@ export class Leases implements Leader {
     }
   }
 
-  /** Stores the renewal time of a long lease, in the background. */
-  #record(scope: string, { id, token, holder, ttlMs, sealed, grantedAt }: Lease): void {
-    if (ttlMs <= SHORT_MS) return
+  /** Stores a lease whose TTL has just begun, in the background. */
+  #record(scope: string, lease: Lease): void {
+    this.#replica.keep(this.#rowOf(scope, lease)).catch(ignoreStoreError)
+  }
+
+  #rowOf(scope: string, lease: Lease): LeaseRow {
+    const { id, token, holder, ttlMs, sealed, isReplayable, grantedAt } = lease
     const renewedAt = Date.now()
-    const since = Math.round(renewedAt - (this.#clock.now() - grantedAt))
-    const row = { scope, id, token, holder, ttlMs, grantedAt: since, renewedAt, sealed }
-    this.#replica.keep(row).catch(ignoreStoreError)
+    // Equal times tell the next leader that the lease has not been renewed.
+    const ageMs = isReplayable ? 0 : Math.max(1, Math.round(this.#clock.now() - grantedAt))
+    return { scope, id, token, holder, ttlMs, grantedAt: renewedAt - ageMs, renewedAt, sealed }
   }
 
   /** Waits at the barrier as the first write of the new owner would, but sends nothing. */
@@ -421,7 +489,7 @@ export class Leases implements Leader {
   }
 
   #respond(to: AcquireRequest, response: LeaseResult): void {
-    this.#responses.get(to)?.(response)
+    for (const respond of this.#responses.get(to) ?? []) respond(response)
     this.#responses.delete(to)
   }
 

@@ -1,6 +1,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { ServerTls } from '../http/net/certificate.ts'
 import { ReplicaAgent } from '../http/net/replica-agent.ts'
+import type { Credentials } from '../http/permissions.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { Seals } from '../fence/seal.ts'
@@ -12,6 +13,11 @@ import type { Seals } from '../fence/seal.ts'
  */
 export const RELAYED = 'fencing-relayed'
 
+/** The client's credentials as JSON, encoded and signed in the same way. The leader checks them. */
+const CREDENTIALS = 'fencing-relayed-credentials'
+
+type Purpose = 'relay' | 'credentials'
+
 /** Does not apply to an acquire, which may wait in the queue. */
 const RESPONSE_TIMEOUT_MS = 10_000
 
@@ -21,10 +27,12 @@ const LEADER_CHECK_MS = 250
 /** The headers copied from the leader's response. This replica adds the rest. */
 const RESPONSE_HEADERS = ['content-type', 'location', 'retry-after'] as const
 
-/** The holder's name and the body of an acquire. */
-export interface RelayRequest {
-  readonly holder: string
-  readonly body: object
+/** What the leader cannot see of the client. */
+export interface RelayedClient {
+  /** For an acquire. */
+  readonly holder?: string
+  /** For an acquire or a lookup. */
+  readonly credentials?: Credentials
 }
 
 export interface Relayed {
@@ -52,26 +60,30 @@ export class Relay {
   }
 
   /** The holder's name in a relayed acquire, if the signature is valid. Rejects with a `StoreError`. */
-  async holderOf(request: FastifyRequest): Promise<string | undefined> {
-    const [, name, proof] = /^([\w-]+)~([\w-]+)$/.exec(String(request.headers[RELAYED])) ?? []
-    if (name === undefined || proof === undefined) return undefined
-    const isProven = await this.#seals.isProven(proof, signedValues(request, name, request.body))
-    return isProven ? Buffer.from(name, 'base64url').toString() : undefined
+  holderOf(request: FastifyRequest): Promise<string | undefined> {
+    return this.#verify(request, RELAYED, 'relay')
+  }
+
+  /** The client's credentials in a relayed request; none without a valid signature. Rejects likewise. */
+  async credentialsOf(request: FastifyRequest): Promise<Credentials> {
+    const json = await this.#verify(request, CREDENTIALS, 'credentials')
+    return json === undefined ? {} : (JSON.parse(json) as Credentials)
   }
 
   /**
-   * Relays a request, without retries. `acquire` is set for an acquire. Returns undefined if there is no
-   * leader, or if the leader is unreachable or is replaced before it responds. Rejects with a
-   * `StoreError` if the request cannot be signed.
+   * Relays a request, without retries. Returns undefined if there is no leader, or if the leader is
+   * unreachable or is replaced before it responds. Rejects with a `StoreError` if the request cannot be signed.
    */
   async pass(
     request: FastifyRequest,
     reply: FastifyReply,
-    acquire?: RelayRequest,
+    { holder, credentials }: RelayedClient,
   ): Promise<Relayed | undefined> {
-    const { id, method, url, headers } = request
+    const { id, method, url, headers, body } = request
     if (headers[RELAYED] !== undefined) return undefined
-    const relayed = acquire === undefined ? 'yes' : await this.#sign(request, acquire)
+    const relayed = holder === undefined ? 'yes' : await this.#sign(request, holder, 'relay')
+    const signed =
+      credentials && (await this.#sign(request, JSON.stringify(credentials), 'credentials'))
     const address = this.#replica.leaderAddress
     if (address === undefined) return undefined
     const controller = new AbortController()
@@ -89,9 +101,10 @@ export class Relay {
           'Content-Type': 'application/json',
           traceparent: headers['traceparent'],
           [RELAYED]: relayed,
+          [CREDENTIALS]: signed,
         },
-        body: acquire === undefined ? null : JSON.stringify(acquire.body),
-        headersTimeout: acquire === undefined ? RESPONSE_TIMEOUT_MS : 0,
+        body: body === undefined ? null : JSON.stringify(body),
+        headersTimeout: holder === undefined ? RESPONSE_TIMEOUT_MS : 0,
         signal: controller.signal,
       })
       // A lease may exist now. Read on even if the client disconnects, so that it can be released.
@@ -124,10 +137,22 @@ export class Relay {
     }
   }
 
-  /** Returns the value of the `RELAYED` header for an acquire. */
-  async #sign(request: FastifyRequest, { holder, body }: RelayRequest): Promise<string> {
-    const name = Buffer.from(holder).toString('base64url')
-    return `${name}~${await this.#seals.prove(signedValues(request, name, body))}`
+  /** Returns a header value with `text` and its signature. */
+  async #sign(request: FastifyRequest, text: string, purpose: Purpose): Promise<string> {
+    const encoded = Buffer.from(text).toString('base64url')
+    return `${encoded}~${await this.#seals.prove(signedValues(request, encoded), purpose)}`
+  }
+
+  /** Returns the text that `#sign` has put into a header. */
+  async #verify(
+    request: FastifyRequest,
+    header: string,
+    purpose: Purpose,
+  ): Promise<string | undefined> {
+    const [, encoded, proof] = /^([\w-]+)~([\w-]+)$/.exec(String(request.headers[header])) ?? []
+    if (encoded === undefined || proof === undefined) return undefined
+    const isProven = await this.#seals.isProven(proof, signedValues(request, encoded), purpose)
+    return isProven ? Buffer.from(encoded, 'base64url').toString() : undefined
   }
 
   /** Aborts pending requests. */
@@ -144,10 +169,6 @@ export class Relay {
 }
 
 /** The values that bind a signature to one request. */
-function signedValues(
-  { method, url, id }: FastifyRequest,
-  holder: string,
-  body: unknown,
-): string[] {
-  return [method, url, id, holder, JSON.stringify(body)]
+function signedValues({ method, url, id, body }: FastifyRequest, text: string): string[] {
+  return [method, url, id, text, JSON.stringify(body ?? null)]
 }

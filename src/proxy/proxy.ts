@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { preflightHeaders } from '../http/cors.ts'
 import type { Endpoint } from '../http/endpoint.ts'
 import { drop } from '../http/net/drop.ts'
 import type { CompiledRoute } from '../routing/scope.ts'
@@ -52,6 +53,7 @@ export class Proxy {
       // Pipelined requests are handled one after the other, because they may depend on each other.
       if (res.socket === null && !(await isNext(req, res))) return
       this.#report.begin(req)
+      this.#settings().cors?.inspect(req, res)
       const request = readRequest(req, res, upgradeHead, this.#readAhead)
       this.#report.identified(req, 'problem' in request ? request.details.requestId : request.id)
       if ('problem' in request) this.#report.reject(req, res, request.problem, request.details)
@@ -98,8 +100,15 @@ export class Proxy {
   }
 
   async #dispatch(request: Request): Promise<void> {
-    if (isOptionsForProxy(request)) {
-      request.res.writeHead(204, ['X-Request-Id', request.id]).end()
+    const preflight =
+      request.method === 'OPTIONS'
+        ? preflightHeaders(
+            request.res,
+            this.#endpoints.some((endpoint) => endpoint.covers(request)),
+          )
+        : undefined
+    if (preflight !== undefined || isOptionsForProxy(request)) {
+      request.res.writeHead(204, ['X-Request-Id', request.id, ...(preflight ?? [])]).end()
       this.#report.count(request.req, UNROUTED, 'answered')
       return
     }

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { LEGACY_HINTS, type Legacy } from '../base/legacy.ts'
 import type { Outcome } from '../base/outcome.ts'
 import type { WriteInfo, Sender } from '../base/sender.ts'
 import type { WaitResult, Write } from '../fence/write.ts'
@@ -68,16 +69,12 @@ export class Report {
   readonly #history: History
   readonly #clients: Clients
   readonly #tracing: Tracing | undefined
+  readonly #legacy: () => readonly Legacy[]
 
-  constructor({
-    metrics,
-    log,
-    refusals,
-    accessLog,
-    history,
-    clients,
-    tracing,
-  }: ReportDependencies) {
+  constructor(
+    { metrics, log, refusals, accessLog, history, clients, tracing }: ReportDependencies,
+    legacy: () => readonly Legacy[],
+  ) {
     this.settle = new SettleWarnings({ metrics, log, history })
     this.#metrics = metrics
     this.#log = log
@@ -86,6 +83,7 @@ export class Report {
     this.#history = history
     this.#clients = clients
     this.#tracing = tracing
+    this.#legacy = legacy
   }
 
   /** Records the client's identity, which Node forgets when the connection closes. */
@@ -182,7 +180,9 @@ export class Report {
       detail = refusal === 'unknown' && info.once === true ? UNKNOWN_ONCE : undefined,
       status = REFUSALS[refusal].status === 409 ? request.route?.staleStatus : undefined,
       event = 'write_refused',
-    }: {
+      highest = refusal === 'repeated' ? info.token : undefined,
+      hint,
+    }: Pick<ResponseDetails, 'highest' | 'hint'> & {
       detail?: string
       status?: number
       event?: 'write_refused' | 'barrier_timeout'
@@ -215,9 +215,14 @@ export class Report {
     }
     // Discards the buffered body. `refuse` handles the unread rest.
     upload?.destroy()
-    const { scope, token } = causes[0] ?? info
+    const { scope, token, overtakenBy } = causes[0] ?? info
     const scopes = info.parts && causes.flatMap((part) => part.scope ?? [])
-    refuse(req, res, refusal, { requestId: id, scope, scopes, token, detail, status })
+    const isConflict = REFUSALS[refusal].status === 409
+    const forOlderPrograms = this.#legacy().includes('marks-in-errors')
+      ? { hint, highest: highest ?? (isConflict ? overtakenBy : undefined) }
+      : { hint: isConflict ? LEGACY_HINTS['marks-in-errors'] : hint }
+    const details = { requestId: id, scope, scopes, token, detail, status }
+    refuse(req, res, refusal, { ...details, ...forOlderPrograms })
   }
 
   /** The client disconnected and gets no response. Closes the socket, which may be only half-closed. */
@@ -284,7 +289,7 @@ export class Report {
       return
     }
     this.badTokens(request, 'enforce', write, decision)
-    this.refuse(request, verdict, write, 'detail' in decision ? { detail: decision.detail } : {})
+    this.refuse(request, verdict, write, 'highest' in decision ? decision : {})
   }
 
   /** Responds to an admitted write that did not pass the barrier. */

@@ -1,4 +1,6 @@
 import type { Config } from '../config/config.ts'
+import type { Cors } from '../http/cors.ts'
+import type { Permissions } from '../http/permissions.ts'
 import type { Resolution, Routes } from '../routing/route.ts'
 import type { Upstream } from './forward.ts'
 import type { Request } from './request.ts'
@@ -10,6 +12,9 @@ export interface ProxySettings {
   readonly routes: Routes
   readonly tokenHeader: TokenHeader
   readonly upstream: Upstream
+  /** Undefined if everybody may own every scope. */
+  readonly permissions: Permissions | undefined
+  readonly cors: Cors | undefined
 }
 
 /** The route and the scope of a request under these settings. */

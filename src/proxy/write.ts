@@ -10,12 +10,15 @@ import type { SettleRule } from '../config/settle.ts'
 import { Admission, type Parts, type Rejected } from '../fence/admission.ts'
 import type { Barrier } from '../fence/barrier.ts'
 import type { Fence } from '../fence/fence.ts'
+import type { MarkLookup } from '../fence/mark-lookup.ts'
 import type { ScopeRenames } from '../fence/scope-renames.ts'
 import type { Seals } from '../fence/seal.ts'
 import { Write } from '../fence/write.ts'
+import type { Clients } from '../http/client.ts'
 import { onDisconnect } from '../http/disconnect.ts'
 import type { Result } from '../http/problems.ts'
 import { isObserved, type Covered } from '../routing/route.ts'
+import { authorize } from './authorize.ts'
 import { claimsOf, type Claims } from './claims.ts'
 import type { NotAdmitted, Report } from './report.ts'
 import type { Request } from './request.ts'
@@ -29,8 +32,10 @@ export interface Fencing {
   readonly fence: Fence
   readonly barrier: Barrier
   readonly renames: ScopeRenames
+  readonly clients: Clients
   /** Undefined if leases are off. */
   readonly seals: Seals | undefined
+  readonly markOf: MarkLookup
   /** Whether another replica names the scopes of this route differently. */
   readonly isDisputed: (route: string) => boolean
   /** Whether admitted writes may still be sent. Undefined if no other replica shares the store. */
@@ -53,7 +58,7 @@ export async function handleWrite(
   const { fence, barrier, renames, report, mayContinue } = deps
   const { path, route } = target
 
-  // 1. Read the tokens: one for each scope of the write.
+  // 1. Read the tokens, one for each scope of the write, and check that the client may send them.
   const claims = claimsOf(settings.tokenHeader, request.headers, target)
   if ('result' in claims) {
     const { result, detail, passes = false } = claims
@@ -61,6 +66,14 @@ export async function handleWrite(
     if (passes || isObserved(target))
       return deps.unfenced.write(request, settings, path, info, result)
     report.refuse(request, result, info, { detail })
+    return
+  }
+  const unauthorized = authorize(settings, deps.clients, request, claims)
+  if (unauthorized !== undefined) {
+    const { result, detail, claim } = unauthorized
+    const info = { route: route.label, scope: claim.scope }
+    if (isObserved(target)) return deps.unfenced.write(request, settings, path, info, result)
+    report.refuse(request, result, { ...info, token: claim.token }, { detail })
     return
   }
   const parts = partsOf(claims, () => report.senderOf(request))
@@ -88,7 +101,7 @@ export async function handleWrite(
   let settleMs = 0
   try {
     // 3. Verify all tokens, then compare each with its mark. A newer one is admitted only when it is on disk.
-    let rejected = decide(deps, admission, claims, 'decide')
+    let rejected = decide(deps, settings, admission, claims, 'decide')
     if (rejected instanceof Promise) {
       settings.routes.checkLooseNames(route, path)
       rejected = await wait(deps, request, admission, 'commit', rejected)
@@ -155,7 +168,7 @@ async function observeWrite(
     report.badTokens(request, 'observe', rejected.write, rejected.reason)
     return rejected.reason.verdict
   }
-  const decision = decide(deps, admission, claims, 'observe')
+  const decision = decide(deps, settings, admission, claims, 'observe')
   if (decision instanceof Promise) settings.routes.checkLooseNames(route, path)
   const pending = decision instanceof Promise ? decision.then(resultOf) : resultOf(decision)
 
@@ -181,12 +194,13 @@ type Decided = Rejected<NotAdmitted> | undefined
 
 /** No mark rises unless every token has passed `verify`. */
 function decide(
-  { seals }: Fencing,
+  fencing: Fencing,
+  { config }: ProxySettings,
   admission: Admission,
   claims: Claims,
   how: 'decide' | 'observe',
 ): Decided | Promise<Decided> {
-  const rejected = verify(seals, claims, admission.parts)
+  const rejected = verify(fencing, config, claims, admission.parts)
   if (rejected instanceof Promise)
     return rejected.then<Decided>((found) => found ?? admission.decide(how))
   return rejected ?? admission.decide(how)

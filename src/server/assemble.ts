@@ -9,6 +9,7 @@ import type { Reloaded } from '../admin/views.ts'
 import { within, type Clock } from '../base/clock.ts'
 import type { Config } from '../config/config.ts'
 import { Fence } from '../fence/fence.ts'
+import { createMarkLookup } from '../fence/mark-lookup.ts'
 import { Replica } from '../fence/replica/replica.ts'
 import { SuspendMeter } from '../fence/replica/suspend.ts'
 import { ScopeRenames } from '../fence/scope-renames.ts'
@@ -97,12 +98,15 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     fence,
     barrier,
     renames,
+    clients,
     seals: leasing && seals,
+    markOf: createMarkLookup(fence, store, build.clock),
     isDisputed: (route: string) => replica.disputes(route),
     mayContinue: isShared ? () => replica.isValid : undefined,
   }
   const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
-  const proxy = new Proxy(() => settings.current, fencing, endpoints, new Report(telemetry))
+  const report = new Report(telemetry, () => settings.current.config.legacy)
+  const proxy = new Proxy(() => settings.current, fencing, endpoints, report)
   const listeners = addresses.data.map((address) => ({
     ...createListener(proxy, telemetry, config, certificates.port),
     address,
@@ -170,8 +174,9 @@ function createLeasing(core: Core, atStart: NonNullable<Config['leases']>, telem
   const endpoint = createLeaseEndpoint(
     { ...telemetry, leases, scopes, whenNamed, seals, relay },
     () => {
-      const { config } = settings.current
-      return { ...(config.leases ?? atStart), clientTimeoutMs: config.clientTimeoutMs }
+      const { config, permissions } = settings.current
+      const { clientTimeoutMs, legacy } = config
+      return { ...(config.leases ?? atStart), clientTimeoutMs, legacy, permissions }
     },
   )
   return { leases, relay, endpoint }

@@ -1,22 +1,27 @@
-/** Reads and watches the PEM files that the configuration names. */
+/** Reads and watches the PEM files and key files that the configuration names. */
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { CertificateError, readPem, type Pem, type ServerTls } from '../http/net/certificate.ts'
+import type { ClientKeys } from '../http/permissions.ts'
 import type { UpstreamTls } from '../proxy/upstream/exchange.ts'
 import type { Builders } from './builders.ts'
+import { readClientKeys, watchClientKeys } from './client-keys.ts'
 import { StartError } from './errors.ts'
 
 /** The contents of the files. */
 export interface Certificates {
   readonly port: ServerTls | undefined
   readonly upstream: UpstreamTls | undefined
+  readonly clientKeys: ClientKeys
 }
 
 /** Rejects with a `StartError`. */
-export async function readCertificates({ tls, upstream }: Config): Promise<Certificates> {
+export async function readCertificates(config: Config): Promise<Certificates> {
+  const { tls, upstream } = config
   return {
     port: tls && (await readTls('tls', tls)),
     upstream: upstream.tls && (await readTls('upstream.tls', upstream.tls)),
+    clientKeys: await readClientKeys(config),
   }
 }
 
@@ -40,6 +45,7 @@ export function watchCertificates(
     upstream.tls &&
       current.upstream &&
       watchPem(upstream.tls, current.upstream, log, (upstream) => renewed({ upstream })),
+    watchClientKeys(current.clientKeys, log, (clientKeys) => renewed({ clientKeys })),
   ]
   return () => stops.forEach((stop) => stop?.())
 }

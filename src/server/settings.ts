@@ -3,6 +3,8 @@ import type { Config } from '../config/config.ts'
 import { crashSettleMs } from '../config/settle.ts'
 import type { FenceSettings } from '../fence/fence.ts'
 import type { Digests } from '../fence/scope-renames.ts'
+import { Cors } from '../http/cors.ts'
+import { Permissions } from '../http/permissions.ts'
 import type { Limits } from '../lease/lease.ts'
 import { Upstream } from '../proxy/forward.ts'
 import type { ProxySettings } from '../proxy/settings.ts'
@@ -74,6 +76,8 @@ export class Settings {
     return {
       config,
       certificates,
+      permissions: config.clients && new Permissions(config.clients, certificates.clientKeys),
+      cors: config.cors && new Cors(config.cors.origins, config.token.header),
       tokenHeader,
       routes: routesOf(config, this.#log),
       upstream: new Upstream(

@@ -597,7 +597,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
       refusals: new ThrottledLog(log),
       history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
     },
-    () => ({ ...configured(proxy), clientTimeoutMs: 1_000 }),
+    () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined, legacy: [] }),
   )
   await replica.start(fence)
   await service.ready()

@@ -111,7 +111,7 @@ describe('the rules of leases', () => {
     scope.now += 10
     const lease = {
       ...{ id: a.id, holder: 'a', ttlMs: 70, token: 1n as Token },
-      ...{ grantedAt: scope.now, until: scope.now + 70, sealed: true },
+      ...{ grantedAt: scope.now, until: scope.now + 70, sealed: true, isReplayable: false },
     }
     assert.deepEqual(scope.cleared(), [
       { do: 'begin', lease, request: a, from: undefined, clearedMs: 10 },
@@ -364,7 +364,14 @@ describe('the rules of leases', () => {
     const { now } = restored({ ...about, grantedAt, renewedAt, sealed: true }, 5_000, wallNow)
     assert.ok(now.is === 'held')
     const { until, grantedAt: since, ...rest } = now.lease
-    assert.deepEqual(rest, { id: 'x', holder: 'a', ttlMs, token: 7n, sealed: true })
+    assert.deepEqual(rest, {
+      id: 'x',
+      holder: 'a',
+      ttlMs,
+      token: 7n,
+      sealed: true,
+      isReplayable: false,
+    })
     return [until - 5_000, 5_000 - since]
   }
 
@@ -559,6 +566,8 @@ class Witness {
           else assert.equal(because, 'released')
           this.live = undefined
           break
+        case 'restart':
+          throw new Error('no request here is a replay')
         default:
           effect satisfies never
       }

@@ -67,6 +67,17 @@ class Service {
     return this.leases.acquire(scope, { holder, ttlMs, waitMs, requestId: 'r' })
   }
 
+  /** Every call has the same `retrySecret`. */
+  retry(waitMs = 0): Acquiring {
+    return this.leases.acquire('/a', {
+      holder: 'h',
+      ttlMs: 1_000,
+      waitMs,
+      requestId: 'r',
+      retrySecret: 's',
+    })
+  }
+
   async acquire(scope: string, terms: { ttlMs?: number } = {}): Promise<Lease> {
     const response = await this.ask(scope, terms).response
     assert.ok(response.is === 'granted', response.is)
@@ -563,6 +574,59 @@ describe('leases while the disk is slow or fails', () => {
     assert.deepEqual(service.ended.map(({ why }) => why), ['abandoned']) // prettier-ignore
     assert.deepEqual(await tokens(), ['2'])
     assert.equal(await soon(first.response), undefined)
+  })
+
+  test('a replay takes over the commit that its first attempt has left', async () => {
+    const { service, work } = await slow()
+    service.retry().leave()
+    const replay = service.retry()
+    await work()
+    assert.equal(tokenOf(await replay.response), '1')
+    assert.deepEqual(service.ended, [])
+  })
+
+  test('replays share one place in the queue, until the last of them leaves', async () => {
+    const { service, work, granted } = await slow()
+    await granted(100)
+    const first = service.retry(500)
+    service.ask('/a', { waitMs: 500 })
+    const replays = [service.retry(500), service.retry(500)]
+    first.leave()
+    service.clock.advance(100)
+    await work()
+    for (const { response } of replays) assert.equal(tokenOf(await response), '2')
+  })
+
+  test('a lease outlasts the wait of its replay, and a replay that leaves does not end it', async () => {
+    const { service, work } = await slow()
+    service.retry()
+    await work()
+    service.retry().leave()
+    const replay = service.retry()
+    service.clock.advance(5_000)
+    await work()
+    const response = await replay.response
+    assert.ok(response.is === 'granted')
+    assert.equal(service.leases.remainingMs(response.lease), 1_000)
+    assert.deepEqual(service.ended, [])
+    service.clock.advance(1_000)
+    assert.equal(service.ended.length, 1)
+  })
+
+  test('a new TTL counts only when it is stored, and does not revive a released lease', async () => {
+    const { service, decide, work, granted, tokens } = await slow()
+    const { id } = await granted(100)
+    const failing = assert.rejects(service.leases.renewFor(id, 5_000), StoreError)
+    await decide('failed', 'failed')
+    await failing
+    assert.equal(service.leases.renew(id)?.lease.ttlMs, 100)
+
+    const releasing = service.leases.release(id)
+    await calm()
+    const renewing = service.leases.renewFor(id, 5_000)
+    await work()
+    assert.deepEqual([await releasing, await renewing], [true, undefined])
+    assert.deepEqual(await tokens(), [])
   })
 
   test('a stop refuses those who wait and those who come, lets a grant in flight end, and keeps every lease', async () => {

@@ -9,6 +9,7 @@ import { RequestHeaders } from '../../http/headers.ts'
 import { Routes, type Resolution } from '../../routing/route.ts'
 import type { CompiledRoute } from '../../routing/scope.ts'
 import { hiddenRoutes, nestedScopes } from '../../routing/warnings.ts'
+import { keyFileWarnings } from '../../server/client-keys.ts'
 
 export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 })
 
@@ -23,6 +24,7 @@ export async function checkWarnings(config: Config): Promise<string[]> {
     ...hiddenRoutes(routes),
     ...nestedScopes(routes),
     ...(await unusableFiles(config)),
+    ...(await keyFileWarnings(config)),
   ]
 }
 

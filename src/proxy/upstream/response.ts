@@ -1,4 +1,5 @@
 import { STATUS_CODES, type ServerResponse } from 'node:http'
+import { addedCorsHeaders } from '../../http/cors.ts'
 import { endToEnd, listItems, namesOf } from '../../http/headers.ts'
 import type { ResponseHead } from './http1/parser.ts'
 import type { Outgoing } from './exchange.ts'
@@ -66,6 +67,7 @@ function plainPhrase(status: number, phrase: string): string {
 function forwardedHeaders(res: ServerResponse, head: ResponseHead): string[] {
   const { status, headers, names } = head
   const passed = endToEnd(headers, names, status === 204 ? isOursOrLength : isProxyHeader)
+  passed.push(...addedCorsHeaders(res, names))
   const protocols = status === 426 ? valuesOf('upgrade', head) : []
   if (protocols.length > 0) {
     // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that header.

@@ -36,7 +36,12 @@ export function explain(error: NodeJS.ErrnoException, settings: ForwardSettings)
   const reason = reasonOf(code, settings)
   // OpenSSL's messages contain memory addresses and source lines. Some of Node's are empty.
   const original = message === '' || code.startsWith('ERR_SSL_') ? code : message
-  return new Error(reason === undefined ? original : `${reason} (${original})`, { cause: error })
+  const explained = reason === undefined ? original : `${reason} (${original})`
+  // The log shows the name and the code, and alerts match them.
+  return Object.assign(new Error(explained, { cause: error }), {
+    name: error.name,
+    code: error.code,
+  })
 }
 
 /**

@@ -1,0 +1,25 @@
+/**
+ * Lease ids. Every id ends with random characters, so no two leases share one.
+ *
+ * If the request has a `retrySecret`, the id begins with a tag: a hash of the secret. The id is stored, so
+ * any later leader recognizes a replay of that request.
+ */
+import { createHash, randomBytes } from 'node:crypto'
+
+/** In characters of base64url. */
+const RANDOM_LENGTH = 24
+
+export function newLeaseId(retrySecret: string | undefined): string {
+  const random = randomBytes((RANDOM_LENGTH * 3) / 4).toString('base64url')
+  if (retrySecret === undefined) return random
+  return createHash('sha256').update(retrySecret).digest().toString('base64url', 0, 18) + random
+}
+
+export function hasRetryTag(id: string): boolean {
+  return id.length > RANDOM_LENGTH
+}
+
+/** Whether both ids come from the same secret. The timing reveals at most a part of its hash. */
+export function haveSameRetryTag(a: string, b: string): boolean {
+  return hasRetryTag(a) && a.slice(0, -RANDOM_LENGTH) === b.slice(0, -RANDOM_LENGTH)
+}

@@ -1,0 +1,138 @@
+/** The four operations of the lease API. They run at the leader, for requests that are valid and permitted. */
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { formatDuration } from '../base/duration.ts'
+import { LEGACY_HINTS } from '../base/legacy.ts'
+import { formatToken, type Token } from '../base/token.ts'
+import { onDisconnect } from '../http/disconnect.ts'
+import { traceIdOf } from '../http/trace.ts'
+import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './dependencies.ts'
+import type { Held } from './leases.ts'
+import { ifUndelivered, refuse } from './responses.ts'
+import type { AcquireBody, Grant, LeaseBody, LeaseStatus } from './schemas.ts'
+import { contradiction, termsOf, ttlOf } from './terms.ts'
+
+export interface ByLease {
+  Params: { lease: string }
+  Body: LeaseBody
+}
+
+export interface ByScope {
+  Querystring: { scope: string }
+}
+
+export async function acquire(
+  { leases, scopes, whenNamed, seals, clients, metrics, relay }: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
+  request: FastifyRequest<{ Body: AcquireBody }>,
+  reply: FastifyReply,
+) {
+  // Fetch the key before the grant: a lease whose token cannot be sealed is useless.
+  const seal = await seals.sealer()
+  const { body, raw } = request
+  const holder = (await relay?.holderOf(request)) ?? clients.holder(raw, body.holder ?? undefined)
+  const terms = termsOf(body, holder, settings)
+  if ('error' in terms) return refuse(request, reply, 'lease-request', { detail: terms.error })
+  const refuseBusy = (scope: string) => {
+    metrics.leaseTimeouts.inc()
+    return refuse(request, reply, 'lease-busy', { scope })
+  }
+  if (!(await whenNamed(terms.scope))) return refuseBusy(terms.scope)
+  const { legacy } = settings
+  const scope =
+    scopes.find(terms.scope) ?? (legacy.includes('any-lease-name') ? terms.scope : undefined)
+  if (scope === undefined) {
+    const detail = scopes.explain(terms.scope)
+    const hint = LEGACY_HINTS['any-lease-name']
+    return refuse(request, reply, 'lease-request', { scope: terms.scope, detail, hint })
+  }
+  const { socket } = raw
+  // The client may have disconnected during the waits above.
+  if (socket.destroyed) return reply.hijack()
+  const sealed = !legacy.includes('bare-tokens')
+  const about = { requestId: request.id, traceId: traceIdOf(raw) }
+  const acquiring = leases.acquire(scope, { ...terms, ...about, sealed })
+  reply.raw.once('close', () => acquiring.leave())
+  // Destroy the socket on a disconnect, because a half-closed one would stay open.
+  const stopWatching = onDisconnect(socket, () => socket.destroy())
+  const response = await acquiring.response
+  stopWatching()
+  switch (response.is) {
+    case 'granted': {
+      const { lease } = response
+      ifUndelivered(request, reply, () => leases.abandon(lease.id))
+      reply.code(201).header('Location', `${settings.prefix}/leases/${lease.id}`)
+      return grantOf({ scope, lease }, seal)
+    }
+    case 'held': {
+      const { lease } = response
+      const seconds = lease && Math.max(1, Math.ceil(leases.remainingMs(lease) / 1000))
+      return refuse(request, reply, 'lease-held', {
+        scope,
+        ...(legacy.includes('marks-in-errors')
+          ? { token: lease?.token }
+          : { hint: LEGACY_HINTS['marks-in-errors'] }),
+        retryAfter: seconds,
+        detail: lease && `Held by ${lease.holder} for another ${seconds} s, unless renewed. Try again later, or ask with a longer "wait".`, // prettier-ignore
+      })
+    }
+    case 'full':
+      return refuse(request, reply, 'lease-full', { scope })
+    case 'busy':
+      return refuseBusy(scope)
+    case 'unavailable':
+      return refuse(request, reply, 'lease-unavailable', { scope })
+    default:
+      return response satisfies never
+  }
+}
+
+export async function renew(
+  { leases, seals, metrics }: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
+  request: FastifyRequest<ByLease>,
+  reply: FastifyReply,
+) {
+  const { body, params } = request
+  const seal = await seals.sealer()
+  const ttlMs = ttlOf(body, settings)
+  if (typeof ttlMs === 'object')
+    return refuse(request, reply, 'lease-request', { detail: ttlMs.error })
+  const detail = contradiction({ ...body, ttl: null }, leases.findById(params.lease))
+  if (detail !== undefined) return refuse(request, reply, 'lease-request', { detail })
+  const held =
+    ttlMs === undefined ? leases.renew(params.lease) : await leases.renewFor(params.lease, ttlMs)
+  metrics.leaseRenewals.inc({ result: held === undefined ? 'over' : 'renewed' })
+  return held === undefined ? refuse(request, reply, 'lease-over') : grantOf(held, seal)
+}
+
+export async function release(
+  { leases }: LeaseEndpointDependencies,
+  request: FastifyRequest<ByLease>,
+  reply: FastifyReply,
+) {
+  const { body, params } = request
+  const detail = contradiction(body, leases.findById(params.lease))
+  if (detail !== undefined) return refuse(request, reply, 'lease-request', { detail })
+  if (await leases.release(params.lease)) return reply.code(204).send()
+  return refuse(request, reply, 'lease-over')
+}
+
+export function lookUp(
+  { leases, scopes }: LeaseEndpointDependencies,
+  request: FastifyRequest<ByScope>,
+  reply: FastifyReply,
+) {
+  const scope = scopes.find(request.query.scope) ?? request.query.scope.normalize('NFC')
+  const lease = leases.find(scope)
+  if (lease === undefined) return refuse(request, reply, 'lease-none', { scope })
+  const { holder, token } = lease
+  const remaining = formatDuration(Math.ceil(leases.remainingMs(lease)))
+  return reply.send({ scope, holder, token: formatToken(token), remaining } satisfies LeaseStatus)
+}
+
+/** The token keeps the text that it was granted with, because holders compare it. */
+function grantOf({ scope, lease }: Held, seal: (scope: string, token: Token) => string): Grant {
+  const number = formatToken(lease.token)
+  const token = lease.sealed ? seal(scope, lease.token) : number
+  return { lease: lease.id, scope, token, number, ttl: formatDuration(lease.ttlMs) }
+}

@@ -1,0 +1,91 @@
+/** The requests and responses of the lease API. docs/reference/openapi.yaml is generated from them. */
+import { NO_INPUT, objectSchema } from '../http/json-api.ts'
+
+const scope = {
+  type: 'string',
+  minLength: 1,
+  maxLength: 4096,
+  description: 'A scope exactly as a route produces it, such as /jobs/17.',
+}
+
+/** Many serializers write an absent value as null. */
+const optional = (description: string) => ({ type: ['string', 'null'], description })
+
+export const ACQUIRE = {
+  querystring: NO_INPUT,
+  body: objectSchema(
+    {
+      scope,
+      holder: { ...optional("A display name. Default: the client's address."), minLength: 1, maxLength: 256 }, // prettier-ignore
+      ttl: optional('A duration, such as 15s or 1m30s. Default: leases.defaultTtl.'),
+      wait: optional('How long to queue behind the holder, such as 1m. Default: 0s.'),
+      retrySecret: {
+        ...optional('At least 128 random bits. Until the first renewal, a request with the same secret gets the same lease.'), // prettier-ignore
+        pattern: '^[A-Za-z0-9_-]{22,128}$',
+      },
+    },
+    ['scope'],
+  ),
+}
+
+export interface AcquireBody {
+  readonly scope: string
+  readonly holder?: string | null
+  readonly ttl?: string | null
+  readonly wait?: string | null
+  readonly retrySecret?: string | null
+}
+
+/** Some programs send their grant or their first request back. */
+const echo = optional("Not needed. If it differs from the lease's, the request is refused.")
+const ECHOED = { lease: echo, scope: echo, token: echo, number: echo, holder: echo }
+
+export const RENEW = {
+  querystring: NO_INPUT,
+  body: objectSchema({ ttl: optional('A new TTL, for this and all later renewals.'), ...ECHOED }),
+}
+
+export const RELEASE = { querystring: NO_INPUT, body: objectSchema({ ttl: echo, ...ECHOED }) }
+
+/** The body of a renewal or a release. */
+export type LeaseBody = Readonly<Partial<Record<'ttl' | keyof typeof ECHOED, string | null>>>
+
+export const LOOK_UP = { querystring: objectSchema({ scope }, ['scope']) }
+
+/** A lease, as only its holder sees it. */
+export interface Grant {
+  /** The secret id that renews and releases the lease. */
+  readonly lease: string
+  readonly scope: string
+  /** To be sent unchanged with each write. */
+  readonly token: string
+  /** The token without its seal, as the upstream gets it. */
+  readonly number: string
+  /** A whole number with one of the units ms, s, m and h. */
+  readonly ttl: string
+}
+
+/** A lease, as others see it. */
+export interface LeaseStatus {
+  readonly scope: string
+  readonly holder: string
+  /** Without its seal. */
+  readonly token: string
+  /** The time until it expires, unless it is renewed. */
+  readonly remaining: string
+}
+
+/** Every refusal (RFC 9457). `detail` says what to do. */
+export interface LeaseProblem {
+  /** urn:fencing-proxy:problem: and the name of the error. */
+  readonly type: string
+  readonly title: string
+  readonly status: number
+  readonly detail: string
+  readonly requestId: string
+  readonly scope?: string
+  /** The holder's number, with `legacy: [marks-in-errors]`. */
+  readonly token?: string
+  /** Names the value of `legacy` that an older program needs. */
+  readonly hint?: string
+}

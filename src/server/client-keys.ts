@@ -1,0 +1,111 @@
+/**
+ * Reads and watches the key files of `clients`. They are polled, because Kubernetes replaces a mounted Secret by
+ * swapping a symbolic link in its path. Only digests leave this file.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
+import { asError, codeOf } from '../base/errors.ts'
+import type { Log } from '../base/log.ts'
+import { readRegularFile } from '../base/regular-file.ts'
+import type { Config } from '../config/config.ts'
+import { digestOf, type ClientKeys } from '../http/permissions.ts'
+import { StartError } from './errors.ts'
+
+const POLL_MS = 1_000
+
+interface KeyFile {
+  /** Undefined if the content is unknown or invalid. */
+  readonly digests?: readonly string[]
+  /** Follows the file's path in a message. It never quotes the content. */
+  readonly error?: string
+}
+
+/** Rejects with a `StartError`. An empty file is valid: all keys of its client are revoked. */
+export async function readClientKeys({ clients = [] }: Config): Promise<ClientKeys> {
+  const keys = new Map<string, readonly string[]>()
+  for (const [i, { keyFile }] of clients.entries()) {
+    if (keyFile === undefined) continue
+    const { digests = [], error } = await readKeyFile(keyFile)
+    if (error !== undefined) throw new StartError(`clients[${i}].keyFile: ${keyFile} ${error}`)
+    keys.set(keyFile, digests)
+  }
+  return keys
+}
+
+/** For `check`. These are not configuration errors, because the files may be on another machine. */
+export async function keyFileWarnings({ clients = [] }: Config): Promise<string[]> {
+  const warnings: string[] = []
+  for (const [i, { keyFile }] of clients.entries()) {
+    if (keyFile === undefined) continue
+    const { digests, error } = await readKeyFile(keyFile)
+    const subject = `clients[${i}].keyFile: ${keyFile}`
+    if (error !== undefined)
+      warnings.push(`${subject} ${error}. The proxy cannot start until this is fixed.`)
+    else if (digests?.length === 0)
+      warnings.push(`${subject} has no key, so the client is refused.`)
+  }
+  return warnings
+}
+
+async function readKeyFile(path: string): Promise<KeyFile> {
+  try {
+    return parseKeys(await readRegularFile(path))
+  } catch (error) {
+    if (codeOf(error) === 'ENOENT') return { digests: [], error: 'does not exist' }
+    return { error: `cannot be read: ${asError(error).message}` }
+  }
+}
+
+function parseKeys(text: string): KeyFile {
+  const digests: string[] = []
+  for (const [i, line] of text.split(/\r\n?|\n/).entries()) {
+    const key = line.trim()
+    if (key === '' || key.startsWith('#')) continue
+    if (!/^[\x21-\x7e]{1,4096}$/.test(key)) {
+      return { error: `has no valid key in line ${i + 1}: write one key a line, of up to 4096 ASCII characters without spaces` } // prettier-ignore
+    }
+    digests.push(digestOf(key))
+  }
+  return { digests }
+}
+
+/** Calls `changed` when the keys differ from `current`. Returns a function that stops watching. */
+export function watchClientKeys(
+  current: ClientKeys,
+  log: Log,
+  changed: (keys: ClientKeys) => void,
+): () => void {
+  const keys = new Map(current)
+  const states = [...current].map(([file, digests]) => {
+    const found: KeyFile = { digests }
+    return { file, lastRead: found, applied: found }
+  })
+  const warnOf = (file: string, { digests, error = 'has no key' }: KeyFile) => {
+    if (digests !== undefined && digests.length > 0) return
+    const effect = digests === undefined ? 'its previous keys stay valid' : 'its client is refused'
+    log.warn({ event: 'keys_unusable', file }, `the key file ${error}; ${effect}`)
+  }
+  const end = new AbortController()
+  const poll = async (state: (typeof states)[number]) => {
+    const { file, lastRead, applied } = state
+    const found = (state.lastRead = await readKeyFile(file))
+    // A change counts when two reads agree, because a file may be empty or cut while it is written.
+    const isNew = isDeepStrictEqual(found, lastRead) && !isDeepStrictEqual(found, applied)
+    if (!isNew || end.signal.aborted) return
+    state.applied = found
+    warnOf(file, found)
+    if (found.digests === undefined) return
+    changed(new Map(keys.set(file, found.digests)))
+    log.info({ event: 'keys_read', file, count: found.digests.length }, 'a key file changed')
+  }
+  const watch = async () => {
+    while (!end.signal.aborted) {
+      await sleep(POLL_MS, undefined, { ref: false })
+      // Sequential, because on a hung disk each read blocks a thread of libuv's small pool.
+      for (const state of states) await poll(state)
+    }
+  }
+  for (const { file, applied } of states) warnOf(file, applied)
+  if (states.length > 0) void watch()
+  return () => end.abort()
+}
