@@ -1,0 +1,133 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { parse } from 'yaml'
+import * as z from 'zod'
+import { requestSocket } from '../admin/ask.ts'
+import { acquire, lookUp, release, renew, type Leased } from '../lease/asks.ts'
+import {
+  configFor,
+  request,
+  startUpstream,
+  temporaryFolder,
+  until,
+  write,
+  type HttpResponse,
+} from '../support/harness.ts'
+import { startProgram } from '../support/program.ts'
+import { OPENAPI_FILE, openApiYaml } from '../tools/openapi/document.ts'
+import { captures, read } from './pages.ts'
+
+interface Operation {
+  readonly operationId?: string
+  readonly responses: Record<
+    string,
+    { headers?: object; content?: Record<string, { schema: object }> }
+  >
+}
+
+/** The published schemas allow keys of later releases. Here an undescribed key is an error. */
+const strictly = (_key: unknown, value: unknown) =>
+  value instanceof Object && 'properties' in value
+    ? { ...value, additionalProperties: false }
+    : value
+
+const { paths, components } = parse(
+  read(OPENAPI_FILE).replaceAll('#/components/schemas/', '#/$defs/'),
+  strictly,
+) as {
+  paths: Record<string, Record<string, Operation>>
+  components: { schemas: Record<string, z.core.JSONSchema.JSONSchema> }
+}
+const OPERATIONS = Object.values(paths)
+  .flatMap((item) => Object.values(item))
+  .filter(({ operationId }) => operationId !== undefined)
+
+test('the OpenAPI description is current; `npm run openapi` rewrites it', () => {
+  assert.deepEqual(parse(read(OPENAPI_FILE)), parse(openApiYaml()))
+})
+
+test('it has every route of both APIs', () => {
+  const source = read('src/lease/routes.ts') + read('src/admin/routes.ts')
+  const routes = captures(source, /app\.(?:get|post|put|delete)\b[^(]*\(\s*['`]([^'`]+)/g).map(
+    (path) =>
+      path.replace('${prefix}', '/_fencing').replace(':lease', '{lease}').replace('*', '{scope}'),
+  )
+  assert.deepEqual(
+    new Set(Object.keys(paths)),
+    new Set([...routes, '/healthz', '/readyz', '/metrics']),
+  )
+})
+
+test('real responses of every operation match it', async (t) => {
+  const upstream = await startUpstream(t, () => undefined)
+  const folder = await temporaryFolder(t)
+  const program = await startProgram(t, upstream.url, {
+    folder,
+    settings: { leases: { defaultTtl: '1h' } },
+  })
+  const { port, adminPort } = program
+  const get = (path: string) => request(adminPort, { path })
+  const command = (path: string, body?: object) =>
+    requestSocket({ config: configFor(upstream.url, folder) }, path, body)
+  const succeeded = new Set<string>()
+  const expect = async (id: string, status: number, asked: Promise<HttpResponse>) => {
+    const { status: actual, headers, body } = await asked
+    assert.equal(actual, status, `${id}: ${body}`)
+    const described = OPERATIONS.find(({ operationId }) => operationId === id)?.responses[status]
+    assert.ok(described, `${id} lacks ${status}`)
+    for (const name of Object.keys(described.headers ?? {}))
+      assert.ok(name.toLowerCase() in headers, name)
+    const [type = '', content] = Object.entries(described.content ?? {})[0] ?? []
+    assert.equal(headers['content-type']?.split(';')[0] ?? '', type)
+    if (type.endsWith('json'))
+      z.fromJSONSchema({ ...content?.schema, $defs: components.schemas }).parse(JSON.parse(body))
+    if (status < 300) succeeded.add(id)
+    return body
+  }
+
+  const scope = '/jobs/17'
+  const { lease, token } = JSON.parse(
+    await expect('acquireLease', 201, acquire(port, { scope })),
+  ) as Leased
+  await expect('acquireLease', 409, acquire(port, { scope }))
+  await expect('acquireLease', 400, acquire(port, { scope: 'other' }))
+  await expect('getLease', 200, lookUp(port, scope))
+  await expect('getLease', 404, lookUp(port, '/jobs/1'))
+  await expect('renewLease', 200, renew(port, lease))
+  await expect('renewLease', 410, renew(port, 'none'))
+
+  // A write in flight and a waiting client fill the optional parts of the views.
+  const pending = [write(port, token), acquire(port, { scope, holder: 'standby', wait: '1h' })]
+  await until(
+    async () =>
+      upstream.seen.length === 1 && (await get(`/scopes${scope}`)).body.includes('standby'),
+  )
+  await expect('getHealth', 200, get('/healthz'))
+  await expect('getReadiness', 200, get('/readyz'))
+  await expect('getMetrics', 200, get('/metrics'))
+  await expect('getOverview', 200, get('/overview'))
+  await expect('listScopes', 200, get('/scopes'))
+  await expect('listScopes', 400, get('/scopes?limit=0'))
+  await expect(
+    'listScopes',
+    403,
+    request(adminPort, { path: '/scopes', headers: { Host: 'fence.test' } }),
+  )
+  await expect('getScope', 200, get(`/scopes/${encodeURIComponent(scope)}`))
+  await expect('getScope', 404, get('/scopes/none'))
+
+  upstream.seen[0]?.res.end()
+  await expect('releaseLease', 204, release(port, lease))
+  await expect('releaseLease', 410, release(port, lease))
+  await Promise.all(pending)
+  await expect('releaseScope', 200, command('/release', { scope, by: 'root' }))
+  await expect('releaseScope', 409, command('/release', { scope, by: 'root' }))
+  await expect('raiseMark', 200, command('/raise', { scope: '/jobs/1', token: '9', by: 'root' }))
+  await expect('listHistory', 200, get('/history'))
+  await expect('getBackup', 200, command('/backup'))
+  await expect('getBackup', 403, get('/backup'))
+  await expect('reload', 200, command('/reload', {}))
+  await program.reload({ clients: [] })
+  await expect('acquireLease', 403, acquire(port, { scope }))
+  assert.deepEqual(succeeded, new Set(OPERATIONS.map(({ operationId }) => operationId)))
+})
