@@ -3,10 +3,15 @@
 upstream:
   url: http://127.0.0.1:9000
 routes:
-  # Creating a job needs no owner.
+  # Creating a job needs no owner. But a stale worker could recreate a deleted job with {"id": 3} in the body,
+  # so a request that names its scope in Fencing-Token-Scope is fenced. Any other still passes: let the
+  # application ignore such an id, or remove missingToken and missingScope.
   - path: /jobs
     methods: [POST]
-    mode: pass
+    # Every kind of scope that a worker may hold while it creates a job.
+    declare: ['/jobs/{job:int}', '/orders/{order:uuid}']
+    missingToken: pass
+    missingScope: pass
   - path: /jobs/{job:int}/**
   # Spring reads a @PathVariable UUID in upper or lower case, and also without its leading zeros.
   - path: /orders/{order:uuid}/**

@@ -1,5 +1,5 @@
-# A WebDAV server, such as nginx or rclone. The files of each owner are one scope, and a MOVE or COPY
-# must stay inside it.
+# A WebDAV server, such as nginx or rclone. The files of each owner are one scope. A MOVE or COPY
+# between two owners needs both scopes in Fencing-Token-Scope, with a token for each.
 upstream:
   url: http://127.0.0.1:9000
 routes:

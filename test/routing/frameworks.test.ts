@@ -6,21 +6,24 @@ import { hiddenRoutes } from '../../src/routing/warnings.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { RequestHeaders } from '../../src/http/headers.ts'
 import { Routes } from '../../src/routing/route.ts'
+import { declaring } from '../proxy/declaring.ts'
+import { request, startProxy, startUpstream, write } from '../support/harness.ts'
 
 /** How each configuration in config/frameworks treats the requests that clients send. */
 
 const PASSES = 'passes'
+const DECLARED = 'declared'
 const REFUSED = 'refused'
 
 const RECIPES: Record<string, Record<string, string>> = {
   rails: {
     'PUT /jobs/17': '/jobs/17', 'PATCH /jobs/17.json': '/jobs/17', 'PUT /jobs/17/state.json': '/jobs/17',
-    'PUT /jobs/17-title': REFUSED, 'POST /jobs': PASSES, 'GET /jobs/017': PASSES,
+    'PUT /jobs/17-title': REFUSED, 'POST /jobs': DECLARED, 'GET /jobs/017': PASSES,
   },
-  django: { 'PUT /jobs/17/': '/jobs/17', 'PUT /jobs/1_7/': REFUSED, 'POST /jobs/': PASSES },
-  flask: { 'PUT /jobs/17/state': '/jobs/17', 'PUT /jobs/017': REFUSED, 'POST /jobs': PASSES },
+  django: { 'PUT /jobs/17/': '/jobs/17', 'PUT /jobs/1_7/': REFUSED, 'POST /jobs/': DECLARED },
+  flask: { 'PUT /jobs/17/state': '/jobs/17', 'PUT /jobs/017': REFUSED, 'POST /jobs': DECLARED },
   express: {
-    'PUT /Jobs/17': '/jobs/17', 'PUT /jobs/0x11': REFUSED, 'POST /JOBS': PASSES,
+    'PUT /Jobs/17': '/jobs/17', 'PUT /jobs/0x11': REFUSED, 'POST /JOBS': DECLARED,
     'PUT /notes/507F1F77bcf86cd799439011': '/notes/507f1f77bcf86cd799439011', 'PUT /notes/1': REFUSED,
   },
   spring: {
@@ -59,10 +62,26 @@ for (const [name, requests] of Object.entries(RECIPES)) {
     const became = Object.keys(requests).map((request) => {
       const [method = '', target = ''] = request.split(' ')
       const place = all.resolve(method, target, new RequestHeaders(['Host', 'api']))
-      if (place.kind === 'write') return [request, place.scope]
+      if (place.kind === 'write') return [request, place.scope ?? DECLARED]
       return [request, place.kind === 'refused' ? REFUSED : PASSES]
     })
     assert.deepEqual(Object.fromEntries(became), requests)
+  })
+}
+
+for (const name of ['express', 'rails', 'django', 'flask', 'spring']) {
+  test(`${name}.yaml keeps a stale worker that names its scope from recreating a job`, async (t) => {
+    const loaded = loadConfig({ file: `config/frameworks/${name}.yaml`, env: {}, flags: {} })
+    assert.ok(loaded.ok)
+    const { port } = await startProxy(t, (await startUpstream(t)).url, {
+      routes: loaded.config.routes,
+    })
+    await write(port, 42, { method: 'DELETE', path: '/jobs/3', body: '' })
+    const create = { method: 'POST', path: '/jobs', body: '{"id":3}' }
+    assert.equal((await declaring(port, { '/jobs/3': 41 }, create)).status, 409)
+    assert.equal((await declaring(port, { '/jobs/3': 42 }, create)).status, 200)
+    assert.equal((await request(port, { ...create, token: 41 })).status, 200)
+    assert.equal((await request(port, create)).status, 200)
   })
 }
 
