@@ -164,7 +164,7 @@ routes:
     # own scope if it has one.
     # missingScope: reject
 
-    # The status of the responses stale and superseded. 412 stops clients that retry every 409.
+    # The status of the responses stale, superseded and repeated. 412 stops clients that retry every 409.
     # staleStatus: 409
 
     # verbatim: the upstream gets the token headers as the client sent them, seals included. For signed requests.
