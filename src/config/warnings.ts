@@ -41,7 +41,7 @@ function literalPrefix({ store }: Config): string[] {
 }
 
 function foreignPlaceholders({ routes, unmatchedWrites }: Config): string[] {
-  return routes.flatMap(({ path, scope = '', mode }, i) => {
+  return routes.flatMap(({ path, scope = '', declare = [], mode }, i) => {
     const warnings: string[] = []
     const [inPath, inScope] = [pathWarning(path), scopeWarning(scope)]
     const passes = unmatchedWrites === 'pass' && mode !== 'pass'
@@ -50,6 +50,8 @@ function foreignPlaceholders({ routes, unmatchedWrites }: Config): string[] {
     // The default scope repeats the path.
     const isRepeated = findPlaceholder(scope)?.found === findPlaceholder(path)?.found
     if (inScope !== undefined && !isRepeated) warnings.push(`routes[${i}].scope ${inScope}.`)
+    for (const [j, warning] of declare.map(pathWarning).entries())
+      if (warning !== undefined) warnings.push(`routes[${i}].declare[${j}] ${warning}.`)
     return warnings
   })
 }

@@ -60,6 +60,7 @@ export class AccessLog {
         result,
         route: info?.route,
         scope: info?.scope,
+        scopes: info?.parts?.map(({ scope }) => scope),
         token: info?.token === undefined ? undefined : formatToken(info.token),
         durationMs: Math.round((performance.now() - began) * 1000) / 1000,
         bytesSent: req.socket.bytesWritten - bytesBefore,

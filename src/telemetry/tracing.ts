@@ -88,11 +88,17 @@ export class Tracing {
   }
 
   /** Records the result of a request. */
-  recordResult(req: IncomingMessage, { route, scope, token }: WriteInfo, result: string): void {
+  recordResult(
+    req: IncomingMessage,
+    { route, scope, token, parts }: WriteInfo,
+    result: string,
+  ): void {
     const span = this.#spans.get(req)
     if (span === undefined) return
     span.setAttribute('fencing.result', result)
     if (scope !== undefined) span.setAttribute('fencing.scope', scope)
+    const scopes = parts?.map((part) => part.scope)
+    if (scopes !== undefined) span.setAttribute('fencing.scopes', scopes)
     if (token !== undefined) span.setAttribute('fencing.token', formatToken(token))
     // As in the log: these paths may hold the key of a lease.
     if (result !== 'lease' && result !== 'refused')
