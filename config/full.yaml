@@ -84,6 +84,20 @@ token:
   # The header in which clients send the fencing token.
   header: Fencing-Token
 
+  # A higher token gets a 400, and is not recorded. Without a limit, one wrong token can lock a scope.
+  # max: '4294967295'
+
+# Who may own which scopes. By default, everybody may. A client sends a line of its keyFile in the header
+# Fencing-Key. With tls.clientCa, it can have `certificate: IDENTITY` instead. Scopes are prefixes.
+# clients: [{ name: billing, keyFile: /run/secrets/billing-key, scopes: [/invoices] }]
+
+# Web pages on these origins may use the lease API, send tokens and read the responses.
+# cors:
+#   origins: [https://app.example]
+
+# Unsafe behaviours that programs for the first release may need. See docs/upgrading.md.
+# legacy: [bare-tokens, marks-in-errors, any-lease-name, remote-scopes]
+
 store:
   # sqlite: a file, for one proxy. Several replicas share a store of type postgres or etcd, which have
   # other keys than these two: postgres.yaml and etcd.yaml explain them.

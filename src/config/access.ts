@@ -36,11 +36,11 @@ export const clients = z
     }
   })
 
-const MAX_TOKEN = "must be a token in quotes, such as '4294967295' or '1.4294967295'"
+const MAX_TOKEN = "must be a token, such as '4294967295' or '1.4294967295'"
 
-/** A fraction is refused, because 1.10 and 1.1 are the same number, but different tokens. */
+/** A number is exact here, because the file reader leaves one such as 1.10 as text. */
 export const maxToken = z.codec(
-  z.union([z.string(), z.int({ error: MAX_TOKEN })], { error: MAX_TOKEN }),
+  z.union([z.string(), z.number()], { error: MAX_TOKEN }),
   z.custom<Token>(),
   {
     decode: (input, context) => {

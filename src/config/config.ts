@@ -270,6 +270,9 @@ export const Settings = mapping({
       const parts = parseScope(scope)
       const header = token.header.toLowerCase()
       if ('error' in parts) continue
+      if (parts.some((part) => part.kind === 'header' && part.name === 'fencing-key')) {
+        report(context, ['routes', i, 'scope'], 'must not use the key, because scopes are logged')
+      }
       if (!parts.some((part) => part.kind === 'header' && part.name === header)) continue
       const message = 'must not use the token, because every token would then have its own scope'
       report(context, ['routes', i, 'scope'], message)

@@ -7,6 +7,9 @@ import { findPlaceholder, pathWarning, scopeWarning } from './placeholders.ts'
 import { longestWaitMs } from './settle.ts'
 import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'
 
+const NO_CLIENTS =
+  'clients is empty, so nobody may own a scope. Remove the setting to allow everybody.'
+
 /** Printed by `check`, and logged at each start and reload. */
 export function configWarnings(config: Config): string[] {
   return [
@@ -17,6 +20,7 @@ export function configWarnings(config: Config): string[] {
     ...unknownQueryTypes(config),
     ...shortTakeoverTimeout(config),
     ...replacedHost(config),
+    ...(config.clients?.length === 0 ? [NO_CLIENTS] : []),
     ...legacyWarnings(config.legacy),
   ]
 }

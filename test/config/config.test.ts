@@ -1113,13 +1113,15 @@ describe('samples', () => {
     // Uncomment the keys that have no value by default.
     const everyKey: unknown = parse(
       full.replace(
-        /^( *)# ((tls|advertise|trustedProxies|methods|segments|leases|telemetry|  \w+): ?.*)$/gm,
+        /^( *)# ((tls|max|clients|cors|legacy|advertise|trustedProxies|methods|segments|leases|telemetry|  \w+): ?.*)$/gm,
         '$1$2',
       ),
     )
     const route = { ...NEEDED.routes[0], methods: ['PUT'], segments: { job: 'a' } }
     const complete = load({
       ...{ advertise: 'h:1', trustedProxies: ['::1'], leases: {}, routes: [route] },
+      ...{ token: { max: '1' }, cors: { origins: ['http://h'] }, legacy: ['bare-tokens'] },
+      clients: [{ name: 'a', keyFile: 'a', scopes: ['/'] }],
       tls: { cert: 'a', key: 'a', clientCa: 'a' },
       telemetry: { otlp: 'http://h' },
       upstream: { url: 'https://h', tls: { ca: 'a', cert: 'a', key: 'a', serverName: 'a' } },

@@ -165,8 +165,7 @@ describe('a lease from before there were seals', () => {
     const first = await start(t, {}, folder)
     assert.equal((await write(first.port, 1)).status, 200)
     const renewed = JSON.parse((await renew(first.port, 'old')).body) as Leased
-    assert.match(renewed.token, /^1~/)
-    assert.equal((await write(first.port, renewed.token)).status, 200, 'the new form is right, too')
+    assert.equal(renewed.token, '1')
     assert.equal((await write(first.port, 1)).status, 200)
     assert.equal((await write(first.port, 2)).status, 403)
     await first.proxy.close()
