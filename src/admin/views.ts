@@ -86,6 +86,8 @@ export interface WriteView extends Raiser {
   readonly endsBy?: string
   /** How long newer owners wait after that. */
   readonly settleMs?: number
+  /** For a write in several scopes that could pass in this one: another in which it has to wait. */
+  readonly waitsIn?: string
   /** The replica that handles the write, unless it is the responding one. */
   readonly replica?: string
 }

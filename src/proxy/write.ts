@@ -76,7 +76,7 @@ export async function handleWrite(
     report.refuse(request, result, { ...info, token: claim.token }, { detail })
     return
   }
-  const parts = partsOf(claims, () => report.senderOf(request))
+  const parts = partsOf(claims, report, request)
   const admission = new Admission(fence, barrier, parts)
   // In reports, the first part stands for the request.
   const write = parts[0]
@@ -182,7 +182,10 @@ async function observeWrite(
   else report.count(request.req, info, result)
 }
 
-function partsOf(claims: Claims, sender: () => Sender): Parts {
+/** The parts share one description of their sender, because it is expensive. */
+function partsOf(claims: Claims, report: Report, request: Request): Parts {
+  let described: Sender | undefined
+  const sender = () => (described ??= report.senderOf(request))
   return claims.map(
     ({ scope, token, route }) =>
       new Write(scope, token, route.label, route.config.repeat === 'once', sender),

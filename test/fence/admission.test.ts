@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
+import { adviceOn } from '../../src/admin/diagnosis/advice.ts'
+import { situationOf } from '../../src/admin/diagnosis/situation.ts'
+import type { ScopeView } from '../../src/admin/views.ts'
 import { BULK, declaring, jobs, resultOf } from '../proxy/declaring.ts'
 import {
   afterHalfClose,
@@ -27,7 +30,7 @@ async function start(t: TestContext, overrides: Overrides = {}) {
     fence: { takeoverTimeoutMs: 60_000, ...overrides.fence },
   })
   const view = async (scope: string) =>
-    (await request(proxy.adminPort, { path: `/api/scope?name=${encodeURIComponent(scope)}` })).body
+    JSON.parse((await request(proxy.adminPort, { path: `/scopes${scope}` })).body) as ScopeView
   return {
     ...proxy,
     upstream,
@@ -92,6 +95,31 @@ test('a waiting write blocks no newer owner, and is stale at once', async (t) =>
   assert.equal(await resultOf(declaring(port, { '/jobs/1': 3 })), '200 accepted')
   assert.deepEqual(problem(await both)['scopes'], ['/jobs/1'])
   await end()
+})
+
+test('each scope shows the write, and where it waits', async (t) => {
+  const { port, hold, raised, view, config } = await start(t)
+  const end = await hold({ '/jobs/2': 1 })
+  const both = declaring(port, jobs(2, 2))
+  await raised(1)
+  const settings = { ...config.fence, ...config.upstream }
+  const situation = async (scope: string) => situationOf(await view(scope), settings, Date.now())
+  assert.equal(adviceOn(await situation('/jobs/1'))[0]?.command, 'fencing-proxy show /jobs/2')
+  assert.equal((await situation('/jobs/2')).blocker?.is, 'writes')
+  await end()
+  await both
+  await declaring(port, { '/jobs/1': 2, '/jobs/2': 1 })
+  for (const [scope, wanted] of [
+    ['/jobs/1', ['write 2 ', 'write_refused 2 other_scope']],
+    ['/jobs/2', ['write 2 ', 'stale_write 1 ']],
+  ] as const) {
+    await until(async () => {
+      const entries = (await view(scope)).history.map(({ event, token, result }) =>
+        [event, token, result].join(' '),
+      )
+      return wanted.every((entry) => entries.includes(entry))
+    })
+  }
 })
 
 test('a write that times out, or whose client leaves, is gone from all scopes', async (t) => {

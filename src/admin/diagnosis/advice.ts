@@ -56,6 +56,14 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
           why: `The API gets another ${duration(blocker.unblockedBy - now)} to finish what it may have received. Then ${first.who} writes.`,
         },
       ]
+    case 'other scope':
+      return [
+        {
+          what: `Look at ${readable(blocker.scope)}.`,
+          why: 'The write is sent when all of its scopes are free. It blocks nobody here.',
+          command: command('show', blocker.scope),
+        },
+      ]
     case 'unseen':
       return [
         {

@@ -41,6 +41,8 @@ export type Blocker =
   | { readonly is: 'settling'; readonly token: string; readonly unblockedBy: number }
   /** Older writes may be in flight at another replica, or from before a restart. */
   | { readonly is: 'unseen'; readonly unblockedBy: undefined }
+  /** The waiting writes have several scopes, and `scope` is not free yet. */
+  | { readonly is: 'other scope'; readonly scope: string; readonly unblockedBy: undefined }
   | {
       readonly is: 'lease'
       readonly lease: LeaseView
@@ -138,8 +140,14 @@ function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   if (view.waits.length === 0 && ask === undefined && !triesAgain(view, owner, now)) return []
   const times = [ask, ...view.waits].flatMap((one) => (one === undefined ? [] : [Date.parse(one.since)])) // prettier-ignore
   // A new owner waits from its first write on, however often it was told to try again.
-  const since = Math.min(now, owner.tookOver ?? now, ...times)
+  const tookOver = otherScopeOf(view) === undefined ? owner.tookOver : undefined
+  const since = Math.min(now, tookOver ?? now, ...times)
   return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues: true }]
+}
+
+/** The scope that keeps writes waiting here, if nothing in this one does. */
+function otherScopeOf({ waits }: ScopeView): string | undefined {
+  return waits.every(({ waitsIn }) => waitsIn !== undefined) ? waits[0]?.waitsIn : undefined
 }
 
 /** Whether the newest owner was recently told to retry, and is still blocked. */
@@ -224,6 +232,8 @@ function blockerOf(
   if (settling !== undefined && settling.until > now) {
     return { is: 'settling', token: settling.token, unblockedBy: settling.until }
   }
+  const scope = otherScopeOf(view)
+  if (scope !== undefined) return { is: 'other scope', scope, unblockedBy: undefined }
   if (isOwnerWaiting) return { is: 'unseen', unblockedBy: undefined }
   const { lease } = view
   if (lease === undefined) return undefined
@@ -295,6 +305,8 @@ const HOW: ReadonlyMap<string, string> = new Map([
   ['missing', 'without a token'],
   ['malformed', 'with a malformed token'],
   ['unissued', 'with a token that was not issued for this scope'],
+  ['unscoped', 'without a valid list of its scopes'],
+  ['other_scope', 'together with another scope that it does not own'],
   ['repeated', 'with a token that had been used before'],
   ['busy', 'while too many others wait'],
   ['unavailable', 'while the fence cannot record it'],

@@ -53,6 +53,10 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
         ...[name, ' owns the scope now and ', goesOn, '.'],
       ]
     }
+    case 'other scope': {
+      const waited = { text: `has waited ${duration(now - first.since)}`, is: 'wait' } as const
+      return [name, ' owns it. Its write has several scopes, and ', waited, ' for older writes in ', strong(readable(blocker.scope)), '.'] // prettier-ignore
+    }
     case 'unseen': {
       const time = duration(now - first.since)
       return [name, ' owns it, but ', { text: `has waited ${time}`, is: 'wait' }, ' for older writes to end.'] // prettier-ignore

@@ -121,10 +121,12 @@ export class LiveScopes {
   }
 
   /** Returns nothing for a lease request at the barrier, which is listed in `asking`. */
-  #describe({ token, sender, exchange, settleMs }: Write, since: number): WriteView[] {
+  #describe(write: Write, since: number): WriteView[] {
+    const { token, sender, exchange, settleMs } = write
     if (sender === undefined) return []
     const { requestId, method, path, remote, client, traceId } = sender()
     const endsBy = exchange?.endsBy
+    const waitsIn = this.#blockedPartOf(write)?.scope
     return [
       {
         token: formatToken(token),
@@ -134,8 +136,15 @@ export class LiveScopes {
         since: this.#timeOf(Math.min(since, this.#clock.now())),
         ...(endsBy !== undefined && { endsBy: this.#timeOf(endsBy) }),
         ...(settleMs !== undefined && { settleMs }),
+        ...(waitsIn !== undefined && { waitsIn }),
       },
     ]
+  }
+
+  /** If only another scope keeps a write waiting: its part there. */
+  #blockedPartOf(write: Write): Write | undefined {
+    const isBlocked = (part: Write) => this.#barrier.check(part) === 'blocked'
+    return isBlocked(write) ? undefined : write.parts?.find(isBlocked)
   }
 
   /** The wall-clock time at which the monotonic clock reads `at`. */

@@ -79,6 +79,8 @@ function obstacleOf(situation: Situation): [string, string] {
         `may still take effect, for ${duration(unblockedBy - now)}`,
       ]
     }
+    case 'other scope':
+      return [NOBODY, `older writes in ${blocker.scope}`]
     case 'unseen':
       return [NOBODY, 'older writes, at another replica or from before a restart']
     case 'lease':
