@@ -109,14 +109,17 @@ export const socketPath = z
 
 /** Refuses here whatever the sidecar would refuse when it starts. */
 function loadable(what: string, sourcesOf: (items: string[]) => Pick<Sources, 'env' | 'flags'>) {
+  // Loading is slow, and the next Pod often has the same value.
+  let lastValid: string | undefined
   return list.superRefine((items, context) => {
+    if (items.join() === lastValid) return
     const { env, flags } = sourcesOf(items)
     const loaded = loadConfig({
       env,
       flags: { upstream: 'http://app', scope: ['/{all}'], ...flags },
     })
-    if (!loaded.ok)
-      context.addIssue(`valid: ${what}; ${loaded.errors.map(formatConfigError).join('; ')}`)
+    if (loaded.ok) lastValid = items.join()
+    else context.addIssue(`valid: ${what}; ${loaded.errors.map(formatConfigError).join('; ')}`)
   })
 }
 

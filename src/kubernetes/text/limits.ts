@@ -4,6 +4,8 @@
 export const MAX_INPUT_BYTES = 300_000_000
 /** One document, or one item of a List. An API server accepts 3 MB without indentation. */
 export const MAX_OBJECT_BYTES = 8_000_000
+/** The same in YAML, whose parser needs more memory. */
+export const MAX_YAML_BYTES = 4_000_000
 /** A List with aliases is parsed whole up to this size, since they may refer to other items. */
 export const MAX_ALIASED_LIST_BYTES = 1_000_000
 /** The YAML tokens of one object, and its values after aliases are expanded. */

@@ -4,7 +4,12 @@ import { readManifest, type Manifest } from '../inject/workload.ts'
 import { isList, isMapping, type Mapping } from '../model/values.ts'
 import { blockAt, editYaml, keepNumbers } from './edit.ts'
 import { parseJson } from './json.ts'
-import { MAX_ALIASED_LIST_BYTES, MAX_OBJECT_BYTES, UnreadableError } from './limits.ts'
+import {
+  MAX_ALIASED_LIST_BYTES,
+  MAX_OBJECT_BYTES,
+  MAX_YAML_BYTES,
+  UnreadableError,
+} from './limits.ts'
 import { UNPRINTABLE } from './print.ts'
 import type { Numbers } from './scalars.ts'
 import { isEmpty, isFlow, lineOf, splitDocuments, splitItems, type Items } from './split.ts'
@@ -87,7 +92,7 @@ function readPart(
 export function* writeObjects(
   inputs: readonly Input[],
   edits: ReadonlyMap<Place, Edit>,
-): Generator<string> {
+): Generator<string, undefined> {
   // The documents and parts that have edits.
   const edited = new Set(
     [...edits.keys()].flatMap((place) => [place.replace(/\/.*/, ''), place.replace(/\/\d+$/, '')]),
@@ -100,20 +105,22 @@ export function* writeObjects(
           yield `${comment}\n`
         continue
       }
-      // kubectl reads its whole input as JSON if that starts with a brace.
-      const isAlone = inputs.length === 1 && bytes.length === input.bytes.length
-      const isKept = !edited.has(`${document}`) && (isAlone || !isOnlyJson(bytes))
-      if (marker !== '') yield endLine(marker)
-      else if (document > 0 || (isKept && !isAlone && isFlow(bytes))) yield '---\n'
-
-      if (isKept) yield* copy(bytes)
-      else {
-        yield* writeDocument(bytes, (part) => {
-          if (!edited.has(`${document}/${part}`)) return undefined
-          return (object, i) =>
-            edits.get(`${document}/${part}/${i}`)?.(object as Manifest) ?? object
-        })
+      const editOf = (part: number): Mapper | undefined => {
+        if (!edited.has(`${document}/${part}`)) return undefined
+        return (object, i) => edits.get(`${document}/${part}/${i}`)?.(object as Manifest) ?? object
       }
+      const isEdited = edited.has(`${document}`)
+      if (!isEdited && inputs.length === 1 && bytes.length === input.bytes.length) {
+        yield* copy(bytes)
+        return
+      }
+      const chunks = isEdited || isOnlyJson(bytes) ? writeDocument(bytes, editOf) : copy(bytes)
+      const first = chunks.next().value ?? ''
+      if (marker !== '') yield endLine(marker)
+      // kubectl reads its whole input as JSON if that starts with a brace.
+      else if (document > 0 || /^\s*\{/.test(first)) yield '---\n'
+      yield first
+      yield* chunks
       document++
     }
   }
@@ -125,7 +132,7 @@ type Mapper = (object: unknown, position: number) => unknown
 function* writeDocument(
   bytes: Buffer,
   editOf: (part: number) => Mapper | undefined,
-): Generator<string> {
+): Generator<string, undefined> {
   const list = splitLargeList(bytes)
   const converts =
     list === undefined ? parseJson(bytes.toString(), 'values') !== undefined : isFlow(bytes)
@@ -156,7 +163,7 @@ function isOnlyJson(bytes: Buffer): boolean {
 
 const CHUNK_BYTES = 65_536
 
-function* copy(bytes: Buffer): Generator<string> {
+function* copy(bytes: Buffer): Generator<string, undefined> {
   const decoder = new StringDecoder()
   for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
     const chunk = decoder.write(bytes.subarray(at, at + CHUNK_BYTES))
@@ -167,13 +174,11 @@ function* copy(bytes: Buffer): Generator<string> {
 const endLine = (text: string) => (text === '' || text.endsWith('\n') ? text : `${text}\n`)
 
 function parse(bytes: Buffer, numbers: Numbers): unknown {
-  if (bytes.length > MAX_OBJECT_BYTES) {
-    throw new UnreadableError(
-      `an object, or a List that is incomplete, is larger than the limit of ${MAX_OBJECT_BYTES / 1e6} MB`,
-    )
-  }
-  const text = bytes.toString()
-  return parseJson(text, numbers) ?? valueOf(parseYaml(text), numbers)
+  const json = bytes.length > MAX_OBJECT_BYTES ? undefined : parseJson(bytes.toString(), numbers)
+  if (json !== undefined) return json
+  if (bytes.length <= MAX_YAML_BYTES) return valueOf(parseYaml(bytes.toString()), numbers)
+  const limit = `${MAX_YAML_BYTES / 1e6} MB (${MAX_OBJECT_BYTES / 1e6} MB in valid JSON)`
+  throw new UnreadableError(`an object, or an incomplete List, is above the limit of ${limit}`)
 }
 
 interface LargeList extends Items {

@@ -87,7 +87,7 @@ export function splitItems(bytes: Buffer): Items | undefined {
 function blockItems(bytes: Buffer): number[] {
   let at = 0
   const isKey = () =>
-    bytes[at] !== SPACE &&
+    (bytes[at] === byteOf('i') || bytes[at + 1] === byteOf('i')) &&
     /^["']?items["']?:\s*(#.*\s*)?$/.test(bytes.toString('latin1', at, nextLine(bytes, at)))
   while (at < bytes.length && !isKey()) at = nextLine(bytes, at)
   const bounds: number[] = []

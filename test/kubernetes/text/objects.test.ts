@@ -14,7 +14,7 @@ function output(text: string): string {
 
 const POD = podOf()
 const FENCED = inject(POD).pod
-const objectsOf = (text: string) => parseAllDocuments(text).map((one): unknown => one.toJS())
+const objectsOf = (text: string) => parseAllDocuments(text).map((one) => one.toJS() as unknown)
 
 test('whatever does not change stays as typed, also in a Pod that gets a sidecar', () => {
   const odd = 'x:   [node, ., e2, 1234567890123456789, 1.10, 0400, yes]  # note\n'
@@ -28,6 +28,7 @@ test('JSON stays as typed, and keeps its numbers if it becomes YAML', () => {
   const numbers = '"x": [1234567890123456789, 1.0, "1.0"]'
   const other = `{"kind": "Other",\t${numbers}}\n`
   assert.equal(output(other), other)
+  assert.match(output(stringify(POD, { collectionStyle: 'flow' })), /^---\n\{/)
   const written = output(other + JSON.stringify(POD).replace('"image"', `${numbers},$&`))
   assert.ok(written.startsWith(`---\n${other}---\n`))
   assert.match(written, /- 1234567890123456789\n +- 1\.0\n +- "1\.0"\n/)
@@ -89,7 +90,7 @@ test('documents and items are not all in memory at once', () => {
 test('input past a limit is refused, with the limit and the line', () => {
   const doubled = Array.from({ length: 40 }, (_, i) => `- &a${i + 1} [*a${i}, *a${i}]\n`).join('')
   for (const [text, message] of [
-    [`kind: A\n---\na: ${'x'.repeat(8_000_000)}`, /limit of 8 MB at line 3/],
+    [`kind: A\n---\na: ${'x'.repeat(4_000_000)}`, /limit of 4 MB .* at line 3/],
     ['['.repeat(100_000), /limit of 200 levels/],
     [`${'{"a":'.repeat(300)}1${'}'.repeat(300)}`, /limit of 200 levels/],
     ['a: &a [*a]', /limit of 200 levels/],
