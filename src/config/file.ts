@@ -6,6 +6,7 @@ import { asError } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
+import { readPlainYaml } from './plain-yaml.ts'
 import { MAX_ROUTES } from './routes.ts'
 import { reportableErrors, yamlErrorOf } from './yaml-errors.ts'
 
@@ -30,6 +31,9 @@ const MAX_KEYS = 1000
 /** Without a limit, a few lines of aliases could expand to gigabytes. */
 const MAX_ALIASES = 20_000
 
+/** The lengths for the fast path. A shorter file gains nothing, and a longer one could exhaust the memory. */
+const FAST_PATH = { from: 8_000, to: 2_000_000 }
+
 const SECOND_DOCUMENT =
   'a second document begins here; remove the line ---, and whatever does not belong in this file'
 
@@ -44,8 +48,24 @@ export function readSettingsFile(
   } catch (error) {
     return { errors: [errorAt('', `the configuration file ${name} ${reasonOf(error)}`)] }
   }
+  text = plainWhitespace(text)
+  const isLarge = text.length >= FAST_PATH.from && text.length <= FAST_PATH.to
+  const values = isLarge ? readPlainYaml(text, MAX_ROUTES) : undefined
+  if (values === undefined) return tryParse(name, text, options.lenient === true)
+  // Only error messages need positions.
+  let parsed: ReturnType<typeof tryParse> | undefined
+  return {
+    settings: withoutExtensions(values),
+    from(path) {
+      parsed ??= tryParse(name, text, true)
+      return 'errors' in parsed ? name : parsed.from(path)
+    },
+  }
+}
+
+function tryParse(name: string, text: string, isLenient: boolean): ReturnType<typeof parse> {
   try {
-    return parse(name, plainWhitespace(text), options.lenient === true)
+    return parse(name, text, isLenient)
   } catch (error) {
     return { errors: [errorAt(name, asError(error).message)] }
   }
@@ -136,11 +156,12 @@ function valuesOf(document: Document.Parsed): unknown {
     },
   })
   const values: unknown = document.toJS({ maxAliasCount: MAX_ALIASES })
-  if (!isMap(document.contents)) return values
-  // As in Compose files, top-level x- keys hold anchors. $schema is for editors.
-  return Object.fromEntries(
-    Object.entries(values as object).filter(([key]) => !/^(x-|\$schema$)/.test(key)),
-  )
+  return isMap(document.contents) ? withoutExtensions(values as object) : values
+}
+
+/** As in Compose files, top-level x- keys hold anchors. $schema is for editors. */
+function withoutExtensions(values: object): object {
+  return Object.fromEntries(Object.entries(values).filter(([key]) => !/^(x-|\$schema$)/.test(key)))
 }
 
 function errorAt(from: string, allowed: string): ConfigError {

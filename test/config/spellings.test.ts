@@ -129,7 +129,7 @@ test('a file past a limit is refused, and the limit is named', () => {
   assert.match(errorsOf('', { file: '/dev/zero' }), /limit of 4 MB/)
   assert.match(errorsOf('['.repeat(100_000)), /32 levels/)
   assert.match(errorsOf('a: 1\n'.repeat(2000)), /line 100\d .* 1000 keys/)
-  assert.match(errorsOf(`[${'1,'.repeat(1_000_000)}]`), /YAML tokens/)
+  assert.match(errorsOf(`- [${'1,'.repeat(1000)}]\n`.repeat(1000)), /YAML tokens/)
   const merges = Array.from(
     { length: 60 },
     (_, i) => `x-${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`,
