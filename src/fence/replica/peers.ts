@@ -24,6 +24,8 @@ export interface Peer {
   /** Whether this replica has seen its number rise. If not, it may have been dead all along. */
   readonly hasAdvanced: boolean
   readonly about: SessionInfo
+  /** `about` as the store has it. */
+  readonly text: string
 }
 
 /**
@@ -54,6 +56,8 @@ export class Peers {
     if (sessions.length === 0 && this.#all.size === 0 && !this.#justAnnounced) return true
     const now = this.#clock.now()
     const met = new Map<string, Peer>()
+    // The metadata grows with the routes, so it is parsed and compared only after a change.
+    let hasChanged = this.#justAnnounced || sessions.length !== this.#all.size
     for (const { session, number, about } of sessions) {
       const known = this.#all.get(session)
       if (known !== undefined && known.number > number) return false
@@ -61,14 +65,17 @@ export class Peers {
         met.set(session, known)
         continue
       }
+      const isSame = known?.text === about
+      hasChanged ||= !isSame
       const peer = {
         session,
         number,
         since: now,
         hasAdvanced: known !== undefined,
-        about: this.#read(about),
+        about: isSame ? known.about : this.#read(about),
+        text: about,
       }
-      if (known !== undefined) this.#compare(known, peer)
+      if (known !== undefined && !isSame) this.#compare(known, peer)
       met.set(session, peer)
     }
     this.#all = met
@@ -79,7 +86,7 @@ export class Peers {
         if (!this.#predecessors.has(route)) this.#predecessors.set(route, new Set(met.keys()))
       }
     }
-    this.#compareNames()
+    if (hasChanged) this.#compareNames()
     return true
   }
 
