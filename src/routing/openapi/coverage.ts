@@ -6,7 +6,8 @@ import { matchLiteral } from '../literal.ts'
 import { coversMethod, type Routes } from '../route.ts'
 import type { CompiledRoute } from '../scope.ts'
 import { ANYTHING, spanIn, valueIn, type Name } from '../shape.ts'
-import { fullPath, isLiteral, type Operation, type PathSegment } from './operation.ts'
+import { isLiteral, type Operation, type PathSegment } from './operation.ts'
+import { samplePath, Variants } from './variants.ts'
 
 /** `check --json` prints these fields, so their names are public. */
 export interface Coverage {
@@ -39,19 +40,11 @@ export function coverageOf(
   routes: Routes,
   unmatchedWrites: Config['unmatchedWrites'],
 ): Coverage[] {
+  const variants = new Variants(operations, routes)
   return operations.flatMap((operation) => {
     const { method } = operation
     if (method === 'OPTIONS' || method === 'TRACE') return []
-    const routeOf = (segments: readonly PathSegment[]) =>
-      routes.index.matching(sampleOf(segments)).find((route) => coversMethod(route, method))
-    const variants = operation.bases.flatMap((base) =>
-      variantsOf(
-        { path: fullPath(operation, base), segments: [...base, ...operation.segments] },
-        routeOf,
-      ),
-    )
-    return variants.flatMap(({ path, segments }): Coverage | [] => {
-      const route = routeOf(segments)
+    return variants.of(operation).flatMap(({ path, segments, route }): Coverage | [] => {
       if (route === undefined && READS.has(method)) return []
       const detail = ambiguityOf(segments, method, routes, route)
       if (detail !== undefined) return { method, path, result: 'refused', detail }
@@ -66,43 +59,6 @@ export function coverageOf(
   })
 }
 
-interface Variant {
-  readonly path: string
-  readonly segments: readonly PathSegment[]
-}
-
-/** Lists the values of an enum separately if some have routes of their own, and values with slashes if they have none. */
-function variantsOf(
-  { path, segments }: Variant,
-  routeOf: (segments: readonly PathSegment[]) => CompiledRoute | undefined,
-): Variant[] {
-  const general = routeOf(segments)
-  for (const [i, segment] of segments.entries()) {
-    if (isLiteral(segment)) continue
-    if (segment.isLong && general !== undefined) {
-      const longer = segments.toSpliced(i, 1, { ...segment, after: '' }, { ...segment, before: '' })
-      if (routeOf(longer) === undefined)
-        return [
-          { path, segments },
-          { path: `${path} (with slashes)`, segments: longer },
-        ]
-    }
-    const variants = segment.choices.map((choice) => {
-      const filled = segments.with(i, segment.before + choice + segment.after)
-      return {
-        path: path.split(`{${segment.name}}`).join(choice),
-        segments: routeOf(filled) === general ? segments : filled,
-      }
-    })
-    if (variants.some((variant) => variant.segments !== segments)) return variants
-  }
-  return [{ path, segments }]
-}
-
-function sampleOf(segments: readonly PathSegment[]): string[] {
-  return segments.map((one) => (isLiteral(one) ? one : one.before + ANYTHING + one.after))
-}
-
 /** Why the literal text of the path is refused, if it is. */
 function ambiguityOf(
   segments: readonly PathSegment[],
@@ -112,7 +68,7 @@ function ambiguityOf(
 ): string | undefined {
   if (route?.config.mode === 'observe') return undefined
   // encodeURIComponent throws on a lone surrogate.
-  const encoded = sampleOf(segments).map((text) =>
+  const encoded = samplePath(segments).map((text) =>
     encodeURIComponent(text.replace(/\p{Cs}/gu, '\ufffd')),
   )
   const target = `/${encoded.join('/')}`
@@ -138,7 +94,7 @@ function outcomeOn(
     result: config.mode === 'observe' ? 'observed' : 'refused',
     route: label,
   } as const
-  const sample = sampleOf(segments)
+  const sample = samplePath(segments)
   const span = spanIn(shape, sample)
   if (span === 'unclear') return { ...refused, detail: 'The path fits the route in two ways.' }
 

@@ -26,6 +26,8 @@ export interface Description {
 
 const METHODS = ['get', 'head', 'options', 'trace', 'put', 'post', 'patch', 'delete']
 const OTHER_KEYS = ['$ref', 'summary', 'description', 'servers', 'parameters']
+const LOCATIONS = ['path', 'query', 'querystring', 'header', 'cookie', 'body', 'formData']
+const TYPES = ['integer', 'string', 'number', 'boolean', 'array', 'object']
 /** Server variables multiply. */
 const MAX_BASES = 32
 
@@ -71,7 +73,22 @@ export async function readDescription(file: string, basePath?: string): Promise<
   const warnings = [...references.skipped].map(
     (url) => `${url} was skipped, because nothing is read from the network. Its type is unknown.`,
   )
+  warnings.push(...undescribedNames(operations))
   return { title: optionalText(child(root, 'info'), 'title') ?? file, operations, warnings }
+}
+
+/** One warning for all of them. */
+function undescribedNames(operations: readonly Operation[]): string[] {
+  const [first, ...others] = operations
+    .filter(({ method }) => !READS.has(method))
+    .flatMap(({ method, path, parameters }) =>
+      Array.from(path.matchAll(/\{([\w.-]+)\}/g), ([, name = '']) => name)
+        .filter((name) => !parameters.some((one) => one.name === name))
+        .map((name) => `{${name}} in ${method} ${path}`),
+    )
+  if (first === undefined) return []
+  const more = others.length === 0 ? '' : ` (and ${others.length} more)`
+  return [`no parameter describes ${first}${more}, so its type is unknown`]
 }
 
 function checkVersion(root: Node): void {
@@ -128,16 +145,28 @@ async function parameterNodes(
 }
 
 async function parameterOf(node: Node, references: References): Promise<Parameter> {
-  const [name, location] = [textOf(child(node, 'name')), textOf(child(node, 'in'))]
+  const [name, location] = [textOf(child(node, 'name')), keywordOf(child(node, 'in'), LOCATIONS)]
   if (location !== 'path') return { name, location, type: undefined, choices: [] }
   // Swagger 2 has the type in the parameter itself.
   const written = child(node, 'schema')
   const schema = written.value === undefined ? node : await schemaOf(written, references)
   const isUuid = /^(?:uuid\d?|guid)$/i.test(optionalText(schema, 'format') ?? '')
   const { value: minimum } = child(schema, 'minimum')
-  const isInt = hasType(schema, 'integer') && !(typeof minimum === 'number' && minimum < 0)
+  const type = child(schema, 'type')
+  const isInteger =
+    typeof type.value === 'string'
+      ? keywordOf(type, TYPES) === 'integer'
+      : hasType(schema, 'integer')
+  const isInt = isInteger && !(typeof minimum === 'number' && minimum < 0)
   const choices = [child(schema, 'enum').value].flat().filter((one) => typeof one === 'string')
   return { name, location, type: isInt ? 'int' : isUuid ? 'uuid' : undefined, choices }
+}
+
+/** A misspelt keyword would silently leave a name without its type. */
+function keywordOf(node: Node, known: readonly string[]): string {
+  const text = textOf(node).trim().toLowerCase()
+  if (known.some((one) => one.toLowerCase() === text)) return text
+  throw errorAt(node, `must be one of ${known.join(', ')}`)
 }
 
 /** Looks through the `allOf` that generators wrap around a reference. */

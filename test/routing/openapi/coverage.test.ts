@@ -24,6 +24,8 @@ const CASES: [call: string, route: object, expected: RegExp][] = [
   ['PUT /{kind}/{n}', { path: '/jobs/{job:int}' }, /^fenced\nunfenced FINDING/],
   ['PUT /b/{key+}', { path: '/b/{key}' }, /^fenced\nunfenced FINDING/],
   ['PUT /v1/{name=shelves/*/books/*}:move', { path: '/v1/shelves/{shelf}/**' }, /^fenced$/],
+  ['POST /{db}/_bulk_docs', { path: '/jobs/{doc}/**' }, /^fenced FINDING "_bulk_docs".*\nunfenced/],
+  ['PUT /{kind}', [{ path: '/jobs' }, { path: '/tasks' }, { path: '/other' }], /^fenced\nfenced$/],
   ['GET /a', { path: '/a' }, /^$/],
   ['GET /a', { path: '/a', methods: ['GET'] }, /^fenced$/],
 ]
@@ -31,7 +33,7 @@ const CASES: [call: string, route: object, expected: RegExp][] = [
 for (const [call, route, expected] of CASES) {
   test(`${call} on ${JSON.stringify(route)}`, async (t) => {
     const { operations } = await described(t, [call])
-    const lines = coverageOf(operations, configured(route), 'pass').map(
+    const lines = coverageOf(operations, configured(...[route].flat()), 'pass').map(
       ({ result, detail, finding }) =>
         [result, detail, finding && `FINDING ${finding}`].filter(Boolean).join(' '),
     )

@@ -16,6 +16,7 @@ export async function saved(t: Lifetime, files: Record<string, string | Buffer>)
 const parameters = [
   { name: 'n', in: 'path', schema: { type: 'integer' } },
   { name: 'kind', in: 'path', schema: { enum: ['jobs', 'tasks'] } },
+  ...['log', 'host', 'repo.name'].map((name) => ({ name, in: 'path' })),
 ]
 
 /** A description of calls such as `PUT /jobs/{n}`. `{n}` is an integer, and `{kind}` an enum. */

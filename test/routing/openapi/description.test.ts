@@ -82,6 +82,11 @@ test('a reference to a URL opens no connection', async (t) => {
   assert.equal(connections, 0)
 })
 
+test('a name without a parameter gets a warning', async (t) => {
+  const { warnings } = await described(t, ['PUT /a/{n}/{other}'])
+  assert.match(warnings.join(), /^no parameter describes {other} in PUT/)
+})
+
 test('an error names its place', async (t) => {
   const start = 'openapi: 3.0.0\npaths:\n  /ok: {put: {}}\n'
   const cases: [string, RegExp][] = [
@@ -100,6 +105,10 @@ test('an error names its place', async (t) => {
     [`${start}  /a:\n    $ref: '#/none'`, /api:5:5: .*leads to nothing/],
     [`${start}  /a:\n    $ref: '#/paths/~1a'`, /api:5:5: .*refers to itself/],
     [`${start}  /a:\n    $ref: none.yaml`, /api:5:5: .*none.yaml does not exist/],
+    [
+      `${start}  /a:\n    put: {parameters: [{name: a, in: path, type: intger}]}`,
+      /api:5:\d+: .*one of integer/,
+    ],
     [`${start}servers:\n  - url: /{v}`, /api:5:5: .*--base-path/],
   ]
   for (const [api, message] of cases)

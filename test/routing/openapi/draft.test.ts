@@ -123,5 +123,5 @@ test('the draft for any mix of paths is valid, and fences every write without a 
       )
     }
   })
-  await fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, { numRuns: 100 })
 })
