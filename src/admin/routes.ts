@@ -215,7 +215,8 @@ function setErrorHandler(app: FastifyInstance, log: Log): void {
   app.setErrorHandler((error, _request, reply) => {
     const status = statusOf(error)
     if (status === 500 || !(error instanceof Error)) return refuse(reply, reportFailure(log, error))
-    const detail = capitalized(error.message)
+    // The message of a 400 may begin with the name of a key.
+    const detail = status === 400 ? error.message : capitalized(error.message)
     return refuse(reply, { title: TITLES[status] ?? TITLES[400], status, detail })
   })
 }

@@ -12,6 +12,8 @@ export function objectSchema<const P extends Record<string, object>>(
 
 export const NO_INPUT = objectSchema({})
 
+export const SEND_JSON = 'Send it as JSON, with Content-Type: application/json'
+
 /**
  * Makes `app` read JSON bodies. A missing or empty body counts as `{}`. Other media types are refused even if
  * they contain JSON, because any web page can send those without a CORS preflight.
@@ -35,7 +37,7 @@ export function acceptJson(app: FastifyInstance): void {
 /** Returns the value, or an `Error`. */
 function parseBody(bytes: Buffer, contentType: string): unknown {
   if (!/^application\/json\s*(;|$)/i.test(contentType)) {
-    return invalid('Send it as JSON, with Content-Type: application/json', 415)
+    return invalid(SEND_JSON, 415)
   }
   const text = decode(bytes, encodingOf(bytes)) ?? decode(bytes, charsetOf(contentType))
   if (text === undefined) return invalid('The body is not valid UTF-8')

@@ -1,6 +1,7 @@
 /** Error responses of the lease API, and responses that do not arrive. */
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify'
 import type { Log } from '../base/log.ts'
+import { SEND_JSON } from '../http/json-api.ts'
 import { problemOf, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { StoreError } from '../store/store.ts'
 import { logFailure } from '../telemetry/failure.ts'
@@ -78,7 +79,9 @@ export function fail(request: FastifyRequest, reply: FastifyReply, error: Fastif
   if (error instanceof StoreError) return refuse(request, reply, 'lease-unavailable')
   const { statusCode: status = 500 } = error
   if (status >= 400 && status < 500) {
-    return refuse(request, reply, 'lease-request', { status, detail: `${error.message}.` })
+    // Fastify itself refuses a malformed media type, and gives no advice.
+    const detail = `${status === 415 ? SEND_JSON : error.message}.`
+    return refuse(request, reply, 'lease-request', { status, detail })
   }
   logFailure(log, 'lease_failed', error, 'the lease service failed unexpectedly')
   return refuse(request, reply, 'lease-unavailable', { status: 500, detail: 'See the log.' })

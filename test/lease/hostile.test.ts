@@ -50,7 +50,7 @@ const BODIES: readonly [what: string, body: string | Buffer, message: RegExp][] 
   ['half of JSON', '{"scope":"/a"', /JSON/],
   ['JSON and more', '{"scope":"/a"}{}', /JSON/],
   ['single quotes', "{'scope':'/a'}", /JSON/],
-  ['null', 'null', /object/],
+  ['null', 'null', /scope/],
   ['a list', '["/a"]', /object/],
   ['a text', '"/a"', /object/],
   ['a number', '17', /object/],
@@ -80,14 +80,15 @@ const BODIES: readonly [what: string, body: string | Buffer, message: RegExp][] 
   ['a prototype', '{"scope":"/a","__proto__":{"ttl":"5s"}}', /has "__proto__"/],
   ['a prototype alone', '{"__proto__":{"scope":"/a"}}', /scope/],
   ['a constructor', '{"scope":"/a","constructor":{"prototype":{"ttl":"5s"}}}', /has "constructor"/], // prettier-ignore
-  ['a ttl without a unit', '{"scope":"/a","ttl":"15"}', /ttl must be a duration.*from 100ms to 1h/],
+  ['a ttl without a unit', '{"scope":"/a","ttl":"15"}', /ttl must be a duration.*"15s"/],
   ['a ttl that is a number', '{"scope":"/a","ttl":15}', /ttl/],
   ['a ttl that is too short', '{"scope":"/a","ttl":"99ms"}', /ttl .*from 100ms to 1h/],
   ['a ttl that is too long', '{"scope":"/a","ttl":"61m"}', /ttl .*from 100ms to 1h/],
   ['a ttl that is negative', '{"scope":"/a","ttl":"-5s"}', /ttl/],
   ['a ttl that is endless', '{"scope":"/a","ttl":"Infinity"}', /ttl/],
   ['a wait that is too long', '{"scope":"/a","wait":"2h"}', /wait .*from 0s to 1h/],
-  ['a wait with a blank', '{"scope":"/a","wait":"5 s"}', /wait/],
+  ['a wait in months or minutes', '{"scope":"/a","wait":"5M"}', /wait/],
+  ['a key twice', '{"scope":"/jobs/c","scope":"/jobs/d"}', /"scope" twice/],
   ['NUL bytes', Buffer.alloc(64), /JSON/],
 ]
 
@@ -115,8 +116,6 @@ test('what is large, old or odd but right is taken', async (t) => {
     '{"scope":"/jobs/constructor"}',
     '{"scope":"/jobs/__proto__"}',
     '{"scope":"/jobs/x\') DROP TABLE marks --"}',
-    // The last one counts, as everywhere in JavaScript.
-    '{"scope":"/jobs/c","scope":"/jobs/d"}',
   ]
   for (const body of bodies) {
     const response = await acquire(port, body)
@@ -124,7 +123,6 @@ test('what is large, old or odd but right is taken', async (t) => {
     const { scope } = JSON.parse(body) as { scope: string }
     assert.equal((await lookUp(port, scope)).status, 200)
   }
-  assert.equal((await lookUp(port, '/jobs/c')).status, 404)
 })
 
 test('a body of another type is a 415, with the type that is wanted', async (t) => {
@@ -224,12 +222,12 @@ const value = fc.oneof(
   fc.string({ unit: 'binary', maxLength: 5 }),
   fc.jsonValue({ maxDepth: 2 }),
 )
-/** Objects as text, so that a key can occur twice. */
+/** Objects as text, so that `__proto__` is a key. */
 const text = fc.oneof(
   {
     weight: 5,
     arbitrary: fc
-      .array(fc.tuple(key, value), { maxLength: 4 })
+      .uniqueArray(fc.tuple(key, value), { maxLength: 4, selector: ([name]) => name })
       .map((pairs) => pairs.map(([k, v]) => `${JSON.stringify(k)}:${JSON.stringify(v)}`).join(','))
       .map((inner) => `{${inner}}`),
   },
@@ -243,14 +241,16 @@ const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
 function rightScope(body: string): string | undefined {
   let asked: unknown
   try {
-    // If a body is not valid UTF-8, it is read with replacement characters.
     asked = JSON.parse(Buffer.from(body).toString())
   } catch {
     return undefined
   }
   if (typeof asked !== 'object' || asked === null || Array.isArray(asked)) return undefined
   const entries = Object.entries(asked)
-  const { scope, holder = 'h', ttl = '1s', wait = '0s' } = asked as Record<string, unknown>
+  const given: Record<string, unknown> = Object.fromEntries(
+    entries.filter(([name, value]) => value !== null && !(name === 'wait' && value === 0)),
+  )
+  const { scope, holder = 'h', ttl = '1s', wait = '0s' } = given
   const right =
     entries.every(([name]) => ['scope', 'holder', 'ttl', 'wait'].includes(name)) &&
     typeof scope === 'string' && /^\/jobs\/\w+$/.test(scope) &&

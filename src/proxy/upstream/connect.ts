@@ -1,5 +1,6 @@
 import net, { isIP, type Socket } from 'node:net'
 import { connect as connectTls, createSecureContext } from 'node:tls'
+import { upstreamError } from './errors.ts'
 import type { ForwardSettings } from './exchange.ts'
 import { explain } from './unreachable.ts'
 
@@ -102,7 +103,10 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         encrypted.once('secureConnect', () => succeed(encrypted))
       })
     }
-    const timer = setTimeout(() => fail(new Error(`no connection within ${limitMs} ms`)), limitMs)
+    const timer = setTimeout(
+      () => fail(upstreamError('ConnectTimeoutError', `no connection within ${limitMs} ms`)),
+      limitMs,
+    )
     open()
     return () => {
       if (isOver) return

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net'
 import { asError } from '../../../base/errors.ts'
 import { drop, isTls } from '../../../http/net/drop.ts'
 import { ResponseParser, type ResponseHead, type Received } from './parser.ts'
+import { upstreamError } from '../errors.ts'
 import type { ForwardSettings } from '../exchange.ts'
 
 /** An exchange that needs a connection. */
@@ -141,19 +142,20 @@ export class Connection {
   readonly #onData = (input: Buffer): void => {
     // Some servers send a 408 before they close an idle connection.
     if (this.#hasSent) this.#pass(() => this.#parser.read(input))
-    else this.#fail(new Error('the upstream responded before a request was sent'))
+    else
+      this.#fail(upstreamError('SocketError', 'the upstream responded before a request was sent'))
   }
 
   /** EOF also ends a close-delimited response. */
   readonly #onEnd = (): void => {
     if (this.#hasSent && !this.#isReset) this.#pass(() => this.#parser.end())
-    this.#fail(new Error('the upstream closed the connection'))
+    this.#fail(upstreamError('SocketError', 'the upstream closed the connection'))
   }
 
   readonly #onClose = (): void => {
     this.#parser.free()
     this.#pool.lose(this)
-    this.#fail(this.#socket.errored ?? new Error('the connection was closed'))
+    this.#fail(this.#socket.errored ?? upstreamError('SocketError', 'the connection was closed'))
   }
 
   #pass(read: () => Received): void {

@@ -1,0 +1,10 @@
+/** Failures of upstream connections. Their names and codes are undici's, which the first release logged. */
+const CODES = {
+  SocketError: 'UND_ERR_SOCKET',
+  ConnectTimeoutError: 'UND_ERR_CONNECT_TIMEOUT',
+  HTTPParserError: undefined,
+}
+
+export function upstreamError(name: keyof typeof CODES, message: string): Error {
+  return Object.assign(new Error(message), { name, code: CODES[name] })
+}
