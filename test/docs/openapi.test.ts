@@ -42,7 +42,7 @@ const OPERATIONS = Object.values(paths)
   .flatMap((item) => Object.values(item))
   .filter(({ operationId }) => operationId !== undefined)
 
-test('the OpenAPI description is current; `npm run openapi` rewrites it', () => {
+test('the OpenAPI description is current; `npm run generate` rewrites it', () => {
   assert.deepEqual(parse(read(OPENAPI_FILE)), parse(openApiYaml()))
 })
 

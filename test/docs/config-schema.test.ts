@@ -1,0 +1,32 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Ajv } from 'ajv'
+import { parse } from 'yaml'
+import { CONFIG_SCHEMA, configSchema } from '../tools/config-schema.ts'
+import { filesIn, read } from './pages.ts'
+
+const published = JSON.parse(read(CONFIG_SCHEMA)) as object
+const validate = new Ajv({ allowUnionTypes: true }).compile(published)
+const isValid = (text: string) => validate(parse(text, { merge: true }))
+
+test('the JSON Schema is current; `npm run generate` rewrites it', () => {
+  assert.deepEqual(published, JSON.parse(JSON.stringify(configSchema())))
+})
+
+test('it accepts every sample, and the short forms', () => {
+  for (const file of filesIn('config', '.yaml')) {
+    assert.ok(isValid(read(file)), `${file}: ${JSON.stringify(validate.errors)}`)
+  }
+  assert.ok(isValid('{ listen: 8080, leases: true, upstream: "http://h", routes: [/a], x-a: 1 }'))
+})
+
+test('it rejects unknown keys and wrong values', () => {
+  const wrong = [
+    'fense: {}',
+    'routes: [{ path: /a, mode: watch }]',
+    'routes: [{ scope: /a }]',
+    'store: { type: etcd, path: a }',
+    'clientTimeout: 15',
+  ]
+  for (const text of wrong) assert.ok(!isValid(text), text)
+})
