@@ -50,23 +50,24 @@ export class LeasableScopes {
       this.#routes().checkLooseNames(template.route, made.path)
       return made.scope
     }
-    return this.#declaring(text).length > 0 ? text.normalize('NFC') : undefined
+    return this.#isDeclared(text, () => true) ? text.normalize('NFC') : undefined
   }
 
-  /** The routes on which a client can declare exactly this scope. */
-  #declaring(text: string): CompiledRoute[] {
-    if (Buffer.byteLength(text) > MAX_SCOPE_BYTES) return []
+  /** Whether a client can declare exactly this scope on a route whose label passes `test`. */
+  #isDeclared(text: string, test: (label: string) => boolean): boolean {
+    if (Buffer.byteLength(text) > MAX_SCOPE_BYTES) return false
     const scope = text.normalize('NFC')
     return this.#indexes.declared
       .matching(segmentsOf(scope))
-      .map(({ route }) => route)
-      .filter(({ declared }) => declaredScope(declared, scope) === scope)
+      .some(({ route }) => test(route.label) && declaredScope(route.declared, scope) === scope)
   }
 
-  /** The labels of all routes that can produce the scope `text`. */
-  routesOf(text: string): string[] {
-    const makers = this.#candidates(text).filter((each) => madeBy(each, text.normalize('NFC')))
-    return [...makers.map(({ route }) => route), ...this.#declaring(text)].map(({ label }) => label)
+  /** Whether a route whose label passes `test` can produce the scope `text`. */
+  someRouteOf(text: string, test: (label: string) => boolean): boolean {
+    // Many routes can share a scope, so the cheap test comes first.
+    const makes = (template: Template) =>
+      test(template.route.label) && madeBy(template, text.normalize('NFC')) !== undefined
+    return this.#candidates(text).some(makes) || this.#isDeclared(text, test)
   }
 
   /** The error message for a scope that no route produces, with a suggestion. */

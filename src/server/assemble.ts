@@ -165,9 +165,8 @@ function createLeasing(core: Core, atStart: NonNullable<Config['leases']>, telem
   const relay = core.isShared ? new Relay(replica, telemetry.refusals, seals) : undefined
   const whenNamed = async (scope: string) => {
     for (;;) {
-      const routes = scopes.routesOf(scope)
-      const isHeld = routes.some((route) => renames.holds(route))
-      if (!isHeld) return !routes.some((route) => replica.disputes(route))
+      const isHeld = scopes.someRouteOf(scope, (route) => renames.holds(route))
+      if (!isHeld) return !scopes.someRouteOf(scope, (route) => replica.disputes(route))
       if (!(await renames.released())) return false
     }
   }
