@@ -320,7 +320,7 @@ function toObject(headers: readonly string[]): OutgoingHttpHeaders & IncomingMes
   const object = Object.create(null) as Record<string, string | string[]>
   const spellings = new Map<string, string>()
   for (const [i, lowerCase] of namesOf(headers).entries()) {
-    const name = spellings.get(lowerCase) ?? (headers[2 * i] as string)
+    const name = spellings.get(lowerCase) ?? headers[2 * i] ?? lowerCase
     spellings.set(lowerCase, name)
     const value = headers[2 * i + 1] as string
     const before = object[name]
