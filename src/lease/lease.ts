@@ -80,6 +80,8 @@ type Holding =
       readonly is: 'held'
       readonly lease: Lease
       readonly replay?: { readonly to: AcquireRequest; readonly until: number }
+      /** For a restored lease: its holder was promised no time beyond this. See `restored`. */
+      readonly promisedUntil?: number
     }
 
 export type Event =
@@ -150,11 +152,15 @@ const MIN_REMAINING_MS = 30_000
  * Restores a stored lease after a restart or a change of leader. Its holder could not renew it
  * meanwhile, so a short lease gets its full TTL again. A long lease gets only its remaining time, by
  * the wall clock `wallNow`. Otherwise a dead holder could block the scope for another day.
+ *
+ * If nobody could renew since `renewalsEndedAt`, as in an outage of the store, the holder may have given up
+ * one TTL later. From then on it can still renew, but only until another client asks for the scope.
  */
 export function restored(
   { id, token, holder, ttlMs, sealed, grantedAt, renewedAt }: LeaseRow,
   now: number,
   wallNow: number,
+  renewalsEndedAt = Infinity,
 ): LeaseState {
   const leftMs = ttlMs <= SHORT_MS ? ttlMs : renewedAt + ttlMs - wallNow
   const lease: Lease = {
@@ -164,7 +170,20 @@ export function restored(
     grantedAt: now - Math.max(0, wallNow - grantedAt),
     until: now + Math.min(ttlMs, Math.max(MIN_REMAINING_MS, leftMs)),
   }
-  return { now: { is: 'held', lease }, queue: [] }
+  const promisedUntil = renewalsEndedAt + ttlMs
+  return {
+    now: { is: 'held', lease, ...(promisedUntil < lease.until && { promisedUntil }) },
+    queue: [],
+  }
+}
+
+/** Shortens a restored lease to its promised time when another client asks for the scope. */
+function contested(state: LeaseState, event: Event): LeaseState {
+  if (event.is !== 'asked' || state.now.is !== 'held') return state
+  const { lease, replay, promisedUntil } = state.now
+  if (promisedUntil === undefined || replay !== undefined || lease.id === event.request.id)
+    return state
+  return { ...state, now: { is: 'held', lease: { ...lease, until: promisedUntil } } }
 }
 
 export interface Limits {
@@ -187,7 +206,12 @@ export function step(
   limits: Limits,
 ): { state: LeaseState; effects: Effect[] } {
   const effects: Effect[] = []
-  const due = applyToReplay(pass(state, now, limits, effects), event, now, effects)
+  const due = applyToReplay(
+    pass(contested(state, event), now, limits, effects),
+    event,
+    now,
+    effects,
+  )
   const after = pass(apply(due, event, now, limits, effects), now, limits, effects)
   return { state: after, effects }
 }

@@ -64,8 +64,8 @@ export interface Overridden {
   readonly lease: Lease | undefined
 }
 
-/** How many leases are read from the store at a time. */
-const PAGE_SIZE = 1000
+/** How many leases are read from the store at a time. For each page, etcd visits all later keys. */
+const PAGE_SIZE = 10_000
 
 /** The delay before a grant that the barrier rejected is retried. */
 const RETRY_MS = 100
@@ -148,6 +148,11 @@ export class Leases implements Leader {
     return this.#replica.isLeading
   }
 
+  /** See `Election.succession`. */
+  get succession(): Promise<boolean> | undefined {
+    return this.#replica.election.succession
+  }
+
   /** Reads the leases, if they are not known yet. Rejects with a `StoreError`. */
   restore(): Promise<void> {
     if (this.#restoring !== undefined) return this.#restoring
@@ -167,7 +172,12 @@ export class Leases implements Leader {
       rows.push(...page)
     } while (page.length === PAGE_SIZE)
     for (const row of rows) {
-      const state = restored(row, this.#clock.now(), Date.now())
+      const state = restored(
+        row,
+        this.#clock.now(),
+        Date.now(),
+        this.#replica.election.renewalsEndedAt,
+      )
       const entry: Entry = { state, wakesAt: Infinity, cancelWake: undefined }
       this.#byId.set(row.id, row.scope)
       this.#scopes.set(row.scope, entry)

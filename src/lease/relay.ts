@@ -82,44 +82,45 @@ export class Relay {
     const { id, method, url, headers, body } = request
     if (headers[RELAYED] !== undefined) return undefined
     const relayed = holder === undefined ? 'yes' : await this.#sign(request, holder, 'relay')
-    const signed =
-      credentials && (await this.#sign(request, JSON.stringify(credentials), 'credentials'))
+    const json = JSON.stringify(credentials ?? {})
+    const signed = json === '{}' ? undefined : await this.#sign(request, json, 'credentials')
     const address = this.#replica.leaderAddress
     if (address === undefined) return undefined
-    const controller = new AbortController()
-    const abort = () => controller.abort()
+    const exchange = this.#agent.exchange(address, {
+      path: url,
+      method: method,
+      headers: {
+        'X-Request-Id': id,
+        'Content-Type': 'application/json',
+        traceparent: headers['traceparent'],
+        [RELAYED]: relayed,
+        [CREDENTIALS]: signed,
+      },
+      body: body === undefined ? null : JSON.stringify(body),
+      headersTimeout: holder === undefined ? RESPONSE_TIMEOUT_MS : 0,
+    })
     const leaderCheck = setInterval(() => {
-      if (this.#replica.leaderAddress !== address) abort()
+      if (this.#replica.leaderAddress !== address) exchange.abort()
     }, LEADER_CHECK_MS)
-    reply.raw.once('close', abort)
+    const onClose = () => {
+      // Otherwise a lease may exist. Read on, so that it can be released.
+      if (!exchange.hasBegun()) exchange.abort()
+    }
+    reply.raw.once('close', onClose)
     try {
-      const response = await this.#agent.request(address, {
-        path: url,
-        method: method,
-        headers: {
-          'X-Request-Id': id,
-          'Content-Type': 'application/json',
-          traceparent: headers['traceparent'],
-          [RELAYED]: relayed,
-          [CREDENTIALS]: signed,
-        },
-        body: body === undefined ? null : JSON.stringify(body),
-        headersTimeout: holder === undefined ? RESPONSE_TIMEOUT_MS : 0,
-        signal: controller.signal,
-      })
-      // A lease may exist now. Read on even if the client disconnects, so that it can be released.
-      reply.raw.off('close', abort)
+      const response = await exchange.response
+      if (response === undefined) return undefined
       const headerList = RESPONSE_HEADERS.map((name) => [name, response.headers[name]])
       return {
-        status: response.statusCode,
+        status: response.status,
         headers: Object.fromEntries(headerList.filter(([, value]) => value !== undefined)) as Relayed['headers'], // prettier-ignore
-        body: Buffer.from(await response.body.arrayBuffer()),
+        body: response.body,
       }
     } catch (error) {
-      if (!controller.signal.aborted) this.#report(address, error)
+      this.#report(address, error)
       return undefined
     } finally {
-      reply.raw.off('close', abort)
+      reply.raw.off('close', onClose)
       clearInterval(leaderCheck)
     }
   }

@@ -32,7 +32,7 @@ export async function createLeaseRoutes(
   dependencies: LeaseEndpointDependencies,
   settings: () => LeaseEndpointSettings,
 ): Promise<LeaseRoutes> {
-  const { leases, log } = dependencies
+  const { log } = dependencies
   const { prefix } = settings()
   const ids = new WeakMap<IncomingMessage, string>()
   let take: (req: IncomingMessage, res: ServerResponse) => void = () => undefined
@@ -77,9 +77,8 @@ export async function createLeaseRoutes(
   app.addHook('preHandler', async (request, reply) => {
     if (request.is404) return
     const denial = await denialOf(dependencies, settings(), request)
-    if (denial === undefined && (await leases.decides())) return
-    if (denial === undefined) await relayToLeader(dependencies, request, reply)
-    else await refuseForbidden(dependencies, request, reply, denial)
+    if (denial !== undefined) await refuseForbidden(dependencies, request, reply, denial)
+    else if (await reachLeader(dependencies, request, reply)) return
     // The operation must not run here, even if the response could not be sent.
     reply.hijack()
   })
@@ -139,12 +138,31 @@ async function denialOf(
   return permissions.check(credentials, [{ scope }])
 }
 
-/** Relays the request to the leader, and sends its response to the client. */
+/**
+ * Returns true if this replica is the leader. Otherwise it responds to the request. After a start, it waits
+ * for the election, so that a replica that is ready refuses no lease.
+ */
+async function reachLeader(
+  dependencies: LeaseEndpointDependencies,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<boolean> {
+  for (;;) {
+    const { succession } = dependencies.leases
+    if (await dependencies.leases.decides()) return true
+    if (await relayToLeader(dependencies, request, reply)) return false
+    if ((await succession) !== true || request.raw.socket.destroyed) break
+  }
+  await refuse(request, reply, 'lease-unavailable', { detail: NO_LEADER })
+  return false
+}
+
+/** Relays the request to the leader, and sends its response to the client. Returns false without one. */
 async function relayToLeader(
   { relay, clients }: LeaseEndpointDependencies,
   request: FastifyRequest,
   reply: FastifyReply,
-): Promise<void> {
+): Promise<boolean> {
   const { routeOptions, raw } = request
   const body = routeOptions.schema === ACQUIRE ? (request.body as AcquireBody) : undefined
   const client = {
@@ -154,13 +172,11 @@ async function relayToLeader(
   const stopWatching = onDisconnect(raw.socket, () => raw.socket.destroy())
   const response = await relay?.pass(request, reply, client)
   stopWatching()
-  if (response === undefined) {
-    await refuse(request, reply, 'lease-unavailable', { detail: NO_LEADER })
-    return
-  }
+  if (response === undefined) return false
   const { location } = response.headers
   if (location !== undefined) ifUndelivered(request, reply, () => void relay?.release(location))
   await reply.code(response.status).headers(response.headers).send(response.body)
+  return true
 }
 
 const NO_LEADER = 'The leader is not responding. Another replica may take over soon. Try again.'

@@ -43,6 +43,7 @@ const SESSION_TTL_MS = 2_000
 /** One replica's way to the store that they share. */
 class Link {
   isCut = false
+  commits = 0
   /** Commits take effect only after this. */
   delay: Promise<void> | undefined
   /** Time that passed without any timer firing. */
@@ -63,6 +64,7 @@ class Link {
       commit: (commit) =>
         reach(async () => {
           await this.delay
+          this.commits++
           return store.commit(commit)
         }),
       listen: (notify) => store.listen(notify),
@@ -210,7 +212,7 @@ describe('requests for leases at a replica that does not decide them', () => {
 })
 
 /** A session that becomes the leader and then says nothing more to the store. */
-async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number): Promise<void> {
+async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number) {
   const address = `127.0.0.1:${port}`
   const opens = JSON.stringify({
     sessionTtlMs,
@@ -222,6 +224,8 @@ async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number):
   const session = { ...nothing, session: 'silent', acknowledged: 0n }
   await store.commit({ ...session, number: 1n, opens })
   await store.commit({ ...session, number: 2n, leads: { over: undefined } })
+  let number = 2n
+  return () => store.commit({ ...session, number: ++number })
 }
 
 describe('a leader that does not respond correctly', () => {
@@ -234,9 +238,13 @@ describe('a leader that does not respond correctly', () => {
       server.close()
     })
     const store = new MemoryStore()
-    await leadFrom(store, port, sessionTtlMs)
+    const commit = await leadFrom(store, port, sessionTtlMs)
     const node = await startNode(t, store, await startUpstream(t))
-    await until(() => node.events('started').length === 1)
+    // The node sees this leader alive.
+    await until(async () => {
+      await commit()
+      return node.link.commits > 2
+    })
     return { asked, node, server }
   }
 
@@ -354,6 +362,46 @@ describe('when another replica becomes the leader', () => {
     isProblem(await releasing, 503, 'lease-unavailable')
     assert.equal((await renew(other.port, lease)).status, 200)
   })
+})
+
+describe('elections', { concurrency: true }, () => {
+  const isReady = async ({ adminPort }: Node) =>
+    (await request(adminPort, { path: '/readyz' })).status === 200
+
+  test('the first lease after readiness is granted, also while the store names a dead leader', async (t) => {
+    const [store, upstream] = [new MemoryStore(), await startUpstream(t)]
+    for (const scope of ['/jobs/1', '/jobs/2']) {
+      const node = await startNode(t, store, upstream)
+      await until(() => isReady(node))
+      await leased(node.port, { scope })
+      node.link.isCut = true
+      await node.close()
+    }
+  })
+
+  for (const next of ['leader', 'other'] as const) {
+    test(`after an outage, a lease that ran out blocks nobody at the ${next} replica`, async (t) => {
+      const nodes = await startTwo(t)
+      const { leader, other } = nodes
+      await leased(leader.port, { scope: '/jobs/given-up', ttl: '30s' })
+      await leased(leader.port, { scope: '/jobs/running', ttl: '10m' })
+      const { lease } = await leased(leader.port, { scope: '/jobs/renewed', ttl: '30s' })
+      leader.link.isCut = true
+      // The other replica reads the leader's last commit before it loses the store too.
+      const { commits } = other.link
+      await until(() => other.link.commits > commits)
+      other.link.isCut = true
+      await until(() => !leads(leader))
+
+      const { link, port } = nodes[next]
+      link.skippedMs = 60_000
+      link.isCut = false
+      await until(async () => leads(nodes[next]) && (await renew(port, lease)).status === 200)
+      await leased(port, { scope: '/jobs/given-up' })
+      for (const scope of ['/jobs/running', '/jobs/renewed'])
+        isProblem(await acquire(port, { scope }), 409, 'lease-held')
+    })
+  }
 })
 
 test('a long lease has what was left of it at the next replica, and a minute while nobody knows of it', async (t) => {

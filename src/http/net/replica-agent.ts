@@ -5,6 +5,22 @@ import { toReplica } from './replica-tls.ts'
 /** No replica sends more, but another server may have taken over its address. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
+type Options = Omit<Dispatcher.DispatchOptions, 'origin'>
+
+export interface ReplicaResponse {
+  readonly status: number
+  readonly headers: Dispatcher.ResponseData['headers']
+  readonly body: Buffer
+}
+
+export interface ReplicaExchange {
+  /** Resolves to undefined after `abort`. */
+  readonly response: Promise<ReplicaResponse | undefined>
+  /** Whether the response has begun to arrive. */
+  hasBegun(): boolean
+  abort(): void
+}
+
 /** Sends requests to the data ports of other replicas. */
 export class ReplicaAgent {
   /** Loaded at startup, and only by proxies that have replicas. */
@@ -26,18 +42,54 @@ export class ReplicaAgent {
     address: string,
     options: Omit<Dispatcher.RequestOptions, 'origin'>,
   ): Promise<Dispatcher.ResponseData> {
+    return (await this.#open()).request({ ...options, origin: originOf(address) })
+  }
+
+  /** Like `request`, for frequent small requests: it needs neither a stream nor an `AbortSignal`. */
+  exchange(address: string, options: Options): ReplicaExchange {
+    let head: Omit<ReplicaResponse, 'body'> | undefined
+    let abort = (): void => undefined
+    const response = new Promise<ReplicaResponse | undefined>((resolve, reject) => {
+      const chunks: Buffer[] = []
+      let controller: Dispatcher.DispatchController | undefined
+      let isAborted = false
+      abort = () => {
+        isAborted = true
+        resolve(undefined)
+        controller?.abort(new Error('the request was aborted'))
+      }
+      const handler: Dispatcher.DispatchHandler = {
+        onRequestStart(started) {
+          controller = started
+          if (isAborted) abort()
+        },
+        onResponseStart: (_, status, headers) => void (head = { status, headers }),
+        onResponseData: (_, chunk) => void chunks.push(chunk),
+        onResponseEnd: () => resolve(head && { ...head, body: Buffer.concat(chunks) }),
+        onResponseError: (_, error) => reject(error),
+      }
+      this.#open()
+        .then((agent) => agent.dispatch({ ...options, origin: originOf(address) }, handler))
+        .catch(reject)
+    })
+    return { response, hasBegun: () => head !== undefined, abort }
+  }
+
+  async #open(): Promise<Agent> {
     // In the bundle, a CommonJS package has only its default export.
     const { Agent, buildConnector } = (await this.#undici).default
-    this.#agent ??= new Agent({
+    return (this.#agent ??= new Agent({
       connect: (...to) => (this.#connect ??= buildConnector(this.#tls))(...to),
       maxResponseSize: MAX_RESPONSE_BYTES,
-    })
-    const origin = address.startsWith('https://') ? address : `http://${address}`
-    return this.#agent.request({ ...options, origin })
+    }))
   }
 
   /** Aborts pending requests. */
   async close(): Promise<void> {
     await this.#agent?.destroy()
   }
+}
+
+function originOf(address: string): string {
+  return address.startsWith('https://') ? address : `http://${address}`
 }
