@@ -130,9 +130,14 @@ export class Sidecar {
       ...init,
       headers,
       // Following a redirect could leak the token to another origin: fetch keeps custom headers.
-      redirect: init.redirect === 'error' ? 'error' : 'manual',
+      redirect: 'manual',
       signal,
     })
+    // With `redirect: 'error'`, Node 20's fetch would stop following the signal during the body.
+    if (init.redirect === 'error' && isRedirect(response)) {
+      await response.body?.cancel()
+      throw new TypeError('The response is a redirect, and the request has redirect: "error".')
+    }
     if (response.body) this.#signals.set(response.body, [input, own, signal])
     return response
   }
@@ -197,6 +202,10 @@ interface HttpResponse {
   readonly headers: Headers
   /** Undefined if it is not JSON. */
   readonly body: unknown
+}
+
+function isRedirect({ type, status }: Response): boolean {
+  return type === 'opaqueredirect' || [301, 302, 303, 307, 308].includes(status)
 }
 
 function issuedLease(response: HttpResponse, scope: string, sentAt: number): IssuedLease {

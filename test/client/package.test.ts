@@ -5,7 +5,7 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { describe, test } from 'node:test'
 import { temporaryFolder } from '../support/harness.ts'
-import { layOutClient } from '../../deploy/release/packages.ts'
+import { layOutClient, layOutProgram } from '../../deploy/release/packages.ts'
 
 /** The library as users get it: `fencing-proxy-client`, with its types, for Node and browsers. */
 
@@ -108,6 +108,42 @@ describe('fencing-proxy-client', { timeout: 120_000 }, () => {
       compile(config)
     })
   }
+
+  test('it and fencing-proxy/client load as ES modules and as CommonJS, with types', async (t) => {
+    const folder = await temporaryFolder(t)
+    layOutClient(path.join(folder, 'node_modules/fencing-proxy-client'))
+    layOutProgram(path.join(folder, 'node_modules/fencing-proxy'))
+    const node = (...args: string[]) =>
+      execFileSync(process.execPath, args, { cwd: folder, encoding: 'utf8' })
+    const source = `import { FencingClient } from 'fencing-proxy-client'
+      import { LeaseLostError, type Problem } from 'fencing-proxy/client'
+      export const markOf = (problem: Problem) => problem.highest
+      console.log(FencingClient.name, LeaseLostError.name)`
+    const config = path.join(folder, 'tsconfig.json')
+    for (const [module, files] of Object.entries({
+      commonjs: ['a.ts'],
+      node16: ['a.cts', 'a.mts'],
+    })) {
+      for (const file of files) writeFileSync(path.join(folder, file), source)
+      const compilerOptions = {
+        module,
+        target: 'es2020',
+        strict: true,
+        types: [],
+        skipDefaultLibCheck: true,
+      }
+      writeFileSync(config, JSON.stringify({ compilerOptions, files }))
+      compile(config)
+    }
+    for (const file of ['a.js', 'a.cjs', 'a.mjs']) {
+      assert.equal(node('--no-experimental-require-module', file), 'FencingClient LeaseLostError\n')
+    }
+    node(
+      '-e',
+      `for (const file of ['package', 'package.json', 'dist/cli.js', 'config/full.yaml']) require.resolve('fencing-proxy/' + file)
+      import('fencing-proxy-client').then(({ LeaseError }) => assert.equal(LeaseError, require('fencing-proxy-client').LeaseError))`,
+    )
+  })
 
   test('its source compiles against the types of browsers alone', async (t) => {
     const config = path.join(await temporaryFolder(t), 'tsconfig.json')

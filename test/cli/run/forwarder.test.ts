@@ -48,7 +48,8 @@ describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
         'Host Api:80 x-TWO 1 x-TWO 2 Fencing-Token 7 Fencing-Token-Scope /jobs/17 Fencing-Key secret Connection keep-alive',
       )
     }
-    await send(local, 'DELETE /', ['Transfer-Encoding: chunked'], '1\r\na\r\n0\r\n\r\n')
+    await send(local, 'DELETE /', ['Transfer-Encoding: chunked'], '1\r\na\r\n0\r\nX-Sum: 1\r\n\r\n')
+    assert.equal(seen.at(-1)?.req.trailers['x-sum'], '1')
     await send(local, 'PUT /', ['Connection: Upgrade', 'Upgrade: h2c', 'Content-Length: 1'], 'b')
     assert.deepEqual(
       seen.slice(-2).map(({ body }) => body),

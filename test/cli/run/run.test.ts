@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import path from 'node:path'
 import { describe, test } from 'node:test'
 import { FencingClient } from '../../../src/client/client.ts'
 import { freePort } from '../../support/free-port.ts'
-import { until, write } from '../../support/harness.ts'
+import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
+import { startProgram } from '../../support/program.ts'
 import { isStopped } from '../../support/stopped.ts'
 import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
 
@@ -76,6 +79,19 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
     const { url, isHeld } = await startFence(t)
     await startRun(t, url, ['--scope', '/tasks/1'], 'true').exits(2)
     assert.equal(await isHeld(), false)
+  })
+
+  test('a proxy with clients needs the key, which does not reach the upstream', async (t) => {
+    const keyFile = path.join(await temporaryFolder(t), 'key')
+    await writeFile(keyFile, '0123456789abcdef0123456789abcdef\r\n')
+    const upstream = await startUpstream(t)
+    const clients = [{ name: 'jobs', keyFile, scopes: ['/jobs'] }]
+    const { port } = await startProgram(t, upstream.url, { settings: { leases: {}, clients } })
+    const url = `http://127.0.0.1:${port}`
+    await startRun(t, url, [], 'true').exits(2)
+    const { local } = await startIdleRun(t, url, ['--key-file', keyFile])
+    assert.equal((await put(local.origin)).status, 200)
+    assert.equal(upstream.seen[0]?.headers['fencing-key'], undefined)
   })
 
   test('signals reach the command, which can still write while it stops', async (t) => {

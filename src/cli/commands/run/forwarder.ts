@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream'
 import httpProxy from 'http-proxy'
 import { isOvertaken } from '../../../client/headers.ts'
 import { EXIT, RunError } from './exit.ts'
-import { MAX_HEADER_BYTES, copyHead, refuse, responseHeaders } from './messages.ts'
+import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
 import type { Ownership } from './ownership.ts'
 import type { RunSettings } from './settings.ts'
 import { createAgent, reasonOf } from './transport.ts'
@@ -85,6 +85,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     res: http.ServerResponse,
   ): void {
     this.#prepare(outgoing, req, res)
+    copyTrailers(req, outgoing)
     if (outgoing.hasHeader('expect'))
       outgoing.once('continue', () => res.writeContinue()).flushHeaders()
     outgoing.once('response', (response) => {
@@ -95,6 +96,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       )
       // The first event of a stream may come much later.
       if (response.headers['content-length'] === undefined) res.flushHeaders()
+      copyTrailers(response, res)
       response.pipe(res)
       response.once('end', () => outgoing.writableEnded || outgoing.destroy())
     })

@@ -41,6 +41,11 @@ export function copyHead(
   }
 }
 
+export function copyTrailers(from: http.IncomingMessage, to: http.OutgoingMessage): void {
+  // This has to run before the pipe ends `to`.
+  from.prependOnceListener('end', () => to.addTrailers(from.trailers))
+}
+
 /** The headers for the command, as alternating names and values. A redirect leads back to the local URL. */
 export function responseHeaders(
   response: http.IncomingMessage,

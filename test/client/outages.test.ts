@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { FencingClient, LeaseUnavailableError } from '../../src/client/client.ts'
+import { startProxy, startUpstream, temporaryFolder, until } from '../support/harness.ts'
+
+const scope = '/jobs/17'
+const grant = (ttl = '1h') => JSON.stringify({ lease: 'l', token: '7~s', scope, ttl })
+
+describe('a client whose responses fail', { timeout: 120_000, concurrency: true }, () => {
+  test('a standby waits through a restart of the proxy', async (t) => {
+    const { url } = await startUpstream(t)
+    const folder = await temporaryFolder(t)
+    const proxy = await startProxy(t, url, { leases: {} }, {}, folder)
+    const client = new FencingClient(`http://127.0.0.1:${proxy.port}`)
+    const first = await client.acquire({ scope })
+    const reasons: string[] = []
+    const standby = client.acquire({
+      scope,
+      wait: '1h',
+      signal: t.signal,
+      onWait: ({ name }) => reasons.push(name),
+    })
+    await until(() => reasons.includes('LeaseHeldError'))
+    await proxy.close()
+    await until(() => reasons.includes('LeaseUnavailableError'))
+    await startProxy(
+      t,
+      url,
+      { leases: {}, listen: { host: '127.0.0.1', port: proxy.port } },
+      {},
+      folder,
+    )
+    await first.release()
+    await using lease = await standby
+    assert.equal((await lease.fetch(scope, { method: 'PUT' })).status, 200)
+  })
+
+  test('a standby waits through the errors of a balancer, with one secret for each call', async (t) => {
+    const statuses = [504, 502, 429, 201, 204]
+    const { url, seen } = await startUpstream(
+      t,
+      ({ res }) => void res.writeHead(statuses.shift() ?? 500).end(grant()),
+    )
+    const client = new FencingClient(url)
+    await client.withLease({ scope, wait: '1h' }, () => undefined)
+    await assert.rejects(client.acquire({ scope, wait: '0.2s' }), LeaseUnavailableError)
+    const secrets = seen.flatMap(
+      ({ body }) => /"retrySecret":"([\da-f]{32})"/.exec(body)?.[1] ?? [],
+    )
+    assert.deepEqual(
+      secrets.slice(0, 5).map((secret) => secret === secrets[0]),
+      [true, true, true, true, false],
+    )
+  })
+
+  test('a lost grant is replayed, even without a wait', async (t) => {
+    const { port } = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
+    let lost: { token: string } | undefined
+    const lossy: typeof fetch = async (...args) => {
+      const response = await fetch(...args)
+      if (lost !== undefined) return response
+      lost = (await response.json()) as { token: string }
+      throw new TypeError('fetch failed')
+    }
+    await using lease = await new FencingClient(`http://127.0.0.1:${port}`, {
+      fetch: lossy,
+    }).acquire({ scope })
+    assert.equal(lease.token, lost?.token)
+  })
+
+  for (const ending of ['expires', 'cannot be released']) {
+    test(`a lease that ${ending} in an outage is released after it`, async (t) => {
+      let status = 201
+      const ttl = ending === 'expires' ? '2s' : '1h'
+      const { url, seen } = await startUpstream(
+        t,
+        ({ res }) => void res.writeHead(status).end(grant(ttl)),
+      )
+      const lease = await new FencingClient(url).acquire({ scope })
+      status = 503
+      if (ending !== 'expires') await assert.rejects(lease.release(), LeaseUnavailableError)
+      await until(() =>
+        seen.some(({ method, res }) => method === 'DELETE' && res.statusCode === 503),
+      )
+      status = 204
+      await until(() =>
+        seen.some(({ method, res }) => method === 'DELETE' && res.statusCode === 204),
+      )
+    })
+  }
+
+  test('the caller’s timeout ends a stalled body, also after garbage collections', async (t) => {
+    const { url } = await startUpstream(
+      t,
+      ({ method, res }) => void (method === 'GET' ? res.write(' ') : res.end(grant())),
+    )
+    await using lease = await new FencingClient(url).acquire({ scope })
+    setFlagsFromString('--expose-gc')
+    const collecting = setInterval(runInNewContext('gc') as () => void, 400)
+    t.after(() => clearInterval(collecting))
+    const timeout = () => ({ signal: AbortSignal.timeout(2_000) })
+    const responses = [
+      lease.fetch(url, timeout()),
+      lease.fetch(url, { ...timeout(), redirect: 'error' }),
+      lease.fetch(new Request(url, timeout())),
+    ]
+    await Promise.all(
+      responses.map((response) =>
+        assert.rejects(async () => (await response).text(), { name: 'TimeoutError' }),
+      ),
+    )
+  })
+})

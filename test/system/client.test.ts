@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { symlink, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { promisify } from 'node:util'
+import { layOutClient } from '../../deploy/release/packages.ts'
+import { FencingClient } from '../../src/client/client.ts'
+import { startFence } from '../cli/run/wrapper.ts'
+import { captures, read } from '../docs/pages.ts'
+import { startUpstream, temporaryFolder } from '../support/harness.ts'
+import { npmPackages } from '../support/packages.ts'
+import { startProgram } from '../support/program.ts'
+import { RELEASES, releasedCli } from '../support/releases.ts'
+
+/** The JavaScript client with other programs: Jest, axios and released proxies. */
+
+/** Runs Node in a project that has the client, Jest, axios and one source file. */
+async function runProject(
+  t: TestContext,
+  file: string,
+  source: string,
+  args = [file],
+): Promise<void> {
+  const outer = await temporaryFolder(t)
+  await symlink(
+    path.join(await npmPackages('client'), 'node_modules'),
+    path.join(outer, 'node_modules'),
+  )
+  const cwd = path.join(outer, 'project')
+  layOutClient(path.join(cwd, 'node_modules/fencing-proxy-client'))
+  await writeFile(path.join(cwd, 'package.json'), '{}')
+  await writeFile(path.join(cwd, file), source)
+  await promisify(execFile)(process.execPath, args, { cwd, env: { TMPDIR: outer } })
+}
+
+test('it works under Jest without configuration', async (t) => {
+  const { url, upstream } = await startFence(t)
+  const source = `const { FencingClient } = require('fencing-proxy-client')
+    test('writes', () => new FencingClient('${url}').withLease({ scope: '/jobs/17' }, (lease) => lease.fetch('/jobs/17', { method: 'PUT' })), 60000)`
+  await runProject(t, 'a.test.js', source, ['../node_modules/jest/bin/jest.js', '--runInBand'])
+  assert.equal(upstream.seen[0]?.headers['fencing-token'], '1')
+})
+
+test('the axios sample writes with the token', async (t) => {
+  const { url, upstream } = await startFence(t)
+  const [sample = ''] = captures(read('docs/client.md'), /^```js sample=axios\n(.*?)^```$/gms)
+  await runProject(t, 'a.mjs', sample.replace('http://127.0.0.1:8080', url))
+  assert.equal(upstream.seen[0]?.headers['fencing-token'], '1')
+})
+
+for (const release of RELEASES) {
+  test(`it acquires, waits and writes at a proxy of ${release}`, async (t) => {
+    const upstream = await startUpstream(t)
+    const { port } = await startProgram(t, upstream.url, {
+      cli: await releasedCli(release),
+      settings: { leases: {} },
+    })
+    const client = new FencingClient(`http://127.0.0.1:${port}`)
+    const work = () =>
+      client.withLease({ scope: '/jobs/17', ttl: '1m30s', wait: '1.5m' }, async (lease) => {
+        return (await lease.fetch('/jobs/17', { method: 'PUT' })).text()
+      })
+    assert.deepEqual(await Promise.all([work(), work()]), ['done', 'done'])
+  })
+}

@@ -1,0 +1,91 @@
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { symlink, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { test } from 'node:test'
+import { promisify } from 'node:util'
+import { CronJob } from 'kubernetes-models/batch/v1'
+import { parse } from 'yaml'
+import { SCOPE, startFence, startRun } from '../../cli/run/wrapper.ts'
+import { captures, read } from '../../docs/pages.ts'
+import { CLI } from '../../support/built.ts'
+import { temporaryFolder } from '../../support/harness.ts'
+import { lacking } from '../../support/needs.ts'
+
+/** `run` as its page describes it. */
+
+const skip = lacking(['/usr/bin/curl', '/usr/bin/python3'], 'curl python3')
+const execute = promisify(execFile)
+
+function sample(name: string, page = 'docs/run.md'): string {
+  return (
+    captures(read(page), new RegExp(`^\`\`\`\\w+ sample=${name}\\n(.*?)^\`\`\`$`, 'gms'))[0] ??
+    assert.fail(name)
+  )
+}
+
+const COMMANDS = {
+  README: () => [
+    'sh',
+    '-c',
+    sample('run', 'README.md').replace('dist/cli.js', CLI).replace('README.md', 'result'),
+  ],
+  first: () => ['sh', '-c', sample('first')],
+  cron: () => ['sh', '-c', sample('cron').replace(/^([\d*]+ ){5}/, '')],
+  CronJob() {
+    const job = new CronJob(parse(sample('cronjob')) as CronJob)
+    job.validate()
+    const { command = [], args = [] } =
+      job.spec?.jobTemplate.spec?.template.spec?.containers[0] ?? {}
+    return [...command, ...args]
+  },
+}
+
+for (const [name, command] of Object.entries(COMMANDS)) {
+  test(`the ${name} sample writes under a lease`, { skip }, async (t) => {
+    const { url, upstream } = await startFence(t)
+    const cwd = await temporaryFolder(t)
+    await symlink(CLI, path.join(cwd, 'fencing-proxy'))
+    await writeFile(path.join(cwd, 'result'), 'done')
+    const [program = '', ...args] = command().map((word) => word.replace(/http:\S+:8080/, url))
+    await execute(program, args, {
+      cwd,
+      env: { PATH: `${cwd}:${path.dirname(process.execPath)}:/usr/bin:/bin` },
+    })
+    assert.deepEqual(
+      upstream.seen.map(({ body, headers }) => [body, headers['fencing-token']]),
+      [['done', '1']],
+    )
+  })
+}
+
+test(
+  '--http-proxy fences a script that has the proxy’s URL, in several scopes',
+  { skip },
+  async (t) => {
+    const { url, upstream } = await startFence(t)
+    const flags = ['--http-proxy', '--scope', '/jobs/18']
+    await startRun(t, url, flags, `curl -fsSd x ${url}/jobs/{17,18}`, {
+      no_proxy: 'localhost,127.0.0.1',
+    }).exits(0)
+    assert.deepEqual(
+      upstream.seen.map(({ headers }) => headers['fencing-scope']),
+      [SCOPE, '/jobs/18'],
+    )
+  },
+)
+
+test(
+  'in a terminal, /dev/tty works, Ctrl-C arrives once, and fg resumes after Ctrl-Z',
+  { skip },
+  async (t) => {
+    const { url } = await startFence(t)
+    const wrapper = [process.execPath, CLI, 'run', '--url', url, '--scope', SCOPE, '--']
+    const { stdout } = await execute(
+      '/usr/bin/python3',
+      ['test/system/run/terminal.py', ...wrapper],
+      { timeout: 60_000 },
+    )
+    assert.match(stdout, /code 41> /)
+  },
+)
