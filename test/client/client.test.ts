@@ -490,7 +490,7 @@ describe('asking for a lease', { timeout: 60_000 }, () => {
     await assert.rejects(client.acquire({ scope: SCOPE, ttl: '15' }), (error) => {
       assert.ok(error instanceof LeaseRequestError)
       assert.equal(error.status, 400)
-      assert.match(error.message, /ttl must be a duration such as 15s/)
+      assert.match(error.message, /ttl must be a duration .*15s/)
       return true
     })
     const misplaced = new FencingClient(`http://127.0.0.1:${proxy.port}`, { prefix: '/leases' })

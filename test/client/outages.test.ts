@@ -92,10 +92,10 @@ describe('a client whose responses fail', { timeout: 120_000, concurrency: true 
   }
 
   test('the caller’s timeout ends a stalled body, also after garbage collections', async (t) => {
-    const { url } = await startUpstream(
-      t,
-      ({ method, res }) => void (method === 'GET' ? res.write(' ') : res.end(grant())),
-    )
+    const { url } = await startUpstream(t, ({ method, res }) => {
+      if (method === 'GET') res.write(' ')
+      else res.end(grant())
+    })
     await using lease = await new FencingClient(url).acquire({ scope })
     setFlagsFromString('--expose-gc')
     const collecting = setInterval(runInNewContext('gc') as () => void, 400)

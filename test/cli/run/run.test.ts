@@ -83,7 +83,7 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
 
   test('a proxy with clients needs the key, which does not reach the upstream', async (t) => {
     const keyFile = path.join(await temporaryFolder(t), 'key')
-    await writeFile(keyFile, '0123456789abcdef0123456789abcdef\r\n')
+    await writeFile(keyFile, '\ufeff# jobs\r\n0123456789abcdef0123456789abcdef\r\n', 'utf16le')
     const upstream = await startUpstream(t)
     const clients = [{ name: 'jobs', keyFile, scopes: ['/jobs'] }]
     const { port } = await startProgram(t, upstream.url, { settings: { leases: {}, clients } })

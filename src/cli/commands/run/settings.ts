@@ -1,8 +1,8 @@
 /** Validates the flags of `run`, and reads the files that they name. */
-import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { MAX_DURATION_MS, formatDuration, parseDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
+import { readTextFile } from '../../../base/text-file.ts'
 import { parseToken } from '../../../base/token.ts'
 import { MAX_SCOPES, isKey, type ScopedToken } from '../../../client/headers.ts'
 import type { ClientOptions, LeaseGroupTerms } from '../../../client/types.ts'
@@ -45,6 +45,8 @@ export interface RunSettings {
   readonly isHttpProxy: boolean
 }
 
+const MAX_KEY_FILE_BYTES = 1_000_000
+
 const LEASE_FLAGS = [
   'ttl',
   'wait',
@@ -82,7 +84,7 @@ export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Pro
     url,
     host,
     tls: await readTls(flags, url),
-    client: { prefix, tokenHeader, takeoverTimeout, key: await readKey(flags, env) },
+    client: { prefix, tokenHeader, takeoverTimeout, key: readKey(flags, env) },
     terms: { scopes, ttl, wait, holder },
     tokens: tokensOf(flags),
     graceMs: durationOf('grace', flags.grace),
@@ -118,16 +120,23 @@ function tokensOf(flags: RunFlags): ScopedToken[] | undefined {
   })
 }
 
-async function readKey({ keyFile }: RunFlags, env: NodeJS.ProcessEnv): Promise<string | undefined> {
-  const unreadable = (error: unknown) =>
-    refuse('keyFile', `cannot be read: ${asError(error).message}`)
-  const text =
-    keyFile === undefined ? env['FENCING_KEY'] : await readFile(keyFile, 'utf8').catch(unreadable)
-  // The proxy's own file has several keys during a rotation, and any of them is valid.
-  const key = text?.trim().split('\n')[0]?.trim()
+function readKey({ keyFile }: RunFlags, env: NodeJS.ProcessEnv): string | undefined {
+  const key = keyFile === undefined ? env['FENCING_KEY']?.trim() : firstKeyIn(keyFile)
   if (key === undefined || isKey(key)) return key
   const source = keyFile === undefined ? 'FENCING_KEY' : '--key-file'
   throw new RunError(EXIT.usage, `${source} must hold a key of printable ASCII characters`)
+}
+
+/** The file may be the proxy's own, with comments and several keys. Empty if it has no key. */
+function firstKeyIn(file: string): string {
+  try {
+    const lines = readTextFile(file, MAX_KEY_FILE_BYTES)
+      .split(/[\r\n]/)
+      .map((line) => line.trim())
+    return lines.find((line) => line !== '' && !line.startsWith('#')) ?? ''
+  } catch (error) {
+    refuse('keyFile', `cannot be read: ${asError(error).message}`)
+  }
 }
 
 async function readTls(
