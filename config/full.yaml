@@ -148,6 +148,9 @@ fence:
 #   defaultTtl: 15s
 #   # How many clients may wait for one scope at the same time. The next one gets a 503.
 #   maxWaiting: 1024
+#   # Deletes the marks of finished scopes this long after their last lease was granted. Off by default.
+#   # After the first deletion, older releases refuse the store.
+#   # pruneAfter: 30d
 
 # Each write uses the first route that matches its path and method.
 routes:

@@ -120,3 +120,15 @@ groups:
             Its setting is {{ $labels.setting }}. Once it expires, clients or the API refuse connections. Replace
             the file: the proxy reloads it automatically. If it has been replaced, look for certificate_unreadable in the
             log.
+
+      # Only etcd has a quota. All replicas report the same cluster.
+      - alert: FencingProxyStoreNearQuota
+        expr: max by (namespace, job) (fencing_store_size_bytes / fencing_store_quota_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: docs/runbook.md#fencingproxystorenearquota
+          summary: etcd has used {{ $value | humanizePercentage }} of its space quota
+          description: >-
+            At the quota, all fenced writes stop. Prune finished scopes with "fencing-proxy prune", then compact and
+            defragment etcd. Or raise its quota.

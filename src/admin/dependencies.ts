@@ -1,6 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { Log } from '../base/log.ts'
 import type { Replica } from '../fence/replica/replica.ts'
+import type { Pruner } from '../lease/pruner.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import type { Store } from '../store/store.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
@@ -18,6 +19,8 @@ export interface AdminDependencies extends Pick<OverviewDependencies, 'config' |
   readonly others: PeerClient | undefined
   /** The scopes that routes can make. */
   readonly leasable: LeasableScopes
+  /** Undefined if leases are off. */
+  readonly pruner: Pruner | undefined
   readonly metrics: Metrics
   readonly log: Log
   readonly clock: Clock

@@ -12,6 +12,7 @@ import { formatToken, parseToken } from '../base/token.ts'
 import { acceptJson, schemaError } from '../http/json-api.ts'
 import { HistoryError } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
+import { NEEDS_LEASES, type PruneRequest } from '../store/prune.ts'
 import { StoreError } from '../store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { createBackup } from './backup.ts'
@@ -23,11 +24,13 @@ import type { Marks } from './queries/marks.ts'
 import { overviewOf } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
+import { streamPrune } from './prune.ts'
 import { Scopes, type ListQuery } from './queries/scopes.ts'
 import {
   HISTORY,
   LIST,
   PLAIN_GET,
+  PRUNE,
   RAISE,
   RELEASE,
   RELOAD,
@@ -174,6 +177,15 @@ export async function createRoutes(
       return refuse(reply, { title: 'The token is above token.max', status: 400, detail })
     },
   )
+  app.post<{ Body: PruneRequest & { readonly by: string } }>(
+    '/prune',
+    { onRequest: onlySocket, schema: PRUNE },
+    ({ body }, reply) => {
+      if (dependencies.pruner === undefined) return refuse(reply, NO_PRUNE)
+      const lines = streamPrune(dependencies.pruner.run(body, body.by))
+      return reply.type('application/x-ndjson').send(lines)
+    },
+  )
   app.post('/reload', { onRequest: onlySocket, schema: RELOAD }, (_request, reply) =>
     dependencies.reload === undefined ? refuse(reply, NO_RELOAD) : dependencies.reload(),
   )
@@ -250,7 +262,7 @@ const ONLY_SOCKET: Problem = {
   title: 'This needs the admin socket',
   status: 403,
   detail:
-    'This port is read-only. Use the command, on the machine (or in the container) of the proxy: fencing-proxy release, raise, reload or backup.',
+    'This port is read-only. Use the command, on the machine (or in the container) of the proxy: fencing-proxy release, raise, prune, reload or backup.',
 }
 
 const NO_PATH: Problem = {
@@ -265,6 +277,12 @@ const NO_LEADER: Problem = {
   status: 503,
   detail:
     'The leader has not responded, so it is unknown whether anything was changed. Check the scope, and try again.',
+}
+
+const NO_PRUNE: Problem = {
+  title: 'Nothing can be pruned',
+  status: 409,
+  detail: `${capitalized(NEEDS_LEASES)}.`,
 }
 
 const NO_RELOAD: Problem = {

@@ -55,6 +55,23 @@ export const RAISE = {
   body: objectSchema({ ...OVERRIDE, token: text('The new mark.', 64) }, ['scope', 'token', 'by']),
 }
 
+export const PRUNE = {
+  querystring: NO_INPUT,
+  body: objectSchema(
+    {
+      prefix: text('Only scopes that begin with this text.'),
+      unusedForMs: {
+        type: 'integer',
+        minimum: 0,
+        description: 'How long ago the last lease was granted.',
+      },
+      dryRun: flag('Only counts.'),
+      by: { ...OVERRIDE.by, description: "The operator's name, for the log." },
+    },
+    ['prefix', 'unusedForMs', 'by'],
+  ),
+}
+
 export const RELOAD = { querystring: NO_INPUT, body: NO_INPUT }
 
 /** Throws for the few times that the format `date-time` allows and `Date` does not, such as leap seconds. */

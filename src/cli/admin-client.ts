@@ -5,6 +5,7 @@ import { join, relative, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { SOCKET } from '../admin/listeners.ts'
 import type { Problem } from '../admin/views.ts'
+import { codeOf } from '../base/errors.ts'
 import type { DataFolder } from '../config/config.ts'
 
 /** Nothing was done. `message` tells an operator why, and what to do. */
@@ -18,6 +19,9 @@ export class CommandError extends Error {
     this.isUsage = isUsage
   }
 }
+
+/** No proxy listens on the socket. */
+export class NotRunningError extends CommandError {}
 
 /** The proxy has refused a request. */
 export class RefusedError extends CommandError {
@@ -72,7 +76,9 @@ export class AdminClient {
       req.on('error', reject)
       req.end(sent)
     }).catch((error: unknown) => {
-      throw new CommandError(this.#explain(error, socket, timeoutMs))
+      const isAbsent = ['ENOENT', 'ECONNREFUSED'].includes(codeOf(error) ?? '')
+      const message = this.#explain(error, socket, timeoutMs)
+      throw isAbsent ? new NotRunningError(message) : new CommandError(message)
     })
     if (response.statusCode === 200) return response
     throw new RefusedError(await problemIn(response))

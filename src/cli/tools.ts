@@ -3,6 +3,8 @@ import { once } from 'node:events'
 import type { Command } from 'commander'
 import { addConsoleCommands } from './commands/admin.ts'
 import { addInjectCommand } from './commands/inject.ts'
+import { addPruneCommand } from './commands/prune.ts'
+import { addResetCommand } from './commands/reset.ts'
 import { addRunCommand } from './commands/run/command.ts'
 import type { RunningWebhook } from '../kubernetes/webhook.ts'
 import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from './commands/store.ts'
@@ -41,6 +43,8 @@ export function addToolCommands(program: Command, host: Host): void {
   }
   addStoreCommand(program, storeHost)
   addRestoreCommand(program, storeHost)
+  addResetCommand(program, host)
+  addPruneCommand(program, host)
   addConsoleCommands(program, {
     env: process.env,
     screen: {

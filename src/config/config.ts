@@ -17,6 +17,7 @@ import {
   days,
   duration,
   mapping,
+  period,
   ONCE,
   baseUrl,
   size,
@@ -115,6 +116,7 @@ const leases = mapping(
     maxTtl: duration(1).prefault('24h'),
     defaultTtl: duration(1).prefault('15s'),
     maxWaiting: count(0).default(1024),
+    pruneAfter: period(1_000).exactOptional(),
   },
   'must be true or false, or have keys such as maxTtl',
 ).superRefine(({ minTtl, maxTtl, defaultTtl }, context) => {
@@ -405,6 +407,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
       defaultTtlMs: leases.defaultTtl,
       /** Per scope. */
       maxWaiting: leases.maxWaiting,
+      ...(leases.pruneAfter !== undefined && { pruneAfterMs: leases.pruneAfter }),
     },
     /** The first match wins. `methods` are in upper case, and GET includes HEAD. */
     routes: settings.routes,

@@ -2,7 +2,13 @@
 import { isIP, isIPv4, isIPv6 } from 'node:net'
 import * as z from 'zod'
 import { type Address, type SocketPath, formatAddress } from '../base/address.ts'
-import { formatDays, formatDuration, parseDays, parseDuration } from '../base/duration.ts'
+import {
+  formatDays,
+  formatDuration,
+  parseDays,
+  parseDuration,
+  parsePeriod,
+} from '../base/duration.ts'
 import { formatSize, parseSize } from './size.ts'
 
 /** Parse options. Without them zod compiles a parser, which takes longer than parsing one configuration. */
@@ -37,6 +43,17 @@ export function duration(atLeastMs: number) {
     return ms !== undefined && ms >= atLeastMs ? ms : undefined
   }
   return textValue(error, parse, formatDuration, 's')
+}
+
+/** A duration that no timer has to hold. */
+export function period(atLeastMs: number) {
+  const error = `must be a duration such as 12h or 30d, of at least ${formatDuration(atLeastMs)}`
+  const parse = (text: string) => {
+    const ms = parsePeriod(text)
+    return ms !== undefined && ms >= atLeastMs ? ms : undefined
+  }
+  const print = (ms: number) => (parseDays(formatDays(ms)) ? formatDays(ms) : formatDuration(ms))
+  return textValue(error, parse, print, 'd')
 }
 
 export const days = () =>

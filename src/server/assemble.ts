@@ -18,6 +18,7 @@ import { Clients } from '../http/client.ts'
 import { isListening, type InheritedSocket } from '../http/net/sockets.ts'
 import { createLeaseEndpoint, LEASES_OFF } from '../lease/endpoint.ts'
 import { Leases } from '../lease/leases.ts'
+import { Pruner } from '../lease/pruner.ts'
 import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
 import { createListener } from '../proxy/listener.ts'
@@ -30,6 +31,7 @@ import { StoreError, type Store } from '../store/store.ts'
 import { AccessLog } from '../telemetry/access-log.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { collectorOf } from '../telemetry/collector.ts'
+import { addStoreUsage } from '../telemetry/store-usage.ts'
 import { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { listenAddressesOf } from './addresses.ts'
 import type { Builders } from './builders.ts'
@@ -88,7 +90,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const leasing = config.leases && createLeasing(core, config.leases, telemetry)
   const { admin, peerClient, peerEndpoints } = createAdminApi(
     core,
-    leasing?.leases,
+    leasing,
     telemetry,
     host,
     (): boolean => listeners.every(({ server }) => isListening(server)),
@@ -178,18 +180,27 @@ function createLeasing(core: Core, atStart: NonNullable<Config['leases']>, telem
       return { ...(config.leases ?? atStart), clientTimeoutMs, legacy, permissions }
     },
   )
-  return { leases, relay, endpoint }
+  const pruner = new Pruner({
+    ...telemetry,
+    store: core.store,
+    clock,
+    isLeading: () => replica.isLeading,
+    maxToken: () => settings.current.config.token.max,
+    pruneAfterMs: () => settings.current.config.leases?.pruneAfterMs,
+  })
+  return { leases, relay, endpoint, pruner }
 }
 
 function createAdminApi(
   core: Core,
-  leases: Leases | undefined,
+  leasing: ReturnType<typeof createLeasing> | undefined,
   telemetry: Telemetry,
   host: Host,
   listening: () => boolean,
 ) {
   const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
   const { metrics, log, history } = telemetry
+  const { leases, pruner } = leasing ?? {}
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
   const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, clock)
   const peerClient = isShared ? new PeerClient(replica, seals) : undefined
@@ -203,6 +214,7 @@ function createAdminApi(
     local,
     others: peerClient,
     leasable: scopes,
+    pruner,
     config: () => settings.current.config,
     stopping: host.isStopping,
     listening,
@@ -226,6 +238,8 @@ async function openStore(
     .catch((error: unknown) => {
       throw startErrorOf(error)
     })
+  const { store } = opened
+  if ('usage' in store) addStoreUsage(metrics.registry, store.usage.bind(store), build.clock)
   if (opened.created && config.store.type === 'sqlite') {
     log.warn({ event: 'store_created', path: config.store.path }, IS_NEW)
   }

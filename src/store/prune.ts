@@ -1,6 +1,6 @@
 /** Deletes the marks of finished scopes, while proxies use the store. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { formatToken, highest, MAX_PART, splitToken, type Token } from '../base/token.ts'
+import { formatToken, highest, joinToken, MAX_PART, type Token } from '../base/token.ts'
 import { OLDER_VERSION, PRUNE_BATCH, type Maintenance, type StoredMark } from './maintenance.ts'
 import { batches } from './pages.ts'
 import { StoreError } from './store.ts'
@@ -17,7 +17,7 @@ export interface PruneProgress {
   readonly scanned: number
   readonly pruned: number
   readonly kept: {
-    /** Not known to be issued by a lease. */
+    /** Not known to be issued by a lease, or close to the highest token. */
     readonly external: number
     readonly recent: number
     /** With a lease or a presence. */
@@ -26,6 +26,8 @@ export interface PruneProgress {
   /** Null until a store's first mark is pruned. */
   readonly issueFloor: string | null
 }
+
+const SPARE_TOKENS = 1_000_000_000n
 
 export const FIRST_PRUNE =
   'this store was never pruned. Once a mark is deleted, older releases of fencing-proxy refuse the store, so you cannot roll back'
@@ -36,10 +38,13 @@ export const NEEDS_LEASES =
 /**
  * Yields before the first change, after each transaction, and at the end. The caller may stop at any of these.
  * Rejects with a `StoreError`.
+ *
+ * @param maxToken the setting `token.max`
  */
 export async function* prune(
   store: Maintenance,
   { prefix, unusedForMs, dryRun }: PruneRequest,
+  maxToken: Token = joinToken(MAX_PART, MAX_PART),
 ): AsyncGenerator<PruneProgress> {
   const status = await store.status()
   if (status.hasOlderVersion) throw new StoreError(OLDER_VERSION)
@@ -55,9 +60,11 @@ export async function* prune(
   })
   yield progress()
 
+  // Only a wrong token brings a mark near the maximum. As the floor, it would leave new scopes without tokens.
+  const maxFloor = maxToken > 2n * SPARE_TOKENS ? maxToken - SPARE_TOKENS : maxToken / 2n
   const pause = pacer()
   for await (const page of store.scan(prefix)) {
-    const issued = page.filter(isIssued)
+    const issued = page.filter((row) => isIssued(row) && row.mark <= maxFloor)
     const old = issued.filter(({ raisedAt }) => raisedAt <= raisedBefore)
     kept.external += page.length - issued.length
     kept.recent += issued.length - old.length
@@ -78,8 +85,7 @@ export async function* prune(
 }
 
 function isIssued({ mark, lastGrant, raisedBy }: StoredMark): boolean {
-  // Only a wrong token leads into the last generation. As the floor, it could leave new scopes without tokens.
-  if (lastGrant === undefined || splitToken(mark).generation === MAX_PART) return false
+  if (lastGrant === undefined) return false
   // `fencing-proxy release` ends a lease by raising the mark by one.
   return mark === lastGrant || (mark === lastGrant + 1n && raisedBy?.startsWith('{"by":') === true)
 }

@@ -237,6 +237,7 @@ export function createMetrics(gauges: Gauges) {
     leaseTakeovers: leaseCounter('fencing_lease_takeovers_total', 'Leases granted for scopes that had an owner before.'), // prettier-ignore
     leaseTimeouts: leaseCounter('fencing_lease_timeouts_total', 'Leases that were not granted because an older write did not end in time.'), // prettier-ignore
     tokensIssued: leaseCounter('fencing_tokens_issued_total', 'Tokens issued, each for one lease.'),
+    prunedMarks: leaseCounter('fencing_pruned_marks_total', 'Marks of finished scopes that were deleted.'), // prettier-ignore
     storeErrors: new Counter({
       name: 'fencing_store_errors_total',
       help: 'Commits and reads that failed in the store.',

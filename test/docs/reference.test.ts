@@ -6,7 +6,9 @@ import { parse } from 'yaml'
 import { REFUSALS, problemOf, type Problem } from '../../src/http/problems.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { STORE_TYPES } from '../../src/config/store.ts'
+import { monotonicClock } from '../../src/base/clock.ts'
 import { createMetrics } from '../../src/telemetry/metrics.ts'
+import { addStoreUsage } from '../../src/telemetry/store-usage.ts'
 import { CLI } from '../support/built.ts'
 import { captures, filesIn, PAGES, read, section, tableEntries } from './pages.ts'
 
@@ -115,6 +117,7 @@ test('the telemetry reference lists every metric, and no others', async () => {
     settlingScopes: () => 0,
     leases: { active: () => 0, oldestMs: () => 0 },
   })
+  addStoreUsage(registry, () => Promise.resolve(undefined), monotonicClock)
   const names = (await registry.getMetricsAsJSON()).map(({ name }) => name)
   const listed = tableEntries(section(TELEMETRY, 'Metrics')).map(([name]) =>
     name.replace(/\{.*/, ''),

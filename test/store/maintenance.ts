@@ -76,7 +76,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
       raise('/a/overwritten', token('3'), EXTERNAL),
       raise('/a/released', token('3'), { by: '{"by":"root"}' }),
       raise('/a/unknown', token('1')),
-      raise('/a/vast', token(`${MAX_PART}.1`), GRANTED),
+      raise('/a/vast', token(`${MAX_PART}.${MAX_PART - 9n}`), GRANTED),
     ]
     await leader.commit({ raises })
     await leader.commit({ leaves: raises.map(({ scope }) => scope) })

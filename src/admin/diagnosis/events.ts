@@ -181,6 +181,8 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
       return { at, words: [by, ' ends the lease of ', strong(holder)] }
     case 'raised_by_hand':
       return { at, words: [by, ` raises the mark to ${readable(token ?? '')}`] }
+    case 'reset_by_hand':
+      return { at, words: [by, ` lowers the mark to ${readable(token ?? '')}`] }
     case 'takeover':
     case 'lease_granted':
       // `takeovers` covers these.

@@ -2,7 +2,6 @@
  * The admin commands. Each calls the running proxy over its admin socket. The host handles streams, signals and
  * exit codes.
  */
-import { userInfo } from 'node:os'
 import { pipeline } from 'node:stream/promises'
 import type { Writable } from 'node:stream'
 import type { Command } from 'commander'
@@ -33,6 +32,7 @@ import { CommandError, RefusedError, AdminClient } from '../admin-client.ts'
 import { scopeTable, stuckTable } from '../output/scopes.ts'
 import { showDiagnosis } from '../output/show.ts'
 import { parseSpan } from '../output/time.ts'
+import { userOf } from '../user.ts'
 
 export interface Host {
   readonly env: NodeJS.ProcessEnv
@@ -102,7 +102,7 @@ export function addConsoleCommands(program: Command, host: Host): void {
     .action((scope: string, lease: string | undefined, flags: Flags) =>
       run(host, flags, (it) => change(it, '/release', { scope, lease }, flags)),
     )
-  withJson(add('raise', 'raise the mark of a scope manually; it cannot be lowered again', RAISE_HELP)) // prettier-ignore
+  withJson(add('raise', 'raise the mark of a scope manually; only `reset` can lower it again', RAISE_HELP)) // prettier-ignore
     .argument('<scope>', 'exactly as `scopes` lists it')
     .argument('<token>', 'the lowest token that may write from now on')
     .action((scope: string, token: string, flags: Flags) =>
@@ -324,19 +324,6 @@ async function change(
 
 const inLines = (texts: readonly string[], screen: Screen) =>
   texts.map((text) => paragraph([text], screen)).join('')
-
-/** The operator's name, for the log and the history. */
-function userOf(env: NodeJS.ProcessEnv): string {
-  const invoker = env['SUDO_USER']
-  let user: string
-  try {
-    user = userInfo().username
-  } catch {
-    // In a container, the user often has no name.
-    user = `uid ${process.getuid?.()}`
-  }
-  return invoker === undefined ? user : `${invoker} (as ${user})`
-}
 
 async function backup(it: Run, file: string, force: boolean): Promise<void> {
   const { host, proxy } = it

@@ -24,6 +24,7 @@ const TONES: Readonly<Record<HistoryEvent, Tone | undefined>> = {
   settle_too_short: 'wait',
   released_by_hand: 'strong',
   raised_by_hand: 'strong',
+  reset_by_hand: 'strong',
   left_out: undefined,
 }
 

@@ -53,6 +53,7 @@ export const HISTORY_EVENTS = [
   /** Manual overrides. */
   'released_by_hand',
   'raised_by_hand',
+  'reset_by_hand',
   /**
    * Events were dropped by the rate limit, or because the disk failed. `count` is their number. `result` is their
    * type, unless there were several.

@@ -9,7 +9,7 @@ import { defaultDashboard } from '@grafana/schema'
 import { parse } from 'yaml'
 import { StoreError } from '../../../src/store/store.ts'
 import { selfSigned } from '../../support/certificate.ts'
-import { beforeCommits } from '../../support/store.ts'
+import { beforeCommits, withStore } from '../../support/store.ts'
 import {
   request,
   startUpstream,
@@ -205,6 +205,14 @@ function still(scraped: Scrape, name: string, value: number): Recording {
   return { before: changed, after: changed }
 }
 
+/** A store that has used this much of its quota. */
+async function filled(t: TestContext, percent: number): Promise<Recording> {
+  const usage = () => Promise.resolve({ bytes: percent, quotaBytes: 100 })
+  const store = withStore((opened) => Object.assign(opened, { usage }))
+  const { adminPort } = await start(t, (await startUpstream(t)).url, {}, store)
+  return record(adminPort, () => Promise.resolve())
+}
+
 const EXPIRES = 'fencing_certificate_expires_seconds'
 /** In seconds. The time of Prometheus' tool begins at 0. */
 const DAY = 86_400
@@ -280,6 +288,8 @@ test('alerts and dashboard', async (t) => {
       ...hourOf(`short-${namespace}`, recorded, 2),
     ]),
     ...hourOf('one-slow-write', await slowWrite(t), 1),
+    ...hourOf('nearly-full', await filled(t, 85), 0),
+    ...hourOf('half-full', await filled(t, 50), 0),
     ...hourOf('down', up, HOUR),
     ...hourOf('restart', up, 1),
     ...hourOf('busy', busy, HOUR),
@@ -290,6 +300,7 @@ test('alerts and dashboard', async (t) => {
   const expected = [
     ...faults,
     { alert: 'FencingProxySettleTooShort', namespace: 'one-slow-write' },
+    { alert: 'FencingProxyStoreNearQuota', namespace: 'nearly-full' },
     { alert: 'FencingProxyDown', namespace: 'down' },
     { alert: 'FencingProxyStoreFailing', namespace: 'not-ready' },
     { alert: 'FencingProxyCertificateExpiring', namespace: 'old-certificate' },

@@ -26,7 +26,13 @@ interface Operation {
 const TEXT = { type: 'string' }
 
 const types = new TypeSchemas(
-  ['src/lease/schemas.ts', 'src/admin/views.ts', 'src/telemetry/history/history.ts'],
+  [
+    'src/lease/schemas.ts',
+    'src/admin/views.ts',
+    'src/admin/prune.ts',
+    'src/store/prune.ts',
+    'src/telemetry/history/history.ts',
+  ],
   {
     HistoryEvent: {
       ...TEXT,
@@ -166,6 +172,12 @@ const COMMANDS: Record<string, Operation> = {
     summary: 'Raise the mark of a scope',
     schema: admin.RAISE,
     responses: { ...ok(types.ref('Raised')), ...adminErrors(409, 503) },
+  },
+  prune: {
+    route: 'post /prune',
+    summary: 'Delete the marks of finished scopes, and stream the totals as lines of JSON',
+    schema: admin.PRUNE,
+    responses: { ...ok(types.ref('PruneLine'), 'application/x-ndjson'), ...adminErrors(409) },
   },
   reload: {
     route: 'post /reload',

@@ -1,0 +1,154 @@
+/** The command `prune`. It asks the running proxy, or opens the store itself if none runs here. */
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Command } from 'commander'
+import { thousands } from '../../admin/diagnosis/words.ts'
+import type { PruneLine } from '../../admin/prune.ts'
+import { parsePeriod } from '../../base/duration.ts'
+import { codeOf } from '../../base/errors.ts'
+import {
+  FIRST_PRUNE,
+  NEEDS_LEASES,
+  prune,
+  type PruneProgress,
+  type PruneRequest,
+} from '../../store/prune.ts'
+import { StoreError } from '../../store/store.ts'
+import { AdminClient, CommandError, NotRunningError } from '../admin-client.ts'
+import { foldersOf, type DataDirFlags } from '../data-dir.ts'
+import type { Host } from '../host.ts'
+import { withInstalledData, withStore } from '../local-store.ts'
+import { sanitize } from '../output/sanitize.ts'
+import { loadStoreSettings } from '../settings.ts'
+import { userOf } from '../user.ts'
+
+interface Flags extends DataDirFlags {
+  readonly unusedFor: string
+  readonly dryRun?: true
+  readonly json?: true
+}
+
+type Pruning = (request: PruneRequest) => AsyncIterable<PruneProgress>
+
+const HELP = `
+Example:
+  fencing-proxy prune /jobs/ --unused-for 30d --dry-run
+
+Old tokens of a pruned scope stay stale, and it can be leased again.
+After the first prune, older releases refuse the store.`
+
+/** How long a person at a terminal can cancel a store's first prune. */
+const CANCEL_MS = 3_000
+
+export function addPruneCommand(program: Command, host: Host): void {
+  program
+    .command('prune')
+    .description('delete the marks of finished scopes, if leases issued them')
+    .argument('<prefix>', 'only scopes that begin with this, such as /jobs/')
+    .requiredOption('--unused-for <time>', 'how long ago the last lease was granted, such as 30d')
+    .option('--dry-run', 'only count')
+    .option('--json', 'print the result as JSON')
+    .option('--data <directory>', 'the data directory (default: as for serve)')
+    .option('--config <file>', 'the configuration of the proxy')
+    .addHelpText('after', HELP)
+    .action(async (prefix: string, flags: Flags) => {
+      host.exitOnSignal()
+      try {
+        await runPrune(host, prefix, flags)
+      } catch (error) {
+        if (!(error instanceof CommandError || error instanceof StoreError)) throw error
+        const isUsage = error instanceof CommandError && error.isUsage
+        host.fail(isUsage ? 'usage' : 'failed', sanitize(error.message))
+      }
+    })
+}
+
+async function runPrune(host: Host, prefix: string, flags: Flags): Promise<void> {
+  const unusedForMs = parsePeriod(flags.unusedFor)
+  if (unusedForMs === undefined) {
+    throw new CommandError(`--unused-for must be a duration such as 30d or 12h, not "${flags.unusedFor}"`, true) // prettier-ignore
+  }
+  const request = { prefix, unusedForMs, dryRun: flags.dryRun === true }
+  const run = async (pruning: Pruning) => {
+    await warnOfFirstPrune(host, pruning, request)
+    const result = await showProgress(pruning(request), request)
+    process.stdout.write(`${flags.json ? JSON.stringify(result) : describe(result, request)}\n`)
+  }
+  try {
+    const proxy = new AdminClient(foldersOf(flags, process.env))
+    await run((each) => pruneAt(proxy, each))
+  } catch (error) {
+    if (!(error instanceof NotRunningError)) throw error
+    const config = loadStoreSettings(host, flags.config, flags.data)
+    if (config === undefined) return
+    if (config.leases === undefined) {
+      throw flags.config === undefined ? error : new CommandError(NEEDS_LEASES)
+    }
+    await withStore(withInstalledData(config).store, host.say, ({ maintenance }) =>
+      run((each) => prune(maintenance, each, config.token.max)),
+    )
+  }
+}
+
+async function* pruneAt(proxy: AdminClient, request: PruneRequest): AsyncGenerator<PruneProgress> {
+  const body = { ...request, by: userOf(process.env) }
+  const input = await proxy.open({ method: 'POST', path: '/prune', body, timeoutMs: 60_000 })
+  const lines = createInterface({ input })
+  try {
+    for await (const text of lines) {
+      const line = JSON.parse(text) as PruneLine
+      if ('done' in line) return
+      if ('error' in line) throw new CommandError(line.error)
+      yield line
+    }
+  } catch (error) {
+    if (codeOf(error) !== 'ECONNRESET') throw error
+  } finally {
+    lines.close()
+    input.destroy()
+  }
+  throw new CommandError('the proxy aborted its response; it may have stopped. Try again')
+}
+
+async function warnOfFirstPrune(host: Host, pruning: Pruning, request: PruneRequest) {
+  for await (const { issueFloor } of pruning({ ...request, dryRun: true })) {
+    if (issueFloor !== null) return
+    break
+  }
+  host.say(FIRST_PRUNE)
+  if (request.dryRun || !process.stderr.isTTY) return
+  host.say(`begins in ${CANCEL_MS / 1000} s; Ctrl-C cancels`)
+  await sleep(CANCEL_MS)
+}
+
+const CLEAR_LINE = '\r\x1b[K'
+
+/** Returns the final totals. */
+async function showProgress(pruning: AsyncIterable<PruneProgress>, { dryRun }: PruneRequest) {
+  const show = (text: string) => process.stderr.isTTY && process.stderr.write(CLEAR_LINE + text)
+  let last: PruneProgress | undefined
+  try {
+    for await (last of pruning) {
+      show(`${thousands(last.scanned)} scanned, ${thousands(last.pruned)} ${dryRun ? 'to prune' : 'pruned'}`) // prettier-ignore
+    }
+  } finally {
+    show('')
+  }
+  return last
+}
+
+function describe(result: PruneProgress | undefined, { prefix, dryRun }: PruneRequest): string {
+  if (!result?.scanned) return `No scope begins with "${sanitize(prefix)}".`
+  const { scanned, pruned, kept, issueFloor } = result
+  const keptFor = (count: number, why: string) =>
+    count === 0 ? [] : [`Kept ${thousands(count)}: ${why}.`]
+  return [
+    `${dryRun ? 'Would prune' : 'Pruned'} ${thousands(pruned)} of ${thousands(scanned)} marks.`,
+    ...keptFor(kept.recent, 'leased too recently'),
+    ...keptFor(kept.inUse, 'leased now, or still in use at a proxy'),
+    ...keptFor(kept.external, 'external tokens, of unknown origin, or close to token.max'),
+    ...(pruned === 0
+      ? []
+      : [`Scopes without a mark ${dryRun ? 'would' : 'now'} get tokens above ${issueFloor}.`]),
+  ].join('\n')
+}

@@ -1,0 +1,106 @@
+/** The command `reset`. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Command } from 'commander'
+import { formatToken, highest, parseToken, type Token } from '../../base/token.ts'
+import type { Config } from '../../config/config.ts'
+import { crashSettleMs } from '../../config/settle.ts'
+import { reset } from '../../store/reset.ts'
+import { giveTo } from '../../store/sqlite/file.ts'
+import { StoreError, type Store } from '../../store/store.ts'
+import { HistoryError, type History } from '../../telemetry/history/history.ts'
+import { openHistory } from '../../telemetry/history/open.ts'
+import type { DataDirFlags } from '../data-dir.ts'
+import type { Host } from '../host.ts'
+import { withInstalledData, withStore } from '../local-store.ts'
+import { sanitize } from '../output/sanitize.ts'
+import { loadStoreSettings } from '../settings.ts'
+import { userOf } from '../user.ts'
+
+interface Flags extends DataDirFlags {
+  readonly yes?: true
+}
+
+const HELP = `
+Example, after a client has sent a timestamp as its token:
+  1. Correct that client, and stop all proxies that use the store.
+  2. Take a fresh token from the lock service, such as 43.
+  3. fencing-proxy reset /jobs/17 43 --yes
+  4. Start the proxies.`
+
+const FRESH =
+  'Take the token freshly from the lock service: with an older one, stale owners can write again'
+
+export function addResetCommand(program: Command, host: Host): void {
+  program
+    .command('reset')
+    .description('lower a mark that a wrong token has raised, while all proxies are stopped')
+    .argument('<scope>', 'exactly as `scopes` lists it')
+    .argument('<token>', 'the new mark: a fresh token from the lock service')
+    .option('--yes', 'confirm that no stale owner has this token or a higher one')
+    .option('--data <directory>', 'the data directory (default: as for serve)')
+    .option('--config <file>', 'the configuration of the proxy')
+    .addHelpText('after', HELP)
+    .action((scope: string, token: string, flags: Flags) => runReset(host, scope, token, flags))
+}
+
+async function runReset(host: Host, scope: string, text: string, flags: Flags): Promise<void> {
+  host.exitOnSignal()
+  const to = parseToken(text)
+  if (to === undefined) {
+    host.fail('usage', 'the token must be N or G.N, such as 43. Nothing was changed')
+    return
+  }
+  if (flags.yes !== true) {
+    host.fail('usage', `this lets every token from ${text} on write to ${sanitize(scope)} again. ${FRESH}. Stop all proxies, then confirm with --yes. Nothing was changed`) // prettier-ignore
+    return
+  }
+  const loaded = loadStoreSettings(host, flags.config, flags.data)
+  if (loaded === undefined) return
+  const config = withInstalledData(loaded)
+  try {
+    const from = await withStore(config.store, host.say, (store) =>
+      resetAndRecord(host, config, store, scope, to),
+    )
+    const change = from === to ? 'already' : `now; it was ${formatToken(from)}`
+    host.say(`the mark of ${sanitize(scope)} is ${formatToken(to)} ${change}`)
+    host.say(`start the proxies again. If ${text} was not a fresh token from the lock service, stale owners can write until a newer one has. Set token.max to refuse wrong tokens`) // prettier-ignore
+  } catch (error) {
+    if (!(error instanceof StoreError || error instanceof HistoryError)) throw error
+    host.fail('failed', sanitize(error.message))
+  }
+}
+
+async function resetAndRecord(
+  host: Host,
+  config: Config,
+  store: Store,
+  scope: string,
+  to: Token,
+): Promise<Token> {
+  const file = join(config.data, 'history.db')
+  const isNew = !existsSync(file)
+  const history = openHistory({ folder: config.data, ...config.history, warned: host.say })
+  try {
+    const by = userOf(process.env)
+    const request = {
+      scope,
+      to,
+      by,
+      lastGrant: await lastGrantIn(history, scope),
+      areLeasesOn: config.leases !== undefined,
+      settleMs: crashSettleMs(config),
+    }
+    const from = await reset(store, request, host.say)
+    if (from !== to) history.note({ event: 'reset_by_hand', scope, token: to, mark: from, by })
+    return from
+  } finally {
+    await history.close()
+    if (isNew && existsSync(file)) giveTo(config.data, file)
+  }
+}
+
+async function lastGrantIn(history: History, scope: string): Promise<Token | undefined> {
+  const grants = await history.find({ scope, events: ['lease_granted'], limit: 100 })
+  return highest(...grants.map(({ token = '' }) => parseToken(token)))
+}

@@ -1,0 +1,36 @@
+/** What the tests of `prune` and `reset` do to a proxy. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { leased, release } from '../lease/asks.ts'
+import { CLI } from '../support/built.ts'
+import type { Program, Started } from '../support/program.ts'
+
+/** Runs a command with the configuration of `program`. `output` has standard error first. */
+export function command({ file }: Program, line: string, cli = CLI) {
+  return new Promise<{ code: number; output: string }>((resolve) => {
+    execFile(
+      process.execPath,
+      [cli, ...line.split(' '), '--config', file],
+      (error, stdout, stderr) =>
+        resolve({ code: Number(error?.code ?? 0), output: stderr + stdout }),
+    )
+  })
+}
+
+export async function assertCommand(program: Program, line: string, code: number, output: RegExp) {
+  const result = await command(program, line)
+  assert.match(result.output, output)
+  assert.equal(result.code, code)
+}
+
+export async function stop({ child, ended }: Program): Promise<void> {
+  child.kill('SIGTERM')
+  assert.equal((await ended).code, 0)
+}
+
+/** Takes and releases a lease. Returns its sealed token. */
+export async function runJob({ port }: Started, scope = '/jobs/17'): Promise<string> {
+  const { lease, token } = await leased(port, { scope })
+  await release(port, lease)
+  return token
+}

@@ -1,0 +1,121 @@
+import assert from 'node:assert/strict'
+import { after, describe, test, type TestContext } from 'node:test'
+import pg from 'pg'
+import { openEtcd } from '../../../src/store/etcd/etcd.ts'
+import { Merge } from '../../../src/store/postgres/merge.ts'
+import { openPostgres } from '../../../src/store/postgres/postgres.ts'
+import type { SharedStore } from '../../../src/store/store.ts'
+import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
+import {
+  EXTERNAL,
+  finish,
+  join,
+  pruneAll,
+  resetTo,
+  sharedMaintenanceContract,
+} from '../../store/maintenance.ts'
+import { marksIn } from '../../store/migration.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
+import { QUIET, terms, token } from '../../store/session.ts'
+import { readMetric, startUpstream, until } from '../../support/harness.ts'
+import { startProgram } from '../../support/program.ts'
+
+let stores = 0
+
+function closing(t: TestContext, store: SharedStore): SharedStore {
+  t.after(() => store.close())
+  return store
+}
+
+/** One connection prunes without a pause, while another grants and ends leases. */
+async function assertTokensRise(store: SharedStore, other: SharedStore): Promise<void> {
+  const leader = await join(store)
+  let pruned = 0
+  const pruning = async () => {
+    while (pruned < 30) pruned += (await pruneAll(other)).pruned
+  }
+  const granting = async () => {
+    const last = new Map<string, bigint>()
+    for (let i = 0; pruned < 30; i++) {
+      const scope = `/${i % 4}`
+      const { mark } = await leader.raise(scope, terms(`${i}`), { by: '{"holder":"w"}' })
+      assert.ok(mark !== undefined && mark > (last.get(scope) ?? 0n))
+      last.set(scope, mark)
+      await leader.commit({ leaves: [scope], forgets: [{ scope, token: mark }] })
+    }
+  }
+  await Promise.all([pruning(), granting()])
+}
+
+describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
+  const server = await startPostgres({ after })
+  const open = (t: TestContext, schema = `Fence "${stores++}"`, url = server.url) =>
+    closing(t, openPostgres({ url, schema }, QUIET))
+  sharedMaintenanceContract(open)
+
+  test('tokens keep rising during a prune', (t) =>
+    assertTokensRise(open(t, 'race'), open(t, 'race')))
+
+  test('after a prune, an older version can neither open a session nor install its schema', async (t) => {
+    const store = open(t, 'pruned')
+    await finish(await join(store), '/a')
+    await pruneAll(store)
+    await assert.rejects(join(store, '{}'), /a newer version/)
+    await assert.rejects(server.sql('UPDATE pruned.fence SET version = 3'), /a newer version/)
+  })
+
+  test('a merge carries the issue floor and the last grants, and revives no pruned mark', async (t) => {
+    await server.sql('CREATE DATABASE source')
+    const url = server.url.replace(/postgres$/, 'source')
+    const [source, target] = [open(t, 'merged', url), open(t, 'merged')]
+    const [from, to] = [await join(source), await join(target)]
+    await finish(from, '/from', 5)
+    await finish(from, '/to')
+    await finish(from, '/both', 2)
+    await finish(to, '/from')
+    await finish(to, '/to', 3)
+    await to.raise('/both', token('99'), EXTERNAL)
+    await pruneAll(source, { prefix: '/from' })
+    await pruneAll(target, { prefix: '/to' })
+
+    const clients = [new pg.Client(url), new pg.Client(server.url)] as const
+    for (const client of clients) {
+      await client.connect()
+      t.after(() => client.end())
+    }
+    await new Merge(...clients, 'merged').copyMarks()
+    assert.deepEqual(await marksIn(target), { '/both': '99', '/from': '6' })
+    assert.equal((await to.raise('/to', terms('id'))).mark, 6n)
+    await assert.rejects(resetTo(target, '/both', '1'), /granted for the token 2\./)
+  })
+})
+
+describe('in etcd', { skip: NO_ETCD }, async () => {
+  const etcd = await startEtcd({ after }, { args: ['--quota-backend-bytes', '500000000'] })
+  const { endpoints } = etcd
+  const open = (t: TestContext, prefix = `/${stores++}/`) =>
+    closing(t, openEtcd({ endpoints, prefix }, QUIET))
+  sharedMaintenanceContract(open)
+
+  test('tokens keep rising during a prune', (t) =>
+    assertTokensRise(open(t, '/race/'), open(t, '/race/')))
+
+  test('the layout has a version, and an unknown one stops a running replica', async (t) => {
+    const store = open(t, '/v/')
+    const leader = await join(store)
+    assert.match(await etcd.ctl('get', '/v/state'), /"version":1/)
+    await finish(leader, '/job')
+    await pruneAll(store)
+    assert.match(await etcd.ctl('get', '/v/state'), /"version":2/)
+    assert.doesNotMatch(await etcd.ctl('get', '--prefix', '/v/'), /job/)
+    await etcd.ctl('put', '/v/state', '{"version":3}')
+    await assert.rejects(leader.commit(), /layout in etcd to version 3/)
+  })
+
+  test('the metrics have the size and the quota of etcd', async (t) => {
+    const settings = { store: { type: 'etcd' as const, endpoints } }
+    const { adminPort } = await startProgram(t, (await startUpstream(t)).url, { settings })
+    await until(async () => (await readMetric(adminPort, 'fencing_store_size_bytes')) > 0)
+    assert.equal(await readMetric(adminPort, 'fencing_store_quota_bytes'), 500_000_000)
+  })
+})
