@@ -17,6 +17,8 @@ const PACKAGES = {
   kubectl: ['kubernetes-client', '1.34.3'],
   'kube-apiserver': ['kubernetes-server', '1.34.3'],
   'kube-controller-manager': ['kubernetes-server', '1.34.3'],
+  meilisearch: ['meilisearch', '1.5.1'],
+  weed: ['seaweedfs', '4.18'],
 } as const
 
 /**
@@ -58,7 +60,7 @@ function install(specification: string, folder: string): void {
       [
         ...['create', '--quiet', '--yes', '--prefix', made],
         ...['--channel', 'conda-forge', '--override-channels'],
-        // The programs are linked statically.
+        // The programs need no libraries but those of the system.
         ...['--no-deps', specification],
       ],
       { stdio: 'pipe' },
