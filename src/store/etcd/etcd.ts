@@ -57,6 +57,7 @@ import {
   inner,
   isAbove,
   isBelow,
+  noneSince,
   put,
   range,
   remove,
@@ -159,6 +160,8 @@ class EtcdStore implements SharedStore {
   #view: View = { state: {}, stateRevision: 0n, leader: undefined, leaderRevision: 0n }
   /** All sessions in the last response. */
   #living: readonly string[] = []
+  /** The metadata of all sessions. A commit returns it only if it has changed. */
+  #about = { revision: 0n, bySession: new Map<string, string>() }
   readonly #wanted: Wanted
   /** By our session: the scopes in which it may be present. */
   readonly #present = new Map<string, Set<string>>()
@@ -418,7 +421,9 @@ class EtcdStore implements SharedStore {
         ]),
         txn([], raises.map(({ op }) => op)),
         getAll(keys.sessions),
-        getAll(keys.about),
+        about === undefined
+          ? txn([noneSince(keys.about, this.#about.revision)], [], [getAll(keys.about)])
+          : txn([], [getAll(keys.about)]),
         wanted,
         get(keys.leader),
         // The first commit records the version of the layout.
@@ -483,7 +488,11 @@ class EtcdStore implements SharedStore {
     const [, , raiseResponses, sessionRows, aboutRows, wantedRows, leaderRows, , stateRows] =
       responses
     if (stateRows !== undefined) this.#view = { ...this.#view, ...stateOf(found(stateRows)[0]) }
-    const about = new Map(rowsBelow(keys.about, aboutRows))
+    const revision = header?.revision ?? 0n
+    const [changed] = inner(aboutRows).responses
+    if (changed !== undefined)
+      this.#about = { revision, bySession: new Map(rowsBelow(keys.about, changed)) }
+    const about = this.#about.bySession
     const numbers = new Map(rowsBelow(keys.sessions, sessionRows))
     const [leaderSession] = found(leaderRows)
     this.#view = { ...this.#view, ...leaderOf(leaderSession) }
@@ -532,7 +541,7 @@ class EtcdStore implements SharedStore {
         ? []
         : [{ session: other, number: numberIn(stamp), about: about.get(other) ?? '' }],
     )
-    const wanted = wantedRead.rows(wantedRows, header?.revision ?? 0n).map(({ key, value }) => ({
+    const wanted = wantedRead.rows(wantedRows, revision).map(({ key, value }) => ({
       scope: text(key).slice(keys.wantedOf(session).length),
       mark: atLeast(tokenIn(text(value)), floor),
     }))

@@ -1,10 +1,18 @@
-import type { MessageInitShape } from '@bufbuild/protobuf'
+import { create, fromBinary, toBinary, type MessageInitShape } from '@bufbuild/protobuf'
 import { ConnectError, createClient, type Client } from '@connectrpc/connect'
 import { createGrpcTransport } from '@connectrpc/connect-node'
 import type { Access } from './access.ts'
+import { call } from './call.ts'
 import { Http2Connection } from './http2.ts'
 import { get, MISMATCH } from './txn.ts'
-import { Auth, KV, Watch, type TxnRequestSchema, type TxnResponse } from './etcd_pb.ts'
+import {
+  Auth,
+  KV,
+  Watch,
+  TxnRequestSchema,
+  TxnResponseSchema,
+  type TxnResponse,
+} from './etcd_pb.ts'
 import { StoreError } from '../store.ts'
 
 export type Txn = MessageInitShape<typeof TxnRequestSchema>
@@ -53,7 +61,16 @@ export class Link {
     const start = performance.now()
     // The header takes whole numbers only.
     const limit = Math.ceil(timeoutMs + ROUND_TRIPS * this.#roundTripMs)
-    const response = await this.#kv.txn(request, { timeoutMs: limit })
+    const message = toBinary(TxnRequestSchema, create(TxnRequestSchema, request))
+    const stream = await this.#connection.request('POST', `/${KV.typeName}/Txn`, {
+      'content-type': 'application/grpc+proto',
+      te: 'trailers',
+      'grpc-timeout': `${limit}m`,
+      ...(this.#token !== '' && { token: this.#token }),
+    })
+    const response = fromBinary(TxnResponseSchema, await call(stream, message, limit), {
+      readUnknownFields: false,
+    })
     this.#roundTripMs = Math.min(this.#roundTripMs, performance.now() - start)
     const operations = (response.succeeded ? request.success : request.failure) ?? []
     const isPossible = response.succeeded || request.compare !== undefined

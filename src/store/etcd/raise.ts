@@ -64,7 +64,9 @@ export function buildRaise(step: RaiseStep, token: Token, context: RaiseContext)
   if (floor !== undefined && token < floor) return buildMarkRead(step, token, context)
   const mark = bytes(keys.marks + scope)
   const rises = raise.rises || token === floor
-  const isPresent = present(step, token, context)
+  // Whoever raised the mark has notified the older sessions.
+  if (!rises) context = { ...context, others: [] }
+  const isPresent = present(step, token, context, rises)
   const isNot = [get(mark), ...leaveIfAsked(step, context)]
   // A comparison is false if there is no mark. So only the first form can create one.
   const creates = rises && !mayBePruned(token, context)
@@ -99,6 +101,8 @@ export function buildIssue(
   const token = isHeld ? from : next
   if (token === undefined) return refuseIssue(step, context)
   if (!raise.rises && token !== from) return buildMarkRead(step, token, context)
+  // Nobody is present in a scope without a mark.
+  if (seen.mark === undefined) context = { ...context, others: [] }
   const now = Date.now()
   const { id, holder, ttlMs } = terms
   const row = { scope, token, id, holder, ttlMs, grantedAt: now, renewedAt: now, sealed: true }
@@ -140,7 +144,12 @@ export function leave(keys: Keys, scope: string, session: string): Op[] {
 }
 
 /** The operations for a `token` that equals the mark or raises it. */
-function present({ raise, leaves }: RaiseStep, token: Token, context: RaiseContext): Op[] {
+function present(
+  { raise, leaves }: RaiseStep,
+  token: Token,
+  context: RaiseContext,
+  mayRise = true,
+): Op[] {
   const { scope, oldest = token, spentBy, by } = raise
   const { keys, session, floor, others } = context
   const mark = bytes(keys.marks + scope)
@@ -159,7 +168,7 @@ function present({ raise, leaves }: RaiseStep, token: Token, context: RaiseConte
   if (by !== undefined && token !== floor)
     rises.push(put((isGrant(by) ? keys.raisers : keys.setters) + scope, writeRaiser(token, by)))
   return [
-    txn([isAbove(mark, current)], joins, rises),
+    mayRise ? txn([isAbove(mark, current)], joins, rises) : txn([], joins),
     put(there + session, oldest === token ? current : digits(oldest)),
     getAll(there),
     ...others.map((other) => want(keys, scope, other, current)),

@@ -1,0 +1,53 @@
+import type { ClientHttp2Stream, IncomingHttpHeaders } from 'node:http2'
+import { unescape } from 'node:querystring'
+import { Code, ConnectError } from '@connectrpc/connect'
+
+/** A gRPC message follows a compression flag and its length. */
+const PREFIX_BYTES = 5
+
+/**
+ * Sends one gRPC message on a new stream, and returns the one in the response. The library's client costs
+ * more CPU for each call than the rest of a small commit, so transactions go this way.
+ */
+export async function call(
+  stream: ClientHttp2Stream,
+  message: Uint8Array,
+  timeoutMs: number,
+): Promise<Buffer> {
+  const prefix = Buffer.alloc(PREFIX_BYTES)
+  prefix.writeUInt32BE(message.length, 1)
+  const { headers, body } = await exchange(stream, Buffer.concat([prefix, message]), timeoutMs)
+  if (headers['grpc-status'] !== '0') throw errorOf(headers)
+  const length = body.length - PREFIX_BYTES
+  if (length < 0 || body[0] !== 0 || body.readUInt32BE(1) !== length) {
+    throw new ConnectError('the response is not one uncompressed message', Code.Internal)
+  }
+  return body.subarray(PREFIX_BYTES)
+}
+
+/** `headers` includes the trailers. After a timeout, the caller must close the connection. */
+function exchange(stream: ClientHttp2Stream, request: Buffer, timeoutMs: number) {
+  return new Promise<{ headers: IncomingHttpHeaders; body: Buffer }>((resolve, reject) => {
+    const headers: IncomingHttpHeaders = {}
+    const chunks: Buffer[] = []
+    const timer = setTimeout(
+      () => reject(new ConnectError('timed out', Code.DeadlineExceeded)),
+      timeoutMs,
+    )
+    const onHeaders = (more: IncomingHttpHeaders) => Object.assign(headers, more)
+    stream.on('response', onHeaders).on('trailers', onHeaders).on('error', reject)
+    stream.on('data', (chunk: Buffer) => chunks.push(chunk))
+    stream.on('close', () => {
+      clearTimeout(timer)
+      resolve({ headers, body: Buffer.concat(chunks) })
+    })
+    stream.end(request)
+  })
+}
+
+function errorOf(headers: IncomingHttpHeaders): ConnectError {
+  const { ':status': status = 'none', 'grpc-status': code, 'grpc-message': message = '' } = headers
+  if (code === undefined)
+    return new ConnectError(`no gRPC response (HTTP status: ${String(status)})`)
+  return new ConnectError(unescape(String(message)), Number(code))
+}
