@@ -1,4 +1,4 @@
-import { fork } from 'node:child_process'
+import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { Pool } from 'undici'
 import type { FileSettings } from '../../../../src/config/config.ts'
@@ -12,7 +12,9 @@ import { postgres, type StoreServer } from './stores.ts'
 export interface Fleet {
   readonly store: StoreServer
   readonly pids: readonly number[]
+  readonly pools: readonly Pool[]
   pick(): Pool
+  stop(): Promise<unknown>
 }
 
 export async function startReplicas(
@@ -34,7 +36,7 @@ export async function startReplicas(
     await until(async () => (await request(adminPort, { path: '/readyz' })).status === 200)
     // The log is still written, but not kept.
     child.stdout.removeAllListeners('data').resume()
-    return { port, pid: child.pid }
+    return { port, child }
   })
 }
 
@@ -50,7 +52,7 @@ export async function startPeers(t: Lifetime, upstream: string, count: number): 
     )
     t.after(() => child.kill('SIGKILL'))
     await once(child, 'message', { signal: AbortSignal.timeout(60_000) })
-    return { port, pid: child.pid }
+    return { port, child }
   })
 }
 
@@ -58,7 +60,7 @@ async function fleetOf(
   t: Lifetime,
   store: StoreServer,
   count: number,
-  start: () => Promise<{ port: number; pid: number | undefined }>,
+  start: () => Promise<{ port: number; child: ChildProcess }>,
 ): Promise<Fleet> {
   const proxies = await Promise.all(Array.from({ length: count }, start))
   const pools = proxies.map(({ port }) => new Pool(`http://127.0.0.1:${port}`))
@@ -66,7 +68,12 @@ async function fleetOf(
   let random = 1
   return {
     store,
-    pids: proxies.flatMap(({ pid }) => pid ?? []),
+    pids: proxies.flatMap(({ child }) => child.pid ?? []),
+    pools,
+    stop: () =>
+      Promise.all(
+        proxies.filter(({ child }) => child.kill()).map(({ child }) => once(child, 'exit')),
+      ),
     pick() {
       random = (random * 48_271) % 0x7fffffff
       return pools[random % count] as Pool

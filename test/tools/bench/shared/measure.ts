@@ -13,8 +13,6 @@ export interface Cost {
 }
 
 export interface Effort {
-  /** Operations in one turn. At most `SCOPES`, so that two takeovers of a scope never race. */
-  readonly turn: number
   readonly warmUpSeconds: number
   readonly seconds: number
 }
@@ -25,31 +23,29 @@ export interface Effort {
  */
 export async function measure(
   work: Work,
-  fleets: readonly Fleet[],
-  { turn, warmUpSeconds, seconds }: Effort,
-): Promise<Cost[]> {
+  fleets: ReadonlyMap<string, Fleet>,
+  turn: number,
+  { warmUpSeconds, seconds }: Effort,
+): Promise<Map<string, Cost>> {
   const failed = new Map<Fleet, number>()
   let done = 0
   const takeTurns = async (forSeconds: number) => {
     const [first, end] = [done, performance.now() + forSeconds * 1000]
     do {
-      for (const fleet of fleets)
+      for (const fleet of fleets.values())
         failed.set(fleet, (failed.get(fleet) ?? 0) + (await run(work, fleet, done, turn)))
       done += turn
     } while (performance.now() < end)
     return done - first
   }
   await takeTurns(warmUpSeconds)
-  const meters = await Promise.all(
-    fleets.map(async (fleet) => ({ fleet, read: await startMeter(fleet) })),
-  )
+  const meters = []
+  for (const [name, fleet] of fleets) meters.push({ name, fleet, read: await startMeter(fleet) })
   const count = await takeTurns(seconds)
-  return Promise.all(
-    meters.map(async ({ fleet, read }) => ({
-      ...(await read(count)),
-      failed: failed.get(fleet) ?? 0,
-    })),
-  )
+  const costs = new Map<string, Cost>()
+  for (const { name, fleet, read } of meters)
+    costs.set(name, { ...(await read(count)), failed: failed.get(fleet) ?? 0 })
+  return costs
 }
 
 /** The returned function tells the cost since now, for each of `count` operations. */

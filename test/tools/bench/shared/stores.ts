@@ -12,7 +12,8 @@ import type { SharedStore } from '../../../system/replicas/fleet.ts'
 
 /** A server with one fence in it. */
 export interface StoreServer {
-  readonly version: string
+  /** With its version. */
+  readonly name: string
   readonly pid: number
   readonly settings: SharedStore
   /** Its transactions that have written, and the bytes of its write-ahead log. */
@@ -32,7 +33,7 @@ export async function postgres(t: Lifetime, finished: number) {
   await server.sql('VACUUM ANALYZE fence.marks')
   const number = async (sql: string) => Number((await server.sql(`SELECT (${sql}) AS n`))[0]?.['n'])
   const store: StoreServer = {
-    version: String(about?.['version']),
+    name: `PostgreSQL ${String(about?.['version'])}`,
     pid: parseInt(readFileSync(`${server.folder}/postmaster.pid`, 'latin1')),
     settings: { type: 'postgres', url: server.url, schema: 'fence' },
     counters: async () => ({
@@ -75,7 +76,7 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
     etcdserver: string
   }
   return {
-    version: versions.etcdserver,
+    name: `etcd ${versions.etcdserver}`,
     pid: member.pid,
     settings: { type: 'etcd', ...settings },
     async counters() {

@@ -2,18 +2,23 @@ import type { Dispatcher } from 'undici'
 import type { Fleet } from './fleet.ts'
 
 export const CLIENTS = 50
-export const SCOPES = 1_000
+
+type Balancer = Pick<Fleet, 'pick'>
 
 /** Does the `n`th operation of its kind. */
-export type Work = (fleet: Fleet, n: number) => Promise<void>
+export type Work = (fleet: Balancer, n: number) => Promise<void>
 
 class UnexpectedStatus extends Error {}
 
 const BODY = 'x'.repeat(128)
 
-export const ownersWrite: Work = (fleet, n) => write(fleet, `/jobs/${n % SCOPES}-owned`, '1')
+export function ownersWrite(scopes: number): Work {
+  return (fleet, n) => write(fleet, `/jobs/${n % scopes}-owned`, '1')
+}
 
-export const takeover: Work = (fleet, n) => write(fleet, `/jobs/${n % SCOPES}-owned`, String(n + 2))
+export function takeover(scopes: number): Work {
+  return (fleet, n) => write(fleet, `/jobs/${n % scopes}-owned`, String(n + 2))
+}
 
 export const job: Work = async (fleet, n) => {
   const scope = `/jobs/${n}`
@@ -31,7 +36,12 @@ export const job: Work = async (fleet, n) => {
 }
 
 /** Does the operations from `first` on. Returns how many met an unexpected status. */
-export async function run(work: Work, fleet: Fleet, first: number, count: number): Promise<number> {
+export async function run(
+  work: Work,
+  fleet: Balancer,
+  first: number,
+  count: number,
+): Promise<number> {
   let next = first
   let failed = 0
   const client = async () => {
@@ -46,13 +56,13 @@ export async function run(work: Work, fleet: Fleet, first: number, count: number
   return failed
 }
 
-async function write(fleet: Fleet, scope: string, token: string): Promise<void> {
+async function write(fleet: Balancer, scope: string, token: string): Promise<void> {
   const headers = { 'Fencing-Token': token }
   await send(fleet, 200, { method: 'POST', path: `${scope}/state`, headers, body: BODY })
 }
 
 async function send(
-  fleet: Fleet,
+  fleet: Balancer,
   expected: number,
   options: Dispatcher.RequestOptions,
 ): Promise<string> {

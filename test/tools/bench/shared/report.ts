@@ -1,0 +1,123 @@
+import { number, table } from '../figures.ts'
+import { PRUNE_AFTER, SAMPLE_SECONDS, type Growth } from './growth.ts'
+import type { Cost } from './measure.ts'
+import { QUICK, type Plan } from './plan.ts'
+import { CLIENTS } from './work.ts'
+
+const WORK = { write: "an owner's write", takeover: 'a takeover', job: 'a job' }
+const KINDS = Object.keys(WORK) as Kind[]
+type Kind = keyof typeof WORK
+
+const FLEETS: Readonly<Record<string, string>> = {
+  one: '1 replica',
+  three: '3 replicas',
+  ten: '10 replicas',
+  large: '3 replicas, ten times the finished scopes',
+  peer: '3 peers over PostgreSQL',
+}
+
+/** For each kind of work, the costs by fleet. */
+export type StoreCosts = { readonly store: string } & Readonly<
+  Record<Kind, ReadonlyMap<string, Cost>>
+>
+
+const TARGETS: readonly (readonly [
+  kind: Kind,
+  label: string,
+  fleet: string,
+  base: string,
+  limit: number,
+])[] = [
+  ['job', '3 replicas against 1', 'three', 'one', 2],
+  ['job', '10 replicas against 1', 'ten', 'one', 3],
+  ['write', '3 replicas against the peer', 'three', 'peer', 0.5],
+  ['takeover', '3 replicas against the peer', 'three', 'peer', 1],
+  ...KINDS.map(
+    (kind) => [kind, 'with ten times the finished scopes', 'large', 'three', 1.2] as const,
+  ),
+]
+
+/** A size counts as flat if it grows by no more than this in the second half of the run. */
+const FLAT = 1.2
+
+export function report(
+  plan: Plan,
+  costs: readonly StoreCosts[],
+  growths: readonly Growth[],
+): string {
+  const results = [
+    ...costs.flatMap((each) => KINDS.flatMap((kind) => [...each[kind].values()])),
+    ...growths,
+  ]
+  const failed = results.reduce((sum, each) => sum + each.failed, 0)
+  return [
+    '## Replicas over a shared store\n',
+    ...(failed > 0 ? [`⚠ ${number(failed, 0)} operations met an unexpected status.\n`] : []),
+    ...(plan === QUICK ? ['A quick run mostly measures the warm-up of Node.js.\n'] : []),
+    'The ratios compare the CPU time of proxies and store together. A job is one lease, three writes and a release.\n',
+    targets(costs, growths),
+    ...costs.flatMap((each) => [`### Each operation over ${each.store}\n`, details(each)]),
+    '### Store size with pruning\n',
+    sizes(growths),
+    '### How replicas are measured\n',
+    method(plan),
+  ].join('\n')
+}
+
+function targets(costs: readonly StoreCosts[], growths: readonly Growth[]): string {
+  const cpu = (cost?: Cost) => (cost === undefined ? NaN : cost.proxiesUs + cost.storeUs)
+  const row = (label: string, limit: number, ratios: readonly number[]) => [
+    label,
+    `${limit} ×`,
+    ...ratios.map((ratio) => `${number(ratio, 2)} ×${ratio <= limit ? '' : ' (missed)'}`),
+  ]
+  const grown = ({ samples }: Growth) =>
+    (samples.at(-1)?.bytes ?? NaN) / (samples[Math.floor(samples.length / 2)]?.bytes ?? NaN)
+  return table(
+    ['', 'target', ...costs.map(({ store }) => store)],
+    [
+      ...TARGETS.map(([kind, label, fleet, base, limit]) =>
+        row(
+          `${WORK[kind]}, ${label}`,
+          limit,
+          costs.map((each) => cpu(each[kind].get(fleet)) / cpu(each[kind].get(base))),
+        ),
+      ),
+      row('store size with pruning, at the end against halfway', FLAT, growths.map(grown)),
+    ],
+  )
+}
+
+function details(costs: StoreCosts): string {
+  const rows = KINDS.flatMap((kind) =>
+    [...costs[kind]].map(([fleet, { proxiesUs, storeUs, transactions, bytes }]) => [
+      `${WORK[kind]}, ${FLEETS[fleet] ?? fleet}`,
+      number(proxiesUs, 0),
+      number(storeUs, 0),
+      number(transactions, 3),
+      number(bytes, 0),
+    ]),
+  )
+  return table(['', 'proxies, µs', 'store, µs', 'transactions', 'log bytes'], rows)
+}
+
+function sizes(growths: readonly Growth[]): string {
+  return table(
+    ['finished jobs', ...(growths[0]?.samples ?? []).map(({ jobs }) => number(jobs, 0))],
+    growths.flatMap(({ store, samples }) => [
+      [`${store}: marks`, ...samples.map(({ marks }) => number(marks, 0))],
+      [`${store}: KiB`, ...samples.map(({ bytes }) => number(bytes / 1024, 0))],
+    ]),
+  )
+}
+
+function method({ scopes, finished, job, growth }: Plan): string {
+  return `- ${CLIENTS} clients send each request to a random replica. So most takeovers need another replica to give up the scope, and most lease requests are relayed.
+- Owners' writes and takeovers go to ${number(scopes, 0)} scopes, with external tokens. Each job has a new scope.
+- The peer is \`http-proxy\` with one prepared, conditional upsert for each write. A newer owner does not wait for older writes in flight.
+- Each row has its own store server, which is a single node and syncs to disk. A fence begins with ${number(finished, 0)} finished scopes, or ten times as many. All processes share the cores, and the proxies run on Node.js ${process.versions.node}.
+- The rows take turns of ${number(scopes, 0)} operations. Jobs warm up for at least ${job.warmUpSeconds} s, and are measured for at least ${job.seconds} s. Session renewals and deferred work between the turns count too.
+- Transactions are those that write. Log bytes are those of the store's write-ahead log.
+- For the size, 3 replicas run ${growth.jobsPerSecond} jobs per second with \`leases.pruneAfter: ${PRUNE_AFTER}\`. Every ${SAMPLE_SECONDS} s, a plain \`VACUUM\` or an etcd compaction precedes the sample.
+`
+}
