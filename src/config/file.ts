@@ -143,7 +143,9 @@ function keysIn(token: CST.Token | undefined): number {
 function itemsIn(token: CST.Token | undefined): number {
   if (token?.type !== 'block-seq' && token?.type !== 'flow-collection') return 0
   // The last item may be only a comment or a comma.
-  return token.items.length - (token.items.at(-1)?.value === undefined ? 1 : 0)
+  const last = token.items.at(-1)
+  const isItem = last?.value !== undefined || last?.start.at(-1)?.type === 'seq-item-ind'
+  return token.items.length - (isItem ? 0 : 1)
 }
 
 function valuesOf(document: Document.Parsed): unknown {

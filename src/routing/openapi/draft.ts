@@ -174,10 +174,12 @@ function nearest(path: readonly string[], resources: readonly Resource[]): Resou
 }
 
 function sharedLength(path: readonly string[], collection: readonly string[]): number {
-  const differs = collection.findIndex(
-    (text, i) => text !== path[i] && text !== withoutSuffix(path[i] ?? ''),
-  )
+  const differs = collection.findIndex((text, i) => !isSameName(path[i] ?? '', text))
   return differs === -1 ? collection.length : differs
+}
+
+function isSameName(segment: string, name: string): boolean {
+  return segment === name || (segment.startsWith(name) && withoutSuffix(segment) === name)
 }
 
 /** Groups operations by the paths that `pathsOf` gives them, below each of their bases. */
