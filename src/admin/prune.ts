@@ -3,7 +3,7 @@ import type { PruneProgress } from '../store/prune.ts'
 import { StoreError } from '../store/store.ts'
 
 /** One line of the response to `POST /prune`. The last one has `done` or `error`. */
-export type PruneLine = PruneProgress | { readonly done: true } | { readonly error: string }
+export type PruneLine = PruneProgress | { readonly done: boolean } | { readonly error: string }
 
 /** Streams a prune as lines of JSON. It stops when the client disconnects. */
 export function streamPrune(pruning: AsyncGenerator<PruneProgress>): Readable {
