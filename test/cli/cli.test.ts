@@ -137,24 +137,25 @@ describe('check', () => {
     for (const [i, words] of expected.entries()) assert.match(lines[i] ?? '', words)
   })
 
-  test('warns of a route that never matches, because an earlier one takes everything that it could', () => {
+  test('warns of nested scopes, and of a route that an earlier one hides', () => {
     const warned = (...scopes: string[]) =>
       run(['check', '--upstream', 'http://h', ...scopes.flatMap((scope) => ['--scope', scope])])
         .stderr
+    assert.match(warned('/a/{x}/b/{y}', '/a/{x}/**'), /is nested in the scope/)
     const hidden = warned('/jobs/{job:int}', '/jobs/search')
     assert.match(
       hidden,
       /routes\[1\] \/jobs\/search never matches: routes\[0\] .* Put routes\[1\] before/,
     )
-    assert.notEqual(warned('/a/**', '/a/{x}/b', '/c'), '')
-    assert.notEqual(warned('/{x**}/b', '/a/{x**}/b'), '')
+    assert.match(warned('/a/**', '/a/{x}/b', '/c'), /never matches/)
+    assert.match(warned('/{x**}/b', '/a/{x**}/b'), /never matches/)
     for (const seen of [
       ['/jobs/search', '/jobs/{job:int}'],
       ['/jobs/{job}.json', '/jobs/{job}'],
       ['/{x}/b', '/{x**}/b'],
       ['/a/{x**}/b', '/a/**'],
     ]) {
-      assert.equal(warned(...seen), '', seen.join(' '))
+      assert.doesNotMatch(warned(...seen), /never matches/, seen.join(' '))
     }
   })
 
