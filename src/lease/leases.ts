@@ -324,12 +324,14 @@ export class Leases implements Leader {
     return holding?.is === 'held' ? holding.lease : undefined
   }
 
-  /** The pending requests for `scope` in arrival order, including the one being granted. */
+  /** The pending requests for `scope` in arrival order, including the one being granted or replayed. */
   asking(scope: string): readonly AcquireRequest[] {
     const state = this.#scopes.get(scope)?.state
     if (state === undefined) return []
     const { now, queue } = state
-    return now.is === 'granting' || now.is === 'clearing' ? [now.to, ...queue] : queue
+    if (now.is === 'free') return queue
+    const first = now.is === 'held' ? now.replay?.to : now.to
+    return first === undefined ? queue : [first, ...queue]
   }
 
   /** The scopes with pending requests. */

@@ -100,22 +100,14 @@ export class Proxy {
   }
 
   async #dispatch(request: Request): Promise<void> {
-    const preflight =
-      request.method === 'OPTIONS'
-        ? preflightHeaders(
-            request.res,
-            this.#endpoints.some((endpoint) => endpoint.covers(request)),
-          )
-        : undefined
+    const endpoint = this.#endpoints.find((each) => each.covers(request))
+    const preflight = preflightHeaders(request.res, endpoint !== undefined)
     if (preflight !== undefined || isOptionsForProxy(request)) {
       request.res.writeHead(204, ['X-Request-Id', request.id, ...(preflight ?? [])]).end()
       this.#report.count(request.req, UNROUTED, 'answered')
       return
     }
-    for (const endpoint of this.#endpoints) {
-      if (endpoint.covers(request))
-        return endpoint.handle(request, this.#report.forEndpoint(request))
-    }
+    if (endpoint !== undefined) return endpoint.handle(request, this.#report.forEndpoint(request))
     for (;;) {
       const settings = this.#settings()
       settings.upstream.requests.add()

@@ -27,7 +27,7 @@ interface Operation {
 
 /** The published schemas allow keys of later releases. Here an undescribed key is an error. */
 const strictly = (_key: unknown, value: unknown) =>
-  value instanceof Object && 'properties' in value
+  typeof value === 'object' && value !== null && 'properties' in value
     ? { ...value, additionalProperties: false }
     : value
 

@@ -22,7 +22,7 @@ test('the old client keeps its lease across the upgrade, and gets new ones with 
   const tokens = new Set<string>()
   const client = new FencingClient('http://127.0.0.1', {
     async fetch(input, init) {
-      const { pathname } = new URL(input as string)
+      const { pathname } = new URL(input instanceof Request ? input.url : input)
       const response = await fetch(`http://127.0.0.1:${proxy.port}${pathname}`, init)
       if (pathname.endsWith('/renew') && response.ok)
         tokens.add(((await response.clone().json()) as Leased).token)
