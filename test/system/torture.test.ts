@@ -15,6 +15,7 @@ import { runSchedule } from '../simulation/torture/controls/run.ts'
 import { SCHEDULES } from '../simulation/torture/controls/schedules.ts'
 import { SharedStores } from '../simulation/torture/controls/stores.ts'
 import type { Happening } from '../simulation/torture/history.ts'
+import { followPruning } from '../simulation/torture/pruning.ts'
 import { report, tally } from '../simulation/torture/report.ts'
 import { run, type Options } from '../simulation/torture/run.ts'
 import {
@@ -25,6 +26,7 @@ import {
   type Grantor,
   type StoreName,
 } from '../simulation/torture/settings.ts'
+import { byScope } from '../simulation/torture/several.ts'
 
 /** The controls, in which the checker must catch a broken proxy, and short torture runs. */
 
@@ -63,7 +65,7 @@ const RUNS = [
   { store: 'postgres', replicas: 3, leases: 'outside' },
   { store: 'etcd', replicas: 3, leases: 'outside' },
   { store: 'sqlite', replicas: 1, leases: 'outside' },
-  { store: 'sqlite', replicas: 1, leases: 'sidecar' },
+  { store: 'sqlite', replicas: 1, leases: 'sidecar', prunes: true },
 ] as const
 
 /** A run ends once it has seen every fault and enough takeovers. `seconds` is only its limit. */
@@ -78,6 +80,8 @@ describe('a short torture', { concurrency: 2 }, () => {
       const faults = faultsOver(store, leases)
       const isEnough = (happenings: readonly Happening[]) => {
         const seen = tally(happenings)
+        const { reused, replayed } = followPruning(byScope(happenings))
+        if ('prunes' in setup && (reused === 0 || replayed === 0)) return false
         return seen.takeovers >= ENOUGH_TAKEOVERS && faults.every((it) => seen.faults.has(it))
       }
       const options: Options = { ...LOAD, ...setup, faults, isEnough }

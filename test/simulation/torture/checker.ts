@@ -1,5 +1,6 @@
 import { formatToken, parseToken, type Token } from '../../../src/base/token.ts'
 import type { Happening } from './history.ts'
+import { followPruning } from './pruning.ts'
 import { HELD_WITHIN_MS } from './settings.ts'
 import { byScope } from './several.ts'
 
@@ -57,6 +58,8 @@ export interface Promised {
   readonly responseTimeoutMs: number
   /** Whether several sidecars may share the store. */
   readonly isShared?: boolean
+  /** With this, a mark may vanish once its lease has ended. Its token is stale from then on. */
+  readonly pruneAfterMs?: number | undefined
 }
 
 /** The first violation of the guarantee in a history that may still go on. */
@@ -67,14 +70,15 @@ export function check(history: readonly Happening[], promised: Promised): Violat
   const found = [
     ...account.strays,
     ...findStuck(account, happenings),
-    ...findLostMarks(account, happenings),
+    ...findLostMarks(account, happenings, promised),
+    ...followPruning(happenings).violations,
     ...findThefts(account),
   ]
   for (const trace of account.scopes.values()) {
     found.push(
       ...findDisorder(account, trace, newerSent, promised),
       ...trace.writes.flatMap(findUntruth),
-      ...findBaselessRefusals(trace),
+      ...findBaselessRefusals(trace, promised),
       ...findForgottenMarks(trace, promised),
       ...findSharedScope(account, trace, promised),
     )
@@ -584,7 +588,7 @@ function findUntruth(write: WriteTrace): Violation[] {
 }
 
 /** Rule 4. A refusal names no mark, so it is compared with the highest possible mark. */
-function findBaselessRefusals({ writes, leases }: ScopeTrace): Violation[] {
+function findBaselessRefusals({ writes, leases }: ScopeTrace, promised: Promised): Violation[] {
   const raises = rising(
     [...writes, ...leases.filter(isGranted)].map(({ sent, token }) => ({ at: sent, token })),
   )
@@ -596,10 +600,26 @@ function findBaselessRefusals({ writes, leases }: ScopeTrace): Violation[] {
     const highest = lastBefore(raises, at)?.token ?? token
     // Each lease request with an unknown outcome may have raised the mark by one.
     const perhaps = open.filter(({ sent, until }) => sent <= at && until > at)
-    if (highest + BigInt(perhaps.length) > token) return []
+    if (highest + BigInt(perhaps.length) > token || mayBePruned(leases, token, at, promised))
+      return []
     const message = `${named(write)} got ${result}, but nobody had raised a mark over it`
     return [{ ...about(write), rule: 4 as const, message, at }]
   })
+}
+
+/** Whether the mark `token` may have been pruned by the time `at`. */
+function mayBePruned(
+  leases: readonly LeaseTrace[],
+  token: Token,
+  at: number,
+  { pruneAfterMs }: Promised,
+): boolean {
+  if (pruneAfterMs === undefined) return false
+  const lease = leases.findLast((each) => each.token === token)
+  // The store's clock counts whole milliseconds.
+  return (
+    lease === undefined || at >= Math.max(lease.sent + pruneAfterMs - 1, earliestEndOf(lease, []))
+  )
 }
 
 /** An observation that the scope's mark was at least `token`. */
@@ -638,9 +658,9 @@ function rising<T extends { readonly at: number; readonly token: Token }>(all: r
 }
 
 /** Rule 5, as workers see it: an old token passes, or a token is issued, below what was acknowledged before. */
-function findForgottenMarks(trace: ScopeTrace, { isShared }: Promised): Violation[] {
+function findForgottenMarks(trace: ScopeTrace, promised: Promised): Violation[] {
   const marks = acknowledged(trace)
-  const known = isShared === true ? acknowledged(trace, true) : marks
+  const known = promised.isShared === true ? acknowledged(trace, true) : marks
   const after = (sent: number, { at, token }: Acknowledged) =>
     `${ms(sent - at)} after ${formatToken(token)} was acknowledged`
   const passed = trace.writes.flatMap((write) => {
@@ -654,6 +674,9 @@ function findForgottenMarks(trace: ScopeTrace, { isShared }: Promised): Violatio
   const issued = trace.leases.filter(isGranted).flatMap((lease) => {
     const mark = lastBefore(marks, lease.sent)
     if (mark === undefined || mark.token < lease.token) return []
+    // The refusal of a pruned token does not show that the next one was issued.
+    const { token = mark.token } = mark.by
+    if (token < lease.token && mayBePruned(trace.leases, token, mark.at, promised)) return []
     const message = `${named(lease)} was asked for ${after(lease.sent, mark)}, and was granted`
     return [{ ...about(mark.by, lease), rule: 5 as const, message, at: lease.granted }]
   })
@@ -666,7 +689,11 @@ function findForgottenMarks(trace: ScopeTrace, { isShared }: Promised): Violatio
 }
 
 /** Rule 5, as the admin port says it after a restart. */
-function findLostMarks({ scopes }: Account, happenings: readonly Happening[]): Violation[] {
+function findLostMarks(
+  { scopes }: Account,
+  happenings: readonly Happening[],
+  promised: Promised,
+): Violation[] {
   const readings = happenings.filter((it) => it.kind === 'marks')
   if (readings.length === 0) return []
   return [...scopes].flatMap(([scope, trace]) => {
@@ -675,6 +702,11 @@ function findLostMarks({ scopes }: Account, happenings: readonly Happening[]): V
       const mark = lastBefore(marks, reading.since)
       const found = reading.marks[scope]
       if (mark === undefined || (found !== undefined && tokenOf(found) >= mark.token)) return []
+      if (
+        found === undefined &&
+        mayBePruned(trace.leases, mark.by.token ?? mark.token, reading.at, promised)
+      )
+        return []
       const message = `the mark of ${scope} was ${found ?? 'gone'} after a restart; ${formatToken(mark.token)} was acknowledged ${ms(reading.since - mark.at)} before`
       return [{ ...about(mark.by), rule: 5 as const, message, at: reading.at }]
     })

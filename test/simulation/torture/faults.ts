@@ -70,7 +70,7 @@ const ofLink = (weather: LinkWeather): Fault => ({
   },
 })
 
-const ofStore = (what: 'pause' | 'kill' | 'lose standby'): Fault => ({
+const ofStore = (what: 'pause' | 'kill' | 'lose standby' | 'fail over'): Fault => ({
   place: 'store',
   // Nobody can work meanwhile.
   inflict: ({ tellStore }, random) => tellStore({ do: what, ms: silenceMs(random, 0.8) }),
@@ -170,6 +170,7 @@ const FAULTS: Partial<Record<FaultName, Fault>> = {
   'pause-store': ofStore('pause'),
   'kill-store': ofStore('kill'),
   'lose-standby': ofStore('lose standby'),
+  'failover-store': ofStore('fail over'),
 }
 
 /** Causes the named faults at random moments, until the signal. Resolves when all are over. */

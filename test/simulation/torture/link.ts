@@ -23,12 +23,12 @@ export class Link {
     this.#random = random
   }
 
-  /** Returns the port that leads to this server now. */
-  async to(serverPort: number): Promise<number> {
+  /** Returns the port that leads to this server now. A function is asked for each connection. */
+  async to(serverPort: number | (() => number)): Promise<number> {
     const server = createServer({ allowHalfOpen: true }, (client) => {
+      const port = typeof serverPort === 'number' ? serverPort : serverPort()
       if (this.#weather === 'cut') client.resetAndDestroy()
-      else
-        this.#carry(client, connect({ port: serverPort, host: '127.0.0.1', allowHalfOpen: true }))
+      else this.#carry(client, connect({ port, host: '127.0.0.1', allowHalfOpen: true }))
     })
     this.#servers.push(server)
     return listenOn(server)

@@ -1,7 +1,9 @@
 import { RULES, stretch, type Violation } from './checker.ts'
 import type { Happening } from './history.ts'
 import { parseToken } from '../../../src/base/token.ts'
+import { followPruning } from './pruning.ts'
 import type { Options, Outcome } from './run.ts'
+import { byScope } from './several.ts'
 
 /** Describes for people what a run did, and the results. */
 
@@ -95,6 +97,12 @@ export function report(options: Options, outcome: Outcome): string {
     ...table(results),
     ...(leases.size > 0 ? ['Leases of the sidecar:', ...table(leases)] : []),
   ]
+  if (options.prunes) {
+    const { pruned, reused, replayed } = followPruning(byScope(happenings))
+    lines.push(
+      `Pruning: ${pruned} marks pruned, ${reused} scopes leased again, ${replayed} old seals replayed`,
+    )
+  }
   if (outcome.beyondSettle > 0) {
     lines.push(
       `The machine was too busy: ${outcome.beyondSettle} writes landed later than settle allows, which nothing can prevent.`,
@@ -130,7 +138,7 @@ export function command(options: Options): string {
   const { seconds, seed, workers, scopes, faults, leases, store, replicas } = options
   const over = store === 'sqlite' ? '' : ` --replicas ${replicas} --store ${store}`
   const by = leases === 'sidecar' ? ' --leases sidecar' : ''
-  return `npm run torture -- --seconds ${seconds} --seed ${seed} --workers ${workers} --scopes ${scopes} --faults ${faults.join(',') || 'none'}${over}${by}`
+  return `npm run torture -- --seconds ${seconds} --seed ${seed} --workers ${workers} --scopes ${scopes} --faults ${faults.join(',') || 'none'}${over}${by}${options.prunes ? ' --prune' : ''}`
 }
 
 function told({ at: _at, kind, ...about }: Happening): string {

@@ -25,6 +25,7 @@ import {
   startPart,
   within,
 } from './processes.ts'
+import { GROUPS, PRUNE_AFTER_MS } from './pruning.ts'
 import { Random } from './random.ts'
 import type { ToRelay } from './relay.ts'
 import {
@@ -51,6 +52,8 @@ export interface Options {
   readonly scopes: number
   readonly faults: readonly FaultName[]
   readonly leases: Grantor
+  /** Whether the sidecars prune. `scopes` is then the size of each group. */
+  readonly prunes?: boolean
   readonly store: StoreName
   /** How many sidecars. More than one need a store that they can share. */
   readonly replicas: number
@@ -79,7 +82,11 @@ export async function run(
   const folder = createFolder()
   const history = path.join(folder.path, 'history.jsonl')
   const append = appendTo(history)
-  const promised: Promised = { ...PROMISED, isShared: options.store !== 'sqlite' }
+  const promised: Promised = {
+    ...PROMISED,
+    isShared: options.store !== 'sqlite',
+    pruneAfterMs: options.prunes ? PRUNE_AFTER_MS : undefined,
+  }
   const reader = new HistoryReader(history)
   const world = await createWorld(options, folder.path, history, append)
   let violation: Violation | undefined
@@ -176,7 +183,9 @@ async function createWorld(
   append: (happened: NewEvent) => void,
 ) {
   const random = new Random(options.seed)
-  const scopes = nonEmpty(Array.from({ length: options.scopes }, (_, i) => `/jobs/${i + 1}`))
+  const { prunes = false } = options
+  const length = options.scopes * (prunes ? GROUPS : 1)
+  const scopes = nonEmpty(Array.from({ length }, (_, i) => `/jobs/${i + 1}`))
   const upstreamPort = await reservePort()
   const leases = new LeaseSource(new Random(random.seed()), append)
   const hasDisk = options.store === 'sqlite' && noFaultyDisk === false
@@ -225,6 +234,7 @@ async function createWorld(
     env,
     upstreamPort,
     grantor,
+    prunes,
     diskFailedSince,
   }
   const build = async (i: number) => {
@@ -242,6 +252,13 @@ async function createWorld(
     logs: nonEmpty(sidecars.map(({ log }) => log)),
   }
   await Promise.all(sidecars.map((sidecar) => sidecar.start()))
+  // The chosen sidecar may be down.
+  const readMarks = () =>
+    void random
+      .pick(sidecars)
+      .readMarks()
+      .catch(() => undefined)
+  const markReader = prunes ? setInterval(readMarks, 500) : undefined
 
   const taken = new EventEmitter()
   const startWorker = (name: string) => {
@@ -254,6 +271,7 @@ async function createWorld(
       scopes,
       faults,
       leases: grantor,
+      prunes,
       history,
     }
     const worker = start('worker.js', JSON.stringify(task))
@@ -318,6 +336,7 @@ async function createWorld(
       return gotThrough
     },
     async end() {
+      clearInterval(markReader)
       for (const worker of workers) await kill(worker)
       for (const sidecar of sidecars) await sidecar.kill()
       for (const part of [relay, upstream]) if (part !== undefined) await kill(part)

@@ -75,6 +75,7 @@ export const FAULTS = [
   'pause-store',
   'kill-store',
   'lose-standby',
+  'failover-store',
 ] as const
 
 export type FaultName = (typeof FAULTS)[number]

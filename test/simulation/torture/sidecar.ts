@@ -8,6 +8,7 @@ import { readMetric, request } from '../../support/harness.ts'
 import type { BrokenName } from './broken/variants.ts'
 import { now, type NewEvent } from './history.ts'
 import { endedWithin, isRunning, kill, startProgram, within } from './processes.ts'
+import { PRUNE_AFTER_MS } from './pruning.ts'
 import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
 import { BULK_PATH } from './several.ts'
 import type { StoreSettings } from './store.ts'
@@ -30,6 +31,7 @@ export interface Place {
   readonly adminPort: number
   readonly upstreamPort: number
   readonly grantor: Grantor
+  readonly prunes?: boolean | undefined
   readonly timeouts: Timeouts
   /** Whether the disk failed at any time from `at` on. */
   diskFailedSince(at: number): boolean
@@ -82,7 +84,7 @@ export class Sidecar {
     }
     this.#isToEnd = false
     this.#note('runs')
-    await this.#readMarks()
+    await this.readMarks()
   }
 
   async kill(): Promise<void> {
@@ -153,7 +155,8 @@ export class Sidecar {
     }
   }
 
-  async #readMarks(): Promise<void> {
+  /** Records the marks that the store has now. */
+  async readMarks(): Promise<void> {
     const at = now()
     const read = await request(this.#place.adminPort, { path: '/scopes?limit=1000' })
     if (read.status !== 200) return
@@ -188,7 +191,9 @@ function writeConfig(place: Place, name: string): string {
     data,
     fence: { takeoverTimeout: `${takeoverTimeoutMs}ms`, settle: `${settleMs}ms` },
     routes: [{ path: '/jobs/{job}/**' }, { path: BULK_PATH, declare: ['/jobs/{job}'] }],
-    ...(grantor === 'sidecar' && { leases: {} }),
+    ...(grantor === 'sidecar' && {
+      leases: place.prunes ? { pruneAfter: `${PRUNE_AFTER_MS}ms` } : {},
+    }),
   }
   const file = path.join(folder, `${name}.json`)
   writeFileSync(file, JSON.stringify(settings))

@@ -3,6 +3,7 @@
  * of its own, which cleans up when its parent has ended, however that went. Arguments: which store, how many
  * sidecars, and the seed.
  */
+import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import type { FileSettings } from '../../../src/config/config.ts'
@@ -15,7 +16,7 @@ import { SESSION_TTL_MS, type StoreName } from './settings.ts'
 export type ToStore =
   | { readonly do: 'link'; readonly of: number; readonly weather: LinkWeather }
   /** The duration. */
-  | { readonly do: 'pause' | 'kill' | 'lose standby'; readonly ms: number }
+  | { readonly do: 'pause' | 'kill' | 'lose standby' | 'fail over'; readonly ms: number }
 
 export interface Asked {
   readonly id: number
@@ -35,6 +36,8 @@ interface Servers {
   pause(ms: number): Promise<void>
   kill(ms: number): Promise<void>
   loseStandby(ms: number): Promise<void>
+  /** Kills the primary or the leader, and resolves when another server has its role. */
+  failOver(ms: number): Promise<void>
 }
 
 const [name = '', sidecars = '', seed = ''] = process.argv.slice(2)
@@ -44,11 +47,11 @@ const t = { after: (end: () => unknown) => void ends.push(end) }
 const sessionTtl = `${SESSION_TTL_MS}ms`
 
 async function postgres(): Promise<Servers> {
-  const server = await startPostgres(t)
-  const standby = await server.addStandby(true)
+  let server = await startPostgres(t)
+  let standby = await server.addStandby(true)
   return {
     async settingsFor(link) {
-      const url = `postgres://postgres@127.0.0.1:${await link.to(server.port)}/postgres`
+      const url = `postgres://postgres@127.0.0.1:${await link.to(() => server.port)}/postgres`
       return { type: 'postgres', url, sessionTtl }
     },
     async pause(ms) {
@@ -65,6 +68,16 @@ async function postgres(): Promise<Servers> {
       await standby.kill()
       await delay(ms)
       await standby.start()
+    },
+    async failOver(ms) {
+      const [old, promoted] = [server, standby]
+      await old.kill()
+      await delay(ms)
+      await promoted.promote()
+      // The sidecars come only afterwards, so that every commit that they see is on two servers.
+      standby = await promoted.addStandby(true)
+      server = promoted
+      await rm(old.folder, { recursive: true })
     },
   }
 }
@@ -100,6 +113,14 @@ async function etcd(): Promise<Servers> {
       await cluster.ready()
     },
     loseStandby: () => Promise.reject(new Error('etcd has no standby')),
+    async failOver(ms) {
+      const old = await cluster.leader()
+      await old.stop()
+      await cluster.ready(cluster.members.filter((member) => member !== old))
+      await delay(ms)
+      old.start()
+      await cluster.ready()
+    },
   }
 }
 
@@ -120,6 +141,8 @@ async function obey(told: ToStore, servers: Servers, links: readonly Link[]): Pr
       return servers.kill(told.ms)
     case 'lose standby':
       return servers.loseStandby(told.ms)
+    case 'fail over':
+      return servers.failOver(told.ms)
     default:
       told satisfies never
   }

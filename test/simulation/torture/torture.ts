@@ -5,6 +5,7 @@
  */
 import { parseArgs } from 'node:util'
 import { noFaultyDisk } from '../../support/faults/disk.ts'
+import { GROUPS } from './pruning.ts'
 import { progress, report } from './report.ts'
 import { run, type Options } from './run.ts'
 import {
@@ -26,6 +27,8 @@ const USAGE = `Usage: npm run torture -- [options]
   --faults LIST   all, none, or some, with commas between (default: all):
                   ${inLines(FAULTS)}
   --leases WHO    who grants leases: outside, or the sidecar itself (default: outside)
+  --prune         lets scopes rest until they are pruned, and uses them again;
+                  implies --leases sidecar
   --store WHICH   what keeps the marks: sqlite, postgres or etcd (default: sqlite)
   --replicas N    how many sidecars share the store (default: 1 with sqlite, else 3)
   --help          tells this
@@ -49,7 +52,8 @@ function readOptions(args: readonly string[]): Options | undefined {
       workers: { type: 'string', default: '5' },
       scopes: { type: 'string', default: '4' },
       faults: { type: 'string', default: 'all' },
-      leases: { type: 'string', default: 'outside' },
+      leases: { type: 'string' },
+      prune: { type: 'boolean', default: false },
       store: { type: 'string', default: 'sqlite' },
       replicas: { type: 'string' },
       help: { type: 'boolean', default: false },
@@ -57,7 +61,8 @@ function readOptions(args: readonly string[]): Options | undefined {
   })
   if (values.help) return undefined
   const store = choose('store', STORES, values.store)
-  const leases = choose('leases', GRANTORS, values.leases)
+  const leases = choose('leases', GRANTORS, values.leases ?? (values.prune ? 'sidecar' : 'outside'))
+  if (values.prune && leases !== 'sidecar') throw new Error('--prune needs --leases sidecar')
   const number = (name: keyof typeof MOST, least: number) => {
     const value = values[name] ?? (store === 'sqlite' ? '1' : '3')
     const isGood = /^[0-9]{1,10}$/.test(value) && Number(value) >= least
@@ -65,6 +70,9 @@ function readOptions(args: readonly string[]): Options | undefined {
     throw new Error(
       `--${name} must be a whole number from ${least} to ${MOST[name]}, not "${value}"`,
     )
+  }
+  if (values.prune && number('scopes', 1) * GROUPS > MOST.scopes) {
+    throw new Error(`--prune allows ${Math.floor(MOST.scopes / GROUPS)} scopes at most`)
   }
   const replicas = number('replicas', 1)
   if (replicas > 1 && store === 'sqlite') {
@@ -77,6 +85,7 @@ function readOptions(args: readonly string[]): Options | undefined {
     scopes: number('scopes', 1),
     faults: readFaults(values.faults, store, leases),
     leases,
+    prunes: values.prune,
     store,
     replicas,
     checkEverySeconds: 10,

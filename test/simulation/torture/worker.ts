@@ -7,6 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { Client, type Plan } from './client.ts'
 import { chooseConduct, faultsOf } from './conduct.ts'
 import { appendTo } from './history.ts'
+import { activeScopes } from './pruning.ts'
 import { Random } from './random.ts'
 import { LEASE_MS, type FaultName, type Grantor } from './settings.ts'
 import { SidecarLeases } from './sidecar-leases.ts'
@@ -22,6 +23,7 @@ export interface Task {
   readonly scopes: readonly [string, ...string[]]
   readonly faults: readonly FaultName[]
   readonly leases: Grantor
+  readonly prunes: boolean
   readonly history: string
 }
 
@@ -118,7 +120,7 @@ async function steal(thief: Thief, scope: string): Promise<void> {
 /** Adds up to two scopes to a write, in any order: with a new lease, or with the token of an earlier one. */
 async function withOtherScopes(planned: Plan): Promise<Plan> {
   const pairs = new Map([[planned.scope, planned.token]])
-  for (const scope of [random.pick(task.scopes), random.pick(task.scopes)]) {
+  for (const scope of [pickScope(), pickScope()]) {
     if (pairs.has(scope)) continue
     const taken = await takeLease(scope)
     if (taken !== undefined) remember(scope, taken)
@@ -128,6 +130,19 @@ async function withOtherScopes(planned: Plan): Promise<Plan> {
   if (pairs.size === 1) return planned
   const [scope, token] = [[...pairs.keys()].join(', '), [...pairs.values()].join(', ')]
   return { ...planned, scope, token, faults: [...planned.faults, 'several-scopes'] }
+}
+
+function pickScope(): string {
+  return random.pick(task.prunes ? activeScopes(task.scopes) : task.scopes)
+}
+
+/** Writes with an earlier token, without a lease. The scope may have been pruned since. */
+async function replay(scope: string): Promise<void> {
+  const [first, ...more] = old.get(scope) ?? []
+  if (first === undefined) return
+  const planned = plan(scope, random.pick([first, ...more]), true)
+  const hasOthers = faults.has('several-scopes') && random.chance(0.2)
+  await client.write(hasOthers ? await withOtherScopes(planned) : planned)
 }
 
 function remember(scope: string, token: string): void {
@@ -174,7 +189,8 @@ process.on('message', (message: LeaseResponse | 'stop') => {
 })
 
 while (!isStopping) {
-  const scope = random.pick(task.scopes)
+  if (task.prunes && random.chance(0.3)) await replay(random.pick(task.scopes))
+  const scope = pickScope()
   const token = await takeLease(scope)
   if (token === undefined) await delay(random.between(5, 20))
   else {
