@@ -6,12 +6,10 @@ import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import type { TestContext } from 'node:test'
+import { PAGES } from '../../docs/pages.ts'
 import { pause } from '../../support/pause.ts'
 
-/** The pages that readers copy from: what runs here is their text. */
-const PAGES = ['docs/token-sources.md', 'src/client/README.md', 'docs/leases.md']
-
-/** The code block whose first line ends in `recipe=NAME`. */
+/** The code block whose first line ends in `recipe=NAME`. Tests run the text that readers copy. */
 export function readRecipe(name: string): string {
   const block = new RegExp(`^\`\`\`\\w+ recipe=${name}\\n(.*?)^\`\`\`$`, 'ms')
   const text = PAGES.map((page) => readFileSync(page, 'utf8')).join('\n')

@@ -1,12 +1,12 @@
-import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chownSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
-import { listenOn, until } from '../../support/harness.ts'
+import { listenOn } from '../../support/harness.ts'
 import { provide } from '../../deploy/tools.ts'
+import { startDaemon } from './daemon.ts'
 import { PATH, readRecipe } from './recipe.ts'
 
 /** A lease service with a recipe, as installed on this machine. */
@@ -217,47 +217,6 @@ const postgresql: Service = {
 }
 
 export const SERVICES: readonly Service[] = [etcd, zookeeper, consul, redis, postgresql]
-
-interface Daemon {
-  stop(): Promise<void>
-}
-
-interface Circumstances {
-  readonly uid?: number
-  readonly gid?: number
-  readonly env?: NodeJS.ProcessEnv
-  readonly stopSignal?: NodeJS.Signals
-}
-
-async function startDaemon(
-  t: TestContext,
-  command: string,
-  args: readonly string[],
-  isReady: () => Promise<boolean>,
-  { env, stopSignal = 'SIGKILL', ...identity }: Circumstances = {},
-): Promise<Daemon> {
-  const child = spawn(command, args, {
-    ...identity,
-    cwd: '/',
-    env: { ...env, PATH },
-    stdio: ['ignore', 'pipe', 'pipe'],
-  })
-  const exit = once(child, 'exit')
-  const stop = async () => {
-    child.kill(stopSignal)
-    await exit
-  }
-  t.after(stop)
-  let said = ''
-  child.stdout.on('data', (chunk: Buffer) => (said += chunk.toString()))
-  child.stderr.on('data', (chunk: Buffer) => (said += chunk.toString()))
-  const isReadyOrDead = () => {
-    assert.equal(child.exitCode, null, `${command} has ended: ${said}`)
-    return isReady()
-  }
-  await until(isReadyOrDead, `${command} is ready`, 30_000)
-  return { stop }
-}
 
 function run(
   command: string,
