@@ -622,6 +622,7 @@ paths:
                 - outcome_unknown
                 - released_by_hand
                 - raised_by_hand
+                - reset_by_hand
                 - left_out
                 - settle_too_short
             uniqueItems: true
@@ -838,6 +839,74 @@ paths:
             application/problem+json:
               schema:
                 $ref: '#/components/schemas/Problem'
+  /prune:
+    servers:
+      - url: http://localhost
+    post:
+      operationId: prune
+      summary: Delete the marks of finished scopes, and stream the totals as lines of JSON
+      tags:
+        - commands
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required:
+                - prefix
+                - unusedForMs
+                - by
+              properties:
+                prefix:
+                  type: string
+                  maxLength: 4096
+                  description: Only scopes that begin with this text.
+                unusedForMs:
+                  type: integer
+                  minimum: 0
+                  description: How long ago the last lease was granted.
+                dryRun:
+                  type: boolean
+                  default: false
+                  description: Only counts.
+                by:
+                  type: string
+                  maxLength: 128
+                  description: The operator's name, for the log.
+                  pattern: ^\P{C}+$
+      responses:
+        '200':
+          description: OK
+          content:
+            application/x-ndjson:
+              schema:
+                $ref: '#/components/schemas/PruneLine'
+        '400':
+          description: Bad Request
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
+        '403':
+          description: Forbidden
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
+        '409':
+          description: Conflict
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
+        default:
+          description: Another error
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
   /reload:
     servers:
       - url: http://localhost
@@ -963,6 +1032,7 @@ components:
         - outcome_unknown
         - released_by_hand
         - raised_by_hand
+        - reset_by_hand
         - left_out
         - settle_too_short
     Grant:
@@ -1448,6 +1518,55 @@ components:
         asking:
           type: number
           description: How many wait for the lease. The first of them gets it.
+    PruneProgress:
+      description: The totals so far. All values are JSON. A dry run reports what a real one would.
+      type: object
+      required:
+        - scanned
+        - pruned
+        - kept
+        - issueFloor
+      properties:
+        scanned:
+          type: number
+        pruned:
+          type: number
+        kept:
+          type: object
+          required:
+            - external
+            - recent
+            - inUse
+          properties:
+            external:
+              type: number
+              description: Not known to be issued by a lease, or close to the highest token.
+            recent:
+              type: number
+            inUse:
+              type: number
+              description: With a lease or a presence.
+        issueFloor:
+          anyOf:
+            - type: string
+            - type: 'null'
+          description: Null until a store's first mark is pruned.
+    PruneLine:
+      description: One line of the response to `POST /prune`. The last one has `done` or `error`.
+      anyOf:
+        - $ref: '#/components/schemas/PruneProgress'
+        - type: object
+          required:
+            - done
+          properties:
+            done:
+              type: boolean
+        - type: object
+          required:
+            - error
+          properties:
+            error:
+              type: string
     Reloaded:
       description: '`POST /reload`, at the socket only.'
       type: object

@@ -79,8 +79,11 @@ test('real responses of every operation match it', async (t) => {
       assert.ok(name.toLowerCase() in headers, name)
     const [type = '', content] = Object.entries(described.content ?? {})[0] ?? []
     assert.equal(headers['content-type']?.split(';')[0] ?? '', type)
-    if (type.endsWith('json'))
-      z.fromJSONSchema({ ...content?.schema, $defs: components.schemas }).parse(JSON.parse(body))
+    if (type.endsWith('json')) {
+      const schema = z.fromJSONSchema({ ...content?.schema, $defs: components.schemas })
+      const documents = type.endsWith('ndjson') ? body.trim().split('\n') : [body]
+      for (const document of documents) schema.parse(JSON.parse(document))
+    }
     if (status < 300) succeeded.add(id)
     return body
   }
@@ -123,6 +126,8 @@ test('real responses of every operation match it', async (t) => {
   await expect('releaseScope', 200, command('/release', { scope, by: 'root' }))
   await expect('releaseScope', 409, command('/release', { scope, by: 'root' }))
   await expect('raiseMark', 200, command('/raise', { scope: '/jobs/1', token: '9', by: 'root' }))
+  const pruning = command('/prune', { prefix: '/', unusedForMs: 0, dryRun: true, by: 'root' })
+  await expect('prune', 200, pruning)
   await expect('listHistory', 200, get('/history'))
   await expect('getBackup', 200, command('/backup'))
   await expect('getBackup', 403, get('/backup'))

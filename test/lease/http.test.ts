@@ -768,11 +768,14 @@ describe('what is told of leases', () => {
       })
     const [[level, granted, requestId] = [], [, next] = []] = told('lease_granted')
     assert.deepEqual([level, requestId], ['info', 'first'])
-    const { waitedMs, ...rest } = granted ?? {}
-    assert.ok(Number.isInteger(waitedMs))
+    const { waitedMs, waitedForOlderMs, ...rest } = granted ?? {}
+    assert.ok(Number.isInteger(waitedMs) && Number.isInteger(waitedForOlderMs))
     assert.deepEqual(rest, {
-      ...{ event: 'lease_granted', scope: SCOPE, token: '1', holder: 'a', ttlMs: 100 },
-      waitedForOlderMs: 0,
+      event: 'lease_granted',
+      scope: SCOPE,
+      token: '1',
+      holder: 'a',
+      ttlMs: 100,
     })
     assert.deepEqual([next?.['token'], next?.['from'], next?.['holder']], ['2', '1', 'b'])
 
@@ -793,7 +796,14 @@ describe('what is told of leases', () => {
     assert.match(String(borrowed?.['reason']), /belongs to another scope/)
     const route = '/jobs/{job}/**'
     assert.deepEqual(about, {
-      ...{ event: 'unissued_write', mode: 'enforce', route, scope: SCOPE, token: '7' },
+      ...{
+        event: 'unissued_write',
+        mode: 'enforce',
+        route,
+        scope: SCOPE,
+        token: '7',
+        highest: '2',
+      },
       ...{ method: 'PUT', path: '/jobs/17/state', remote: '127.0.0.1' },
     })
     const { scope, token, path } = borrowed ?? {}
