@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Lifetime } from '../../../support/harness.ts'
 import { startReplicas } from './fleet.ts'
-import { SETUPS, type Plan } from './plan.ts'
+import type { Plan } from './plan.ts'
 import type { StartStore } from './stores.ts'
 import { job, run } from './work.ts'
 
@@ -19,10 +19,10 @@ export async function measureGrowth(
   t: Lifetime,
   start: StartStore,
   upstream: string,
-  { jobsPerSecond, samples: count }: Plan['growth'],
+  { replicas, jobsPerSecond, samples: count }: Plan['growth'],
 ): Promise<Growth> {
   const store = await start(t, 0)
-  const fleet = await startReplicas(t, store, upstream, SETUPS.three.replicas, {
+  const fleet = await startReplicas(t, store, upstream, replicas, {
     leases: { pruneAfter: PRUNE_AFTER },
   })
   const samples = []

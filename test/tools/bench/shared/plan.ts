@@ -11,11 +11,13 @@ export const FULL = {
   /** Also the operations in one turn, so that two takeovers of a scope never race. */
   scopes: 1_000,
   finished: 30_000,
-  write: { warmUpSeconds: 5, seconds: 6 },
-  takeover: { warmUpSeconds: 12, seconds: 10 },
+  /** Larger fleets run only jobs. */
+  maxReplicasForWrites: 10,
+  write: { warmUpSeconds: 3, seconds: 5 },
+  takeover: { warmUpSeconds: 9, seconds: 7 },
   // Replicas leave a finished scope after up to 20 s. That work must have begun before the measurement.
-  job: { warmUpSeconds: 30, seconds: 20 },
-  growth: { jobsPerSecond: 200, samples: 7 },
+  job: { warmUpSeconds: 25, seconds: 15 },
+  growth: { replicas: 3, jobsPerSecond: 100, samples: 6 },
 }
 
 export type Plan = typeof FULL
@@ -23,10 +25,11 @@ export type Plan = typeof FULL
 const ONE_TURN = { warmUpSeconds: 0, seconds: 0 }
 
 export const QUICK: Plan = {
-  scopes: 200,
-  finished: 2_000,
+  scopes: 100,
+  finished: 1_000,
+  maxReplicasForWrites: 3,
   write: ONE_TURN,
   takeover: ONE_TURN,
   job: ONE_TURN,
-  growth: { jobsPerSecond: 10, samples: 4 },
+  growth: { replicas: 1, jobsPerSecond: 10, samples: 4 },
 }

@@ -49,13 +49,16 @@ async function measureStore(
     servers.push({ name, replicas, store: await start(t, finished * plan.finished) })
   }
   const startFleets = async (t: Lifetime, leases: boolean) => {
-    const fleets = new Map<string, Fleet>()
-    for (const { name, replicas, store } of servers)
-      fleets.set(
-        name,
-        await startReplicas(t, store, upstream, replicas, leases ? { leases: {} } : {}),
+    const fleets = servers
+      .filter(({ replicas }) => leases || replicas <= plan.maxReplicasForWrites)
+      .map(
+        async ({ name, replicas, store }) =>
+          [
+            name,
+            await startReplicas(t, store, upstream, replicas, leases ? { leases: {} } : {}),
+          ] as const,
       )
-    return fleets
+    return new Map<string, Fleet>(await Promise.all(fleets))
   }
   const writes = await during(async (t) => {
     const fleets = (await startFleets(t, false)).set(
