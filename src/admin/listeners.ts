@@ -1,11 +1,9 @@
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import { mkdir, stat } from 'node:fs/promises'
-import { dirname, join, relative, resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { within, type Clock } from '../base/clock.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
-
-/** The socket's name in the data directory. */
-export const SOCKET = 'admin.sock'
+import { shortSocketPath } from './socket-path.ts'
 
 /** A hanging disk must not block startup. */
 const FOLDER_WITHIN_MS = 1_000
@@ -32,7 +30,7 @@ export class AdminListeners {
     return this.#fromSocket.has(req)
   }
 
-  /** Creates the socket in `folder`. Rejects with a `ListenError`. */
+  /** Creates the socket in `folder`. Rejects with a message for the operator. */
   async openSocket(folder: string, clock: Clock): Promise<void> {
     let failure: unknown
     const making = makeFolder(resolve(folder)).catch((error: unknown) => void (failure = error))
@@ -40,11 +38,10 @@ export class AdminListeners {
       throw new ListenError(`the directory ${folder} does not respond; its disk may hang`)
     }
     if (failure instanceof Error) throw new ListenError(`cannot create the directory ${folder} (${failure.message})`) // prettier-ignore
-    const path = resolve(folder, SOCKET)
-    const short = relative(process.cwd(), path)
-    // The kernel limits the length of socket paths.
-    const isShorter = Buffer.byteLength(short) < Buffer.byteLength(path)
-    await listen(this.#socket, { path: isShorter ? join('.', short) : path }, true)
+    const short = shortSocketPath(folder)
+    // Node removes the socket by this path when the server closes.
+    this.#socket.once('close', () => short.release())
+    await listen(this.#socket, { path: short.path }, true)
   }
 
   /** Closes all connections, whatever their clients do. */

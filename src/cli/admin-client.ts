@@ -1,9 +1,9 @@
 /** A client for the admin socket of a running proxy. */
 import { lstatSync } from 'node:fs'
 import { request, type IncomingMessage } from 'node:http'
-import { join, relative, resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { SOCKET } from '../admin/listeners.ts'
+import { SOCKET, shortSocketPath } from '../admin/socket-path.ts'
 import type { Problem } from '../admin/views.ts'
 import { codeOf } from '../base/errors.ts'
 import type { DataFolder } from '../config/config.ts'
@@ -43,8 +43,11 @@ export interface AdminRequest {
 
 const TIMEOUT_MS = 10_000
 
+const NOT_RUNNING = new Set<string | undefined>(['ENOENT', 'ENOTDIR', 'ECONNREFUSED'])
+const NOT_CONNECTED = new Set([...NOT_RUNNING, 'EACCES', 'EPERM'])
+
 export class AdminClient {
-  /** Candidates. The first that exists is used. */
+  /** Candidates. The first in which a proxy listens is used. */
   readonly #folders: readonly DataFolder[]
 
   constructor(folders: readonly DataFolder[]) {
@@ -62,26 +65,28 @@ export class AdminClient {
 
   /** Resolves to the response stream. Rejects with a `CommandError`. */
   async open(options: AdminRequest): Promise<IncomingMessage> {
-    const { method = 'GET', path, body, timeoutMs = TIMEOUT_MS } = options
-    const folder = this.#folders.find(({ path }) => exists(path)) ?? this.#folders[0]
-    const socket = resolve(folder?.path ?? '', SOCKET)
-    const sent = body === undefined ? undefined : JSON.stringify(body)
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const headers = sent === undefined ? {} : { 'Content-Type': 'application/json' }
-      const req = request(
-        { socketPath: shortened(socket), method, path, headers, agent: false },
-        resolve,
-      )
-      req.setTimeout(timeoutMs, () => req.destroy(new TimeoutError()))
-      req.on('error', reject)
-      req.end(sent)
-    }).catch((error: unknown) => {
-      const isAbsent = ['ENOENT', 'ECONNREFUSED'].includes(codeOf(error) ?? '')
-      const message = this.#explain(error, socket, timeoutMs)
-      throw isAbsent ? new NotRunningError(message) : new CommandError(message)
-    })
-    if (response.statusCode === 200) return response
-    throw new RefusedError(await problemIn(response))
+    const failures: { socket: string; error: unknown }[] = []
+    for (const { path } of this.#folders) {
+      const socket = resolve(path, SOCKET)
+      const response = await send(path, options).catch((error: unknown) => {
+        // A request that may have reached one proxy must not go to another.
+        if (!NOT_CONNECTED.has(codeOf(error))) throw this.#errorOf(error, socket, options)
+        failures.push({ socket, error })
+      })
+      if (response?.statusCode === 200) return response
+      if (response !== undefined) throw new RefusedError(await problemIn(response))
+    }
+    const { error, socket = '' } =
+      failures.findLast(({ error }) => !NOT_RUNNING.has(codeOf(error))) ??
+      failures.find(({ error }) => codeOf(error) === 'ECONNREFUSED') ??
+      failures[0] ??
+      {}
+    throw this.#errorOf(error, socket, options)
+  }
+
+  #errorOf(error: unknown, socket: string, { timeoutMs = TIMEOUT_MS }: AdminRequest): CommandError {
+    const message = this.#explain(error, socket, timeoutMs)
+    return NOT_RUNNING.has(codeOf(error)) ? new NotRunningError(message) : new CommandError(message)
   }
 
   #explain(error: unknown, socket: string, timeoutMs: number): string {
@@ -112,22 +117,20 @@ export class AdminClient {
   }
 }
 
-/** The kernel limits the length of socket paths. */
-function shortened(path: string): string {
-  const short = relative(process.cwd(), path)
-  return short.length < path.length ? join('.', short) : path
+async function send(folder: string, options: AdminRequest): Promise<IncomingMessage> {
+  const { method = 'GET', path, body, timeoutMs = TIMEOUT_MS } = options
+  const sent = body === undefined ? undefined : JSON.stringify(body)
+  const headers = sent === undefined ? {} : { 'Content-Type': 'application/json' }
+  const socket = shortSocketPath(folder)
+  return new Promise<IncomingMessage>((resolve, reject) => {
+    const req = request({ socketPath: socket.path, method, path, headers, agent: false }, resolve)
+    req.setTimeout(timeoutMs, () => req.destroy(new TimeoutError()))
+    req.on('error', reject)
+    req.end(sent)
+  }).finally(() => socket.release())
 }
 
 class TimeoutError extends Error {}
-
-function exists(path: string): boolean {
-  try {
-    return lstatSync(path, { throwIfNoEntry: false }) !== undefined
-  } catch {
-    // It may exist, but this user cannot check.
-    return true
-  }
-}
 
 /** A sudo hint, if the directory's owner can be read. */
 function ownerOf(socket: string): string {

@@ -1,9 +1,11 @@
 /** Finds the data directory of a running proxy. */
 import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { SOCKET } from '../admin/socket-path.ts'
 import { DATA, dataFolderOf, type DataFolder } from '../config/config.ts'
 import { formatConfigError } from '../config/errors.ts'
 import { findUnexpanded, refusalOf } from '../config/unexpanded.ts'
-import { INSTALLED_DATA } from '../config/volume.ts'
+import { INSTALLED_DATA, STORE_FILE, SUB_PATH } from '../config/volume.ts'
 import { CommandError } from './admin-client.ts'
 
 export interface DataDirFlags {
@@ -11,7 +13,13 @@ export interface DataDirFlags {
   readonly data?: string | undefined
 }
 
-/** Directories that may hold the admin socket. The first that exists is used. */
+/** Whether a proxy has used this directory. Many other programs have one called `data`. */
+export function isDataDir(folder: string): boolean {
+  const names = [STORE_FILE, join(SUB_PATH, STORE_FILE), 'history.db', SOCKET]
+  return names.some((name) => existsSync(join(folder, name)))
+}
+
+/** Directories that may hold the admin socket, in the order in which they are tried. */
 export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv): DataFolder[] {
   const folder = dataFolderOf({ file: config, env, flags: { data } })
   if (folder === undefined) {

@@ -4,6 +4,9 @@ import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import type { Raised, Reloaded, ScopeView } from '../../src/admin/views.ts'
+import { AdminClient } from '../../src/cli/admin-client.ts'
+import { isDataDir } from '../../src/cli/data-dir.ts'
+import { assertCommand, stop } from '../cli/operator.ts'
 import { withStore } from '../support/store.ts'
 import {
   connect,
@@ -66,17 +69,32 @@ describe('the socket in the data directory', () => {
     assert.equal((await requestSocket(proxy, '/healthz')).status, 200)
   })
 
-  test('the path of a folder may be long, if it is short from where the proxy runs', async (t) => {
-    const data = path.join(await temporaryFolder(t), 'x'.repeat(100))
-    const proxy = await start(t, {}, data)
-    const [warning] = proxy.events('admin_socket_missing')
-    assert.match(JSON.stringify(warning), /longer than the 107 bytes/)
-    const before = process.cwd()
-    t.after(() => process.chdir(before))
-    await mkdir(`${data}2`)
-    process.chdir(`${data}2`)
-    assert.equal((await start(t, {}, `${data}2`)).events('admin_socket_missing').length, 0)
-    assert.ok((await readdir('.')).includes('admin.sock'))
+  test('commands reach it in a folder whose path is too long for a socket, also after a crash', async (t) => {
+    const folder = path.join(await temporaryFolder(t), 'ü'.repeat(100))
+    await mkdir(folder)
+    const { url } = await startUpstream(t)
+    const killed = await startProgram(t, url, { folder })
+    await assertCommand(killed, 'raise /jobs/17 5', 0, /first mark, 5/)
+    await killed.kill()
+    await assertCommand(killed, 'scopes', 1, /nobody listens on .*ü\/admin\.sock/)
+    const proxy = await startProgram(t, url, { folder })
+    await assertCommand(proxy, 'scopes', 0, /\/jobs\/17 +5/)
+    await stop(proxy)
+    assert.ok(!(await readdir(folder)).includes('admin.sock'))
+  })
+
+  test('commands look past folders in which no proxy listens', async (t) => {
+    const { data } = (await start(t)).config
+    const [unrelated, crashed] = [await temporaryFolder(t), await temporaryFolder(t)]
+    const file = path.join(unrelated, 'data')
+    await writeFile(file, '')
+    await (await startProgram(t, 'http://127.0.0.1:1', { folder: crashed })).kill()
+    const ask = (...folders: string[]) =>
+      new AdminClient(folders.map((path) => ({ path, from: 'a test' }))).ask({ path: '/scopes' })
+    assert.deepEqual(await ask(unrelated, file, crashed, data), await ask(data))
+    await assert.rejects(ask(unrelated, file), /no proxy runs here/)
+    await assert.rejects(ask(unrelated, crashed), /a killed proxy left behind/)
+    assert.deepEqual([unrelated, file, crashed].map(isDataDir), [false, false, true])
   })
 
   test('something else in its place is left alone, and the proxy starts without a socket', async (t) => {

@@ -15,7 +15,7 @@ import {
 } from '../../store/prune.ts'
 import { StoreError } from '../../store/store.ts'
 import { AdminClient, CommandError, NotRunningError } from '../admin-client.ts'
-import { foldersOf, type DataDirFlags } from '../data-dir.ts'
+import { foldersOf, isDataDir, type DataDirFlags } from '../data-dir.ts'
 import type { Host } from '../host.ts'
 import { withInstalledData, withStore } from '../local-store.ts'
 import { sanitize } from '../output/sanitize.ts'
@@ -75,7 +75,10 @@ async function runPrune(host: Host, prefix: string, flags: Flags): Promise<void>
     process.stdout.write(`${flags.json ? JSON.stringify(result) : describe(result, request)}\n`)
   }
   try {
-    const proxy = new AdminClient(foldersOf(flags, process.env))
+    const folders = foldersOf(flags, process.env)
+    // The store of a stopped proxy here comes before that of a running proxy elsewhere.
+    const used = folders.find(({ path }) => isDataDir(path))
+    const proxy = new AdminClient(used === undefined ? folders : [used])
     await run((each) => pruneAt(proxy, each))
   } catch (error) {
     if (!(error instanceof NotRunningError)) throw error
