@@ -8,9 +8,10 @@ import type { Token } from '../../base/token.ts'
 export interface History {
   /**
    * Records an event. Returns at once, and never throws. Events in the same minute with the same scope, token,
-   * holder and result become one entry with a count.
+   * holder and result become one entry with a count. Except for accepted writes, they must also have the same
+   * address and client certificate.
    *
-   * `sender` is called synchronously or not at all. An entry starts with its first sender, and is updated to a
+   * `sender` is called synchronously or not at all. An entry starts with its first request, and is updated to a
    * recent one.
    */
   note(happened: NewEvent, sender?: () => Sender): void
@@ -40,13 +41,13 @@ export const HISTORY_EVENTS = [
   'lease_expired',
   'lease_released',
   'lease_abandoned',
-  /** A client requested a lease that another client holds. */
+  /** A client requested a lease that another client holds. `result` is `left` if it disconnected. */
   'lease_refused',
   'stale_write',
   'unissued_write',
   /** Refused for another reason, which is `result`. */
   'write_refused',
-  /** Waited at the barrier for too long. */
+  /** Waited at the barrier for too long. `result` is `left` if the client gave up first. */
   'barrier_timeout',
   'superseded',
   'outcome_unknown',

@@ -31,14 +31,16 @@ export class Tally {
       this.#minute = minute
       this.#entries.clear()
     }
-    const entry = this.#find(happened) ?? this.#begin(happened, now)
+    // Identifying the sender of every accepted write would cost too much.
+    const from = happened.event === 'write' ? undefined : sender?.()
+    const entry = this.#find(happened, from) ?? this.#begin(happened, now, from)
     entry.count++
     entry.until = now
     const isLeftOut = entry.event === 'left_out'
     if (!isLeftOut) entry.mark = happened.mark
     if (entry.isWaiting) return
     entry.isWaiting = true
-    if (sender !== undefined && !isLeftOut) entry.sender = textOf(sender())
+    if (sender !== undefined && !isLeftOut) entry.sender = textOf(from ?? sender())
     this.#queueOf(entry).push(entry)
   }
 
@@ -85,14 +87,14 @@ export class Tally {
     return id === undefined ? this.#fresh : this.#changed
   }
 
-  #find(happened: NewEvent): Entry | undefined {
+  #find(happened: NewEvent, from?: Sender): Entry | undefined {
     let entry = this.#entries.get(happened.scope ?? '')
-    while (entry !== undefined && !entry.isOf(happened)) entry = entry.previous
+    while (entry !== undefined && !entry.isOf(happened, from)) entry = entry.previous
     return entry
   }
 
   /** A new entry, or the one that counts what is left out. */
-  #begin(happened: NewEvent, now: number): Entry {
+  #begin(happened: NewEvent, now: number, from?: Sender): Entry {
     if (this.#fresh.length >= MAX_WAITING) {
       return (this.#overflow ??= new Entry({ event: 'left_out' }, now, undefined))
     }
@@ -108,7 +110,7 @@ export class Tally {
         return this.#find(leftOut) ?? this.#begin(leftOut, now)
       }
     }
-    const entry = new Entry(happened, now, this.#entries.get(scope ?? ''))
+    const entry = new Entry(happened, now, this.#entries.get(scope ?? ''), from)
     this.#entries.set(entry.scope ?? '', entry)
     return entry
   }
@@ -148,7 +150,7 @@ export const MAX_WAITING = 5000
 const MAX_FRESH = 500
 const MAX_CHANGED = 100
 
-/** One minute of equal events with the same scope, token and holder. */
+/** One minute of equal events with the same scope, token, holder and sender. */
 export class Entry {
   readonly event: HistoryEvent
   readonly route: string | undefined
@@ -157,6 +159,8 @@ export class Entry {
   readonly holder: string | undefined
   readonly result: string | undefined
   readonly by: string | undefined
+  readonly remote: string | undefined
+  readonly client: string | undefined
   readonly at: number
   /** The one before it in the same minute and scope. */
   readonly previous: Entry | undefined
@@ -170,7 +174,7 @@ export class Entry {
   /** It is new or has changed, and waits to be written. */
   isWaiting = false
 
-  constructor(happened: NewEvent, at: number, previous: Entry | undefined) {
+  constructor(happened: NewEvent, at: number, previous: Entry | undefined, from?: Sender) {
     this.event = happened.event
     this.route = happened.route
     this.scope = copyOf(happened.scope, MAX_SCOPE)
@@ -178,12 +182,17 @@ export class Entry {
     this.holder = copyOf(happened.holder, MAX_TEXT)
     this.result = happened.result
     this.by = copyOf(happened.by, MAX_TEXT)
+    this.remote = copyOf(from?.remote, MAX_TEXT)
+    this.client = copyOf(from?.client, MAX_TEXT)
     this.at = at
     this.until = at
     this.previous = previous
   }
 
-  isOf({ event, route, scope, token, holder, result, by }: NewEvent): boolean {
+  isOf(
+    { event, route, scope, token, holder, result, by }: NewEvent,
+    from: Sender | undefined,
+  ): boolean {
     return (
       this.event === event &&
       this.token === token &&
@@ -191,6 +200,8 @@ export class Entry {
       this.holder === holder &&
       this.route === route &&
       this.by === by &&
+      this.remote === from?.remote &&
+      this.client === from?.client &&
       this.scope === scope
     )
   }
