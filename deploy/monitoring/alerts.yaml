@@ -54,13 +54,15 @@ groups:
         expr: >-
           sum without (route, result) (increase(fencing_requests_total{result="busy"}[5m])) > 0
           or increase(fencing_lease_timeouts_total[5m]) > 0
+          or increase(fencing_abandoned_waits_total[5m]) > 0
+          or fencing_blocking_write_age_seconds > 60
         for: 8m
         labels: { severity: critical }
         annotations:
           runbook_url: docs/runbook.md#fencingproxytakeoversblocked
           summary: New owners cannot start at the fencing proxy {{ $labels.instance }}
           description: >-
-            They wait for an older write of their scope that does not end, and give up with a 503. The API probably
+            They wait for an older write of their scope that does not end, and give up or get a 503. The API probably
             hangs. "fencing-proxy scopes --waiting" names these scopes, and "fencing-proxy show SCOPE" the write that
             blocks one. Do not restart the proxy: then others have to wait, too.
 
@@ -106,7 +108,7 @@ groups:
             More than one write in a hundred comes from an old owner. The fence refuses these writes, unless the
             route is in mode observe. "fencing-proxy history --event stale_write" names the clients. If it is always
             the same one, it does not stop when it gets a 409. If there are many, they pause for longer than their
-            leases last.
+            leases last. If the tokens of one scope keep rising, its mark may be too high: see "fencing-proxy show SCOPE".
 
       # Most certificates are renewed weeks before. If yours live for days only, choose less than seven.
       - alert: FencingProxyCertificateExpiring

@@ -321,6 +321,16 @@ export class Barrier {
     }
   }
 
+  /** The age of the oldest write that is still in flight after a takeover. 0 if there is none. */
+  get blockingWriteAgeMs(): number {
+    const now = this.#clock.now()
+    let oldest = now
+    for (const [, { older }] of this.#scopes) {
+      for (const { sentAt } of older) oldest = Math.min(oldest, sentAt)
+    }
+    return now - oldest
+  }
+
   get settlingScopes(): number {
     return this.#settlingScopes
   }

@@ -37,6 +37,8 @@ export interface LeaseEvents {
     clearedMs: number,
   ): void
   ended(scope: string, lease: Lease, why: End, heldMs: number): void
+  /** The client disconnected while its request waited. */
+  left(scope: string, request: AcquireRequest, waitedFor: 'older writes' | 'holder'): void
 }
 
 export interface AcquireTerms extends Omit<AcquireRequest, 'id' | 'askedAt' | 'waitsUntil'> {
@@ -199,10 +201,17 @@ export class Leases implements Leader {
       response,
       leave: () => {
         if (!this.#responses.has(request) || !clients.delete(respond) || clients.size > 0) return
+        this.#reportLeft(scope, request)
         this.#apply(scope, { is: 'left', request })
         this.#responses.delete(request)
       },
     }
+  }
+
+  #reportLeft(scope: string, request: AcquireRequest): void {
+    const { now, queue } = this.#scopes.get(scope)?.state ?? FREE
+    if (now.is === 'clearing') this.#events.left(scope, request, 'older writes')
+    else if (queue.includes(request)) this.#events.left(scope, request, 'holder')
   }
 
   /** A replay shares the request that it repeats while that is pending, and otherwise takes its id. */

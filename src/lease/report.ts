@@ -39,6 +39,10 @@ export function reportLeases(metrics: Metrics, log: Log, history: History): Leas
         'a lease was granted; older owners of the scope are stale from now on',
       )
     },
+    left(scope, { holder }, waitedFor) {
+      if (waitedFor === 'older writes') metrics.abandonedWaits.inc()
+      else history.note({ event: 'lease_refused', scope, holder, result: 'left' })
+    },
     ended(scope, { token, holder }, why, heldMs) {
       history.note({ event: `lease_${why}`, scope, token, holder })
       log.info(

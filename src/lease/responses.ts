@@ -39,7 +39,7 @@ export function refuseForbidden(
 
 /** Logs a refusal. Omits the path, which contains the secret lease id. */
 export function reportRefusal(
-  { refusals, history, clients }: LeaseEndpointDependencies,
+  { refusals, history, clients, scopes }: LeaseEndpointDependencies,
   request: FastifyRequest,
   status: number,
 ): void {
@@ -62,7 +62,7 @@ export function reportRefusal(
     const asking = clients.holder(request.raw, holder ?? undefined)
     // A relayed request is recorded by the replica that knows the client.
     if (request.headers[RELAYED] === undefined) {
-      history.note({ event: 'lease_refused', scope, holder: asking })
+      history.note({ event: 'lease_refused', scope: scopes.find(scope) ?? scope, holder: asking })
     }
     refusals.info(
       { ...line, scope },

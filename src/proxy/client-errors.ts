@@ -94,11 +94,11 @@ const HANDSHAKE_ERRORS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Logs a failed TLS handshake. Resets are not logged: they come from TCP health checks and from
+ * Counts and logs a failed TLS handshake. Resets are no refusals: they come from TCP health checks and from
  * clients that disconnect.
  */
 export function reportHandshake(
-  { refusals }: ListenerTelemetry,
+  { metrics, refusals }: ListenerTelemetry,
   error: NodeJS.ErrnoException,
   socket: Duplex,
 ): void {
@@ -107,6 +107,7 @@ export function reportHandshake(
   const certificateError = socket.authorizationError as Error | null
   if (error.code === 'ECONNRESET' && certificateError === null) return
   const result = String(certificateError ?? error.code)
+  metrics.of('none').count('refused')
   refusals.warn(
     // Node has already closed a TLS socket with a bad certificate. Only its transport has the address.
     { event: 'handshake_failed', result, remote: transportOf(socket).remoteAddress },

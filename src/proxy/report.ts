@@ -232,6 +232,14 @@ export class Report {
     req.socket.destroy()
   }
 
+  /** The client disconnected while its write waited for older ones. */
+  abandonedWait(request: Request, write: Write): void {
+    this.#metrics.abandonedWaits.inc()
+    for (const { route, scope, token, sender } of partsOf(write))
+      this.#history.note({ event: 'barrier_timeout', route, scope, token, result: 'left' }, sender)
+    this.clientDisconnected(request, write)
+  }
+
   /** Reports the stale or unissued tokens of a write, if that is why the fence did not admit it. */
   badTokens(
     request: Request,
@@ -306,7 +314,7 @@ export class Report {
         this.refuse(request, turn, write)
         return
       case 'left':
-        this.clientDisconnected(request, write)
+        this.abandonedWait(request, write)
         return
       default:
         turn satisfies never

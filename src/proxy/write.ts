@@ -86,7 +86,7 @@ export async function handleWrite(
   if (parts.some((part) => renames.holds(part.route))) {
     const isReleased = await wait(deps, request, admission, 'barrier', renames.released())
     if (write.left || !isReleased) {
-      if (write.left) report.clientDisconnected(request, write)
+      if (write.left) report.abandonedWait(request, write)
       else report.refuse(request, 'busy', write, { detail: RENAMED })
       return
     }

@@ -65,6 +65,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     ready: (): boolean => core.replica.hasBegun,
     scopes: countScopes(() => store, build.clock),
     settlingScopes: (): number => core.barrier.settlingScopes,
+    blockingWriteAgeMs: (): number => core.barrier.blockingWriteAgeMs,
     leases: config.leases && {
       active: (): number => leasing?.leases.active ?? 0,
       oldestMs: (): number => leasing?.leases.oldestMs ?? 0,

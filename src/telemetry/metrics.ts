@@ -74,6 +74,7 @@ export interface Gauges {
   /** Whether the store has responded since the start. */
   readonly ready: () => boolean
   readonly settlingScopes: () => number
+  readonly blockingWriteAgeMs: () => number
   readonly scopes: () => Promise<number>
   /** Undefined if leases are off. Their metrics are then left out. */
   readonly leases: { readonly active: () => number; readonly oldestMs: () => number } | undefined
@@ -95,6 +96,7 @@ export function createMetrics(gauges: Gauges) {
     })
   gauge('fencing_ready', '1 if the store has responded since the start, otherwise 0.', () => Number(gauges.ready())) // prettier-ignore
   gauge('fencing_settling_scopes', 'Scopes that newer owners have to wait for because the upstream may still be working on a write.', gauges.settlingScopes) // prettier-ignore
+  gauge('fencing_blocking_write_age_seconds', 'Age of the oldest write that is still in flight after a takeover of its scope.', () => gauges.blockingWriteAgeMs() / 1000) // prettier-ignore
   gauge('fencing_scopes', 'Scopes with a recorded mark.', gauges.scopes)
 
   const meters = new Map<string, RouteMeter>()
@@ -218,6 +220,11 @@ export function createMetrics(gauges: Gauges) {
       name: 'fencing_barrier_wait_seconds',
       help: 'How long writes and leases waited for older writes to end. Those that did not have to wait are left out.',
       buckets: [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5, 30],
+      registers,
+    }),
+    abandonedWaits: new Counter({
+      name: 'fencing_abandoned_waits_total',
+      help: 'Writes and lease requests whose client disconnected while they waited for older writes.',
       registers,
     }),
     commitSeconds: new Histogram({

@@ -575,10 +575,16 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
   })
   const ignored = { granted: ignore, ended: ignore }
   const leases = new Leases(fence, writeBarrier, replica, () => limits, monotonicClock, {
+    left: () => undefined,
     ...ignored,
     ...events,
   })
-  const gauges = { ready: () => true, settlingScopes: () => 0, scopes: () => store.count() }
+  const gauges = {
+    ready: () => true,
+    blockingWriteAgeMs: () => 0,
+    settlingScopes: () => 0,
+    scopes: () => store.count(),
+  }
   const log = createLog('silent', { write: ignore })
   const routes = new Routes({ routes: [ROUTE], tokenHeader: 'fencing-token' })
   const scopes = new LeasableScopes(() => routes)

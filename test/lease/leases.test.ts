@@ -45,6 +45,7 @@ class Service {
       { takeover },
     )
     this.leases = new Leases(this.fence, this.barrier, this.replica, () => limits, clock, {
+      left: () => undefined,
       granted: (scope, lease, _request, from, clearedMs) =>
         this.granted.push({ scope, lease, from, clearedMs }),
       ended: (scope, lease, why, heldMs) => this.ended.push({ scope, lease, why, heldMs }),

@@ -64,6 +64,7 @@ test('with clientCa, a client without a certificate that it has signed is refuse
     ['DEPTH_ZERO_SELF_SIGNED_CERT', '127.0.0.1'],
   ])
   for (const { msg } of proxy.events('handshake_failed')) assert.match(String(msg), /tls\.clientCa/)
+  assert.equal(await proxy.metric('fencing_requests_total', { result: 'refused' }), 2)
 })
 
 test('who speaks plain HTTP, only connects, or stalls in the handshake is disconnected, and cannot flood the log', async (t) => {

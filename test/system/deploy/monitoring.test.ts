@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
+import { execFile, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { copyFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -11,6 +11,7 @@ import { StoreError } from '../../../src/store/store.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import { beforeCommits, withStore } from '../../support/store.ts'
 import {
+  head,
   request,
   startUpstream,
   startProxy,
@@ -18,7 +19,8 @@ import {
   until,
   write,
 } from '../../support/harness.ts'
-import { acquire, isProblem, leased, release } from '../../lease/asks.ts'
+import { giveUp } from '../../admin/give-up.ts'
+import { acquire, acquireBytes, isProblem, leased, release } from '../../lease/asks.ts'
 import { lacking } from '../../support/needs.ts'
 import { readObjects } from '../../deploy/objects.ts'
 import { compile } from '../../deploy/schema.ts'
@@ -139,6 +141,40 @@ const FAULTS: Readonly<
       return recording
     },
   },
+  'impatient-writer': {
+    alert: 'FencingProxyTakeoversBlocked',
+    async minute(t) {
+      const upstream = await startUpstream(t, () => undefined)
+      const proxy = await start(t, upstream.url, { fence: { takeoverTimeoutMs: 60_000 } })
+      const old = write(proxy.port, 1)
+      await until(() => upstream.seen.length === 1)
+      const recording = await record(proxy.adminPort, () => giveUp(t, proxy, head(2), '2'))
+      assert.equal(recording.before.get(BLOCKING), 0)
+      assert.ok(Number(recording.after.get(BLOCKING)) > 0)
+      upstream.seen[0]?.res.end()
+      await old
+      return recording
+    },
+  },
+  'impatient-lease-request': {
+    alert: 'FencingProxyTakeoversBlocked',
+    async minute(t) {
+      const upstream = await startUpstream(t, () => undefined)
+      const proxy = await start(t, upstream.url, {
+        leases: {},
+        fence: { takeoverTimeoutMs: 60_000 },
+      })
+      const { lease, token } = await leased(proxy.port, { scope: '/jobs/17' })
+      const old = write(proxy.port, token)
+      await until(() => upstream.seen.length === 1)
+      await release(proxy.port, lease)
+      const bytes = acquireBytes({ scope: '/jobs/17' })
+      const recording = await record(proxy.adminPort, () => giveUp(t, proxy, bytes, '2'))
+      upstream.seen[0]?.res.end()
+      await old
+      return recording
+    },
+  },
   'crashing-api': {
     alert: 'FencingProxyOutcomesUnknown',
     async minute(t) {
@@ -213,6 +249,7 @@ async function filled(t: TestContext, percent: number): Promise<Recording> {
   return record(adminPort, () => Promise.resolve())
 }
 
+const BLOCKING = 'fencing_blocking_write_age_seconds'
 const EXPIRES = 'fencing_certificate_expires_seconds'
 /** In seconds. The time of Prometheus' tool begins at 0. */
 const DAY = 86_400
@@ -293,6 +330,8 @@ test('alerts and dashboard', async (t) => {
     ...hourOf('down', up, HOUR),
     ...hourOf('restart', up, 1),
     ...hourOf('busy', busy, HOUR),
+    ...hourOf('nobody-retries', still(atRest, BLOCKING, 600), 0),
+    ...hourOf('many-takeovers', still(atRest, BLOCKING, 5), 0),
     ...hourOf('not-ready', still(atRest, 'fencing_ready', 0), 0),
     ...hourOf('old-certificate', still(atRest, EXPIRES, 6 * DAY), 0),
     ...hourOf('new-certificate', still(atRest, EXPIRES, 60 * DAY), 0),
@@ -301,6 +340,7 @@ test('alerts and dashboard', async (t) => {
     ...faults,
     { alert: 'FencingProxySettleTooShort', namespace: 'one-slow-write' },
     { alert: 'FencingProxyStoreNearQuota', namespace: 'nearly-full' },
+    { alert: 'FencingProxyTakeoversBlocked', namespace: 'nobody-retries' },
     { alert: 'FencingProxyDown', namespace: 'down' },
     { alert: 'FencingProxyStoreFailing', namespace: 'not-ready' },
     { alert: 'FencingProxyCertificateExpiring', namespace: 'old-certificate' },
@@ -359,6 +399,19 @@ test('Prometheus can read every query of the dashboard', { skip: SKIP }, async (
   await writeFile(file, JSON.stringify({ groups: [{ name: 'dashboard', rules: asRules }] }))
   await run(PROMTOOL, ['check', 'rules', file])
 })
+
+test(
+  'promtool objects only to the names that the reference explains',
+  { skip: SKIP },
+  async (t) => {
+    const { port, adminPort } = await start(t, (await startUpstream(t)).url, { leases: {} })
+    await write(port, (await leased(port, { scope: '/jobs/17' })).token)
+    const { body: input } = await request(adminPort, { path: '/metrics' })
+    const { stderr } = spawnSync(PROMTOOL, ['check', 'metrics'], { input, encoding: 'utf8' })
+    const reference = readFileSync('docs/reference/telemetry.md', 'utf8')
+    assert.deepEqual(stderr.match(/^\w+/gm), reference.match(/nodejs_\w+/g))
+  },
+)
 
 const manual = readFileSync('docs/monitoring.md', 'utf8')
 
