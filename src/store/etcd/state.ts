@@ -3,8 +3,7 @@
  * version stops running replicas too.
  *
  * Version 1: `{version, halted, floor}`. A store without the key, or without `version` in it, has this version.
- * Version 2, from the first prune on: `floor` is `{marks, issue}`. Releases that know no versions ignore new
- * properties, but refuse a `floor` that is not a string.
+ * Version 2, from the first prune on: `{version, halted, floors: {marks, issue}}`.
  */
 import * as z from 'zod'
 import type { Floors } from '../maintenance.ts'
@@ -16,6 +15,12 @@ import { text } from './txn.ts'
 const FIRST_VERSION = 1
 const PRUNED_VERSION = 2
 
+/**
+ * The `floor` of version 2. A release that knows no versions ignores new properties, and its `store resume` would
+ * undo a halt. But it exits if `floor` is not a number, and prints the first 32 characters.
+ */
+const NOT_A_NUMBER = ' (pruned: run a newer version)'
+
 export interface State extends Floors {
   /** Why commits are refused. */
   readonly halted?: string | undefined
@@ -26,14 +31,21 @@ export function writeState({ halted, floor, issueFloor }: State): string {
   return JSON.stringify(
     issueFloor === undefined
       ? { version: FIRST_VERSION, halted, floor: marks }
-      : { version: PRUNED_VERSION, halted, floor: { marks, issue: digits(issueFloor) } },
+      : {
+          version: PRUNED_VERSION,
+          halted,
+          floor: NOT_A_NUMBER,
+          floors: { marks, issue: digits(issueFloor) },
+        },
   )
 }
 
 const token = z.string().transform(tokenIn)
 const Versioned = z.object({ version: z.int().positive().default(FIRST_VERSION) })
 const First = z.object({ halted: z.string().optional(), floor: token.optional() })
-const Pruned = First.extend({ floor: z.object({ marks: token.optional(), issue: token }) })
+const Pruned = First.omit({ floor: true }).extend({
+  floors: z.object({ marks: token.optional(), issue: token }),
+})
 
 /** Throws a `StoreError` if the state is damaged, or has an unknown version. */
 export function stateOf(row: KeyValue | undefined): { state: State; stateRevision: bigint } {
@@ -47,6 +59,6 @@ function readState(value: string): State {
   if (version > PRUNED_VERSION) {
     throw new StoreError(`a newer version of fencing-proxy has changed the layout in etcd to version ${version}. Run that version or a newer one`) // prettier-ignore
   }
-  const { halted, floor } = parse(Pruned, value, 'state')
-  return { halted, floor: floor.marks, issueFloor: floor.issue }
+  const { halted, floors } = parse(Pruned, value, 'state')
+  return { halted, floor: floors.marks, issueFloor: floors.issue }
 }

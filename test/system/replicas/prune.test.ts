@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { assertCommand, command, runJob, stop } from '../../cli/operator.ts'
 import { leased } from '../../lease/asks.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
-import { runProgram, startProgram } from '../../support/program.ts'
+import { runProgram, startProgram, whenStarted } from '../../support/program.ts'
 import { releasedCli } from '../../support/releases.ts'
 import { isReady, overEach, startFleet } from './fleet.ts'
 
@@ -51,10 +51,10 @@ overEach(1, (server) => {
     assert.equal((await write(current.port, token)).headers['fencing-result'], 'stale')
     assert.equal((await leased(current.port, { scope: '/jobs/17' })).number, '3')
 
-    const refused = await startProgram(t, fleet.upstream.url, { cli, settings })
-    await until(() => /a newer version|damaged state/.test(refused.lines.join()))
-    assert.equal(await isReady(refused), false)
-    assert.equal((await write(refused.port, token)).status, 503)
+    const refused = await runProgram(t, fleet.upstream.url, { cli, settings })
+    await until(() => (refused.lines.join() + refused.stderr).includes('a newer version'))
+    if (settings.store.type === 'etcd') assert.equal((await refused.ended).code, 1)
+    else assert.equal(await isReady(await whenStarted(refused)), false)
   })
 
   test('a reset waits for the release to stop, which then works with the lower mark', async (t) => {
