@@ -197,7 +197,7 @@ paths:
           application/json:
             schema:
               type: object
-              additionalProperties: false
+              additionalProperties: true
               required: []
               properties:
                 ttl:
@@ -205,31 +205,6 @@ paths:
                     - string
                     - 'null'
                   description: A new TTL, for this and all later renewals.
-                lease:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                scope:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                token:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                number:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                holder:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
       responses:
         '200':
           description: OK
@@ -284,39 +259,9 @@ paths:
           application/json:
             schema:
               type: object
-              additionalProperties: false
+              additionalProperties: true
               required: []
-              properties:
-                ttl:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                lease:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                scope:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                token:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                number:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
-                holder:
-                  type:
-                    - string
-                    - 'null'
-                  description: Not needed. If it differs from the lease's, the request is refused.
+              properties: {}
       responses:
         '204':
           description: Released
@@ -708,7 +653,7 @@ paths:
           application/json:
             schema:
               type: object
-              additionalProperties: false
+              additionalProperties: true
               required:
                 - scope
                 - by
@@ -778,7 +723,7 @@ paths:
           application/json:
             schema:
               type: object
-              additionalProperties: false
+              additionalProperties: true
               required:
                 - scope
                 - token
@@ -921,7 +866,7 @@ paths:
           application/json:
             schema:
               type: object
-              additionalProperties: false
+              additionalProperties: true
               required: []
               properties: {}
       responses:

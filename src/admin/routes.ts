@@ -34,6 +34,7 @@ import {
   RAISE,
   RELEASE,
   RELOAD,
+  dropUnknownEvents,
   inexactNumberIn,
   timeOf,
   type HistoryFilter,
@@ -66,7 +67,7 @@ export async function createRoutes(
   })
   const scopes = new Scopes({ marks, local, others, settlingMs: () => replica.settlingMs })
   setErrorHandler(app, log)
-  acceptJson(app)
+  acceptJson(app, log)
   app.addHook('preValidation', ({ body }, _reply, done) => done(inexactNumberIn(body)))
 
   app.addHook('onRequest', (_request, reply, done) => {
@@ -137,7 +138,7 @@ export async function createRoutes(
 
   app.get<{ Querystring: HistoryFilter }>(
     '/history',
-    { onRequest: onlyHere, schema: HISTORY },
+    { onRequest: onlyHere, schema: HISTORY, preValidation: dropUnknownEvents },
     (request) => {
       const { event, since, before, ...query } = request.query
       return withLimit(request, () =>

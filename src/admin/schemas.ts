@@ -1,5 +1,7 @@
 /** The requests of the admin API. docs/reference/openapi.yaml is generated from them, and from `views.ts`. */
-import { invalid, NO_INPUT, objectSchema } from '../http/json-api.ts'
+import type { preValidationHookHandler } from 'fastify'
+import { noteIgnored } from '../http/ignored-input.ts'
+import { invalid, NO_INPUT, objectSchema, openSchema } from '../http/json-api.ts'
 import { HISTORY_EVENTS, type HistoryEvent } from '../telemetry/history/history.ts'
 
 const text = (description: string, maxLength = 4096) => ({ type: 'string', maxLength, description })
@@ -7,10 +9,10 @@ const flag = (description: string) => ({ type: 'boolean', default: false, descri
 const time = (description: string) => ({ type: 'string', format: 'date-time', description })
 const LIMIT = { type: 'integer', minimum: 1, maximum: 1000 }
 
-export const PLAIN_GET = { querystring: NO_INPUT }
+export const PLAIN_GET = { querystring: openSchema({}) }
 
 export const LIST = {
-  querystring: objectSchema({
+  querystring: openSchema({
     prefix: { ...text('Only scopes that begin with this text.'), default: '' },
     q: text('A part of the name of a scope or a holder.'),
     waiting: flag('Only scopes in which a client waits.'),
@@ -21,7 +23,7 @@ export const LIST = {
 }
 
 export const HISTORY = {
-  querystring: objectSchema({
+  querystring: openSchema({
     scope: text('Only entries of this scope.'),
     // Each event costs a separate query.
     event: { type: 'array', items: { type: 'string', enum: HISTORY_EVENTS }, uniqueItems: true },
@@ -30,6 +32,18 @@ export const HISTORY = {
     before: time('Only entries that begin before this time.'),
     limit: { ...LIMIT, default: 200 },
   }),
+}
+
+/** An unknown event matches no entry. */
+export const dropUnknownEvents: preValidationHookHandler = (request, _reply, done) => {
+  const query = request.query as { event?: string | string[] }
+  if (query.event !== undefined) {
+    const events = [query.event].flat()
+    query.event = HISTORY_EVENTS.filter((event) => events.includes(event))
+    for (const event of events)
+      if (!query.event.includes(event)) noteIgnored(request, `event=${event}`)
+  }
+  done()
 }
 
 export interface HistoryFilter {
@@ -48,11 +62,11 @@ const OVERRIDE = {
   by: { ...text("The operator's name, for the history.", 128), pattern: '^\\P{C}+$' },
 }
 
-export const RELEASE = { querystring: NO_INPUT, body: objectSchema(OVERRIDE, ['scope', 'by']) }
+export const RELEASE = { querystring: openSchema({}), body: openSchema(OVERRIDE, ['scope', 'by']) }
 
 export const RAISE = {
-  querystring: NO_INPUT,
-  body: objectSchema({ ...OVERRIDE, token: text('The new mark.', 64) }, ['scope', 'token', 'by']),
+  querystring: openSchema({}),
+  body: openSchema({ ...OVERRIDE, token: text('The new mark.', 64) }, ['scope', 'token', 'by']),
 }
 
 export const PRUNE = {
@@ -72,7 +86,7 @@ export const PRUNE = {
   ),
 }
 
-export const RELOAD = { querystring: NO_INPUT, body: NO_INPUT }
+export const RELOAD = { querystring: openSchema({}), body: openSchema({}) }
 
 /** Throws for the few times that the format `date-time` allows and `Date` does not, such as leap seconds. */
 export function timeOf(key: string, value: string): number {

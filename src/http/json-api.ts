@@ -1,6 +1,8 @@
-/** How the lease API and the admin API read requests. They honour each input, or refuse it by name. */
-import type { FastifyInstance, FastifySchemaValidationError } from 'fastify'
+/** How the lease API and the admin API read requests. They name each input that they do not honour. */
+import type { FastifyInstance, FastifyRequest, FastifySchemaValidationError } from 'fastify'
+import type { Log } from '../base/log.ts'
 import { encodingOf } from '../base/text-file.ts'
+import { dropUnknownKeys, noteIgnored, reportIgnored } from './ignored-input.ts'
 
 /** The JSON Schema of a body or a query. Unknown keys are errors. */
 export function objectSchema<const P extends Record<string, object>>(
@@ -8,6 +10,14 @@ export function objectSchema<const P extends Record<string, object>>(
   required: readonly (keyof P & string)[] = [],
 ) {
   return { type: 'object', additionalProperties: false, required, properties } as const
+}
+
+/** The same, but unknown keys are only reported. See `ignored-input.ts`. */
+export function openSchema<const P extends Record<string, object>>(
+  properties: P,
+  required: readonly (keyof P & string)[] = [],
+) {
+  return { ...objectSchema(properties, required), additionalProperties: true } as const
 }
 
 export const NO_INPUT = objectSchema({})
@@ -18,10 +28,10 @@ export const SEND_JSON = 'Send it as JSON, with Content-Type: application/json'
  * Makes `app` read JSON bodies. A missing or empty body counts as `{}`. Other media types are refused even if
  * they contain JSON, because any web page can send those without a CORS preflight.
  */
-export function acceptJson(app: FastifyInstance): void {
+export function acceptJson(app: FastifyInstance, log: Log): void {
   app.removeAllContentTypeParsers()
-  app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, ({ headers }, bytes, done) => {
-    const body = bytes.length === 0 ? undefined : parseBody(bytes, headers['content-type'] ?? '')
+  app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, (request, bytes, done) => {
+    const body = bytes.length === 0 ? undefined : parseBody(request, bytes)
     if (body instanceof Error) done(body)
     else done(null, body)
   })
@@ -30,21 +40,29 @@ export function acceptJson(app: FastifyInstance): void {
     const isRead = method === 'GET' || method === 'HEAD'
     const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
     if (!isRead) request.body ??= {}
-    done(isRead && hasBody ? invalid(`A ${method} takes no body. Use the query`) : undefined)
+    else if (hasBody) noteIgnored(request, '(body)')
+    dropUnknownKeys(request)
+    done()
   })
+  reportIgnored(app, log)
 }
 
 /** Returns the value, or an `Error`. */
-function parseBody(bytes: Buffer, contentType: string): unknown {
+function parseBody(request: FastifyRequest, bytes: Buffer): unknown {
+  const contentType = request.headers['content-type'] ?? ''
   if (!/^application\/json\s*(;|$)/i.test(contentType)) {
     return invalid(SEND_JSON, 415)
   }
-  const text = decode(bytes, encodingOf(bytes)) ?? decode(bytes, charsetOf(contentType))
-  if (text === undefined) return invalid('The body is not valid UTF-8')
+  const exact = decode(bytes, encodingOf(bytes)) ?? decode(bytes, charsetOf(contentType))
+  const text = exact ?? bytes.toString()
   try {
-    const value: unknown = JSON.parse(text)
+    const value = JSON.parse(text) as { scope?: unknown } | null
+    // Replacement characters do no harm in a holder's name, but could give two scopes the same name.
+    if (exact === undefined && typeof value?.scope === 'string' && value.scope.includes('\uFFFD'))
+      return invalid('scope is not valid UTF-8')
     const key = repeatedKey(text)
-    return key === undefined ? value : invalid(`The body has ${JSON.stringify(key)} twice`)
+    if (key !== undefined) noteIgnored(request, key)
+    return value
   } catch {
     return invalid('The body is not JSON')
   }
@@ -54,7 +72,7 @@ function charsetOf(contentType: string): string {
   return /;\s*charset="?([\w-]+)/i.exec(contentType)?.[1] ?? 'utf-8'
 }
 
-/** Undefined for invalid bytes. Replacing them could give two scopes the same name. */
+/** Undefined for invalid bytes. */
 function decode(bytes: Buffer, encoding: string): string | undefined {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
@@ -63,7 +81,7 @@ function decode(bytes: Buffer, encoding: string): string | undefined {
   }
 }
 
-/** `JSON.parse` would keep only the last value. No valid body is nested, so depth does not matter. */
+/** `JSON.parse` keeps only the last value. No known key is nested, so depth does not matter. */
 function repeatedKey(json: string): string | undefined {
   const keys = new Set<string>()
   for (const [, literal = '', colon] of json.matchAll(/("(?:[^"\\]|\\.)*")\s*(:)?/g)) {

@@ -45,11 +45,12 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
   const nameless = new Map<Place, Nameless>()
   const injectAgain: Edit = (object) => injectObject(object, injector, emptyReport())
 
-  const errors = readObjects(inputs, (object, place) => {
+  const visit = (object: Manifest, place: Place) => {
     const injected = injectObject(object, injector, report, (found) => nameless.set(place, found))
     if (injected !== object) edits.set(place, injectAgain)
     return nameless.has(place) ? undefined : cluster.add(injected, place)
-  })
+  }
+  const errors = readObjects(inputs, visit, report.warnings)
   if (errors.length > 0) return { kind: 'unreadable', errors }
 
   const names = namePorts(nameless, cluster.services, report)

@@ -8,12 +8,12 @@ import { traceIdOf } from '../http/trace.ts'
 import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './dependencies.ts'
 import type { Held } from './leases.ts'
 import { ifUndelivered, refuse } from './responses.ts'
-import type { AcquireBody, Grant, LeaseBody, LeaseStatus } from './schemas.ts'
-import { contradiction, termsOf, ttlOf } from './terms.ts'
+import type { AcquireBody, Grant, LeaseStatus, RenewBody } from './schemas.ts'
+import { termsOf, ttlOf } from './terms.ts'
 
 export interface ByLease {
   Params: { lease: string }
-  Body: LeaseBody
+  Body: RenewBody
 }
 
 export interface ByScope {
@@ -97,8 +97,6 @@ export async function renew(
   const ttlMs = ttlOf(body, settings)
   if (typeof ttlMs === 'object')
     return refuse(request, reply, 'lease-request', { detail: ttlMs.error })
-  const detail = contradiction({ ...body, ttl: null }, leases.findById(params.lease))
-  if (detail !== undefined) return refuse(request, reply, 'lease-request', { detail })
   const held =
     ttlMs === undefined ? leases.renew(params.lease) : await leases.renewFor(params.lease, ttlMs)
   metrics.leaseRenewals.inc({ result: held === undefined ? 'over' : 'renewed' })
@@ -110,10 +108,7 @@ export async function release(
   request: FastifyRequest<ByLease>,
   reply: FastifyReply,
 ) {
-  const { body, params } = request
-  const detail = contradiction(body, leases.findById(params.lease))
-  if (detail !== undefined) return refuse(request, reply, 'lease-request', { detail })
-  if (await leases.release(params.lease)) return reply.code(204).send()
+  if (await leases.release(request.params.lease)) return reply.code(204).send()
   return refuse(request, reply, 'lease-over')
 }
 

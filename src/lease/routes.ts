@@ -69,7 +69,7 @@ export async function createLeaseRoutes(
     if (reply.statusCode >= 400) reportRefusal(dependencies, request, reply.statusCode)
     done()
   })
-  acceptJson(app)
+  acceptJson(app, log)
   app.addHook('preValidation', (request, _reply, done) => {
     quoteDurations(request.body)
     done()

@@ -1,5 +1,5 @@
 /** The requests and responses of the lease API. docs/reference/openapi.yaml is generated from them. */
-import { NO_INPUT, objectSchema } from '../http/json-api.ts'
+import { objectSchema, openSchema } from '../http/json-api.ts'
 
 const scope = {
   type: 'string',
@@ -12,7 +12,7 @@ const scope = {
 const optional = (description: string) => ({ type: ['string', 'null'], description })
 
 export const ACQUIRE = {
-  querystring: NO_INPUT,
+  querystring: openSchema({}),
   body: objectSchema(
     {
       scope,
@@ -36,19 +36,16 @@ export interface AcquireBody {
   readonly retrySecret?: string | null
 }
 
-/** Some programs send their grant or their first request back. */
-const echo = optional("Not needed. If it differs from the lease's, the request is refused.")
-const ECHOED = { lease: echo, scope: echo, token: echo, number: echo, holder: echo }
-
 export const RENEW = {
-  querystring: NO_INPUT,
-  body: objectSchema({ ttl: optional('A new TTL, for this and all later renewals.'), ...ECHOED }),
+  querystring: openSchema({}),
+  body: openSchema({ ttl: optional('A new TTL, for this and all later renewals.') }),
 }
 
-export const RELEASE = { querystring: NO_INPUT, body: objectSchema({ ttl: echo, ...ECHOED }) }
+export const RELEASE = { querystring: openSchema({}), body: openSchema({}) }
 
-/** The body of a renewal or a release. */
-export type LeaseBody = Readonly<Partial<Record<'ttl' | keyof typeof ECHOED, string | null>>>
+export interface RenewBody {
+  readonly ttl?: string | null
+}
 
 export const LOOK_UP = { querystring: objectSchema({ scope }, ['scope']) }
 

@@ -1,10 +1,8 @@
 /** Checks what the schemas of lease requests cannot. */
 import { formatDuration, parseDuration } from '../base/duration.ts'
-import { formatToken } from '../base/token.ts'
 import { MAX_SCOPE_BYTES } from '../routing/scope.ts'
 import type { LeaseEndpointSettings } from './dependencies.ts'
-import type { Held } from './leases.ts'
-import type { AcquireBody, LeaseBody } from './schemas.ts'
+import type { AcquireBody, RenewBody } from './schemas.ts'
 
 interface Invalid {
   readonly error: string
@@ -41,7 +39,7 @@ export function termsOf(
 
 /** The TTL that a request asks for, in ms. */
 export function ttlOf(
-  { ttl }: Pick<LeaseBody, 'ttl'>,
+  { ttl }: RenewBody,
   { minTtlMs, maxTtlMs }: LeaseEndpointSettings,
 ): number | Invalid | undefined {
   return typeof ttl === 'string' ? durationOf('ttl', ttl, minTtlMs, maxTtlMs) : undefined
@@ -54,7 +52,9 @@ function durationOf(key: string, text: string, minMs: number, maxMs: number): nu
   const readings = ms === undefined && /^[\d.]+$/.test(text) ? [`${text}s`, `${text}ms`] : []
   const valid = readings.filter((each) => typeof durationOf(key, each, minMs, maxMs) === 'number')
   if (valid.length === 0) return { error: `${key} must be a duration such as 15s, ${range}.` }
-  return { error: `${key} must be a duration with a unit. Write "${valid.join('" or "')}".` }
+  return {
+    error: `${key} must be a duration such as 15s, with a unit. Write "${valid.join('" or "')}".`,
+  }
 }
 
 /** Turns numeric durations into text. Then 0 is accepted, and other numbers get the advice to add a unit. */
@@ -68,22 +68,4 @@ export function quoteDurations(body: unknown): void {
 
 function isText(text: string): boolean {
   return text.isWellFormed() && !/\p{Cc}/u.test(text)
-}
-
-/** The error message if the body of a renewal or a release contradicts its lease. */
-export function contradiction(body: LeaseBody, held: Held | undefined): string | undefined {
-  if (held === undefined) return undefined
-  const { id, token, holder, ttlMs } = held.lease
-  const agrees: Record<keyof LeaseBody, (text: string) => boolean> = {
-    lease: (text) => text === id,
-    scope: (text) => text.normalize('NFC') === held.scope.normalize('NFC'),
-    token: (text) => text.split('~')[0] === formatToken(token),
-    number: (text) => text === formatToken(token),
-    // The identity of a certificate precedes the name that the client chose.
-    holder: (text) => text === holder || holder.endsWith(` (${text})`),
-    ttl: (text) => parseDuration(text) === ttlMs,
-  }
-  const keys = Object.keys(agrees) as (keyof LeaseBody)[]
-  const wrong = keys.find((key) => typeof body[key] === 'string' && !agrees[key](body[key]))
-  return wrong && `${wrong} differs from that of the lease, and cannot be changed. Leave it out.`
 }

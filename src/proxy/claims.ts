@@ -68,6 +68,12 @@ function fromPairs(pairs: readonly Pair[], target: Covered): Claims | Unclaimed 
     if (scope === undefined) continue
     const own = others.filter((pair) => isSpellingOf(scope, route, pair.scope))
     if (own.length === 0) {
+      // One lease's token outside its scope is `unissued`, with or without the header. No seal is empty.
+      const [first] = pairs
+      const isPlain =
+        pairs.length === 1 && needed.length === 1 && route.config.declare === undefined
+      if (isPlain && first?.seal !== undefined)
+        return [{ scope, route, token: first.token, seal: '' }]
       return unscoped(
         `This request writes to the scope ${scope}, which Fencing-Token-Scope does not list.`,
       )

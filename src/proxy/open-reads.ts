@@ -4,11 +4,12 @@ import type { OpenRead } from './upstream/exchange.ts'
 
 /**
  * How long a read may delay a stop after the last write. Meanwhile nobody can renew a lease, so both
- * times are well below the default TTL. A read without a response may be a long poll, or only slow.
+ * times are well below the default TTL. A read of unknown kind may be a long poll or a feed, or only slow,
+ * so its time restarts whenever it makes progress.
  */
 const GRACE_MS: Readonly<Record<OpenRead['kind'], number>> = {
   stream: 2_000,
-  unanswered: 5_000,
+  unknown: 5_000,
   download: Infinity,
 }
 
@@ -26,7 +27,10 @@ export async function endOpenReads(upstreams: readonly Upstream[]): Promise<void
     const reads = upstreams.flatMap((upstream) => upstream.openReads())
     const now = performance.now()
     if (requests > reads.length) lastWriteAt = now
-    for (const read of reads) if (now - lastWriteAt >= GRACE_MS[read.kind]) read.stop()
+    for (const read of reads) {
+      const since = read.kind === 'unknown' ? Math.max(lastWriteAt, read.progressAt) : lastWriteAt
+      if (now - since >= GRACE_MS[read.kind]) read.stop()
+    }
     await sleep(POLL_MS, undefined, { ref: false })
   }
 }

@@ -290,14 +290,14 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     assert.equal(conflict.status, 409)
     assert.equal(await conflict.text(), 'conflict')
     const elsewhere = await lease.fetch('/jobs/18', { method: 'PUT' })
-    assert.equal(elsewhere.ok, false)
+    assert.equal(elsewhere.status, 403)
     assert.equal(lease.signal.aborted, false)
     await lease.release()
   })
 
   test('a write to another scope is refused, does not affect this lease, and the response is returned', async (t) => {
-    const { relay, proxy } = await startSite(t)
-    const lease = await new FencingClient(relay.url, { sendScope: false }).acquire({ scope: SCOPE })
+    const { client, proxy } = await startSite(t)
+    const lease = await client.acquire({ scope: SCOPE })
     const elsewhere = await lease.fetch('/jobs/18', { method: 'PUT' })
     assert.equal(elsewhere.headers.get('Fencing-Result'), 'unissued')
     const { scope } = (await elsewhere.json()) as { scope: string }

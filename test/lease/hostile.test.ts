@@ -88,7 +88,6 @@ const BODIES: readonly [what: string, body: string | Buffer, message: RegExp][] 
   ['a ttl that is endless', '{"scope":"/a","ttl":"Infinity"}', /ttl/],
   ['a wait that is too long', '{"scope":"/a","wait":"2h"}', /wait .*from 0s to 1h/],
   ['a wait in months or minutes', '{"scope":"/a","wait":"5M"}', /wait/],
-  ['a key twice', '{"scope":"/jobs/c","scope":"/jobs/d"}', /"scope" twice/],
   ['NUL bytes', Buffer.alloc(64), /JSON/],
 ]
 

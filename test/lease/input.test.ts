@@ -1,4 +1,4 @@
-/** Each input of a lease request or an admin request is honoured, or refused by name. */
+/** Each input of a lease request or an admin request is honoured, or named in the response. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { parseDuration } from '../../src/base/duration.ts'
@@ -75,42 +75,49 @@ test('a renewal changes the TTL durably, also through another replica', async (t
   await until(() => follower.events('lease_expired').length === 1)
 })
 
-test('the lease API refuses what it would otherwise ignore', async (t) => {
-  const { port } = await start(t)
-  const grant = await leased(port, { scope, holder: 'a', ttl: '1m' })
-  const { lease } = grant
-  const cases: [HttpResponse, RegExp][] = [
-    [await acquire(port, { scope }, { path: '/_fencing/leases?wait=1m' }), /query has "wait"/],
-    [await acquire(port, '{"scope":"/jobs/1","holder":"\\":","scope":"/jobs/2"}'), /"scope" twice/],
-    [await renew(port, '', { path: `/_fencing/leases/${lease}/renew?ttl=1h` }), /query has "ttl"/],
-    [await renew(port, lease, json({ TTL: '1h' })), /body has "TTL"/],
-    [await renew(port, lease, json({ holder: 'b' })), /^holder differs/],
-    [await release(port, lease, json({ scope: '/jobs/18' })), /^scope differs/],
+test('extra input that the releases accept has no effect, and the response names it', async (t) => {
+  const proxy = await start(t)
+  const { port, adminPort } = proxy
+  const { lease } = await leased(port, { scope, ttl: '1m' })
+  const latin1 = Buffer.from('{"scope":"/jobs/4","holder":"é"}', 'latin1')
+  const cases: [HttpResponse, number, string?][] = [
     [
-      await request(port, { path: `/_fencing/leases?scope=${scope}`, ...json({ holder: 'b' }) }),
-      /no body/,
+      await acquire(port, { scope: '/jobs/1' }, { path: '/_fencing/leases?api_key=1' }),
+      201,
+      'api_key',
     ],
+    [await acquire(port, '{"scope":"/jobs/1","holder":"\\":","scope":"/jobs/2"}'), 201, 'scope'],
+    [await acquire(port, '', { body: latin1 }), 201],
+    [await renew(port, lease, json({ scope, ttl: '1m', wait: '1s' })), 200, 'scope, wait'],
+    [await renew(port, lease, json([])), 200, '(body)'],
+    [await request(port, { path: `/_fencing/leases?scope=${scope}`, ...json({}) }), 200, '(body)'],
+    [await release(port, lease, json({ reason: 'done' })), 204, 'reason'],
+    [await request(adminPort, { path: '/scopes?_=1' }), 200, '_'],
+    [await request(adminPort, { path: '/scopes/jobs/17?a%0Ab' }), 200, 'a?b'],
+    [await request(adminPort, { path: '/history?events=1' }), 200, 'events'],
+    [await request(adminPort, { path: '/overview?from=1&to=2' }), 200, 'from, to'],
+    [await request(adminPort, { path: '/history?event=stale&event=takeover' }), 200, 'event=stale'],
+    [await requestSocket(proxy, '/release', { scope: '/jobs/1', by: 'a', why: 'b' }), 200, 'why'],
   ]
-  for (const [response, detail] of cases) assert.match(detailOf(response), detail)
-  assert.deepEqual(told(await renew(port, lease, json({ ...grant, holder: 'a' }))), grant)
-  assert.equal((await release(port, lease, json(grant))).status, 204)
+  for (const [{ status, headers, body }, expected, ignored] of cases)
+    assert.deepEqual([status, headers['fencing-ignored']], [expected, ignored], body)
+  assert.doesNotMatch((await request(adminPort, { path: '/history?event=stale' })).body, /jobs/)
+  const endpoints = proxy.events('input_ignored').map(({ endpoint }) => String(endpoint))
+  assert.deepEqual(
+    endpoints.filter((name) => name.endsWith('/renew')),
+    ['POST /_fencing/leases/:lease/renew'],
+  )
 })
 
-test('the admin API refuses what it would otherwise ignore or round', async (t) => {
+test('the admin API refuses what it would misread', async (t) => {
   const proxy = await start(t)
   await leased(proxy.port, { scope, ttl: '1m' })
   const by = 'root'
   const cases: [string, RegExp, object?][] = [
-    ['/scopes?prefx=/jobs', /"prefx"/],
-    ['/scopes/jobs/17?limit=1', /"limit"/],
-    ['/overview?scope=a', /"scope"/],
-    ['/history?event=stale', /stale_write/],
     ['/history?since=2016-12-31T23:59:60Z', /since must be a time/i],
-    ['/release', /"token"/, { scope, by, token: '7' }],
-    ['/release?dryRun=true', /"dryRun"/, { scope, by }],
+    ['/prune?dryRun=true', /"dryRun"/, { prefix: '/', unusedForMs: 1, by }],
     ['/raise', /quotes/, { scope, by, token: 1.1 }],
     ['/raise', /quotes/, { scope, by, token: 2 ** 53 }],
-    ['/reload', /"file"/, { file: 'other.yaml' }],
   ]
   for (const [path, detail, body] of cases)
     assert.match(refused(await requestSocket(proxy, path, body), 400).detail, detail)

@@ -35,12 +35,17 @@ export type Edit = (object: Manifest) => Manifest
 const MAX_ERRORS = 20
 const LARGE_LIST_BYTES = 100_000
 
-/** Calls `visit` for each object, also within Lists. Returns the errors, including those that it returns. */
+/**
+ * Calls `visit` for each object, also within Lists. Returns the errors, including those that it returns. An empty
+ * input is an error, unless the caller takes `warnings`.
+ */
 export function readObjects(
   inputs: readonly Input[],
   visit: (object: Manifest, place: Place) => string | undefined,
+  warnings?: string[],
 ): string[] {
   const errors: string[] = []
+  const aboutEmpty = warnings ?? errors
   let document = 0
   for (const input of inputs) {
     const first = document
@@ -60,7 +65,7 @@ export function readObjects(
     }
     const isAllEmpty = document === 0 && input === inputs.at(-1)
     if (isAllEmpty || (document === first && input.mayBeEmpty !== true)) {
-      errors.push(`${input.name}: is empty; if a command wrote it, check whether that failed`)
+      aboutEmpty.push(`${input.name}: is empty; if a command wrote it, check whether that failed`)
     }
   }
   return errors

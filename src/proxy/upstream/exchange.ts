@@ -76,8 +76,10 @@ export interface Exchange {
 
 /** A read in progress, as a stop sees it. */
 export interface OpenRead {
-  /** The response of a download has a length. That of a stream has none. */
-  readonly kind: 'unanswered' | 'stream' | 'download'
+  /** A download ends, and a stream does not. `unknown` has no response yet, or one that could be either. */
+  readonly kind: 'stream' | 'download' | 'unknown'
+  /** When the body last advanced by more than a heartbeat, by `performance.now()`. 0 if it has not. */
+  readonly progressAt: number
   stop(): void
 }
 

@@ -209,11 +209,11 @@ test('every -f is read: repeated, with commas, before the subcommand, or a direc
   assert.match('output' in both ? both.output : '', /^kind: ConfigMap\n---\nkind: Pod\n/)
 })
 
-test('empty input is a usage error, and an empty List is not', () => {
+test('empty input is an error for a check and a warning for inject, and an empty List is neither', () => {
   for (const run of [runInject, runInjectCheck]) {
     for (const text of ['', '\n', '---\n', '# nothing\n', 'null\n']) {
       const { code, messages } = run(text, { image: 'x' })
-      assert.equal(code, 2)
+      assert.equal(code, run === runInject ? 0 : 2)
       assert.match(messages.join(), /^standard input: is empty/)
     }
     for (const items of ['[]', 'null'])

@@ -12,6 +12,7 @@ import type { Exchange, Forwarder, ForwardSettings, OpenRead, Outgoing } from '.
 import { free } from '../free.ts'
 import { Pins, TOO_MANY_PINS, type PinningSettings } from './pins.ts'
 import { flushHead, hasTransferCoding, passHead, passInterim, passTrailers } from '../response.ts'
+import { readKindOf } from '../read-kind.ts'
 import { isShareable } from '../reuse.ts'
 import { explainTlsRejection } from '../unreachable.ts'
 import { BodyCollector, type BodyCollectorEvents, type Upload } from '../upload.ts'
@@ -61,6 +62,9 @@ export function createForwarder(
 /** The client of an overtaken write is disconnected if more bytes than this are buffered for it. */
 const OVERTAKEN_BUFFER = 1024 * 1024
 
+/** A download delivers this much in a few seconds. The heartbeats of a feed do not. */
+const PROGRESS_BYTES = 1024
+
 /** What an exchange is waiting for. Each has an inactivity timeout. */
 type Awaited = 'connection' | 'upstream' | 'client-body' | 'client-read'
 
@@ -84,7 +88,9 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
 
   /** The status of the response; 0 until its head has arrived. */
   #status = 0
-  #hasLength = false
+  #responseHead: ResponseHead | undefined
+  #bytesSinceProgress = 0
+  #progressAt = 0
   /** The rest of the response is read and discarded. */
   #discarding = false
   /** Whether the response allows another exchange on the connection. */
@@ -162,10 +168,14 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
   /** Undefined for a write. A POST on a route with `mode: pass` may be one, until it has a response. */
   asOpenRead(): OpenRead | undefined {
     const { isWrite, req } = this.#outgoing
-    if (isWrite) return undefined
-    const stop = () => this.stop()
-    if (this.#status !== 0) return { kind: this.#hasLength ? 'download' : 'stream', stop }
-    return READS.has(req.method ?? '') ? { kind: 'unanswered', stop } : undefined
+    const head = this.#responseHead
+    if (isWrite || (head === undefined && !READS.has(req.method ?? ''))) return undefined
+    return {
+      kind: head === undefined ? 'unknown' : readKindOf(head),
+      // A slow client can take many seconds to empty the socket's buffer.
+      progressAt: this.#awaited === 'client-read' ? performance.now() : this.#progressAt,
+      stop: () => this.stop(),
+    }
   }
 
   // Called by the BodyCollector.
@@ -380,7 +390,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     // The coding is not forwarded, so the client would misread the body.
     if (hasTransferCoding(head)) throw new Error('unknown transfer coding')
     this.#status = head.status
-    this.#hasLength = head.names.includes('content-length')
+    this.#responseHead = head
     const { req, res } = this.#outgoing
     if (this.#discarding || res.destroyed) return
     if (this.#stage !== 'sent' && this.#earlyChallenge === undefined) discardBody(req, res)
@@ -395,6 +405,11 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     for (const chunk of body) {
       const copy = Buffer.from(chunk)
       isTaken = res.write(copy, () => free(copy))
+      this.#bytesSinceProgress += chunk.length
+    }
+    if (this.#bytesSinceProgress >= PROGRESS_BYTES) {
+      this.#bytesSinceProgress = 0
+      this.#progressAt = this.#lastActivityAt
     }
     if (isComplete) res.end()
     if (isComplete || isTaken) return
@@ -407,6 +422,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents {
     res.once('drain', () => {
       if (this.#stage === 'over') return
       this.#await('upstream')
+      this.#progressAt = this.#lastActivityAt
       this.#connection?.resume()
     })
   }
