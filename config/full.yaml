@@ -127,10 +127,10 @@ fence:
   takeoverTimeout: 70s
 
   # How long newer owners wait after a write that the API may still be working on. Choose more than the
-  # longest time that the API needs for a write, including the time in its queue. Required if replicas
-  # share the store. If it is not set, they wait 5s, and after an unknown outcome, a 502, a 504 or a crash
-  # also until upstream.responseTimeout has passed since the request was sent.
-  # settle: 30s
+  # longest time that the API needs for a write, including the time in its queue. Replicas that share
+  # a store need a duration. With auto, the wait is 5s, and after an unknown outcome, a 502, a 504 or a crash
+  # also lasts until upstream.responseTimeout has passed since the request was sent.
+  settle: auto
 
   # After a response with one of these statuses, the API may still be working. [] for none.
   settleAfter: [202, 502, 504]

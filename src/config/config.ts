@@ -16,6 +16,7 @@ import {
   count,
   days,
   duration,
+  durationOrAuto,
   mapping,
   period,
   ONCE,
@@ -186,7 +187,7 @@ const SETTLE = 'must be given if replicas share the store: choose more than the 
 const SharedStore = z.object({ type: z.enum(['postgres', 'etcd']) })
 const LacksSettle = z.object({
   store: SharedStore,
-  fence: z.object({ settle: z.undefined().optional() }),
+  fence: z.object({ settle: z.literal('auto').optional() }),
 })
 const LacksAdvertise = z.object({
   store: SharedStore,
@@ -242,7 +243,7 @@ export const Settings = mapping({
   }).prefault({}),
   fence: mapping({
     takeoverTimeout: duration(0).optional(),
-    settle: duration(0).optional(),
+    settle: durationOrAuto().prefault('auto'),
     settleAfter: statuses.default([202, 502, 504]),
     maxWaiting: count(0).default(1024),
   }).prefault({}),
@@ -324,11 +325,10 @@ function defaultTakeoverTimeoutMs(settings: z.output<typeof Settings>): number {
   return Math.min(Math.max(30_000, waitMs + 5_000), MAX_DURATION_MS)
 }
 
-/** `fillIn` leaves `settle` unset, because no explicit value is equivalent to its default. */
 function settleOf({ settle, settleAfter }: z.output<typeof Settings>['fence']) {
   return {
-    settleMs: settle ?? DEFAULT_SETTLE_MS,
-    isSettleConfigured: settle !== undefined,
+    settleMs: settle === 'auto' ? DEFAULT_SETTLE_MS : settle,
+    isSettleConfigured: settle !== 'auto',
     settleAfter,
   }
 }

@@ -45,6 +45,16 @@ export function duration(atLeastMs: number) {
   return textValue(error, parse, formatDuration, 's')
 }
 
+/** A duration, or `auto` for one that the proxy derives. */
+export function durationOrAuto() {
+  return textValue<number | 'auto'>(
+    'must be a duration such as 500ms, 5s, 2m or 1h, from 0s to 596h',
+    (text) => (text.toLowerCase() === 'auto' ? 'auto' : parseDuration(text)),
+    (value) => (value === 'auto' ? value : formatDuration(value)),
+    's',
+  )
+}
+
 /** A duration that no timer has to hold. */
 export function period(atLeastMs: number) {
   const error = `must be a duration such as 12h or 30d, of at least ${formatDuration(atLeastMs)}`
