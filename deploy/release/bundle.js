@@ -48,6 +48,19 @@ const requireBuiltins = {
   },
 }
 
+/**
+ * Removes the debug output of the package `yaml`. With LOG_STREAM or LOG_TOKENS in the environment, it would print the
+ * configuration, passwords included, to stdout. It also looks one of them up for every token.
+ */
+const quietYaml = {
+  name: 'quiet-yaml',
+  setup({ onLoad }) {
+    onLoad({ filter: /\byaml.dist.*(composer|parser)\.js$/ }, async ({ path }) => ({
+      contents: (await readFile(path, 'utf8')).replace(/\w+\.env\.LOG_(STREAM|TOKENS)/g, 'false'),
+    }))
+  },
+}
+
 /** The compiler writes the client there, and its incremental build state. */
 const isKept = (name) => name === 'client' || name.endsWith('.tsbuildinfo')
 for (const name of await readdir(dist)) {
@@ -84,7 +97,7 @@ const program = await build({
   // One level below `dist`, as `src/base/paths.ts` expects.
   chunkNames: 'chunks/[name]-[hash]',
   external: ['better-sqlite3', 'pg-native'],
-  plugins: [wasmAsset, requireBuiltins],
+  plugins: [wasmAsset, requireBuiltins, quietYaml],
   banner: { js: REQUIRE },
 })
 const page = await build({
