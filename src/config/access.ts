@@ -44,7 +44,7 @@ export const maxToken = z.codec(
   z.custom<Token>(),
   {
     decode: (input, context) => {
-      const token = parseToken(input.toString())
+      const token = parseToken(input.toString().trim())
       if (token === undefined) context.issues.push({ code: 'custom', message: MAX_TOKEN, input })
       return token ?? z.NEVER
     },

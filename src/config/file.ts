@@ -1,14 +1,16 @@
 /** Reads the configuration file into plain values, and finds their positions for error messages. */
 import { resolve } from 'node:path'
-import { Composer, Lexer, LineCounter, Parser, isMap, isNode, isScalar, visit } from 'yaml'
-import type { CST, Document } from 'yaml'
+import { Composer, LineCounter, isMap, isNode, isScalar, visit } from 'yaml'
+import type { Document } from 'yaml'
 import { asError } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
 import { readPlainYaml } from './plain-yaml.ts'
 import { MAX_ROUTES } from './routes.ts'
+import { plainWhitespace } from './whitespace.ts'
 import { reportableErrors, yamlErrorOf } from './yaml-errors.ts'
+import { resolveAliases, syntaxOf } from './yaml-limits.ts'
 
 export interface FileOptions {
   /** The content of the file if the caller has already read it, or the error from that read. */
@@ -23,13 +25,6 @@ export interface SettingsFile {
   readonly settings: unknown
   from(path: readonly PropertyKey[]): string
 }
-
-/** These bound the parser's memory, its stack, and its quadratic search for duplicate keys. */
-const MAX_TOKENS = 1_000_000
-const MAX_DEPTH = 32
-const MAX_KEYS = 1000
-/** Without a limit, a few lines of aliases could expand to gigabytes. */
-const MAX_ALIASES = 20_000
 
 /** The lengths for the fast path. A shorter file gains nothing, and a longer one could exhaust the memory. */
 const FAST_PATH = { from: 8_000, to: 2_000_000 }
@@ -94,61 +89,20 @@ function parse(
     errors.push(errorAt(at(second.range[0]), SECOND_DOCUMENT))
   }
   if (errors.length > 0 && !isLenient) return { errors }
-  return { settings: valuesOf(document), from: (path) => locate(document, path, at) ?? name }
-}
-
-/** Converts CR line ends, and the no-break spaces that web pages put into indentation and around values. */
-export function plainWhitespace(text: string): string {
-  return text
-    .replace(/\r\n?/g, '\n')
-    .replace(/[ \u00a0]+/g, (spaces: string, start: number, all: string) => {
-      const [before = '\n', after = '\n'] = [all[start - 1], all[start + spaces.length]]
-      return '\n:-,'.includes(before) || '\n#'.includes(after) ? ' '.repeat(spaces.length) : spaces
-    })
+  return { settings: valuesOf(document, lines), from: (path) => locate(document, path, at) ?? name }
 }
 
 /** The documents that have content or errors. A leading or trailing `---` adds none. */
 function* documentsOf(text: string, lines: LineCounter): Generator<Document.Parsed, void> {
   const composer = new Composer({ merge: true, logLevel: 'error' })
-  for (const document of composer.compose(syntaxOf(text, lines))) {
+  for (const document of composer.compose(syntaxOf(text, lines), true, text.length)) {
     const { contents, errors } = document
     const isEmpty = contents === null || (isScalar(contents) && contents.value === null)
     if (!isEmpty || errors.length > 0) yield document
   }
 }
 
-/** Parses the syntax, and throws at the first token that exceeds a limit. */
-function* syntaxOf(text: string, lines: LineCounter): Generator<CST.Token> {
-  const parser = new Parser(lines.addNewLine)
-  const exceeded = (limit: string) =>
-    new Error(`line ${lines.lineStarts.length} exceeds the limit of ${limit}`)
-  lines.addNewLine(0)
-  let tokens = 0
-  for (const token of new Lexer().lex(text)) {
-    yield* parser.next(token)
-    if (++tokens > MAX_TOKENS) throw exceeded(`${MAX_TOKENS} YAML tokens in a file`)
-    if (parser.stack.length > MAX_DEPTH) throw exceeded(`${MAX_DEPTH} levels of nesting`)
-    if (keysIn(parser.stack.at(-1)) > MAX_KEYS) throw exceeded(`${MAX_KEYS} keys in a mapping`)
-    if (itemsIn(parser.stack.at(-1)) > MAX_ROUTES)
-      throw exceeded(`${MAX_ROUTES} routes or other items in a list`)
-  }
-  yield* parser.end()
-}
-
-function keysIn(token: CST.Token | undefined): number {
-  if (token?.type === 'block-map') return token.items.length
-  return token?.type === 'flow-collection' && token.start.source === '{' ? token.items.length : 0
-}
-
-function itemsIn(token: CST.Token | undefined): number {
-  if (token?.type !== 'block-seq' && token?.type !== 'flow-collection') return 0
-  // The last item may be only a comment or a comma.
-  const last = token.items.at(-1)
-  const isItem = last?.value !== undefined || last?.start.at(-1)?.type === 'seq-item-ind'
-  return token.items.length - (isItem ? 0 : 1)
-}
-
-function valuesOf(document: Document.Parsed): unknown {
+function valuesOf(document: Document.Parsed, lines: LineCounter): unknown {
   visit(document, {
     // A number that would lose digits stays text: the token 1.10 is not 1.1.
     Scalar(_key, node) {
@@ -157,7 +111,8 @@ function valuesOf(document: Document.Parsed): unknown {
       }
     },
   })
-  const values: unknown = document.toJS({ maxAliasCount: MAX_ALIASES })
+  resolveAliases(document, lines)
+  const values: unknown = document.toJS()
   return isMap(document.contents) ? withoutExtensions(values as object) : values
 }
 
@@ -194,6 +149,6 @@ function reasonOf(error: unknown): string {
     case 'EISDIR':
       return 'is a directory'
     default:
-      return `cannot be read: ${error instanceof Error ? error.message : String(error)}`
+      return `cannot be read: ${asError(error).message}`
   }
 }

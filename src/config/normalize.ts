@@ -53,19 +53,28 @@ function asMapping(schema: Schema, shape: Shape, value: unknown): unknown {
     const isOn = parseBoolean(String(value))
     if (isOn !== undefined) return isOn ? {} : undefined
   }
-  // As with the flags, a URL stands for the upstream, and a pattern for a route.
-  const [first] = Object.keys(shape)
-  return first === 'url' || first === 'path' ? { [first]: value } : value
+  // One value stands for a section's main key, as in `upstream: URL` or `log: debug`.
+  const [first = ''] = Object.keys(shape)
+  return ['url', 'path', 'level'].includes(first) ? { [first]: value } : value
 }
 
-/** Splits `a,b` or `[a, "b"]`. Only `[]` is an empty list, because an empty variable is probably an accident. */
 function asList(value: unknown): unknown[] | undefined {
   if (Array.isArray(value)) return value as unknown[]
   if (typeof value === 'number') return [value]
-  if (typeof value !== 'string') return undefined
-  const [, inBrackets] = /^\[(.*)\]$/s.exec(value.trim()) ?? []
+  return typeof value === 'string' ? splitList(value) : undefined
+}
+
+/**
+ * Splits `a,b`, `[a, "b"]` or one item a line. Only `[]` is an empty list, because an empty variable is probably an
+ * accident.
+ */
+export function splitList(text: string): string[] {
+  const [, inBrackets] = /^\[(.*)\]$/s.exec(text.trim()) ?? []
   if (inBrackets?.trim() === '') return []
-  const items = (inBrackets ?? value).trim().replace(/,$/, '').split(',')
+  const items = (inBrackets ?? text)
+    .trim()
+    .replace(/,$/, '')
+    .split(/[,\n]\s*/)
   return items.map((item) => item.trim().replace(/^(["'])(.*)\1$/, '$2'))
 }
 
@@ -76,5 +85,10 @@ function asNumber(text: string): number | undefined {
 
 /** Splits `/jobs/{job},/tasks/{task}`. Any other comma, as in `/a,b`, is part of its pattern. */
 export function splitPatterns(text: string): string[] {
-  return text.replace(/,\s*$/, '').split(/ ?,\s*(?=\/)/)
+  if (!text.trimStart().startsWith('/')) return splitList(text)
+  const patterns = text
+    .replace(/,\s*$/, '')
+    .trimStart()
+    .split(/[,\n]\s*(?=\/)/)
+  return patterns.map((pattern) => pattern.replace(/[ \t\r\n]+$/, ''))
 }

@@ -46,6 +46,9 @@ export interface PatternError {
   readonly error: string
 }
 
+/** Matching recurses once for each. */
+export const MAX_SEGMENTS = 1000
+
 /** Validation, routing and naming each parse every pattern, and do so again at a reload. */
 export const parsePath = memoize(20_000, readPattern)
 
@@ -55,6 +58,8 @@ function readPattern(pattern: string): PathPattern | PatternError {
   const texts = pattern.slice(1).split('/')
   const rest = texts.at(-1) === '**'
   if (rest) texts.pop()
+  if (texts.length > MAX_SEGMENTS)
+    return { error: `a path can have at most ${MAX_SEGMENTS} segments` }
 
   const segments: Segment[] = []
   const names = new Set<string>()

@@ -6,7 +6,7 @@ import { parseBoolean } from '../base/boolean.ts'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
 import { readSettingsFile, type FileOptions, type SettingsFile } from './file.ts'
 import { isMapping, keysOf, type Key, type Schema } from './shape.ts'
-import { normalize, splitPatterns } from './normalize.ts'
+import { normalize, splitList, splitPatterns } from './normalize.ts'
 import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 
 export interface Sources extends FileOptions {
@@ -179,12 +179,7 @@ function fromEnvironment(
     if (key !== undefined) {
       settings.push({ path: key.path, value: normalize(key.schema, text), from })
     } else if (name === SCOPE) {
-      const patterns = text
-        .trim()
-        .replace(/,$/, '')
-        .split(/[,\n]\s*/)
-        .map((pattern) => pattern.trim())
-      settings.push({ path: ['routes'], value: routesOf(patterns), from })
+      settings.push({ path: ['routes'], value: routesOf(splitList(text)), from })
     } else if (name === LEASES) {
       const isOn = parseBoolean(text)
       if (isOn === true) settings.push({ path: ['leases'], value: {}, from })

@@ -76,6 +76,8 @@ describe('a value means the same as its plain form', () => {
     'fence: { settleAfter: 202, maxWaiting: 1e3 }':
       'fence: { settleAfter: [202], maxWaiting: 1000 }',
     'history: { keep: 48h, maxSize: 1.5G }': 'history: { keep: 2d, maxSize: 1500MB }',
+    'log: debug': 'log: { level: debug }',
+    'trustedProxies: "10.0.0.1\\r\\n10.0.0.2\\n"': 'trustedProxies: [10.0.0.1, 10.0.0.2]',
     'log: { level: WARNING }': 'log: { level: warn }',
     'token: { max: 1.10 }': "token: { max: '1.10' }",
     'token: { max: 1234567890123456789 }': "token: { max: '1234567890123456789' }",
@@ -108,6 +110,14 @@ test('--scope splits a list of patterns, and keeps a comma inside a segment', ()
   )
 })
 
+test('the flag and the variable take the same lists of patterns', () => {
+  const expected = configOf(`${UPSTREAM}routes: [/a, /b]`)
+  for (const list of ['/a\r\n/b\r\n', ' /a  , /b ', '["/a", "/b"]', "'/a','/b'"]) {
+    assert.deepEqual(configOf(UPSTREAM, { flags: { scope: [list] } }), expected)
+    assert.deepEqual(configOf(UPSTREAM, { env: { FENCING_PROXY_SCOPE: list } }), expected)
+  }
+})
+
 test('durations and sizes have the right value', () => {
   const durations = ['1m30s', '1.1s', '1h 5min', '2 Seconds', 'PT1M0.5S', '1d']
   assert.deepEqual(
@@ -130,6 +140,11 @@ test('a file past a limit is refused, and the limit is named', () => {
   assert.match(errorsOf('['.repeat(100_000)), /32 levels/)
   assert.match(errorsOf('a: 1\n'.repeat(2000)), /line 100\d .* 1000 keys/)
   assert.match(errorsOf(`- [${'1,'.repeat(1000)}]\n`.repeat(1000)), /YAML tokens/)
+  assert.match(errorsOf(`${UPSTREAM}routes: ${'/a'.repeat(1001)}`), /at most 1000 segments/)
+  assert.match(errorsOf(']'.repeat(3_000_000)), /:1:1\)/)
+  assert.match(errorsOf('log: &a { <<: *a }'), /alias \*a in line 1 must come after/)
+  const wide = `x-a: &a [${'1,'.repeat(2000)}]\nx-b: [${'*a,'.repeat(2000)}]`
+  assert.match(errorsOf(wide), /alias \*a in line 2 exceeds the limit of 1000000 values/)
   const merges = Array.from(
     { length: 60 },
     (_, i) => `x-${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`,

@@ -3,20 +3,13 @@
  * because many published descriptions break the specification in parts that do not affect routing.
  */
 import { METHODS as HTTP_METHODS } from 'node:http'
-import { unescape } from 'node:querystring'
 import { READS } from '../../config/config.ts'
+import { isMapping } from '../../config/shape.ts'
+import { baseOf, describedBases } from './bases.ts'
+import { MAX_PARAMETERS } from './limits.ts'
 import { segmentsOf, type Operation, type Parameter } from './operation.ts'
 import { References } from './references.ts'
-import {
-  child,
-  entriesOf,
-  errorAt,
-  isMapping,
-  itemsOf,
-  readSource,
-  textOf,
-  type Node,
-} from './source.ts'
+import { child, entriesOf, errorAt, itemsOf, readSource, textOf, type Node } from './source.ts'
 
 export interface Description {
   readonly title: string
@@ -28,10 +21,6 @@ const METHODS = ['get', 'head', 'options', 'trace', 'put', 'post', 'patch', 'del
 const OTHER_KEYS = ['$ref', 'summary', 'description', 'servers', 'parameters']
 const LOCATIONS = ['path', 'query', 'querystring', 'header', 'cookie', 'body', 'formData']
 const TYPES = ['integer', 'string', 'number', 'boolean', 'array', 'object']
-/** Server variables multiply. */
-const MAX_BASES = 32
-
-type Bases = Operation['bases']
 
 /**
  * `basePath` replaces the base paths of the description.
@@ -42,10 +31,11 @@ export async function readDescription(file: string, basePath?: string): Promise<
   const root = { source, keys: [], value: source.value }
   checkVersion(root)
   const references = new References()
-  const basesOf = (...servers: (Node | undefined)[]): Bases =>
+  const basesOf = (...servers: (Node | undefined)[]) =>
     basePath === undefined ? describedBases(root, servers) : [baseOf(basePath)]
 
   const operations: Operation[] = []
+  let parameterCount = 0
   for (const [path, node] of await pathsOf(root, references)) {
     if (!path.startsWith('/')) throw errorAt(node, 'a path must begin with /')
     const item = new Map([...entriesOf(await references.follow(node)), ...entriesOf(node)])
@@ -55,6 +45,12 @@ export async function readDescription(file: string, basePath?: string): Promise<
       // The operation's own parameters override those of its path, so they come first.
       const lists = [child(operation, 'parameters'), item.get('parameters')]
       const nodes = await parameterNodes(lists, references)
+      parameterCount += nodes.length
+      if (parameterCount > MAX_PARAMETERS)
+        throw errorAt(
+          operation,
+          `exceeds the limit of ${MAX_PARAMETERS} parameters in a description`,
+        )
       const parameters: Parameter[] = []
       for (const one of nodes) parameters.push(await parameterOf(one, references))
       const segments = segmentsOf(path, parameters)
@@ -196,48 +192,6 @@ async function takesList(
     if (hasType(await schemaOf(child(one, 'schema'), references), 'array')) return true
   }
   return false
-}
-
-/** The first of `overrides` that lists a server replaces the servers of the description. */
-function describedBases(root: Node, overrides: readonly (Node | undefined)[]): Bases {
-  const servers = [...overrides, child(root, 'servers')]
-    .map((node) => (node === undefined ? [] : itemsOf(node)))
-    .find((items) => items.length > 0)
-  const basePath = child(root, 'basePath')
-  const paths = servers?.flatMap(pathsOfServer) ?? [
-    basePath.value === undefined ? '' : textOf(basePath),
-  ]
-  return [...new Map(paths.map(baseOf).map((base) => [base.join('/'), base])).values()]
-}
-
-/** A scheme and a host, or a variable or host name that stands for them. */
-const ORIGIN = /^(?:[^/]*\/\/|\{|[\w-]+(?:\.[a-z]|:\d|(?:\.\d+){3}))[^/]*/i
-
-/** One path for each combination of the variables' values, the defaults first. */
-function pathsOfServer(server: Node): string[] {
-  const url = child(server, 'url')
-  let urls = [textOf(url).trim()]
-  for (const [name, variable] of entriesOf(child(server, 'variables'))) {
-    const values = [child(variable, 'default'), ...itemsOf(child(variable, 'enum'))]
-      .filter(({ value }) => value !== undefined)
-      .map(textOf)
-    if (values.length === 0) continue
-    const filled = urls.flatMap((one) => values.map((value) => one.split(`{${name}}`).join(value)))
-    urls = [...new Map(filled.map((one) => [one.replace(ORIGIN, ''), one])).values()]
-    if (urls.length > MAX_BASES)
-      throw errorAt(url, `has more than ${MAX_BASES} base paths; choose one with --base-path`)
-  }
-  const paths = urls.map((one) => one.replace(ORIGIN, ''))
-  if (paths.some((path) => /[{}]/.test(path)))
-    throw errorAt(url, 'has a variable without a default; add one, or use --base-path')
-  return paths
-}
-
-function baseOf(path: string): string[] {
-  const segments = path.replace(/[?#].*/s, '').split('/')
-  return segments
-    .filter((text) => !/^\.{0,2}$/.test(text))
-    .map((text) => unescape(text).normalize('NFC'))
 }
 
 function optionalText(node: Node, key: string): string | undefined {

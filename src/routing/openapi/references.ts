@@ -6,7 +6,8 @@ import { statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
 import { unescape } from 'node:querystring'
 import { $RefParser, type $Refs } from '@apidevtools/json-schema-ref-parser'
-import { child, errorAt, isMapping, readSource, textOf, type Node, type Source } from './source.ts'
+import { isMapping } from '../../config/shape.ts'
+import { child, errorAt, readSource, textOf, type Node, type Source } from './source.ts'
 
 /** The library opens nothing itself. */
 const OFFLINE = { resolve: { external: false, file: false, http: false } } as const

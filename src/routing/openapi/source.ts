@@ -11,10 +11,15 @@ import {
 } from 'js-yaml'
 import { asError } from '../../base/errors.ts'
 import { readTextFile } from '../../base/text-file.ts'
-import { plainWhitespace } from '../../config/file.ts'
+import { isMapping } from '../../config/shape.ts'
+import { plainWhitespace } from '../../config/whitespace.ts'
+import { countTokens, MAX_BYTES, MAX_DEPTH, MAX_TOKENS } from './limits.ts'
 
-const MAX_BYTES = 64_000_000
-const YAML = { schema: CORE_SCHEMA.withTags(mergeTag), maxDepth: 200, maxTotalMergeKeys: 1_000_000 }
+const YAML = {
+  schema: CORE_SCHEMA.withTags(mergeTag),
+  maxDepth: MAX_DEPTH,
+  maxTotalMergeKeys: 1_000_000,
+}
 
 /** The message names the place. It may quote the description, so sanitize it for a terminal. */
 export class DescriptionError extends Error {}
@@ -39,9 +44,16 @@ export function readSource(name: string): Source {
   } catch (error) {
     throw new DescriptionError(`${name} cannot be read: ${asError(error).message}`)
   }
+  const tokens = countTokens(text)
+  const tooLarge = `${name}: has more than the limit of ${MAX_TOKENS.yaml} tokens in YAML, or ${MAX_TOKENS.json} in JSON; remove its examples and schemas`
+  if (tokens > MAX_TOKENS.json) throw new DescriptionError(tooLarge)
   try {
     return { name, text, value: JSON.parse(text) }
-  } catch {
+  } catch (error) {
+    if (tokens > MAX_TOKENS.yaml) {
+      const invalid = `${name}: not valid JSON: ${asError(error).message}`
+      throw new DescriptionError(/^\s*\{/.test(text) ? invalid : tooLarge)
+    }
     // The YAML parser also finds the place of an error in JSON.
     return parseYaml(name, plainWhitespace(text))
   }
@@ -62,10 +74,6 @@ function parseYaml(name: string, text: string): Source {
       `${name}: has ${documents.length} YAML documents; keep only the description`,
     )
   return { name, text, value: documents[0] }
-}
-
-export function isMapping(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 /** The node below `node`. Its value is undefined if it is absent or null. */
@@ -97,19 +105,21 @@ export function textOf(node: Node): string {
 }
 
 export function errorAt({ source, keys }: Node, message: string): DescriptionError {
-  const lines = source.text.slice(0, offsetOf(source.text, keys)).split(/\r\n?|\n/)
-  const place = `${source.name}:${lines.length}:${(lines.at(-1) ?? '').length + 1}`
+  const offset = offsetOf(source.text, keys)
+  const lines = source.text.slice(0, offset ?? 0).split(/\r\n?|\n/)
+  const position = `:${lines.length}:${(lines.at(-1) ?? '').length + 1}`
+  const place = source.name + (offset === undefined ? '' : position)
   return new DescriptionError([place, keys.join('.'), message].filter(Boolean).join(': '))
 }
 
-/** Where the entry at `keys` begins, or its nearest ancestor. */
-function offsetOf(text: string, keys: readonly string[]): number {
+/** Where the entry at `keys` begins, or its nearest ancestor. Undefined in JSON that is past the limits for YAML. */
+function offsetOf(text: string, keys: readonly string[]): number | undefined {
+  if (countTokens(text) > MAX_TOKENS.yaml) return undefined
   let events: Event[]
   try {
     events = parseEvents(text, YAML)
   } catch {
-    // JSON can exceed the limits of the YAML parser. The keys still name the place.
-    return 0
+    return undefined
   }
   let at = 1
   let offset = 0
