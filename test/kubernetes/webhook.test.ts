@@ -280,6 +280,21 @@ describe('/mutate', () => {
     }
   })
 
+  test('every injector refuses a risk in a Pod that the first release did not admit', async (t) => {
+    const lenient = await startOne(t, { injector: { ...INJECTOR, strict: false } })
+    const metadata = { name: 'web-1', ownerReferences: [{ kind: 'StatefulSet', name: 'web' }] }
+    const refusalOf = async (annotations: Record<string, string>, ports: object[] = APP.ports) => {
+      const pod = podOf({ metadata, annotations, containers: [{ ...APP, ports }] })
+      return responseOf(await lenient.ask('/mutate', reviewOf(pod))).status?.message ?? ''
+    }
+    const twoPorts = [...APP.ports, { name: 'metrics', containerPort: 9090 }]
+    assert.match(await refusalOf({ 'port-variable': 'PORT' }), /not the first replica/)
+    assert.match(await refusalOf({ leases: 'true' }), /not the first replica/)
+    assert.match(await refusalOf({}, twoPorts), /not the first replica/)
+    assert.equal(await refusalOf({ 'app-port': 'http' }, twoPorts), '')
+    assert.equal(await refusalOf({ legacy: 'bare-tokens', settle: '5s' }), '')
+  })
+
   test('a mirror Pod is allowed with a warning', async (t) => {
     const webhook = await startOne(t)
     const annotations = { ...podOf().metadata?.annotations, 'kubernetes.io/config.mirror': 'x' }

@@ -21,7 +21,7 @@ export interface Host {
 
 const afterHelp = (image: string) => `
 Examples:
-  fencing-proxy inject -f deployment.yaml --image registry.example.com/${image} | kubectl apply -f -
+  fencing-proxy inject -f deployment.yaml --image registry.example.com/${image} --strict | kubectl apply -f -
   ${CHECK_COMMAND}
 Exit codes: 0 done (check: no way around the fence found), 1 refused (check: a way around found), 2 usage.`
 

@@ -2,9 +2,9 @@
 import * as z from 'zod'
 import { parseBoolean } from '../../base/boolean.ts'
 import { formatDuration, parseDuration } from '../../base/duration.ts'
-import { loadConfig } from '../../config/config.ts'
-import { formatConfigError } from '../../config/errors.ts'
-import type { Sources } from '../../config/sources.ts'
+import { formatPath } from '../../config/errors.ts'
+import { normalize, splitList } from '../../config/normalize.ts'
+import { routes } from '../../config/routes.ts'
 import { parseQuantity } from '../model/quantity.ts'
 
 const valid = (values: string) => ({ error: `valid: ${values}` })
@@ -18,10 +18,7 @@ export function choice<const T extends readonly string[]>(...values: T) {
     .pipe(z.enum(values, message))
 }
 
-/** Items are separated by commas or line breaks. */
-const list = z
-  .string()
-  .transform((text) => text.split(/[,\n]/).flatMap((item) => item.trim() || []))
+const list = z.string().transform((text) => splitList(text).filter((item) => item !== ''))
 
 /** Rewrites `1m30s` as `90s`, because a Pod may name the image of a release that reads only that. */
 export const duration = z.string().transform((text, context) => {
@@ -107,29 +104,22 @@ export const socketPath = z
   .max(100, valid('a path of at most 100 characters'))
   .regex(/^(\/(?!\.{1,2}(\/|$))[\w.@+-]+){2,}$/, SOCKET)
 
-/** Refuses here whatever the sidecar would refuse when it starts. */
-function loadable(what: string, sourcesOf: (items: string[]) => Pick<Sources, 'env' | 'flags'>) {
-  // Loading is slow, and the next Pod often has the same value.
-  let lastValid: string | undefined
-  return list.superRefine((items, context) => {
-    if (items.join() === lastValid) return
-    const { env, flags } = sourcesOf(items)
-    const loaded = loadConfig({
-      env,
-      flags: { upstream: 'http://app', scope: ['/{all}'], ...flags },
-    })
-    if (loaded.ok) lastValid = items.join()
-    else context.addIssue(`valid: ${what}; ${loaded.errors.map(formatConfigError).join('; ')}`)
-  })
-}
-
-export const scopes = loadable(
-  'path patterns such as /jobs/{job:int}/**, separated by commas',
-  (scope) => ({ env: {}, flags: { scope } }),
-)
-
-/** The value of one of the proxy's environment variables. */
-export const setting = (name: string, what: string) =>
-  loadable(what, (items) => ({ env: { [name]: items.join() }, flags: {} })).transform((items) =>
-    items.join(),
+export const scopes = list.superRefine((patterns, context) => {
+  const { error } = routes.safeParse(patterns.map((path) => ({ path })))
+  if (error === undefined) return
+  const reasons = error.issues.map(
+    ({ path, message }) => `${formatPath(['routes', ...path])}: ${message}`,
   )
+  context.addIssue(
+    `valid: path patterns such as /jobs/{job:int}/**, separated by commas; ${reasons.join('; ')}`,
+  )
+})
+
+/** The value of one of the sidecar's variables. Refuses what the sidecar would refuse when it starts. */
+export const setting = (schema: z.ZodType) =>
+  list.transform((items, context) => {
+    const text = items.length === 0 ? '[]' : items.join()
+    const [issue] = schema.safeParse(normalize(schema, text)).error?.issues ?? []
+    if (issue !== undefined) context.addIssue(issue.message)
+    return text
+  })

@@ -1,15 +1,15 @@
 /** Plans a Pod's fence, or says why the Pod is refused. Pure. */
 import { findAppPort, type AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
+import { suitsFirstRelease } from './first-release.ts'
 import { findForeign, keepMirror } from './images.ts'
 import { warnOfDapr } from './mesh.ts'
 import { planMove, type Move } from './move.ts'
 import { findContainer, type Container, type Pod, type Volume } from '../model/pod.ts'
-import { readFence, takesOverName } from './pod-fence.ts'
-import { findBypassPorts } from './protocol.ts'
 import { fitResources, warnOfResources } from './resources.ts'
-import { CHECK_COMMAND, LOWEST_PORT, type Injector, type PodSettings } from './settings.ts'
+import { LOWEST_PORT, type Injector, type PodSettings } from './settings.ts'
 import { OWN_PORT_NAME, REDIRECT, SIDECAR, redirectContainer, sidecar } from './sidecar.ts'
+import { listSteerings, steeringWarning } from './steering-messages.ts'
 import { chooseUpstream, type Upstream } from './upstream.ts'
 import { chooseConfig, chooseKeys, chooseStore } from './volumes.ts'
 
@@ -80,7 +80,8 @@ export function planFence(
   const redirect = planRedirect(pod, wanted, injector, app, image)
   if (isDenied(redirect)) return redirect
   const risks = [app.risk, findSecondReplica(pod, wanted), store.risk].flatMap((one) => one ?? [])
-  if (injector.strict === true && risks[0] !== undefined) return risks[0]
+  const isStrict = injector.strict === true || !suitsFirstRelease(pod, wanted, injector.prefix)
+  if (isStrict && risks[0] !== undefined) return risks[0]
 
   const ours = sidecar({
     wanted,
@@ -236,64 +237,4 @@ function planRedirect(
   const tool = redirectImage === undefined ? 'nft' : 'iptables'
   const chosen = chooseImage(pod, REDIRECT, redirectImage ?? image, injector)
   return { container: redirectContainer(chosen, tool, port.containerPort, proxyPort) }
-}
-
-function listSteerings(
-  pod: Pod,
-  wanted: PodSettings,
-  app: AppPort,
-  prefix: string,
-): string | undefined {
-  const former = readFence(pod)
-  // `inject -f` has made this Pod, and what routes to it.
-  const isInjected = former !== undefined && takesOverName(former)
-  if (wanted.isSteered || isInjected) return undefined
-  const number = String(app.port.containerPort)
-  const variable = app.container.env?.find(({ value }) => value === number)?.name ?? 'PORT'
-  return `add ${prefix}/port-variable: "${variable}" if this variable tells the app its port; or app-moved-to or app-socket, if you let the app listen elsewhere yourself; or steering: "redirect", if Pods may have NET_ADMIN here; or steering: "named-port", and correct what this then finds: ${CHECK_COMMAND}`
-}
-
-/** A redirected TCP probe finds the sidecar, which accepts connections whatever the app does. */
-function probeWarning({ container, port, originalName }: AppPort): string {
-  const probes = ['startupProbe', 'readinessProbe', 'livenessProbe'] as const
-  const blind = probes.filter((probe) => {
-    const tested = container[probe]?.tcpSocket?.port
-    return tested !== undefined && [port.containerPort, port.name, originalName].includes(tested)
-  })
-  if (blind.length === 0) return ''
-  return `${blind.join(' and ')} of ${container.name} would succeed without the app, since tcpSocket is redirected, too: use httpGet`
-}
-
-/** Says what is fenced, and what remains to be done. */
-function steeringWarning(
-  pod: Pod,
-  wanted: PodSettings,
-  app: AppPort,
-  move: Move,
-  redirectsInside: boolean,
-): string[] {
-  const { port, originalName, container } = app
-  const number = port.containerPort
-  // The kubelet gives the folder to the fsGroup, and so every socket in it.
-  const mode = typeof pod.spec.securityContext?.fsGroup === 'number' ? '0660' : '0666'
-  const remaining = {
-    'named-port': `port ${number} stays open on the Pod's own address: close it with a NetworkPolicy`,
-    redirect: redirectsInside
-      ? 'connections from inside the Pod pass the fence, too, unless they come from user 65532'
-      : 'connections from inside the Pod are not redirected, because the injector has --redirect-image',
-    'same-port':
-      wanted['app-socket'] === undefined
-        ? `the app listens on ${move.port} instead, which stays open unless a NetworkPolicy allows only ${number}, or the app listens on 127.0.0.1`
-        : `the app must give its socket the mode ${mode}, or the sidecar cannot open it`,
-    none: `no traffic reaches the fence yet: use targetPort ${OWN_PORT_NAME} in the Service`,
-  }
-  const bypassPorts = findBypassPorts(app).map(({ name }) => name ?? '')
-  return [
-    `port ${originalName || number} of ${container.name} is fenced`,
-    remaining[wanted.steering],
-    wanted.steering === 'redirect' ? probeWarning(app) : '',
-    bypassPorts.length === 0
-      ? ''
-      : `not fenced: ${bypassPorts.join(', ')}; close it if it serves the same API`,
-  ]
 }

@@ -1,7 +1,9 @@
 /** The settings: a Pod's, from its annotations, and the injector's, from its flags. */
 import * as z from 'zod'
 import { parseBoolean } from '../../base/boolean.ts'
+import { cors, maxToken } from '../../config/access.ts'
 import { nearest } from '../../config/errors.ts'
+import { legacy } from '../../config/legacy.ts'
 import type { Texts } from '../model/pod.ts'
 import { parseQuantity } from '../model/quantity.ts'
 import {
@@ -30,7 +32,7 @@ export interface Injector {
   readonly replacesMirrors?: boolean | undefined
   /** An image with iptables and a shell, for `steering: redirect`. Default: nft in the sidecar's image. */
   readonly redirectImage?: string | undefined
-  /** Whether Pods with a risk are refused. Otherwise they get a warning, as the first release admitted them. */
+  /** Whether to refuse the risky Pods that the first release admitted. Otherwise they get a warning. */
   readonly strict?: boolean | undefined
   /** The prefix of annotations and labels, without the slash. */
   readonly prefix: string
@@ -106,12 +108,9 @@ const Annotations = z
     image: image.optional(),
     leases: choice('true', 'false').optional(),
     settle: duration.optional(),
-    'token-max': setting('FENCING_PROXY_TOKEN_MAX', 'a token').optional(),
-    'cors-origins': setting(
-      'FENCING_PROXY_CORS_ORIGINS',
-      'origins, separated by commas',
-    ).optional(),
-    legacy: setting('FENCING_PROXY_LEGACY', 'behaviours, separated by commas').optional(),
+    'token-max': setting(maxToken).optional(),
+    'cors-origins': setting(cors.shape.origins).optional(),
+    legacy: setting(legacy).optional(),
     'log-level': choice('trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent').optional(),
     'shutdown-grace-seconds': seconds.pipe(number(1, 3600)).optional(),
   })

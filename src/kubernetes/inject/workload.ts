@@ -18,6 +18,15 @@ export type Manifest = z.output<typeof ManifestSchema>
 export function readManifest(
   value: unknown,
 ): { readonly object: Manifest } | { readonly error: string } {
+  if (!isMapping(value)) {
+    return {
+      error:
+        'not a Kubernetes object: expected a mapping with a kind, as kubectl prints with -o yaml or -o json',
+    }
+  }
+  if (value.kind === 'Status' && value.status === 'Failure') {
+    return { error: `the API server reported a failure: ${JSON.stringify(value.message ?? '')}` }
+  }
   if (fits(ManifestSchema, value)) return { object: value }
   return { error: `not a Kubernetes object: ${errorIn(ManifestSchema, value)}` }
 }

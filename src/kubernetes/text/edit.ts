@@ -3,6 +3,7 @@
  * quotes, indentation and the spelling of numbers. Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { load } from 'js-yaml'
 import { isMap, isScalar, isSeq, type ParsedNode, type YAMLMap, type YAMLSeq } from 'yaml'
 import { isList, isMapping, type Mapping } from '../model/values.ts'
 import { UnreadableError } from './limits.ts'
@@ -26,7 +27,9 @@ export function editYaml(original: Syntax, value: unknown): string {
   try {
     for (let round = 0; round < ROUNDS && syntax.root !== null; round++) {
       const { text, root } = syntax
-      syntax = parseYaml(applySplices(text, change(text, root, present, wanted)), Infinity)
+      const edited = applySplices(text, change(text, root, present, wanted))
+      if (plainlyMeans(edited, wanted)) return edited
+      syntax = parseYaml(edited, Infinity)
       present = valueOf(syntax, 'as-typed')
       if (isDeepStrictEqual(present, wanted)) return syntax.text
     }
@@ -34,6 +37,15 @@ export function editYaml(original: Syntax, value: unknown): string {
     if (!(error instanceof UnreadableError)) throw error
   }
   return blockAt(wanted, columnOf(original.text, original.root?.range[0] ?? 0))
+}
+
+/** A quick check for the usual case. It fails where js-yaml and kubectl differ, as with `yes` or merge keys. */
+function plainlyMeans(text: string, value: unknown): boolean {
+  try {
+    return isDeepStrictEqual(load(text), value)
+  } catch {
+    return false
+  }
 }
 
 /** Returns `value`, with each number as it is in `typed`, unless it has changed. */

@@ -110,7 +110,10 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
     }
     if (isScalar(node)) return scalarOf(node, numbers)
     if (isSeq(node)) return node.items.map((item) => convert(item, depth + 1))
-    return Object.fromEntries(node.items.flatMap((pair) => entriesOf(pair, depth + 1)))
+    const entries: [string, unknown][] = []
+    for (const pair of node.items)
+      for (const entry of entriesOf(pair, depth + 1)) entries.push(entry)
+    return Object.fromEntries(entries)
   }
 
   /** As in kubectl, a merge overrides the keys above it, and its first mapping overrides the others. */
@@ -120,7 +123,8 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
   ): [string, unknown][] {
     const [name, member] = [convert(key, depth), convert(value, depth)]
     if (!isScalar(key)) return [[String(name), member]]
-    if (key.source !== '<<' || key.type !== 'PLAIN') return [[keyOf(key), member]]
+    if (key.source !== '<<' || key.type !== 'PLAIN')
+      return [[typeof name === 'string' ? name : keyOf(key), member]]
     return (isList(member) ? member.toReversed() : [member]).flatMap((merged) => {
       if (!isMapping(merged))
         throw fail('not valid YAML: << needs a mapping, or a list of them', key)

@@ -1,0 +1,27 @@
+/** Recognises the Pods that release 05c7c57 admitted. Only these may have a risk without being refused. Pure. */
+import { isTcp, type Pod } from '../model/pod.ts'
+import { WRITTEN, type PodSettings } from './settings.ts'
+import { findSidecar } from './sidecar.ts'
+
+const KEYS = new Set([
+  ...['inject', 'app-port', 'container', 'steering', 'proxy-port', 'admin-port', 'config', 'scope'],
+  ...['store', 'store-volume', 'store-claim', 'allow-ephemeral-store', 'native-sidecar', 'image'],
+  ...['cpu-request', 'cpu-limit', 'memory-request', 'memory-limit', 'log-level'],
+  ...['shutdown-grace-seconds', ...WRITTEN],
+  // These came later, but an upgraded Pod needs them to behave as before.
+  ...['legacy', 'settle'],
+])
+
+export function suitsFirstRelease(pod: Pod, wanted: PodSettings, prefix: string): boolean {
+  const hasLaterKey = Object.keys(pod.metadata?.annotations ?? {}).some(
+    (key) => key.startsWith(`${prefix}/`) && !KEYS.has(key.slice(prefix.length + 1)),
+  )
+  if (hasLaterKey) return false
+  // Other webhooks may add ports after the injection.
+  if (wanted['app-port'] !== undefined || findSidecar(pod) !== undefined) return true
+  const namedPorts = pod.spec.containers
+    .filter(({ name }) => name === (wanted.container ?? name))
+    .flatMap(({ ports }) => ports ?? [])
+    .filter((port) => isTcp(port) && Boolean(port.name))
+  return namedPorts.length === 1
+}

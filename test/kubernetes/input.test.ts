@@ -1,0 +1,22 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { inject, podOf } from './inject/samples.ts'
+import { runInjectCheck } from './texts.ts'
+
+const FLAGS = { image: 'example/fencing-proxy:2' }
+
+test('output of kubectl or the API server that has no objects is an error', () => {
+  for (const [text, message] of [
+    ['{"kind": "Status", "status": "Failure", "message": "forbidden"}', /failure: "forbidden"/],
+    ['NAME  READY\nweb   1/1\n', /-o yaml or -o json/],
+  ] as const) {
+    const { code, messages } = runInjectCheck(text, FLAGS)
+    assert.equal(code, 2)
+    assert.match(messages.join(), message)
+  }
+})
+
+test('a list in an annotation may have brackets and quotes', () => {
+  const specOf = (scope: string) => inject(podOf({ annotations: { scope } })).pod.spec
+  assert.deepEqual(specOf('["/a/{a}", "/b/{b}"]'), specOf('/a/{a},/b/{b}'))
+})
