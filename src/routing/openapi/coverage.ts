@@ -48,13 +48,10 @@ export function coverageOf(
       if (route === undefined && READS.has(method)) return []
       const detail = ambiguityOf(segments, method, routes, route)
       if (detail !== undefined) return { method, path, result: 'refused', detail }
-      return {
-        method,
-        path,
-        ...(route === undefined
-          ? UNMATCHED[unmatchedWrites]
-          : outcomeOn(route, operation, segments)),
-      }
+      if (route === undefined) return { method, path, ...UNMATCHED[unmatchedWrites] }
+      const outcome = outcomeOn(route, operation, segments)
+      const finding = outcome.finding ?? collectionFinding(segments, method, routes, outcome)
+      return { method, path, ...outcome, finding }
     })
   })
 }
@@ -80,6 +77,25 @@ function ambiguityOf(
     .flatMap(({ characters }) => characters)
     .filter((one) => route?.allow.has(one) !== true)
   return refused.length === 0 ? undefined : disputed(refused).detail
+}
+
+/** A POST or DELETE on a collection writes its members, as S3's DeleteObjects does. So it needs their scopes. */
+function collectionFinding(
+  segments: readonly PathSegment[],
+  method: string,
+  { index }: Routes,
+  { scope, declare }: Outcome,
+): string | undefined {
+  if (method !== 'POST' && method !== 'DELETE') return undefined
+  // A scope from the query or a header may be that of a member.
+  if (scope === undefined || declare !== undefined || /\{(?:query|header)\./.test(scope))
+    return undefined
+  const members = index
+    .matching([...samplePath(segments), ANYTHING])
+    .find((route) => coversMethod(route, undefined))
+  if (!members?.scope.some((part) => part.kind === 'name' && part.name.index === segments.length))
+    return undefined
+  return `It can write the resources of ${members.label} without their scopes, so a stale owner can pass. Declare those scopes on its route, or use one scope for the whole collection.`
 }
 
 const RESULTS = { enforce: 'fenced', observe: 'observed', pass: 'unfenced' } as const

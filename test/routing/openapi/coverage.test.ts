@@ -26,6 +26,13 @@ const CASES: [call: string, route: object, expected: RegExp][] = [
   ['PUT /v1/{name=shelves/*/books/*}:move', { path: '/v1/shelves/{shelf}/**' }, /^fenced$/],
   ['POST /{db}/_bulk_docs', { path: '/jobs/{doc}/**' }, /^fenced FINDING "_bulk_docs".*\nunfenced/],
   ['PUT /{kind}', [{ path: '/jobs' }, { path: '/tasks' }, { path: '/other' }], /^fenced\nfenced$/],
+  ['POST /{Bucket}#delete', [{ path: '/{b}/{key**}' }, { path: '/{b}' }], /^fenced FINDING It can write the resources of \/{b}\/{key/],
+  ['POST /b?delete', [{ path: '/b/{folder}/**' }, { path: '/b/**' }], /^fenced FINDING It can write/],
+  ['POST /b?delete', [{ path: '/b/{folder}/**' }, { path: '/b', declare: ['/b/{folder}'] }], /^fenced$/],
+  ['POST /b?delete', [{ path: '/b/{folder}/**', scope: '/b' }, { path: '/b' }], /^fenced$/],
+  ['POST /b/{key}#uploads', { path: '/b/{key**}' }, /^fenced$/],
+  ['DELETE /jobs', [{ path: '/jobs/{job}' }, { path: '/jobs' }], /^fenced FINDING It can write/],
+  ['DELETE /jobs', [{ path: '/jobs/{job}' }, { path: '/jobs', scope: '/jobs/{query.id}' }], /describe\.$/],
   ['GET /a', { path: '/a' }, /^$/],
   ['GET /a', { path: '/a', methods: ['GET'] }, /^fenced$/],
 ]
