@@ -1,0 +1,13 @@
+# InfluxDB 1.x. Each database has one owner. See docs/apis/influxdb.md.
+upstream:
+  url: http://127.0.0.1:8086
+leases: {}
+routes:
+  - path: /write
+    scope: /databases/{query.db}
+  # DELETE, DROP and SELECT INTO also arrive as GET. A statement can name another database than ?db= does.
+  - path: /query
+    methods: [GET, POST]
+    declare: ['/databases/{db}']
+    # Readers need no token. A DELETE without one passes too, so give them a read-only user.
+    missingToken: pass

@@ -1,0 +1,25 @@
+# Meilisearch. Each index has one owner. See docs/apis/meilisearch.md.
+upstream:
+  url: http://127.0.0.1:7700
+leases: {}
+fence:
+  # Meilisearch responds 202 and writes later. Set this above your longest task, from enqueuedAt to finishedAt.
+  settle: 30s
+routes:
+  # These only read.
+  - { path: /multi-search, methods: [POST], mode: pass }
+  - { path: /indexes/*/search, methods: [POST], mode: pass }
+  - { path: /indexes/*/facet-search, methods: [POST], mode: pass }
+  - { path: /indexes/*/similar, methods: [POST], mode: pass }
+  - { path: /indexes/*/fields, methods: [POST], mode: pass }
+  - { path: /indexes/*/documents/fetch, methods: [POST], mode: pass }
+
+  - path: /indexes/{index}/**
+
+  # These name their indexes in the body or the query.
+  - { path: /indexes, declare: ['/indexes/{index}'] }
+  - { path: /swap-indexes, declare: ['/indexes/{index}'] }
+  - path: /tasks/**
+    declare: ['/indexes/{index}']
+    # Cancelling and deleting tasks are queued too, but get a 200.
+    settleAfter: [200, 202, 502, 504]

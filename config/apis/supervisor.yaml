@@ -1,0 +1,16 @@
+# Supervisor's XML-RPC interface. See docs/apis/xml-rpc.md.
+upstream:
+  url: http://127.0.0.1:9001
+leases: {}
+routes:
+  # These follow a log without end. As writes, they would delay a takeover.
+  - { path: /logtail/**, methods: [GET], mode: pass }
+  - { path: /mainlogtail, methods: [GET], mode: pass }
+  # XML-RPC is POST /RPC2. The web UI on the same port starts and stops processes with GET.
+  - path: /**
+    methods: [GET, POST]
+    # "web", "web:web" and "web:*" all name a process of the group "web".
+    declare: ['/groups/{group}']
+    segments: { group: '[^:*]+' }
+    # Reading needs no token. A write without one passes too.
+    missingToken: pass
