@@ -4,7 +4,6 @@
  * The input is read twice, one object at a time. The first pass finds what has to change, and keeps
  * only outlines. The second one writes.
  */
-import { parseBoolean } from '../base/boolean.ts'
 import {
   Cluster,
   isFenced,
@@ -20,11 +19,18 @@ import { decide } from './inject/patch.ts'
 import { patternWarnings } from './inject/patterns.ts'
 import { takesOverName } from './inject/pod-fence.ts'
 import type { Injector } from './inject/settings.ts'
-import { nameOf, readTemplate, warningsOf, type Manifest } from './inject/workload.ts'
+import {
+  hasNestedRequest,
+  nameOf,
+  readTemplate,
+  warningsOf,
+  type Manifest,
+} from './inject/workload.ts'
 import type { Path } from './model/jsonpatch.ts'
 import { isTcp, type Pod } from './model/pod.ts'
 import { replaceAt } from './model/values.ts'
-import { readObjects, writeObjects, type Edit, type Input, type Place } from './text/objects.ts'
+import { readObjects, type Input, type Place } from './text/objects.ts'
+import { writeObjects, type Edit } from './text/write.ts'
 
 export type Result =
   | {
@@ -129,7 +135,7 @@ function injectObject(
   const name = nameOf(object)
   const template = readTemplate(object)
   if (template.kind === 'none') {
-    if (asksWithin(object.spec, `${injector.prefix}/inject`)) {
+    if (hasNestedRequest(object, injector)) {
       report.warnings.push(
         `${name}: not fenced: its Pods are made by another program, so only the injector's webhook can fence them`,
       )
@@ -164,13 +170,6 @@ function injectObject(
     )
   }
   return replaceAt(object, template.path, decision.pod)
-}
-
-function asksWithin(value: unknown, annotation: string): boolean {
-  if (typeof value !== 'object' || value === null) return false
-  return Object.entries(value).some(([key, member]) =>
-    key === annotation ? parseBoolean(String(member)) === true : asksWithin(member, annotation),
-  )
 }
 
 /** Only a Pod without pull secrets inherits those of its ServiceAccount. In the webhook it already has them. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { inject, podOf } from './inject/samples.ts'
-import { runInjectCheck } from './texts.ts'
+import { runInject, runInjectCheck } from './texts.ts'
 
 const FLAGS = { image: 'example/fencing-proxy:2' }
 
@@ -19,4 +19,18 @@ test('output of kubectl or the API server that has no objects is an error', () =
 test('a list in an annotation may have brackets and quotes', () => {
   const specOf = (scope: string) => inject(podOf({ annotations: { scope } })).pod.spec
   assert.deepEqual(specOf('["/a/{a}", "/b/{b}"]'), specOf('/a/{a},/b/{b}'))
+})
+
+test('an invalid object is reported with its line', () => {
+  const { messages } = runInject('kind: A\n---\nkind: B\nmetadata: { labels: { v: 1 } }\n', FLAGS)
+  assert.match(messages.join(), /labels\.v: .*\(from line 3\)/)
+})
+
+test('a request for a fence inside an unknown kind is reported', () => {
+  const pod = podOf()
+  for (const fields of [{ objects: [pod] }, { template: pod }, { spec: { worker: pod } }]) {
+    const text = JSON.stringify({ kind: 'Template', ...fields })
+    assert.match(runInject(text, FLAGS).messages.join(), /not fenced/)
+    assert.match(runInjectCheck(text, FLAGS).messages.join(), /not checked/)
+  }
 })

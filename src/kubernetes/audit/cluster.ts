@@ -16,6 +16,7 @@ import { readFence, type PodFence } from '../inject/pod-fence.ts'
 import { findSidecar, SIDECAR } from '../inject/sidecar.ts'
 import type { Place } from '../text/objects.ts'
 import {
+  hasNestedRequest,
   nameOf,
   readTemplate,
   warningsOf,
@@ -203,7 +204,13 @@ export class Cluster {
       return undefined
     }
     const template = readTemplate(object)
-    if (template.kind === 'none') return undefined
+    if (template.kind === 'none') {
+      if (this.#injector !== undefined && hasNestedRequest(object, this.#injector))
+        this.#note(object, [
+          'not checked: its Pods are made by another program; check them in the cluster',
+        ])
+      return undefined
+    }
     if (template.kind === 'invalid') return `${named.label}: ${template.error}`
     const live = isPod && typeof metadata?.uid === 'string'
     const status = live ? Status.safeParse(object).data?.status : undefined

@@ -1,5 +1,6 @@
 /** Reads the Pod templates of workloads, and warns of what will not work. Pure. */
 import * as z from 'zod'
+import { parseBoolean } from '../../base/boolean.ts'
 import { decide, refusalOf, risksOf, type Decision } from './patch.ts'
 import { Metadata, fits, errorIn, readPod, type Pod } from '../model/pod.ts'
 import { isMapping } from '../model/values.ts'
@@ -80,6 +81,21 @@ export function readTemplate(object: Manifest): Template {
     ? (claims.data.spec.volumeClaimTemplates ?? []).map(({ metadata }) => metadata.name)
     : []
   return { kind: 'template', path, pod: read.pod, claimTemplates }
+}
+
+/** Whether an object of an unknown kind asks for a fence, as an operator's resource or an OpenShift Template may. */
+export function hasNestedRequest(
+  { spec, template, objects }: Manifest,
+  { prefix }: Injector,
+): boolean {
+  return asksWithin([spec, template, objects], `${prefix}/inject`)
+}
+
+function asksWithin(value: unknown, annotation: string): boolean {
+  if (typeof value !== 'object' || value === null) return false
+  return Object.entries(value).some(([key, member]) =>
+    key === annotation ? parseBoolean(String(member)) === true : asksWithin(member, annotation),
+  )
 }
 
 const Claims = z.object({
