@@ -55,7 +55,7 @@ export async function createRoutes(
   let listener: RequestListener = () => undefined
   const app = fastify({
     logger: false,
-    bodyLimit: 32 * 1024,
+    bodyLimit: MAX_BODY,
     routerOptions: { maxParamLength: 8192 },
     ajv: { customOptions: { removeAdditional: false } },
     schemaErrorFormatter: schemaError,
@@ -209,8 +209,10 @@ export async function createRoutes(
   return listener
 }
 
+export const MAX_BODY = 32 * 1024
+
 /** The limit of concurrent scope and history queries on the admin port. */
-const MAX_QUERIES = 8
+export const MAX_QUERIES = 8
 
 class TooManyRequestsError extends Error {
   readonly statusCode = 429

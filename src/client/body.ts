@@ -1,5 +1,5 @@
 /** The longest response that is read. Real responses are about a hundred times shorter. */
-const MAX_BYTES = 64 * 1024
+export const MAX_BYTES = 64 * 1024
 
 /**
  * Reads the body of a response as text. Rejects with the reason of `ending` if that is aborted before

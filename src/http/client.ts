@@ -152,7 +152,7 @@ function visible(name = ''): string {
   return name.replace(/[\p{C}\p{Z}]/gu, ' ')
 }
 
-const MAX_NAME = 256
+export const MAX_NAME = 256
 
 function shortened(name: string): string {
   const characters = Array.from(name)
@@ -160,7 +160,7 @@ function shortened(name: string): string {
 }
 
 /** No real chain of proxies is longer. */
-const MAX_HOPS = 32
+export const MAX_HOPS = 32
 
 /** The addresses in a forwarding header, last hop first. An item without an address is `undefined`. */
 function chainIn(

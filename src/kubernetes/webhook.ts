@@ -39,7 +39,7 @@ export class WebhookStartError extends Error {
 }
 
 /** The API server does not send larger objects, because etcd would not store them. */
-const BODY_LIMIT = 3 * 1024 * 1024
+export const BODY_LIMIT = 3 * 1024 * 1024
 const REQUEST_TIMEOUT_MS = 10_000
 
 export async function startWebhook(settings: WebhookSettings, log: Log): Promise<RunningWebhook> {

@@ -20,7 +20,7 @@ import {
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW, type AcquireBody } from './schemas.ts'
 import { quoteDurations } from './terms.ts'
 
-const MAX_BODY = 32 * 1024
+export const MAX_BODY = 32 * 1024
 
 export interface LeaseRoutes {
   /** Resolves when the request is over. */

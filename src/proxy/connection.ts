@@ -5,7 +5,7 @@ import { drop } from '../http/net/drop.ts'
 import type { Unparsed } from '../http/parse-error.ts'
 
 /** How many requests may wait on one connection for earlier responses. */
-const MAX_PIPELINED = 100
+export const MAX_PIPELINED = 100
 
 export const TOO_MANY_PIPELINED: Unparsed = {
   problem: 'bad-request',

@@ -8,6 +8,9 @@ import type { Problem, ResponseDetails } from '../http/problems.ts'
 import type { Outgoing } from './upstream/exchange.ts'
 import { uploadOf, type ReadAhead, type Upload } from './upstream/upload.ts'
 
+/** Of a client's X-Request-Id. */
+export const MAX_ID_LENGTH = 128
+
 /** A valid request, with what every step needs to know about it. */
 export interface Request {
   readonly req: IncomingMessage
@@ -79,5 +82,7 @@ function isLastHop(headers: RequestHeaders): boolean {
 function requestId(headers: RequestHeaders): string {
   const ids = headers.all('x-request-id')
   const [id = ''] = ids
-  return ids.length === 1 && /^[\x21-\x7e]{1,128}$/.test(id) ? id : randomUUID()
+  return ids.length === 1 && id.length <= MAX_ID_LENGTH && /^[\x21-\x7e]+$/.test(id)
+    ? id
+    : randomUUID()
 }

@@ -11,6 +11,8 @@ import type { Config } from '../config/config.ts'
 import { digestOf, type ClientKeys } from '../http/permissions.ts'
 import { StartError } from './errors.ts'
 
+export const MAX_KEY_LENGTH = 4096
+
 const POLL_MS = 1_000
 
 interface KeyFile {
@@ -61,8 +63,8 @@ function parseKeys(text: string): KeyFile {
   for (const [i, line] of text.split(/\r\n?|\n/).entries()) {
     const key = line.trim()
     if (key === '' || key.startsWith('#')) continue
-    if (!/^[\x21-\x7e]{1,4096}$/.test(key)) {
-      return { error: `has no valid key in line ${i + 1}: write one key a line, of up to 4096 ASCII characters without spaces` } // prettier-ignore
+    if (key.length > MAX_KEY_LENGTH || !/^[\x21-\x7e]+$/.test(key)) {
+      return { error: `has no valid key in line ${i + 1}: write one key a line, of up to ${MAX_KEY_LENGTH} ASCII characters without spaces` } // prettier-ignore
     }
     digests.push(digestOf(key))
   }

@@ -146,7 +146,7 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
   }
 }
 
-const MAX_PATH = 107
+export const MAX_PATH = 107
 
 /** Sets the mode through the umask, so that other users cannot connect before the chmod. */
 async function beginPrivately(server: Server, path: string): Promise<void> {

@@ -8,7 +8,7 @@ import { explain } from './unreachable.ts'
 const READ_BYTES = 64 * 1024
 
 /** How long the upstream has to accept a connection. */
-const CONNECT_TIMEOUT_MS = 10_000
+export const CONNECT_TIMEOUT_MS = 10_000
 
 /** The retry interval while a Unix socket's backlog is full. */
 const FULL_QUEUE_MS = 10

@@ -45,7 +45,7 @@ export interface RunSettings {
   readonly isHttpProxy: boolean
 }
 
-const MAX_KEY_FILE_BYTES = 1_000_000
+export const MAX_KEY_FILE_BYTES = 1_000_000
 
 const LEASE_FLAGS = [
   'ttl',
