@@ -1,5 +1,5 @@
 /** Real servers, on loopback and without usage reporting. Each function returns the server's URL. */
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
 import { provide } from '../../deploy/tools.ts'
@@ -12,10 +12,8 @@ import { startDaemon } from '../recipes/daemon.ts'
 export const SECRET = 'only-for-this-test'
 
 export async function startSeaweedFs(t: TestContext): Promise<string> {
-  const flags = ['s3', 'master', 'volume', 'filer'].flatMap((part) => [
-    `-${part}.port`,
-    `-${part}.port.grpc`,
-  ])
+  const parts = ['s3', 'master', 'volume', 'filer']
+  const flags = parts.flatMap((part) => [`-${part}.port`, `-${part}.port.grpc`])
   const ports = await Promise.all(flags.map(freePort))
   const [s3 = 0, , master = 0] = ports
   const credentials = [{ accessKey: 'worker', secretKey: SECRET }]
@@ -32,6 +30,12 @@ export async function startSeaweedFs(t: TestContext): Promise<string> {
     port: s3,
     probe: '/healthz',
   })
+  // It leaves these sockets behind, whatever TMPDIR is.
+  for (const [i, part] of parts.entries()) {
+    t.after(() =>
+      rm(`/tmp/seaweedfs-${part}-grpc-${String(ports[2 * i + 1])}.sock`, { force: true }),
+    )
+  }
   // Writes fail until the volume server has registered.
   await until(async () => (await request(master, { path: '/dir/status' })).body.includes('"Url"'))
   return url
