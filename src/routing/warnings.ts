@@ -88,8 +88,16 @@ function distinct<T extends Template>(templates: readonly T[]): T[] {
   return [...firsts.values()]
 }
 
+/** `/jobs/{job}.json` is the parent of `/jobs/{job}/tasks/{task}.json`. */
+const FORMAT = /\.(json|xml)$/
+/** Other punctuation separates only after a value, as in `team-{team}-task-{task}`. */
+const SEPARATOR = new RegExp(`[/:]|(?<=${ANYTHING})[-_.|#]`)
+
 function segmentsOf({ sample }: Template): string[] {
-  return sample.split(/[/:]/).filter((segment) => segment !== '')
+  return sample
+    .replace(FORMAT, '')
+    .split(SEPARATOR)
+    .filter((segment) => segment !== '')
 }
 
 function groupBy(

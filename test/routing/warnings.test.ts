@@ -14,6 +14,11 @@ const NESTED = {
     { path: '/job', scope: 'p:{query.p}:job:{query.j}' },
     { ...PARENT, scope: 'p:{id}' },
   ],
+  'names with hyphens': [
+    { path: '/job', scope: 'p-{query.p}-job-{query.j}' },
+    { ...PARENT, scope: 'p-{id}' },
+  ],
+  'paths with a format': [{ path: '/projects/{p}/jobs/{j}.json' }, { path: '/projects/{p}.json' }],
   'declared scopes': [{ path: '/graphql', declare }, PARENT],
   'members of a collection that can be deleted': [PARENT, { path: '/projects' }],
 }
