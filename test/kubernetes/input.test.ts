@@ -34,3 +34,8 @@ test('a request for a fence inside an unknown kind is reported', () => {
     assert.match(runInjectCheck(text, FLAGS).messages.join(), /not checked/)
   }
 })
+
+test('an error in a pasted manifest names its cause', () => {
+  assert.match(runInject('```yaml\nkind: A\n```\n', FLAGS).messages.join(), /code fence at line 1/)
+  assert.match(runInject('kind:\u00a0A\nb: c\n', FLAGS).messages.join(), /no-break space/)
+})

@@ -47,7 +47,14 @@ export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
     spent += text.length
     text = indentContinuation(text, error)
   }
-  throw new UnreadableError(`not valid YAML: ${first?.message.slice(0, 200)}`, typed, first?.pos[0])
+  const reason = pastingError(typed.slice(...(first?.pos ?? []))) ?? first?.message.slice(0, 200)
+  throw new UnreadableError(`not valid YAML: ${reason}`, typed, first?.pos[0])
+}
+
+/** Finds what a copy from a web page has left in `text`. The parser's messages do not name it. */
+function pastingError(text: string): string | undefined {
+  if (text.startsWith('```')) return 'a Markdown code fence'
+  return text.includes('\u00a0') ? 'a no-break space (U+00A0)' : undefined
 }
 
 function* tokenize(text: string, maxTokens: number): Generator<CST.Token> {
