@@ -38,6 +38,7 @@ export class Fault extends Error {}
 /** Short times, so that everything that has to time out does so within a stretch. */
 const SETTINGS = {
   clientTimeout: '1s',
+  idleTimeout: '1s',
   fence: { settle: '300ms', takeoverTimeout: '1s' },
   routes: [{ path: '/jobs/{job}/**' }],
 }
@@ -79,6 +80,7 @@ export async function run(
         tls: { cert: file, key: path.join(folder, 'tls.key') },
         // A handshake has to end within that time, too, and these processes are busy.
         clientTimeout: '4s',
+        idleTimeout: '4s',
       }),
     },
     env: { NODE_OPTIONS: `--import=${collect.href}`, HOSTILE_MEMORY: memory },
