@@ -9,11 +9,12 @@ import { parseArgs } from 'node:util'
 import { chart } from './chart.ts'
 import { compare, SITUATIONS, type Result, type SituationName } from './compare.ts'
 import { features } from './features.ts'
-import { pinThisProcess, Programs, watchOthers } from './programs.ts'
+import { CORES, pinThisProcess, Programs, watchOthers } from './programs.ts'
 import { busyWarning, markdown } from './report.ts'
 import type { Effort } from './rounds.ts'
 import { findRuntimes, OWN } from './runtime.ts'
 import { lackingPrograms, startUpstream } from './servers.ts'
+import { sharedStores } from './shared/shared.ts'
 
 const USAGE = `npm run bench -- [--quick] [--only PART | --save]
   --quick      a first look, only on the Node.js of this machine; a full run takes about twenty minutes
@@ -58,6 +59,11 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
         return markdown(results, effort)
       },
       features: () => features(programs, port, effort),
+      shared() {
+        // Replicas and stores inherit both cores.
+        pinThisProcess(Object.values(CORES).join())
+        return sharedStores({ quick: isQuick })
+      },
     }
     const chosen = Object.entries(parts).filter(([name]) => name === (only ?? name))
     if (chosen.length === 0) throw new Error(`there is no part ${only}`)

@@ -60,8 +60,8 @@ export class Programs {
 }
 
 /** Keeps this process, which sends a part of the load, away from what it measures. */
-export function pinThisProcess(): void {
-  execFileSync('taskset', ['-a', '-p', '-c', CORES.load, String(process.pid)])
+export function pinThisProcess(cores: string = CORES.load): void {
+  execFileSync('taskset', ['-a', '-p', '-c', cores, String(process.pid)])
 }
 
 /** The kernel counts CPU time in hundredths of a second (proc(5)). */
