@@ -1300,6 +1300,59 @@ components:
           items:
             $ref: '#/components/schemas/HistoryEntry'
           description: The newest entries first.
+    RecentEntry:
+      description: Merged history entries, with the sender of the newest.
+      type: object
+      required:
+        - event
+        - at
+        - until
+        - count
+      properties:
+        event:
+          $ref: '#/components/schemas/HistoryEvent'
+        at:
+          type: string
+          description: The first of `count`, as ISO 8601.
+        until:
+          type: string
+          description: The last of them.
+        count:
+          type: number
+        route:
+          type: string
+        scope:
+          type: string
+        token:
+          type: string
+        mark:
+          type: string
+        holder:
+          type: string
+        result:
+          type: string
+        by:
+          type: string
+        requestId:
+          type: string
+        remote:
+          type: string
+        client:
+          type: string
+          description: The identity in the client's certificate.
+        traceId:
+          type: string
+        method:
+          type: string
+        path:
+          type: string
+          description: Without its query.
+        replica:
+          type: string
+          description: The replica that recorded it, unless it is the responding one.
+        senders:
+          type: number
+          description: How many different senders there were, if more than one.
     ReplicaView:
       type: object
       required:
@@ -1345,11 +1398,11 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/ScopeView'
-          description: Scopes with a waiting client, a settling or slow write, or a manual change in the last hour. At most `MOST_BUSY`, longest wait first.
+          description: Scopes with a waiting client, a settling or slow write, a manual change in the last hour, or a mark that seems too high. At most `MOST_BUSY`, longest wait first.
         recent:
           type: array
           items:
-            $ref: '#/components/schemas/HistoryEntry'
+            $ref: '#/components/schemas/RecentEntry'
           description: Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result.
         settleTooShort:
           type: array

@@ -81,7 +81,7 @@ export class Overrides {
     if (done === undefined) return noLease(scope, leases !== undefined)
     const { granted, lease } = done
     if (to !== undefined && granted.token > to) {
-      const detail = `The mark of ${scope} is ${formatToken(granted.token)}, and a mark is never lowered. Tokens below it are refused already.`
+      const detail = `The mark of ${scope} is ${formatToken(granted.token)}, and only "fencing-proxy reset" lowers a mark. Tokens below it are refused already.`
       return { title: 'The mark is higher already', status: 409, detail }
     }
     const asking = leases?.asking(scope).length ?? 0

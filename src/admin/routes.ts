@@ -130,7 +130,7 @@ export async function createRoutes(
       return refuse(reply, {
         title: 'No such scope',
         status: 404,
-        detail: `No mark is recorded for this scope.${hint}`,
+        detail: `No mark is recorded for this scope. It has had no owner, or was pruned; "fencing-proxy history" lists refusals and former owners.${hint}`,
         scope: named,
       })
     },

@@ -108,16 +108,22 @@ export interface Overview {
   readonly leases: boolean
   readonly settings: Settings
   /**
-   * Scopes with a waiting client, a settling or slow write, or a manual change in the last hour. At most
-   * `MOST_BUSY`, longest wait first.
+   * Scopes with a waiting client, a settling or slow write, a manual change in the last hour, or a mark that seems
+   * too high. At most `MOST_BUSY`, longest wait first.
    */
   readonly busy: readonly ScopeView[]
   /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result. */
-  readonly recent: readonly HistoryEntry[]
+  readonly recent: readonly RecentEntry[]
   /** For each route, the last write within an hour that took longer than its `settle`. */
   readonly settleTooShort?: readonly HistoryEntry[]
   /** The other replicas that were asked. */
   readonly replicas: readonly ReplicaView[]
+}
+
+/** Merged history entries, with the sender of the newest. */
+export interface RecentEntry extends HistoryEntry {
+  /** How many different senders there were, if more than one. */
+  readonly senders?: number
 }
 
 export interface Settings {

@@ -225,7 +225,10 @@ describe('manual overrides', () => {
     assert.equal((told(await raise('43')) as Raised).from, '43')
     assert.equal((await write(proxy.port, 42)).status, 409)
     assert.equal((await write(proxy.port, 43)).status, 200)
-    assert.match(refused(await raise('42'), 409).detail, /is 43, and a mark is never lowered/)
+    assert.match(
+      refused(await raise('42'), 409).detail,
+      /is 43, and only "fencing-proxy reset" lowers/,
+    )
     assert.equal((await write(proxy.port, 43)).status, 200)
     assert.equal((told(await raise('5', '/jobs/new')) as Raised).from, null)
     assert.equal(proxy.events('raised_by_hand').length, 2)

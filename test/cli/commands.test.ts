@@ -150,8 +150,8 @@ test('history merges equal entries, and passes its filters on', async (t) => {
   const query = asked[0]?.url.searchParams
   assert.equal(query?.get('scope'), '/jobs/88')
   assert.ok(Math.abs(Date.now() - 7_200_000 - Date.parse(query.get('since') ?? '')) < 60_000)
-  const wrong = await run('history', '--since', '2 hours')
-  assert.deepEqual(wrong.failure, { kind: 'usage', message: '--since must be a time such as 10m, 2h or 3d, not "2 hours"' }) // prettier-ignore
+  const wrong = await run('history', '--since', 'yesterday')
+  assert.deepEqual(wrong.failure, { kind: 'usage', message: '--since must be a time such as 10m, 2h or 3d, not "yesterday"' }) // prettier-ignore
   assert.match((await run('history', '--event', 'stale')).failure?.message ?? '', /The events are .*stale_write/) // prettier-ignore
 })
 

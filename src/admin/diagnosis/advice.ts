@@ -1,5 +1,8 @@
-import { ownerName, isUnowned, clientErrorsIn, settleMsOf, urgencyOf, type Blocker, type Late, type ClientError, type Situation, type Waiting } from './situation.ts' // prettier-ignore
-import { MINUTE, clockTime, command, duration, readable } from './words.ts'
+import { parseToken } from '../../base/token.ts'
+import { clientErrorsIn, type ClientError } from './client-errors.ts'
+import { isOutlier } from './high-mark.ts'
+import { lastAskOf, lateWriter, isUnowned, settleMsOf, urgencyOf, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import { HOUR, MINUTE, andOthers, command, duration, readable, timeLeft } from './words.ts'
 
 export interface Advice {
   readonly what: string
@@ -19,10 +22,13 @@ export function adviceOn(situation: Situation): Advice[] {
     }
     return onWaiting(situation, first, blocker)
   }
+  if (situation.highMark !== undefined) return onHighMark(situation)
   if (blocker?.is === 'lease' && blocker.isSilent) {
     const holder = readable(blocker.lease.holder, 40)
     return [
-      { what: 'Nothing.', why: 'Nobody else asks for the scope.' },
+      ...(lastAskOf(view) === undefined
+        ? [{ what: 'Nothing.', why: 'Nobody else asks for the scope.' }]
+        : []),
       {
         what: `If ${holder} is dead and others need the scope, end its lease.`,
         why: `If ${holder} wakes up, its writes are refused.`,
@@ -40,7 +46,11 @@ export function adviceOn(situation: Situation): Advice[] {
   if (isUnowned(situation, view.mark)) {
     return [{ what: 'Nothing.', why: `The next owner needs the token ${readable(view.mark)} or a higher one.` }] // prettier-ignore
   }
-  return [{ what: 'Nothing.', why: 'Nobody waits, and nothing was refused in the last hour.' }]
+  const wasReset = view.history.some(
+    ({ event, at }) => event === 'reset_by_hand' && situation.now - Date.parse(at) < HOUR,
+  )
+  const period = wasReset ? 'since the reset' : 'in the last hour'
+  return [{ what: 'Nothing.', why: `Nobody waits, and no write was refused ${period}.` }]
 }
 
 function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
@@ -75,7 +85,6 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
     case 'lease': {
       const holder = readable(blocker.lease.holder, 40)
       const gets = first.queues ? 'gets the scope at once' : 'gets the scope when it asks again'
-      const until = clockTime(blocker.unblockedBy, now)
       const release = command('release', view.scope, blocker.lease.token)
       if (urgencyOf(situation) === 'soon') {
         const left = duration(blocker.unblockedBy - now)
@@ -97,7 +106,10 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
           why: `${first.who} ${gets}. If ${holder} wakes up, its writes are refused.`,
           command: release,
         },
-        { what: 'If it is only busy, leave it.', why: `Its lease runs until ${until}.` },
+        {
+          what: 'If it is only busy, leave it.',
+          why: `Its lease runs for another ${timeLeft(blocker.unblockedBy, now)}.`,
+        },
       ]
     }
     default:
@@ -116,7 +128,7 @@ function onOpenWrites(
     givesUpAt === undefined
       ? { what: 'Wait.', why: `${who} writes as soon as the old write has ended.` }
       : {
-          what: givesUpAt - now < MINUTE ? `Wait ${duration(givesUpAt - now)}.` : `Wait until ${clockTime(givesUpAt, now)}.`, // prettier-ignore
+          what: `Wait ${timeLeft(givesUpAt, now)}.`,
           why: `The proxy then gives up on the old write, and lets ${who} write ${duration(settleMs)} later.`,
         }
   return [
@@ -132,43 +144,68 @@ function onOpenWrites(
   ]
 }
 
-function onLateWrites(situation: Situation, { owner, count, until, passed }: Late): Advice[] {
+function onLateWrites(
+  situation: Situation,
+  { owner, count, senders, until, passed }: Late,
+): Advice[] {
   const { view, now } = situation
-  const name = ownerName(situation, owner.token)
+  const first = lateWriter(situation, owner.token, senders[0])
+  const name = andOthers(first, senders.length)
   if (passed) {
     return [{ what: 'Set the route to mode: enforce.', why: `Until then, ${name} can overwrite what newer owners have written.` }] // prettier-ignore
+  }
+  const hasLeases = view.raisedBy?.holder !== undefined
+  if (!hasLeases && isOutlier(parseToken(view.mark), parseToken(owner.token))) {
+    return onHighMark(situation)
   }
   if (isUnowned(situation, view.mark)) {
     return [
       {
         what: `Give ${name} a newer token.`,
-        why: `The mark was raised to ${readable(view.mark)} manually, and lower tokens are refused. If your lock service issues lower tokens, raise their generation.`,
+        why: `The mark was set to ${readable(view.mark)} manually, and lower tokens are refused. If your lock service issues lower tokens, raise their generation.`,
       },
     ]
   }
-  const hasLeases = view.raisedBy?.holder !== undefined
   if (count >= MANY && now - until < MINUTE) {
     const why = 'It keeps writing, although each response says that the scope has a newer owner.'
     if (hasLeases) return [{ what: `Stop ${name}.`, why }]
     return [
-      { what: `If ${name} is an old owner, stop it.`, why },
+      { what: `If ${first} is an old owner, stop it.`, why },
       {
         what: `If it is the right one, give it a token above ${readable(view.mark)}.`,
-        why: 'A client has written with that token, perhaps by accident, and a mark is never lowered.',
+        why: 'A client has written with that token, perhaps by accident. Only the command reset lowers a mark.',
       },
     ]
   }
   const nothing = {
     what: 'Nothing.',
-    why: `The fence did its work. If it happens often, give ${name} a longer lease, or find out what pauses it.`,
+    why: `The fence did its work. If it happens often, give ${name} a longer lease, or find out what pauses ${senders.length > 1 ? 'them' : 'it'}.`,
   }
   const wasOwner = owner.entries.some(({ event }) => event !== 'stale_write')
   if (wasOwner || hasLeases) return [nothing]
   return [
     nothing,
     {
-      what: `If ${name} is a new owner, raise the generation of the tokens.`,
+      what: `If ${first} is a new owner, raise the generation of the tokens.`,
       why: 'The counter of your lock service has gone back, for example after a restore.',
+    },
+  ]
+}
+
+function onHighMark({ view }: Situation): Advice[] {
+  return [
+    {
+      what: 'If your lock service never issued this mark, reset it.',
+      why: 'First correct its sender, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
+      command: command('reset --yes', view.scope, 'TOKEN'),
+    },
+    {
+      what: 'Set token.max.',
+      why: 'A token above it, such as a timestamp, is then refused and raises no mark.',
+    },
+    {
+      what: 'If the lock service did issue it and now counts lower, raise the generation of the tokens.',
+      why: 'That happens after a restore, for example. A reset would let stale owners write again.',
     },
   ]
 }
@@ -183,6 +220,22 @@ function onError({ who, result }: ClientError): Advice {
       return { what: `Make ${who} send its token.`, why: 'Each write needs the number that came with the lease.' } // prettier-ignore
     case 'malformed':
       return { what: `Make ${who} send its token unchanged.`, why: 'It is one decimal number, in one header.' } // prettier-ignore
+    case 'above_max':
+      return {
+        what: `Make ${who} send the token of its lock.`,
+        why: 'It may be sending a timestamp. If your lock service does count this high, raise token.max.',
+      }
+    case 'forbidden':
+      return {
+        what: `If ${who} should write here, check its key or certificate.`,
+        why: 'It needs an entry in the setting clients that covers this scope. The log has the reason.',
+      }
+    case 'other_scope':
+      return {
+        what: 'Nothing in this scope.',
+        why: 'A write passes in all of its scopes or in none. The history names the one that refused it.',
+        command: 'fencing-proxy history --since 1h',
+      }
     case 'unissued':
       return { what: `Make ${who} send the whole token of its lease.`, why: 'The token includes the seal after the ~, and is valid for one scope only.' } // prettier-ignore
     case 'repeated':

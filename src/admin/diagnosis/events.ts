@@ -1,14 +1,8 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { describeClientError } from './client-errors.ts'
 import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
-import {
-  LONG,
-  OBSERVED,
-  ownerName,
-  isUnowned,
-  describeClientError,
-  type Situation,
-} from './situation.ts'
-import { HOUR, MINUTE, clockTime, duration, readable, strong, thousands, type Tone, type RichText } from './words.ts' // prettier-ignore
+import { LONG, OBSERVED, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
+import { HOUR, MINUTE, zonedTime, duration, readable, strong, thousands, type Tone, type RichText } from './words.ts' // prettier-ignore
 
 export interface DiagnosisEvent {
   readonly at: number
@@ -139,13 +133,24 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
   const last = { at: Date.parse(entry.until), detail: detailOf(entry) }
   const tried = { at, detail: detailOf(entry, count) }
   const times =
-    count === 1 ? '' : `, ${thousands(count)} times since ${clockTime(at, situation.now)}`
+    count === 1 ? '' : `, ${thousands(count)} times since ${zonedTime(at, situation.now)}`
   switch (event) {
     case 'write':
       return isLastSign(situation, entry) ? { ...last, words: [who, ' writes, and is not heard from again'] } : undefined // prettier-ignore
     case 'stale_write': {
       const what = result === OBSERVED ? 'passes, because the route only observes' : 'is refused'
-      return { ...last, tone: 'refused', words: [who, ` writes late and ${what}${times}`, since(situation, entry.mark)] } // prettier-ignore
+      if (situation.highMark !== undefined) {
+        return {
+          ...last,
+          tone: 'refused',
+          words: [
+            strong(senderOf(entry)),
+            ` writes with ${readable(token ?? '')}, below the mark, and ${what}${times}`,
+          ],
+        }
+      }
+      const sender = strong(lateWriter(situation, token ?? '', senderOf(entry)))
+      return { ...last, tone: 'refused', words: [sender, ` writes late and ${what}${times}`, since(situation, entry)] } // prettier-ignore
     }
     case 'unissued_write':
     case 'write_refused': {
@@ -161,9 +166,13 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
     case 'superseded':
       return { ...last, words: [who, OVERTAKEN] }
     case 'barrier_timeout':
-      // `waits` covers the newest owner.
-      if (token === situation.view.mark) return undefined
-      return { ...tried, tone: 'wait', words: [who, ' waits for older writes to end'] }
+      // `waits` covers the newest owner while it waits.
+      if (token === situation.view.mark && situation.waiting[0]?.owns === true) return undefined
+      return {
+        ...tried,
+        tone: 'wait',
+        words: [who, ` waits for older writes to end${result === 'left' ? ', and gives up' : ''}`],
+      }
     case 'lease_refused':
       return { ...tried, tone: 'wait', words: [strong(holder), ' asks for the lease'] }
     case 'lease_abandoned':
@@ -182,7 +191,13 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
     case 'raised_by_hand':
       return { at, words: [by, ` raises the mark to ${readable(token ?? '')}`] }
     case 'reset_by_hand':
-      return { at, words: [by, ` lowers the mark to ${readable(token ?? '')}`] }
+      return {
+        at,
+        words: [
+          by,
+          ` lowers the mark from ${readable(entry.mark ?? '')} to ${readable(token ?? '')}`,
+        ],
+      }
     case 'takeover':
     case 'lease_granted':
       // `takeovers` covers these.
@@ -217,12 +232,14 @@ function isLastSign({ blocker }: Situation, { token, until }: HistoryEntry): boo
 }
 
 /** Describes the takeover that made a write stale. */
-function since(situation: Situation, mark: string | undefined): string {
+function since(situation: Situation, { mark, until }: HistoryEntry): string {
   const { owners, now } = situation
   if (mark === undefined) return ''
-  if (isUnowned(situation, mark)) return `; the mark had been raised to ${readable(mark)}`
+  if (isUnowned(situation, mark)) return `; the mark had been set to ${readable(mark)}`
   const at = owners.find(({ token }) => token === mark)?.tookOver
-  return `; ${readable(mark)} had taken over${at === undefined ? '' : ` at ${clockTime(at, now)}`}`
+  // After a prune or a manual change, a token is stale before the next owner comes.
+  if (at !== undefined && at > Date.parse(until)) return ''
+  return `; ${readable(mark)} had taken over${at === undefined ? '' : ` at ${zonedTime(at, now)}`}`
 }
 
 /** Whether another event already says how the lease ended. */

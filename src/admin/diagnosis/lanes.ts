@@ -150,7 +150,8 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const tooLate = late.findLast((each) => each.owner === owner)
   if (tooLate !== undefined) {
     const { count, passed } = tooLate
-    const writes = count === 1 ? 'late write' : `${thousands(count)} late writes`
+    const write = situation.highMark === undefined ? 'late write' : 'write'
+    const writes = count === 1 ? write : `${thousands(count)} ${write}s`
     return { text: `${writes} ${passed ? 'passed' : 'refused'}`, tone: 'refused' }
   }
   if (owner !== situation.owner) return pastNote(situation, owner)

@@ -79,7 +79,9 @@ function ownersTokenOf({ event, token, mark }: HistoryEntry): string | undefined
 function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[]): Owner {
   const takeovers = entries.filter(({ event }) => TAKES_OVER.has(event))
   const times = takeovers.map(({ at }) => Date.parse(at))
-  if (token === view.mark) times.push(Date.parse(view.raisedAt))
+  // A mark that an operator has set gets its owner with the first write.
+  const firstUse = view.raisedBy?.by === undefined ? undefined : entries[0]?.at
+  if (token === view.mark) times.push(Date.parse(firstUse ?? view.raisedAt))
   // A manual release is also recorded as `lease_released`.
   const end = entries.find(({ event }) => event === 'released_by_hand') ?? entries.findLast(({ event }) => event in ENDS) // prettier-ignore
   const how = end && ENDS[end.event]
@@ -122,13 +124,15 @@ export function grantingTo({ lease, asking, raisedBy, raisedAt }: ScopeView): As
     : asking.find(({ holder }) => holder === raisedBy.holder)
 }
 
+export const SOMEBODY = 'somebody'
+
 /** Names the sender of a request without using its token. */
 export function senderOf({
   holder,
   client,
   remote = 'unknown',
 }: Pick<HistoryEntry, 'holder' | 'client' | 'remote'>): string {
-  return readable(holder ?? client ?? (NOWHERE.has(remote) ? 'somebody' : remote), 40)
+  return readable(holder ?? client ?? (NOWHERE.has(remote) ? SOMEBODY : remote), 40)
 }
 
 /** Addresses that identify no client. All clients of a Unix socket share one. */

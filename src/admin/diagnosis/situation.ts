@@ -1,10 +1,12 @@
 import type { AskView, LeaseView, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
+import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
+import { SOMEBODY, grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
 import { HOUR, MINUTE, readable } from './words.ts'
 
 /** Facts derived from the view of a scope. All times are ms since 1970. */
 export interface Situation {
+  /** Its history begins at the last reset. */
   readonly view: ScopeView
   readonly settings: Settings
   readonly now: number
@@ -17,6 +19,8 @@ export interface Situation {
   readonly blocker: Blocker | undefined
   /** Owners whose writes came too late in the last hour. The latest comes last. */
   readonly late: readonly Late[]
+  /** Set if the mark seems to be wrong. */
+  readonly highMark: HighMark | undefined
 }
 
 export interface Waiting {
@@ -55,6 +59,8 @@ export type Blocker =
 export interface Late {
   readonly owner: Owner
   readonly count: number
+  /** The different names of those who sent them. */
+  readonly senders: readonly string[]
   readonly since: number
   readonly until: number
   /** They were forwarded anyway, because the route is in observe mode. */
@@ -81,7 +87,8 @@ export const SOON = 30_000
 /** The same for a settle, which by default lasts up to a minute. */
 const ROUTINE_SETTLE = 2 * MINUTE
 
-export function situationOf(view: ScopeView, settings: Settings, now: number): Situation {
+export function situationOf(whole: ScopeView, settings: Settings, now: number): Situation {
+  const view = sinceReset(whole)
   const owners = ownersOf(view)
   const found = owners.find(({ token }) => token === view.mark)
   const owner = found ?? { token: view.mark, name: undefined, tookOver: undefined, ended: undefined, entries: [] } // prettier-ignore
@@ -92,14 +99,22 @@ export function situationOf(view: ScopeView, settings: Settings, now: number): S
   return {
     ...{ view, settings, now, owners, owner, waiting },
     blocker: blockerOf(view, settings, owner, isOwnerWaiting, now),
+    highMark: highMarkOf(view, now),
     late: owners
       .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
       .toSorted((a, b) => a.until - b.until),
   }
 }
 
+/** The last request for the lease that was refused under the current mark. */
+export function lastAskOf({ history, raisedAt }: ScopeView): HistoryEntry | undefined {
+  return history.find(({ event, until }) => event === 'lease_refused' && until >= raisedAt)
+}
+
 /** What the page shows first. */
 export type Urgency =
+  /** New owners are refused, because the mark is too high. */
+  | 'high mark'
   /** A client is waiting, and the wait will not end soon. */
   | 'stuck'
   /** A client is waiting, but not for long. */
@@ -116,6 +131,7 @@ export function urgencyOf(situation: Situation): Urgency {
   const { view, waiting, blocker, late, now } = situation
   const [first] = waiting
   if (first === undefined || blocker === undefined) {
+    if (situation.highMark !== undefined) return 'high mark'
     const isRefused = late.some(({ until, passed }) => !passed && now - until < MINUTE)
     if (isRefused && isUnowned(situation, view.mark)) return 'locked out'
     return view.writes.some(({ since }) => now - Date.parse(since) > SOON) ? 'slow' : 'none'
@@ -134,6 +150,14 @@ export function ownerName({ owners, owner }: Situation, token: string): string {
   return name === owner.name && token !== owner.token ? `${name} (token ${readable(token)})` : name
 }
 
+/** Names the sender of a late write. The token may have been handed on by the owner that first used it. */
+export function lateWriter(situation: Situation, token: string, sender = SOMEBODY): string {
+  const owner = situation.owners.find((each) => each.token === token)
+  const hadLease = owner?.entries.some(({ holder }) => holder !== undefined) === true
+  if (hadLease || sender === SOMEBODY || sender === owner?.name) return ownerName(situation, token)
+  return `${sender} (token ${readable(token)})`
+}
+
 /** The newest owner, if it waits for older writes to end. */
 function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   const ask = grantingTo(view)
@@ -141,8 +165,16 @@ function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   const times = [ask, ...view.waits].flatMap((one) => (one === undefined ? [] : [Date.parse(one.since)])) // prettier-ignore
   // A new owner waits from its first write on, however often it was told to try again.
   const tookOver = otherScopeOf(view) === undefined ? owner.tookOver : undefined
-  const since = Math.min(now, tookOver ?? now, ...times)
+  const since = Math.min(now, tookOver ?? now, ...times, ...abandonedAt(view, owner))
   return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues: true }]
+}
+
+/** When this owner gave up earlier lease requests behind the same writes. Each had a token of its own. */
+function abandonedAt({ history, writes }: ScopeView, { name }: Owner): number[] {
+  return history
+    .filter((entry) => entry.event === 'lease_abandoned' && senderOf(entry) === name)
+    .filter(({ token = '' }) => writes.some((write) => isOlder(write.token, token)))
+    .map(({ at }) => Date.parse(at))
 }
 
 /** The scope that keeps writes waiting here, if nothing in this one does. */
@@ -150,9 +182,9 @@ function otherScopeOf({ waits }: ScopeView): string | undefined {
   return waits.every(({ waitsIn }) => waitsIn !== undefined) ? waits[0]?.waitsIn : undefined
 }
 
-/** Whether the newest owner was recently told to retry, and is still blocked. */
+/** Whether the newest owner has recently timed out or given up, and is still blocked. */
 function triesAgain(view: ScopeView, { entries }: Owner, now: number): boolean {
-  const isBlocked = view.settling.length > 0 || view.writes.some(({ token }) => isOlder(token, view.mark)) // prettier-ignore
+  const isBlocked = [...view.settling, ...view.writes].some(({ token }) => isOlder(token, view.mark)) // prettier-ignore
   const timeout = entries.findLast(
     ({ event }) => event === 'barrier_timeout' || event === 'lease_abandoned',
   )
@@ -161,20 +193,22 @@ function triesAgain(view: ScopeView, { entries }: Owner, now: number): boolean {
 
 /** The clients that request the lease, one for each holder name. */
 function asksOf(view: ScopeView, now: number): Waiting[] {
-  const owner = view.lease?.holder ?? grantingTo(view)?.holder ?? view.raisedBy?.holder
+  const granting = grantingTo(view)
+  const owner = view.lease?.holder ?? granting?.holder ?? view.raisedBy?.holder
   const asking = new Map<string, Waiting>()
   const note = ({ holder, since }: AskView, queues: boolean) => {
-    if (holder === owner) return
     const known = asking.get(holder)
     asking.set(holder, {
-      who: readable(holder, 40),
+      // Workers on one machine have the same name, unless they choose one.
+      who: `${readable(holder, 40)}${holder === owner ? ' (another request)' : ''}`,
       since: Math.min(Date.parse(since), known?.since ?? Infinity),
       owns: false,
       queues: queues || known?.queues === true,
     })
   }
-  for (const ask of view.asking) note(ask, true)
+  for (const ask of view.asking) if (ask !== granting) note(ask, true)
   for (const [holder, { since, until }] of refusedAsks(view.history)) {
+    if (holder === owner && until < Date.parse(view.raisedAt)) continue
     if (asking.has(holder) || now - until < ASKS_AGAIN) {
       note({ holder, since: new Date(since).toISOString() }, false)
     }
@@ -263,10 +297,11 @@ function lateOf(owner: Owner, passed: boolean, now: number): Late[] {
   if (first === undefined) return []
   const count = late.reduce((sum, { count }) => sum + count, 0)
   const until = Math.max(...late.map(({ until }) => Date.parse(until)))
-  return [{ owner, count, since: Date.parse(first.at), until, passed }]
+  const senders = [...new Set(late.map(senderOf))]
+  return [{ owner, count, senders, since: Date.parse(first.at), until, passed }]
 }
 
-/** Whether this token has no owner, because an operator raised the mark to it. */
+/** Whether this token has no owner, because an operator set the mark to it. */
 export function isUnowned({ view, owner }: Situation, token: string): boolean {
   return (
     token === view.mark &&
@@ -275,41 +310,3 @@ export function isUnowned({ view, owner }: Situation, token: string): boolean {
     owner.entries.length + view.writes.filter((write) => write.token === token).length === 0
   )
 }
-
-/** A write that was refused for a reason other than a stale token. */
-export interface ClientError {
-  readonly who: string
-  /** Completes the phrase "X writes …". */
-  readonly how: string
-  /** What became of the write. */
-  readonly end: string
-  readonly result: string
-}
-
-/** The errors of the last hour, newest first. */
-export function clientErrorsIn({ view, now }: Situation): ClientError[] {
-  return view.history
-    .filter(({ until }) => now - Date.parse(until) < HOUR)
-    .flatMap((entry) => describeClientError(entry) ?? [])
-}
-
-export function describeClientError(entry: HistoryEntry): ClientError | undefined {
-  const { event, result: reason = 'refused' } = entry
-  if (event !== 'unissued_write' && event !== 'write_refused') return undefined
-  const result = event === 'unissued_write' ? 'unissued' : reason
-  const end = reason === OBSERVED ? 'passes, because the route only observes' : 'is refused'
-  return { who: senderOf(entry), how: HOW.get(result) ?? `(${readable(result)})`, end, result }
-}
-
-const HOW: ReadonlyMap<string, string> = new Map([
-  ['missing', 'without a token'],
-  ['malformed', 'with a malformed token'],
-  ['unissued', 'with a token that was not issued for this scope'],
-  ['unscoped', 'without a valid list of its scopes'],
-  ['other_scope', 'together with another scope that it does not own'],
-  ['repeated', 'with a token that had been used before'],
-  ['busy', 'while too many others wait'],
-  ['unavailable', 'while the fence cannot record it'],
-  ['unreachable', 'while the API cannot be reached'],
-  ['incomplete', 'with an incomplete body'],
-])

@@ -1,18 +1,18 @@
 import { capitalized } from '../../base/text.ts'
-import { MOST_BUSY, type Overview, type ScopeView } from '../views.ts'
+import { MOST_BUSY, type Overview, type RecentEntry, type ScopeView } from '../views.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { describeClientError } from './client-errors.ts'
 import { senderOf } from './owners.ts'
 import {
   OBSERVED,
   SOON,
   ownerName,
-  describeClientError,
   situationOf,
   urgencyOf,
   type Situation,
   type Urgency,
 } from './situation.ts'
-import { clockTime, counted, duration, readable, thousands, type Tone } from './words.ts'
+import { andOthers, clockTime, counted, duration, readable, thousands, type Tone } from './words.ts'
 
 /** The overall status, and the scopes that need attention. */
 export interface Summary {
@@ -53,6 +53,7 @@ export function summaryOf(overview: Overview): Summary {
 
   const groups = [
     { title: 'Stuck', tone: 'wait', scopes: lines(stuck) },
+    { title: 'Mark too high', tone: 'refused', scopes: lines(those('high mark')) },
     { title: 'Locked out manually', tone: 'refused', scopes: lines(those('locked out')) },
     { title: 'Continues automatically', tone: 'wait', scopes: lines(those('soon')) },
     { title: 'No response yet', tone: 'wait', scopes: lines(those('slow')) },
@@ -67,7 +68,10 @@ export function summaryOf(overview: Overview): Summary {
   const slow = those('slow').map(({ situation }) => situation)
   return {
     ...withSettleWarning(
-      headline(overview, stuck.length, those('locked out').length, slow),
+      withHighMarks(
+        headline(overview, stuck.length, those('locked out').length, slow),
+        those('high mark').length,
+      ),
       overview,
     ),
     groups: groups
@@ -86,6 +90,17 @@ function line(scope: string, text: string): Line {
 type Headline = Pick<Summary, 'title' | 'text'>
 
 const ALL_IS_WELL = 'All is well.'
+
+/** The title has no number, because an overview examines only some of these scopes. */
+function withHighMarks({ title, text }: Headline, count: number): Headline {
+  if (count === 0) return { title, text }
+  const seems = count === 1 ? 'a mark seems too high.' : 'several marks seem too high.'
+  const remedy =
+    'Rising tokens keep being refused. If a client has sent a wrong token, lower the mark with fencing-proxy reset, and set token.max.'
+  return title === ALL_IS_WELL
+    ? { title: capitalized(seems), text: remedy }
+    : { title, text: `${text} Also, ${seems} ${remedy}` }
+}
 
 function withSettleWarning({ title, text }: Headline, overview: Overview): Headline {
   const { settleTooShort = [], now } = overview
@@ -173,6 +188,7 @@ function rank({ blocker }: Situation): number {
 function stateOf(situation: Situation): string {
   const { now, waiting, blocker, owner, late } = situation
   const [first] = waiting
+  if (urgencyOf(situation) === 'high mark') return 'rising tokens are refused'
   if (urgencyOf(situation) === 'locked out') {
     return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} still uses an old token`
   }
@@ -192,7 +208,7 @@ function stateOf(situation: Situation): string {
   return `${first.who} has waited for ${duration(now - first.since)}`
 }
 
-function late(recent: readonly HistoryEntry[], passed: boolean, now: number): Line[] {
+function late(recent: readonly RecentEntry[], passed: boolean, now: number): Line[] {
   return recent
     .filter((entry) => entry.event === 'stale_write' && isLetThrough(entry) === passed)
     .slice(0, MAX_LINES)
@@ -200,7 +216,7 @@ function late(recent: readonly HistoryEntry[], passed: boolean, now: number): Li
       const { scope = '', count, at } = entry
       const time = clockTime(Date.parse(at), now)
       const times = count === 1 ? `at ${time}` : `${thousands(count)} times since ${time}`
-      return line(scope, `${senderOf(entry)}, ${times}`)
+      return line(scope, `${andOthers(senderOf(entry), entry.senders)}, ${times}`)
     })
 }
 
@@ -210,12 +226,14 @@ function isLetThrough({ event, result }: HistoryEntry): boolean {
 }
 
 /** Writes that were refused for a reason other than a stale token. */
-function errors(recent: readonly HistoryEntry[]): Line[] {
+function errors(recent: readonly RecentEntry[]): Line[] {
   return recent
     .flatMap((entry) => {
       const error = describeClientError(entry)
       const { scope } = entry
-      return error && scope !== undefined ? [line(scope, `${error.who}, ${error.how}`)] : []
+      return error && scope !== undefined
+        ? [line(scope, `${andOthers(error.who, entry.senders)}, ${error.how}`)]
+        : []
     })
     .slice(0, MAX_LINES)
 }

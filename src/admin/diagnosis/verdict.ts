@@ -1,14 +1,37 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import type { LeaseEnd } from './owners.ts'
-import { LONG, ownerName, isUnowned, clientErrorsIn, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
-import { MINUTE, clockTime, counted, duration, readable, strong, type RichText } from './words.ts'
+import { formatToken } from '../../base/token.ts'
+import { clientErrorsIn } from './client-errors.ts'
+import { resetOf, type HighMark } from './high-mark.ts'
+import { senderOf, type LeaseEnd } from './owners.ts'
+import { LONG, ownerName, isUnowned, lastAskOf, lateWriter, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import {
+  MINUTE,
+  pastTime,
+  counted,
+  duration,
+  readable,
+  strong,
+  andOthers,
+  timeLeft,
+  type RichText,
+} from './words.ts'
 
 /** Says briefly who owns a scope, and whether it is blocked. */
 export function verdictOf(situation: Situation): RichText {
-  const { waiting, blocker } = situation
+  const { waiting, blocker, highMark } = situation
   const [first] = waiting
   if (first !== undefined && blocker !== undefined) return blocked(situation, first, blocker)
+  if (highMark !== undefined) return tooHigh(situation, highMark)
   return [...ownership(situation), ...aside(situation), ...pendingSettle(situation)]
+}
+
+function tooHigh({ view, owner, now }: Situation, { count, first, last }: HighMark): RichText {
+  return [
+    { text: 'The mark seems too high', is: 'refused' },
+    `: ${counted(count, 'rising token')}, from ${formatToken(first)} to ${formatToken(last)}, were refused. `,
+    strong(readable(view.raisedBy?.by ?? owner.name ?? 'Somebody', 40)),
+    ` set it to ${readable(view.mark)} at ${pastTime(Date.parse(view.raisedAt), now)}.`,
+  ]
 }
 
 /** Mentions a settling write that blocks nobody yet. */
@@ -67,15 +90,17 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
       const silentFor = duration(now - blocker.heardAt)
       if (!blocker.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks] // prettier-ignore
       const silence = { text: `has not been heard from for ${silentFor}`, is: 'wait' } as const
-      return [holder, ` holds it ${until(blocker.unblockedBy, now)}, but `, silence, '. ', ...asks]
+      return [
+        holder,
+        ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but `,
+        silence,
+        '. ',
+        ...asks,
+      ]
     }
     default:
       return blocker satisfies never
   }
-}
-
-function until(at: number, now: number): string {
-  return at - now < MINUTE ? `for another ${duration(at - now)}` : `until ${clockTime(at, now)}`
 }
 
 function describeUnknownOutcome(who: RichText[number], unknown: HistoryEntry): RichText {
@@ -92,18 +117,23 @@ function ownership(situation: Situation): RichText {
   if (asking !== undefined) return ['Nobody holds it, and ', strong(asking.who), ' asks for it.']
   if (isUnowned(situation, owner.token)) return raisedManually(situation)
   if (view.lease === undefined && owner.ended !== undefined) {
-    const ended = `${ENDED[owner.ended.how]} ${clockTime(owner.ended.at, now)}`
+    const ended = `${ENDED[owner.ended.how]} ${pastTime(owner.ended.at, now)}`
     return ['Nobody holds it. The last owner was ', name, `; ${ended}.`]
   }
   if (blocker?.is === 'lease' && blocker.isSilent) {
     const silence = duration(now - blocker.heardAt)
-    return [name, ` holds it ${until(blocker.unblockedBy, now)}, but has not been heard from for ${silence}. Nobody else asks for it.`] // prettier-ignore
+    const ask = lastAskOf(view)
+    const others =
+      ask === undefined
+        ? 'Nobody else asks for it.'
+        : `${senderOf(ask)} asked for it ${duration(now - Date.parse(ask.until))} ago.`
+    return [name, ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but has not been heard from for ${silence}. ${others}`] // prettier-ignore
   }
   const writes = owner.entries.filter(({ event }) => event === 'write')
   const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
   if (view.writes.length > 0 || now - wroteAt < 5 * MINUTE) return [name, ' owns it and writes.']
   if (writes.length === 0) return [name, ' owns it.']
-  return [name, ` owns it, and wrote last at ${clockTime(wroteAt, now)}.`]
+  return [name, ` owns it, and wrote last at ${pastTime(wroteAt, now)}.`]
 }
 
 const ENDED: Readonly<Record<LeaseEnd, string>> = {
@@ -115,7 +145,14 @@ const ENDED: Readonly<Record<LeaseEnd, string>> = {
 
 function raisedManually({ view, now }: Situation): RichText {
   const { by = '' } = view.raisedBy ?? {}
-  const at = clockTime(Date.parse(view.raisedAt), now)
+  const at = pastTime(Date.parse(view.raisedAt), now)
+  const reset = resetOf(view)
+  if (reset !== undefined) {
+    return [
+      strong(readable(by, 40)),
+      ` lowered its mark from ${readable(reset.mark ?? '')} to ${readable(view.mark)} at ${at}. Nobody has taken the scope over since.`,
+    ]
+  }
   const lately = view.history.find(({ event }) => event === 'released_by_hand' || event === 'raised_by_hand') // prettier-ignore
   const did =
     lately?.event === 'released_by_hand' && lately.holder !== undefined
@@ -138,8 +175,16 @@ function aside(situation: Situation): RichText {
   return error === undefined ? [] : [' ', strong(error.who), ` writes ${error.how}, and ${error.end}.`] // prettier-ignore
 }
 
-function tooLate(situation: Situation, { owner, count, passed }: Late): RichText {
+function tooLate(situation: Situation, { owner, count, senders, passed }: Late): RichText {
   const writes = count === 1 ? 'its late write was' : `its ${counted(count, 'late write')} were`
   const what = passed ? 'let through, because the route only observes' : 'refused'
-  return [' ', strong(ownerName(situation, owner.token)), ` did not notice that it had lost the scope; ${writes} ${what}.`] // prettier-ignore
+  if (senders.length > 1) {
+    const who = strong(andOthers(senders[0] ?? '', senders.length))
+    return [
+      ' ',
+      who,
+      ` wrote with the old token ${readable(owner.token)}; their ${counted(count, 'late write')} were ${what}.`,
+    ]
+  }
+  return [' ', strong(lateWriter(situation, owner.token, senders[0])), ` did not notice that it had lost the scope; ${writes} ${what}.`] // prettier-ignore
 }

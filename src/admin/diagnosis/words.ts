@@ -57,8 +57,37 @@ const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', '
 
 /** Formats a local time: `03:16`, `01:10 tomorrow`, `14:05 on 3 Jan`. */
 export function clockTime(at: number, now: number): string {
+  return timeAndDay(at, now, '')
+}
+
+/** For sentences, which people copy and read elsewhere: `03:16 UTC`, `01:10 UTC+5:30 tomorrow`. */
+export function zonedTime(at: number, now: number): string {
+  return timeAndDay(at, now, ` ${zoneAt(at)}`)
+}
+
+/** `03:10 UTC (2 min ago)` */
+export function pastTime(at: number, now: number): string {
+  return `${zonedTime(at, now)} (${duration(now - at)} ago)`
+}
+
+/** `31 s`, or `3 min 40 s, until 03:16 UTC` */
+export function timeLeft(until: number, now: number): string {
+  const left = duration(until - now)
+  return until - now < MINUTE ? left : `${left}, until ${zonedTime(until, now)}`
+}
+
+/** The local time zone as an offset, because abbreviations are ambiguous. */
+export function zoneAt(at: number): string {
+  const ahead = -new Date(at).getTimezoneOffset()
+  if (ahead === 0) return 'UTC'
+  const [hours, minutes] = [Math.floor(Math.abs(ahead) / 60), Math.abs(ahead) % 60]
+  return `UTC${ahead > 0 ? '+' : '-'}${hours}${minutes === 0 ? '' : `:${minutes}`}`
+}
+
+function timeAndDay(at: number, now: number, zone: string): string {
   const date = new Date(at)
-  const time = [date.getHours(), date.getMinutes()].map((n) => String(n).padStart(2, '0')).join(':')
+  const time =
+    [date.getHours(), date.getMinutes()].map((n) => String(n).padStart(2, '0')).join(':') + zone
   const days = daysBetween(new Date(now), date)
   if (days === 0) return time
   if (days === 1) return `${time} tomorrow`
@@ -79,6 +108,11 @@ const NUMBERS = ['no', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'e
 /** `two scopes`, `1,202 scopes`. The plural has an s. */
 export function counted(count: number, thing: string): string {
   return `${NUMBERS[count] ?? thousands(count)} ${thing}${count === 1 ? '' : 's'}`
+}
+
+/** `10.0.0.1`, or `10.0.0.1 and three others` if there are four in all. */
+export function andOthers(name: string, total = 1): string {
+  return total > 1 ? `${name} and ${counted(total - 1, 'other')}` : name
 }
 
 export function thousands(count: number): string {

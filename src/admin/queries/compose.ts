@@ -107,6 +107,8 @@ export function withHolders(entries: readonly HistoryEntry[]): HistoryEntry[] {
     }
   }
   return entries.map((entry) => {
+    // Anybody can send the number of a holder's token.
+    if (entry.result === 'forbidden') return entry
     const holder = entry.holder ?? holders.get(ownerOf(entry))
     return holder === undefined ? entry : { ...entry, holder }
   })

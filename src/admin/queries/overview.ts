@@ -6,12 +6,14 @@ import {
   type HistoryQuery,
 } from '../../telemetry/history/history.ts'
 import { version } from '../../base/version.ts'
+import { highMarkOf, suspectsIn } from '../diagnosis/high-mark.ts'
+import { senderOf } from '../diagnosis/owners.ts'
 import { withHolders } from './compose.ts'
 import type { Replies } from '../peers/local.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
 import { problemOf, type ProbeDependencies } from '../probes.ts'
 import type { Scopes } from './scopes.ts'
-import { MOST_BUSY, type Overview } from '../views.ts'
+import { MOST_BUSY, type Overview, type RecentEntry } from '../views.ts'
 
 export interface OverviewDependencies extends Pick<
   ProbeDependencies,
@@ -29,6 +31,10 @@ const MAX_RECENT = 100
 
 /** Enough history for a diagnosis to name a scope's owners. */
 const ENTRIES = 30
+
+/** Telling a wrong mark from stale workers takes more history, so only a few scopes are examined. */
+const MAX_SUSPECTS = 10
+const SUSPECT_ENTRIES = 200
 
 /** A client that was told to retry within this time counts as blocked. */
 const LATELY_MS = 2 * 60_000
@@ -75,11 +81,17 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
   for (const { scope = '', event } of refusals) {
     if (event.endsWith('by_hand') && !since.has(scope)) since.set(scope, NEVER)
   }
-  const longest = [...since].sort(([, a], [, b]) => (a < b ? -1 : 1)).slice(0, MOST_BUSY)
-  const { views } = await scopes.view(
-    longest.map(([scope]) => scope),
-    ENTRIES,
-  )
+  const longest = [...since]
+    .sort(([, a], [, b]) => (a < b ? -1 : 1))
+    .slice(0, MOST_BUSY)
+    .map(([scope]) => scope)
+  const suspects = suspectsIn([...refusals, ...takeovers]).slice(0, MAX_SUSPECTS)
+  const [active, suspected] = await Promise.all([
+    scopes.view(longest, ENTRIES),
+    suspects.length === 0 ? { views: [] } : scopes.view(suspects, SUSPECT_ENTRIES),
+  ])
+  const tooHigh = suspected.views.filter((view) => highMarkOf(view, now) !== undefined)
+  const views = new Map([...active.views, ...tooHigh].map((view) => [view.scope, view]))
   const recent = summarize(withHolders([...refusals, ...takeovers]))
   // Takeovers have their own limit. On a busy proxy, they would displace everything else.
   const isTakeover = ({ event }: HistoryEntry) => TAKEOVERS.some((one) => one === event)
@@ -97,7 +109,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
       takeoverTimeoutMs: fence.takeoverTimeoutMs,
       responseTimeoutMs: upstream.responseTimeoutMs,
     },
-    busy: views,
+    busy: [...views.values()].slice(0, MOST_BUSY),
     recent: [
       ...recent.filter((entry) => !isTakeover(entry)).slice(0, MAX_RECENT),
       ...recent.filter(isTakeover).slice(0, MAX_RECENT),
@@ -111,14 +123,22 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
 const NEVER = '~'
 
 /** One entry for each scope, event and result, with the sender of the newest. */
-function summarize(entries: readonly HistoryEntry[]): HistoryEntry[] {
-  const short = new Map<string, HistoryEntry>()
+function summarize(entries: readonly HistoryEntry[]): RecentEntry[] {
+  const short = new Map<string, RecentEntry>()
+  const senders = new Map<string, Set<string>>()
   for (const entry of entries) {
     if (LEASE_ENDS.some((end) => end === entry.event)) continue
     const key = JSON.stringify([entry.scope, entry.event, entry.result])
     const newer = short.get(key)
     const at = newer === undefined || entry.at < newer.at ? entry.at : newer.at
-    short.set(key, { ...(newer ?? entry), at, count: entry.count + (newer?.count ?? 0) })
+    const names = (senders.get(key) ?? new Set<string>()).add(senderOf(entry))
+    senders.set(key, names)
+    short.set(key, {
+      ...(newer ?? entry),
+      at,
+      count: entry.count + (newer?.count ?? 0),
+      ...(names.size > 1 && { senders: names.size }),
+    })
   }
   return [...short.values()]
 }

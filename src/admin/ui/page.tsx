@@ -3,7 +3,7 @@ import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Overview } from '../views.ts'
 import { summaryOf, type Summary } from '../diagnosis/diagnosis.ts'
-import { readable } from '../diagnosis/words.ts'
+import { readable, zoneAt } from '../diagnosis/words.ts'
 import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
@@ -73,6 +73,7 @@ function Page() {
         <p>
           <b>fencing-proxy</b>
           {responses && <span> in front of {readable(responses.overview.upstream)}</span>}
+          {now !== undefined && <span>, times in {zoneAt(now)}</span>}
         </p>
         <Search choose={(scope) => (location.hash = linkTo(scope))} />
       </header>

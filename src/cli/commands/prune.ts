@@ -148,7 +148,7 @@ function describe(result: PruneProgress | undefined, { prefix, dryRun }: PruneRe
   return [
     `${dryRun ? 'Would prune' : 'Pruned'} ${thousands(pruned)} of ${thousands(scanned)} marks.`,
     ...keptFor(kept.recent, 'leased too recently'),
-    ...keptFor(kept.inUse, 'leased now, or still in use at a proxy'),
+    ...keptFor(kept.inUse, 'leased now, or used within the last few minutes'),
     ...keptFor(kept.external, 'external tokens, of unknown origin, or close to token.max'),
     ...(pruned === 0
       ? []

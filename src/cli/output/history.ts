@@ -42,9 +42,10 @@ export function historyTable(
       { title: 'TIME', spare: 5 },
       ...scope,
       { title: 'EVENT', atLeast: 15 },
-      { title: 'TOKEN', align: 'right', spare: 1 },
-      { title: 'MARK', align: 'right', spare: 2 },
+      { title: 'TOKEN', align: 'right', atLeast: 13, spare: 1 },
+      { title: 'MARK', align: 'right', atLeast: 13, spare: 2 },
       { title: 'WHO', atLeast: 10, spare: 3 },
+      { title: 'ADDRESS', spare: 6 },
       { title: 'WHAT', atLeast: 16, spare: 4 },
     ],
     screen,
@@ -59,6 +60,7 @@ export function historyTable(
         entry.token ?? '',
         entry.mark ?? '',
         whoOf(entry),
+        entry.remote === whoOf(entry) ? '' : (entry.remote ?? ''),
         [entry.method, entry.path, entry.result].filter((part) => part !== undefined).join(' '),
       ]),
     )
@@ -83,7 +85,16 @@ function folded(entries: readonly HistoryEntry[]): HistoryEntry[] {
     const ofScope = newest.get(scope) ?? new Map<string, number>()
     newest.set(scope, ofScope)
     if (!REPEATED.includes(event)) ofScope.clear()
-    const key = JSON.stringify([event, token, mark, result, method, path, whoOf(entry)])
+    const key = JSON.stringify([
+      event,
+      token,
+      mark,
+      result,
+      method,
+      path,
+      whoOf(entry),
+      entry.remote,
+    ])
     const index = ofScope.get(key) ?? lines.length
     const line = lines[index]
     lines[index] = line === undefined ? entry : { ...line, count: line.count + entry.count }

@@ -1,6 +1,7 @@
 /** `fencing-proxy show`: the diagnosis of a scope. Pure. */
 import type { Raiser, ScopeView, WriteView } from '../../admin/views.ts'
 import type { Diagnosis } from '../../admin/diagnosis/diagnosis.ts'
+import { resetOf } from '../../admin/diagnosis/high-mark.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { ago, ahead } from './time.ts'
 import { duration } from '../../admin/diagnosis/words.ts'
@@ -18,7 +19,7 @@ export function showDiagnosis(
 ): string {
   const title = (text: string) => '\n' + paragraph([{ text, is: 'strong' }], screen)
   const parts = [
-    paragraph([{ text: view.scope, is: 'strong' }, `  mark ${view.mark}, raised ${ago(view.raisedAt, now)}${raiserOf(view)}`], screen), // prettier-ignore
+    paragraph([{ text: view.scope, is: 'strong' }, `  mark ${view.mark}, ${resetOf(view) === undefined ? 'raised' : 'lowered'} ${ago(view.raisedAt, now)}${raiserOf(view)}`], screen), // prettier-ignore
     '\n',
     paragraph(diagnosis.verdict, screen),
   ]

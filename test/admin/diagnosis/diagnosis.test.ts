@@ -34,7 +34,7 @@ describe('a write that gets no response', () => {
       '03:08:06 worker-c waits for the write of worker-b to end',
       '03:08:06 worker-c takes over with 43; the lease of worker-b had expired',
       '03:06:20 worker-b writes, and the API does not respond',
-      '03:02:12 worker-a writes late and is refused; 42 had taken over at 02:58',
+      '03:02:12 worker-a writes late and is refused; 42 had taken over at 02:58 UTC',
       '02:58:31 worker-b takes over with 42; the lease of worker-a had expired',
       '02:51:00 worker-a is the first owner, with 41',
     ])
@@ -42,7 +42,7 @@ describe('a write that gets no response', () => {
 
   it('ends by itself, or with the API, but not with the proxy', () => {
     assert.deepEqual(advice(BLOCKED), [
-      'Wait until 03:16. The proxy then gives up on the old write, and lets worker-c write 5 s later.',
+      'Wait 3 min 40 s, until 03:16 UTC. The proxy then gives up on the old write, and lets worker-c write 5 s later.',
       'Or restart the API, if it hangs. That ends the old write, and worker-c writes once it has settled.',
       'Do not restart this proxy. That interrupts all other writes, and the API could still be working on the old one.',
     ])
@@ -84,7 +84,7 @@ describe('a lease', () => {
   it('of a silent holder can be ended for those who ask', () => {
     assert.equal(
       verdict(SILENT),
-      'worker-x holds it until 01:10 tomorrow, but has not been heard from for 2 h. worker-y asks for it.',
+      'worker-x holds it for another 21 h 57 min, until 01:10 UTC tomorrow, but has not been heard from for 2 h. worker-y asks for it.',
     )
     const { advice, lanes } = diagnose(SILENT)
     assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
@@ -123,7 +123,7 @@ describe('a lease', () => {
     ]
     const { lease, ...free } = { ...LATE, history }
     assert.equal(lease?.holder, 'worker-m')
-    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m; it released its lease at 03:05.') // prettier-ignore
+    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m; it released its lease at 03:05 UTC (7 min 40 s ago).') // prettier-ignore
   })
 })
 
@@ -149,7 +149,7 @@ describe('refused writes', () => {
       'Nothing. The fence did its work. If it happens often, give worker-k a longer lease, or find out what pauses it.',
     ])
     assert.deepEqual(events(diagnose(LATE)).slice(0, 1), [
-      '03:07:10 worker-k writes late and is refused, 4 times since 03:01; 42 had taken over at 02:52',
+      '03:07:10 worker-k writes late and is refused, 4 times since 03:01 UTC; 42 had taken over at 02:52 UTC',
     ])
   })
 
@@ -180,7 +180,7 @@ describe('refused writes', () => {
     const view = { ...QUIET, scope: '/jobs/5', mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] } // prettier-ignore
     assert.deepEqual(advice(view), [
       'If 10.1.4.9 is an old owner, stop it. It keeps writing, although each response says that the scope has a newer owner.',
-      'If it is the right one, give it a token above 9999. A client has written with that token, perhaps by accident, and a mark is never lowered.',
+      'If it is the right one, give it a token above 9999. A client has written with that token, perhaps by accident. Only the command reset lowers a mark.',
     ])
     assert.match(
       advice({ ...view, raisedBy: { holder: 'worker-b' } }).join(),
@@ -212,10 +212,10 @@ describe('a manual override', () => {
       by: 'alice',
     })
     const view = { ...overrides, history: [raised] }
-    assert.equal(verdict(view), 'alice raised its mark to 8 at 03:10. Nobody has taken the scope over since.') // prettier-ignore
+    assert.equal(verdict(view), 'alice raised its mark to 8 at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.') // prettier-ignore
     assert.deepEqual(events(diagnose(view)), ['03:10:00 alice raises the mark to 8'])
     const late = entry('03:11:00', { event: 'stale_write', token: '7', mark: '8', remote: '10.1.4.9' }) // prettier-ignore
-    assert.match(events(diagnose({ ...view, history: [late, raised] }))[0] ?? '', /is refused; the mark had been raised to 8$/) // prettier-ignore
+    assert.match(events(diagnose({ ...view, history: [late, raised] }))[0] ?? '', /is refused; the mark had been set to 8$/) // prettier-ignore
   })
 
   it('is why a holder has lost its lease', () => {
@@ -225,7 +225,7 @@ describe('a manual override', () => {
       entry('01:10:04', { event: 'lease_granted', token: '7', holder: 'worker-x' }),
     ]
     const view = { ...overrides, history }
-    assert.equal(verdict(view), 'alice ended the lease of worker-x at 03:10. Nobody has taken the scope over since.') // prettier-ignore
+    assert.equal(verdict(view), 'alice ended the lease of worker-x at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.') // prettier-ignore
     assert.deepEqual(events(diagnose(view)), [
       '03:10:00 alice ends the lease of worker-x',
       '01:10:04 worker-x is the first owner, with 7',

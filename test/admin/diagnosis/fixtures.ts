@@ -2,9 +2,11 @@ import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
 import type { Overview, ScopeView, Settings } from '../../../src/admin/views.ts'
 
 /**
- * Responses of the admin port during an incident. The times are wall-clock times in the
- * reader's time zone, so that the diagnoses read the same everywhere.
+ * Responses of the admin port during an incident.
  */
+
+// Diagnoses name the time zone, and must read the same everywhere.
+process.env['TZ'] = 'UTC'
 
 /** In ms since 1970: today, tomorrow, or another day. */
 export function clock(time: string, day = 0): number {

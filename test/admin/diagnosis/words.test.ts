@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
-import { clockTime, command, duration, readable } from '../../../src/admin/diagnosis/words.ts'
+import {
+  clockTime,
+  command,
+  duration,
+  readable,
+  timeLeft,
+} from '../../../src/admin/diagnosis/words.ts'
 import { NOW, clock } from './fixtures.ts'
 
 describe('words', () => {
@@ -49,4 +55,18 @@ describe('words', () => {
       }
     }
   })
+})
+
+it('a deadline has its duration, and the time zone that applies then', (t) => {
+  t.after(() => (process.env['TZ'] = 'UTC'))
+  const now = Date.parse('2026-03-29T00:30:00Z')
+  const zones = {
+    'Europe/Berlin': '03:30 UTC+2',
+    'Asia/Kathmandu': '07:15 UTC+5:45',
+    'America/St_Johns': '23:00 UTC-2:30',
+  }
+  for (const [zone, time] of Object.entries(zones)) {
+    process.env['TZ'] = zone
+    assert.equal(timeLeft(now + 3_600_000, now), `1 h, until ${time}`)
+  }
 })
