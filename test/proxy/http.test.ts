@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
+import { LEGACY_HINTS } from '../../src/base/legacy.ts'
 import { SMUGGLED, framing, statuses } from './upstream/exchange-cases.ts'
 import {
   ROUTE,
@@ -506,7 +507,7 @@ describe('headers', () => {
     const details = problem(response)
     assert.deepEqual(
       { ...details, detail: undefined, requestId: undefined },
-      { type: 'urn:fencing-proxy:problem:stale', title: 'A newer owner has taken this scope over', status: 409, scope: '/jobs/17', token: '41', detail: undefined, requestId: undefined },
+      { type: 'urn:fencing-proxy:problem:stale', title: 'A newer owner has taken this scope over', status: 409, scope: '/jobs/17', token: '41', hint: LEGACY_HINTS['marks-in-errors'], detail: undefined, requestId: undefined },
     ) // prettier-ignore
     assert.equal(details['requestId'], response.headers['x-request-id'])
     const [line] = proxy.events('stale_write')
