@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import type { Overview } from '../../../src/admin/views.ts'
 import { leased, release } from '../../lease/asks.ts'
 import { request, until, write } from '../../support/harness.ts'
+import type { Started } from '../../support/program.ts'
 import { releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
@@ -30,6 +31,29 @@ overEach(1, (server) => {
     const second = await leased(old.port, { scope: '/jobs/17' })
     assert.equal((await write(old.port, second.token)).status, 200)
     assert.equal((await write(current.port, first.token)).status, 409)
+  })
+
+  test('both versions take scopes from each other, also after the release has restarted', async (t) => {
+    const fleet = await startFleet(t, server())
+
+    const settings = { store: server().store('turns') }
+    let old = await fleet.join(settings, released)
+    const current = await fleet.join(settings)
+    const takeAll = async ({ port }: Started, token: number) => {
+      const writes = Array.from({ length: 60 }, (_, i) =>
+        write(port, token, { path: `/jobs/${i}` }),
+      )
+      for (const { status } of await Promise.all(writes)) assert.equal(status, 200)
+    }
+    for (const token of [1, 3, 5]) {
+      await takeAll(old, token)
+      await takeAll(current, token + 1)
+    }
+    old.child.kill('SIGTERM')
+    await old.ended
+    old = await fleet.join(settings, released)
+    await takeAll(old, 7)
+    assert.equal((await write(current.port, 6)).status, 409)
   })
 
   test('the release waits for a settle that this build recorded at its stop', async (t) => {
