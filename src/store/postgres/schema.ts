@@ -104,6 +104,10 @@ DROP POLICY IF EXISTS may_raise ON ${s}.sealing;
 CREATE POLICY may_raise ON ${s}.sealing
   USING (has_table_privilege(${pg.escapeLiteral(`${s}.marks`)}, 'UPDATE'));
 
+-- The first programs of version 2 recorded leases as sealed, but had no key and issued bare tokens.
+UPDATE ${s}.leases SET sealed = false
+  WHERE EXISTS (SELECT FROM ${s}.fence WHERE version = 2) AND NOT EXISTS (SELECT FROM ${s}.sealing);
+
 -- Leases that came from another database, with the key that sealed their tokens there.
 CREATE TABLE IF NOT EXISTS ${s}.imported_seals (
   scope text COLLATE "C" PRIMARY KEY,
@@ -140,6 +144,10 @@ BEGIN
     ON CONFLICT (one) DO UPDATE SET key = sealing.key RETURNING key INTO kept;
   RETURN kept;
 END $function$;
+
+-- Version 1 could name a leader whose session had ended. Nobody could take over from that.
+UPDATE ${s}.fence SET master = NULL
+  WHERE version = 1 AND NOT EXISTS (SELECT FROM ${s}.sessions WHERE session = master AND buried_at IS NULL);
 
 INSERT INTO ${s}.fence (version) VALUES (${SCHEMA_VERSION})
   ON CONFLICT (one) DO UPDATE SET version = greatest(fence.version, excluded.version);

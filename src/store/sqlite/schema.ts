@@ -46,7 +46,11 @@ const MIGRATIONS: Readonly<Record<number, string>> = {
     INSERT INTO earlier_runs (about) SELECT NULL WHERE EXISTS (SELECT 1 FROM left_behind);
     CREATE TABLE sealing_key (key BLOB NOT NULL) STRICT;
   `,
-  5: 'ALTER TABLE marks ADD COLUMN raised_by TEXT',
+  // The first programs of version 5 recorded leases as sealed, but had no key and issued bare tokens.
+  5: `
+    ALTER TABLE marks ADD COLUMN raised_by TEXT;
+    UPDATE leases SET sealed = 0 WHERE NOT EXISTS (SELECT 1 FROM sealing_key);
+  `,
 }
 
 /**

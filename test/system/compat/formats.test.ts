@@ -1,0 +1,173 @@
+/** Each stored format is written by a commit of its time, and then opened by this build. */
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { test, type TestContext } from 'node:test'
+import { pathToFileURL } from 'node:url'
+import type { ScopeList, ScopeView } from '../../../src/admin/views.ts'
+import type { FileSettings } from '../../../src/config/config.ts'
+import { getJson, told } from '../../admin/ask.ts'
+import { leased, release, renew, type Leased } from '../../lease/asks.ts'
+import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
+import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
+import { startProgram, type Started } from '../../support/program.ts'
+import { CLI } from '../../support/built.ts'
+import { isReady } from '../replicas/fleet.ts'
+import { cliAt } from './commits.ts'
+
+const HIGH = '3.9223372036854775806'
+const UNICODE = { path: '/jobs/%C3%A9' }
+const ONCE = { path: '/once/1' }
+const scope = '/jobs/17'
+
+/** Starts proxies of any version on one store. */
+async function siteOf(t: TestContext, store?: FileSettings['store']) {
+  const { url } = await startUpstream(t)
+  const folder = await temporaryFolder(t)
+  const routes = [{ path: '/jobs/{job}/**' }, { path: '/once/{job}', repeat: 'once' as const }]
+  const start = async (cli: string, extra: Partial<FileSettings> = {}) => {
+    const settings = { routes, fence: { settle: '100ms' }, ...(store && { store }), ...extra }
+    const proxy = await startProgram(t, url, { cli, folder, settings })
+    await until(() => isReady(proxy))
+    // Some commits are ready before their lease service is.
+    if (extra.leases) await until(async () => (await renew(proxy.port, 'none')).status === 410)
+    return proxy
+  }
+  return { folder, start }
+}
+
+async function stop({ child, ended }: Started, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+  child.kill(signal)
+  await ended
+}
+
+async function marksOf(proxy: Started) {
+  const { scopes } = await getJson<ScopeList>(proxy, '/scopes')
+  return scopes.map(({ scope, mark, raisedAt, holder }) => ({ scope, mark, raisedAt, holder }))
+}
+
+async function assertLeaseGoesOn(
+  { port }: Started,
+  { lease, token }: Pick<Leased, 'lease' | 'token'>,
+) {
+  const renewed = told(await renew(port, lease)) as Leased
+  assert.deepEqual([renewed.token, renewed.ttl], [token, '1h'])
+  assert.equal((await write(port, token)).status, 200)
+  assert.equal((await release(port, lease)).status, 204)
+  assert.equal((await leased(port, { scope })).number, '2')
+}
+
+/** Stores marks, a spent token and a lease with `commit`, and expects all of them from this build. */
+async function upgrade(
+  t: TestContext,
+  commit: string,
+  signal: NodeJS.Signals,
+  store?: FileSettings['store'],
+) {
+  const { start } = await siteOf(t, store)
+  const cli = await cliAt(t, commit)
+  const hasLeases = !['81fa296', 'f419e0c'].includes(commit)
+  let old = await start(cli)
+  assert.equal((await write(old.port, HIGH, UNICODE)).status, 200)
+  assert.equal((await write(old.port, 5, ONCE)).status, 200)
+  if (hasLeases) {
+    await stop(old)
+    old = await start(cli, { leases: {} })
+  }
+  const grant = hasLeases && (await leased(old.port, { scope, holder: 'a', ttl: '1h' }))
+  const marks = await marksOf(old)
+  const { raisedBy, history = [] } = await getJson<Partial<ScopeView>>(old, '/scopes/once/1')
+  assert.equal(history.length > 0, commit === '70fe8ff')
+  await stop(old, signal)
+
+  const leasing = await start(CLI, { leases: {} })
+  assert.deepEqual(await marksOf(leasing), marks)
+  const view = await getJson<ScopeView>(leasing, '/scopes/once/1')
+  assert.deepEqual([view.raisedBy, view.history], [raisedBy, history])
+  if (grant) await assertLeaseGoesOn(leasing, grant)
+  await stop(leasing)
+
+  const { port } = await start(CLI)
+  const responses = [
+    await write(port, '3.1', UNICODE),
+    await write(port, HIGH, UNICODE),
+    await write(port, 5, ONCE),
+    await write(port, 6, ONCE),
+  ]
+  assert.deepEqual(
+    responses.map(({ headers }) => headers['fencing-result']),
+    ['stale', 'accepted', 'repeated', 'accepted'],
+  )
+}
+
+// f495a14 lacks a source file, and has the same store as 81fa296.
+const SQLITE = [
+  [1, '81fa296'],
+  [2, '05c7c57'],
+  [3, '79ee77d'],
+  [4, 'f419e0c'],
+  [4, '469c08e'],
+  [5, '1beb8d5'],
+  [6, '70fe8ff'],
+] as const
+
+for (const [version, commit] of SQLITE) {
+  test(`SQLite ${version} opens whole after a crash of ${commit}`, (t) =>
+    upgrade(t, commit, 'SIGKILL'))
+}
+
+test('etcd 1 opens whole', { skip: NO_ETCD }, async (t) => {
+  await upgrade(t, '70fe8ff', 'SIGTERM', {
+    type: 'etcd',
+    endpoints: (await startEtcd(t)).endpoints,
+  })
+})
+
+test('PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t) => {
+  const server = await startPostgres(t)
+  const { url } = server
+  await t.test('3 opens whole', (t) => upgrade(t, '70fe8ff', 'SIGTERM', { type: 'postgres', url }))
+  await t.test('2 opens whole', (t) =>
+    upgrade(t, '5834b90', 'SIGTERM', { type: 'postgres', url, schema: 'two' }),
+  )
+
+  // That commit has the store, but no setting that selects it.
+  await t.test('1 opens whole', async (t) => {
+    const module = new URL('store/postgres-schema.js', pathToFileURL(await cliAt(t, '5e11802')))
+    const early = (await import(module.href)) as { postgresSchema(name: string): string }
+    await server.sql(early.postgresSchema('one'))
+    const lease = 'A'.repeat(22)
+    const steps = [
+      { does: 'raise', place: 1, rises: true, scope, lease, holder: 'a', ttl: 3_600_000 },
+      { does: 'raise', place: 2, rises: true, scope: ONCE.path, token: '5', spender: 'a' },
+    ]
+    const commits = [
+      { opens: '{}', leads: {} },
+      { steps },
+      { buries: [{ session: 'old', number: 3 }] },
+    ]
+    for (const [i, commit] of commits.entries()) {
+      const json = JSON.stringify({ session: 'old', number: i + 1, answered: i, ...commit })
+      await server.sql(`SELECT one.commit('${json}')`)
+    }
+
+    const { start } = await siteOf(t, { type: 'postgres', url, schema: 'one' })
+    const leasing = await start(CLI, { leases: {} })
+    await assertLeaseGoesOn(leasing, { lease, token: '1' })
+    await stop(leasing)
+    assert.equal(
+      (await write((await start(CLI)).port, 5, ONCE)).headers['fencing-result'],
+      'repeated',
+    )
+  })
+})
+
+test('a backup of 70fe8ff is restored', async (t) => {
+  const [from, to] = [await siteOf(t), await siteOf(t)]
+  const cli = await cliAt(t, '70fe8ff')
+  await write((await from.start(cli)).port, HIGH)
+  const file = `${from.folder}/backup.db`
+  execFileSync(process.execPath, [cli, 'backup', file, '--data', from.folder], { stdio: 'pipe' })
+  execFileSync(process.execPath, [CLI, 'restore', file, '--data', to.folder], { stdio: 'pipe' })
+  assert.equal((await marksOf(await to.start(CLI)))[0]?.mark, HIGH)
+})
