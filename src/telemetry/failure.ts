@@ -3,8 +3,10 @@ import { SourceMap, type SourceMapPayload } from 'node:module'
 import { monotonicClock, within } from '../base/clock.ts'
 import type { Log } from '../base/log.ts'
 
+type FailureEvent = 'request_failed' | 'lease_failed' | 'admin_failed'
+
 /** Logs an unexpected error with its source location. */
-export function logFailure(log: Log, event: string, error: unknown, message: string): void {
+export function logFailure(log: Log, event: FailureEvent, error: unknown, message: string): void {
   void originOf(error).then((at) => log.error({ event, err: error, at }, message))
 }
 

@@ -1,0 +1,86 @@
+/**
+ * The names that a short run cannot show: the client's types, and the events, errors and JSON keys of rare
+ * situations. They come from the compiler's view of the sources.
+ */
+import ts from 'typescript'
+import { filesIn } from '../docs/pages.ts'
+import { under } from './fields.ts'
+import type { Name } from './names.ts'
+
+export function declaredNames(src: string): Name[] {
+  const files = filesIn(src, '.ts').filter(
+    (file) => !/^\/(page|story|admin\/(ui|diagnosis))\//.test(file.slice(src.length)),
+  )
+  // Without the types of dependencies, this takes a fraction of a build.
+  const program = ts.createProgram(files, {
+    noResolve: true,
+    types: [],
+    lib: ['lib.es2022.d.ts'],
+    strict: true,
+    module: ts.ModuleKind.NodeNext,
+  })
+  const checker = program.getTypeChecker()
+  const names: Name[] = []
+  const visit = (node: ts.Node): void => {
+    if (ts.isObjectLiteralExpression(node)) names.push(...eventsOf(checker, node))
+    if (ts.isVariableDeclaration(node)) names.push(...problemsOf(checker, node))
+    ts.forEachChild(node, visit)
+  }
+  for (const source of files.flatMap((file) => program.getSourceFile(file) ?? [])) {
+    visit(source)
+    if (source.fileName === `${src}/client/client.ts`)
+      names.push(...typesOf(checker, source, 'client type'))
+    if (source.fileName === `${src}/admin/views.ts`)
+      names.push(...typesOf(checker, source, 'admin type'))
+  }
+  return names
+}
+
+/** The public properties of an object type, or the strings of a union. */
+function membersOf(type: ts.Type): string[] {
+  if (type.isUnionOrIntersection()) return type.types.flatMap(membersOf)
+  if (type.isStringLiteral()) return [type.value]
+  const properties = type.flags & ts.TypeFlags.Object ? type.getProperties() : []
+  return properties.map(({ name }) => name).filter((name) => /^[a-z]/i.test(name))
+}
+
+function eventsOf(checker: ts.TypeChecker, node: ts.ObjectLiteralExpression): Name[] {
+  const event = node.properties.find(({ name }) => name?.getText() === 'event')
+  if (event === undefined) return []
+  const keys = node.properties.flatMap((property) =>
+    ts.isSpreadAssignment(property)
+      ? membersOf(checker.getTypeAtLocation(property.expression))
+      : property.name.getText(),
+  )
+  const isNoted =
+    ts.isCallExpression(node.parent) && /\bnote$/.test(node.parent.expression.getText())
+  const kind =
+    isNoted || /\/history\/\w+\.ts$/.test(node.getSourceFile().fileName) ? 'history' : 'event'
+  // The throttled log adds the client's address later.
+  const members = kind === 'history' ? ['event'] : keys.filter((key) => key !== 'remote')
+  const value = ts.isPropertyAssignment(event) ? event.initializer : event
+  const type = checker.getTypeAtLocation(value)
+  return (type.isUnion() ? type.types : [type]).flatMap((each) =>
+    each.isStringLiteral() ? under(`declared ${kind} ${each.value}`, members) : [],
+  )
+}
+
+function problemsOf(checker: ts.TypeChecker, node: ts.VariableDeclaration): Name[] {
+  if (!['REFUSALS', 'PROBLEMS'].includes(node.name.getText())) return []
+  return checker
+    .getTypeAtLocation(node)
+    .getProperties()
+    .flatMap((problem): Name[] => {
+      const status = checker.getTypeOfSymbol(problem).getProperty('status')
+      return status
+        ? [[`problem ${problem.name}`, checker.typeToString(checker.getTypeOfSymbol(status))]]
+        : []
+    })
+}
+
+function typesOf(checker: ts.TypeChecker, source: ts.SourceFile, kind: string): Name[] {
+  const module = checker.getSymbolAtLocation(source)
+  return (module ? checker.getExportsOfModule(module) : []).flatMap((symbol) =>
+    under(`${kind} ${symbol.name}`, membersOf(checker.getDeclaredTypeOfSymbol(symbol))),
+  )
+}

@@ -1,0 +1,117 @@
+/** What users have copied from a release works unchanged with this build. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { promisify } from 'node:util'
+import { parse } from 'yaml'
+import { layOutClient } from '../../../deploy/release/packages.ts'
+import type { Config } from '../../../src/config/config.ts'
+import { runNode } from '../../compat/inputs.ts'
+import { captures, filesIn, read } from '../../docs/pages.ts'
+import { lookUp } from '../../lease/asks.ts'
+import { CLI } from '../../support/built.ts'
+import { startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
+import { RELEASES, releasedCli } from '../../support/releases.ts'
+import { isInstalled, PATH } from '../recipes/recipe.ts'
+
+/** docs/upgrading.md describes their new defaults. */
+const NEW_DEFAULTS = ['settle', 'takeoverTimeout']
+
+const TARGETS = ['/jobs', '/jobs/17', '/jobs/17.json', '/Jobs/17/', '/jobs/017', '/job.php?id=17', '/v2/a/b/manifests/c', '/a.git/git-receive-pack', '/@a%2fb'] // prettier-ignore
+
+const PROGRAMS = {
+  js: ['node', 'worker.mjs'],
+  curl: ['bash', 'worker.sh'],
+  python: ['python3', 'worker.py'],
+  go: ['go', 'run', 'worker.go'],
+  java: ['java', 'Worker.java'],
+}
+
+function outputOf(...args: string[]): string {
+  const { status, stdout, stderr } = runNode(args)
+  assert.equal(status, 0, `${args.join(' ')}: ${stderr}`)
+  return stdout
+}
+
+function assertIncludes(now: unknown, old: unknown, where: string): void {
+  if (old instanceof Object && now instanceof Object) {
+    for (const [key, value] of Object.entries(old))
+      if (!NEW_DEFAULTS.includes(key))
+        assertIncludes(Reflect.get(now, key), value, `${where} ${key}`)
+  } else assert.equal(now, old, where)
+}
+
+async function assertWorks(
+  t: TestContext,
+  [command = '', ...args]: string[],
+  source: string,
+  legacy: Config['legacy'] = [],
+) {
+  const upstream = await startUpstream(t)
+  const { port } = await startProxy(t, upstream.url, { leases: {}, legacy })
+  const cwd = await temporaryFolder(t)
+  mkdirSync(`${cwd}/node_modules`)
+  symlinkSync(process.cwd(), `${cwd}/node_modules/fencing-proxy`)
+  layOutClient(`${cwd}/node_modules/fencing-proxy-client`)
+  assert.match(source, /127\.0\.0\.1:8080/)
+  writeFileSync(`${cwd}/${args.at(-1)}`, source.replaceAll('127.0.0.1:8080', `127.0.0.1:${port}`))
+  await promisify(execFile)(command, args, {
+    cwd,
+    env: { PATH, HOME: cwd, GOCACHE: path.resolve('build/go-cache') },
+  })
+  assert.deepEqual(
+    upstream.seen.map(({ body }) => body),
+    ['step 1', 'step 2', 'step 3'],
+  )
+  assert.equal((await lookUp(port, '/jobs/17')).status, 404)
+}
+
+for (const release of RELEASES) {
+  const cli = await releasedCli(release)
+  const root = path.join(cli, '../..')
+  const isFirst = release === '05c7c57'
+
+  test(`the configurations of ${release} mean the same`, () => {
+    for (const file of filesIn(`${root}/config`, '.yaml')) {
+      const check = (...paths: string[]) =>
+        [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
+      const [now, old] = check().map((text): unknown => parse(text))
+      assertIncludes(now, old, file)
+      if (!file.includes('/frameworks/')) continue
+      const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
+      const [scopes, oldScopes] = check(...writes).map((text) =>
+        text.replace(/refused.*/g, 'refused'),
+      )
+      assert.equal(scopes, oldScopes, file)
+    }
+  })
+
+  test(`the manifests of ${release} are injected, and pass the check`, () => {
+    for (const file of filesIn(`${root}/deploy/kubernetes`, '.yaml')) {
+      const { status, stdout } = runNode([CLI, 'inject', 'check', '-f', '-'], {
+        input: outputOf(CLI, 'inject', '-f', file),
+      })
+      assert.equal(status, 0, `${file}: ${stdout}`)
+    }
+  })
+
+  const pages = [`${root}/README.md`, ...filesIn(`${root}/src`, '.md')].map(read).join('\n')
+  const recipe = (language: string) =>
+    captures(pages, new RegExp(`recipe=lease-${language}\\n(.*?)^\`\`\`$`, 'gms')).join('')
+
+  for (const [language, command] of Object.entries(PROGRAMS)) {
+    const needed = language === 'curl' ? ['curl', 'jq'] : command.slice(0, 1)
+    const skip =
+      process.env['CI'] !== 'true' && !needed.every(isInstalled) && `needs ${needed.join(', ')}`
+    test(`the ${language} worker of ${release} works`, { skip }, (t) =>
+      assertWorks(t, command, recipe(language)),
+    )
+  }
+
+  test(`the client of ${release} works`, (t) => {
+    const source = recipe('js').replace(/fencing-proxy.client/, `${root}/dist/client/client.js`)
+    return assertWorks(t, PROGRAMS.js, source, isFirst ? ['bare-tokens'] : [])
+  })
+}
