@@ -516,7 +516,7 @@ export class Replica {
     this.#hasBegun = true
     this.#session.renew(number, validUntil)
     // Lease requests wait for a leader, so the bid must not wait for the next renewal.
-    const isVacant = response.leader === undefined && leads === undefined
+    const isVacant = this.#isShared && response.leader === undefined && leads === undefined
     if (isVacant && this.#bid() !== undefined) this.#renewAt = -Infinity
     if (this.#owed.size > 0) this.#giveBackOwed()
     const { length } = batch.changes

@@ -15,6 +15,8 @@ export class Waits {
   readonly #peers: Peers
   /** The list is empty if the store does not name the sessions. */
   readonly #blockers = new Map<string, readonly Blocker[]>()
+  /** The scopes that the last commit found blocked. */
+  readonly #justAsked = new Set<string>()
 
   constructor(peers: Peers) {
     this.#peers = peers
@@ -22,8 +24,10 @@ export class Waits {
 
   /** Call it before `Peers.meet`: the numbers in a response may be newer than what its raises saw. */
   record(raises: readonly Raise[], { raised, blockers }: Committed): void {
+    if (this.#justAsked.size > 0) this.#justAsked.clear()
     for (const [i, { scope, to }] of raises.entries()) {
       if (raised[i]?.older === true) {
+        this.#justAsked.add(scope)
         const sessions = blockers?.get(scope) ?? []
         this.#blockers.set(
           scope,
@@ -45,6 +49,8 @@ export class Waits {
   mayHaveCleared(): string[] {
     const hasChanged = ({ session, number }: Blocker) =>
       number === undefined || this.#peers.find(session)?.number !== number
-    return [...this.#blockers].filter(([, all]) => all.every(hasChanged)).map(([scope]) => scope)
+    return [...this.#blockers]
+      .filter(([scope, all]) => !this.#justAsked.has(scope) && all.every(hasChanged))
+      .map(([scope]) => scope)
   }
 }

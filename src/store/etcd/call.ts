@@ -5,6 +5,8 @@ import { Code, ConnectError } from '@connectrpc/connect'
 /** A gRPC message follows a compression flag and its length. */
 const PREFIX_BYTES = 5
 
+const CODES = Object.values(Code).filter((code) => typeof code === 'number')
+
 /**
  * Sends one gRPC message on a new stream, and returns the one in the response. The library's client costs
  * more CPU for each call than the rest of a small commit, so transactions go this way.
@@ -49,5 +51,6 @@ function errorOf(headers: IncomingHttpHeaders): ConnectError {
   const { ':status': status = 'none', 'grpc-status': code, 'grpc-message': message = '' } = headers
   if (code === undefined)
     return new ConnectError(`no gRPC response (HTTP status: ${String(status)})`)
-  return new ConnectError(unescape(String(message)), Number(code))
+  const known = CODES.find((each) => String(each) === code)
+  return new ConnectError(unescape(String(message)), known)
 }

@@ -1,9 +1,11 @@
 /** No statement may read more because the tables have grown, whatever the statistics say. */
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
-import { join, newName } from '../../../store/postgres/client.ts'
+import type { Token } from '../../../../src/base/token.ts'
+import { FLOOR_TAG } from '../../../../src/store/maintenance.ts'
+import { newName, open } from '../../../store/postgres/client.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
-import { raise, terms, token, type Replica } from '../../../store/session.ts'
+import { raise, terms, Replica } from '../../../store/session.ts'
 
 /** Rows in each table. Their scopes are long, so that any scan reads hundreds of blocks. */
 const ROWS = 10_000
@@ -16,24 +18,31 @@ async function useAll(leader: Replica, other: Replica, ending: Replica, prefix: 
   // PostgreSQL may keep a plan from its sixth use on.
   for (let i = 0; i < 7; i++) {
     const scope = `${prefix}${i}`
-    await ending.raise(`${scope}/ends`, token('1'))
-    await other.raise(scope, token('1'), { spentBy: 'x' })
+    // Tokens must stay above the issue floor.
+    const base = (await store.maintenance.status()).issueFloor ?? 0n
+    const token = (n: bigint) => (base + n) as Token
+    await ending.raise(`${scope}/ends`, token(1n))
+    await other.raise(scope, token(1n), { spentBy: 'x' })
     await other.commit({ returns: [{ scope, by: 'x' }] })
     await leader.commit({ leads: { over: undefined }, raises: [raise(scope, terms(scope))] })
-    await other.raise(scope, token('2'), { spentBy: 'y' })
+    await other.raise(scope, token(2n), { spentBy: 'y' })
     const lease = await store.lease(scope)
     assert.ok(lease !== undefined)
     await leader.commit({ keeps: [lease] })
     assert.deepEqual(await store.leased?.([scope, '/none']), [scope])
     await leader.commit({ forgets: [lease] })
-    await leader.raise(scope, token('3'))
+    await leader.raise(scope, token(3n))
     await other.commit({ leaves: [scope] })
     await store.read(scope)
+    await leader.commit({ leaves: [scope] })
+    const marks = await store.maintenance.unused([{ scope, mark: token(3n) }])
+    assert.equal(await store.maintenance.prune(marks, token(3n)), 1)
     for (const after of [undefined, '/m/5', '/m/99']) {
       await store.leases(after, 2)
       for (const prefix of ['', '/m/']) await store.list(prefix, after, 2)
     }
   }
+  await store.maintenance.scan('/m/5')[Symbol.asyncIterator]().next()
   await ending.end()
 }
 
@@ -51,7 +60,11 @@ if (WITHOUT_POSTGRES === false) {
   for (const statistics of ['no', 'empty', 'emptied', 'small', 'large']) {
     test(`with ${statistics} statistics, each statement reads only the rows that it needs`, async (t) => {
       const schema = newName()
-      const session = () => join(t, { url: server.url, schema })
+      const session = async () => {
+        const replica = new Replica(open(t, { url: server.url, schema }).store)
+        await replica.commit({ opens: FLOOR_TAG })
+        return replica
+      }
       const [leader, other] = [await session(), await session()]
       const sql = (text: string) => server.sql(`SET search_path = ${schema}; ${text}`)
       const analyze = 'ANALYZE marks, presences, leases, sessions, fence'
@@ -76,9 +89,10 @@ if (WITHOUT_POSTGRES === false) {
       const ending = await session()
       await server.sql('SELECT pg_stat_statements_reset()')
       await useAll(leader, other, ending, '/z/')
+      // The functions' statements count singly. `status` may scan a month's sessions, once for each prune.
       const statements = await server.sql(
         `SELECT query, (shared_blks_hit + shared_blks_read) / greatest(calls, rows) AS blocks
-         FROM pg_stat_statements WHERE query LIKE '%"${schema}".%' AND query NOT LIKE '%.commit(%'`,
+         FROM pg_stat_statements WHERE query LIKE '%"${schema}".%' AND query !~ '[.](commit|prune)[(]|AS older\\s'`,
       )
       assert.ok(statements.length > 25)
       assert.deepEqual(
