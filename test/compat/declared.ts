@@ -59,9 +59,23 @@ function eventsOf(checker: ts.TypeChecker, node: ts.ObjectLiteralExpression): Na
   // The throttled log adds the client's address later.
   const members = kind === 'history' ? ['event'] : keys.filter((key) => key !== 'remote')
   const value = ts.isPropertyAssignment(event) ? event.initializer : event
-  const type = checker.getTypeAtLocation(value)
+  return stringsOf(checker, value).flatMap((name) => under(`declared ${kind} ${name}`, members))
+}
+
+/** The strings that an expression can be, if its type lists them. */
+function stringsOf(checker: ts.TypeChecker, node: ts.Node): string[] {
+  if (ts.isTemplateExpression(node)) {
+    return node.templateSpans.reduce(
+      (heads, { expression, literal }) =>
+        heads.flatMap((head) =>
+          stringsOf(checker, expression).map((text) => head + text + literal.text),
+        ),
+      [node.head.text],
+    )
+  }
+  const type = checker.getTypeAtLocation(node)
   return (type.isUnion() ? type.types : [type]).flatMap((each) =>
-    each.isStringLiteral() ? under(`declared ${kind} ${each.value}`, members) : [],
+    each.isStringLiteral() ? each.value : [],
   )
 }
 

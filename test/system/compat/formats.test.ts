@@ -168,6 +168,14 @@ test('a backup of 70fe8ff is restored', async (t) => {
   await write((await from.start(cli)).port, HIGH)
   const file = `${from.folder}/backup.db`
   execFileSync(process.execPath, [cli, 'backup', file, '--data', from.folder], { stdio: 'pipe' })
-  execFileSync(process.execPath, [CLI, 'restore', file, '--data', to.folder], { stdio: 'pipe' })
+  const env = {
+    FENCING_PROXY_FENCE_SETTLE: '0s',
+    FENCING_PROXY_UPSTREAM_URL: 'http://127.0.0.1:9000',
+    FENCING_PROXY_SCOPE: '/a',
+  }
+  execFileSync(process.execPath, [CLI, 'restore', file, '--data', to.folder], {
+    stdio: 'pipe',
+    env,
+  })
   assert.equal((await marksOf(await to.start(CLI)))[0]?.mark, HIGH)
 })
