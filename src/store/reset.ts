@@ -69,8 +69,8 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
   if (lastGrant !== undefined && to < lastGrant) {
     throw refusal(`a lease on ${scope} was granted for the token ${formatToken(lastGrant)}. The mark cannot go below it, or that token would be issued twice`) // prettier-ignore
   }
-  // A mark at or below the issue floor is older than that floor, but may have followed a lower one.
-  if (stored.lastGrant === undefined && mayBePruned(to, floors)) {
+  // A known grant proves nothing here: a restore or a migration may have brought it back from before the prune.
+  if (mayBePruned(to, floors)) {
     const lowest = formatToken(impliedMark(to, floors) ?? to)
     throw refusal(`${scope} may have had leases whose mark was pruned, so its mark cannot go below ${lowest}`) // prettier-ignore
   }

@@ -68,6 +68,19 @@ describe('in SQLite', () => {
     })
   }
 
+  test('a reset revives no pruned token after a restore has brought back an earlier grant', async (t) => {
+    const folder = await temporaryFolder(t)
+    const [file, backup] = [path.join(folder, 'fence.db'), path.join(folder, 'backup.db')]
+    await backUp(t, backup, file)
+    const pruned = await openSqlite(t, file)
+    const replica = await join(pruned)
+    await replica.raise('/done', token('99'), EXTERNAL)
+    await replica.end()
+    await pruned.close()
+    await restore(backup, file, 0, ignore)
+    await assert.rejects(resetTo(await openSqlite(t, file), '/done', '2'), /cannot go below 6/)
+  })
+
   for (const pruned of ['root', 'folder']) {
     test(`a merge carries the issue floor of the store in a volume's ${pruned}`, async (t) => {
       const volume = path.join(await temporaryFolder(t), 'fencing-proxy')

@@ -229,6 +229,18 @@ export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore)
     assert.deepEqual(await other.ask({}), { refused: 'buried' })
   })
 
+  test('a reset revives no token that was pruned between two migrations', async (t) => {
+    const [source, store] = [await openSqlite(t), open(t)]
+    const old = await join(source)
+    await finish(old, '/a')
+    await migrate(source, store, 0, ignore)
+    await finish(old, '/a', 4)
+    await pruneAll(source)
+    await old.raise('/a', token('99'), EXTERNAL)
+    await migrate(source, store, 0, ignore)
+    await assert.rejects(resetTo(store, '/a', '2'), /cannot go below 6/)
+  })
+
   test('a migration carries the issue floor, the last grants and imported keys', async (t) => {
     const [source, store] = [await openSqlite(t), open(t)]
     const old = await join(source)
