@@ -565,9 +565,11 @@ function takeOut(
   writes: PendingWrite[],
   matches: (write: PendingWrite) => boolean,
 ): readonly PendingWrite[] {
-  const taken = writes.filter(matches)
-  const left = writes.filter((write) => !matches(write))
-  writes.splice(0, writes.length, ...left)
+  const taken: PendingWrite[] = []
+  for (const write of writes.splice(0)) {
+    if (matches(write)) taken.push(write)
+    else writes.push(write)
+  }
   return taken
 }
 

@@ -101,8 +101,10 @@ export class Clients {
   }
 
   #trusts(address: string): boolean {
-    if (isIP(address) === 0) return address === UNIX && this.#trust.sockets
-    return this.#trust.networks?.check(address, familyOf(address)) === true
+    const { sockets, networks } = this.#trust
+    if (address === UNIX) return sockets
+    if (networks === undefined || isIP(address) === 0) return false
+    return networks.check(address, familyOf(address))
   }
 }
 

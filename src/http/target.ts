@@ -54,9 +54,9 @@ export function withoutOrigin(target: string): string {
  * the id in a misspelt path to the lease service.
  */
 export function readablePath(target: string): string {
-  return withoutOrigin(target)
-    .replace(/[?#].*/s, '')
-    .replace(/(leases\/+)(?:[\w-]{24}){1,2}(?![\w-])/g, '$1…')
+  const path = withoutOrigin(target).replace(/[?#].*/s, '')
+  if (!path.includes('leases/')) return path
+  return path.replace(/(leases\/+)(?:[\w-]{24}){1,2}(?![\w-])/g, '$1…')
 }
 
 /** Accepts origin-form, and absolute-form with http or https (RFC 9112, 3.2). Otherwise undefined. */

@@ -12,8 +12,9 @@ interface Parent {
  * header, which makes it invalid.
  */
 export function parentOf({ headers }: IncomingMessage): Parent | undefined {
-  const [, traceId, spanId, flags = ''] =
-    TRACEPARENT.exec(headers['traceparent']?.toString() ?? '') ?? []
+  const { traceparent } = headers
+  if (traceparent === undefined) return undefined
+  const [, traceId, spanId, flags = ''] = TRACEPARENT.exec(traceparent.toString()) ?? []
   if (traceId === undefined || spanId === undefined) return undefined
   return { traceId, spanId, traceFlags: Number.parseInt(flags, 16) }
 }

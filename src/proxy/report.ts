@@ -140,7 +140,8 @@ export class Report {
   /** Describes the sender for the log and the history. Expensive: see `Clients.of`. */
   senderOf({ req, id }: Request): Sender {
     const { method = '', url = '' } = req
-    return { requestId: id, method, path: readablePath(url), ...this.#clients.of(req) }
+    const { remote, client, traceId } = this.#clients.of(req)
+    return { requestId: id, method, path: readablePath(url), remote, client, traceId }
   }
 
   count(req: IncomingMessage, info: WriteInfo, result: Counted): void {
@@ -207,10 +208,9 @@ export class Report {
           scope,
           token: token === undefined ? undefined : formatToken(token),
           reason: isCause ? detail : undefined,
-          ...loggedRequest(request),
         },
         isCause ? REFUSALS[refusal].title : 'The write was refused in another of its scopes',
-        () => this.#clients.of(req),
+        () => this.#loggedRequest(request),
       )
     }
     // Discards the buffered body. `refuse` handles the unread rest.
@@ -218,11 +218,18 @@ export class Report {
     const { scope, token, overtakenBy } = causes[0] ?? info
     const scopes = info.parts && causes.flatMap((part) => part.scope ?? [])
     const isConflict = REFUSALS[refusal].status === 409
-    const forOlderPrograms = this.#legacy().includes('marks-in-errors')
-      ? { hint, highest: highest ?? (isConflict ? overtakenBy : undefined) }
-      : { hint: isConflict ? LEGACY_HINTS['marks-in-errors'] : hint }
-    const details = { requestId: id, scope, scopes, token, detail, status }
-    refuse(req, res, refusal, { ...details, ...forOlderPrograms })
+    const mark = highest ?? (isConflict ? overtakenBy : undefined)
+    const showsMark = this.#legacy().includes('marks-in-errors')
+    refuse(req, res, refusal, {
+      requestId: id,
+      scope,
+      scopes,
+      token,
+      detail,
+      status,
+      highest: showsMark ? mark : undefined,
+      hint: isConflict && !showsMark ? LEGACY_HINTS['marks-in-errors'] : hint,
+    })
   }
 
   /** The client disconnected and gets no response. Closes the socket, which may be only half-closed. */
@@ -268,25 +275,26 @@ export class Report {
     }: { verdict: 'stale' | 'unissued'; highest: Token | undefined; detail?: string },
   ): void {
     const { route, scope, token } = write
+    const event = verdict === 'stale' ? 'stale_write' : 'unissued_write'
     const result = mode === 'observe' ? 'observed' : undefined
-    this.#history.note(
-      { event: `${verdict}_write`, route, scope, token, mark: highest, result },
-      write.sender,
-    )
+    this.#history.note({ event, route, scope, token, mark: highest, result }, write.sender)
     this.#refusals.warn(
-      {
-        event: `${verdict}_write`,
-        mode,
-        ...loggedWrite(write),
-        highest: highest === undefined ? undefined : formatToken(highest),
-        reason: detail,
-        ...loggedRequest(request),
-      },
+      { event, mode, route },
       mode === 'observe'
         ? `a write with ${WITH_ARTICLE[verdict]} token was forwarded: this route only observes`
         : `a write with ${WITH_ARTICLE[verdict]} token was refused`,
-      () => this.#clients.of(request.req),
+      () => ({
+        ...loggedWrite(write),
+        highest: highest === undefined ? undefined : formatToken(highest),
+        reason: detail,
+        ...this.#loggedRequest(request),
+      }),
     )
+  }
+
+  #loggedRequest({ req, id }: Request): object {
+    const { method, url = '' } = req
+    return { method, path: readablePath(url), requestId: id, ...this.#clients.of(req) }
   }
 
   /** Responds to a write that the fence did not admit. */
@@ -476,10 +484,6 @@ function causesOf(refusal: Refusal, info: WriteInfo): readonly WriteInfo[] {
   return refusal === 'stale' || refusal === 'superseded'
     ? info.parts.filter(isOvertaken)
     : info.parts
-}
-
-function loggedRequest({ req, id }: Request) {
-  return { method: req.method, path: readablePath(req.url ?? ''), requestId: id }
 }
 
 function loggedWrite({ route, scope, token }: Write): {

@@ -1,5 +1,4 @@
 import type { Log } from '../base/log.ts'
-import type { Client } from '../base/sender.ts'
 
 /** How many lines of one kind are written in a window. The rest is only counted. */
 const LINES = 100
@@ -40,14 +39,14 @@ export class ThrottledLog {
     if (this.#hasRoom(line)) this.#log.error(line, message)
   }
 
-  /** `client` is called only if the line is written. */
-  warn(line: Line, message: string, client?: () => Client): void {
-    if (this.#hasRoom(line)) this.#log.warn({ ...line, ...client?.() }, message)
+  /** `more` returns further fields. It is called only if the line is written. */
+  warn(line: Line, message: string, more?: () => object): void {
+    if (this.#hasRoom(line)) this.#log.warn({ ...line, ...more?.() }, message)
   }
 
   /** For refusals that are part of normal operation, such as a lease that somebody else holds. */
-  info(line: Line, message: string, client?: () => Client): void {
-    if (this.#hasRoom(line)) this.#log.info({ ...line, ...client?.() }, message)
+  info(line: Line, message: string, more?: () => object): void {
+    if (this.#hasRoom(line)) this.#log.info({ ...line, ...more?.() }, message)
   }
 
   /** Logs how many lines were left out so far. */

@@ -279,7 +279,7 @@ describe('the address of a client', () => {
     assert.match(seen[0]?.remote ?? '', /^(unknown|127\.0\.0\.1)$/)
   })
 
-  test('is worked out only for lines that are written, and for ten writes a second of each owner', async (t) => {
+  test('is worked out only for refusals, for lines that are written, and for ten writes a second of each owner', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     const agent = new http.Agent({ keepAlive: true })
@@ -293,7 +293,8 @@ describe('the address of a client', () => {
     await request(proxy.port, { path: '/jobs/17' })
     assert.ok(times() <= 0, `${worked.mock.callCount()}`)
     for (let i = 0; i < 150; i++) await write(proxy.port, 41, { agent })
-    assert.ok(times() <= 100, `${worked.mock.callCount()}`)
+    // The history keeps the senders of all refusals apart.
+    assert.ok(times() <= 150 + 100, `${worked.mock.callCount()}`)
     assert.equal(proxy.events('stale_write').length, 100)
   })
 })

@@ -1,6 +1,6 @@
 /** Compares the sidecar with itself: with the latest release, with many routes, and with many scopes in a write. */
 import { releasedCli } from '../../support/releases.ts'
-import { OWNER_WRITES, TAKEOVERS } from './compare.ts'
+import { OWNER_WRITES, SITUATIONS, TAKEOVERS } from './compare.ts'
 import { ratio, table } from './figures.ts'
 import type { Load } from './load.ts'
 import type { Programs } from './programs.ts'
@@ -22,7 +22,7 @@ export async function features(
   upstreamPort: number,
   effort: Effort,
 ): Promise<string> {
-  async function cpuOf(...setups: [Start, Load][]): Promise<number[][]> {
+  async function cpuOf(status: number, ...setups: [Start, Load][]): Promise<number[][]> {
     const processes = []
     const subjects = []
     for (const [start, load] of setups) {
@@ -32,8 +32,11 @@ export async function features(
     }
     await measure(programs, subjects, effort)
     await programs.stop(processes)
-    const failed = subjects.find(({ responses }) => Object.keys(responses).join() !== '200')
-    if (failed !== undefined) throw new Error(`writes failed: ${JSON.stringify(failed.responses)}`)
+    const failed = subjects.find(
+      ({ responses }) => Object.keys(responses).join() !== String(status),
+    )
+    if (failed !== undefined)
+      throw new Error(`expected only ${status}: ${JSON.stringify(failed.responses)}`)
     return subjects.map(({ figures }) => figures.cpuUs)
   }
 
@@ -45,6 +48,7 @@ export async function features(
 
   const released = startSidecar({ ...OWN, cli: await releasedCli(RELEASE) })
   const [own = [], before = [], control = [], few = [], many = []] = await cpuOf(
+    200,
     [withRoutes(1), OWNER_WRITES],
     [released, OWNER_WRITES],
     [withRoutes(1), OWNER_WRITES],
@@ -56,9 +60,15 @@ export async function features(
   })
   const takeovers = { ...TAKEOVERS, scopes: 20_000 }
   const [single = [], singleBefore = [], hundred = []] = await cpuOf(
+    200,
     [bulk, takeovers],
     [released, takeovers],
     [bulk, { ...takeovers, declared: 100 }],
+  )
+  const [stale = [], staleBefore = []] = await cpuOf(
+    409,
+    [withRoutes(1), SITUATIONS.stale.load],
+    [released, SITUATIONS.stale.load],
   )
   const starts: Record<'few' | 'many', number[]> = { few: [], many: [] }
   for (let round = 0; round < effort.rounds; round++) {
@@ -71,6 +81,7 @@ export async function features(
     ["an owner's write, against a second process of the same build", ratio(control, own), '1.00'],
     [`an owner's write, against release ${RELEASE}`, ratio(own, before), '1.05'],
     [`a takeover, against release ${RELEASE}`, ratio(single, singleBefore), '1.05'],
+    [`a stale write, against release ${RELEASE}`, ratio(stale, staleBefore), '1.05'],
     ['a takeover of 100 scopes in one write, against 100 writes', ratio(perScope, single), '0.33'],
     ["an owner's write with 1,000 routes, against 10", ratio(many, few), '1.10'],
     ['the time to start with 1,000 routes, against 10', ratio(starts.many, starts.few), '2.00'],
