@@ -7,11 +7,10 @@ import { openShared } from '../store/open.ts'
 import { locateStore } from '../store/sqlite/location.ts'
 import { SqliteStore } from '../store/sqlite/sqlite.ts'
 import { StoreError, type Store, type StoreEvents } from '../store/store.ts'
-import { isDataDir } from './data-dir.ts'
 
-/** Uses the data directory of the image and the systemd unit, if no proxy has used the default one. */
+/** Uses the data directory of the image and the systemd unit, unless the default one exists, even empty. */
 export function withInstalledData(config: Config): Config {
-  if (config.data !== DATA || isDataDir(DATA) || !existsSync(INSTALLED_DATA)) return config
+  if (config.data !== DATA || existsSync(DATA) || !existsSync(INSTALLED_DATA)) return config
   const { store } = config
   const isInData = store.type === 'sqlite' && store.path === join(DATA, STORE_FILE)
   const path = join(INSTALLED_DATA, STORE_FILE)
