@@ -154,8 +154,8 @@ test('the history is searched by scope, event and time', async (t) => {
   assert.equal((await find('scope=/jobs/17&event=takeover&limit=1')).length, 1)
   assert.deepEqual(await find(`since=${new Date(Date.now() + 60_000).toISOString()}`), [])
   refused(await request(proxy.adminPort, { path: '/history?since=yesterday' }), 400)
-  const again = '&event=write'.repeat(1_000)
-  refused(await request(proxy.adminPort, { path: `/history?text=x${again}` }), 400)
+  const again = '&event=stale_write'.repeat(500)
+  assert.deepEqual(await find(`scope=/jobs/17${again}`), ['stale_write'])
 })
 
 test('while the disk is full, an operator learns that new owners are refused, and when that is over', async (t) => {
