@@ -39,6 +39,13 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
     assert.equal(await isHeld(), false)
   })
 
+  test("the shell's ${url} and curl's %{url} are no placeholders", async (t) => {
+    const { url } = await startFence(t)
+    const run = startRun(t, url, [], 'url={url}/jobs; echo "${url}/17" %{url}')
+    assert.match(await run.firstLine(), /^http:[/\d.:]+\/jobs\/17 %\{url\}$/)
+    await run.exits(0)
+  })
+
   test('a command that is killed, missing or not executable gets the exit code of a shell', async (t) => {
     const { url, isHeld } = await startFence(t)
     await startRun(t, url, [], 'kill -9 $$').exits(137)

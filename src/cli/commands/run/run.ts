@@ -10,6 +10,9 @@ import { listen } from './listener.ts'
 import { describe, own, type Ownership } from './ownership.ts'
 import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
 
+/** The shell's `${url}` and curl's `%{url}` are not ours. */
+const URL_PLACEHOLDER = /(?<![$%])\{url\}/g
+
 interface Run {
   readonly command: readonly string[]
   readonly settings: RunSettings
@@ -77,7 +80,7 @@ async function supervise(
   const local = await listen(forwarder, settings)
   interrupted.throwIfAborted()
   if (ownership.signal.aborted) throw lossOf(ownership)
-  const args = command.map((argument) => argument.replaceAll('{url}', local.origin))
+  const args = command.map((argument) => argument.replace(URL_PLACEHOLDER, local.origin))
   const failure = firstFailure(settings, ownership, forwarder)
   const child = await startChild(
     args,
