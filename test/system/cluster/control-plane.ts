@@ -36,6 +36,7 @@ export async function startControlPlane(
   t: TestContext,
   version: string | undefined,
   folder: string,
+  { controllers = true } = {},
 ): Promise<ControlPlane> {
   await makeCertificates(folder)
   const file = (name: string) => path.join(folder, name)
@@ -126,6 +127,7 @@ export async function startControlPlane(
   await until(isReady, 'the API server is ready', 120_000)
 
   const minor = Number.parseInt(String((await ask('GET', '/version')).body['minor']))
+  if (!controllers) return { minor, kubeconfig, ask }
   const managerLives = start(
     provide('kube-controller-manager', version),
     `--kubeconfig=${kubeconfig}`,

@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
@@ -16,28 +14,33 @@ import {
   until,
 } from '../../support/harness.ts'
 import { numberOf } from '../../lease/asks.ts'
+import { startRun } from '../../cli/run/wrapper.ts'
+import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { layOutClient } from '../../../deploy/release/packages.ts'
-import { PATH, isInstalled, readRecipe } from './recipe.ts'
+import { isInstalled } from './recipe.ts'
+import { fails, recipeOn, startScript, succeeds, type Change } from './script.ts'
 
 /** The programs on the pages about leases, each as it stands there but for port and TTL. */
 
 interface Language {
   /** As in `recipe=NAME`. */
   readonly recipe: string
+  readonly page?: string
   readonly commands: readonly string[]
   /** The Debian packages with the commands. */
   readonly packages: string
   /** How the program spells a TTL of 15 s, and one of 3 s. */
-  readonly ttl: readonly [string, string]
-  /** How it spells its wait for the lease, and a short one. Only if it reports failures in words. */
-  readonly wait?: readonly [string, string]
+  readonly ttl: Change
+  /** How it spells its wait for the lease, and a short one. */
+  readonly wait: Change
   readonly run: (program: string, file: string) => readonly string[]
 }
 
 const LANGUAGES: readonly Language[] = [
   {
     recipe: 'lease-js',
+    page: 'src/client/README.md',
     commands: ['node'],
     packages: 'nodejs',
     ttl: ["'15s'", "'3s'"],
@@ -46,10 +49,11 @@ const LANGUAGES: readonly Language[] = [
   },
   {
     recipe: 'lease-curl',
-    commands: ['curl', 'jq'],
-    packages: 'curl jq',
-    ttl: ['ttl=15', 'ttl=3'],
-    run: (program) => ['bash', '-c', program],
+    commands: ['curl'],
+    packages: 'curl',
+    ttl: ['15s', '3s'],
+    wait: ['1m', '50ms'],
+    run: (program) => ['sh', '-c', program],
   },
   {
     recipe: 'lease-python',
@@ -64,6 +68,7 @@ const LANGUAGES: readonly Language[] = [
     commands: ['go'],
     packages: 'golang-go',
     ttl: ['15 * time.Second', '3 * time.Second'],
+    wait: ['"1m"', '"50ms"'],
     run: (_, file) => ['go', 'run', file],
   },
   {
@@ -71,6 +76,7 @@ const LANGUAGES: readonly Language[] = [
     commands: ['java'],
     packages: 'default-jdk-headless',
     ttl: ['15_000', '3_000'],
+    wait: ['60s', '50ms'],
     run: (_, file) => ['java', file],
   },
 ]
@@ -79,45 +85,17 @@ const TTL_MS = 3_000
 /** Runs a program of that page against the sidecar on `port`. */
 async function start(
   t: TestContext,
-  { recipe, ttl, run }: Language,
+  { recipe, page = 'docs/leases.md', ttl, run }: Language,
   port: number,
-  wait: readonly [string, string] = ['', ''],
+  ...changes: Change[]
 ) {
-  const text = readRecipe(recipe)
-  const changes = [['127.0.0.1:8080', `127.0.0.1:${port}`], ttl, wait] as const
-  for (const [placeholder] of changes) assert.ok(text.includes(placeholder), placeholder)
-  const program = changes.reduce((changed, [from, to]) => changed.replace(from, to), text)
+  const program = recipeOn(page, recipe, [[':8080', `:${port}`], ttl, ...changes]).text
   const folder = await temporaryFolder(t)
   const file = path.join(folder, recipe === 'lease-go' ? 'worker.go' : 'Worker.java')
   writeFileSync(file, program)
   layOutClient(path.join(folder, 'node_modules/fencing-proxy-client'))
-  const [command = '', ...args] = run(program, file)
-  const child = spawn(command, args, {
-    cwd: folder,
-    // Without a shared cache, Go compiles its standard library for every test.
-    env: { PATH, HOME: folder, GOCACHE: path.resolve('build/go-cache') },
-    stdio: ['ignore', 'pipe', 'pipe'],
-    // Its own process group, so that the whole worker can be paused.
-    detached: true,
-  })
-  const signal = (name: NodeJS.Signals) => {
-    const isGone = child.exitCode !== null || child.signalCode !== null
-    if (child.pid !== undefined && !isGone) process.kill(-child.pid, name)
-  }
-  const worker = {
-    said: '',
-    pause: () => pause(child, 'group'),
-    resume: () => signal('SIGCONT'),
-    ended: once(child, 'close') as Promise<[number | null]>,
-  }
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.on('data', (chunk: Buffer) => (worker.said += chunk.toString()))
-  }
-  t.after(async () => {
-    signal('SIGKILL')
-    await worker.ended
-  })
-  return worker
+  // Without a shared cache, Go compiles its standard library for every test.
+  return startScript(t, run(program, file), folder, { GOCACHE: path.resolve('build/go-cache') })
 }
 
 async function holderToken(port: number): Promise<string | undefined> {
@@ -146,7 +124,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       const waits = async () => (await proxy.metric('fencing_lease_renewals_total')) > 0
       await until(waits, 'a renewal of the first owner', 60_000)
       await first.release()
-      await until(() => upstream.seen.length === 1, `${recipe} writes: ${worker.said}`, 60_000)
+      await until(() => upstream.seen.length === 1, `${recipe} writes: ${worker.output}`, 60_000)
       const token = String(upstream.seen[0]?.headers['fencing-token'])
       assert.ok(BigInt(token) > BigInt(numberOf(first.token)))
 
@@ -154,7 +132,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       await delay(TTL_MS * 1.5)
       assert.equal(await holderToken(proxy.port), token, 'renewed')
       slow.open()
-      assert.deepEqual(await worker.ended, [0, null], worker.said)
+      await succeeds(worker)
       assert.deepEqual(
         upstream.seen.map(({ url, body, headers }) => [url, body, headers['fencing-token']]),
         [1, 2, 3].map((step) => ['/jobs/17/state', `step ${step}`, token]),
@@ -172,14 +150,13 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       const proxy = await startProxy(t, upstream.url, { leases: {} })
       const worker = await start(t, language, proxy.port)
       await until(() => upstream.seen.length === 1, 'its first write', 60_000)
-      await worker.pause()
+      await pause(worker.child, 'group')
       slow.open()
       const other = new FencingClient(`http://127.0.0.1:${proxy.port}`)
       const next = await other.acquire({ scope: '/jobs/17', ttl: '30s', wait: '20s' })
       await next.fetch('/jobs/17/state', { method: 'PUT', body: 'next' })
-      worker.resume()
-      const [code] = await worker.ended
-      assert.notEqual(code, 0, worker.said)
+      worker.signal('SIGCONT')
+      await fails(worker, /lost|newer owner|no response/)
       assert.deepEqual(
         upstream.seen.map(({ body }) => body),
         ['step 1', 'next'],
@@ -192,25 +169,29 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       await next.release()
     })
 
-    test(`${recipe}: a 409 of the API's own is no lost lease`, async (t) => {
+    test(`${recipe}: a failed write ends it with the status, and is no lost lease`, async (t) => {
       if (isMissing(t, language)) return
-      const upstream = await startUpstream(t, ({ res }) => void res.writeHead(409).end('exists'))
-      const proxy = await startProxy(t, upstream.url, { leases: {} })
-      const worker = await start(t, language, proxy.port)
-      assert.deepEqual(await worker.ended, [0, null], worker.said)
-      assert.deepEqual(
-        upstream.seen.map(({ body }) => body),
-        ['step 1', 'step 2', 'step 3'],
-      )
-      assert.equal(await holderToken(proxy.port), undefined, 'given back')
+      for (const status of [302, 409, 502]) {
+        const upstream = await startUpstream(t, ({ res, method }) => {
+          res.writeHead(method === 'GET' ? 200 : status, { Location: '/jobs/17/login' }).end()
+        })
+        const proxy = await startProxy(t, upstream.url, { leases: {} })
+        const worker = await start(t, language, proxy.port)
+        await fails(worker, new RegExp(`(failed|error): ${status}|redirects`))
+        assert.deepEqual(
+          upstream.seen.map(({ body }) => body),
+          ['step 1'],
+        )
+        assert.equal(await holderToken(proxy.port), undefined, 'given back')
+      }
     })
 
-    if (language.wait === undefined) continue
-    test(`${recipe}: without a sidecar, or while another has the lease, it says so in a line and exits with 1`, async (t) => {
+    test(`${recipe}: without a proxy, or while another has the lease, it fails and says why`, async (t) => {
       if (isMissing(t, language)) return
-      const nowhere = await start(t, language, await freePort(), language.wait)
-      assert.deepEqual(await nowhere.ended, [1, null])
-      assert.match(nowhere.said, /^[^\n]*(failed|respon)[^\n]*\n$/)
+      await fails(
+        await start(t, language, await freePort(), language.wait),
+        /respon|ConnectException/,
+      )
 
       const upstream = await startUpstream(t)
       const { port } = await startProxy(t, upstream.url, { leases: {} })
@@ -218,12 +199,51 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
         scope: '/jobs/17',
       })
       const late = await start(t, language, port, language.wait)
-      assert.deepEqual(await late.ended, [1, null])
-      assert.match(late.said, /^[^\n]*(taken|another worker)[^\n]*\n$/)
+      await fails(late, /held|taken/i)
       assert.equal(upstream.seen.length, 0)
       await other.release()
     })
   }
+
+  test(
+    'lease-curl: after a kill -9 of the script, no process renews forever',
+    { skip: lacking(['/usr/bin/curl'], 'curl') },
+    async (t) => {
+      const slow = gate()
+      const upstream = await startUpstream(t, ({ res }) => void slow.promise.then(() => res.end()))
+      const { port } = await startProxy(t, upstream.url, { leases: {} })
+      const { language, text } = recipeOn('docs/leases.md', 'lease-curl', [
+        [':8080', `:${port}`],
+        ['15s', '3s'],
+      ])
+      const worker = startScript(t, [language, '-c', text], await temporaryFolder(t))
+      await until(() => upstream.seen.length === 1)
+      worker.child.kill('SIGKILL')
+      await worker.exitCode
+      slow.open()
+      await until(async () => (await holderToken(port)) === undefined)
+      assert.equal(upstream.seen.length, 1)
+    },
+  )
+
+  test(
+    'run-python: writes under a lease, and fails if a write fails',
+    { skip: lacking(['/usr/bin/python3'], 'python3') },
+    async (t) => {
+      const upstream = await startUpstream(
+        t,
+        ({ res }, { seen }) => void res.writeHead(seen.length > 3 ? 502 : 200).end(),
+      )
+      const { port } = await startProxy(t, upstream.url, { leases: {} })
+      const command = ['python3', '-c', recipeOn('docs/leases.md', 'run-python').text]
+      for (const code of [0, 1])
+        await startRun(t, `http://127.0.0.1:${port}`, [], command).exits(code)
+      assert.deepEqual(
+        upstream.seen.map(({ headers }) => headers['fencing-token']),
+        ['1', '1', '1', '2'],
+      )
+    },
+  )
 })
 
 /** Skips the test if the language is not on this machine. In CI, it fails. */

@@ -3,10 +3,10 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, describe, test } from 'node:test'
-import { lackingTools, provide } from '../../deploy/tools.ts'
 import { startUpstream, startProxy, until, write } from '../../support/harness.ts'
-import { isInstalled, takeLock } from './recipe.ts'
-import { SERVICES, type Service } from './services.ts'
+import { lackingService } from './lock-service.ts'
+import { takeLock } from './recipe.ts'
+import { SERVICES } from './services.ts'
 
 /**
  * The recipes in docs/token-sources.md, each run as it stands there against the real service, end to end
@@ -72,12 +72,3 @@ describe('recipes for tokens', { concurrency: true, timeout: 300_000 }, () => {
     )
   }
 })
-
-/** Why the service cannot run here, or false. In CI, it throws instead. */
-function lackingService({ commands, packages, fromConda }: Service): string | false {
-  const missing = [...commands, 'curl'].filter((command) => !isInstalled(command))
-  if (missing.length === 0) return lackingTools(() => fromConda && provide(fromConda))
-  const why = `${missing.join(', ')} not found: apt-get install --no-install-recommends ${packages}`
-  if (process.env['CI'] === 'true') assert.fail(why)
-  return why
-}

@@ -87,8 +87,11 @@ const zookeeper: Service = {
         ...[`clientPort=${port}`, 'clientPortAddress=127.0.0.1', ''],
       ].join('\n'),
     )
+    // It accepts connections before it serves sessions.
+    const isServing = async () =>
+      (await accepts(port)) && succeeds('zkCli.sh', ['-server', `127.0.0.1:${port}`, 'ls', '/'], {})
     const open = () =>
-      startDaemon(t, 'zkServer.sh', ['start-foreground', config], () => accepts(port), {
+      startDaemon(t, 'zkServer.sh', ['start-foreground', config], isServing, {
         env: { JMXDISABLE: 'true', ZOO_LOG_DIR: folder },
       })
     let daemon = await open()

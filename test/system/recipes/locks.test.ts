@@ -1,0 +1,215 @@
+/** How the scripts of docs/token-sources.md fail, each in the shell that its code block names. */
+import assert from 'node:assert/strict'
+import { symlink, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { describe, test, type TestContext } from 'node:test'
+import { lackingTools, provide } from '../../deploy/tools.ts'
+import { freePort } from '../../support/free-port.ts'
+import { startProxy, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
+import { lacking } from '../../support/needs.ts'
+import { pause } from '../../support/pause.ts'
+import { processesIn } from '../../support/stopped.ts'
+import { startControlPlane } from '../cluster/control-plane.ts'
+import { lackingService, serviceOf, startService } from './lock-service.ts'
+import { fails, recipeOn, startScript, succeeds, type Change, type Script } from './script.ts'
+
+const PAGE = 'docs/token-sources.md'
+
+/** Waits for `go`, so that a test can act at this point of a script. */
+const WAIT = 'echo waiting; until [ -e go ]; do /bin/sleep 0.1; done'
+
+/** Runs a recipe in a new folder. `programs` are shell scripts that come first on its PATH. */
+async function start(
+  t: TestContext,
+  recipe: string,
+  env: NodeJS.ProcessEnv,
+  programs: Readonly<Record<string, string>> = {},
+  changes: readonly Change[] = [],
+) {
+  const folder = await temporaryFolder(t)
+  for (const [name, text] of Object.entries({ work: 'echo "token $1"', ...programs }))
+    await writeFile(path.join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
+  if (recipe === 'kubernetes') await symlink(provide('kubectl'), path.join(folder, 'kubectl'))
+  await writeFile(path.join(folder, 'result'), 'done')
+  const { language, text } = recipeOn(PAGE, recipe, changes)
+  const script = startScript(t, [language, '-c', text], folder, env)
+  return Object.assign(script, {
+    waits: () =>
+      until(() => {
+        assert.equal(script.child.exitCode, null, script.output)
+        return script.output.includes('waiting')
+      }),
+    go: () => writeFile(path.join(folder, 'go'), ''),
+  })
+}
+
+async function getsNoLock(script: Script, message: RegExp): Promise<void> {
+  await fails(script, message)
+  assert.doesNotMatch(script.output, /^token /m)
+}
+
+/** Each lock is made to outlast the test. `broken` makes the service fail. */
+const LOCKS: readonly {
+  recipe: string
+  longer: Change
+  held: RegExp
+  broken: Change
+  error: RegExp
+}[] = [
+  {
+    recipe: 'zookeeper',
+    longer: ['5000', '10000'],
+    held: /already exists/,
+    broken: ['/job-17 %s\\nstat /job-17', '/no/job %s\\nstat /no/job'],
+    error: /does not exist/,
+  },
+  {
+    recipe: 'consul',
+    longer: ['10s', '300s'],
+    held: /409/,
+    broken: ['10s', 'never'],
+    error: /returned error: [45]00/,
+  },
+  {
+    recipe: 'redis',
+    longer: ['5000', '300000'],
+    held: /another worker/,
+    broken: ['5000', 'never'],
+    error: /ERR/,
+  },
+  {
+    recipe: 'postgresql',
+    longer: ['5s', '300s'],
+    held: /another worker/,
+    broken: ['5s', 'never'],
+    error: /ERROR/,
+  },
+]
+
+describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
+  for (const { recipe, longer, held, broken, error } of LOCKS) {
+    const service = serviceOf(recipe)
+    test(
+      `${recipe}: fails with the service, a held lock or its work, and leaves no process`,
+      { skip: lackingService(service) },
+      async (t) => {
+        const env = await startService(t, service)
+        const refused = await start(t, recipe, env, {}, [broken])
+        await getsNoLock(refused, error)
+        assert.doesNotMatch(refused.output, held)
+        const owner = await start(t, recipe, env, { work: `${WAIT}; exit 7` }, [longer])
+        await owner.waits()
+        await getsNoLock(await start(t, recipe, env), held)
+        await owner.go()
+        assert.equal(await owner.exitCode, 7)
+        await until(() => processesIn(Number(owner.child.pid)).every(({ state }) => state === 'Z'))
+      },
+    )
+  }
+
+  test('etcd', { skip: lackingService(serviceOf('etcd')) }, async (t) => {
+    const env = await startService(t, serviceOf('etcd'))
+    const workAt = (port: number, ...changes: Change[]) => ({
+      work: recipeOn(PAGE, 'work', [['8080', `${port}`], ...changes]).text,
+    })
+
+    await t.test('run --token ends a command that has outlived its lock', async (t) => {
+      const upstream = await startUpstream(t)
+      const { port } = await startProxy(t, upstream.url)
+      const stubborn = `sh -c '${WAIT}; while :; do "$0" "$@"; done' curl`
+      const old = await start(t, 'etcd', env, workAt(port, ['curl', stubborn]))
+      await old.waits()
+      await pause(old.child, 'group')
+      await succeeds(await start(t, 'etcd', env, workAt(port)))
+      old.signal('SIGCONT')
+      await old.go()
+      await fails(old, /the scope has a newer owner/)
+      assert.deepEqual(
+        upstream.seen.map(({ body }) => body),
+        ['done'],
+      )
+    })
+
+    await t.test('a failed write fails the script', async (t) => {
+      const { port } = await startProxy(t, `http://127.0.0.1:${await freePort()}`)
+      await fails(await start(t, 'etcd', env, workAt(port)), /502/)
+    })
+
+    await t.test('a lock that is lost before its token is read starts no work', async (t) => {
+      const lose: Change = ['key=', 'etcdctl del "$ETCD_LOCK_KEY"; key=']
+      await getsNoLock(await start(t, 'etcd', env, {}, [lose]), /already lost/)
+    })
+  })
+
+  const skip =
+    [
+      lacking(['/usr/bin/etcd', '/usr/bin/jq', '/usr/bin/openssl'], 'etcd-server jq openssl'),
+      lackingTools(() => [provide('kubectl'), provide('kube-apiserver')]),
+    ].find(Boolean) ?? false
+  test('kubernetes', { skip }, async (t) => {
+    const cluster = await startControlPlane(t, undefined, await temporaryFolder(t), {
+      controllers: false,
+    })
+    await until(async () => (await cluster.ask('GET', '/api/v1/namespaces/default')).status === 200)
+    const lease = '/apis/coordination.k8s.io/v1/namespaces/default/leases/job-17'
+    const patch = async (spec: object) => {
+      const { status, body } = await cluster.ask(
+        'PATCH',
+        lease,
+        { spec },
+        'application/merge-patch+json',
+      )
+      assert.equal(status, 200, body.message)
+      return body
+    }
+    const take = (pod: string, programs = {}) =>
+      start(t, 'kubernetes', { KUBECONFIG: cluster.kubeconfig, POD_UID: pod }, programs)
+    const stepwise = { sleep: `echo "sleep $1"; ${WAIT}` }
+    let mark = 0n
+    const getsHigherToken = async (script: Script) => {
+      const token = BigInt(/^token (\d+)$/m.exec(await succeeds(script))?.[1] ?? 0)
+      assert.ok(token > mark, `${token} after ${mark}`)
+      mark = token
+    }
+
+    await t.test('one of two workers creates a missing Lease', async () => {
+      const slow = await take('b', stepwise)
+      await slow.waits()
+      await getsHigherToken(await take('a'))
+      await slow.go()
+      await getsNoLock(slow, /AlreadyExists/)
+    })
+
+    await t.test('a holder that renews keeps the Lease, even if its clock is behind', async () => {
+      await patch({ leaseDurationSeconds: 40, renewTime: '2001-01-01T00:00:00.000000Z' })
+      const rival = await take('b', stepwise)
+      await rival.waits()
+      assert.match(rival.output, /^sleep 40$/m)
+      const renewed = await patch({ renewTime: '2001-01-01T00:00:10.000000Z' })
+      await rival.go()
+      await getsNoLock(rival, /Conflict/)
+      assert.deepEqual((await cluster.ask('GET', lease)).body, renewed)
+    })
+
+    await t.test('an abandoned, released or deleted Lease gives a higher token', async () => {
+      await patch({ leaseDurationSeconds: 1, renewTime: '2999-01-01T00:00:00.000000Z' })
+      await getsHigherToken(await take('b'))
+      await patch({ holderIdentity: '' })
+      await getsHigherToken(await take('b', { sleep: '[ "$1" = 0 ]' }))
+      await cluster.ask('DELETE', lease)
+      await getsHigherToken(await take('a'))
+    })
+
+    await t.test('a paused holder cannot write after its successor', async (t) => {
+      const upstream = await startUpstream(t)
+      const { port } = await startProxy(t, upstream.url)
+      const work = recipeOn(PAGE, 'work', [['8080', `${port}`]]).text
+      const old = await take('c', { sleep: '', work: `${WAIT}\n${work}` })
+      await old.waits()
+      await succeeds(await take('d', { sleep: '', work }))
+      await old.go()
+      assert.equal(await old.exitCode, 76, old.output)
+      assert.equal(upstream.seen.length, 1)
+    })
+  })
+})

@@ -1,0 +1,77 @@
+import assert from 'node:assert/strict'
+import { spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import type { TestContext } from 'node:test'
+import { codeOf } from '../../../src/base/errors.ts'
+import { PATH } from './recipe.ts'
+
+export type Change = readonly [from: string, to: string]
+
+/** A recipe that runs in a process group of its own. */
+export interface Script {
+  readonly child: ChildProcess
+  /** Standard output and standard error so far. */
+  output: string
+  /** Resolves when no process has the output pipes open, which proves that none is left. */
+  readonly exitCode: Promise<number | null>
+  /** Signals the whole group. */
+  signal(name: NodeJS.Signals): void
+}
+
+/** The code block marked `recipe=NAME`. Each change must apply. */
+export function recipeOn(page: string, name: string, changes: readonly Change[] = []) {
+  const block = new RegExp(`^\`\`\`(\\w+) recipe=${name}\\n(.*?)^\`\`\`$`, 'ms')
+  const [, language = '', original = ''] =
+    block.exec(readFileSync(page, 'utf8')) ?? assert.fail(`${page} has no recipe=${name}`)
+  const text = changes.reduce((changed, [from, to]) => {
+    assert.ok(changed.includes(from), `${name} lacks ${from}`)
+    return changed.replace(from, () => to)
+  }, original)
+  return { language, text }
+}
+
+export function startScript(
+  t: TestContext,
+  [command = '', ...args]: readonly string[],
+  cwd: string,
+  env: NodeJS.ProcessEnv = {},
+): Script {
+  const child = spawn(command, args, {
+    cwd,
+    env: { PATH: `${cwd}:${PATH}`, HOME: cwd, ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
+    detached: true,
+  })
+  const script: Script = {
+    child,
+    output: '',
+    exitCode: once(child, 'close').then(() => child.exitCode),
+    signal(name) {
+      if (child.pid === undefined || child.stderr.closed) return
+      try {
+        process.kill(-child.pid, name)
+      } catch (error) {
+        if (codeOf(error) !== 'ESRCH') throw error
+      }
+    },
+  }
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (chunk: Buffer) => (script.output += chunk.toString()))
+  t.after(async () => {
+    script.signal('SIGKILL')
+    await script.exitCode
+  })
+  return script
+}
+
+/** Resolves to the output. */
+export async function succeeds(script: Script): Promise<string> {
+  assert.equal(await script.exitCode, 0, script.output)
+  return script.output
+}
+
+export async function fails(script: Script, message: RegExp): Promise<void> {
+  assert.notEqual(await script.exitCode, 0, script.output)
+  assert.match(script.output, message)
+}
