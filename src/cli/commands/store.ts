@@ -113,13 +113,15 @@ function describeRestored(restored: Restored, file: string, path: string): strin
     result.push(`it keeps ${count(kept, 'mark')} of the store there, higher than in the backup or missing in it`) // prettier-ignore
   }
   if (aside !== undefined) result.push(`the previous store is now ${aside}`)
-  result.push('all leases have ended, and none of their tokens passes any more. The holders have to acquire new ones') // prettier-ignore
+  result.push('all leases have ended, and none of their sealed tokens passes any more. The holders have to acquire new ones') // prettier-ignore
   if (!isLossy) return [...result, 'no mark was lost']
   const time = newest === undefined ? '' : ` after ${new Date(newest).toISOString().slice(0, 19).replace('T', ' ')} UTC` // prettier-ignore
   return [
     ...result,
     `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
     'to lock them out, start the proxy and run, for each of these scopes: fencing-proxy raise SCOPE TOKEN. Or let all tokens begin a new generation: 1.42 instead of 42',
+    // With only --data, the command does not know the proxy's settings.
+    'if the proxy runs with legacy: [bare-tokens], its leases are affected too: old holders can write, and lost tokens are issued again. Raise these scopes before workers connect',
   ]
 }
 
