@@ -96,7 +96,8 @@ export class Relay {
         [RELAYED]: relayed,
         [CREDENTIALS]: signed,
       },
-      body: body === undefined ? null : JSON.stringify(body),
+      // After a DELETE with a body, undici would close the connection.
+      body: method === 'POST' ? JSON.stringify(body) : null,
       headersTimeout: holder === undefined ? RESPONSE_TIMEOUT_MS : 0,
     })
     const leaderCheck = setInterval(() => {
