@@ -29,6 +29,24 @@ function send(
 const TOKEN = ['--token', '7']
 
 describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
+  test('keeps header bytes, after a length and before a late body', async (t) => {
+    const header = 'Content-Disposition: attachment; filename="報告.pdf"'
+    const heads: string[] = []
+    const server = net.createServer((socket) => {
+      socket.on('error', () => undefined)
+      socket.once('data', (head: Buffer) => {
+        const length = heads.push(head.toString()) === 1 ? 'Content-Length: 2\r\n' : ''
+        socket.end(`HTTP/1.1 200 OK\r\n${length}${header}\r\n\r\nok`)
+      })
+    })
+    t.after(() => server.close())
+    const { local } = await startIdleRun(t, `http://127.0.0.1:${await listenOn(server)}`, TOKEN)
+    for (const more of [[], ['Expect: 100-continue']]) {
+      const response = await send(local, 'PUT /', ['Content-Length: 1', header, ...more], 'a')
+      for (const head of [heads.at(-1), response]) assert.ok(head?.includes(header), head)
+    }
+  })
+
   test('forwards targets, headers and bodies as they are, and replaces only its own headers', async (t) => {
     const { url, seen } = await startUpstream(
       t,

@@ -5,7 +5,14 @@ import type { Duplex } from 'node:stream'
 import httpProxy from 'http-proxy'
 import { isOvertaken } from '../../../client/headers.ts'
 import { EXIT, RunError } from './exit.ts'
-import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
+import {
+  MAX_HEADER_BYTES,
+  copyHead,
+  copyTrailers,
+  flushHead,
+  refuse,
+  responseHeaders,
+} from './messages.ts'
 import type { Ownership } from './ownership.ts'
 import type { RunSettings } from './settings.ts'
 import { createAgent, reasonOf } from './transport.ts'
@@ -86,8 +93,11 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   ): void {
     this.#prepare(outgoing, req, res)
     copyTrailers(req, outgoing)
-    if (outgoing.hasHeader('expect'))
+    if (outgoing.hasHeader('expect')) {
+      // Node writes such a head in the socket's default encoding.
+      outgoing.socket?.setDefaultEncoding('latin1')
       outgoing.once('continue', () => res.writeContinue()).flushHeaders()
+    }
     outgoing.once('response', (response) => {
       res.writeHead(
         response.statusCode ?? 502,
@@ -95,7 +105,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         responseHeaders(response, req, this.#settings),
       )
       // The first event of a stream may come much later.
-      if (response.headers['content-length'] === undefined) res.flushHeaders()
+      if (response.headers['content-length'] === undefined) flushHead(res)
       copyTrailers(response, res)
       response.pipe(res)
       response.once('end', () => outgoing.writableEnded || outgoing.destroy())

@@ -41,6 +41,11 @@ export function copyHead(
   }
 }
 
+/** `flushHeaders` would encode the head as UTF-8. */
+export function flushHead(message: http.OutgoingMessage): void {
+  message.write('', 'latin1')
+}
+
 export function copyTrailers(from: http.IncomingMessage, to: http.OutgoingMessage): void {
   // This has to run before the pipe ends `to`.
   from.prependOnceListener('end', () => to.addTrailers(from.trailers))
@@ -79,11 +84,14 @@ export function refuse(to: http.ServerResponse | Duplex, status: number, detail:
 
 function endToEnd({ rawHeaders }: http.IncomingMessage, ...dropped: string[]): Header[] {
   const names = [...HOP_BY_HOP, ...dropped]
-  return rawHeaders.flatMap((name, index): Header[] =>
+  const headers = rawHeaders.flatMap((name, index): Header[] =>
     index % 2 === 0 && !names.includes(name.toLowerCase())
       ? [[name, rawHeaders[index + 1] ?? '']]
       : [],
   )
+  // Node would decode a Content-Disposition that follows the length.
+  const rank = ([name]: Header) => Number(name.toLowerCase() === 'content-length')
+  return headers.sort((a, b) => rank(a) - rank(b))
 }
 
 function hostOf({ headersDistinct, socket }: http.IncomingMessage): string {
