@@ -16,7 +16,7 @@ export const FULL = {
   write: { warmUpSeconds: 3, seconds: 5 },
   takeover: { warmUpSeconds: 9, seconds: 7 },
   // Replicas leave a finished scope after up to 20 s. That work must have begun before the measurement.
-  job: { warmUpSeconds: 25, seconds: 15 },
+  job: { warmUpSeconds: 45, seconds: 20 },
   growth: { replicas: 3, jobsPerSecond: 100, samples: 6 },
 }
 
