@@ -1,12 +1,24 @@
-import { once } from 'node:events'
+import { randomInt } from 'node:crypto'
 import net from 'node:net'
-import { listenOn } from './harness.ts'
 
-/** A port for a program that cannot say which one it chose itself. */
+const handedOut = new Set<number>()
+
+/**
+ * A port for a program that cannot say which one it chose itself. It is below the ephemeral range, so the kernel
+ * gives it to no other socket while the program starts or restarts.
+ */
 export async function freePort(): Promise<number> {
-  const server = net.createServer()
-  const port = await listenOn(server)
-  server.close()
-  await once(server, 'close')
-  return port
+  for (;;) {
+    const port = randomInt(11_000, 32_768)
+    if (handedOut.has(port)) continue
+    handedOut.add(port)
+    if (await canListenOn(port)) return port
+  }
+}
+
+function canListenOn(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = net.createServer().once('error', () => resolve(false))
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
+  })
 }
