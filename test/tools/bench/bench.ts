@@ -22,7 +22,7 @@ const USAGE = `npm run bench -- [--quick] [--only PART | --save]
   --save       also write the report and its chart to docs/
 `
 
-const FULL: Effort = { rounds: 10, seconds: 0.8, warmUpSeconds: 4 }
+const FULL: Effort = { rounds: 10, seconds: 0.8, warmUpSeconds: 6 }
 const QUICK: Effort = { rounds: 2, seconds: 0.5, warmUpSeconds: 1 }
 
 function say(message: string): void {

@@ -12,7 +12,7 @@ export interface Effort {
   readonly rounds: number
   /** How long each server works in a round. */
   readonly seconds: number
-  /** How long each server works first. For 2 to 4 s, Node's compilers keep making requests cheaper. */
+  /** How long each server works first. For some seconds, Node's compilers keep making requests cheaper. */
   readonly warmUpSeconds: number
 }
 

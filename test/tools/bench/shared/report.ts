@@ -116,7 +116,7 @@ function method({ scopes, finished, job, growth }: Plan): string {
 - Owners' writes and takeovers go to ${number(scopes, 0)} scopes, with external tokens. Each job has a new scope.
 - The peer is \`http-proxy\` with one prepared, conditional upsert for each write. A newer owner does not wait for older writes in flight.
 - Each row has its own store server, which is a single node and syncs to disk. A fence begins with ${number(finished, 0)} finished scopes, or ten times as many. All processes share the cores, and the proxies run on Node.js ${process.versions.node}.
-- The rows take turns of ${number(scopes, 0)} operations. Jobs warm up for at least ${job.warmUpSeconds} s, and are measured for at least ${job.seconds} s. Session renewals and deferred work between the turns count too. Each of 10 replicas gets a tenth of the warm-up, so their figures include more compilation.
+- The rows take turns of ${number(scopes, 0)} operations. Jobs warm up for at least ${job.warmUpSeconds} s, and are measured for at least ${job.seconds} s. Session renewals and deferred work between the turns count too. A row runs only some thousand operations, which its replicas share. So Node.js is still compiling, and the figures overstate the cost of long-running replicas, most of all with 10.
 - Transactions are those that write. Log bytes are those of the store's write-ahead log.
 - For the size, a fleet of ${growth.replicas} runs ${growth.jobsPerSecond} jobs per second with \`leases.pruneAfter: ${PRUNE_AFTER}\`. Every ${SAMPLE_SECONDS} s, a plain \`VACUUM\` or an etcd compaction precedes the sample.
 `
