@@ -210,7 +210,7 @@ export class Report {
           reason: isCause ? detail : undefined,
         },
         isCause ? REFUSALS[refusal].title : 'The write was refused in another of its scopes',
-        () => this.#loggedRequest(request),
+        () => this.senderOf(request),
       )
     }
     // Discards the buffered body. `refuse` handles the unread rest.
@@ -275,7 +275,7 @@ export class Report {
     }: { verdict: 'stale' | 'unissued'; highest: Token | undefined; detail?: string },
   ): void {
     const { route, scope, token } = write
-    const event = verdict === 'stale' ? 'stale_write' : 'unissued_write'
+    const event: `${typeof verdict}_write` = verdict === 'stale' ? 'stale_write' : 'unissued_write'
     const result = mode === 'observe' ? 'observed' : undefined
     this.#history.note({ event, route, scope, token, mark: highest, result }, write.sender)
     this.#refusals.warn(
@@ -287,14 +287,9 @@ export class Report {
         ...loggedWrite(write),
         highest: highest === undefined ? undefined : formatToken(highest),
         reason: detail,
-        ...this.#loggedRequest(request),
+        ...this.senderOf(request),
       }),
     )
-  }
-
-  #loggedRequest({ req, id }: Request): object {
-    const { method, url = '' } = req
-    return { method, path: readablePath(url), requestId: id, ...this.#clients.of(req) }
   }
 
   /** Responds to a write that the fence did not admit. */

@@ -52,6 +52,7 @@ function eventsOf(checker: ts.TypeChecker, node: ts.ObjectLiteralExpression): Na
       ? membersOf(checker.getTypeAtLocation(property.expression))
       : property.name.getText(),
   )
+  keys.push(...lazyKeysOf(checker, node.parent))
   const isNoted =
     ts.isCallExpression(node.parent) && /\bnote$/.test(node.parent.expression.getText())
   const kind =
@@ -60,6 +61,14 @@ function eventsOf(checker: ts.TypeChecker, node: ts.ObjectLiteralExpression): Na
   const members = kind === 'history' ? ['event'] : keys.filter((key) => key !== 'remote')
   const value = ts.isPropertyAssignment(event) ? event.initializer : event
   return stringsOf(checker, value).flatMap((name) => under(`declared ${kind} ${name}`, members))
+}
+
+/** The throttled log takes further fields from a function, its third argument. */
+function lazyKeysOf(checker: ts.TypeChecker, call: ts.Node): string[] {
+  const more = ts.isCallExpression(call) ? call.arguments[2] : undefined
+  const [signature] = more ? checker.getTypeAtLocation(more).getCallSignatures() : []
+  const keys = signature ? membersOf(signature.getReturnType()) : []
+  return keys.filter((key) => key !== 'client' && key !== 'traceId')
 }
 
 /** The strings that an expression can be, if its type lists them. */
