@@ -105,6 +105,9 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     assert.equal((await leader.raise('/done', token('6'), { rises: false })).mark, undefined)
     assert.equal(await store.read('/done'), undefined)
     assert.equal((await leader.raise('/done', terms('again'))).mark, 6n)
+    // A refused raise reports 6 too, so check what is stored.
+    assert.equal((await store.read('/done'))?.mark, 6n)
+    assert.equal((await store.lease('/done'))?.token, 6n)
     assert.equal((await leader.raise('/external', token('6'))).mark, 6n)
 
     assert.equal((await leader.raise('/living', token('1'), { rises: false })).mark, 1n)
