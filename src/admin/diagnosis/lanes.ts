@@ -1,5 +1,5 @@
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
-import type { Owner } from './owners.ts'
+import { isOlder, type Owner } from './owners.ts'
 import { LONG, OBSERVED, isUnowned, urgencyOf, type Situation } from './situation.ts'
 import { MINUTE, clockTime, duration, readable, thousands, type Tone } from './words.ts'
 
@@ -7,6 +7,8 @@ export interface Lane {
   readonly name: string
   /** Absent for a client that is only requesting the lease. */
   readonly token?: string
+  /** Whether it owns the scope now. */
+  readonly isOwner: boolean
   /** The status, in a few words. */
   readonly note?: { readonly text: string; readonly tone?: Tone } | undefined
   /** When it took the scope over. */
@@ -63,6 +65,7 @@ function laneOf(situation: Situation, owner: Owner): Lane {
   return {
     name: owner.name ?? 'unknown',
     token: readable(owner.token),
+    isOwner: owner === situation.owner && ownedUntil(situation, owner) === undefined,
     note: noteOn(situation, owner),
     tookOver: owner.tookOver,
     spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
@@ -71,36 +74,48 @@ function laneOf(situation: Situation, owner: Owner): Lane {
   }
 }
 
+/**
+ * When an ownership ended: with its lease, or when a takeover or an operator raised the mark. The token of an ended
+ * lease stays the mark until then, but anyone can acquire the scope.
+ */
+function ownedUntil({ view, owners }: Situation, owner: Owner): number | undefined {
+  const raises = view.history.filter(
+    ({ event, token = '' }) => event === 'raised_by_hand' && isOlder(owner.token, token),
+  )
+  const ends = [
+    view.lease?.token === owner.token ? undefined : owner.ended?.at,
+    ...owners.slice(owners.indexOf(owner) + 1).map(({ tookOver }) => tookOver),
+    ...raises.map(({ at }) => Date.parse(at)),
+  ].filter((at) => at !== undefined)
+  return ends.length === 0 ? undefined : Math.min(...ends)
+}
+
 /** When an owner began to wait for older writes. */
 function waitsSince({ waiting, owner }: Situation, { token }: Owner): number | undefined {
   return token === owner.token ? waiting.find(({ owns }) => owns)?.since : undefined
 }
 
 function spansOf(situation: Situation, owner: Owner): Span[] {
-  const { now, view, owners, blocker } = situation
+  const { now, view, blocker } = situation
   const sentAt = view.writes
     .filter(({ token }) => token === owner.token)
     .map(({ since }) => Date.parse(since))
   const signs = owner.entries.filter(({ event }) => !NO_SIGNS.has(event))
   const start = owner.tookOver ?? Math.min(...signs.map(({ at }) => Date.parse(at)), ...sentAt)
-  const newer = owners.slice(owners.indexOf(owner) + 1)
-  const next = Math.min(now, ...newer.map(({ tookOver = now }) => tookOver))
+  const until = Math.min(now, ownedUntil(situation, owner) ?? now)
   // Only stale writes are known of this owner.
-  if (start === Infinity) return [{ is: 'over', from: next, to: now }]
+  if (start === Infinity) return [{ is: 'over', from: until, to: now }]
 
-  const end = Math.max(start, next)
-  // Nobody has the scope between the end of a lease and the next owner.
-  const ended = Math.max(start, owner.ended?.at ?? end)
-  const held = end - ended > SILENCE ? ended : end
+  const end = Math.max(start, until)
   const heard = [...signs.map(({ until }) => Date.parse(until)), ...sentAt]
   if (owner === situation.owner && blocker?.is === 'lease') {
     heard.push(blocker.isSilent ? blocker.heardAt : now)
   }
-  const last = Math.max(start, ...heard.filter((at) => at <= held))
-  const quiet = held - last > SILENCE ? last : held
+  const last = Math.max(start, ...heard.filter((at) => at <= end))
+  const quiet = end - last > SILENCE ? last : end
   const past: Span[] = [
     { is: 'owns', from: start, to: quiet },
-    { is: 'quiet', from: quiet, to: held },
+    { is: 'quiet', from: quiet, to: end },
     { is: 'over', from: end, to: now },
   ]
 
@@ -170,9 +185,10 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   return owner.tookOver === undefined ? undefined : { text: `owner since ${clockTime(owner.tookOver, now)}` } // prettier-ignore
 }
 
-function pastNote({ now, owners }: Situation, owner: Owner): Lane['note'] {
-  const next = owners[owners.indexOf(owner) + 1]?.tookOver
-  return owner.tookOver === undefined || next === undefined ? undefined : { text: `owner until ${clockTime(next, now)}` } // prettier-ignore
+function pastNote(situation: Situation, owner: Owner): Lane['note'] {
+  const until = ownedUntil(situation, owner)
+  if (owner.tookOver === undefined || until === undefined) return undefined
+  return { text: `owner until ${clockTime(until, situation.now)}` }
 }
 
 /** Lanes of the clients that request the lease. */
@@ -183,6 +199,7 @@ function requesterLanes(situation: Situation): Lane[] {
     .filter(({ owns }) => !owns)
     .map(({ who, since }) => ({
       name: who,
+      isOwner: false,
       note: { text: `asking for the lease since ${clockTime(since, now)}` },
       spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
       marks: [],

@@ -20,12 +20,10 @@ interface RowProps {
   readonly lane: Lane
   readonly scale: Scale
   readonly isFirst: boolean
-  /** Whether this is the current owner. */
-  readonly isOwner: boolean
 }
 
-export function LaneRow({ lane, scale, isFirst, isOwner }: RowProps) {
-  const { name, token, note, tookOver } = lane
+export function LaneRow({ lane, scale, isFirst }: RowProps) {
+  const { name, token, isOwner, note, tookOver } = lane
   const isCut = tookOver !== undefined && tookOver < scale.from
   const began = isCut ? `since ${clockTime(tookOver, scale.now)}` : ''
   return (
@@ -90,7 +88,8 @@ function Bar({ lane: { spans, marks, unblockedBy }, scale }: { lane: Lane; scale
       )}
       {sparse(shown, 'write', x, WRITES_PX).map(({ at, count }) => {
         const half = 4 + Math.min(3, Math.log10(count) * 1.5)
-        return <path key={at} class="write" d={`M${x(at)} ${MIDDLE - half}v${2 * half}`} />
+        const kind = over !== undefined && at > over.from ? 'write unowned' : 'write'
+        return <path key={at} class={kind} d={`M${x(at)} ${MIDDLE - half}v${2 * half}`} />
       })}
       {sparse(shown, 'refused', x, SIGNS_PX).map(({ at }) => (
         <Refused key={at} x={x(at)} y={MIDDLE} />
@@ -159,7 +158,7 @@ function describeLane({ tookOver, spans, marks, unblockedBy }: Lane, now: number
   const facts: readonly (readonly [string, number | undefined])[] = [
     ['owner from', tookOver],
     ['not heard from since', since('quiet')],
-    ['others own the scope since', since('over')],
+    ['no longer owner since', since('over')],
     ['late writes refused from', first('refused')],
     ['a write with unknown outcome at', first('unknown')],
     ['a write without a response since', since('open')],

@@ -37,7 +37,6 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
   const x = scaleTime([view.from, view.to], [0, width])
   const ticks = x.ticks(Math.max(2, Math.floor(width / 200)))
   const scale: Scale = { ...view, x, width, time: hasSeconds(ticks) ? second : minute }
-  const owner = layout.lanes.findLast(({ token }) => token !== undefined)
   const latest = earlier.at(-1)
 
   return (
@@ -58,7 +57,7 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
         </svg>
         <ol>
           {layout.lanes.map((lane, i) => (
-            <LaneRow key={i} lane={lane} scale={scale} isFirst={i === 0} isOwner={lane === owner} />
+            <LaneRow key={i} lane={lane} scale={scale} isFirst={i === 0} />
           ))}
         </ol>
         <Axis ticks={ticks} scale={scale} />
