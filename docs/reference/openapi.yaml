@@ -1597,4 +1597,4 @@ components:
           type: array
           items:
             type: string
-          description: Routes whose scopes have new names.
+          description: Routes whose scopes may have new names.

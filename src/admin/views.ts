@@ -156,7 +156,7 @@ export interface Reloaded {
   readonly mistakes: readonly string[]
   /** Settings that have changed, but need a restart. */
   readonly needRestart: readonly string[]
-  /** Routes whose scopes have new names. */
+  /** Routes whose scopes may have new names. */
   readonly renamed: readonly string[]
 }
 

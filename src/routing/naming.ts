@@ -54,6 +54,19 @@ export function namingWithoutNewPatterns(
   return namingOf(narrowed, leases)
 }
 
+/**
+ * The routes that may give a resource another scope than it had `before`. Routes with `mode: pass` have no scopes, so
+ * they do not count. Nothing is renamed while every fenced route of `before` keeps its names.
+ */
+export function renamedRoutes(routes: readonly Route[], before: readonly Route[]): string[] {
+  const isFenced = ({ mode }: Route) => mode !== 'pass'
+  const fencedBefore = before.filter(isFenced)
+  const old = namingOf(fencedBefore, false)
+  const names = namingWithoutNewPatterns(routes.filter(isFenced), fencedBefore, false)
+  const differs = (route: string) => names[route] !== old[route]
+  return Object.keys(old).some(differs) ? Object.keys(names).filter(differs) : []
+}
+
 function rulesOf({ path, methods, scope, segments, caseInsensitive, declare }: Route): unknown[] {
   const rules = [path, methods, scope, segments, caseInsensitive]
   // Without `declare`, the digest must equal that of versions which lack the key.

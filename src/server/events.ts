@@ -81,7 +81,7 @@ export function logReload(
   if (held.length > 0) {
     log.warn(
       { event: 'scopes_renamed', routes: held },
-      'these routes name their scopes differently now: marks and leases under the old names do not apply to the new ones, and new writes wait until the older ones have ended',
+      'these routes have changed, so their writes wait until older ones have ended; if a scope has a new name now, its old mark and lease do not apply',
     )
   }
   if (needsRestart.length > 0) {

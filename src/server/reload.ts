@@ -1,6 +1,7 @@
 import type { Reloaded } from '../admin/views.ts'
 import type { Config } from '../config/config.ts'
 import { expiryOf } from '../http/net/certificate.ts'
+import { renamedRoutes } from '../routing/naming.ts'
 import type { Components } from './assemble.ts'
 import type { Builders } from './builders.ts'
 import { readCertificates, watchCertificates, type Certificates } from './certificates.ts'
@@ -41,19 +42,22 @@ export class Reloader {
 
   async #reload(wanted: Config): Promise<Applied> {
     const { settings, renames, settleTime, replica, log, history } = this.#components
-    const config = withFixed(wanted, settings.current.config)
+    const before = settings.current.config
+    const config = withFixed(wanted, before)
     const certificates = await readCertificates(config)
     if (this.#isStopped) return { needRestart: [], renamed: [] }
     this.#replace(config, certificates)
     const { settleMs, names } = settings.current.announced
     settleTime.follow(settleMs)
-    const renamed = renames.follow(names, () => replica.announce({ names }))
+    const held = renames.follow(names, () => replica.announce({ names }))
     this.#stopWatching()
     this.#stopWatching = this.#watch()
     const needRestart = needingRestart(wanted, config)
-    logReload(log, renamed, needRestart)
+    logReload(log, held, needRestart)
     logWarnings(log, config)
     history.note({ event: 'reloaded' })
+    // Writes are held in case of doubt, so a held route may have kept its names.
+    const renamed = held.length === 0 ? [] : renamedRoutes(config.routes, before.routes)
     return { needRestart, renamed }
   }
 

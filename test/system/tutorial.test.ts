@@ -97,6 +97,7 @@ test("the tutorial's commands print what it shows", { skip }, async (t) => {
     }
     await shell.prompted()
     assert.ok(shows(shell.output(), shown), `${command} printed:\n${shell.output()}`)
+    assert.doesNotMatch(shell.output(), /name their scopes differently/, command)
     if (command.endsWith('&')) {
       await until(() => responds(command.includes('serve') ? proxy : api), `${command} listens`)
     }

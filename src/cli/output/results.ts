@@ -29,7 +29,7 @@ export function explainReloaded({ needRestart, renamed }: Reloaded): string[] {
     lines.push(`These settings have changed, too, but need a restart: ${needRestart.join(', ')}.`)
   if (renamed.length > 0)
     lines.push(
-      `These routes name their scopes differently now: ${renamed.join(', ')}. Marks and leases under the old names do not count for the new ones, so owners need new leases.`,
+      `These routes may name their scopes differently now: ${renamed.join(', ')}. If a scope has a new name, its old mark does not count, and a lease from the proxy must be acquired again.`,
     )
   return lines
 }
