@@ -97,7 +97,7 @@ export async function features(
     rows.map((row) => row.slice(0, 2)),
   )
   return {
-    figures: `CPU time on Node.js ${OWN.version}, measured in the same way. The first row shows the error of the method. Takeovers go to 20,000 scopes in turn, and writes match the last route. The buffered uploads together exceed the memory for buffers, so they go through files.
+    figures: `CPU time on Node.js ${OWN.version}, measured in the same way. The first row shows the measurement error. Takeovers go to 20,000 scopes in turn, and writes match the last route. The buffered uploads together exceed the memory for buffers, so they go through files.
 
 ${figures}`,
     targets: table(['', 'ratio', 'target'], [...rows, ...againstRelease]),

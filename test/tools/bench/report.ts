@@ -15,7 +15,7 @@ const STARTS: SituationName[] = ['owner', 'takeovers', 'stale', 'large']
 const TABLES: readonly Table[] = [
   {
     title: 'CPU time for each write, in µs',
-    about: 'Over 50 connections that are kept busy, with bodies of 128 bytes.',
+    about: 'Unless a row says otherwise, 50 connections are kept busy, and bodies have 128 bytes.',
     servers: [HTTP_PROXY, NGINX, SIDECAR],
     digits: 0,
     rows: [
@@ -29,7 +29,7 @@ const TABLES: readonly Table[] = [
   },
   {
     title: 'Latency, in ms',
-    about: `${PER_SECOND} writes per second at a steady pace, each timed from the moment when it was due. So takeovers come one by one, and each waits for the disk alone.`,
+    about: `${PER_SECOND} writes per second at a steady pace, each timed from the moment when it was due. At this rate, takeovers seldom share a commit.`,
     servers: [DIRECT, HTTP_PROXY, NGINX, SIDECAR],
     digits: 2,
     rows: [
@@ -41,7 +41,7 @@ const TABLES: readonly Table[] = [
   },
   {
     title: 'Memory in MiB, and start in ms',
-    about: 'Resident memory. The start lasts until the first write gets its response.',
+    about: 'Resident memory. The start time ends with the response to the first write.',
     servers: [HTTP_PROXY, NGINX, SIDECAR],
     digits: 0,
     rows: [
@@ -75,11 +75,11 @@ export function markdown(results: readonly Result[], effort: Effort): string {
 - \`${HTTP_PROXY}\` is version 1.18.1 with an agent that keeps connections. It fences nothing.
 - \`${NGINX}\` compares tokens in a Redis that stores each newer one on disk before it responds. A newer owner does not wait for older writes in flight.
 - The server under test has its own core. The load generator and the upstream share another.
-- The sidecar runs with the options of its image. Node.js has the heap that it takes in a container with 512 MB, which is the injector's limit. Idle memory is measured after 20 s.
-- CPU time is user and system time of all processes and threads, with the store.
-- Each server first works for ${effort.warmUpSeconds} s, and then for ${effort.seconds} s in each of ${effort.rounds} rounds. Busy servers take turns every ${TURN_SECONDS * 1000} ms, on connections that stay open.
+- fencing-proxy runs with the options of its image, and with the heap size that Node.js chooses under the injector's default memory limit. Idle memory is measured after 20 s.
+- CPU time is user and system time of all processes and threads, including the store.
+- Each server warms up for ${effort.warmUpSeconds} s, and is then measured for ${effort.seconds} s in each of ${effort.rounds} rounds. Busy servers take turns every ${TURN_SECONDS * 1000} ms, on connections that stay open.
 - Figures are medians of the rounds. A ratio is the geometric mean of the rounds' ratios, with its 95 % confidence interval.
-- All responses are counted by status. If any status is unexpected, this section begins with a warning.
+- An unexpected status in any response adds a warning to this section.
 `
 }
 

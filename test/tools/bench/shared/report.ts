@@ -17,7 +17,7 @@ const FLEETS: Readonly<Record<string, string>> = {
   large: '3 replicas, ten times the finished scopes',
   releasedOne: `1 replica of ${LAST_RELEASE}`,
   releasedThree: `3 replicas of ${LAST_RELEASE}`,
-  peer: '3 peers over PostgreSQL',
+  peer: 'the baseline',
 }
 
 /** For each kind of work, the costs by fleet. */
@@ -30,8 +30,8 @@ type Comparison = readonly [kind: Kind, label: string, fleet: string, base: stri
 const COMPARISONS: readonly Comparison[] = [
   ['job', '3 replicas against 1', 'three', 'one', 2],
   ['job', '10 replicas against 1', 'ten', 'one', 3],
-  ['write', '3 replicas against the peer', 'three', 'peer', 0.5],
-  ['takeover', '3 replicas against the peer', 'three', 'peer', 1],
+  ['write', '3 replicas against the baseline', 'three', 'peer', 0.5],
+  ['takeover', '3 replicas against the baseline', 'three', 'peer', 1],
   ...KINDS.map(
     (kind) => [kind, 'with ten times the finished scopes', 'large', 'three', 1.2] as const,
   ),
@@ -78,7 +78,7 @@ export function report(
   const figures = [
     ...(failed > 0 ? [`⚠ ${number(failed, 0)} operations met an unexpected status.\n`] : []),
     ...(plan === QUICK ? ['A quick run mostly measures the warm-up of Node.js.\n'] : []),
-    'Unless they name something else, the ratios compare the CPU time of proxies and store together. A job is one lease, three writes and a release.\n',
+    'All rows but the last compare the CPU time of proxies and store together. A job is one lease, three writes and a release. The baseline is three `http-proxy` processes that check tokens in PostgreSQL.\n',
     table(
       ['', ...stores],
       rows.map(({ label, ratios }) => [label, ...ratios.map(times)]),
@@ -156,11 +156,11 @@ function sizes(growths: readonly Growth[]): string {
 function method({ scopes, finished, write, job, growth }: Plan): string {
   return `- ${CLIENTS} clients send each request to a random replica. So most takeovers need another replica to give up the scope, and most lease requests are relayed.
 - Owners' writes and takeovers go to ${number(scopes, 0)} scopes, with external tokens. Each job has a new scope.
-- The peer is \`http-proxy\` with one prepared, conditional upsert for each write. A newer owner does not wait for older writes in flight.
-- Each row has its own store server, which is a single node and syncs to disk. A fence begins with ${number(finished, 0)} finished scopes, or ten times as many. All processes share the cores, and the proxies run on Node.js ${process.versions.node}.
-- The rows take turns of ${number(job.turn, 0)} jobs or ${number(write.turn, 0)} writes, and ten replicas take three times as many. They warm up until each has had two windows in a row that were less than ${STEADY * 100} % cheaper than the best before them. A window of jobs has ${job.window} turns. The last column counts the operations until then.
+- The baseline makes one prepared, conditional upsert for each write. A newer owner does not wait for older writes in flight.
+- Each row has its own store server, which is a single node and syncs to disk. A store begins with ${number(finished, 0)} finished scopes, or ten times as many. All processes share the cores, and the proxies run on Node.js ${process.versions.node}.
+- The rows take turns of ${number(job.turn, 0)} jobs or ${number(write.turn, 0)} writes, and ten replicas take three times as many. They warm up until, for two periods in a row, each is less than ${STEADY * 100} % cheaper than in its best earlier period. For jobs, a period is ${job.window} turns. The last column counts these operations.
 - Then jobs are measured for ${job.measured} turns. Session renewals and deferred work between the turns count too.
 - Transactions are those that write. Log bytes are those of the store's write-ahead log.
-- For the size, a fleet of ${growth.replicas} runs ${growth.jobsPerSecond} jobs per second with \`leases.pruneAfter: ${PRUNE_AFTER}\`. Every ${SAMPLE_SECONDS} s, a plain \`VACUUM\` or an etcd compaction precedes the sample.
+- For the store size, ${growth.replicas} replicas run ${growth.jobsPerSecond} jobs per second with \`leases.pruneAfter: ${PRUNE_AFTER}\`. Every ${SAMPLE_SECONDS} s, a plain \`VACUUM\` or an etcd compaction precedes the sample.
 `
 }
