@@ -263,7 +263,7 @@ test('staleStatus replaces every 409 of its route', async (t) => {
   assert.equal(await resultOf(write(port, 41)), '409 stale')
 })
 
-test('a reload counts other patterns as a rename, but not added patterns or the other keys', async (t) => {
+test('a reload counts other patterns as a rename, but not the other keys', async (t) => {
   const { running, config } = await start(t)
   const renamed = async (keys: Partial<Route>) =>
     (await running.reload({ ...config, routes: [ROUTE, { ...BULK, ...keys }] })).renamed
@@ -272,5 +272,10 @@ test('a reload counts other patterns as a rename, but not added patterns or the 
     [],
   )
   assert.deepEqual(await renamed({ declare: ['/tasks/{job:int}'] }), ['/bulk'])
-  assert.deepEqual(await renamed({ declare: ['/tasks/{job:int}', '/runs/{job:int}'] }), [])
+})
+
+test('a reload does not count an added pattern as a rename', async (t) => {
+  const { running, config } = await start(t)
+  const routes = [ROUTE, { ...BULK, declare: [...(BULK.declare ?? []), '/tasks/{job:int}'] }]
+  assert.deepEqual((await running.reload({ ...config, routes })).renamed, [])
 })
