@@ -52,15 +52,6 @@ async function compileFiles() {
 }
 
 function bundleThreads() {
-  // The package `bindings` would search for the addon next to the bundle.
-  const addon = {
-    name: 'addon',
-    setup({ onLoad }) {
-      onLoad({ filter: /\bbindings\.js$/ }, () => ({
-        contents: `module.exports = () => require('better-sqlite3/build/Release/better_sqlite3.node')`,
-      }))
-    },
-  }
   return build({
     ...COMMON,
     entryPoints: THREADS,
@@ -68,9 +59,7 @@ function bundleThreads() {
     outdir: 'build',
     bundle: true,
     format: 'esm',
-    external: ['*.node'],
-    plugins: [addon],
-    banner: { js: `const require = (await import('node:module')).createRequire(import.meta.url)` },
+    external: ['better-sqlite3'],
   })
 }
 

@@ -3,8 +3,9 @@ import { Command, CommanderError } from 'commander'
 import { version } from '../base/version.ts'
 import type { CheckFlags } from './commands/check.ts'
 import type { InitFlags } from './commands/init.ts'
+import { addRunCommand } from './commands/run/command.ts'
 import type { Host } from './host.ts'
-import { withSettings, type SettingFlags } from './settings.ts'
+import type { SettingFlags } from './settings.ts'
 
 const AFTER_HELP = `
 Example: in front of an HTTP API on port 9000, where each job is a scope:
@@ -22,10 +23,7 @@ const BASE_PATH = "where the API is served (default: the description's servers o
 /** Runs the command that `args` name. Resolves to false if the arguments are invalid. */
 export async function runProgram(host: Host, args: readonly string[]): Promise<boolean> {
   const program = createProgram(host)
-  if (args[0] !== 'serve') {
-    const { addToolCommands } = await import('./tools.ts')
-    addToolCommands(program, host)
-  }
+  await addOtherCommands(program, host, args[0])
   warnOfRepeatedFlags(program, host)
   try {
     await program.parseAsync(args, { from: 'user' })
@@ -34,6 +32,17 @@ export async function runProgram(host: Host, args: readonly string[]): Promise<b
     if (!(error instanceof CommanderError)) throw error
     return error.exitCode === 0
   }
+}
+
+/** Stops when the named command is there. `completion` and `manual` describe the others, so they come last. */
+async function addOtherCommands(program: Command, host: Host, name?: string): Promise<void> {
+  if (name === 'serve') return
+  const isDefined = () => program.commands.some((command) => command.name() === name)
+  addRunCommand(program, host)
+  if (isDefined()) return
+  const tools = await import('./tools.ts')
+  tools.addToolCommands(program, host)
+  if (!isDefined()) await tools.addAdminCommands(program, host)
 }
 
 /** The last value of a flag wins, so that a script can override a default. A lost value gets a warning. */
@@ -91,4 +100,21 @@ function createProgram(host: Host): Command {
       await runInit(host, flags)
     })
   return program
+}
+
+/** The configuration flags that `serve` and `check` share. */
+function withSettings(command: Command): Command {
+  return command
+    .option('--config <file>', 'YAML or JSON file (see config/full.yaml)')
+    .option('--upstream <url>', 'the upstream, such as http://127.0.0.1:9000')
+    .option(
+      '--scope <pattern>',
+      "paths to fence, such as '/jobs/{job:int}/**'; may be repeated, or a comma-separated list; replaces all routes of the file",
+      (pattern: string, earlier: string[] | undefined) => [...(earlier ?? []), pattern],
+    )
+    .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
+    .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')
+    .option('--data <directory>', 'where the store is kept (default: data)')
+    .option('--leases', 'grant leases with tokens, under /_fencing')
+    .option('--buffer <size>', 'receive uploads up to this size before forwarding, such as 64MB')
 }

@@ -1,5 +1,4 @@
-/** The configuration flags that `serve` and `check` share, and how commands report configuration errors. */
-import type { Command } from 'commander'
+/** How commands load the configuration, and report its errors. */
 import { loadConfig, type Config, type Loaded } from '../config/config.ts'
 import { formatConfigError, MISSING, type ConfigError } from '../config/errors.ts'
 import type { Flags } from '../config/sources.ts'
@@ -12,22 +11,6 @@ const START = `${SERVE} --upstream http://127.0.0.1:9000 --scope '/jobs/{job:int
 
 export interface SettingFlags extends Flags {
   readonly config?: string | undefined
-}
-
-export function withSettings(command: Command): Command {
-  return command
-    .option('--config <file>', 'YAML or JSON file (see config/full.yaml)')
-    .option('--upstream <url>', 'the upstream, such as http://127.0.0.1:9000')
-    .option(
-      '--scope <pattern>',
-      "paths to fence, such as '/jobs/{job:int}/**'; may be repeated, or a comma-separated list; replaces all routes of the file",
-      (pattern: string, earlier: string[] | undefined) => [...(earlier ?? []), pattern],
-    )
-    .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
-    .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')
-    .option('--data <directory>', 'where the store is kept (default: data)')
-    .option('--leases', 'grant leases with tokens, under /_fencing')
-    .option('--buffer <size>', 'receive uploads up to this size before forwarding, such as 64MB')
 }
 
 /** `text` is the content of the file, or the error from reading it, if the caller has read it already. */

@@ -1,11 +1,9 @@
-/** Adds the run, injector, store and admin commands, and connects them to the standard streams. */
+/** Adds the injector, store and admin commands, and connects them to the standard streams. */
 import { once } from 'node:events'
 import type { Command } from 'commander'
-import { addConsoleCommands } from './commands/admin.ts'
 import { addInjectCommand } from './commands/inject.ts'
 import { addPruneCommand } from './commands/prune.ts'
 import { addResetCommand } from './commands/reset.ts'
-import { addRunCommand } from './commands/run/command.ts'
 import type { RunningWebhook } from '../kubernetes/webhook.ts'
 import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from './commands/store.ts'
 import { version } from '../base/version.ts'
@@ -15,7 +13,6 @@ import { loadStoreSettings } from './settings.ts'
 
 export function addToolCommands(program: Command, host: Host): void {
   const { exitOnSignal, fail, say } = host
-  addRunCommand(program, host)
   addInjectCommand(program, {
     version: version(),
     exitOnSignal,
@@ -45,6 +42,12 @@ export function addToolCommands(program: Command, host: Host): void {
   addRestoreCommand(program, storeHost)
   addResetCommand(program, host)
   addPruneCommand(program, host)
+}
+
+/** These lay out text for a terminal, and the library that measures it is slow to load. */
+export async function addAdminCommands(program: Command, host: Host): Promise<void> {
+  const { exitOnSignal, fail } = host
+  const { addConsoleCommands } = await import('./commands/admin.ts')
   addConsoleCommands(program, {
     env: process.env,
     screen: {

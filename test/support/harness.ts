@@ -16,6 +16,7 @@ import type { Config, Route } from '../../src/config/config.ts'
 import { createLog } from '../../src/base/log.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { serve, type Running } from '../../src/server/serve.ts'
+import { WITHOUT_THREADS } from './threads.ts'
 
 /** Polls until `condition` holds. The timeout only ends a test that hangs, so it suits a busy machine. */
 export async function until(
@@ -162,6 +163,7 @@ export async function startProxy(
   const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
   const running = await serve(config, {
     log: (level) => createLog(level, { write }),
+    ...WITHOUT_THREADS,
     ...builders,
   })
   const port = portOf(running.addresses.data)

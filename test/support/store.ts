@@ -1,7 +1,7 @@
 import type { Builders } from '../../src/server/builders.ts'
 import type { Commit, Store } from '../../src/store/store.ts'
 import { MemoryStore } from '../store/memory.ts'
-import { openStore } from '../../src/store/open.ts'
+import { WITHOUT_THREADS } from './threads.ts'
 
 /** Stores that a test changes. */
 
@@ -19,7 +19,7 @@ export function withCalls<S extends Store>(store: S, calls: Partial<Store>): S {
 export function withStore(change: (store: Store) => Store): Partial<Builders> {
   return {
     async store(config, events) {
-      const { store, created } = await openStore(config, events)
+      const { store, created } = await WITHOUT_THREADS.store(config, events)
       return { store: change(store), created }
     },
   }

@@ -527,7 +527,7 @@ async function run(port: MessagePort, { path, create }: StoreFile): Promise<void
 }
 
 /** The next message names the file to open. `undefined` ends the thread. */
-function waitForFile(port: MessagePort): void {
+export function waitForFile(port: MessagePort): void {
   port.once('message', (file: StoreFile | undefined) => {
     if (file !== undefined) void run(port, file)
   })

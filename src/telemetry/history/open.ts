@@ -19,6 +19,7 @@ export interface HistorySettings extends Limits {
   readonly warned: (message: string) => void
   /** The time in ms since 1970. */
   readonly now?: () => number
+  readonly startThread?: (limits: Limits) => Worker
 }
 
 /**
@@ -80,11 +81,8 @@ class SqliteHistory implements History {
   }
 
   #start(): Worker {
-    const { warned, folder, keepMs, maxBytes } = this.#settings
-    const thread = new Worker(HISTORY_WORKER, {
-      workerData: { folder, keepMs, maxBytes } satisfies Limits,
-      resourceLimits: RESOURCE_LIMITS,
-    })
+    const { warned, folder, keepMs, maxBytes, startThread = startWorker } = this.#settings
+    const thread = startThread({ folder, keepMs, maxBytes })
     let cause: unknown
     thread.on('message', (message: FromThread) => {
       if (message.kind === 'warned') warned(message.message)
@@ -206,6 +204,10 @@ class SqliteHistory implements History {
     clearTimeout(this.#timer)
     for (const { reject } of this.#waiting.splice(0)) reject(this.#ended)
   }
+}
+
+function startWorker(limits: Limits): Worker {
+  return new Worker(HISTORY_WORKER, { workerData: limits, resourceLimits: RESOURCE_LIMITS })
 }
 
 function endOf(thread: Worker): Promise<unknown> {

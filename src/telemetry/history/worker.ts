@@ -33,7 +33,7 @@ export type FromThread =
 
 const TIDY_EVERY_MS = 1_000
 
-function run(port: MessagePort, limits: Limits): void {
+export function run(port: MessagePort, limits: Limits): void {
   const post = (message: FromThread) => port.postMessage(message)
   const file = new HistoryFile(limits, (message) => post({ kind: 'warned', message }))
   let timer: NodeJS.Timeout
