@@ -145,7 +145,8 @@ export async function startControlPlane(
     // A node without a kubelet never reports, and an emulated one reports late. No Pod may be evicted for that.
     node === undefined ? '--controllers=*,-nodelifecycle' : '--node-monitor-grace-period=1h',
     '--use-service-account-credentials=true',
-    `--flex-volume-plugin-dir=${file('flex')}`,
+    // It creates this folder again whenever it is deleted, so it gets a path that cannot exist.
+    '--flex-volume-plugin-dir=/dev/null/flex',
   )
   if (node !== undefined) {
     const flags = [`--kubeconfig=${kubeconfig}`, '--leader-elect=false', '--secure-port=0']
