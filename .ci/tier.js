@@ -14,7 +14,11 @@ const SLOW =
 
 const CHECKS = [
   { name: 'types and lint', command: [process.execPath, '.ci/check.js'] },
-  { name: 'format', command: ['npx', 'prettier', '--check', '.', '--log-level', 'warn'] },
+  {
+    name: 'format',
+    command:
+      'npx prettier --check . --log-level warn --cache --cache-location build/.prettier'.split(' '),
+  },
 ]
 
 const print = (text) => process.stdout.write(`${text}\n`)

@@ -587,9 +587,6 @@ describe(
     }
     for (const [name, response] of Object.entries(BODIES)) {
       test(`a body that ${name}: acquire, renewal and release end, and so does the connection`, async (t) => {
-        // Collect weakly referenced objects, as happens within minutes in a real program.
-        const collecting = setInterval(collectGarbage, 200)
-        t.after(() => clearInterval(collecting))
         let isWell = false
         // Also on a busy machine, a renewal must have failed before the lease is over.
         const ttl = '6s'
@@ -600,6 +597,8 @@ describe(
           res.writeHead(200)
           res.flushHeaders()
           response(res)
+          // Collect weakly referenced objects while the client waits, as happens within minutes in a real program.
+          setTimeout(collectGarbage, 200)
         })
         const client = new FencingClient(upstream.url, { takeoverTimeout: '0s' })
         const areBroken = () =>

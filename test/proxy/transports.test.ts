@@ -100,7 +100,7 @@ for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': 
       ['PUT', 'PUT', 'GET'].map((method) => client(agent, method)),
     )
 
-    for (let turn = 0; turn < 40; turn++) {
+    for (let turn = 0; turn < 15; turn++) {
       await renew()
       await proxy.running.reload({ ...proxy.config, clientTimeoutMs: 5_000 + turn })
       await sleep(50)

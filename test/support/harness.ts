@@ -24,10 +24,12 @@ export async function until(
   what = condition.toString(),
   timeoutMs = 60_000,
 ): Promise<void> {
-  const deadline = performance.now() + timeoutMs
+  const began = performance.now()
   while (!(await condition())) {
-    if (performance.now() > deadline) assert.fail(`not within ${timeoutMs} ms: ${what}`)
-    await delay(5)
+    const waitedMs = performance.now() - began
+    if (waitedMs > timeoutMs) assert.fail(`not within ${timeoutMs} ms: ${what}`)
+    // Many conditions send a request, so a long wait polls less often.
+    await delay(Math.min(5 + waitedMs / 20, 50))
   }
 }
 

@@ -21,7 +21,8 @@ export type Told = { readonly url: string } | { readonly begun: Fault } | { read
 const faults = new Map<string, Fault>()
 const results = new Map<string, string>()
 const hanging: { readonly scope: string; readonly req: IncomingMessage }[] = []
-const tell = (told: Told) => process.send?.(told)
+// Without a callback, a parent that was killed would cause an error.
+const tell = (told: Told) => process.send?.(told, undefined, undefined, () => undefined)
 
 const { url } = await startServer(async (req, res) => {
   const path = req.url ?? ''

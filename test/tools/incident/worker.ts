@@ -33,7 +33,9 @@ const [holder = '', url = ''] = process.argv.slice(2)
 const client = new FencingClient(url)
 
 async function work({ scope, ttl, everyMs = 200, believes = 1 }: Job) {
-  const tell = (result: string) => process.send?.({ scope, result } satisfies Progress)
+  // Without a callback, a parent that was killed would cause an error.
+  const tell = (result: string) =>
+    process.send?.({ scope, result } satisfies Progress, undefined, undefined, () => undefined)
   const lease = await acquire({ scope, ttl, holder, wait: '24h' })
   tell('held')
   let refusals = 0
