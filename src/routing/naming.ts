@@ -37,8 +37,8 @@ export function namingOf(routes: readonly Route[], leases: boolean): Record<stri
 }
 
 /**
- * The digests that `routes` would have without the patterns that they declare in addition to `before`. Such a pattern
- * renames nothing: it only accepts scopes that were refused.
+ * The digests that `routes` would have without the patterns that they declare after those of `before`. Such a pattern
+ * renames nothing, because the first pattern that fits spells the scope.
  */
 export function namingWithoutNewPatterns(
   routes: readonly Route[],
@@ -48,23 +48,10 @@ export function namingWithoutNewPatterns(
   const declared = new Map(before.map(({ path, declare }) => [path, declare]))
   const narrowed = routes.map((route) => {
     const old = declared.get(route.path)
-    const keepsAll = old?.every((pattern) => route.declare?.includes(pattern)) === true
+    const keepsAll = old?.every((pattern, i) => route.declare?.[i] === pattern) === true
     return keepsAll ? { ...route, declare: old } : route
   })
   return namingOf(narrowed, leases)
-}
-
-/**
- * The routes that may give a resource another scope than it had `before`. Routes with `mode: pass` have no scopes, so
- * they do not count. Nothing is renamed while every fenced route of `before` keeps its names.
- */
-export function renamedRoutes(routes: readonly Route[], before: readonly Route[]): string[] {
-  const isFenced = ({ mode }: Route) => mode !== 'pass'
-  const fencedBefore = before.filter(isFenced)
-  const old = namingOf(fencedBefore, false)
-  const names = namingWithoutNewPatterns(routes.filter(isFenced), fencedBefore, false)
-  const differs = (route: string) => names[route] !== old[route]
-  return Object.keys(old).some(differs) ? Object.keys(names).filter(differs) : []
 }
 
 function rulesOf({ path, methods, scope, segments, caseInsensitive, declare }: Route): unknown[] {

@@ -1,7 +1,6 @@
 import type { Reloaded } from '../admin/views.ts'
 import type { Config } from '../config/config.ts'
 import { expiryOf } from '../http/net/certificate.ts'
-import { renamedRoutes } from '../routing/naming.ts'
 import type { Components } from './assemble.ts'
 import type { Builders } from './builders.ts'
 import { readCertificates, watchCertificates, type Certificates } from './certificates.ts'
@@ -19,6 +18,8 @@ export class Reloader {
   #lastReload: Promise<unknown> = Promise.resolve()
   #stopWatching: () => void
   #isStopped = false
+  /** Whether a configuration before the current one had scopes. If none had, no scope has an old name. */
+  #hadScopes = false
 
   constructor(components: Components, build: Builders) {
     this.#components = components
@@ -42,23 +43,21 @@ export class Reloader {
 
   async #reload(wanted: Config): Promise<Applied> {
     const { settings, renames, settleTime, replica, log, history } = this.#components
-    const before = settings.current.config
-    const config = withFixed(wanted, before)
+    const config = withFixed(wanted, settings.current.config)
     const certificates = await readCertificates(config)
     if (this.#isStopped) return { needRestart: [], renamed: [] }
+    this.#hadScopes ||= settings.current.config.routes.some(({ mode }) => mode !== 'pass')
     this.#replace(config, certificates)
     const { settleMs, names } = settings.current.announced
     settleTime.follow(settleMs)
-    const held = renames.follow(names, () => replica.announce({ names }))
+    const renamed = renames.follow(names, () => replica.announce({ names }))
     this.#stopWatching()
     this.#stopWatching = this.#watch()
     const needRestart = needingRestart(wanted, config)
-    logReload(log, held, needRestart)
+    logReload(log, renamed, needRestart)
     logWarnings(log, config)
     history.note({ event: 'reloaded' })
-    // Writes are held in case of doubt, so a held route may have kept its names.
-    const renamed = held.length === 0 ? [] : renamedRoutes(config.routes, before.routes)
-    return { needRestart, renamed }
+    return { needRestart, renamed: this.#hadScopes ? renamed : [] }
   }
 
   #watch(): () => void {

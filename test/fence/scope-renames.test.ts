@@ -346,3 +346,18 @@ test('a new owner has its lease only when writes under the old name have ended; 
   assert.equal((await late).status, 403, 'a token of the old name has no say')
   assert.equal(begun.length, 1)
 })
+
+test('a reload reports renamed routes only if an earlier configuration had scopes', async (t) => {
+  const passing: Route = { ...ROUTE, path: '/health', scope: undefined, mode: 'pass' }
+  const { url } = await startUpstream(t)
+  const { running, config, port } = await startProxy(t, url, { routes: [passing] })
+  const reload = async (route: Route) => {
+    const { renamed } = await running.reload({ ...config, routes: [route] })
+    // A fenced write passes only once the new names apply.
+    await write(port, 1)
+    return renamed
+  }
+  assert.deepEqual(await reload(ROUTE), [])
+  await reload({ ...ROUTE, mode: 'pass', scope: undefined })
+  assert.deepEqual(await reload(RENAMED), [ROUTE.path])
+})

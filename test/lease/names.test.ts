@@ -16,6 +16,11 @@ const CHANGES: Record<string, [Route[], Route, Record<string, number>]> = {
   'a new route that declares the same scopes': [[], WIDER, { '/jobs/17': 201, '/notes': 503 }],
   'a new route that makes the same scopes': [[], DRAFTS, { '/jobs/17': 201 }],
   'a route that declares more': [[BULK], WIDER, { '/jobs/17': 201, '/notes': 503 }],
+  'a route that declares more, before its old pattern': [
+    [BULK],
+    { ...BULK, declare: ['/jobs/{job:uuid}', '/jobs/{job}'] },
+    { '/jobs/17': 503 },
+  ],
   'a route that declares other scopes': [
     [{ ...BULK, declare: ['/notes'] }],
     BULK,

@@ -60,7 +60,8 @@ test('a newer write begins only after the older one got its response', async (t)
 
 test('takeoverTimeout: 0s does not limit commits: first writes and takeovers of free scopes pass', async (t) => {
   const upstream = await startUpstream(t)
-  const proxy = await startProxy(t, upstream.url, { fence: { takeoverTimeoutMs: 0 } })
+  const slowly = beforeCommits(() => delay(20))
+  const proxy = await startProxy(t, upstream.url, { fence: { takeoverTimeoutMs: 0 } }, slowly)
   for (const token of [41, 42]) {
     const responses = await Promise.all(
       Array.from({ length: 100 }, (_, i) => write(proxy.port, token, { path: `/jobs/${i}/x` })),

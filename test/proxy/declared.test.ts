@@ -273,9 +273,3 @@ test('a reload counts other patterns as a rename, but not the other keys', async
   )
   assert.deepEqual(await renamed({ declare: ['/tasks/{job:int}'] }), ['/bulk'])
 })
-
-test('a reload does not count an added pattern as a rename', async (t) => {
-  const { running, config } = await start(t)
-  const routes = [ROUTE, { ...BULK, declare: [...(BULK.declare ?? []), '/tasks/{job:int}'] }]
-  assert.deepEqual((await running.reload({ ...config, routes })).renamed, [])
-})

@@ -79,8 +79,10 @@ function laneOf(situation: Situation, owner: Owner): Lane {
  * lease stays the mark until then, but anyone can acquire the scope.
  */
 function ownedUntil({ view, owners }: Situation, owner: Owner): number | undefined {
+  // A reset has undone a raise above the current mark.
   const raises = view.history.filter(
-    ({ event, token = '' }) => event === 'raised_by_hand' && isOlder(owner.token, token),
+    ({ event, token = '' }) =>
+      event === 'raised_by_hand' && isOlder(owner.token, token) && !isOlder(view.mark, token),
   )
   const ends = [
     view.lease?.token === owner.token ? undefined : owner.ended?.at,

@@ -63,3 +63,9 @@ test('the holder of the lease is the owner, even if the history has an end of th
     { isOwner: true, spans: ['owns from 02:52:00'], note: 'owner since 02:52' },
   ])
 })
+
+test('a raise that a reset has undone ends no ownership, even if the history lacks the reset', () => {
+  const undone = entry('03:11:00', { event: 'raised_by_hand', token: '9999', by: 'root' })
+  const view = after()
+  assert.deepEqual(lanes({ ...view, history: [...view.history, undone] }), lanes(view))
+})
