@@ -123,6 +123,16 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal((await write(next.port, 40)).status, 409)
   })
 
+  test('a start that fails in this process releases the store', async (t) => {
+    const { url, port } = await startUpstream(t)
+    const folder = await temporaryFolder(t)
+    const busy = { listen: { host: '127.0.0.1', port } }
+    await assert.rejects(startProxy(t, url, busy, {}, folder), /is in use by another process/)
+    const next = await startProxy(t, url, {}, {}, folder)
+    assert.deepEqual(next.events('unclean_start'), [])
+    assert.equal((await write(next.port, 41)).status, 200)
+  })
+
   test('a store that another process uses is reported clearly, naming that process', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)

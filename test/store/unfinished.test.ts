@@ -7,6 +7,7 @@ import { migrate } from '../../src/store/migrate.ts'
 import { STALLED_MS } from '../../src/store/migration-marker.ts'
 import { resume } from '../../src/store/resume.ts'
 import { ManualClock } from '../simulation/world.ts'
+import { until } from '../support/harness.ts'
 import { withCalls } from '../support/store.ts'
 import { resetTo } from './maintenance.ts'
 import { fill, ignore, marksIn } from './migration.ts'
@@ -43,6 +44,19 @@ test('a replica that was running before refuses writes once the migration has st
   await migrate(from, store, 0, ignore)
   await pass(1_000)
   assert.equal(replica.isValid, true)
+})
+
+test('a replica that starts afterwards opens no session', async () => {
+  const store = new MemoryStore()
+  await interruptMigration(store)
+  const quiet = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore }
+  const events = { ...quiet, evicted: ignore, halted: ignore }
+  const settings = { sessionTtlMs: 5_000, settleMs: 0 }
+  const replica = new Replica(store, settings, new ManualClock(), events)
+  void replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
+  await until(() => replica.lastError.includes('store migrate --from'))
+  assert.equal(replica.isValid, false)
+  assert.equal((await store.inspect()).sessions.length, 1)
 })
 
 test('the migration of another store does not finish it', async () => {

@@ -12,6 +12,7 @@ import { selfSigned, type Certificate } from '../../support/certificate.ts'
 import { freePort } from '../../support/free-port.ts'
 import {
   connect,
+  gate,
   head,
   listenOn,
   startProxy,
@@ -22,6 +23,8 @@ import {
   type Overrides,
   type RawClient,
 } from '../../support/harness.ts'
+import { beforeCommits } from '../../support/store.ts'
+import { waiting } from './exchange-cases.ts'
 
 /** Why an upstream cannot be reached: the log explains it, the client learns nothing of it. */
 
@@ -121,11 +124,14 @@ test('a Unix socket whose queue is full is tried again, as TCP would wait', asyn
   server.listen({ path: socketPath, backlog: 1 })
   await once(server, 'listening')
   t.after(() => server.close())
-  const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } })
-  // They are all opened before this process accepts the first.
-  const responses = await Promise.all(
-    Array.from({ length: 40 }, (_, job) => write(proxy.port, 41, { path: `/jobs/${job}/state` })),
-  )
+  const recorded = gate()
+  const held = beforeCommits(({ raises }) => (raises.length > 0 ? recorded.promise : undefined))
+  const proxy = await startProxy(t, 'http://localhost', { upstream: { socketPath } }, held)
+  // One commit admits them all, so they are all opened before this process accepts the first.
+  const writes = Array.from({ length: 40 }, () => write(proxy.port, 41))
+  await until(waiting(proxy, writes.length))
+  recorded.open()
+  const responses = await Promise.all(writes)
   assert.deepEqual(new Set(responses.map(({ status }) => status)), new Set([200]))
   assert.deepEqual(proxy.events('backend_unreachable'), [])
 })

@@ -226,7 +226,7 @@ class Tunnel implements Exchange {
     try {
       passHead(this.#outgoing, head)
     } catch (error) {
-      // The status is not valid, such as 099.
+      // Node may refuse to write a head that it has read.
       this.fail(asError(error))
       return
     }

@@ -517,6 +517,17 @@ describe('an upstream that responds to a handshake oddly', () => {
     })
   }
 
+  test('with a head that Node refuses to write', async (t) => {
+    const { url } = await echoUpstream(t)
+    const proxy = await startProxy(t, url)
+    const refuse = () => assert.fail('invalid header')
+    t.mock.method(ServerResponse.prototype, 'writeHead', refuse, { times: 1 })
+    const headers = { Connection: 'Upgrade', Upgrade: 'websocket' }
+    const response = await request(proxy.port, { path: '/jobs/17/refused', token: 41, headers })
+    assert.equal(response.status, 502)
+    assert.equal(await proxy.metric('fencing_in_flight'), 0)
+  })
+
   test('with a refusal that its client does not read: only a limited part of it is kept in memory', async (t) => {
     let sent = 0
     const { url } = await startRawUpstream(t, (socket) => {
