@@ -1,7 +1,7 @@
 /**
  * Compiles the tests and all that they import into `build/`, file by file. `check.js` checks the types.
  *
- * The tests start hundreds of processes and thousands of threads, and each would load hundreds of files. So the
+ * The tests start hundreds of processes and threads, and each would load hundreds of files. So the
  * threads and the largest dependencies are bundled, as they are in `dist/`.
  */
 import { readdirSync } from 'node:fs'
