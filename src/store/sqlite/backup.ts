@@ -59,12 +59,11 @@ async function copyTo(db: Database, draft: string): Promise<void> {
       await sleep(FLUSH_AGAIN_MS)
     }
   }
-  try {
-    const copied = db.backup(draft, { progress: () => PAGES_AT_ONCE })
-    await Promise.all([copied.finally(() => (isCopied = true)), flush()])
-  } finally {
-    await file.close()
-  }
+  const copied = db.backup(draft, { progress: () => PAGES_AT_ONCE })
+  // Waits for both, because a copy that outlived a failed sync would create the deleted draft again.
+  const results = await Promise.allSettled([copied.finally(() => (isCopied = true)), flush()])
+  await file.close()
+  for (const result of results) if (result.status === 'rejected') throw result.reason
 }
 
 function alreadyExists(path: string): string {
