@@ -114,6 +114,7 @@ const SQLITE = [
   [5, '1beb8d5'],
   [6, '70fe8ff'],
   [6, '9f8180e'],
+  [6, 'c92f462'],
 ] as const
 
 for (const [version, commit] of SQLITE) {
