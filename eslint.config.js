@@ -2,10 +2,34 @@ import tseslint from 'typescript-eslint'
 import { rules } from './.ci/import-rules.js'
 
 /** The folders of `src`, and the other folders that each may import. */
-// prettier-ignore
 const MAY_IMPORT = {
-  cli: ['server', 'proxy', 'admin', 'lease', 'kubernetes', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base', 'client'],
-  server: ['proxy', 'admin', 'lease', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base'],
+  cli: [
+    'server',
+    'proxy',
+    'admin',
+    'lease',
+    'kubernetes',
+    'fence',
+    'routing',
+    'store',
+    'telemetry',
+    'http',
+    'config',
+    'base',
+    'client',
+  ],
+  server: [
+    'proxy',
+    'admin',
+    'lease',
+    'fence',
+    'routing',
+    'store',
+    'telemetry',
+    'http',
+    'config',
+    'base',
+  ],
   proxy: ['fence', 'routing', 'telemetry', 'http', 'config', 'base'],
   admin: ['lease', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base'],
   lease: ['fence', 'routing', 'store', 'telemetry', 'http', 'base'],

@@ -37,7 +37,9 @@ function missingPrerequisites(): string[] {
     found.push(`give version ${VERSION} an entry with a date in CHANGELOG.md`)
   const node = /^ARG NODE_VERSION=(.*)$/m.exec(readFileSync('Dockerfile', 'utf8'))?.[1]
   if (node !== process.versions.node)
-    found.push(`use Node.js ${node}, as the image does: the Debian package contains the one that runs this`) // prettier-ignore
+    found.push(
+      `use Node.js ${node}, as the image does: the Debian package contains the one that runs this`,
+    )
   if (!existsSync(DEBHELPER)) found.push('install debhelper')
   for (const program of ['buildah', 'helm']) {
     if (!isInstalled(program)) found.push(`install ${program}`)
@@ -77,7 +79,12 @@ function publication(registry: string): string[][] {
     // The OCI format has no health checks.
     ['buildah', 'build', '--format', 'docker', '--tag', image, '.'],
     ['buildah', 'push', image],
-    ...CHARTS.map((name) => ['helm', 'push', `${OUT}/charts/${name}-${VERSION}.tgz`, `oci://${registry}/charts`]), // prettier-ignore
+    ...CHARTS.map((name) => [
+      'helm',
+      'push',
+      `${OUT}/charts/${name}-${VERSION}.tgz`,
+      `oci://${registry}/charts`,
+    ]),
     ['npm', 'publish', '--tag', tag, `${OUT}/fencing-proxy-client-${VERSION}.tgz`],
     ['npm', 'publish', '--tag', tag, `${OUT}/fencing-proxy-${VERSION}.tgz`],
   ]
@@ -105,7 +112,8 @@ try {
   const { values } = parseArgs({
     options: { registry: { type: 'string' }, 'dry-run': { type: 'boolean', default: false } },
   })
-  if (values['dry-run'] === (values.registry !== undefined)) throw new TypeError('pass either --dry-run or --registry') // prettier-ignore
+  if (values['dry-run'] === (values.registry !== undefined))
+    throw new TypeError('pass either --dry-run or --registry')
   release(values.registry)
 } catch (error) {
   const isUsageError = error instanceof TypeError

@@ -37,7 +37,8 @@ export class AdminListeners {
     if (!(await within(clock, FOLDER_WITHIN_MS, making))) {
       throw new ListenError(`the directory ${folder} does not respond; its disk may hang`)
     }
-    if (failure instanceof Error) throw new ListenError(`cannot create the directory ${folder} (${failure.message})`) // prettier-ignore
+    if (failure instanceof Error)
+      throw new ListenError(`cannot create the directory ${folder} (${failure.message})`)
     const short = shortSocketPath(folder)
     // Node removes the socket by this path when the server closes.
     this.#socket.once('close', () => short.release())

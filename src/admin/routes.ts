@@ -218,7 +218,9 @@ class TooManyRequestsError extends Error {
   readonly statusCode = 429
 
   constructor() {
-    super('Too many concurrent queries. Try again in a moment, or use the command line, which has no limit.') // prettier-ignore
+    super(
+      'Too many concurrent queries. Try again in a moment, or use the command line, which has no limit.',
+    )
   }
 }
 

@@ -58,7 +58,9 @@ export class AdminClient {
   async ask(options: AdminRequest): Promise<unknown> {
     const response = await this.open(options)
     const json = await text(response).catch((error: unknown) => {
-      throw new CommandError(`the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`) // prettier-ignore
+      throw new CommandError(
+        `the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`,
+      )
     })
     return JSON.parse(json)
   }

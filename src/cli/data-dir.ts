@@ -29,7 +29,10 @@ export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv
     ]
   }
   if ('allowed' in folder) {
-    throw new CommandError(`${formatConfigError(folder)}. Name the data directory with --data DIR`, true) // prettier-ignore
+    throw new CommandError(
+      `${formatConfigError(folder)}. Name the data directory with --data DIR`,
+      true,
+    )
   }
   const syntax = findUnexpanded(folder.path)
   if (syntax !== undefined && !existsSync(folder.path)) {

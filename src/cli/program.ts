@@ -62,7 +62,7 @@ function warnOfRepeatedFlags(command: Command, host: Host): void {
 function createProgram(host: Host): Command {
   const program = new Command('fencing-proxy')
     .description(
-      'Stands in front of an HTTP API and forwards a write only while its fencing token is the newest of its scope, so that a worker that has lost its lease can no longer write.', // prettier-ignore
+      'Stands in front of an HTTP API and forwards a write only while its fencing token is the newest of its scope, so that a worker that has lost its lease can no longer write.',
     )
     .version(version())
     .addHelpText('after', AFTER_HELP)

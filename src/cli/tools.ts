@@ -67,7 +67,9 @@ export async function addAdminCommands(program: Command, host: Host): Promise<vo
 
 /** Undefined if the output is not shown in a terminal. watch(1) sets COLUMNS. */
 function terminalWidth(): number | undefined {
-  const { columns } = process.stdout.isTTY ? process.stdout : { columns: Number(process.env['COLUMNS']) } // prettier-ignore
+  const { columns } = process.stdout.isTTY
+    ? process.stdout
+    : { columns: Number(process.env['COLUMNS']) }
   return columns > 0 ? columns : undefined
 }
 

@@ -4,8 +4,10 @@ import { formatToken, parseToken, type Token } from '../base/token.ts'
 import { file, list, mapping, origin, report } from './values.ts'
 
 const NAME = 'must be a name of up to 64 letters, digits and . _ @ -, such as billing'
-const CERTIFICATE = "must be the identity in the client's certificate: its SPIFFE ID, else its common name, else its first DNS name" // prettier-ignore
-const PREFIX = 'must be the beginning of a scope, in whole segments and without * or {name}, such as /invoices; / covers every scope' // prettier-ignore
+const CERTIFICATE =
+  "must be the identity in the client's certificate: its SPIFFE ID, else its common name, else its first DNS name"
+const PREFIX =
+  'must be the beginning of a scope, in whole segments and without * or {name}, such as /invoices; / covers every scope'
 
 const client = mapping({
   name: z.string({ error: NAME }).regex(/^[\w.@-]{1,64}$/, { error: NAME }),
@@ -27,7 +29,7 @@ const client = mapping({
 export const clients = z
   .array(client, {
     error: 'must be a list of clients, each with name, scopes, and keyFile or certificate',
-  }) // prettier-ignore
+  })
   .superRefine((all, context) => {
     const names = new Set<string>()
     for (const [i, { name }] of all.entries()) {

@@ -95,7 +95,9 @@ export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undef
   if (given === undefined) return errors[0]
   const named = (...path: string[]) => {
     const value = valueAt(given.settings, path)
-    return typeof value === 'string' && value !== '' ? { path: value, from: given.from(path) } : undefined // prettier-ignore
+    return typeof value === 'string' && value !== ''
+      ? { path: value, from: given.from(path) }
+      : undefined
   }
   const store = storeType(given) === 'sqlite' ? named('store', 'path') : undefined
   return named('data') ?? (store && { ...store, path: dirname(store.path) })
@@ -133,9 +135,11 @@ const leases = mapping(
 
 // Top-level settings
 
-const ADDRESS = 'must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0.0:8080 for every address' // prettier-ignore
+const ADDRESS =
+  'must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0.0:8080 for every address'
 const LISTEN = `${ADDRESS}; or a Unix socket, unix:/run/jobs/fence.sock, with a path of up to 107 bytes`
-const UPSTREAM = 'must be an origin, http://host:port or https://host:port, without path, query or credentials, because the target of each request is forwarded unchanged; or a Unix socket, unix:/run/jobs/api.sock, with a path of up to 107 bytes' // prettier-ignore
+const UPSTREAM =
+  'must be an origin, http://host:port or https://host:port, without path, query or credentials, because the target of each request is forwarded unchanged; or a Unix socket, unix:/run/jobs/api.sock, with a path of up to 107 bytes'
 
 const HOST =
   'must be a host name with an optional port, such as api.example.org or api.example.org:8443'
@@ -154,7 +158,10 @@ function isProxy(text: string): boolean {
   const [address = '', bits, ...rest] = text.split('/')
   const family = isIP(address)
   if (family === 0 || rest.length > 0) return text === 'unix:'
-  return bits === undefined || (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= (family === 4 ? 32 : 128)) // prettier-ignore
+  return (
+    bits === undefined ||
+    (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= (family === 4 ? 32 : 128))
+  )
 }
 
 /** Headers that have another meaning, and so cannot carry the token. */
@@ -174,7 +181,8 @@ const RESERVED_HEADERS = [
 const IS_RESERVED = new RegExp(`^(${RESERVED_HEADERS.join('|')})$`, 'i')
 const HEADER = 'must be the name of a header with no other meaning, such as Fencing-Token'
 
-const COLLECTOR = 'must be the URL of an OpenTelemetry collector that accepts OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces below it' // prettier-ignore
+const COLLECTOR =
+  'must be the URL of an OpenTelemetry collector that accepts OTLP over HTTP, such as http://127.0.0.1:4318; spans go to /v1/traces below it'
 const FOLDER = 'must be the path of a folder'
 const ADVERTISED =
   'must name one address at which the other replicas reach this one, such as 10.0.0.7:8080; the port defaults to that of listen'
@@ -182,7 +190,8 @@ const ADVERTISED =
 /** Wildcard addresses: 0.0.0.0, :: and its longer forms. */
 const EVERY_ADDRESS = /^[0.:]+$/
 
-const SETTLE = 'must be given if replicas share the store: choose more than the longest time that the API works on one request, including the time in its queue' // prettier-ignore
+const SETTLE =
+  'must be given if replicas share the store: choose more than the longest time that the API works on one request, including the time in its queue'
 
 /** These detect missing settings that a shared store requires, even if other settings are invalid. */
 const SharedStore = z.object({ type: z.enum(['postgres', 'etcd']) })
@@ -265,7 +274,11 @@ export const Settings = mapping({
       report(context, ['admin'], message)
     }
     if (upstream.tls !== undefined && !upstream.url.startsWith('https:')) {
-      report(context, ['upstream', 'tls'], 'must not be given, unless upstream.url begins with https://') // prettier-ignore
+      report(
+        context,
+        ['upstream', 'tls'],
+        'must not be given, unless upstream.url begins with https://',
+      )
     }
     for (const [i, { certificate }] of settings.clients?.entries() ?? []) {
       if (certificate === undefined || settings.tls?.clientCa !== undefined) continue
@@ -304,7 +317,9 @@ function fillIn(settings: z.output<typeof Settings>) {
       ...others,
       store: settings.store,
       data: settings.data ?? DATA,
-      advertise: settings.advertise ?? ('path' in listen || EVERY_ADDRESS.test(listen.host) ? undefined : listen), // prettier-ignore
+      advertise:
+        settings.advertise ??
+        ('path' in listen || EVERY_ADDRESS.test(listen.host) ? undefined : listen),
     }
   }
   const path = settings.store.path ?? join(settings.data ?? DATA, 'fence.db')
@@ -343,7 +358,6 @@ function hideSecrets(settings: ReturnType<typeof fillIn>): z.output<typeof Setti
 }
 
 function complete(settings: ReturnType<typeof fillIn>) {
-  // prettier-ignore
   const { listen, admin, upstream, token, store, fence, leases, unmatchedWrites, log } = settings
   const socket = socketPathIn(upstream.url)
   return {

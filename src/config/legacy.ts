@@ -10,7 +10,8 @@ export const legacy = z.array(choice(...LEGACY), {
 const RISKS: Readonly<Record<Legacy, string>> = {
   'bare-tokens': "Lease tokens have no seal, so a stale worker can send its successor's number.",
   'marks-in-errors': "Refusals contain the owner's number, so a stale worker can retry with it.",
-  'any-lease-name': 'Two workers can lease /jobs/17 and /jobs/17/, and each takes itself for the owner.', // prettier-ignore
+  'any-lease-name':
+    'Two workers can lease /jobs/17 and /jobs/17/, and each takes itself for the owner.',
   'remote-scopes': 'Every host that reaches the admin port can read scopes, marks and holders.',
 }
 

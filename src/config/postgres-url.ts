@@ -6,7 +6,8 @@ import { unescape } from 'node:querystring'
 import type { ConnectionParameters } from './postgres-parameters.ts'
 
 /** Scheme, user, password, hosts, database, parameters. */
-const PARTS = /^(postgres(?:ql)?:\/\/)(?:([^:@/?#\s]*)(:[^@/?#\s]*)?@)?([^@/?#\s]*)(\/[^@/?#\s]*)?(\?[^#\s]*)?$/ // prettier-ignore
+const PARTS =
+  /^(postgres(?:ql)?:\/\/)(?:([^:@/?#\s]*)(:[^@/?#\s]*)?@)?([^@/?#\s]*)(\/[^@/?#\s]*)?(\?[^#\s]*)?$/
 
 /** A host name, an IP address or the encoded directory of a socket. Empty means localhost. */
 const HOST = /^(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._%-]*)(?::([0-9]{0,5}))?$/
@@ -29,7 +30,8 @@ export function isPort(digits: string | undefined): boolean {
 }
 
 /** Credentials, hosts, database, query. More lenient than `PARTS`: a Secret may leave its password unencoded. */
-const SECTIONS = /^postgres(?:ql)?:\/\/(?:([^/?]*|[^/?:@[]*:(?![0-9]+[?,])[^/@]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/is // prettier-ignore
+const SECTIONS =
+  /^postgres(?:ql)?:\/\/(?:([^/?]*|[^/?:@[]*:(?![0-9]+[?,])[^/@]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/is
 
 /** The parameters that a URL sets. As in libpq, the query overrides the rest, and the last value counts. */
 export function parsePostgresUrl(url: string): ConnectionParameters | undefined {
@@ -39,7 +41,9 @@ export function parsePostgresUrl(url: string): ConnectionParameters | undefined 
   const [user, password] = splitAt(':', credentials)
   const servers = hosts.split(',').map((each) => /^(\[.*\]|[^:]*):?(.*)$/s.exec(each) ?? [])
   const host = servers.map(([, name]) => name).join()
-  const port = servers.some(([, , digits]) => digits) ? servers.map(([, , digits]) => digits).join() : '' // prettier-ignore
+  const port = servers.some(([, , digits]) => digits)
+    ? servers.map(([, , digits]) => digits).join()
+    : ''
   const parameters = new Map<string, string>()
   for (const [name, value] of Object.entries({ user, password, host, port, dbname })) {
     if (value !== '') parameters.set(name, unescape(value))

@@ -30,7 +30,8 @@ const declaredPattern = z
 /** Methods that only read, unless a route lists GET. */
 export const READS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
 const WRITES = METHODS.filter((method) => method !== 'CONNECT' && !READS.has(method))
-const FENCED_METHOD = 'must be a method that writes, such as PUT, DELETE or MKCOL, or GET if GET and HEAD write here, too; OPTIONS and TRACE are never fenced, and CONNECT is always refused' // prettier-ignore
+const FENCED_METHOD =
+  'must be a method that writes, such as PUT, DELETE or MKCOL, or GET if GET and HEAD write here, too; OPTIONS and TRACE are never fenced, and CONNECT is always refused'
 const fencedMethod = z
   .string({ error: FENCED_METHOD })
   .toUpperCase()
@@ -110,7 +111,8 @@ const checkedRoute = route.superRefine(
     checkSegments(settings, names, context)
     if (settings.scope !== undefined) checkScope(settings.scope, names, context)
     else if (hasOwnScope(settings) && pattern.segments.some(({ kind }) => kind === 'any')) {
-      const message = 'must be given, because the path has a *, which has no name that a scope could use' // prettier-ignore
+      const message =
+        'must be given, because the path has a *, which has no name that a scope could use'
       report(context, ['scope'], message)
     }
   },
@@ -146,7 +148,8 @@ function checkLiteral(settings: RouteSettings, context: z.RefinementCtx): void {
   if (settings.paths !== 'literal') return
   const scope = hasOwnScope(settings) ? scopeOf(settings) : undefined
   if (keyStartOf({ ...settings, scope }) !== undefined) return
-  const message = 'has no effect: it applies to the key after the segments that make the scope, and their number must be fixed; use a path such as /{bucket}/{job}/**' // prettier-ignore
+  const message =
+    'has no effect: it applies to the key after the segments that make the scope, and their number must be fixed; use a path such as /{bucket}/{job}/**'
   report(context, ['paths'], message)
 }
 

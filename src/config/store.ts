@@ -38,8 +38,10 @@ const sqlite = mapping({
   create: yesOrNo().default(true),
 })
 
-const POSTGRES_URL = 'must be a URL such as postgres://fence@db1,db2:5433/fence; write / : @ ? # and % in a name or a password percent-encoded' // prettier-ignore
-const SCHEMA = 'must be a name of lower-case letters, digits and _, such as jobs_api, that does not begin with pg_' // prettier-ignore
+const POSTGRES_URL =
+  'must be a URL such as postgres://fence@db1,db2:5433/fence; write / : @ ? # and % in a name or a password percent-encoded'
+const SCHEMA =
+  'must be a name of lower-case letters, digits and _, such as jobs_api, that does not begin with pg_'
 
 const postgres = mapping({
   type: z.literal('postgres'),

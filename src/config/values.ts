@@ -22,7 +22,6 @@ export function textValue<T>(
   /** The usual unit, which the error suggests for a bare number. */
   unit?: string,
 ) {
-  // prettier-ignore
   return z.codec(z.string({ error: error }), z.custom<T>(), {
     decode: (text, context) => {
       const value = parse(text) ?? parse(text.trim())
@@ -37,7 +36,7 @@ export function textValue<T>(
 }
 
 export function duration(atLeastMs: number) {
-  const error = `must be a duration such as 500ms, 5s, 2m or 1h, from ${formatDuration(atLeastMs)} to 596h` // prettier-ignore
+  const error = `must be a duration such as 500ms, 5s, 2m or 1h, from ${formatDuration(atLeastMs)} to 596h`
   const parse = (text: string) => {
     const ms = parseDuration(text)
     return ms !== undefined && ms >= atLeastMs ? ms : undefined

@@ -75,7 +75,9 @@ export function yamlErrorOf(text: string, reported: ParserError): YamlError {
     return atIndent(wrong, `is not indented like the lines that it belongs to; ${SAME_COLUMN}`)
   }
   if (code === 'UNEXPECTED_TOKEN' || code === 'BAD_SCALAR_START') {
-    return here(`line ${line} has a character with a special meaning in YAML; put quotes around the whole value`) // prettier-ignore
+    return here(
+      `line ${line} has a character with a special meaning in YAML; put quotes around the whole value`,
+    )
   }
   return here(`line ${line} is not valid YAML: ${message}`)
 }

@@ -369,10 +369,13 @@ function document(
     hint,
   })
   const headers = [
-    'Content-Type', 'application/problem+json',
-    'Cache-Control', 'no-store',
-    'X-Request-Id', requestId,
-  ] // prettier-ignore
+    'Content-Type',
+    'application/problem+json',
+    'Cache-Control',
+    'no-store',
+    'X-Request-Id',
+    requestId,
+  ]
   const seconds = retryAfter ?? entry.retryAfter
   if (seconds !== undefined) headers.push('Retry-After', seconds.toString())
   if (entry.allow !== undefined) headers.push('Allow', entry.allow)

@@ -127,13 +127,25 @@ export function readPath(target: string): Path | TargetError {
   return { segments, query, disputes }
 }
 
-const FRAGMENT = ambiguous('A request target cannot have a fragment (#). Leave it out.') // prettier-ignore
-const EMPTY = ambiguous('The path has a segment that is empty, or that some servers read as empty. Leave it out.') // prettier-ignore
-const DOTS = ambiguous('The path has a segment that some servers read as "." or "..". Send the path that you mean.') // prettier-ignore
-const ENDS_BADLY = ambiguous('A segment of the path ends in a dot or a space, which some servers strip. Choose another name, or allow a final dot in the route.') // prettier-ignore
-const RAW = ambiguous('The path has spaces, control characters or 8-bit characters. Percent-encode it as UTF-8.') // prettier-ignore
-const NOT_TEXT = ambiguous('The path has a % without two hex digits, or bytes that are not UTF-8. Percent-encode it as UTF-8.') // prettier-ignore
-const CONTROLS = ambiguous('The path has an encoded control character, and some servers end the path there. Leave it out.') // prettier-ignore
+const FRAGMENT = ambiguous('A request target cannot have a fragment (#). Leave it out.')
+const EMPTY = ambiguous(
+  'The path has a segment that is empty, or that some servers read as empty. Leave it out.',
+)
+const DOTS = ambiguous(
+  'The path has a segment that some servers read as "." or "..". Send the path that you mean.',
+)
+const ENDS_BADLY = ambiguous(
+  'A segment of the path ends in a dot or a space, which some servers strip. Choose another name, or allow a final dot in the route.',
+)
+const RAW = ambiguous(
+  'The path has spaces, control characters or 8-bit characters. Percent-encode it as UTF-8.',
+)
+const NOT_TEXT = ambiguous(
+  'The path has a % without two hex digits, or bytes that are not UTF-8. Percent-encode it as UTF-8.',
+)
+const CONTROLS = ambiguous(
+  'The path has an encoded control character, and some servers end the path there. Leave it out.',
+)
 const ENCODED_TWICE = ambiguous('The path is percent-encoded twice. Encode it once.')
 
 const NOT_VISIBLE_ASCII = /[^\x21-\x7e]/
@@ -271,7 +283,10 @@ function decodeLayers(path: string): string | undefined {
       )
       .replace(LENIENT_UTF8, (bytes) => {
         const [first = 0, ...others] = Array.from(bytes, (byte) => byte.charCodeAt(0))
-        const bits = others.reduce((code, byte) => (code << 6) | (byte & 0x3f), first & (0x3f >> others.length)) // prettier-ignore
+        const bits = others.reduce(
+          (code, byte) => (code << 6) | (byte & 0x3f),
+          first & (0x3f >> others.length),
+        )
         return String.fromCodePoint(Math.min(bits, 0x10ffff))
       })
     if (decoded === text) return text
@@ -315,9 +330,15 @@ export function queryValue(query: string | undefined, name: string): string | Ta
   return unscoped(`The scope uses the query parameter "${name}". Give it a value.`)
 }
 
-const QUERY_RAW = ambiguous('The scope uses the query, which has a ;, spaces, control characters or 8-bit characters. Percent-encode them.') // prettier-ignore
-const QUERY_PLUS = ambiguous('The scope uses the query, which has a + in a name or in the value for the scope. Only some servers read it as a space. Send %20 or %2B.') // prettier-ignore
-const QUERY_NOT_TEXT = ambiguous('The scope uses the query, which is not text in UTF-8, percent-encoded once. Encode it that way.') // prettier-ignore
+const QUERY_RAW = ambiguous(
+  'The scope uses the query, which has a ;, spaces, control characters or 8-bit characters. Percent-encode them.',
+)
+const QUERY_PLUS = ambiguous(
+  'The scope uses the query, which has a + in a name or in the value for the scope. Only some servers read it as a space. Send %20 or %2B.',
+)
+const QUERY_NOT_TEXT = ambiguous(
+  'The scope uses the query, which is not text in UTF-8, percent-encoded once. Encode it that way.',
+)
 const NOT_PLAINLY_DECODED = new RegExp(`${CONTROL.source}|${ENCODING.source}`, 'i')
 
 /** Whether some server reads a query parameter called `key` as `name`. */

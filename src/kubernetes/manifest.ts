@@ -188,13 +188,16 @@ function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
     const found = fixService(service, relations)
     const ours = found.filter(({ past }) => past.some(({ fence }) => takesOverName(fence)))
     for (const { target, value, past } of ours) {
-      const now = `now has targetPort ${value ?? ''}: ${target} bypasses the fence of ${labels(past)}` // prettier-ignore
+      const now = `now has targetPort ${value ?? ''}: ${target} bypasses the fence of ${labels(past)}`
       const not = `targetPort ${target} bypasses the fence of ${labels(past)}, and no other value suits all Pods behind it; give the port one name in all of them, and use that`
       const isRefused = past.some(({ label }) => report.unsteered.has(label))
       const lines = value === undefined && isRefused ? report.reasons : report.warnings
       lines.push(`${service.label}: ${value === undefined ? not : now}`)
     }
-    changes.set(service.place, ours.filter(({ value }) => value !== undefined)) // prettier-ignore
+    changes.set(
+      service.place,
+      ours.filter(({ value }) => value !== undefined),
+    )
   }
   for (const policy of cluster.policies) {
     const { label, place } = policy

@@ -70,7 +70,9 @@ export async function acquire(
           ? { token: lease?.token }
           : { hint: LEGACY_HINTS['marks-in-errors'] }),
         retryAfter: seconds,
-        detail: lease && `Held by ${lease.holder} for another ${seconds} s, unless renewed. Try again later, or ask with a longer "wait".`, // prettier-ignore
+        detail:
+          lease &&
+          `Held by ${lease.holder} for another ${seconds} s, unless renewed. Try again later, or ask with a longer "wait".`,
       })
     }
     case 'full':

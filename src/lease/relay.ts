@@ -143,7 +143,9 @@ export class Relay {
       const headerList = RESPONSE_HEADERS.map((name) => [name, response.headers[name]])
       return {
         status: response.status,
-        headers: Object.fromEntries(headerList.filter(([, value]) => value !== undefined)) as Relayed['headers'], // prettier-ignore
+        headers: Object.fromEntries(
+          headerList.filter(([, value]) => value !== undefined),
+        ) as Relayed['headers'],
         body: response.body,
       }
     } catch (error) {

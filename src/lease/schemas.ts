@@ -17,11 +17,17 @@ export const ACQUIRE = {
   body: objectSchema(
     {
       scope,
-      holder: { ...optional("A display name. Default: the client's address."), minLength: 1, maxLength: 256 }, // prettier-ignore
+      holder: {
+        ...optional("A display name. Default: the client's address."),
+        minLength: 1,
+        maxLength: 256,
+      },
       ttl: optional('A duration, such as 15s or 1m30s. Default: leases.defaultTtl.'),
       wait: optional('How long to queue behind the holder, such as 1m. Default: 0s.'),
       retrySecret: {
-        ...optional('At least 128 random bits. Until the first renewal, a request with the same secret gets the same lease.'), // prettier-ignore
+        ...optional(
+          'At least 128 random bits. Until the first renewal, a request with the same secret gets the same lease.',
+        ),
         pattern: '^[A-Za-z0-9_-]{22,128}$',
       },
     },

@@ -82,7 +82,10 @@ export class LeasableScopes {
 
   /** The scope of a write to `text`, read as a path: `jobs/17`, `/jobs/17/`, `/jobs/17/state`. */
   meant(text: string): string | undefined {
-    const path = text.replace(/^[a-z]+:\/\/[^/]*/i, '').split('/').filter((segment) => segment !== '') // prettier-ignore
+    const path = text
+      .replace(/^[a-z]+:\/\/[^/]*/i, '')
+      .split('/')
+      .filter((segment) => segment !== '')
     const spellings = [path, path.map(encode)].map((segments) => `/${segments.join('/')}`)
     for (const target of spellings) {
       const resolution = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
@@ -159,7 +162,9 @@ function madeBy(template: Template, text: string): { path: string; scope: string
       if (index === shape.long) span = value.split('/').length
     }
   }
-  const spelled = segments.map((text, i) => (i === shape.long ? text.split('/').map(encode).join('/') : encode(text))) // prettier-ignore
+  const spelled = segments.map((text, i) =>
+    i === shape.long ? text.split('/').map(encode).join('/') : encode(text),
+  )
   const target = { path: `/${spelled.join('/')}?${query.join('&')}`, authority: undefined }
   const path = readPath(target.path)
   if ('detail' in path) return undefined

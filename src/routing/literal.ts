@@ -35,7 +35,9 @@ export function matchLiteral(
   if (route?.keyStart === undefined) return undefined
 
   const { keyStart, allow } = route
-  const odd = read.findIndex((one, i) => i >= keyStart && ('detail' in one || one.disputes.length > 0)) // prettier-ignore
+  const odd = read.findIndex(
+    (one, i) => i >= keyStart && ('detail' in one || one.disputes.length > 0),
+  )
   if (odd === -1) return undefined
   const head = readPath(['', ...spelled.slice(0, odd), ''].join('/'))
   if ('detail' in head) return undefined
@@ -87,7 +89,9 @@ function hasDotSegment(key: string): boolean {
   })
 }
 
-// prettier-ignore
-const DOTS = ambiguous('The key has a segment that some servers read as "." or "..", or too many layers of percent-encoding to tell. Choose another name.')
-// prettier-ignore
-const OTHER_ROUTE = ambiguous('Some servers would read this key as a path that another route fences. Choose another name.')
+const DOTS = ambiguous(
+  'The key has a segment that some servers read as "." or "..", or too many layers of percent-encoding to tell. Choose another name.',
+)
+const OTHER_ROUTE = ambiguous(
+  'Some servers would read this key as a path that another route fences. Choose another name.',
+)

@@ -21,10 +21,12 @@ import {
 const METHOD_OVERRIDES = ['x-http-method-override', 'x-http-method', 'x-method-override']
 const METHOD = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
 
-// prettier-ignore
-const TWO_OVERRIDES = ambiguous('The headers and query parameters that override the method do not name exactly one. Send one of them, with one method.')
-// prettier-ignore
-const TWO_HOSTS = ambiguous('The scope uses the host, but Host, X-Forwarded-Host, Forwarded, X-Original-URL and X-Rewrite-URL do not name the same one. Send only Host.')
+const TWO_OVERRIDES = ambiguous(
+  'The headers and query parameters that override the method do not name exactly one. Send one of them, with one method.',
+)
+const TWO_HOSTS = ambiguous(
+  'The scope uses the host, but Host, X-Forwarded-Host, Forwarded, X-Original-URL and X-Rewrite-URL do not name the same one. Send only Host.',
+)
 const HIDDEN_METHOD = ambiguous(
   'The path has an encoded ? and a method parameter. A server that decodes the path may read another method. Choose another name.',
 )
@@ -79,7 +81,6 @@ const NONE: readonly string[] = []
 /** IIS, Symfony and Laminas read these instead of the target. Some gateways repeat the target in them. */
 const URL_OVERRIDES = ['x-original-url', 'x-rewrite-url']
 
-// prettier-ignore
 const SCRIPT_NAME = ambiguous('The header script-name names another path. Leave it out.')
 
 /** Returns an error if the request asks the upstream to use another path or query. */
@@ -91,7 +92,9 @@ export function pathOverride(target: Target, headers: RequestHeaders): TargetErr
     // A server joins repeated headers, which gives another path.
     if (values.length > 1) return ambiguous(`The header ${name} is repeated. Send it once.`)
     if (!repeats(value, target)) {
-      return ambiguous(`The header ${name} names another path or query than the request target. Repeat the target in it, or leave it out.`) // prettier-ignore
+      return ambiguous(
+        `The header ${name} names another path or query than the request target. Repeat the target in it, or leave it out.`,
+      )
     }
   }
   // gunicorn strips SCRIPT_NAME from the path.
@@ -117,7 +120,9 @@ function repeats(url: string, { path }: Target): boolean {
 export function hiddenQuery({ path }: Target, headers: RequestHeaders): TargetError | undefined {
   const name = URL_OVERRIDES.find((one) => headers.allWithTwins(one)[0]?.includes('?') === false)
   if (name === undefined || !path.includes('?')) return undefined
-  return ambiguous(`The scope uses the query, which the header ${name} lacks. Repeat the whole target in it, or leave it out.`) // prettier-ignore
+  return ambiguous(
+    `The scope uses the query, which the header ${name} lacks. Repeat the whole target in it, or leave it out.`,
+  )
 }
 
 /** The name of the request's host, if every header that names one agrees. */

@@ -302,20 +302,25 @@ function namesHost({ authority }: Target): boolean {
   return authority === undefined || hostName(authority) !== undefined
 }
 
-// prettier-ignore
-const NO_PATH = ambiguous('The request target is neither a path nor an http or https URL. Send the path.')
-// prettier-ignore
-const NO_HOST = ambiguous('The URL in the request target has no plain host and port. Send only the path, and name the host in Host.')
-// prettier-ignore
-const TWO_METHODS = ambiguous('The request names two methods, and the routes treat them differently. Name only one.')
-// prettier-ignore
+const NO_PATH = ambiguous(
+  'The request target is neither a path nor an http or https URL. Send the path.',
+)
+const NO_HOST = ambiguous(
+  'The URL in the request target has no plain host and port. Send only the path, and name the host in Host.',
+)
+const TWO_METHODS = ambiguous(
+  'The request names two methods, and the routes treat them differently. Name only one.',
+)
 const NO_DESTINATION = ambiguous('Destination must be exactly one path, or one http or https URL.')
-// prettier-ignore
-const ELSEWHERE = ambiguous('Destination is in another scope than the target, and a token covers only one scope.')
-// prettier-ignore
-const TWO_SCOPES = ambiguous(`${ELSEWHERE.detail} List both scopes in Fencing-Token-Scope, with a token for each.`)
-// prettier-ignore
-const TWO_CUTS = ambiguous('The path fits its route in two ways, which may lead to two scopes. Choose other names.')
+const ELSEWHERE = ambiguous(
+  'Destination is in another scope than the target, and a token covers only one scope.',
+)
+const TWO_SCOPES = ambiguous(
+  `${ELSEWHERE.detail} List both scopes in Fencing-Token-Scope, with a token for each.`,
+)
+const TWO_CUTS = ambiguous(
+  'The path fits its route in two ways, which may lead to two scopes. Choose other names.',
+)
 
 function unmatched(method: string | undefined, { path }: Target): Unmatched {
   const detail = `No configured route covers ${method ?? 'a write'} on this path. Nothing was forwarded.`

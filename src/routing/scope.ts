@@ -43,8 +43,9 @@ export type ScopePart =
 /** In UTF-8. Scopes are keys on disk and are sent in headers. */
 export const MAX_SCOPE_BYTES = 1024
 
-// prettier-ignore
-const TOO_LONG = unscoped(`The scope of this request is longer than ${MAX_SCOPE_BYTES} bytes. Use shorter names.`)
+const TOO_LONG = unscoped(
+  `The scope of this request is longer than ${MAX_SCOPE_BYTES} bytes. Use shorter names.`,
+)
 
 export function compileRoute(config: Route): CompiledRoute {
   const shape = compileShape(config)

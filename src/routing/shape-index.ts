@@ -116,7 +116,10 @@ function overlap(
   const text = segments[at]
   const children =
     text === undefined
-      ? [...(node.literals?.values() ?? []), ...node.around.flatMap(({ nodes }) => [...nodes.values()])] // prettier-ignore
+      ? [
+          ...(node.literals?.values() ?? []),
+          ...node.around.flatMap(({ nodes }) => [...nodes.values()]),
+        ]
       : [node.literals?.get(text), ...node.around.map((group) => childAround(group, text))]
   for (const child of [node.any, ...children]) overlap(child, segments, rest, found, at + 1)
   overlap(node.long, [], true, found)

@@ -53,7 +53,8 @@ export function compileShape({
     const { name, type, around: texts } = segment
     const around = texts && { before: folded(texts.before), after: folded(texts.after) }
     const expression = expressions?.[name]
-    const values = expression === undefined ? type && valuesOf(type) : valuesLike(expression, caseInsensitive) // prettier-ignore
+    const values =
+      expression === undefined ? type && valuesOf(type) : valuesLike(expression, caseInsensitive)
     if (values !== undefined && 'error' in values) throw new Error(`{${name}}: ${values.error}`)
     names.push({ name, index, around, values })
     return around

@@ -64,7 +64,9 @@ function parseKeys(text: string): KeyFile {
     const key = line.trim()
     if (key === '' || key.startsWith('#')) continue
     if (key.length > MAX_KEY_LENGTH || !/^[\x21-\x7e]+$/.test(key)) {
-      return { error: `has no valid key in line ${i + 1}: write one key a line, of up to ${MAX_KEY_LENGTH} ASCII characters without spaces` } // prettier-ignore
+      return {
+        error: `has no valid key in line ${i + 1}: write one key a line, of up to ${MAX_KEY_LENGTH} ASCII characters without spaces`,
+      }
     }
     digests.push(digestOf(key))
   }

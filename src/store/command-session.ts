@@ -70,7 +70,13 @@ export class CommandSession {
 
   async #commit(changes: Partial<Commit>): Promise<Committed> {
     const number = ++this.#number
-    const response = await this.#store.commit({ ...EMPTY, ...changes, session: this.#name, number, acknowledged: this.#acknowledged }) // prettier-ignore
+    const response = await this.#store.commit({
+      ...EMPTY,
+      ...changes,
+      session: this.#name,
+      number,
+      acknowledged: this.#acknowledged,
+    })
     if (response.refused !== undefined) throw new RefusedError(REFUSALS[response.refused])
     this.#acknowledged = number
     return response

@@ -71,15 +71,21 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
     throw refusal(`the mark of ${scope} is only ${mark}. To raise it, use "fencing-proxy raise"`)
   }
   if (lastGrant !== undefined && to < lastGrant) {
-    throw refusal(`a lease on ${scope} was granted for the token ${formatToken(lastGrant)}. The mark cannot go below it, or that token would be issued twice`) // prettier-ignore
+    throw refusal(
+      `a lease on ${scope} was granted for the token ${formatToken(lastGrant)}. The mark cannot go below it, or that token would be issued twice`,
+    )
   }
   // A known grant proves nothing here: a restore or a migration may have brought it back from before the prune.
   if (mayBePruned(to, floors)) {
     const lowest = formatToken(impliedMark(to, floors) ?? to)
-    throw refusal(`${scope} may have had leases whose mark was pruned, so its mark cannot go below ${lowest}`) // prettier-ignore
+    throw refusal(
+      `${scope} may have had leases whose mark was pruned, so its mark cannot go below ${lowest}`,
+    )
   }
   if (stored.raisedBy === undefined && request.areLeasesOn) {
-    throw refusal(`leases are on, and the release that stored the mark ${mark} did not record whether a lease was granted for it`) // prettier-ignore
+    throw refusal(
+      `leases are on, and the release that stored the mark ${mark} did not record whether a lease was granted for it`,
+    )
   }
   return { ...stored, lastGrant }
 }
@@ -100,7 +106,9 @@ async function waitOut(
 ): Promise<void> {
   if (others.length === 0) return
   const waitMs = Math.max(...others.map(({ about }) => maxSilenceMsOf(about)))
-  report(`a proxy has not ended its session; waits ${formatDuration(waitMs)}, until its last writes have settled`) // prettier-ignore
+  report(
+    `a proxy has not ended its session; waits ${formatDuration(waitMs)}, until its last writes have settled`,
+  )
   const deadline = performance.now() + waitMs
   while (performance.now() < deadline) {
     await sleep(POLL_MS)

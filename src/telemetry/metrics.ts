@@ -94,9 +94,19 @@ export function createMetrics(gauges: Gauges) {
         this.set(await read())
       },
     })
-  gauge('fencing_ready', '1 if the store has responded since the start, otherwise 0.', () => Number(gauges.ready())) // prettier-ignore
-  gauge('fencing_settling_scopes', 'Scopes that newer owners have to wait for because the upstream may still be working on a write.', gauges.settlingScopes) // prettier-ignore
-  gauge('fencing_blocking_write_age_seconds', 'Age of the oldest write that is still in flight after a takeover of its scope.', () => gauges.blockingWriteAgeMs() / 1000) // prettier-ignore
+  gauge('fencing_ready', '1 if the store has responded since the start, otherwise 0.', () =>
+    Number(gauges.ready()),
+  )
+  gauge(
+    'fencing_settling_scopes',
+    'Scopes that newer owners have to wait for because the upstream may still be working on a write.',
+    gauges.settlingScopes,
+  )
+  gauge(
+    'fencing_blocking_write_age_seconds',
+    'Age of the oldest write that is still in flight after a takeover of its scope.',
+    () => gauges.blockingWriteAgeMs() / 1000,
+  )
   gauge('fencing_scopes', 'Scopes with a recorded mark.', gauges.scopes)
 
   const meters = new Map<string, RouteMeter>()
@@ -132,13 +142,25 @@ export function createMetrics(gauges: Gauges) {
         for (const meter of meters.values()) this.set({ route: meter.route }, read(meter))
       },
     })
-  routeGauge('fencing_in_flight', 'Writes that were forwarded and have not ended yet.', ({ inFlight }) => inFlight) // prettier-ignore
-  routeGauge('fencing_waiting', 'Writes that are waiting for a commit or for older writes to end.', ({ waiting }) => waiting) // prettier-ignore
+  routeGauge(
+    'fencing_in_flight',
+    'Writes that were forwarded and have not ended yet.',
+    ({ inFlight }) => inFlight,
+  )
+  routeGauge(
+    'fencing_waiting',
+    'Writes that are waiting for a commit or for older writes to end.',
+    ({ waiting }) => waiting,
+  )
 
   const { leases } = gauges
   if (leases !== undefined) {
     gauge('fencing_leases_active', 'Leases that are held now.', leases.active)
-    gauge('fencing_lease_age_seconds', 'How long the oldest of the current leases has been held.', () => leases.oldestMs() / 1000) // prettier-ignore
+    gauge(
+      'fencing_lease_age_seconds',
+      'How long the oldest of the current leases has been held.',
+      () => leases.oldestMs() / 1000,
+    )
   }
   const leaseRegisters = leases === undefined ? [] : registers
   const leaseRenewals = new Counter({
@@ -242,10 +264,19 @@ export function createMetrics(gauges: Gauges) {
     }),
     leasesAcquired: leaseCounter('fencing_leases_acquired_total', 'Leases granted.'),
     leaseRenewals,
-    leaseTakeovers: leaseCounter('fencing_lease_takeovers_total', 'Leases granted for scopes that had an owner before.'), // prettier-ignore
-    leaseTimeouts: leaseCounter('fencing_lease_timeouts_total', 'Leases that were not granted because an older write did not end in time.'), // prettier-ignore
+    leaseTakeovers: leaseCounter(
+      'fencing_lease_takeovers_total',
+      'Leases granted for scopes that had an owner before.',
+    ),
+    leaseTimeouts: leaseCounter(
+      'fencing_lease_timeouts_total',
+      'Leases that were not granted because an older write did not end in time.',
+    ),
     tokensIssued: leaseCounter('fencing_tokens_issued_total', 'Tokens issued, each for one lease.'),
-    prunedMarks: leaseCounter('fencing_pruned_marks_total', 'Marks of finished scopes that were deleted.'), // prettier-ignore
+    prunedMarks: leaseCounter(
+      'fencing_pruned_marks_total',
+      'Marks of finished scopes that were deleted.',
+    ),
     storeErrors: new Counter({
       name: 'fencing_store_errors_total',
       help: 'Commits and reads that failed in the store.',

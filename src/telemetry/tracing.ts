@@ -150,6 +150,14 @@ function methodOf({ method = '' }: IncomingMessage): string | undefined {
   return KNOWN_METHODS.has(method) ? method : undefined
 }
 
-const KNOWN_METHODS = new Set(
-  ['CONNECT', 'DELETE', 'GET', 'HEAD', 'OPTIONS', 'PATCH', 'POST', 'PUT', 'TRACE'], // prettier-ignore
-)
+const KNOWN_METHODS = new Set([
+  'CONNECT',
+  'DELETE',
+  'GET',
+  'HEAD',
+  'OPTIONS',
+  'PATCH',
+  'POST',
+  'PUT',
+  'TRACE',
+])

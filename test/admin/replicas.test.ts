@@ -13,7 +13,15 @@ import { monotonicClock } from '../../src/base/clock.ts'
 import { Seals } from '../../src/fence/seal.ts'
 import { MemoryStore } from '../store/memory.ts'
 import { withCalls } from '../support/store.ts'
-import { listenOn, request, startUpstream, startProxy, until, write, type Overrides } from '../support/harness.ts' // prettier-ignore
+import {
+  listenOn,
+  request,
+  startUpstream,
+  startProxy,
+  until,
+  write,
+  type Overrides,
+} from '../support/harness.ts'
 import { leased, lookUp } from '../lease/asks.ts'
 import { requestSocket, getJson, refused, told } from './ask.ts'
 
@@ -57,7 +65,6 @@ test('a write at one replica and the one that waits for it at another are seen a
     [first, second],
     [second, first],
   ] as const) {
-    // prettier-ignore
     const view = () => getJson<ScopeView>(replica, '/scopes/jobs/17')
     await until(async () => (await view()).waits.length === 1)
     const { writes, waits, history } = await view()
@@ -138,10 +145,15 @@ describe('a peer request', () => {
       header: string,
       ask: { body?: string; path?: string; method?: string; port?: number } = {},
     ) => {
-      // prettier-ignore
       const { port = first.port, ...rest } = ask
       const headers = { 'Content-Type': 'application/json', [PEER_REQUEST_HEADER]: header }
-      const response = await request(port, { method: 'POST', path: `${PEER_REQUEST_PATH}override`, headers, body, ...rest }) // prettier-ignore
+      const response = await request(port, {
+        method: 'POST',
+        path: `${PEER_REQUEST_PATH}override`,
+        headers,
+        body,
+        ...rest,
+      })
       return response.status
     }
     const mark = async () => (await getJson<ScopeView>(second, '/scopes/jobs/17')).mark
@@ -185,7 +197,6 @@ describe('a peer request', () => {
       `${id}~${digest}~${'A'.repeat(22)}`,
       relayed,
     ]) {
-      // prettier-ignore
       assert.equal(await send(header), 403, header)
       assert.equal(await send(header, { path: '/jobs/17/x', method: 'PUT' }), 403, header)
     }

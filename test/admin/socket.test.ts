@@ -51,7 +51,11 @@ describe('the socket in the data directory', () => {
     async (t) => {
       const proxy = await start(t)
       const socket = path.join(proxy.config.data, 'admin.sock')
-      const clients = ['', 'GET /overview HT', 'POST /raise HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{'] // prettier-ignore
+      const clients = [
+        '',
+        'GET /overview HT',
+        'POST /raise HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{',
+      ]
       for (const bytes of clients) {
         const client = net.connect(socket)
         client.on('error', () => undefined)
@@ -169,7 +173,9 @@ test('nothing that comes over TCP can change anything, whatever it says of itsel
     refused(await request(proxy.adminPort, { path: '/backup', headers }), 403)
   }
   const raw = await connect(t, proxy.adminPort)
-  raw.send(`GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\nPOST /raise HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`) // prettier-ignore
+  raw.send(
+    `GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\nPOST /raise HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
+  )
   await until(() => raw.received.includes('HTTP/1.1 403'))
   const { mark, holder } = await getJson<ScopeView>(proxy, '/scopes/jobs/17')
   assert.deepEqual([mark, holder], ['1', 'worker-a'])
@@ -242,7 +248,10 @@ describe('manual overrides', () => {
     assert.match(refused(await send('/release', { scope: '/jobs/17' }), 409).detail, /raise/)
     refused(await send('/raise', { scope: '/jobs/17', token: 'x' }), 400)
     refused(await send('/raise', { scope: '/jobs/17' }), 400)
-    refused(await send('/raise', { scope: '/jobs/17', token: '9223372036854775807.9223372036854775807' }), 400) // prettier-ignore
+    refused(
+      await send('/raise', { scope: '/jobs/17', token: '9223372036854775807.9223372036854775807' }),
+      400,
+    )
     refused(await send('/release', { scope: '/jobs/17', by: 'a\u001b[2J' }), 400)
     refused(await send('/release', { scope: '/jobs/17', by: '' }), 400)
     refused(await requestSocket(proxy, '/reload', {}), 409)

@@ -51,7 +51,10 @@ test('a scope shows the write that blocks it, who sent it, and who waits for it'
   assert.equal(next?.requestId, 'second')
   const limit = Date.parse(blocking?.endsBy ?? '') - Date.parse(blocking?.since ?? '')
   assert.ok(Math.abs(limit - 5_000) < 1_000, `${limit} ms`)
-  assert.deepEqual(history.map(({ event, token }) => `${event} ${token}`), ['takeover 42', 'takeover 41']) // prettier-ignore
+  assert.deepEqual(
+    history.map(({ event, token }) => `${event} ${token}`),
+    ['takeover 42', 'takeover 41'],
+  )
   const { busy, trouble, settings, total, replicas } = await getJson<Overview>(proxy, '/overview')
   assert.deepEqual(
     busy.map(({ scope }) => scope),
@@ -85,7 +88,10 @@ test('a flood of queries on the admin port is refused, and the commands still ge
   assert.equal((await requestSocket(proxy, '/scopes')).status, 200)
   assert.equal((await request(proxy.adminPort, { path: '/healthz' })).status, 200)
   const responses = await Promise.all(flood)
-  assert.ok(responses.some(({ status }) => status === 503), 'some passed the limit') // prettier-ignore
+  assert.ok(
+    responses.some(({ status }) => status === 503),
+    'some passed the limit',
+  )
   await getJson<ScopeList>(proxy, '/scopes')
 })
 
@@ -117,7 +123,10 @@ describe('scopes are found', () => {
     }
     const { recent, busy } = await getJson<Overview>(proxy, '/overview')
     assert.equal(recent.filter(({ event }) => event === 'lease_granted').length, 5)
-    assert.deepEqual(busy.map(({ scope, asking }) => [scope, asking[0]?.holder]), [['/jobs/c3', 'next']]) // prettier-ignore
+    assert.deepEqual(
+      busy.map(({ scope, asking }) => [scope, asking[0]?.holder]),
+      [['/jobs/c3', 'next']],
+    )
   })
 
   test('in the order in which the store has them', () => {

@@ -22,7 +22,13 @@ export async function startAdminSocket(
   const server = http.createServer((req, res) => {
     void text(req).then((body) => {
       const { method = '', url = '' } = req
-      const asked = { method, url: new URL(url, 'http://socket'), req, res, body: body && (JSON.parse(body) as unknown) } // prettier-ignore
+      const asked = {
+        method,
+        url: new URL(url, 'http://socket'),
+        req,
+        res,
+        body: body && (JSON.parse(body) as unknown),
+      }
       all.push(asked)
       const value = respond(asked)
       if (value === undefined) return

@@ -120,7 +120,16 @@ describe('check', () => {
       { path: '/open', mode: 'pass' },
     ]
     writeFileSync(file, JSON.stringify({ upstream: { url: 'http://h' }, routes }))
-    const paths = ['/jobs/17/state', 'PUT /jobs/017', 'get', '/jobs/1', '/t/é', '/seen;x', '/open', '/else'] // prettier-ignore
+    const paths = [
+      '/jobs/17/state',
+      'PUT /jobs/017',
+      'get',
+      '/jobs/1',
+      '/t/é',
+      '/seen;x',
+      '/open',
+      '/else',
+    ]
     const { status, stdout, stderr } = run(['check', '--config', file, ...paths])
     assert.deepEqual([status, stderr], [0, ''])
     const expected = [

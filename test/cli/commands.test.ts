@@ -59,7 +59,8 @@ const NO_SUCH = {
 function respond({ url }: Asked): unknown {
   const view = VIEWS.find(({ scope }) => url.pathname === `/scopes/${encodeURIComponent(scope)}`)
   if (view !== undefined) return asOfNow(view, NOW)
-  if (url.pathname === '/scopes') return asOfNow({ scopes: VIEWS, next: null, total: VIEWS.length, settlingMs: 0 }, NOW) // prettier-ignore
+  if (url.pathname === '/scopes')
+    return asOfNow({ scopes: VIEWS, next: null, total: VIEWS.length, settlingMs: 0 }, NOW)
   if (url.pathname === '/overview') return asOfNow(INCIDENT, NOW)
   if (url.pathname === '/history') return asOfNow(LATE.history, NOW)
   return NO_SUCH
@@ -89,14 +90,30 @@ test('scopes --waiting says who waits for whom, and leads to the diagnosis of th
   const { data, run } = await startResponding(t)
   const { output, notes } = await run('scopes', '--waiting')
   const lines = output.trimEnd().split('\n').slice(1)
-  assert.match(lines[0] ?? '', /^\/jobs\/204 +worker-y +4\d min +worker-x +its lease ends in 21 h 5\d min$/) // prettier-ignore
-  assert.match(lines[1] ?? '', /^\/jobs\/17 +worker-c +\d min \d+ s +worker-b +PUT \/jobs\/17\/result, no response yet$/) // prettier-ignore
-  assert.match(lines[2] ?? '', /^\/jobs\/202 +worker-q +\d+ s +worker-p +may still take effect, for \d s$/) // prettier-ignore
+  assert.match(
+    lines[0] ?? '',
+    /^\/jobs\/204 +worker-y +4\d min +worker-x +its lease ends in 21 h 5\d min$/,
+  )
+  assert.match(
+    lines[1] ?? '',
+    /^\/jobs\/17 +worker-c +\d min \d+ s +worker-b +PUT \/jobs\/17\/result, no response yet$/,
+  )
+  assert.match(
+    lines[2] ?? '',
+    /^\/jobs\/202 +worker-q +\d+ s +worker-p +may still take effect, for \d s$/,
+  )
   assert.ok(notes.includes(`fencing-proxy show --data ${data} /jobs/204`))
 })
 
 test('scopes prints 10,000 scopes page by page, and as one JSON document', async (t) => {
-  const row = (i: number): ScopeRow => ({ scope: `/jobs/${i}`, mark: '1', raisedAt: new Date().toISOString(), inFlight: 0, waiting: 0, settlingUntil: null }) // prettier-ignore
+  const row = (i: number): ScopeRow => ({
+    scope: `/jobs/${i}`,
+    mark: '1',
+    raisedAt: new Date().toISOString(),
+    inFlight: 0,
+    waiting: 0,
+    settlingUntil: null,
+  })
   const { run, asked } = await startResponding(t, ({ url }) => {
     const from = Number(url.searchParams.get('after') ?? 0)
     const scopes = Array.from({ length: 1000 }, (_, i) => row(from + i))
@@ -123,7 +140,10 @@ test('an empty list says so, and why that may be', async (t) => {
   assert.match((await none.run('scopes')).notes, /no write with a token has come through/)
   assert.match((await none.run('scopes', '--waiting')).notes, /Nobody waits/)
   const others = await startResponding(t, empty(12))
-  assert.match((await others.run('scopes', '/jbos', '--held')).notes, /There are 12 scopes, but none that are leased and begin with \/jbos/) // prettier-ignore
+  assert.match(
+    (await others.run('scopes', '/jbos', '--held')).notes,
+    /There are 12 scopes, but none that are leased and begin with \/jbos/,
+  )
 })
 
 test('show names the write that blocks a scope, its client, and who waits', async (t) => {
@@ -137,22 +157,45 @@ test('show names the write that blocks a scope, its client, and who waits', asyn
 test('a refusal is printed with its message and a next step', async (t) => {
   const { run } = await startResponding(t)
   const { failure, notes } = await run('show', '/jobs/18')
-  assert.deepEqual(failure, { kind: 'failed', message: 'No such scope. No mark is recorded for this scope.' }) // prettier-ignore
+  assert.deepEqual(failure, {
+    kind: 'failed',
+    message: 'No such scope. No mark is recorded for this scope.',
+  })
   assert.match(notes, /^To see all scopes: fencing-proxy scopes --data /)
-  const wrong = await startResponding(t, () => ({ title: 'No\x1b', status: 400, detail: 'Ask for /jobs/17.\n' })) // prettier-ignore
-  assert.deepEqual((await wrong.run('release', '/jobs/17/')).failure, { kind: 'usage', message: 'No\\u{1b}. Ask for /jobs/17.\\u{a}' }) // prettier-ignore
+  const wrong = await startResponding(t, () => ({
+    title: 'No\x1b',
+    status: 400,
+    detail: 'Ask for /jobs/17.\n',
+  }))
+  assert.deepEqual((await wrong.run('release', '/jobs/17/')).failure, {
+    kind: 'usage',
+    message: 'No\\u{1b}. Ask for /jobs/17.\\u{a}',
+  })
 })
 
 test('history merges equal entries, and passes its filters on', async (t) => {
   const { run, asked } = await startResponding(t)
-  const { output } = await run('history', '/jobs/88', '--since', '2h', '--event', 'stale_write,takeover') // prettier-ignore
+  const { output } = await run(
+    'history',
+    '/jobs/88',
+    '--since',
+    '2h',
+    '--event',
+    'stale_write,takeover',
+  )
   assert.match(output, /stale_write ×4 +41 +42 +10\.1\.4\.12 +PUT \/jobs\/88\/result/)
   const query = asked[0]?.url.searchParams
   assert.equal(query?.get('scope'), '/jobs/88')
   assert.ok(Math.abs(Date.now() - 7_200_000 - Date.parse(query.get('since') ?? '')) < 60_000)
   const wrong = await run('history', '--since', 'yesterday')
-  assert.deepEqual(wrong.failure, { kind: 'usage', message: '--since must be a time such as 10m, 2h or 3d, not "yesterday"' }) // prettier-ignore
-  assert.match((await run('history', '--event', 'stale')).failure?.message ?? '', /The events are .*stale_write/) // prettier-ignore
+  assert.deepEqual(wrong.failure, {
+    kind: 'usage',
+    message: '--since must be a time such as 10m, 2h or 3d, not "yesterday"',
+  })
+  assert.match(
+    (await run('history', '--event', 'stale')).failure?.message ?? '',
+    /The events are .*stale_write/,
+  )
 })
 
 test('release and raise say what has changed, and who did it', async (t) => {
@@ -162,7 +205,10 @@ test('release and raise say what has changed, and who did it', async (t) => {
       : respond(request),
   )
   const released = await run('release', '/jobs/17')
-  assert.match(released.output, /mark 44 now, after 43\..*\nA write that was already sent may still take effect\.\nThe lease of worker-b has ended\.\nworker-c gets the lease as soon as/) // prettier-ignore
+  assert.match(
+    released.output,
+    /mark 44 now, after 43\..*\nA write that was already sent may still take effect\.\nThe lease of worker-b has ended\.\nworker-c gets the lease as soon as/,
+  )
   await run('raise', '/jobs/17', '44')
   const [first, second] = asked.filter(({ method }) => method === 'POST')
   assert.equal(first?.url.pathname, '/release')
@@ -203,7 +249,10 @@ test('a backup is whole, private and new, or it is not there', async (t) => {
 
   sent = copy.subarray(1000)
   assert.match((await run('backup', `${file}2`)).failure?.message ?? '', /aborted the transfer/)
-  assert.match((await run('backup', '/no/such/folder/x')).failure?.message ?? '', /directory does not exist/) // prettier-ignore
+  assert.match(
+    (await run('backup', '/no/such/folder/x')).failure?.message ?? '',
+    /directory does not exist/,
+  )
   assert.deepEqual((await readdir(data)).sort(), ['admin.sock', 'copy.db'])
 })
 
@@ -216,7 +265,10 @@ test('the proxy is found as serve would choose its folder, whatever else is wron
     assert.equal(failure, undefined)
   }
   await isFound([], { FENCING_PROXY_DATA: data })
-  await isFound([], { FENCING_PROXY_STORE_PATH: path.join(data, 'fence.db'), FENCING_PROXY_TYPO: '1' }) // prettier-ignore
+  await isFound([], {
+    FENCING_PROXY_STORE_PATH: path.join(data, 'fence.db'),
+    FENCING_PROXY_TYPO: '1',
+  })
   await writeFile(file, `data: ${data}\nroutes: nonsense\nlisten: [\n`)
   await isFound(['--config', file])
   await isFound([], { FENCING_PROXY_CONFIG: file })
@@ -229,7 +281,10 @@ test('a command that cannot reach the proxy says why, and what to do', async (t)
   const folder = await temporaryFolder(t)
   const why = async (...args: string[]) =>
     (await command(['scopes', ...args])).failure?.message ?? ''
-  assert.match(await why('--data', folder), new RegExp(`no ${folder}/admin\\.sock \\(--data\\)\\. Start it, or`)) // prettier-ignore
+  assert.match(
+    await why('--data', folder),
+    new RegExp(`no ${folder}/admin\\.sock \\(--data\\)\\. Start it, or`),
+  )
   assert.match(
     await why('--config', '/none.yaml'),
     /none\.yaml does not exist\. Name the data directory/,

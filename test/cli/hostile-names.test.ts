@@ -17,16 +17,54 @@ import { BLOCKED, LATE, NOW, SETTINGS } from '../admin/diagnosis/fixtures.ts'
 
 /** What plays with terminals and with readers, between ordinary letters. */
 const TRICKS = [
-  ...['\x1b[2J', '\x1b]0;title\x07', '\x1b]8;;http://evil\x07', '\x9b31m', '\x90', '\x7f', '\b', '\r', '\n', '\0', '\t'],
-  ...['\u202e', '\u2066', '\u200f', '\u061c', '\u2028', '\u200b', '\u200d', '\ufeff', '\u00ad', '\u3164', '\u2800'],
-  ...['\ud800', '\u{e0041}', 'e' + '\u0301'.repeat(50), '\u05d0\u05d1', '１７', '任务', '👩‍👩‍👧', '`id`', '$(id)', "'", '\\', ' ', '  '],
-] // prettier-ignore
+  ...[
+    '\x1b[2J',
+    '\x1b]0;title\x07',
+    '\x1b]8;;http://evil\x07',
+    '\x9b31m',
+    '\x90',
+    '\x7f',
+    '\b',
+    '\r',
+    '\n',
+    '\0',
+    '\t',
+  ],
+  ...[
+    '\u202e',
+    '\u2066',
+    '\u200f',
+    '\u061c',
+    '\u2028',
+    '\u200b',
+    '\u200d',
+    '\ufeff',
+    '\u00ad',
+    '\u3164',
+    '\u2800',
+  ],
+  ...[
+    '\ud800',
+    '\u{e0041}',
+    'e' + '\u0301'.repeat(50),
+    '\u05d0\u05d1',
+    '１７',
+    '任务',
+    '👩‍👩‍👧',
+    '`id`',
+    '$(id)',
+    "'",
+    '\\',
+    ' ',
+    '  ',
+  ],
+]
 
 const name = fc
   .array(
     fc.oneof(fc.constantFrom(...TRICKS), fc.string({ unit: 'binary' }), fc.constant('worker')),
     { maxLength: 12 },
-  ) // prettier-ignore
+  )
   .map((parts) => parts.join(''))
 
 const screen = fc.record({
@@ -37,7 +75,9 @@ const screen = fc.record({
 /** Every text that a client can choose is `text`. */
 function named(view: ScopeView, text: string): ScopeView {
   const said = ['scope', 'holder', 'remote', 'client', 'requestId', 'path', 'method']
-  return JSON.parse(JSON.stringify(view), (key, value: unknown) => (said.includes(key) ? text : value)) as ScopeView // prettier-ignore
+  return JSON.parse(JSON.stringify(view), (key, value: unknown) =>
+    said.includes(key) ? text : value,
+  ) as ScopeView
 }
 
 /** All that the commands print of a view. */

@@ -13,7 +13,11 @@ import { CLI } from '../support/built.ts'
 
 /** Runs a line in bash, where `fencing-proxy` is the program. */
 async function shell(line: string, cwd: string) {
-  const child = spawn('bash', ['-c', `fencing-proxy() { '${process.execPath}' '${CLI}' "$@"; }\n${line}`], { cwd, stdio: ['ignore', 'pipe', 'pipe'] }) // prettier-ignore
+  const child = spawn(
+    'bash',
+    ['-c', `fencing-proxy() { '${process.execPath}' '${CLI}' "$@"; }\n${line}`],
+    { cwd, stdio: ['ignore', 'pipe', 'pipe'] },
+  )
   const [stdout, stderr, [code]] = await Promise.all([
     text(child.stdout),
     text(child.stderr),
@@ -29,7 +33,12 @@ test('an operator finds out who blocks a scope, and ends the lease of a dead wor
   const acquire = async (holder: string, wait: string) => {
     const body = JSON.stringify({ scope: '/jobs/17', holder, ttl: '24h', wait })
     const headers = { 'Content-Type': 'application/json' }
-    const response = await request(proxy.port, { method: 'POST', path: '/_fencing/leases', headers, body }) // prettier-ignore
+    const response = await request(proxy.port, {
+      method: 'POST',
+      path: '/_fencing/leases',
+      headers,
+      body,
+    })
     return JSON.parse(response.body) as { token: string }
   }
   const dead = await acquire('worker-a', '0s')
@@ -58,9 +67,21 @@ test('an operator finds out who blocks a scope, and ends the lease of a dead wor
 
 test('a reader that has seen enough ends the command quietly, and a signal leaves no part of a backup', async (t) => {
   const folder = await temporaryFolder(t)
-  const row = { scope: '/jobs/17', mark: '1', raisedAt: new Date().toISOString(), inFlight: 0, waiting: 0, settlingUntil: null } // prettier-ignore
+  const row = {
+    scope: '/jobs/17',
+    mark: '1',
+    raisedAt: new Date().toISOString(),
+    inFlight: 0,
+    waiting: 0,
+    settlingUntil: null,
+  }
   const asked = await startAdminSocket(t, folder, ({ url, res }) => {
-    const page = { scopes: Array.from({ length: 1000 }, () => row), next: 'more', total: 1, settlingMs: 0 } // prettier-ignore
+    const page = {
+      scopes: Array.from({ length: 1000 }, () => row),
+      next: 'more',
+      total: 1,
+      settlingMs: 0,
+    }
     if (url.pathname === '/scopes') return page
     res.writeHead(200, { 'Content-Length': 1000 }).write('begins')
     return undefined
@@ -69,7 +90,10 @@ test('a reader that has seen enough ends the command quietly, and a signal leave
   assert.equal(stdout.split('\n').length, 3)
   assert.equal(stderr, '')
 
-  const backup = spawn(process.execPath, [CLI, 'backup', '--data', '.', 'copy.db'], { cwd: folder, stdio: 'ignore' }) // prettier-ignore
+  const backup = spawn(process.execPath, [CLI, 'backup', '--data', '.', 'copy.db'], {
+    cwd: folder,
+    stdio: 'ignore',
+  })
   const ended = once(backup, 'exit')
   await until(() => asked.some(({ url }) => url.pathname === '/backup'), 'the copy begins', 30_000)
   assert.equal((await readdir(folder)).length, 2)

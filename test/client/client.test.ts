@@ -148,9 +148,14 @@ describe('a lease that is held', { timeout: 60_000 }, () => {
     })
     assert.match(token, /^\d+~/)
     assert.deepEqual(
-      upstream.seen.map(({ method, url, headers, body }) => [method, url, headers['fencing-token'], body]),
+      upstream.seen.map(({ method, url, headers, body }) => [
+        method,
+        url,
+        headers['fencing-token'],
+        body,
+      ]),
       [['PUT', '/jobs/17/state', numberOf(token), 'done']],
-    ) // prettier-ignore
+    )
     assert.equal(await isHeld(proxy.port), false)
   })
 

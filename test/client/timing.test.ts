@@ -29,7 +29,8 @@ test('a renewal and two more tries fit into the TTL, however each is lost', () =
   fc.assert(
     fc.property(ttl, random, random, random, (ttlMs, a, b, c) => {
       const lost = renewalTimeoutMs(ttlMs)
-      const third = renewAfterMs(ttlMs, a) + lost + retryAfterMs(ttlMs, b) + lost + retryAfterMs(ttlMs, c) // prettier-ignore
+      const third =
+        renewAfterMs(ttlMs, a) + lost + retryAfterMs(ttlMs, b) + lost + retryAfterMs(ttlMs, c)
       assert.ok(third < ttlMs * 0.95, `${third} of ${ttlMs} ms`)
     }),
   )

@@ -338,7 +338,10 @@ describe('environment variables', () => {
     assert.match(meant('FENCING_PROXY_SETTLE'), /did you mean FENCING_PROXY_FENCE_SETTLE\?/)
     assert.match(meant('FENCING_PROXY_SCOPES'), /did you mean FENCING_PROXY_SCOPE\?/)
     assert.match(meant('FENCING_PROXY_UPSTREAM'), /did you mean FENCING_PROXY_UPSTREAM_URL\?/)
-    assert.match(meant('FENCING_PROXY_PORT'), /known are FENCING_PROXY_LISTEN, .*FENCING_PROXY_CONFIG/) // prettier-ignore
+    assert.match(
+      meant('FENCING_PROXY_PORT'),
+      /known are FENCING_PROXY_LISTEN, .*FENCING_PROXY_CONFIG/,
+    )
   })
 
   test('a wrong value is an error that names the variable, an empty one included', () => {
@@ -438,7 +441,10 @@ routes:
       /did you mean fence\? known here are listen, tls, admin, /,
     )
     assert.match(allowed.get('routes[1].alow') ?? '', /did you mean allow\?/)
-    assert.match(allowed.get('routes[1].scope') ?? '', /\{jbo\} is not a name in the path, which has \{job\}/) // prettier-ignore
+    assert.match(
+      allowed.get('routes[1].scope') ?? '',
+      /\{jbo\} is not a name in the path, which has \{job\}/,
+    )
     assert.equal(allowed.get('routes[1].mode'), 'must be enforce or observe or pass')
   })
 
@@ -472,7 +478,10 @@ routes:
 
   test('a key at the wrong level is reported with the right one', () => {
     assert.match(errorOf(load({ ...NEEDED, settle: '5s' })).allowed, /did you mean fence.settle\?/)
-    assert.match(errorOf(load(`${stringify(NEEDED)}__proto__: { listen: x }`)).allowed, /unknown key/) // prettier-ignore
+    assert.match(
+      errorOf(load(`${stringify(NEEDED)}__proto__: { listen: x }`)).allowed,
+      /unknown key/,
+    )
   })
 
   test('a password in a URL is not repeated', () => {
@@ -487,7 +496,8 @@ describe('a store that replicas share', () => {
   const SETTLE = { fence: { settle: '40s' } }
   const POSTGRES = { ...NEEDED, ...SETTLE, store: { type: 'postgres' } }
   const ETCD = { ...NEEDED, ...SETTLE, store: { type: 'etcd', endpoints: ['https://a:1'] } }
-  const postgres = (settings: object) => load({ ...POSTGRES, store: { ...POSTGRES.store, ...settings } }) // prettier-ignore
+  const postgres = (settings: object) =>
+    load({ ...POSTGRES, store: { ...POSTGRES.store, ...settings } })
   const etcd = (settings: object) => load({ ...ETCD, store: { ...ETCD.store, ...settings } })
 
   test('has defaults of its own', () => {
@@ -507,7 +517,8 @@ describe('a store that replicas share', () => {
 
   test('can be given by environment variables alone', () => {
     const common = { FENCING_PROXY_FENCE_SETTLE: '1m', FENCING_PROXY_STORE_SESSION_TTL: '7s' }
-    const storeOf = (env: NodeJS.ProcessEnv) => configOf(load(NEEDED, { env: { ...common, ...env } })).store // prettier-ignore
+    const storeOf = (env: NodeJS.ProcessEnv) =>
+      configOf(load(NEEDED, { env: { ...common, ...env } })).store
     assert.deepEqual(
       storeOf({
         FENCING_PROXY_STORE_TYPE: 'postgres',
@@ -544,12 +555,22 @@ describe('a store that replicas share', () => {
     const common = { type: 'postgres', schema: 'fencing', secret: '/s' }
     const fresh = { ...common, sessionTtlMs: 5_000 }
     assert.deepEqual(storeOf({ path: 'x.db', create: false }, secret), fresh)
-    assert.deepEqual(storeOf({ type: 'etcd', endpoints: ['https://a:1'], sessionTtl: '9s' }, secret), fresh) // prettier-ignore
+    assert.deepEqual(
+      storeOf({ type: 'etcd', endpoints: ['https://a:1'], sessionTtl: '9s' }, secret),
+      fresh,
+    )
     const access = { url: 'postgres://a', passwordFile: '/p', tls: { ca: '/c' } }
-    assert.deepEqual(storeOf({ type: 'postgres', ...access, sessionTtl: '9s' }, secret), { ...common, sessionTtlMs: 9_000 }) // prettier-ignore
+    assert.deepEqual(storeOf({ type: 'postgres', ...access, sessionTtl: '9s' }, secret), {
+      ...common,
+      sessionTtlMs: 9_000,
+    })
     const sqlite = { FENCING_PROXY_STORE_TYPE: 'sqlite' }
     assert.equal(storeOf({ type: 'postgres', ...access }, sqlite).type, 'sqlite')
-    assert.deepEqual(storeOf({ path: 'x.db', create: false }, sqlite), { type: 'sqlite', path: 'x.db', create: false }) // prettier-ignore
+    assert.deepEqual(storeOf({ path: 'x.db', create: false }, sqlite), {
+      type: 'sqlite',
+      path: 'x.db',
+      create: false,
+    })
   })
 
   test('has no keys of another type, and each is told where it belongs', () => {
@@ -566,7 +587,10 @@ describe('a store that replicas share', () => {
       /^store\.url: belongs to type postgres; .* is sqlite$/,
     )
     assert.match(told({ sessionTtl: '5s' }), /belongs to type postgres or etcd/)
-    assert.match(told({ type: 'postgres', shcema: 'x' }), /did you mean schema\? known here are type, url, schema, /) // prettier-ignore
+    assert.match(
+      told({ type: 'postgres', shcema: 'x' }),
+      /did you mean schema\? known here are type, url, schema, /,
+    )
     assert.match(told({ type: 'postgres', constructor: 'x' }), /unknown key/)
     assert.match(told({ type: 'mysql' }), /^store\.type: must be sqlite or postgres or etcd$/)
   })
@@ -579,7 +603,10 @@ describe('a store that replicas share', () => {
     assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
     assert.equal(configOf(load({ ...NEEDED, store })).data, 'elsewhere')
     const apart = configOf(load({ ...NEEDED, store, data: 'e' }))
-    assert.deepEqual([apart.data, apart.store.type === 'sqlite' && apart.store.path], ['e', store.path]) // prettier-ignore
+    assert.deepEqual(
+      [apart.data, apart.store.type === 'sqlite' && apart.store.path],
+      ['e', store.path],
+    )
   })
 
   test('a URL may name several hosts with ports, and is refused if a client could read it otherwise', () => {
@@ -621,16 +648,24 @@ describe('a store that replicas share', () => {
       assert.equal(loaded.settings.store.url, printed)
       const wrong = formatConfigError(errorOf(postgres({ url: `${url}#` })))
       assert.doesNotMatch(wrong, /secret/)
-      assert.match(formatConfigError(errorOf(postgres({ url, passwordFile: '/p' }))), /^store\.passwordFile: .*keep one/) // prettier-ignore
+      assert.match(
+        formatConfigError(errorOf(postgres({ url, passwordFile: '/p' }))),
+        /^store\.passwordFile: .*keep one/,
+      )
     }
   })
 
   test('needs fence.settle, which is reported together with every other error', () => {
     const store = { type: 'postgres', schema: 'pg_x' }
-    const paths = errorsOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(({ path }) => path) // prettier-ignore
+    const paths = errorsOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(
+      ({ path }) => path,
+    )
     assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'fence.settle', 'listen', 'store.schema'])
     const error = errorOf(load({ ...NEEDED, store: { type: 'postgres' } }))
-    assert.match(formatConfigError(error), /^fence\.settle: .*longest time that the API works on one request.* \(missing\)$/) // prettier-ignore
+    assert.match(
+      formatConfigError(error),
+      /^fence\.settle: .*longest time that the API works on one request.* \(missing\)$/,
+    )
     errorOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: 'soon' } }))
     configOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: '0s' } }))
   })
@@ -672,7 +707,10 @@ describe('a store that replicas share', () => {
     assert.equal(wrong(postgres({ tls: { key: '/k' } })), 'store.tls.cert')
     assert.equal(wrong(etcd({ username: 'u' })), 'store.passwordFile')
     assert.equal(wrong(etcd({ passwordFile: '/p' })), 'store.username')
-    assert.equal(wrong(etcd({ endpoints: ['https://a:1', 'http://b:1'], tls: {} })), 'store.endpoints[1]') // prettier-ignore
+    assert.equal(
+      wrong(etcd({ endpoints: ['https://a:1', 'http://b:1'], tls: {} })),
+      'store.endpoints[1]',
+    )
     assert.equal(wrong(etcd({ endpoints: ['a:1'] })), 'store.endpoints[0]')
     assert.equal(wrong(etcd({ prefix: '/fencing' })), 'store.prefix')
     assert.equal(wrong(etcd({ secret: '/s' })), 'store.endpoints')
@@ -693,17 +731,32 @@ describe('files', () => {
 
   test('a wrong indentation is one error, which names the line that is wrong and what to do', () => {
     const wrong: [string, RegExp][] = [
-      ['upstream:\n  url: http://h\n routes:\n  - path: /a\n', /^line 3 is not indented like .*column.*:3:2\)$/],
-      ['upstream:\n    url: http://h\n  responseTimeout: 3s\n', /^line 3 is not indented like .*:3:3\)$/],
+      [
+        'upstream:\n  url: http://h\n routes:\n  - path: /a\n',
+        /^line 3 is not indented like .*column.*:3:2\)$/,
+      ],
+      [
+        'upstream:\n    url: http://h\n  responseTimeout: 3s\n',
+        /^line 3 is not indented like .*:3:3\)$/,
+      ],
       ['  listen: h:1\nadmin: h:2\n', /^line 2 is not indented like .*:2:1\)$/],
       ['routes:\n  - path: /a\n   scope: /a\n', /^line 3 is not indented like .*dashes.*:3:4\)$/],
       ['routes:\n  - path: /a\n - path: /b\n', /^line 3 is not indented like .*:3:2\)$/],
       ['routes:\n  path: /a\n  - path: /b\n', /^line 3 is not indented like .*:3:3\)$/],
-      ['routes:\n- path: /a\n  # why\n\n   mode: observe\n', /^line 5 is not indented like .*:5:4\)$/],
-      ['routes:\n- path: /a\n\n   mode: observe\n', /^line 4 is indented as if it belonged to line 2, which already has a value; .*:4:4\)$/],
-      ['listen: h:1\n  admin: h:2\nfence:\n  settle: 1s\n    maxWaiting: 1\n', /^line 2 is indented as if it belonged to line 1, .*:2:3\)$/],
+      [
+        'routes:\n- path: /a\n  # why\n\n   mode: observe\n',
+        /^line 5 is not indented like .*:5:4\)$/,
+      ],
+      [
+        'routes:\n- path: /a\n\n   mode: observe\n',
+        /^line 4 is indented as if it belonged to line 2, which already has a value; .*:4:4\)$/,
+      ],
+      [
+        'listen: h:1\n  admin: h:2\nfence:\n  settle: 1s\n    maxWaiting: 1\n',
+        /^line 2 is indented as if it belonged to line 1, .*:2:3\)$/,
+      ],
       ['upstream:\n\turl: http://h\n', /^line 2 is indented with a tab; .*spaces.*:2:2\)$/],
-    ] // prettier-ignore
+    ]
     for (const [text, expected] of wrong) {
       const path = file(text)
       const error = formatConfigError(errorOf(loadConfig({ file: path, env: {}, flags: {} })))
@@ -719,8 +772,9 @@ describe('files', () => {
       ['listen: @h\n', /^line 1 .*put quotes around the whole value/],
       ['listen: a: b\n', /^line 1 has two colons; put quotes/],
       ['listen:1\nadmin: h:2\n', /^line 1 .*put a colon and a space/],
-    ] // prettier-ignore
-    for (const [text, expected] of wrong) assert.match(formatConfigError(errorOf(load(text))), expected, text) // prettier-ignore
+    ]
+    for (const [text, expected] of wrong)
+      assert.match(formatConfigError(errorOf(load(text))), expected, text)
   })
 
   test('a key given twice is an error', () => {
@@ -758,7 +812,7 @@ describe('files', () => {
   })
 
   test('a file that cannot be read is reported with the reason', () => {
-    const reason = (name: string) => errorOf(loadConfig({ file: name, env: {}, flags: {} })).allowed // prettier-ignore
+    const reason = (name: string) => errorOf(loadConfig({ file: name, env: {}, flags: {} })).allowed
     assert.match(reason(join(directory, 'none.yaml')), /none\.yaml does not exist$/)
     assert.match(reason(directory), /is a directory$/)
     const closed = file(NEEDED)
@@ -779,7 +833,18 @@ describe('values', () => {
     for (const listen of ['127.0.0.1:0', 'localhost:65535', '[::1]:8080', '[::]:1', 'a-b.c:80']) {
       assert.ok(accepts({ listen }), listen)
     }
-    const wrong = ['65536', 'h:', 'h:65536', 'h:08', '::1:80', '[::1]', '[h]:1', '1.2.3:4', '999.1.1.1:80', 'http://h:1'] // prettier-ignore
+    const wrong = [
+      '65536',
+      'h:',
+      'h:65536',
+      'h:08',
+      '::1:80',
+      '[::1]',
+      '[h]:1',
+      '1.2.3:4',
+      '999.1.1.1:80',
+      'http://h:1',
+    ]
     for (const listen of wrong) assert.ok(!accepts({ listen }), listen)
   })
 
@@ -792,12 +857,30 @@ describe('values', () => {
     const url = (url: string) => configOf(load({ ...NEEDED, upstream: { url } })).upstream.url
     assert.equal(url('HTTP://Example.org:80/'), 'http://example.org')
     assert.equal(url('https://[::1]:9000'), 'https://[::1]:9000')
-    const wrong = ['h:9000', 'ftp://h', 'http://', 'http://h/a', 'http://h?', 'http://h/?a', 'http://h#f', 'http://u@h', 'http://h:0', 'http://h:99999', 'http:h', 'unix:s', 'unix:/s/', 'unix:', 'unix://'] // prettier-ignore
+    const wrong = [
+      'h:9000',
+      'ftp://h',
+      'http://',
+      'http://h/a',
+      'http://h?',
+      'http://h/?a',
+      'http://h#f',
+      'http://u@h',
+      'http://h:0',
+      'http://h:99999',
+      'http:h',
+      'unix:s',
+      'unix:/s/',
+      'unix:',
+      'unix://',
+    ]
     for (const url of wrong) assert.ok(!accepts({ upstream: { url } }), url)
   })
 
   test('the data port and the upstream may be Unix sockets', () => {
-    const { listen, upstream } = configOf(load({ ...NEEDED, listen: 'unix:/run/a b.sock', upstream: { url: 'unix:/s' } })) // prettier-ignore
+    const { listen, upstream } = configOf(
+      load({ ...NEEDED, listen: 'unix:/run/a b.sock', upstream: { url: 'unix:/s' } }),
+    )
     assert.deepEqual(listen, { path: '/run/a b.sock' })
     assert.deepEqual([upstream.socketPath, upstream.url], ['/s', 'http://localhost'])
     const long = (length: number) => `unix:/${'a'.repeat(length - 1)}`
@@ -808,10 +891,14 @@ describe('values', () => {
 
   test('TLS needs a certificate and its key, and an upstream that speaks it', () => {
     assert.ok(accepts({ tls: { cert: 'c', key: 'k' } }))
-    for (const tls of [{}, { cert: 'c' }, { key: 'k' }, { cert: '', key: 'k' }]) assert.ok(!load({ ...NEEDED, tls }).ok) // prettier-ignore
+    for (const tls of [{}, { cert: 'c' }, { key: 'k' }, { cert: '', key: 'k' }])
+      assert.ok(!load({ ...NEEDED, tls }).ok)
     const upstream = (url: string) => ({ upstream: { url, tls: { ca: 'ca' } } })
     assert.ok(accepts(upstream('https://h')))
-    assert.match(formatConfigError(errorOf(load({ ...NEEDED, ...upstream('unix:/s') }))), /^upstream\.tls: .* https:/) // prettier-ignore
+    assert.match(
+      formatConfigError(errorOf(load({ ...NEEDED, ...upstream('unix:/s') }))),
+      /^upstream\.tls: .* https:/,
+    )
     assert.ok(!accepts(upstream('http://h')))
   })
 
@@ -848,8 +935,23 @@ describe('values', () => {
   })
 
   test('durations are whole milliseconds, no longer than a timer holds', () => {
-    for (const settle of ['0s', '0ms', '1ms', '5s', '2m', '1h', '596h']) assert.ok(accepts({ fence: { settle } }), settle) // prettier-ignore
-    const wrong = ['5', '1.5ms', '-1s', '+1s', '1s1m', '1m30', '5M', 'P1M', '1,500s', '597h', '9999999999h', '25d', ''] // prettier-ignore
+    for (const settle of ['0s', '0ms', '1ms', '5s', '2m', '1h', '596h'])
+      assert.ok(accepts({ fence: { settle } }), settle)
+    const wrong = [
+      '5',
+      '1.5ms',
+      '-1s',
+      '+1s',
+      '1s1m',
+      '1m30',
+      '5M',
+      'P1M',
+      '1,500s',
+      '597h',
+      '9999999999h',
+      '25d',
+      '',
+    ]
     for (const settle of wrong) assert.ok(!accepts({ fence: { settle } }), settle)
     assert.ok(!accepts({ clientTimeout: '0s' }))
   })
@@ -888,7 +990,10 @@ describe('values', () => {
 
   test('the default TTL must be between the shortest and the longest', () => {
     const invalid = (leases: object) => formatConfigError(errorOf(load({ ...NEEDED, leases })))
-    assert.match(invalid({ minTtl: '1h', maxTtl: '1m' }), /^leases\.minTtl: must not be above maxTtl, which is 1m/) // prettier-ignore
+    assert.match(
+      invalid({ minTtl: '1h', maxTtl: '1m' }),
+      /^leases\.minTtl: must not be above maxTtl, which is 1m/,
+    )
     for (const leases of [{ minTtl: '16s' }, { maxTtl: '14s' }, { defaultTtl: '99ms' }]) {
       assert.match(invalid(leases), /^leases\.defaultTtl: must be from minTtl to maxTtl: /)
     }
@@ -903,7 +1008,25 @@ describe('values', () => {
     for (const prefix of ['/x', '/_fencing', '/a/b.c/~d-1', '/...']) {
       assert.ok(accepts({ leases: { prefix } }), prefix)
     }
-    const wrong = ['', '/', 'x', '/x/', '//x', '/x//y', '/.', '/x/..', '/../x', '/a b', '/a%20b', '/a?b', '/a#b', '/é', '/:x', '/*', '/x\n'] // prettier-ignore
+    const wrong = [
+      '',
+      '/',
+      'x',
+      '/x/',
+      '//x',
+      '/x//y',
+      '/.',
+      '/x/..',
+      '/../x',
+      '/a b',
+      '/a%20b',
+      '/a?b',
+      '/a#b',
+      '/é',
+      '/:x',
+      '/*',
+      '/x\n',
+    ]
     for (const prefix of [...wrong, 5, null]) {
       const error = formatConfigError(errorOf(load({ ...NEEDED, leases: { prefix } })))
       assert.match(error, /^leases\.prefix: must be a path such as \/_fencing/, String(prefix))
@@ -922,7 +1045,6 @@ describe('values', () => {
       'fencing-scope',
       'Via',
     ]) {
-      // prettier-ignore
       assert.ok(!accepts({ token: { header } }), header)
     }
   })
@@ -1108,7 +1230,9 @@ describe('routes', () => {
 })
 
 describe('samples', () => {
-  const names = readdirSync('config', { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.yaml')) // prettier-ignore
+  const names = readdirSync('config', { recursive: true, encoding: 'utf8' }).filter((name) =>
+    name.endsWith('.yaml'),
+  )
 
   test('each loads', () => {
     assert.ok(names.length >= 4)
@@ -1178,7 +1302,7 @@ test('any valid configuration stays the same when it is printed and loaded again
         fc.ipV6().map((ip) => `[${ip}]`),
       ),
       fc.integer({ min: 1, max: 65535 }),
-    ) // prettier-ignore
+    )
     .map(([host, port]) => `${host}:${port}`)
   const segments = fc.oneof(
     fc.stringMatching(/^[A-Za-z0-9_~:@!$&'()+,="|é日 -]{0,8}[a-z0-9'":-]$/),

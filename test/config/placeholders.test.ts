@@ -22,12 +22,33 @@ async function messagesOf({ env, flags = {}, ...file }: Partial<Sources>): Promi
 const withRoute = (route: object) => ({ file: 'a.json', text: JSON.stringify({ routes: [route] }) })
 
 test('a foreign placeholder in a path gets our spelling, from file, flag and variable', async () => {
-  // prettier-ignore
   const spellings = {
-    '{id}': [':id', ':id.json', '@:id', 'job-:id', '<id>', '<string:id>', '[id]', '$id', '${id}', '{{id}}', '{id?}'],
+    '{id}': [
+      ':id',
+      ':id.json',
+      '@:id',
+      'job-:id',
+      '<id>',
+      '<string:id>',
+      '[id]',
+      '$id',
+      '${id}',
+      '{{id}}',
+      '{id?}',
+    ],
     '{id:int}': ['<int:id>', '<id:int>', '{id:[0-9]+}'],
     '{id:uuid}': ['<uuid:id>'],
-    '{id**}': ['<path:id>', '[...id]', '*id', ':id+', ':id*', '{*id}', '{id...}', '{id+}', '{id:path}'],
+    '{id**}': [
+      '<path:id>',
+      '[...id]',
+      '*id',
+      ':id+',
+      ':id*',
+      '{*id}',
+      '{id...}',
+      '{id+}',
+      '{id:path}',
+    ],
     '{name:int}': ['([0-9]+)'],
     '{name}': ['[a-z0-9-]+', '%s', '+'],
   }
@@ -62,8 +83,19 @@ test('a foreign placeholder in a scope gets our spelling', async () => {
 })
 
 test('ordinary paths and scopes get no warning', async () => {
-  // prettier-ignore
-  const paths = ['/v1/jobs:batch', '/v1/{job}:cancel', '/{job:int}/**', '/odata/$batch', '/Jobs({id})/$value', '/urn:a:b', '/Foo::Bar', '/c++', '/@{org}', '/a$b', '/{a**}/x']
+  const paths = [
+    '/v1/jobs:batch',
+    '/v1/{job}:cancel',
+    '/{job:int}/**',
+    '/odata/$batch',
+    '/Jobs({id})/$value',
+    '/urn:a:b',
+    '/Foo::Bar',
+    '/c++',
+    '/@{org}',
+    '/a$b',
+    '/{a**}/x',
+  ]
   for (const path of paths) assert.deepEqual(await messagesOf(withRoute({ path })), [])
   for (const scope of ['job:{id}', '{host}:jobs:{id}', '/{query.job[id]}', '/{query.$id:int}']) {
     assert.deepEqual(await messagesOf(withRoute({ path: '/*/{id}', scope })), [])

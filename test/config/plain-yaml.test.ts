@@ -13,7 +13,34 @@ function read(text: string) {
 }
 
 test('a large file has the same values and positions as a small one', () => {
-  const scalar = fc.constantFrom('/a/{b:int}/**', '17', '1.10', '017', '0x1', '1_0', '1e3', '-0', '.inf', '30s', '127.0.0.1:80', '2026-01-01', 'True', 'yes', '~', "'it''s'", '"\\u00e9"', '!!str 1', '!x y', '*base', '*none', '{<<: *base}', 'a # b', '|\n    a', 'a\n    b', '[') // prettier-ignore
+  const scalar = fc.constantFrom(
+    '/a/{b:int}/**',
+    '17',
+    '1.10',
+    '017',
+    '0x1',
+    '1_0',
+    '1e3',
+    '-0',
+    '.inf',
+    '30s',
+    '127.0.0.1:80',
+    '2026-01-01',
+    'True',
+    'yes',
+    '~',
+    "'it''s'",
+    '"\\u00e9"',
+    '!!str 1',
+    '!x y',
+    '*base',
+    '*none',
+    '{<<: *base}',
+    'a # b',
+    '|\n    a',
+    'a\n    b',
+    '[',
+  )
   const value = fc.oneof(
     scalar,
     scalar.map((one) => `[${one}]`),

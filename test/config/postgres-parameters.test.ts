@@ -39,8 +39,18 @@ test('harmless parameters are accepted, and those without effect are listed', ()
 })
 
 test('a URL may have IPv6 hosts, and an @ in its password or query', () => {
-  assert.deepEqual(parsePostgresUrl('postgres://u:a@b@[::1]:5,db/x'), { user: 'u', password: 'a@b', host: '[::1],db', port: '5,', dbname: 'x' }) // prettier-ignore
-  assert.deepEqual(parsePostgresUrl('postgres://db:5?user=a@b'), { host: 'db', port: '5', user: 'a@b' }) // prettier-ignore
+  assert.deepEqual(parsePostgresUrl('postgres://u:a@b@[::1]:5,db/x'), {
+    user: 'u',
+    password: 'a@b',
+    host: '[::1],db',
+    port: '5,',
+    dbname: 'x',
+  })
+  assert.deepEqual(parsePostgresUrl('postgres://db:5?user=a@b'), {
+    host: 'db',
+    port: '5',
+    user: 'a@b',
+  })
 })
 
 test('secret parameters are masked', () => {

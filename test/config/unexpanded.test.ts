@@ -36,8 +36,24 @@ function run(cwd: string, ...args: string[]) {
 }
 
 test('unexpanded syntax is refused by name, from every source', () => {
-  // prettier-ignore
-  const all = ['${STATE}', '${STATE:-/var}', '$STATE', '$1', '$$', '$(STATE)', '`pwd`', '~', '~fence', '%APPDATA%', '%CD%', '%S', '$env:STATE', '{{ .Values.dir }}', '<%= dir %>', '"']
+  const all = [
+    '${STATE}',
+    '${STATE:-/var}',
+    '$STATE',
+    '$1',
+    '$$',
+    '$(STATE)',
+    '`pwd`',
+    '~',
+    '~fence',
+    '%APPDATA%',
+    '%CD%',
+    '%S',
+    '$env:STATE',
+    '{{ .Values.dir }}',
+    '<%= dir %>',
+    '"',
+  ]
   for (const syntax of all) {
     for (const source of sourcesOf(`${syntax}/marks`)) {
       const { ok, messages } = load(source)

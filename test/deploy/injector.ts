@@ -58,7 +58,9 @@ export async function startInjector(
   let stderr = ''
   child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
   const log: Injector['log'] = []
-  createInterface(child.stdout).on('line', (line) => log.push(JSON.parse(line) as Injector['log'][number])) // prettier-ignore
+  createInterface(child.stdout).on('line', (line) =>
+    log.push(JSON.parse(line) as Injector['log'][number]),
+  )
   const stop = async () => {
     child.kill('SIGTERM')
     const [code] = await ended

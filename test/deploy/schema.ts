@@ -23,9 +23,15 @@ const FOREIGN: Readonly<Record<string, string>> = {
 /** Fails with every error in every object: unknown, missing and mistyped fields. */
 export function assertValid(objects: readonly KubernetesObject[]): void {
   assert.ok(objects.length > 0, 'there are objects to check')
-  const source = objects.map((object, i) => `const object${i}: ${typeOf(object)} = ${JSON.stringify(object, null, 2)}`) // prettier-ignore
+  const source = objects.map(
+    (object, i) => `const object${i}: ${typeOf(object)} = ${JSON.stringify(object, null, 2)}`,
+  )
   const errors = compile(`${source.join('\n')}\n`)
-  assert.deepEqual(errors, [], JSON.stringify(objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`))) // prettier-ignore
+  assert.deepEqual(
+    errors,
+    [],
+    JSON.stringify(objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`)),
+  )
 }
 
 function typeOf({ apiVersion, kind }: KubernetesObject): string {

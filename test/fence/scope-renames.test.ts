@@ -81,7 +81,9 @@ async function start(t: TestContext, overrides: Overrides = {}, builders: Partia
 }
 
 const jobs = (begun: { token: number; scope: string }[]) =>
-  begun.filter(({ scope }) => !scope.startsWith('/users')).map(({ token, scope }) => `${token} ${scope}`) // prettier-ignore
+  begun
+    .filter(({ scope }) => !scope.startsWith('/users'))
+    .map(({ token, scope }) => `${token} ${scope}`)
 
 describe('a write under a new name waits until the older one, under its old name,', () => {
   test('got a response; newer and older tokens wait alike, and other routes go on', async (t) => {
@@ -155,7 +157,10 @@ describe('a write under a new name waits until the older one, under its old name
     assert.deepEqual(jobs(begun), ['41 /jobs/17', '42 /jobs/17'])
     held[1]?.end()
     const responses = await Promise.all([first.response, second, third])
-    assert.deepEqual(responses.map(({ status }) => status), [200, 200, 200]) // prettier-ignore
+    assert.deepEqual(
+      responses.map(({ status }) => status),
+      [200, 200, 200],
+    )
     assert.deepEqual(jobs(begun).at(-1), '43 /17')
   })
 

@@ -232,15 +232,21 @@ describe('the address of a client', () => {
   test('is IPv4 in its plain spelling, also on a port that takes IPv6', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { listen: { host: '::', port: 0 } })
-    for (const [host, address] of [['127.0.0.1', '127.0.0.1'], ['::1', '::1']] as const) {
+    for (const [host, address] of [
+      ['127.0.0.1', '127.0.0.1'],
+      ['::1', '::1'],
+    ] as const) {
       const headers = { 'Fencing-Token': '1' }
       await new Promise((resolve, reject) => {
         const target = { host, port: proxy.port, method: 'PUT', path: '/jobs/17', headers }
-        http.request(target, (res) => res.resume().on('end', resolve)).on('error', reject).end()
+        http
+          .request(target, (res) => res.resume().on('end', resolve))
+          .on('error', reject)
+          .end()
       })
       assert.equal(upstream.seen.at(-1)?.headers['x-forwarded-for'], address)
     }
-  }) // prettier-ignore
+  })
 
   test('is judged by the proxies that are trusted since the last reload', async (t) => {
     const upstream = await startUpstream(t)

@@ -49,11 +49,22 @@ describe('the forms of a target', () => {
     })
   }
 
-  for (const target of ['*', '', 'a', 'ftp://h/x', 'http:/h/x', 'http:h', ' /a', 'h:80', '\\a', 'http:\\\\h\\a']) {
+  for (const target of [
+    '*',
+    '',
+    'a',
+    'ftp://h/x',
+    'http:/h/x',
+    'http:h',
+    ' /a',
+    'h:80',
+    '\\a',
+    'http:\\\\h\\a',
+  ]) {
     test(`${JSON.stringify(target)} names no path`, () => {
       assert.equal(splitTarget(target), undefined)
     })
-  } // prettier-ignore
+  }
 })
 
 describe('the name of a host', () => {
@@ -69,9 +80,24 @@ describe('the name of a host', () => {
     test(`that of ${authority} is ${name}`, () => assert.equal(hostName(authority), name))
   }
 
-  for (const authority of ['', ':80', 'u@h', 'u:p@h', 'h\\x', 'a,b', 'h..', '.h', 'h:80:80', '[::1', 'h x', 'h%41', 'h:x']) {
-    test(`${JSON.stringify(authority)} is not a host name`, () => assert.equal(hostName(authority), undefined))
-  } // prettier-ignore
+  for (const authority of [
+    '',
+    ':80',
+    'u@h',
+    'u:p@h',
+    'h\\x',
+    'a,b',
+    'h..',
+    '.h',
+    'h:80:80',
+    '[::1',
+    'h x',
+    'h%41',
+    'h:x',
+  ]) {
+    test(`${JSON.stringify(authority)} is not a host name`, () =>
+      assert.equal(hostName(authority), undefined))
+  }
 })
 
 describe('the segments of a path', () => {
@@ -103,29 +129,85 @@ describe('the segments of a path', () => {
 
   for (const target of [
     // Empty segments, raw or as some servers read them.
-    '//', '//a', '/a//', '/a//b', '/a/%20/b', '/;x/b', '/%2fa',
+    '//',
+    '//a',
+    '/a//',
+    '/a//b',
+    '/a/%20/b',
+    '/;x/b',
+    '/%2fa',
     // Dot segments.
-    '/.', '/..', '/a/.', '/a/./b', '/a/../b', '/../b', '/a/%2e/b', '/a/%2E%2e/b', '/a/.%2E/b',
-    '/a/..;/b', '/a/..;x=1/b', '/a/.;/b', '/a/..%2f', '/a/x%2f..%2fb', '/a/x%2f%2e%2e', '/a/..%5cb',
-    '/a/x\\..\\b', '/a/..%3fx', '/a/..%23x', '/a/...', '/a/%2e%20', '/a/..%00', '/a/%252e%252e/b',
+    '/.',
+    '/..',
+    '/a/.',
+    '/a/./b',
+    '/a/../b',
+    '/../b',
+    '/a/%2e/b',
+    '/a/%2E%2e/b',
+    '/a/.%2E/b',
+    '/a/..;/b',
+    '/a/..;x=1/b',
+    '/a/.;/b',
+    '/a/..%2f',
+    '/a/x%2f..%2fb',
+    '/a/x%2f%2e%2e',
+    '/a/..%5cb',
+    '/a/x\\..\\b',
+    '/a/..%3fx',
+    '/a/..%23x',
+    '/a/...',
+    '/a/%2e%20',
+    '/a/..%00',
+    '/a/%252e%252e/b',
     // Endings that file systems drop.
-    '/a.', '/a%2e', '/a%20', '/a./b', '/a%20.', '/a../b',
+    '/a.',
+    '/a%2e',
+    '/a%20',
+    '/a./b',
+    '/a%20.',
+    '/a../b',
     // Control characters.
-    '/a%00', '/a%0d%0ab', '/a%7f', '/a%c2%85', '/a\tb', '/a\0', '/a b',
+    '/a%00',
+    '/a%0d%0ab',
+    '/a%7f',
+    '/a%c2%85',
+    '/a\tb',
+    '/a\0',
+    '/a b',
     // Not text.
-    '/a%', '/a%2', '/a%zz', '/a%u002f', '/a%c0%af', '/a%c0%ae%c0%ae', '/a%ff', '/a%ed%a0%80', '/a%e2%80',
-    '/a\xe9', '/a\xc3\xa9',
+    '/a%',
+    '/a%2',
+    '/a%zz',
+    '/a%u002f',
+    '/a%c0%af',
+    '/a%c0%ae%c0%ae',
+    '/a%ff',
+    '/a%ed%a0%80',
+    '/a%e2%80',
+    '/a\xe9',
+    '/a\xc3\xa9',
     // A fragment.
-    '/a#f', '/a?b#c', '/#',
+    '/a#f',
+    '/a?b#c',
+    '/#',
     // Encoded twice, into something that no route can allow.
-    '/a%2500', '/a%25c0%25af', '/a%25u002f', '/a%25252f', '/a%252541',
+    '/a%2500',
+    '/a%25c0%25af',
+    '/a%25u002f',
+    '/a%25252f',
+    '/a%252541',
     // As a Windows code page or NFKC reads it.
-    '/a/%EF%BC%8E%EF%BC%8E/b', '/a%EF%BC%8E', '/a/%E2%80%A5/b', '/a%C2%A0', '/a/x%EF%BC%8F..',
+    '/a/%EF%BC%8E%EF%BC%8E/b',
+    '/a%EF%BC%8E',
+    '/a/%E2%80%A5/b',
+    '/a%C2%A0',
+    '/a/x%EF%BC%8F..',
   ]) {
     test(`of ${JSON.stringify(target)} are read in more than one way, whatever a route allows`, () => {
       assert.equal(errorOf(readPath(target)).result, 'ambiguous')
     })
-  } // prettier-ignore
+  }
 
   for (const [target, characters, prefix, shifts] of [
     ['/a;x=1', ';', 'a', false],
@@ -167,20 +249,67 @@ describe('the segments of a path', () => {
 
   test('an absurdly long path is read quickly', () => {
     const before = process.cpuUsage()
-    for (const text of ['.', '/', '%25', '%2525', ' ', '%20', ';', '%2f', 'a.', '%EF%BC%8F', '/.a', '|']) {
+    for (const text of [
+      '.',
+      '/',
+      '%25',
+      '%2525',
+      ' ',
+      '%20',
+      ';',
+      '%2f',
+      'a.',
+      '%EF%BC%8F',
+      '/.a',
+      '|',
+    ]) {
       for (const end of ['', 'x', '%', '.']) readPath(`/${text.repeat(16_000)}${end}`)
     }
     // CPU time, in microseconds, does not grow with the load of the machine.
     assert.ok(process.cpuUsage(before).user < 2_000_000)
-  }) // prettier-ignore
+  })
 })
 
 const piece = fc.oneof(
   { weight: 4, arbitrary: fc.constantFrom('/', '/', '.', '%2e', '%2E', 'a', 'B', '%41', '%') },
-  { weight: 2, arbitrary: fc.constantFrom(';', '%3b', '\\', '%5c', '%2f', '%25', '2f', '?', '#', ' ', '%20', '%00', '|', '"') },
-  { weight: 2, arbitrary: fc.constantFrom('\t', '\n', '\xe9', '%c3%a9', 'e%cc%81', '%ef%bc%8f', '%ef%bc%8e', '%c0%ae', '%ff', '@', ':', '%E2%80%8B') },
+  {
+    weight: 2,
+    arbitrary: fc.constantFrom(
+      ';',
+      '%3b',
+      '\\',
+      '%5c',
+      '%2f',
+      '%25',
+      '2f',
+      '?',
+      '#',
+      ' ',
+      '%20',
+      '%00',
+      '|',
+      '"',
+    ),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.constantFrom(
+      '\t',
+      '\n',
+      '\xe9',
+      '%c3%a9',
+      'e%cc%81',
+      '%ef%bc%8f',
+      '%ef%bc%8e',
+      '%c0%ae',
+      '%ff',
+      '@',
+      ':',
+      '%E2%80%8B',
+    ),
+  },
   { weight: 1, arbitrary: fc.string({ unit: 'binary' }) },
-) // prettier-ignore
+)
 const anyTarget = fc.array(piece, { maxLength: 12 }).map((pieces) => `/${pieces.join('')}`)
 
 test('every target is either refused or read as by the URL Standard and one decoding', () => {
@@ -231,17 +360,55 @@ describe('a value in a query', () => {
     test(`that of ?${query} is ${value}`, () => assert.equal(queryValue(query, 'job'), value))
   }
 
-  for (const query of [undefined, '', 'a=1', 'job', 'job=', 'job=1&job=1', 'job=1&job=2', 'job=1&%6aob=2', 'job=1&JOB=2', 'Job=1', 'job=1&job[]=2', 'job[]=1', 'job=1&job[x]=1', 'job=1&%20job=2', 'job=1&job', 'job=1&%EF%BD%8Aob=2']) {
+  for (const query of [
+    undefined,
+    '',
+    'a=1',
+    'job',
+    'job=',
+    'job=1&job=1',
+    'job=1&job=2',
+    'job=1&%6aob=2',
+    'job=1&JOB=2',
+    'Job=1',
+    'job=1&job[]=2',
+    'job[]=1',
+    'job=1&job[x]=1',
+    'job=1&%20job=2',
+    'job=1&job',
+    'job=1&%EF%BD%8Aob=2',
+  ]) {
     test(`is missing or not alone in ${JSON.stringify(query)}`, () => {
       assert.equal(errorOf(queryValue(query, 'job')).result, 'unscoped')
     })
-  } // prettier-ignore
+  }
 
-  for (const query of ['job=a+b', 'job=1;job=2', 'job=1&+job=2', 'job=1&a+b', 'job=1&x=a+b;job=2', 'job=1;x', 'job=%zz', 'x=%ff&job=1', 'job=%', '%=1&job=1', 'job=\xe9', 'job=a\tb', 'job=a%00', 'job=%252541', 'job=%2541', '%256aob=2&job=1', 'job%00=2&job=1', 'job=1&x=\0', 'job=%c0%af', 'job=%u0031']) {
+  for (const query of [
+    'job=a+b',
+    'job=1;job=2',
+    'job=1&+job=2',
+    'job=1&a+b',
+    'job=1&x=a+b;job=2',
+    'job=1;x',
+    'job=%zz',
+    'x=%ff&job=1',
+    'job=%',
+    '%=1&job=1',
+    'job=\xe9',
+    'job=a\tb',
+    'job=a%00',
+    'job=%252541',
+    'job=%2541',
+    '%256aob=2&job=1',
+    'job%00=2&job=1',
+    'job=1&x=\0',
+    'job=%c0%af',
+    'job=%u0031',
+  ]) {
     test(`is read in more than one way in ${JSON.stringify(query)}`, () => {
       assert.equal(errorOf(queryValue(query, 'job')).result, 'ambiguous')
     })
-  } // prettier-ignore
+  }
 
   test('names that PHP cannot tell apart count as one name', () => {
     assert.equal(queryValue('a.b=1', 'a.b'), '1')
@@ -256,7 +423,25 @@ describe('a value in a query', () => {
   })
 
   test('a value found in any query is the one that URLSearchParams finds', () => {
-    const text = fc.array(fc.constantFrom('job', '=', '&', '%6a', 'ob', '1', '%', '+', ';', '%3d', '%26', 'é', '%c3%a9', '[]'), { maxLength: 10 }) // prettier-ignore
+    const text = fc.array(
+      fc.constantFrom(
+        'job',
+        '=',
+        '&',
+        '%6a',
+        'ob',
+        '1',
+        '%',
+        '+',
+        ';',
+        '%3d',
+        '%26',
+        'é',
+        '%c3%a9',
+        '[]',
+      ),
+      { maxLength: 10 },
+    )
     fc.assert(
       fc.property(text, (pieces) => {
         const query = pieces.join('')
@@ -276,9 +461,19 @@ describe('the text of a header', () => {
     assert.equal(headerText('e\xcc\x81'), 'é')
   })
 
-  for (const value of ['a b', 'a\tb', 'a\0', '\x7f', '\xe9', '\xc0\xaf', '\xed\xa0\x80', '\xc2\x85', 'é\u0100']) {
+  for (const value of [
+    'a b',
+    'a\tb',
+    'a\0',
+    '\x7f',
+    '\xe9',
+    '\xc0\xaf',
+    '\xed\xa0\x80',
+    '\xc2\x85',
+    'é\u0100',
+  ]) {
     test(`is not ${JSON.stringify(value)}`, () => assert.equal(headerText(value), undefined))
-  } // prettier-ignore
+  }
 })
 
 test('the compatibility form keeps ASCII', () => {

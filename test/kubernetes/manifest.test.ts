@@ -12,19 +12,28 @@ const TEMPLATE = { metadata: { labels: { app: 'web' }, annotations: metadata?.an
 function objectOf(kind: string, more: Json = {}): Json {
   const name = { name: 'web' }
   if (kind === 'Pod') return { kind, metadata: { ...metadata }, spec, ...more }
-  if (kind === 'CronJob') return { kind, metadata: name, spec: { jobTemplate: { spec: { template: TEMPLATE } } }, ...more } // prettier-ignore
+  if (kind === 'CronJob')
+    return {
+      kind,
+      metadata: name,
+      spec: { jobTemplate: { spec: { template: TEMPLATE } } },
+      ...more,
+    }
   return { kind, metadata: name, spec: { template: TEMPLATE }, ...more }
 }
 
 /** JSON is YAML. */
-const textOf = (...objects: unknown[]) => objects.map((object) => JSON.stringify(object)).join('\n---\n') // prettier-ignore
+const textOf = (...objects: unknown[]) =>
+  objects.map((object) => JSON.stringify(object)).join('\n---\n')
 
 function injected(text: string) {
   const result = injectManifests(text, INJECTOR)
   assert.equal(result.kind, 'injected', JSON.stringify(result))
   // kubectl reads YAML 1.1, other tools read 1.2: the output must mean the same in both.
   const documents = parseAllDocuments(result.yaml).map((document) => document.toJS() as Json)
-  const inOldReading = parseAllDocuments(result.yaml, { version: '1.1' }).map((document) => document.toJS() as Json) // prettier-ignore
+  const inOldReading = parseAllDocuments(result.yaml, { version: '1.1' }).map(
+    (document) => document.toJS() as Json,
+  )
   assert.deepEqual(inOldReading, documents)
   return { documents, yaml: result.yaml, warnings: result.warnings }
 }
@@ -32,7 +41,18 @@ function injected(text: string) {
 const countOf = (value: unknown) => JSON.stringify(value).split('"name":"fencing-proxy"').length - 1
 
 describe('injection into manifests', () => {
-  const kinds = ['Pod', 'Deployment', 'StatefulSet', 'DaemonSet', 'ReplicaSet', 'ReplicationController', 'Job', 'CronJob', 'Rollout', 'DeploymentConfig'] // prettier-ignore
+  const kinds = [
+    'Pod',
+    'Deployment',
+    'StatefulSet',
+    'DaemonSet',
+    'ReplicaSet',
+    'ReplicationController',
+    'Job',
+    'CronJob',
+    'Rollout',
+    'DeploymentConfig',
+  ]
   for (const kind of kinds) {
     test(`a ${kind} is injected once, and the result is left as it is`, () => {
       const { documents, yaml } = injected(textOf(objectOf(kind)))
@@ -53,7 +73,10 @@ describe('injection into manifests', () => {
   })
 
   test('the items of a List are injected, also if it is within a List', () => {
-    const list = { kind: 'List', items: [objectOf('Pod'), { kind: 'PodList', items: [objectOf('Pod')] }] } // prettier-ignore
+    const list = {
+      kind: 'List',
+      items: [objectOf('Pod'), { kind: 'PodList', items: [objectOf('Pod')] }],
+    }
     assert.equal(countOf(injected(textOf(list)).documents), 2)
   })
 
@@ -72,8 +95,17 @@ metadata:
   name: three # stays
 `
     const { documents, yaml } = injected(text)
-    assert.deepEqual(documents.map(({ kind }) => kind), ['ConfigMap', 'Deployment', 'Service']) // prettier-ignore
-    assert.deepEqual(documents[0]?.data, { enabled: 'yes', mode: '0644', time: '12:30:00', day: '2026-12-01', octal: '0o17' }) // prettier-ignore
+    assert.deepEqual(
+      documents.map(({ kind }) => kind),
+      ['ConfigMap', 'Deployment', 'Service'],
+    )
+    assert.deepEqual(documents[0]?.data, {
+      enabled: 'yes',
+      mode: '0644',
+      time: '12:30:00',
+      day: '2026-12-01',
+      octal: '0o17',
+    })
     assert.match(yaml, /name: three # stays/)
   })
 
@@ -87,18 +119,23 @@ metadata:
   })
 
   test('what charts get wrong and kubectl takes is taken: a key twice, an annotation without a value', () => {
-    const secret = 'kind: Secret\nmetadata: { name: web, annotations: { helm.sh/resource-policy: } }\n'
+    const secret =
+      'kind: Secret\nmetadata: { name: web, annotations: { helm.sh/resource-policy: } }\n'
     const twice = textOf(objectOf('Pod')).replace('"image":', '"image":"example/old:1","image":')
     const [first, pod] = injected(`${secret}---\n${twice}`).documents
     assert.deepEqual(first, parse(secret))
     assert.match(JSON.stringify(pod), /"name":"app","image":"example\/app:1"/)
-  }) // prettier-ignore
+  })
 
   test('a claim template of a StatefulSet is a volume of its Pods', () => {
     const volumeClaimTemplates = [{ metadata: { name: 'marks' }, spec: {} }]
     const annotations = prefixed({ ...ENOUGH, 'store-volume': 'marks' })
     const template = { ...TEMPLATE, metadata: { annotations } }
-    const object = { kind: 'StatefulSet', metadata: { name: 'x' }, spec: { template, volumeClaimTemplates } } // prettier-ignore
+    const object = {
+      kind: 'StatefulSet',
+      metadata: { name: 'x' },
+      spec: { template, volumeClaimTemplates },
+    }
     const [after] = injected(textOf(object)).documents
     assert.match(JSON.stringify(after), /"volumeMounts":\[\{"name":"marks"/)
     const { spec: afterSpec } = (after?.spec as { template: { spec: Json } }).template
@@ -110,7 +147,9 @@ metadata:
 
 describe('messages', () => {
   test('one refused object is enough to write nothing, and every reason is given', () => {
-    const refused = objectOf('Pod', { metadata: { name: 'a', annotations: prefixed(without('scope')) } }) // prettier-ignore
+    const refused = objectOf('Pod', {
+      metadata: { name: 'a', annotations: prefixed(without('scope')) },
+    })
     const another = objectOf('Pod', { spec: { ...spec, hostNetwork: true } })
     const result = injectManifests(textOf(objectOf('Deployment'), refused, another), INJECTOR)
     assert.ok(result.kind === 'refused')
@@ -125,9 +164,15 @@ describe('messages', () => {
     const many = objectOf('StatefulSet', { spec: { replicas: 3, template: TEMPLATE } })
     const rolling = objectOf('Deployment')
     const daemon = objectOf('DaemonSet')
-    const quiet = objectOf('Deployment', { spec: { strategy: { type: 'Recreate' }, template: TEMPLATE } }) // prettier-ignore
-    const told = (object: Json) => injected(textOf(object)).warnings.filter((one) => !/is fenced;/.test(one)) // prettier-ignore
-    assert.match(told(misplaced).join(), /^Deployment orders\/web: not fenced: fencing-proxy\.io\/inject is on the Deployment; it belongs on the Pod template/) // prettier-ignore
+    const quiet = objectOf('Deployment', {
+      spec: { strategy: { type: 'Recreate' }, template: TEMPLATE },
+    })
+    const told = (object: Json) =>
+      injected(textOf(object)).warnings.filter((one) => !/is fenced;/.test(one))
+    assert.match(
+      told(misplaced).join(),
+      /^Deployment orders\/web: not fenced: fencing-proxy\.io\/inject is on the Deployment; it belongs on the Pod template/,
+    )
     assert.match(told(many).join(), /^StatefulSet web: 3 replicas/)
     assert.match(told(rolling).join(), /^Deployment web: RollingUpdate .*Recreate$/)
     assert.match(told(daemon).join(), /^DaemonSet web: the Pods of a DaemonSet/)
@@ -153,7 +198,10 @@ describe('messages', () => {
       ['just text', /not a Kubernetes object/],
       ['- kind: Pod', /not a Kubernetes object/],
       ['metadata: {}', /not a Kubernetes object: kind/],
-      [textOf(objectOf('Pod', { spec: { containers: [value] } })), /: Pod web: spec\.containers\.0\.ports/], // prettier-ignore
+      [
+        textOf(objectOf('Pod', { spec: { containers: [value] } })),
+        /: Pod web: spec\.containers\.0\.ports/,
+      ],
       [textOf(objectOf('Pod')).replace('"true"', 'true'), /inject: must be a string \(quote it\)/],
       [textOf({ kind: 'List', items: [null] }), /not a Kubernetes object/],
     ]

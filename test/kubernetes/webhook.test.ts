@@ -187,7 +187,9 @@ describe('/mutate', () => {
       const injected = patched(object, response)
       assert.ok(containerOf(injected, 'fencing-proxy'))
 
-      const again = responseOf(await webhook.ask('/mutate', { ...body, request: { ...body.request, object: injected } })) // prettier-ignore
+      const again = responseOf(
+        await webhook.ask('/mutate', { ...body, request: { ...body.request, object: injected } }),
+      )
       assert.deepEqual(again, { uid: body.request.uid, allowed: true })
     }
   })
@@ -195,7 +197,9 @@ describe('/mutate', () => {
   test('a dry run gets the same response', async (t) => {
     const webhook = await startOne(t)
     const [wet, dry] = await Promise.all(
-      [false, true].map(async (dryRun) => responseOf(await webhook.ask('/mutate', reviewOf(steeredPod(), { dryRun })))), // prettier-ignore
+      [false, true].map(async (dryRun) =>
+        responseOf(await webhook.ask('/mutate', reviewOf(steeredPod(), { dryRun }))),
+      ),
     )
     assert.deepEqual(dry, wet)
   })
@@ -215,15 +219,24 @@ describe('/mutate', () => {
     const ask = async (pod: unknown) => responseOf(await webhook.ask('/mutate', reviewOf(pod)))
     const reasonOf = async (env: object[]) => {
       const { allowed, patch, status } = await ask(podOf({ containers: [{ ...APP, env }] }))
-      assert.deepEqual({ allowed, patch, code: status?.code }, { allowed: false, patch: undefined, code: 403 }) // prettier-ignore
+      assert.deepEqual(
+        { allowed, patch, code: status?.code },
+        { allowed: false, patch: undefined, code: 403 },
+      )
       return status?.message ?? ''
     }
     const [hidden, other] = [
       { name: 'A', valueFrom: {} },
       { name: 'B', value: ':8080' },
     ]
-    assert.match(await reasonOf([hidden, other]), /^fencing-proxy: no annotation says how clients reach the fence; add fencing-proxy.io\/port-variable: "PORT" if .*app-moved-to or app-socket.* "redirect".* "named-port".* inject check -f -$/) // prettier-ignore
-    assert.match(await reasonOf([other, { name: 'HTTP_PORT', value: '8080' }]), /port-variable: "HTTP_PORT" if /) // prettier-ignore
+    assert.match(
+      await reasonOf([hidden, other]),
+      /^fencing-proxy: no annotation says how clients reach the fence; add fencing-proxy.io\/port-variable: "PORT" if .*app-moved-to or app-socket.* "redirect".* "named-port".* inject check -f -$/,
+    )
+    assert.match(
+      await reasonOf([other, { name: 'HTTP_PORT', value: '8080' }]),
+      /port-variable: "HTTP_PORT" if /,
+    )
 
     for (const annotations of [
       { steering: 'named-port' },
@@ -298,7 +311,9 @@ describe('/mutate', () => {
   test('a mirror Pod is allowed with a warning', async (t) => {
     const webhook = await startOne(t)
     const annotations = { ...podOf().metadata?.annotations, 'kubernetes.io/config.mirror': 'x' }
-    const response = responseOf(await webhook.ask('/mutate', reviewOf(podOf({ metadata: { annotations } })))) // prettier-ignore
+    const response = responseOf(
+      await webhook.ask('/mutate', reviewOf(podOf({ metadata: { annotations } }))),
+    )
     assert.equal(response.allowed, true)
     assert.match(response.warnings?.[0] ?? '', /static Pod/)
   })
@@ -353,7 +368,11 @@ describe('/validate', () => {
 
   test('allows a workload that will not work, with warnings', async (t) => {
     const webhook = await startOne(t)
-    const deployment = { kind: 'Deployment', metadata: { name: 'web' }, spec: { replicas: 2, template } } // prettier-ignore
+    const deployment = {
+      kind: 'Deployment',
+      metadata: { name: 'web' },
+      spec: { replicas: 2, template },
+    }
     const response = responseOf(await webhook.ask('/validate', reviewOf(deployment, { kind })))
     assert.equal(response.allowed, true)
     assert.equal(response.warnings?.length, 3)
@@ -365,7 +384,9 @@ describe('/validate', () => {
     const webhook = await startOne(t)
     const refusal = responseOf(await webhook.ask('/mutate', reviewOf(podOf())))
     const spec = { strategy: { type: 'Recreate' }, template: podOf() }
-    const told = responseOf(await webhook.ask('/validate', reviewOf({ kind: 'Deployment', spec }, { kind }))) // prettier-ignore
+    const told = responseOf(
+      await webhook.ask('/validate', reviewOf({ kind: 'Deployment', spec }, { kind })),
+    )
     const reason = refusal.status?.message.replace('fencing-proxy: ', '')
     assert.deepEqual(told.warnings, [`fencing-proxy: its Pods will be refused: ${reason}`])
   })
@@ -379,7 +400,10 @@ describe('/validate', () => {
       return responseOf(await webhook.ask('/validate', reviewOf(object, { kind }))).warnings ?? []
     }
     const [warning = '', ...more] = await told({ steering: 'named-port' })
-    assert.match(warning, /^fencing-proxy: clients connect to port 15080 now: a NetworkPolicy that allows only 8080 blocks them/) // prettier-ignore
+    assert.match(
+      warning,
+      /^fencing-proxy: clients connect to port 15080 now: a NetworkPolicy that allows only 8080 blocks them/,
+    )
     assert.deepEqual(more, [])
     for (const steering of ['redirect', 'none']) assert.deepEqual(await told({ steering }), [])
     assert.deepEqual(await told({ 'app-socket': '/run/a/api.sock' }), [])
@@ -436,7 +460,9 @@ describe('an invalid request', () => {
       socket.on('secureConnect', () => (seen.secure = true))
       socket.on('error', () => undefined)
       socket.on('close', () => (seen.closed = true))
-      socket.write('POST /mutate HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{') // prettier-ignore
+      socket.write(
+        'POST /mutate HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{',
+      )
       return seen
     }
     const first = halfRequest()
@@ -471,7 +497,9 @@ describe('health and metrics', () => {
     await webhook.ask('/mutate', reviewOf(steeredPod({ containers: [{ ...app, ports }] })))
     await webhook.ask('/mutate', reviewOf(podOf({ containers: [app] })))
     await webhook.ask('/mutate', reviewOf({ ...podOf(), metadata: { name: 'asks-nothing' } }))
-    const [injected, denied, ...rest] = webhook.log.filter(({ event }) => String(event).startsWith('admission_')) // prettier-ignore
+    const [injected, denied, ...rest] = webhook.log.filter(({ event }) =>
+      String(event).startsWith('admission_'),
+    )
     assert.deepEqual(rest, [])
     assert.equal(injected?.event, 'admission_injected')
     assert.equal(injected.namespace, 'orders')
@@ -498,12 +526,23 @@ describe('TLS', () => {
   test('is required, in version 1.2 or later', async (t) => {
     const webhook = await startOne(t)
     const untrusting = new Promise((resolve, reject) => {
-      tls.connect({ host: '127.0.0.1', port: webhook.port }, () => resolve(undefined)).on('error', reject) // prettier-ignore
+      tls
+        .connect({ host: '127.0.0.1', port: webhook.port }, () => resolve(undefined))
+        .on('error', reject)
     })
     await assert.rejects(untrusting, { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' })
     const old = new Promise((resolve, reject) => {
-      const options = { maxVersion: 'TLSv1.1', minVersion: 'TLSv1', ciphers: 'DEFAULT@SECLEVEL=0' } as const // prettier-ignore
-      tls.connect({ host: '127.0.0.1', port: webhook.port, rejectUnauthorized: false, ...options }, () => resolve(undefined)).on('error', reject) // prettier-ignore
+      const options = {
+        maxVersion: 'TLSv1.1',
+        minVersion: 'TLSv1',
+        ciphers: 'DEFAULT@SECLEVEL=0',
+      } as const
+      tls
+        .connect(
+          { host: '127.0.0.1', port: webhook.port, rejectUnauthorized: false, ...options },
+          () => resolve(undefined),
+        )
+        .on('error', reject)
     })
     await assert.rejects(old, /alert protocol version/)
   })
@@ -544,7 +583,10 @@ describe('TLS', () => {
   test('follows the symbolic link that Kubernetes swaps in a Secret volume', async (t) => {
     const folder = await temporaryFolder(t)
     const [first, second] = [path.join(folder, '1'), path.join(folder, '2')]
-    for (const [link, name] of [[first, 'first'], [second, 'second']] as const) {
+    for (const [link, name] of [
+      [first, 'first'],
+      [second, 'second'],
+    ] as const) {
       await mkdir(link)
       const files = await makeCertificate(folder, name)
       await rename(files.cert, path.join(link, 'tls.crt'))
@@ -557,7 +599,7 @@ describe('TLS', () => {
     await symlink('2', `${data}_tmp`)
     await rename(`${data}_tmp`, data)
     await until(async () => (await served(webhook.port)).name === 'second', 'the new one is served')
-  }) // prettier-ignore
+  })
 })
 
 describe('start and stop', () => {
@@ -565,7 +607,9 @@ describe('start and stop', () => {
     const webhook = await startOne(t)
     const missing = { cert: '/nowhere/tls.crt', key: '/nowhere/tls.key' }
     await assert.rejects(startOne(t, { certificate: missing }), (error) => {
-      return error instanceof WebhookStartError && /--tls-cert \/nowhere\/tls\.crt/.test(error.message)
+      return (
+        error instanceof WebhookStartError && /--tls-cert \/nowhere\/tls\.crt/.test(error.message)
+      )
     })
     const other = await makeCertificate(webhook.folder, 'other')
     const unfit = { cert: webhook.files.cert, key: other.key }
@@ -574,21 +618,23 @@ describe('start and stop', () => {
     await assert.rejects(startOne(t, { listen }), (error) => {
       return error instanceof WebhookStartError && /--listen .*EADDRINUSE/.test(error.message)
     })
-  }) // prettier-ignore
+  })
 
   test('it stops while a client keeps a connection open, and once only', async (t) => {
     const webhook = await startOne(t)
     const agent = new https.Agent({ keepAlive: true, ca: readFileSync(webhook.files.cert) })
     t.after(() => agent.destroy())
     await new Promise<void>((resolve, reject) => {
-      https.get({ host: '127.0.0.1', port: webhook.port, path: '/healthz', agent }, (response) => {
-        response.resume().on('end', resolve)
-      }).on('error', reject)
+      https
+        .get({ host: '127.0.0.1', port: webhook.port, path: '/healthz', agent }, (response) => {
+          response.resume().on('end', resolve)
+        })
+        .on('error', reject)
     })
     await Promise.all([webhook.close(), webhook.close()])
     await assert.rejects(webhook.get('/healthz'), { code: 'ECONNREFUSED' })
     assert.equal(webhook.log.filter(({ event }) => event === 'stopped').length, 1)
-  }) // prettier-ignore
+  })
 })
 
 test('the process stops cleanly at SIGHUP, and ignores SIGUSR1 and SIGUSR2', async (t) => {

@@ -99,7 +99,10 @@ describe('sharper than a mark that rises with writes', () => {
         assert.deepEqual([never.status, never.headers['fencing-result']], [403, 'unissued'])
       }
     }
-    assert.deepEqual((await scopesOn(adminPort)).map(({ scope }) => scope), [SCOPE]) // prettier-ignore
+    assert.deepEqual(
+      (await scopesOn(adminPort)).map(({ scope }) => scope),
+      [SCOPE],
+    )
     assert.equal(await proxy.metric('fencing_scopes'), 1)
     assert.equal((await write(port, token)).status, 200, 'the holder goes on')
     assert.equal((await leased(port, { scope: '/jobs/18' })).number, '1', 'and it can be taken')
@@ -109,7 +112,10 @@ describe('sharper than a mark that rises with writes', () => {
     const { store } = await openStore(proxy.config.store, QUIET)
     t.after(() => store.close())
     const marks = (await store.list('', undefined, 10)).map(({ scope, mark }) => [scope, mark])
-    assert.deepEqual(marks, [[SCOPE, 1n], ['/jobs/18', 1n]]) // prettier-ignore
+    assert.deepEqual(marks, [
+      [SCOPE, 1n],
+      ['/jobs/18', 1n],
+    ])
   })
 
   /** The old holder has released its lease while its write is in flight, and the next one has asked. */

@@ -79,7 +79,7 @@ const BODIES: readonly [what: string, body: string | Buffer, message: RegExp][] 
   ['a token of its own', '{"scope":"/a","token":"9"}', /has "token"/],
   ['a prototype', '{"scope":"/a","__proto__":{"ttl":"5s"}}', /has "__proto__"/],
   ['a prototype alone', '{"__proto__":{"scope":"/a"}}', /scope/],
-  ['a constructor', '{"scope":"/a","constructor":{"prototype":{"ttl":"5s"}}}', /has "constructor"/], // prettier-ignore
+  ['a constructor', '{"scope":"/a","constructor":{"prototype":{"ttl":"5s"}}}', /has "constructor"/],
   ['a ttl without a unit', '{"scope":"/a","ttl":"15"}', /ttl must be a duration.*"15s"/],
   ['a ttl that is a number', '{"scope":"/a","ttl":15}', /ttl/],
   ['a ttl that is too short', '{"scope":"/a","ttl":"99ms"}', /ttl .*from 100ms to 1h/],
@@ -127,7 +127,14 @@ test('what is large, old or odd but right is taken', async (t) => {
 test('a body of another type is a 415, with the type that is wanted', async (t) => {
   const { proxy, port } = await start(t)
   const before = await everything(proxy)
-  const types = ['text/plain', 'application/x-www-form-urlencoded', 'application/xml', 'application/jsonx', 'x', ''] // prettier-ignore
+  const types = [
+    'text/plain',
+    'application/x-www-form-urlencoded',
+    'application/xml',
+    'application/jsonx',
+    'x',
+    '',
+  ]
   for (const type of types) {
     const headers = { 'Content-Type': type }
     const response = await acquire(port, { scope: '/jobs/a' }, { headers })
@@ -148,7 +155,9 @@ test('a body over the limit is a 413 that arrives, whether its length is told or
   for (const framing of [`Content-Length: ${large.length}`, 'Transfer-Encoding: chunked']) {
     for (let i = 0; i < 5; i++) {
       const client = await connect(t, port)
-      client.send(`POST /_fencing/leases HTTP/1.1\r\nHost: api\r\nContent-Type: application/json\r\n${framing}\r\n\r\n`) // prettier-ignore
+      client.send(
+        `POST /_fencing/leases HTTP/1.1\r\nHost: api\r\nContent-Type: application/json\r\n${framing}\r\n\r\n`,
+      )
       const chunked = framing.startsWith('T')
       client.send(chunked ? `${large.length.toString(16)}\r\n${large}\r\n0\r\n\r\n` : large)
       await until(() => client.received.trimEnd().endsWith('}') || client.closed, framing)
@@ -188,9 +197,17 @@ test('a client that disconnects in the middle of its body changes nothing', asyn
 
 test('a look-up names one scope', async (t) => {
   const { port } = await start(t)
-  for (const query of ['', '?', '?scope=', '?scope=a&scope=b', '?scope=a&x=1', '?Scope=a', `?scope=${'x'.repeat(4097)}`]) {
+  for (const query of [
+    '',
+    '?',
+    '?scope=',
+    '?scope=a&scope=b',
+    '?scope=a&x=1',
+    '?Scope=a',
+    `?scope=${'x'.repeat(4097)}`,
+  ]) {
     isRefusal(await request(port, { path: `/_fencing/leases${query}` }), query)
-  } // prettier-ignore
+  }
   assert.equal((await lookUp(port, '/jobs/a b\u{1f512}')).status, 404)
   await leased(port, { scope: '/jobs/a b\u{1f512}' })
   assert.equal((await lookUp(port, '/jobs/a b\u{1f512}')).status, 200)
@@ -199,7 +216,24 @@ test('a look-up names one scope', async (t) => {
 test('a lease id that is none is over, or refused: never an error of ours', async (t) => {
   const { proxy, port } = await start(t)
   const { lease } = await leased(port, { scope: '/jobs/a' })
-  const ids = ['x', '__proto__', 'constructor', '..', '%2e%2e', '%00', '%2f', `${lease}%20`, `${lease}%00`, lease.slice(0, -1), lease.toLowerCase() + 'x', 'x'.repeat(99), 'x'.repeat(4_000), '%zz', '%', '%ff'] // prettier-ignore
+  const ids = [
+    'x',
+    '__proto__',
+    'constructor',
+    '..',
+    '%2e%2e',
+    '%00',
+    '%2f',
+    `${lease}%20`,
+    `${lease}%00`,
+    lease.slice(0, -1),
+    lease.toLowerCase() + 'x',
+    'x'.repeat(99),
+    'x'.repeat(4_000),
+    '%zz',
+    '%',
+    '%ff',
+  ]
   for (const id of ids) {
     for (const response of [await renew(port, id), await release(port, id)]) {
       assert.ok(response.status >= 400 && response.status < 500, `${id}: ${response.status}`)
@@ -252,10 +286,16 @@ function rightScope(body: string): string | undefined {
   const { scope, holder = 'h', ttl = '1s', wait = '0s' } = given
   const right =
     entries.every(([name]) => ['scope', 'holder', 'ttl', 'wait'].includes(name)) &&
-    typeof scope === 'string' && /^\/jobs\/\w+$/.test(scope) &&
-    typeof holder === 'string' && holder.isWellFormed() && holder !== '' && !CONTROL.test(holder) &&
-    typeof ttl === 'string' && /^[1-9][0-9]*(ms|s|m)$/.test(ttl) &&
-    typeof wait === 'string' && /^(0|[1-9][0-9]*)(ms|s|m)$/.test(wait) // prettier-ignore
+    typeof scope === 'string' &&
+    /^\/jobs\/\w+$/.test(scope) &&
+    typeof holder === 'string' &&
+    holder.isWellFormed() &&
+    holder !== '' &&
+    !CONTROL.test(holder) &&
+    typeof ttl === 'string' &&
+    /^[1-9][0-9]*(ms|s|m)$/.test(ttl) &&
+    typeof wait === 'string' &&
+    /^(0|[1-9][0-9]*)(ms|s|m)$/.test(wait)
   return right ? scope : undefined
 }
 

@@ -384,7 +384,6 @@ describe('on the wire', () => {
       ['', 400],
       ['/jobs/b', 201],
     ] as const) {
-      // prettier-ignore
       client.received = ''
       client.send(acquireBytes({ scope }))
       await until(() => client.received.includes(`HTTP/1.1 ${status} `))
@@ -429,7 +428,10 @@ describe('the queue', () => {
       assert.match(client.received, /^HTTP\/1\.1 201 /)
       const granted = JSON.parse(client.received.split('\r\n\r\n')[1] ?? '') as Leased
       assert.equal(granted.number, String(i + 2))
-      assert.deepEqual(clients.slice(i + 1).map(({ received }) => received), clients.slice(i + 1).map(() => '')) // prettier-ignore
+      assert.deepEqual(
+        clients.slice(i + 1).map(({ received }) => received),
+        clients.slice(i + 1).map(() => ''),
+      )
       lease = granted.lease
     }
   })

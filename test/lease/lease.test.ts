@@ -398,7 +398,12 @@ describe('the rules of leases', () => {
       { is: 'cleared', id: 'old' },
       { is: 'dropped', id: 'old' },
     ] as const
-    const states = [() => undefined, () => scope.asks(scope.request('a')), () => scope.recorded(), () => scope.cleared()] // prettier-ignore
+    const states = [
+      () => undefined,
+      () => scope.asks(scope.request('a')),
+      () => scope.recorded(),
+      () => scope.cleared(),
+    ]
     for (const next of states) {
       next()
       const before = scope.state
@@ -428,14 +433,40 @@ type Move =
 
 const TIMES = [0, 1, 10, 25, 40, 60]
 const move: fc.Arbitrary<Move> = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ do: fc.constant('ask' as const), ttlMs: fc.constantFrom(10, 25, 60), waitMs: fc.constantFrom(...TIMES) }) },
-  { weight: 5, arbitrary: fc.record({ do: fc.constant('disk' as const), ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)) }) },
-  { weight: 5, arbitrary: fc.record({ do: fc.constant('clear' as const), ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)) }) },
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      do: fc.constant('ask' as const),
+      ttlMs: fc.constantFrom(10, 25, 60),
+      waitMs: fc.constantFrom(...TIMES),
+    }),
+  },
+  {
+    weight: 5,
+    arbitrary: fc.record({
+      do: fc.constant('disk' as const),
+      ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)),
+    }),
+  },
+  {
+    weight: 5,
+    arbitrary: fc.record({
+      do: fc.constant('clear' as const),
+      ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)),
+    }),
+  },
   { weight: 3, arbitrary: fc.record({ do: fc.constant('leave' as const), index: fc.nat(6) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('renew' as const) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('release' as const) }) },
-  { weight: 5, arbitrary: fc.record({ do: fc.constant('pass' as const), ms: fc.constantFrom(...TIMES), noticed: fc.boolean() }) },
-) // prettier-ignore
+  {
+    weight: 5,
+    arbitrary: fc.record({
+      do: fc.constant('pass' as const),
+      ms: fc.constantFrom(...TIMES),
+      noticed: fc.boolean(),
+    }),
+  },
+)
 
 /** What can be seen from outside: who asked, who got a response, and whose lease is current. */
 class Witness {

@@ -155,7 +155,10 @@ for (const [store, open] of Object.entries(STORES)) {
       const service = await started(await open(t))
       const scopes = ['/a', '/b', '/c']
       const leases = await Promise.all(scopes.map((scope) => service.acquire(scope)))
-      assert.deepEqual(leases.map(({ token }) => formatToken(token)), ['1', '1', '1']) // prettier-ignore
+      assert.deepEqual(
+        leases.map(({ token }) => formatToken(token)),
+        ['1', '1', '1'],
+      )
       assert.equal(new Set(leases.map(({ id }) => id)).size, 3)
       await service.leases.release(leases[0]?.id ?? '')
       assert.equal(service.leases.find('/b')?.id, leases[1]?.id)
@@ -211,8 +214,14 @@ for (const [store, open] of Object.entries(STORES)) {
     test('the sequence goes on above a mark from elsewhere, into the next generation if need be', async (t) => {
       const store = await open(t)
       const service = await started(store)
-      const marks = { '/a': 1000n as Token, '/b': joinToken(0n, MAX_PART), '/c': joinToken(7n, 41n), '/d': LAST } // prettier-ignore
-      for (const [scope, mark] of Object.entries(marks)) await service.replica.raise(raise(scope, mark)) // prettier-ignore
+      const marks = {
+        '/a': 1000n as Token,
+        '/b': joinToken(0n, MAX_PART),
+        '/c': joinToken(7n, 41n),
+        '/d': LAST,
+      }
+      for (const [scope, mark] of Object.entries(marks))
+        await service.replica.raise(raise(scope, mark))
       const tokens = ['/a', '/b', '/c'].map((scope) => service.ask(scope).response)
       assert.deepEqual((await Promise.all(tokens)).map(tokenOf), ['1001', '1.0', '7.42'])
       assert.equal(
@@ -497,13 +506,20 @@ describe('leases while the disk is slow or fails', () => {
   })
 
   test('a grant that takes too long is told, and ended when it comes after all', async () => {
-    const { service, work, tokens } = await slow({ ...LIMITS, takeoverTimeoutMs: 100, commitTimeoutMs: 100 }) // prettier-ignore
+    const { service, work, tokens } = await slow({
+      ...LIMITS,
+      takeoverTimeoutMs: 100,
+      commitTimeoutMs: 100,
+    })
     const first = service.ask('/a')
     service.clock.advance(100)
     assert.deepEqual(await soon(first.response), { is: 'unavailable' })
     const second = service.ask('/a', { waitMs: 500 })
     await work()
-    assert.deepEqual(service.ended.map(({ why }) => why), ['abandoned']) // prettier-ignore
+    assert.deepEqual(
+      service.ended.map(({ why }) => why),
+      ['abandoned'],
+    )
     assert.equal(tokenOf(await second.response), '2')
     assert.deepEqual(await tokens(), ['2'])
   })
@@ -572,7 +588,10 @@ describe('leases while the disk is slow or fails', () => {
     assert.equal(await soon(second.response), undefined)
     await work()
     assert.equal(tokenOf(await second.response), '2')
-    assert.deepEqual(service.ended.map(({ why }) => why), ['abandoned']) // prettier-ignore
+    assert.deepEqual(
+      service.ended.map(({ why }) => why),
+      ['abandoned'],
+    )
     assert.deepEqual(await tokens(), ['2'])
     assert.equal(await soon(first.response), undefined)
   })

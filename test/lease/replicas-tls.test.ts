@@ -80,5 +80,9 @@ test('replicas with certificates of their own accept each other if both name the
   const worker = await certificateFor('DNS:worker', 'DNS:localhost')
   const response = await ask(t, authority, await startTwo(t, authority, one, two))
   assert.equal(response.status, 201, response.body)
-  isProblem(await ask(t, authority, await startTwo(t, authority, worker, two)), 503, 'lease-unavailable') // prettier-ignore
+  isProblem(
+    await ask(t, authority, await startTwo(t, authority, worker, two)),
+    503,
+    'lease-unavailable',
+  )
 })

@@ -189,7 +189,11 @@ describe('requests for leases at a replica that does not decide them', () => {
     const said = ['POST', path, 'mine', boss, JSON.stringify({ scope: SCOPE })]
     const proof = await seals.prove(said)
     const holderFor = async (value: string, id = 'mine', more: object = {}) => {
-      const headers = { 'Content-Type': 'application/json', 'X-Request-Id': id, 'Fencing-Relayed': value } // prettier-ignore
+      const headers = {
+        'Content-Type': 'application/json',
+        'X-Request-Id': id,
+        'Fencing-Relayed': value,
+      }
       const response = await acquire(leader.port, { scope: SCOPE, ...more }, { headers })
       assert.equal(response.status, 201, response.body)
       await release(leader.port, (JSON.parse(response.body) as Leased).lease)
@@ -547,7 +551,13 @@ test('a lease that was asked for in a session that is over is not asked for agai
   await pass(1_000)
   assert.ok(replica.isLeading)
   const to = { id: 'x', holder: 'x', ttlMs: 1_000 }
-  const raising = replica.raise({ scope: '/a', to, oldest: undefined, rises: true, spentBy: undefined }) // prettier-ignore
+  const raising = replica.raise({
+    scope: '/a',
+    to,
+    oldest: undefined,
+    rises: true,
+    spentBy: undefined,
+  })
   await asked.promise
   await pass(SESSION_TTL_MS)
   open()

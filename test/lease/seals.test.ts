@@ -103,9 +103,15 @@ test('nobody but its holder is shown the seal: no log, metric, page, refusal or 
     responses += twice.body
   }
   const client = await connect(t, port)
-  client.send(`GET /socket HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: x\r\nFencing-Token: ${token}\r\n\r\n`) // prettier-ignore
+  client.send(
+    `GET /socket HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: x\r\nFencing-Token: ${token}\r\n\r\n`,
+  )
   await until(() => upstream.seen.at(-1)?.url === '/socket')
-  const given = upstream.seen.map(({ method, url, headers }) => [method, url, headers['fencing-token']]) // prettier-ignore
+  const given = upstream.seen.map(({ method, url, headers }) => [
+    method,
+    url,
+    headers['fencing-token'],
+  ])
   for (const [method, url, number] of given.slice(0, 2))
     assert.equal(number, '1', `${String(method)} ${String(url)}`)
   assert.equal(given.at(-1)?.[2], '1')
@@ -122,7 +128,9 @@ test('a route that only observes logs a token without its seal, and forwards', a
   const { token } = await leased(port, { scope: SCOPE })
   assert.equal((await write(port, 1)).status, 200)
   assert.equal((await write(port, token)).status, 200)
-  await until(async () => (await proxy.metric('fencing_requests_total', { result: 'unissued' })) === 1) // prettier-ignore
+  await until(
+    async () => (await proxy.metric('fencing_requests_total', { result: 'unissued' })) === 1,
+  )
   assert.equal(proxy.events('unissued_write').length, 1)
   assert.equal(upstream.seen.length, 2)
 })
@@ -194,7 +202,9 @@ describe('a lease from before there were seals', () => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { leases: {} }, slow, folder)
     const client = await connect(t, proxy.port)
-    client.send('PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: 0\r\n\r\n') // prettier-ignore
+    client.send(
+      'PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: 0\r\n\r\n',
+    )
     await asked.promise
     await afterHalfClose()
     client.socket.destroy()

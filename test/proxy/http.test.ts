@@ -290,9 +290,25 @@ describe('headers', () => {
   test('hop-by-hop headers and those that Connection names end here, in both directions (node-http-proxy #446, #1488)', async (t) => {
     const upstream = await startUpstream(t, ({ res }) => {
       res.writeHead(200, [
-        'Connection', 'X-Hop-Back', 'X-Hop-Back', '1', 'Proxy-Authenticate', 'Basic', 'Keep-Alive', 'timeout=9',
-        'X-End', '1', 'Set-Cookie', 'a=1', 'Set-Cookie', 'b=2', 'Fencing-Result', 'forged', 'Fencing-Other', 'x',
-      ]) // prettier-ignore
+        'Connection',
+        'X-Hop-Back',
+        'X-Hop-Back',
+        '1',
+        'Proxy-Authenticate',
+        'Basic',
+        'Keep-Alive',
+        'timeout=9',
+        'X-End',
+        '1',
+        'Set-Cookie',
+        'a=1',
+        'Set-Cookie',
+        'b=2',
+        'Fencing-Result',
+        'forged',
+        'Fencing-Other',
+        'x',
+      ])
       res.end('x')
     })
     const proxy = await startProxy(t, upstream.url)
@@ -301,10 +317,16 @@ describe('headers', () => {
       path: '/jobs/17',
       token: 1,
       headers: {
-        Connection: 'close, X-Hop', 'X-Hop': '1', 'Keep-Alive': 'timeout=5', TE: 'trailers',
-        'Proxy-Connection': 'keep-alive', 'Proxy-Authorization': 'Basic x', 'X-End': '1', Upgrade: 'h2c',
+        Connection: 'close, X-Hop',
+        'X-Hop': '1',
+        'Keep-Alive': 'timeout=5',
+        TE: 'trailers',
+        'Proxy-Connection': 'keep-alive',
+        'Proxy-Authorization': 'Basic x',
+        'X-End': '1',
+        Upgrade: 'h2c',
       },
-    }) // prettier-ignore
+    })
     const seen = upstream.seen[0]?.headers ?? {}
     for (const gone of [
       'x-hop',
@@ -335,10 +357,14 @@ describe('headers', () => {
     await write(proxy.port, '0.7', {
       path: '/jobs/a%20b/x?q=1',
       headers: {
-        Host: 'api.example:8080', 'X-Forwarded-For': '1.2.3.4', Via: '1.0 front', 'X-Request-Id': 'r-1',
-        'Fencing-Scope': '/forged', 'Fencing-Result': 'forged',
+        Host: 'api.example:8080',
+        'X-Forwarded-For': '1.2.3.4',
+        Via: '1.0 front',
+        'X-Request-Id': 'r-1',
+        'Fencing-Scope': '/forged',
+        'Fencing-Result': 'forged',
       },
-    }) // prettier-ignore
+    })
     const seen = upstream.seen[0]
     assert.equal(seen?.url, '/jobs/a%20b/x?q=1')
     assert.equal(seen.headers.host, 'api.example:8080')
@@ -506,14 +532,37 @@ describe('headers', () => {
     const details = problem(response)
     assert.deepEqual(
       { ...details, detail: undefined, requestId: undefined },
-      { type: 'urn:fencing-proxy:problem:stale', title: 'A newer owner has taken this scope over', status: 409, scope: '/jobs/17', token: '41', hint: LEGACY_HINTS['marks-in-errors'], detail: undefined, requestId: undefined },
-    ) // prettier-ignore
+      {
+        type: 'urn:fencing-proxy:problem:stale',
+        title: 'A newer owner has taken this scope over',
+        status: 409,
+        scope: '/jobs/17',
+        token: '41',
+        hint: LEGACY_HINTS['marks-in-errors'],
+        detail: undefined,
+        requestId: undefined,
+      },
+    )
     assert.equal(details['requestId'], response.headers['x-request-id'])
     const [line] = proxy.events('stale_write')
     assert.deepEqual(
       { ...line, time: undefined, msg: undefined, requestId: undefined },
-      { level: 'warn', event: 'stale_write', route: '/jobs/{job}/**', mode: 'enforce', scope: '/jobs/17', token: '41', highest: '42', method: 'PUT', path: '/jobs/17/state', remote: '127.0.0.1', time: undefined, msg: undefined, requestId: undefined },
-    ) // prettier-ignore
+      {
+        level: 'warn',
+        event: 'stale_write',
+        route: '/jobs/{job}/**',
+        mode: 'enforce',
+        scope: '/jobs/17',
+        token: '41',
+        highest: '42',
+        method: 'PUT',
+        path: '/jobs/17/state',
+        remote: '127.0.0.1',
+        time: undefined,
+        msg: undefined,
+        requestId: undefined,
+      },
+    )
     assert.doesNotMatch(JSON.stringify(proxy.log), /secret/)
     assert.doesNotMatch((await request(proxy.adminPort, { path: '/metrics' })).body, /jobs\/17/)
   })

@@ -89,10 +89,19 @@ describe('names', () => {
   })
 
   test('the log warns once for each route that a name received what may be another name of the same resource', async (t) => {
-    const routes = [{ path: '/a/{x}', scope: '/a/{x}' }, { path: '/b/{y:int}', scope: '/b/{y}' }, {}]
+    const routes = [
+      { path: '/a/{x}', scope: '/a/{x}' },
+      { path: '/b/{y:int}', scope: '/b/{y}' },
+      {},
+    ]
     const { proxy, ask } = await setUp(t, routes, { leases: {} })
     const lease = (scope: string) =>
-      ask({ method: 'POST', path: '/_fencing/leases', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ scope }) }) // prettier-ignore
+      ask({
+        method: 'POST',
+        path: '/_fencing/leases',
+        headers: { 'Content-Type': 'application/json' },
+        body: JSON.stringify({ scope }),
+      })
     for (const id of ['17', 'a-17', '2024-01-02', '0b4e28ba-2fa1-11d2-883f-0016d3cca427']) {
       await lease(`/a/${id}`)
     }
@@ -107,11 +116,12 @@ describe('names', () => {
 
   test('it also does so if tokens come from elsewhere', async (t) => {
     const { proxy } = await setUp(t, [{}])
-    for (const path of ['/jobs/17', '/jobs/17.json', '/jobs/017']) await write(proxy.port, 1, { path })
+    for (const path of ['/jobs/17', '/jobs/17.json', '/jobs/017'])
+      await write(proxy.port, 1, { path })
     const told = proxy.events('loose_name').map(({ text }) => text)
     assert.deepEqual(told, ['17.json'])
   })
-}) // prettier-ignore
+})
 
 describe('mode: observe', () => {
   const routes = [{ mode: 'observe' as const }]
@@ -121,7 +131,9 @@ describe('mode: observe', () => {
     const first = await write(proxy.port, 42)
     assert.equal(result(first), undefined, 'not known yet when it was forwarded')
     assert.equal(first.headers['fencing-scope'], '/jobs/17')
-    await until(async () => (await proxy.metric('fencing_requests_total', { result: 'accepted' })) === 1) // prettier-ignore
+    await until(
+      async () => (await proxy.metric('fencing_requests_total', { result: 'accepted' })) === 1,
+    )
     assert.equal(result(await write(proxy.port, 42)), 'accepted')
     const stale = await write(proxy.port, 41, { path: '/jobs/17/state?secret=1' })
     assert.deepEqual([stale.status, result(stale), stale.body], [200, 'stale', 'done'])

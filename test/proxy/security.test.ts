@@ -187,7 +187,10 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       await until(() => client.received !== '' || client.closed, attempt)
       assert.match(client.received, /^HTTP\/1.1 4/, attempt)
     }
-    assert.deepEqual(upstream.seen.map(({ body }) => body), ['by 42']) // prettier-ignore
+    assert.deepEqual(
+      upstream.seen.map(({ body }) => body),
+      ['by 42'],
+    )
   },
 
   async "It cannot learn the mark, or another worker's token, from a refusal."(t) {
@@ -219,7 +222,10 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       })
     }
     const lines = [...direct.events('write_refused'), ...behind.events('write_refused')]
-    assert.deepEqual(lines.map(({ remote }) => remote), [LOCAL, LOCAL, LOCAL]) // prettier-ignore
+    assert.deepEqual(
+      lines.map(({ remote }) => remote),
+      [LOCAL, LOCAL, LOCAL],
+    )
   },
 
   async 'It cannot keep others from being served by being slow.'(t) {
@@ -282,7 +288,10 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     open()
     await earlier
     assert.deepEqual(resultOf(await successor), PASSED)
-    assert.deepEqual(upstream.seen.map(({ body }) => body), ['by 41', 'by 42']) // prettier-ignore
+    assert.deepEqual(
+      upstream.seen.map(({ body }) => body),
+      ['by 41', 'by 42'],
+    )
   },
 
   async "If your tokens come from elsewhere, it can write with its successor's token, if it learns that."(
@@ -434,7 +443,10 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       ['/raise', { scope: '/jobs/17', token: '9', by: 'me' }],
     ] as const) {
       const body = JSON.stringify(order)
-      assert.equal((await request(adminPort, { method: 'POST', path: at, headers, body })).status, 403) // prettier-ignore
+      assert.equal(
+        (await request(adminPort, { method: 'POST', path: at, headers, body })).status,
+        403,
+      )
     }
     assert.deepEqual(resultOf(await write(port, token)), PASSED)
     // The socket takes these, and is closed to others.
@@ -529,7 +541,10 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     }
     const writer = await startTap(t, proxy.port, change)
     await assert.rejects(request(writer.port, { path: '/jobs/other', tls: a }))
-    assert.deepEqual(upstream.seen.map(({ url }) => url), ['/jobs/secret']) // prettier-ignore
+    assert.deepEqual(
+      upstream.seen.map(({ url }) => url),
+      ['/jobs/secret'],
+    )
   },
 }
 

@@ -156,7 +156,13 @@ describe('while the certificate is renewed again and again', () => {
     let sent = 0
     const send = async (agent?: https.Agent) => {
       while (running) {
-        const secure = { ca, checkServerIdentity(_: string, { subjectaltname = '' }: tls.PeerCertificate) { shown.add(subjectaltname); return undefined } } // prettier-ignore
+        const secure = {
+          ca,
+          checkServerIdentity(_: string, { subjectaltname = '' }: tls.PeerCertificate) {
+            shown.add(subjectaltname)
+            return undefined
+          },
+        }
         const response = await write(proxy.port, 42, { tls: secure, ...(agent && { agent }) })
         assert.equal(response.status, 200)
         sent++
@@ -173,7 +179,10 @@ describe('while the certificate is renewed again and again', () => {
     await Promise.all(clients)
     assert.equal(shown.size, versions.length)
     assert.ok(sent > 100, `${sent} requests`)
-    assert.ok((await proxy.metric('fencing_certificate_expires_seconds', { setting: 'tls.cert' })) > Date.now() / 1000) // prettier-ignore
+    assert.ok(
+      (await proxy.metric('fencing_certificate_expires_seconds', { setting: 'tls.cert' })) >
+        Date.now() / 1000,
+    )
     t.diagnostic(`${sent} requests, 0 refused`)
   })
 })

@@ -108,7 +108,9 @@ for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': 
     if (name === 'TLS') await until(() => proxy.events('certificate_read').length > 10)
     isOver = true
     await Promise.all(clients)
-    t.diagnostic(`${name}: ${JSON.stringify([...responses])}, ${proxy.events('reloaded').length} reloads, ${proxy.events('certificate_read').length} renewals`) // prettier-ignore
+    t.diagnostic(
+      `${name}: ${JSON.stringify([...responses])}, ${proxy.events('reloaded').length} reloads, ${proxy.events('certificate_read').length} renewals`,
+    )
     assert.deepEqual([...responses.keys()], ['200'])
   })
 }

@@ -16,17 +16,73 @@ const leasable = (...configs: Partial<Route>[]) => new LeasableScopes(() => rout
 
 describe('a lease can be for', () => {
   for (const [what, config, scopes, others] of [
-    ['a name', {}, ['/jobs/17', '/jobs/a b', '/jobs/100%'], ['/jobs', '/jobs/', 'jobs/17', '/jobs/17/', '/jobs/17/state', '/jobs/17.', '/jobs/..', '/jobs/17;x', '/jobs/a%2fb', '']],
-    ['a number', { path: '/jobs/{job:int}/**' }, ['/jobs/17', '/jobs/0'], ['/jobs/017', '/jobs/17a', '/jobs/１７']],
-    ['a UUID in lower case', { path: '/jobs/{job:uuid}' }, ['/jobs/0b4e28ba-2fa1-11d2-883f-0016d3cca427'], ['/jobs/0B4E28BA-2fa1-11d2-883f-0016d3cca427', '/jobs/17']],
-    ['what a regular expression has', { segments: { job: '[a-z]+' } }, ['/jobs/a'], ['/jobs/A', '/jobs/a1']],
-    ['a name in one case, where case makes no difference', { caseInsensitive: true, scope: '/Jobs/{job}' }, ['/jobs/ab'], ['/Jobs/ab', '/jobs/AB']],
-    ['a name with text around it', { path: '/@{org}/{package}.tgz', scope: '{package}@{org}' }, ['a@b', 'a@b@c'], ['a', '@a', 'a@', 'a/b@c']],
-    ['several segments', { path: '/v2/{image**}/tags/{tag}', scope: '{image}/{tag}' }, ['a/1', 'a/b/c/1'], ['a', '/a/1', 'a//1', 'a/1/']],
+    [
+      'a name',
+      {},
+      ['/jobs/17', '/jobs/a b', '/jobs/100%'],
+      [
+        '/jobs',
+        '/jobs/',
+        'jobs/17',
+        '/jobs/17/',
+        '/jobs/17/state',
+        '/jobs/17.',
+        '/jobs/..',
+        '/jobs/17;x',
+        '/jobs/a%2fb',
+        '',
+      ],
+    ],
+    [
+      'a number',
+      { path: '/jobs/{job:int}/**' },
+      ['/jobs/17', '/jobs/0'],
+      ['/jobs/017', '/jobs/17a', '/jobs/１７'],
+    ],
+    [
+      'a UUID in lower case',
+      { path: '/jobs/{job:uuid}' },
+      ['/jobs/0b4e28ba-2fa1-11d2-883f-0016d3cca427'],
+      ['/jobs/0B4E28BA-2fa1-11d2-883f-0016d3cca427', '/jobs/17'],
+    ],
+    [
+      'what a regular expression has',
+      { segments: { job: '[a-z]+' } },
+      ['/jobs/a'],
+      ['/jobs/A', '/jobs/a1'],
+    ],
+    [
+      'a name in one case, where case makes no difference',
+      { caseInsensitive: true, scope: '/Jobs/{job}' },
+      ['/jobs/ab'],
+      ['/Jobs/ab', '/jobs/AB'],
+    ],
+    [
+      'a name with text around it',
+      { path: '/@{org}/{package}.tgz', scope: '{package}@{org}' },
+      ['a@b', 'a@b@c'],
+      ['a', '@a', 'a@', 'a/b@c'],
+    ],
+    [
+      'several segments',
+      { path: '/v2/{image**}/tags/{tag}', scope: '{image}/{tag}' },
+      ['a/1', 'a/b/c/1'],
+      ['a', '/a/1', 'a//1', 'a/1/'],
+    ],
     ['an allowed character', { allow: ['/', ';'] }, ['/jobs/a/b', '/jobs/a;b'], ['/jobs/a?b']],
-    ['a header', { scope: '{header.Tenant}:{job}' }, ['t:17', 'é:17'], [':17', 'a b:17', 'a,b:17', '17']],
+    [
+      'a header',
+      { scope: '{header.Tenant}:{job}' },
+      ['t:17', 'é:17'],
+      [':17', 'a b:17', 'a,b:17', '17'],
+    ],
     ['a query', { scope: '{job}?{query.part:int}' }, ['17?1'], ['17?01', '17?', '17']],
-    ['a host', { scope: '{host}/{job}' }, ['example.org/17', '[::1]/17'], ['Example.org/17', 'h:80/17', '/17']],
+    [
+      'a host',
+      { scope: '{host}/{job}' },
+      ['example.org/17', '[::1]/17'],
+      ['Example.org/17', 'h:80/17', '/17'],
+    ],
     ['a text', { path: '/**', scope: 'all' }, ['all'], ['/', 'al', 'all ']],
     ['nothing, where nothing is fenced', { mode: 'pass' }, [], ['/jobs/17']],
   ] as [string, Partial<Route>, string[], string[]][]) {
@@ -35,7 +91,7 @@ describe('a lease can be for', () => {
       for (const scope of scopes) assert.equal(all.find(scope), scope)
       for (const scope of others) assert.equal(all.find(scope), undefined, scope)
     })
-  } // prettier-ignore
+  }
 
   test('a scope is found in any Unicode form, and returned as the route makes it', () => {
     const decomposed = 'cafe\u0301/17'
@@ -48,10 +104,27 @@ describe('a lease can be for', () => {
 
 test('every scope that a write has can be leased', () => {
   const path = fc.constantFrom('/{a}/{b}', '/{a}/x{b}y/**', '/{a**}/x/{b}', '/x/{a**}/y/{b}/**')
-  const scope = fc.constantFrom('{a}/{b}', '{b}-{a}', '/{a}', '{b}', '{header.T}/{a}', 'x{query.q}/{b}')
-  const config = fc.record({ path, scope, caseInsensitive: fc.boolean(), allow: fc.constantFrom([], ['/'], [';']) })
-  const segment = fc.oneof(fc.constantFrom('x', 'y', 'xay', 'X', '%2f', 'a;b', '%e2%82%ac', 'a-b', 'a%20b'), fc.webSegment())
-  const target = fc.array(segment, { minLength: 1, maxLength: 5 }).map((all) => `/${all.join('/')}?q=1`)
+  const scope = fc.constantFrom(
+    '{a}/{b}',
+    '{b}-{a}',
+    '/{a}',
+    '{b}',
+    '{header.T}/{a}',
+    'x{query.q}/{b}',
+  )
+  const config = fc.record({
+    path,
+    scope,
+    caseInsensitive: fc.boolean(),
+    allow: fc.constantFrom([], ['/'], [';']),
+  })
+  const segment = fc.oneof(
+    fc.constantFrom('x', 'y', 'xay', 'X', '%2f', 'a;b', '%e2%82%ac', 'a-b', 'a%20b'),
+    fc.webSegment(),
+  )
+  const target = fc
+    .array(segment, { minLength: 1, maxLength: 5 })
+    .map((all) => `/${all.join('/')}?q=1`)
   let leased = 0
   fc.assert(
     fc.property(config, target, (config, target) => {
@@ -59,9 +132,12 @@ test('every scope that a write has can be leased', () => {
       const place = all.resolve('PUT', target, new RequestHeaders(['T', 't']))
       if (place.kind !== 'write') return
       leased++
-      assert.equal(new LeasableScopes(() => all).find(place.scope ?? assert.fail('no scope')), place.scope)
+      assert.equal(
+        new LeasableScopes(() => all).find(place.scope ?? assert.fail('no scope')),
+        place.scope,
+      )
     }),
     { numRuns: 5_000 },
   )
   assert.ok(leased > 100, String(leased))
-}) // prettier-ignore
+})

@@ -75,9 +75,19 @@ describe('reads and writes', () => {
     })
   }
 
-  for (const method of ['PUT', 'POST', 'PATCH', 'DELETE', 'MKCOL', 'PROPFIND', 'LOCK', 'QUERY', 'get']) {
+  for (const method of [
+    'PUT',
+    'POST',
+    'PATCH',
+    'DELETE',
+    'MKCOL',
+    'PROPFIND',
+    'LOCK',
+    'QUERY',
+    'get',
+  ]) {
     test(`${method} is a write`, () => assert.equal(scope({ method }), '/jobs/17'))
-  } // prettier-ignore
+  }
 
   test('a write that no route covers is unmatched, and the detail names its method', () => {
     const resolution = resolve({ target: '/else' })
@@ -105,14 +115,47 @@ describe('an upgrade', () => {
 
 describe('targets', () => {
   const DISPUTED = [
-    '/jobs//17', '//jobs/17', '/jobs/./17', '/jobs/17/../18', '/../jobs/17', '/jobs/17/%2e%2e/18',
-    '/jobs/17/.%2E/18', '/jobs%2f17', '/jobs/17%2fb', '/jobs%252f17', '/jobs\\17', '/jobs/17%5cb',
-    '/jobs;x=1/17', '/jobs/..;/17', '/jobs/17%3bx', '/jobs/17.', '/jobs/17%20', '/jobs/17%00',
-    '/jobs/17%c0%af', '/jobs/17\xe9', '/jobs/17\xc3\xa9', '/jobs/17%', '/jobs/17%zz',
-    '/jobs/17%u002f', '/jobs/17#f', '/jobs/17|b', '/jobs/17"', '/jobs/17<', '/jobs/17>',
-    '/jobs/17^', '/jobs/17`', '/jobs/{17}', '/jobs/17?x#f', '/jobs/17%3fx', '/jobs/17%23x',
-    '/jobs/17%EF%BC%8Fx', '//host/jobs/17', '/jobs/17\tx', '/jobs/17\x7f', '/jobs/17%85',
-  ] // prettier-ignore
+    '/jobs//17',
+    '//jobs/17',
+    '/jobs/./17',
+    '/jobs/17/../18',
+    '/../jobs/17',
+    '/jobs/17/%2e%2e/18',
+    '/jobs/17/.%2E/18',
+    '/jobs%2f17',
+    '/jobs/17%2fb',
+    '/jobs%252f17',
+    '/jobs\\17',
+    '/jobs/17%5cb',
+    '/jobs;x=1/17',
+    '/jobs/..;/17',
+    '/jobs/17%3bx',
+    '/jobs/17.',
+    '/jobs/17%20',
+    '/jobs/17%00',
+    '/jobs/17%c0%af',
+    '/jobs/17\xe9',
+    '/jobs/17\xc3\xa9',
+    '/jobs/17%',
+    '/jobs/17%zz',
+    '/jobs/17%u002f',
+    '/jobs/17#f',
+    '/jobs/17|b',
+    '/jobs/17"',
+    '/jobs/17<',
+    '/jobs/17>',
+    '/jobs/17^',
+    '/jobs/17`',
+    '/jobs/{17}',
+    '/jobs/17?x#f',
+    '/jobs/17%3fx',
+    '/jobs/17%23x',
+    '/jobs/17%EF%BC%8Fx',
+    '//host/jobs/17',
+    '/jobs/17\tx',
+    '/jobs/17\x7f',
+    '/jobs/17%85',
+  ]
 
   for (const target of DISPUTED) {
     test(`a write to ${JSON.stringify(target)} is ambiguous`, () => {
@@ -126,8 +169,17 @@ describe('targets', () => {
   }
 
   for (const target of [
-    '/jobs/17', '/jobs/17/', '/jobs/17?x', '/jobs/17/?x=;+%zz\xe9', '/jobs/%31%37', '/%6Aobs/17',
-    'http://h/jobs/17', 'HTTPS://H:1/jobs/17?x', '/jobs/17/data', '/jobs/17/a/b/c/', '/jobs/17?a/../b',
+    '/jobs/17',
+    '/jobs/17/',
+    '/jobs/17?x',
+    '/jobs/17/?x=;+%zz\xe9',
+    '/jobs/%31%37',
+    '/%6Aobs/17',
+    'http://h/jobs/17',
+    'HTTPS://H:1/jobs/17?x',
+    '/jobs/17/data',
+    '/jobs/17/a/b/c/',
+    '/jobs/17?a/../b',
   ]) {
     test(`${target} is in the scope of /jobs/17, and is forwarded byte for byte`, () => {
       const { scope, path, route } = covered({ target })
@@ -135,7 +187,7 @@ describe('targets', () => {
       assert.equal(path, target.replace(/^https?:\/\/[^/]*/i, ''))
       assert.equal(route.label, '/jobs/{job}/**')
     })
-  } // prettier-ignore
+  }
 
   for (const target of ['*', 'ftp://h/jobs/17', 'jobs/17', '', 'h:80', 'http:/jobs/17']) {
     test(`${JSON.stringify(target)} names nothing that could be forwarded`, () => {
@@ -161,12 +213,27 @@ describe('targets', () => {
     })
   })
 
-  for (const target of ['http://u@h/jobs/17', 'http://u:p@h/jobs/17', 'http:///jobs/17', 'http://a,b/jobs/17']) {
-    test(`a write to ${target} is ambiguous: its authority is not a host`, () => ambiguous({ target }))
-  } // prettier-ignore
+  for (const target of [
+    'http://u@h/jobs/17',
+    'http://u:p@h/jobs/17',
+    'http:///jobs/17',
+    'http://a,b/jobs/17',
+  ]) {
+    test(`a write to ${target} is ambiguous: its authority is not a host`, () =>
+      ambiguous({ target }))
+  }
 
   test('different resources have different scopes', () => {
-    const targets = ['/jobs/a', '/jobs/A', '/jobs/a+b', '/jobs/a%20b', '/jobs/a%25', '/jobs/%e2%80%8ba', '/jobs/a%2b', '/jobs/%c3%a9'] // prettier-ignore
+    const targets = [
+      '/jobs/a',
+      '/jobs/A',
+      '/jobs/a+b',
+      '/jobs/a%20b',
+      '/jobs/a%25',
+      '/jobs/%e2%80%8ba',
+      '/jobs/a%2b',
+      '/jobs/%c3%a9',
+    ]
     const scopes = targets.map((target) => scope({ target }))
     assert.equal(new Set(scopes).size, targets.length)
   })
@@ -236,18 +303,77 @@ describe('the values of a name', () => {
   const JOBS = { scope: 'job {job}' }
 
   for (const [path, config, taken, misfits, others] of [
-    ['/jobs/{job:int}', {}, { '/jobs/17': '17', '/jobs/0': '0', '/jobs/%31%37/': '17', '/jobs/9999999999999999999': '9999999999999999999' },
-      ['/jobs/017', '/jobs/00', '/jobs/17.json', '/jobs/17-title', '/jobs/17abc', '/jobs/-17', '/jobs/+17', '/jobs/1_7', '/jobs/1.0', '/jobs/%EF%BC%91%EF%BC%97', '/jobs/%2017', '/jobs/18446744073709551633', '/jobs/search'], ['/jobs', '/jobs/17/a']],
-    ['/jobs/{job:uuid}/**', {}, { [`/jobs/${UUID}/x`]: UUID, [`/jobs/${UUID.toUpperCase()}`]: UUID },
-      [`/jobs/${UUID.replaceAll('-', '')}`, `/jobs/%7B${UUID}%7D`, '/jobs/17'], ['/jobs']],
-    ['/jobs/{job}', { segments: { job: '[a-z]{2,4}|x' } }, { '/jobs/abc': 'abc', '/jobs/x': 'x' }, ['/jobs/a', '/jobs/abcde', '/jobs/ABC', '/jobs/xx1'], []],
-    ['/jobs/{job}', { segments: { job: '[a-z]+' }, caseInsensitive: true }, { '/Jobs/AbC': 'abc' }, ['/jobs/a1'], []],
-    ['/jobs/{job:int}.json', {}, { '/jobs/17.json': '17' }, ['/jobs/017.json', '/jobs/17.json.json'], ['/jobs/17', '/jobs/.json', '/jobs/17.JSON']],
+    [
+      '/jobs/{job:int}',
+      {},
+      {
+        '/jobs/17': '17',
+        '/jobs/0': '0',
+        '/jobs/%31%37/': '17',
+        '/jobs/9999999999999999999': '9999999999999999999',
+      },
+      [
+        '/jobs/017',
+        '/jobs/00',
+        '/jobs/17.json',
+        '/jobs/17-title',
+        '/jobs/17abc',
+        '/jobs/-17',
+        '/jobs/+17',
+        '/jobs/1_7',
+        '/jobs/1.0',
+        '/jobs/%EF%BC%91%EF%BC%97',
+        '/jobs/%2017',
+        '/jobs/18446744073709551633',
+        '/jobs/search',
+      ],
+      ['/jobs', '/jobs/17/a'],
+    ],
+    [
+      '/jobs/{job:uuid}/**',
+      {},
+      { [`/jobs/${UUID}/x`]: UUID, [`/jobs/${UUID.toUpperCase()}`]: UUID },
+      [`/jobs/${UUID.replaceAll('-', '')}`, `/jobs/%7B${UUID}%7D`, '/jobs/17'],
+      ['/jobs'],
+    ],
+    [
+      '/jobs/{job}',
+      { segments: { job: '[a-z]{2,4}|x' } },
+      { '/jobs/abc': 'abc', '/jobs/x': 'x' },
+      ['/jobs/a', '/jobs/abcde', '/jobs/ABC', '/jobs/xx1'],
+      [],
+    ],
+    [
+      '/jobs/{job}',
+      { segments: { job: '[a-z]+' }, caseInsensitive: true },
+      { '/Jobs/AbC': 'abc' },
+      ['/jobs/a1'],
+      [],
+    ],
+    [
+      '/jobs/{job:int}.json',
+      {},
+      { '/jobs/17.json': '17' },
+      ['/jobs/017.json', '/jobs/17.json.json'],
+      ['/jobs/17', '/jobs/.json', '/jobs/17.JSON'],
+    ],
     ['/@{job}/{x}', {}, { '/@a/b': 'a', '/%40a@/b': 'a@' }, [], ['/a/b', '/@/b', '/@a']],
     ['/A{job}Z', { caseInsensitive: true }, { '/axz': 'x', '/AaXzZ': 'axz' }, [], ['/az', '/b']],
-    ['/{job**}/state', {}, { '/a/state': 'a', '/a/b/state': 'a/b', '/a/state/state': 'a/state' }, [], ['/state', '/a', '/a/state/b']],
+    [
+      '/{job**}/state',
+      {},
+      { '/a/state': 'a', '/a/b/state': 'a/b', '/a/state/state': 'a/state' },
+      [],
+      ['/state', '/a', '/a/state/b'],
+    ],
     ['/v/{job**}/{x}/end', {}, { '/v/a/b/end': 'a', '/v/a/b/c/end': 'a/b' }, [], ['/v/a/end']],
-    ['/{job**}/up/**', {}, { '/a/up': 'a', '/a/b/up/c/d': 'a/b', '/up/up': 'up' }, ['/a/up/up', '/a/up/b/up/c'], ['/up/a', '/a/b']],
+    [
+      '/{job**}/up/**',
+      {},
+      { '/a/up': 'a', '/a/b/up/c/d': 'a/b', '/up/up': 'up' },
+      ['/a/up/up', '/a/up/b/up/c'],
+      ['/up/a', '/a/b'],
+    ],
     ['/{job**}', { segments: { job: '[a-z]+' } }, { '/a/b': 'a/b' }, ['/a/1', '/1/a'], ['/']],
   ] as [string, Partial<Route>, Record<string, string>, string[], string[]][]) {
     test(`${path} ${JSON.stringify(config)}`, () => {
@@ -260,7 +386,7 @@ describe('the values of a name', () => {
       for (const target of misfits) ambiguous({ target, routes: all })
       for (const target of others) assert.equal(scope({ target, routes: all }), 'later', target)
     })
-  } // prettier-ignore
+  }
 
   test('a value that does not fit is not tried with later routes, but an earlier one may take it', () => {
     const number = { path: '/jobs/{job:int}' }
@@ -284,20 +410,27 @@ describe('the values of a name', () => {
   test('a query parameter can be a number, too', () => {
     const query = routes({ path: '/job.php', scope: '/jobs/{query.id:int}' })
     assert.equal(scope({ target: '/job.php?id=17', routes: query }), '/jobs/17')
-    for (const id of ['017', '17abc', '%2017']) ambiguous({ target: `/job.php?id=${id}`, routes: query }) // prettier-ignore
+    for (const id of ['017', '17abc', '%2017'])
+      ambiguous({ target: `/job.php?id=${id}`, routes: query })
     unscoped({ target: '/job.php', routes: query })
   })
 
   test('a MOVE between two routes with the same scope stays in its scope', () => {
     const both = routes({ path: '/jobs/{job:int}.json' }, { path: '/jobs/{job:int}/**' })
-    const move = (to: string) => ({ method: 'MOVE', target: '/jobs/17.json', headers: [['Destination', to]] as Header[], routes: both }) // prettier-ignore
+    const move = (to: string) => ({
+      method: 'MOVE',
+      target: '/jobs/17.json',
+      headers: [['Destination', to]] as Header[],
+      routes: both,
+    })
     assert.equal(scope(move('/jobs/17/a')), '/jobs/17')
     for (const to of ['/jobs/18', '/jobs/017', '/jobs/18.json']) ambiguous(move(to))
   })
 
   test('an allowed character does not turn a name into another resource', () => {
     const allowing = routes({ path: '/jobs/{job:int}', allow: [';', '/'] })
-    for (const id of ['17;x', '17%2f', '17%2fx', '1%2f7']) ambiguous({ target: `/jobs/${id}`, routes: allowing }) // prettier-ignore
+    for (const id of ['17;x', '17%2f', '17%2fx', '1%2f7'])
+      ambiguous({ target: `/jobs/${id}`, routes: allowing })
     const npm = routes(
       { path: '/{package**}/-/**', scope: '/{package}', allow: ['/'] },
       { path: '/{package**}', scope: '/{package}', allow: ['/'] },
@@ -365,17 +498,36 @@ describe('a GET that writes', () => {
   const asked = { method: 'GET', target: '/job.php?id=17', routes: php }
 
   test('has a scope, and so has a HEAD', () => {
-    for (const method of ['GET', 'HEAD', 'POST']) assert.equal(scope({ ...asked, method }), '/jobs/17') // prettier-ignore
+    for (const method of ['GET', 'HEAD', 'POST'])
+      assert.equal(scope({ ...asked, method }), '/jobs/17')
     assert.equal(scope({ ...asked, target: '/%6aob.php/x?id=17' }), '/jobs/17')
-    for (const method of ['OPTIONS', 'TRACE']) assert.equal(resolve({ ...asked, method }).kind, 'read') // prettier-ignore
+    for (const method of ['OPTIONS', 'TRACE'])
+      assert.equal(resolve({ ...asked, method }).kind, 'read')
     unscoped({ ...asked, target: '/job.php' })
   })
 
   const LEADING = [
-    '/x/../job.php?id=17', '//job.php?id=17', '/./job.php', '/job.php;x?id=17', '/job%2ephp%00?id=17', '/a%2f..%2fjob.php',
-    '/%256aob.php?id=17', '/%25256aob.php', '/j%c1%afb.php?id=17', '/%u006aob.php', '/x\\..\\job.php', '/job.php.', '/JOB.PHP.',
-    '/%EF%BD%8Aob.php%20', '/jo%09b.php', '/a/%2e%2e/job.php', '/%2525252525256aob.php', '/j%e0%81%afb.php', '/job.php#x', '/%c0%afjob.php',
-  ] // prettier-ignore
+    '/x/../job.php?id=17',
+    '//job.php?id=17',
+    '/./job.php',
+    '/job.php;x?id=17',
+    '/job%2ephp%00?id=17',
+    '/a%2f..%2fjob.php',
+    '/%256aob.php?id=17',
+    '/%25256aob.php',
+    '/j%c1%afb.php?id=17',
+    '/%u006aob.php',
+    '/x\\..\\job.php',
+    '/job.php.',
+    '/JOB.PHP.',
+    '/%EF%BD%8Aob.php%20',
+    '/jo%09b.php',
+    '/a/%2e%2e/job.php',
+    '/%2525252525256aob.php',
+    '/j%e0%81%afb.php',
+    '/job.php#x',
+    '/%c0%afjob.php',
+  ]
   for (const target of LEADING) {
     test(`is refused if some server could read ${target} as its path`, () => {
       ambiguous({ ...asked, target })
@@ -384,7 +536,16 @@ describe('a GET that writes', () => {
   }
 
   test('does not affect other reads, however they are spelled', () => {
-    for (const target of ['/a//b', '/r%E9sum%E9.pdf', '/a/../b', '/a;b', '/a%2fb', '/a%', '/job.phq?id=1', '/a?x=/../job.php']) {
+    for (const target of [
+      '/a//b',
+      '/r%E9sum%E9.pdf',
+      '/a/../b',
+      '/a;b',
+      '/a%2fb',
+      '/a%',
+      '/job.phq?id=1',
+      '/a?x=/../job.php',
+    ]) {
       assert.deepEqual(resolve({ ...asked, target }), { kind: 'read', path: target })
     }
     const headers: Header[] = [['Fencing_Token', '1']]
@@ -392,7 +553,7 @@ describe('a GET that writes', () => {
     const below = routes({ path: '/{x}/job.php', methods: ['GET'], scope: '/{x}' })
     assert.equal(resolve({ ...asked, target: '/a%2fb/c.css', routes: below }).kind, 'read')
     ambiguous({ ...asked, target: '/a%2fjob.php', routes: below })
-  }) // prettier-ignore
+  })
 
   test('is fenced even if only one of two methods is GET, or a header names another path', () => {
     const get: Header[] = [['X-HTTP-Method-Override', 'GET']]
@@ -449,10 +610,19 @@ describe('allow', () => {
 
   test('lets nothing through that a server may read as another segment', () => {
     const all = routes({ allow: Array.from('/\\;?#%"<>[]^`{|}') })
-    for (const end of ['/..;/18', '/..%2f18', '/%2e%2e%5c18', '/x%2f..%2f..', '/%252e%252e', '/..%23', '/..%3f', '#x']) {
+    for (const end of [
+      '/..;/18',
+      '/..%2f18',
+      '/%2e%2e%5c18',
+      '/x%2f..%2f..',
+      '/%252e%252e',
+      '/..%23',
+      '/..%3f',
+      '#x',
+    ]) {
       ambiguous({ target: `/jobs/17${end}`, routes: all })
     }
-  }) // prettier-ignore
+  })
 
   test('counts only if no earlier route may be meant', () => {
     const logsFirst = routes({ path: '/jobs/{job}/logs', scope: 'logs/{job}' }, { allow: [';'] })
@@ -522,10 +692,18 @@ describe('scopes', () => {
   test('with a header require it exactly once, with one value', () => {
     assert.equal(scope({ headers: [['tenant', 'T1']], routes: byHeader }), 'T1/17')
     assert.equal(scope({ headers: [['Tenant', 'caf\xc3\xa9']], routes: byHeader }), 'café/17')
-    for (const headers of [[], [['Tenant', '']], [['Tenant', 'a'], ['tenant', 'a']], [['Tenant', 'a, b']]] as Header[][]) {
+    for (const headers of [
+      [],
+      [['Tenant', '']],
+      [
+        ['Tenant', 'a'],
+        ['tenant', 'a'],
+      ],
+      [['Tenant', 'a, b']],
+    ] as Header[][]) {
       unscoped({ headers, routes: byHeader })
     }
-  }) // prettier-ignore
+  })
 
   test('with a header refuse one that the upstream may see differently', () => {
     const tenant: Header = ['X-Tenant', 'a']
@@ -563,11 +741,16 @@ describe('scopes', () => {
   test('with a host refuse another one that an upstream may believe', () => {
     const agreeing: Header[] = [HOST, ['X-Forwarded-Host', 'H:80'], ['Forwarded', 'for=x;host="h"']]
     assert.equal(scope({ headers: agreeing, routes: byHost }), 'h/17')
-    for (const header of [['X-Forwarded-Host', 'other'], ['X-Forwarded-Host', 'h, other'], ['X_Forwarded_Host', 'other'], ['Forwarded', 'for=x;Host=other']] as Header[]) {
+    for (const header of [
+      ['X-Forwarded-Host', 'other'],
+      ['X-Forwarded-Host', 'h, other'],
+      ['X_Forwarded_Host', 'other'],
+      ['Forwarded', 'for=x;Host=other'],
+    ] as Header[]) {
       ambiguous({ headers: [HOST, header], routes: byHost })
       assert.equal(scope({ headers: [HOST, header] }), '/jobs/17', 'where the scope has no host')
     }
-  }) // prettier-ignore
+  })
 
   test('a refusal because of a missing value names its route and its path', () => {
     const { route, path } = refused({ target: '/jobs/17?x', routes: byHeader })
@@ -577,7 +760,14 @@ describe('scopes', () => {
 })
 
 describe('headers that change what a request is', () => {
-  for (const name of ['X-HTTP-Method-Override', 'X-HTTP-Method', 'X-Method-Override', 'X_HTTP_Method_Override', 'X.HTTP.Method', 'x-method_override']) {
+  for (const name of [
+    'X-HTTP-Method-Override',
+    'X-HTTP-Method',
+    'X-Method-Override',
+    'X_HTTP_Method_Override',
+    'X.HTTP.Method',
+    'x-method_override',
+  ]) {
     test(`a read whose ${name} names a write is that write`, () => {
       const methods = routes({ methods: ['PUT'] })
       for (const method of ['GET', 'HEAD', 'OPTIONS']) {
@@ -593,8 +783,20 @@ describe('headers that change what a request is', () => {
         for (const value of ['', 'PUT, GET', 'P@T', 'PUT DELETE', '\xe9']) {
           ambiguous({ method, headers: [[name, value]] })
         }
-        ambiguous({ method, headers: [[name, 'PUT'], [name, 'PUT']] })
-        ambiguous({ method, headers: [[name, 'GET'], [name.toLowerCase().replaceAll(/[-.]/g, '_'), 'PUT']] })
+        ambiguous({
+          method,
+          headers: [
+            [name, 'PUT'],
+            [name, 'PUT'],
+          ],
+        })
+        ambiguous({
+          method,
+          headers: [
+            [name, 'GET'],
+            [name.toLowerCase().replaceAll(/[-.]/g, '_'), 'PUT'],
+          ],
+        })
       }
     })
 
@@ -602,10 +804,13 @@ describe('headers that change what a request is', () => {
       assert.equal(resolve({ method: 'GET', headers: [[name, 'head']] }).kind, 'read')
       assert.equal(scope({ headers: [[name, 'GET']] }), '/jobs/17')
     })
-  } // prettier-ignore
+  }
 
   test('several overrides must agree', () => {
-    const agreeing: Header[] = [['X-HTTP-Method', 'PUT'], ['X-Method-Override', 'put']] // prettier-ignore
+    const agreeing: Header[] = [
+      ['X-HTTP-Method', 'PUT'],
+      ['X-Method-Override', 'put'],
+    ]
     assert.equal(scope({ method: 'GET', headers: agreeing }), '/jobs/17')
     for (const other of ['DELETE', 'GET']) {
       ambiguous({
@@ -619,19 +824,36 @@ describe('headers that change what a request is', () => {
   })
 
   test('a read whose query parameter _method names a write is that write, as WordPress reads it', () => {
-    for (const query of ['_method=DELETE', 'a&_method=delete', '%5Fmetho%64=DELETE', '.method=DELETE', '[method=DELETE', '_method%00x=DELETE', '_method=DELETE&x=%zz']) {
+    for (const query of [
+      '_method=DELETE',
+      'a&_method=delete',
+      '%5Fmetho%64=DELETE',
+      '.method=DELETE',
+      '[method=DELETE',
+      '_method%00x=DELETE',
+      '_method=DELETE&x=%zz',
+    ]) {
       assert.equal(scope({ method: 'GET', target: `/jobs/17?${query}` }), '/jobs/17', query)
     }
     ambiguous({ method: 'GET', target: '/jobs/17?_method=PUT&_method=GET' })
     const headers: Header[] = [['X-HTTP-Method', 'PUT']]
     ambiguous({ method: 'GET', target: '/jobs/17?_method=GET', headers })
-    for (const query of ['_method=GET', '_method=fast', 'method=PUT', '_methods=PUT', 'a=_method=PUT']) {
+    for (const query of [
+      '_method=GET',
+      '_method=fast',
+      'method=PUT',
+      '_methods=PUT',
+      'a=_method=PUT',
+    ]) {
       assert.equal(resolve({ method: 'GET', target: `/jobs/17?${query}` }).kind, 'read', query)
     }
-  }) // prettier-ignore
+  })
 
   test('three headers that CGI reads as one are all seen', () => {
-    const headers: Header[] = [['X_HTTP_Method', 'GET'], ['X.HTTP.Method', 'PUT']] // prettier-ignore
+    const headers: Header[] = [
+      ['X_HTTP_Method', 'GET'],
+      ['X.HTTP.Method', 'PUT'],
+    ]
     ambiguous({ method: 'GET', headers })
   })
 
@@ -663,7 +885,14 @@ describe('headers that change what a request is', () => {
     assert.equal(refused({ ...asked, routes: routes(observed) }).route?.config.mode, 'observe')
   })
 
-  for (const name of ['X-Original-URL', 'X-Rewrite-URL', 'x_original_url', 'X.Rewrite.URL', 'SCRIPT_NAME', 'Script-Name']) {
+  for (const name of [
+    'X-Original-URL',
+    'X-Rewrite-URL',
+    'x_original_url',
+    'X.Rewrite.URL',
+    'SCRIPT_NAME',
+    'Script-Name',
+  ]) {
     test(`a write with ${name} is ambiguous, a read passes`, () => {
       const headers: Header[] = [[name, '/jobs/18']]
       ambiguous({ headers })
@@ -671,18 +900,28 @@ describe('headers that change what a request is', () => {
       assert.equal(refused({ headers }).route, undefined)
       assert.equal(resolve({ method: 'GET', headers }).kind, 'read')
     })
-  } // prettier-ignore
+  }
 
-  for (const header of [['Connection', 'Fencing-Token'], ['Connection', 'close, fencing-token'], ['Fencing_Token', '7'], ['fencing.token', '7']] as Header[]) {
+  for (const header of [
+    ['Connection', 'Fencing-Token'],
+    ['Connection', 'close, fencing-token'],
+    ['Fencing_Token', '7'],
+    ['fencing.token', '7'],
+  ] as Header[]) {
     test(`a write with ${header.join(': ')} is ambiguous, a read passes`, () => {
       ambiguous({ headers: [['Fencing-Token', '7'], header] })
       assert.equal(refused({ headers: [header] }).route?.label, '/jobs/{job}/**')
       assert.equal(resolve({ method: 'GET', headers: [header] }).kind, 'read')
     })
-  } // prettier-ignore
+  }
 
   test('an ordinary request has no such headers', () => {
-    const headers: Header[] = [['Fencing-Token', '7'], ['Connection', 'keep-alive'], ['X_Other', 'x'], ['Host', 'h']] // prettier-ignore
+    const headers: Header[] = [
+      ['Fencing-Token', '7'],
+      ['Connection', 'keep-alive'],
+      ['X_Other', 'x'],
+      ['Host', 'h'],
+    ]
     assert.equal(scope({ headers }), '/jobs/17')
   })
 })
@@ -691,17 +930,35 @@ describe('MOVE and COPY', () => {
   const to = (value: string): Header => ['Destination', value]
 
   for (const method of ['MOVE', 'COPY']) {
-    for (const value of ['/jobs/17/b', 'http://h/jobs/17/b', '/jobs/%31%37/', 'https://other/jobs/17?x']) {
+    for (const value of [
+      '/jobs/17/b',
+      'http://h/jobs/17/b',
+      '/jobs/%31%37/',
+      'https://other/jobs/17?x',
+    ]) {
       test(`${method} to ${value} stays in its scope`, () => {
         assert.equal(scope({ method, target: '/jobs/17/a', headers: [to(value)] }), '/jobs/17')
       })
-    } // prettier-ignore
+    }
 
-    for (const value of ['/jobs/18/b', '/jobs/17/../18', '/else', '', 'jobs/17', 'ftp://h/jobs/17', '//jobs/17', 'http://u@h/jobs/17', '/jobs/17;x', '/jobs/17#x', '/jobs/17 b', '*']) {
+    for (const value of [
+      '/jobs/18/b',
+      '/jobs/17/../18',
+      '/else',
+      '',
+      'jobs/17',
+      'ftp://h/jobs/17',
+      '//jobs/17',
+      'http://u@h/jobs/17',
+      '/jobs/17;x',
+      '/jobs/17#x',
+      '/jobs/17 b',
+      '*',
+    ]) {
       test(`${method} to ${JSON.stringify(value)} is ambiguous`, () => {
         ambiguous({ method, target: '/jobs/17/a', headers: [to(value)] })
       })
-    } // prettier-ignore
+    }
 
     test(`${method} from outside into a scope is ambiguous`, () => {
       ambiguous({ method, target: '/else', headers: [to('/jobs/17')] })
@@ -789,11 +1046,33 @@ test('harmless spellings of a resource share one scope', () => {
 })
 
 const piece = fc.oneof(
-  { weight: 6, arbitrary: fc.constantFrom('/', '/', 'jobs', '17', '.', '..', '%2e', '%6aobs', '%31') },
-  { weight: 3, arbitrary: fc.constantFrom(';', '%3b', '\\', '%5c', '%2f', '%25', '2f', '?', '#', '|', '%3F', '%23') },
-  { weight: 2, arbitrary: fc.constantFrom('%c3%a9', '%00', '%20', '\xe9', '%ef%bc%8f', '%c0%ae', '%') },
+  {
+    weight: 6,
+    arbitrary: fc.constantFrom('/', '/', 'jobs', '17', '.', '..', '%2e', '%6aobs', '%31'),
+  },
+  {
+    weight: 3,
+    arbitrary: fc.constantFrom(
+      ';',
+      '%3b',
+      '\\',
+      '%5c',
+      '%2f',
+      '%25',
+      '2f',
+      '?',
+      '#',
+      '|',
+      '%3F',
+      '%23',
+    ),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.constantFrom('%c3%a9', '%00', '%20', '\xe9', '%ef%bc%8f', '%c0%ae', '%'),
+  },
   { weight: 1, arbitrary: fc.string({ unit: 'binary' }) },
-) // prettier-ignore
+)
 const anyTarget = fc.array(piece, { maxLength: 10 }).map((pieces) => pieces.join(''))
 const jobTarget = anyTarget.map((text) => `/jobs/1${text}`)
 
@@ -831,26 +1110,60 @@ test('a character that one route allows never leads past a route that does not a
     // U+E000 marks a / that was not encoded.
     const wire = decodeURIComponent(path.replace(/\?.*/s, '').replaceAll('/', '\ue000'))
     const steps: ((text: string) => string)[] = [
-      (text) => text.replace(/%([0-9a-f]{2})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
+      (text) =>
+        text.replace(/%([0-9a-f]{2})/gi, (_, hex: string) =>
+          String.fromCharCode(parseInt(hex, 16)),
+        ),
       (text) => text.replaceAll('\\', '/'),
       (text) => text.replace(/[?#].*/s, ''),
       (text) => text.replace(/;[^/\ue000]*/g, ''),
       (text) => text.replaceAll('/', '\ue000'),
-    ] // prettier-ignore
+    ]
     let texts = [wire]
     for (const step of steps) texts = [...new Set(texts.flatMap((text) => [text, step(text)]))]
     return texts.map((text) => text.split('\ue000').filter((segment) => segment !== ''))
   }
   const matches = ({ path }: Route, segments: string[]) => {
     const wanted = path.replace('/**', '').split('/').slice(1)
-    const enough = path.endsWith('**') ? segments.length >= wanted.length : segments.length === wanted.length
+    const enough = path.endsWith('**')
+      ? segments.length >= wanted.length
+      : segments.length === wanted.length
     return enough && wanted.every((text, i) => text.startsWith('{') || text === segments[i])
-  } // prettier-ignore
+  }
 
   const allow = fc.subarray<Route['allow'][number]>([';', '/', '\\', '?', '#', '%'])
-  const path = fc.constantFrom('/a', '/a/**', '/a/{x}', '/a/{x}/b', '/a/{x}/b/**', '/a/b/{x}/**', '/{x}/b', '/{x}/**', '/a/a/**', '/b/{x}') // prettier-ignore
+  const path = fc.constantFrom(
+    '/a',
+    '/a/**',
+    '/a/{x}',
+    '/a/{x}/b',
+    '/a/{x}/b/**',
+    '/a/b/{x}/**',
+    '/{x}/b',
+    '/{x}/**',
+    '/a/a/**',
+    '/b/{x}',
+  )
   const config = fc.record({ path, allow }).map((some): Route => ({ ...JOBS, ...some, scope: 's' }))
-  const segment = fc.array(fc.constantFrom('a', 'b', 'a', 'b', ';', '%2f', '\\', '%3f', '%23', '%25', '61', '%2562', '%252f', '%'), { minLength: 1, maxLength: 4 }) // prettier-ignore
+  const segment = fc.array(
+    fc.constantFrom(
+      'a',
+      'b',
+      'a',
+      'b',
+      ';',
+      '%2f',
+      '\\',
+      '%3f',
+      '%23',
+      '%25',
+      '61',
+      '%2562',
+      '%252f',
+      '%',
+    ),
+    { minLength: 1, maxLength: 4 },
+  )
   const target = fc
     .array(segment, { minLength: 1, maxLength: 4 })
     .map((segments) => `/${segments.map((pieces) => pieces.join('')).join('/')}`)
@@ -860,7 +1173,9 @@ test('a character that one route allows never leads past a route that does not a
     fc.property(fc.array(config, { minLength: 1, maxLength: 4 }), target, (configs, target) => {
       const resolution = resolve({ target, routes: routes(...configs) })
       if (resolution.kind !== 'write') return
-      const used = Array.from(decodeURIComponent(target.replaceAll('/', 'x'))).filter((c) => ';/\\?#'.includes(c)) // prettier-ignore
+      const used = Array.from(decodeURIComponent(target.replaceAll('/', 'x'))).filter((c) =>
+        ';/\\?#'.includes(c),
+      )
       if (used.length > 0) accepted++
       for (const segments of readings(target)) {
         const first = configs.find((config) => matches(config, segments))

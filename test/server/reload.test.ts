@@ -296,7 +296,10 @@ describe('SIGHUP', { concurrency: 2 }, () => {
     const file = path.join(folder, 'config.json')
     const store = { path: path.join(folder, 'fence.db') }
     const anywhere = { listen: '127.0.0.1:0', admin: '127.0.0.1:0' }
-    await writeFile(file, JSON.stringify({ ...anywhere, upstream: { url: upstream.url }, store, routes: ROUTES })) // prettier-ignore
+    await writeFile(
+      file,
+      JSON.stringify({ ...anywhere, upstream: { url: upstream.url }, store, routes: ROUTES }),
+    )
     const child = spawn(process.execPath, [CLI, 'serve', '--config', file], {
       stdio: ['ignore', 'pipe', 'inherit'],
     })
@@ -341,13 +344,18 @@ test('200 reloads leave nothing behind, although a request from before them goes
   const collect = runInNewContext('gc') as () => void
   const upstream = await liveUpstream(t)
   const forwarders: WeakRef<object>[] = []
-  const proxy = await startProxy(t, upstream.url, {}, {
-    forwarder(settings) {
-      const forwarder = createForwarder(settings)
-      forwarders.push(new WeakRef(forwarder))
-      return forwarder
+  const proxy = await startProxy(
+    t,
+    upstream.url,
+    {},
+    {
+      forwarder(settings) {
+        const forwarder = createForwarder(settings)
+        forwarders.push(new WeakRef(forwarder))
+        return forwarder
+      },
     },
-  }) // prettier-ignore
+  )
   const stream = http.get({ port: proxy.port, path: '/events' })
   stream.on('error', () => undefined)
   await once(stream, 'response')

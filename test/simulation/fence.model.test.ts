@@ -108,7 +108,12 @@ test('a token that was given back can be used, even if another write found it sp
 
 test('a token that is spent anew while it is given back stays spent', async () => {
   const world = new World()
-  const arrive = (scope: string, token: bigint, once = false): Step => ({ do: 'arrive', scope, token, once }) // prettier-ignore
+  const arrive = (scope: string, token: bigint, once = false): Step => ({
+    do: 'arrive',
+    scope,
+    token,
+    once,
+  })
   const pass: Step = { do: 'pass', ms: 0 }
   await play(world, [arrive('/a', 1n), pass, arrive('/a', 2n, true), pass])
   // The commit for /b is under way, so that the next one has both what is given back and the raise.

@@ -68,7 +68,10 @@ const anyStep = fc.record({
     { weight: 9, arbitrary: fc.constant<{ who: number; isRight: boolean }[]>([]) },
     { weight: 1, arbitrary: fc.array(anySession, { maxLength: 2 }) },
   ),
-  leads: fc.option(fc.record({ over: fc.option(anySession, { nil: undefined }) }), { nil: undefined, freq: 2 }), // prettier-ignore
+  leads: fc.option(fc.record({ over: fc.option(anySession, { nil: undefined }) }), {
+    nil: undefined,
+    freq: 2,
+  }),
   leaves: few(anyName),
   raises: fc.uniqueArray(
     fc.record({
@@ -164,7 +167,8 @@ class Comparison {
 
   async #commitOf(step: Step, session: Replica): Promise<Commit> {
     const marks = new Map<string, Token>()
-    for (const { scope, mark } of await this.#model.list(this.#prefix, undefined, 100)) marks.set(scope, mark) // prettier-ignore
+    for (const { scope, mark } of await this.#model.list(this.#prefix, undefined, 100))
+      marks.set(scope, mark)
     const near = (scope: string, distance: number) => {
       const token = (marks.get(scope) ?? this.#base) + BigInt(distance)
       return (token < 0n ? 0n : token > LAST ? LAST : token) as Token
@@ -190,11 +194,21 @@ class Comparison {
           ...rest,
           scope,
           to: isLease ? terms(to) : token,
-          oldest: oldest === undefined ? undefined : (token > BigInt(oldest) ? token - BigInt(oldest) : 0n) as Token, // prettier-ignore
+          oldest:
+            oldest === undefined
+              ? undefined
+              : ((token > BigInt(oldest) ? token - BigInt(oldest) : 0n) as Token),
           rises: isLease || rest.rises,
         }
       }),
-      keeps: named(step.keeps).map(({ scope, back, id, sealed }) => ({ ...terms(id), scope, token: near(scope, -back), grantedAt: 1, renewedAt: 2, sealed })), // prettier-ignore
+      keeps: named(step.keeps).map(({ scope, back, id, sealed }) => ({
+        ...terms(id),
+        scope,
+        token: near(scope, -back),
+        grantedAt: 1,
+        renewedAt: 2,
+        sealed,
+      })),
       forgets: named(step.forgets).map(({ scope, back }) => ({ scope, token: near(scope, -back) })),
       returns: named(step.returns),
       ...(leads && { leads: { over: leads.over && sessionOf(leads.over)[0] } }),
@@ -233,5 +247,9 @@ async function responseOf(store: Store, commit: Commit): Promise<HttpResponse> {
 }
 
 function show(commit: Commit): string {
-  return JSON.stringify(commit, (_, value: unknown) => typeof value === 'bigint' ? `${value}` : value, 1) // prettier-ignore
+  return JSON.stringify(
+    commit,
+    (_, value: unknown) => (typeof value === 'bigint' ? `${value}` : value),
+    1,
+  )
 }

@@ -166,13 +166,19 @@ export function storeContract(
     test('one commit takes as many raises as the store says, and responds in their order', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `${scope}/${(i * 7919) % 10007}`) // prettier-ignore
+      const scopes = Array.from(
+        { length: a.store.maxRaises },
+        (_, i) => `${scope}/${(i * 7919) % 10007}`,
+      )
       const raises = (rise: number) =>
         scopes.map((name, i) => raise(name, joinToken(0n, BigInt(i + rise))))
       const first = await a.commit({ raises: raises(0) })
-      assert.deepEqual(first.raised, scopes.map((_, i) => raised(`${i}`, undefined))) // prettier-ignore
+      assert.deepEqual(
+        first.raised,
+        scopes.map((_, i) => raised(`${i}`, undefined)),
+      )
       const second = await a.commit({ raises: raises(1).reverse() })
-      assert.deepEqual(second.raised, scopes.map((_, i) => raised(`${i + 1}`, `${i}`)).reverse()) // prettier-ignore
+      assert.deepEqual(second.raised, scopes.map((_, i) => raised(`${i + 1}`, `${i}`)).reverse())
       await a.commit({ leaves: scopes })
       assert.equal((await a.store.list(`${scope}/`, undefined, 1000)).length, scopes.length)
     })
@@ -242,7 +248,10 @@ export function storeContract(
       assert.deepEqual(row, { ...terms('one'), scope, token: token('1'), ...times, sealed: true })
       assert.ok(grantedAt >= before - 1 && grantedAt <= Date.now() + 1, 'granted just now')
       assert.equal(renewedAt, grantedAt)
-      assert.deepEqual(await leasesOf(a, scope), [['one', '1'], ['two', '1']]) // prettier-ignore
+      assert.deepEqual(await leasesOf(a, scope), [
+        ['one', '1'],
+        ['two', '1'],
+      ])
       await a.raise(scope, token('1'))
       await a.raise(`${scope}/2`, token('2'))
       assert.deepEqual(await leasesOf(a, scope), [['one', '1']])
@@ -256,7 +265,10 @@ export function storeContract(
       for (const name of [scope, `${scope}/2`]) {
         const lease = await a.store.lease(name)
         assert.equal(lease?.scope, name)
-        assert.deepEqual([lease], rows.filter((row) => row.scope === name)) // prettier-ignore
+        assert.deepEqual(
+          [lease],
+          rows.filter((row) => row.scope === name),
+        )
       }
       await a.raise(scope, token('2'))
       await a.commit({ forgets: [{ scope: `${scope}/2`, token: token('1') }] })
@@ -273,7 +285,10 @@ export function storeContract(
       assert.ok(lease !== undefined)
       await a.commit({ keeps: [{ ...lease, sealed: false }] })
       assert.equal(await isSealed(), false)
-      assert.deepEqual((await allLeases(a.store)).find((row) => row.scope === scope), { ...lease, sealed: false }) // prettier-ignore
+      assert.deepEqual(
+        (await allLeases(a.store)).find((row) => row.scope === scope),
+        { ...lease, sealed: false },
+      )
       await a.raise(scope, terms('one'))
       assert.equal(await isSealed(), true, 'issued again')
     })
@@ -325,8 +340,14 @@ export function storeContract(
 
     test('a lease is written as it is, if its token is the mark', async (t) => {
       const { scope, a } = await lead(t)
-      const lease = (text: string, renewedAt: number): LeaseRow =>
-        ({ ...terms('one'), scope, token: token(text), grantedAt: 1_000, renewedAt, sealed: true }) // prettier-ignore
+      const lease = (text: string, renewedAt: number): LeaseRow => ({
+        ...terms('one'),
+        scope,
+        token: token(text),
+        grantedAt: 1_000,
+        renewedAt,
+        sealed: true,
+      })
       await a.commit({ keeps: [lease('1', 2_000)] })
       assert.equal(await a.store.read(scope), undefined, 'it makes no mark')
       await a.commit({ raises: [raise(scope, token('5'))], keeps: [lease('5', 2_000)] })
@@ -362,9 +383,15 @@ export function storeContract(
       const { scope, join } = await begin(t)
       const a = await join()
       const spend = async (spentBy: string, returns: Commit['returns'] = []) =>
-        (await a.commit({ raises: [raise(scope, token('1'), { spentBy })], returns })).raised[0]?.spent // prettier-ignore
+        (await a.commit({ raises: [raise(scope, token('1'), { spentBy })], returns })).raised[0]
+          ?.spent
       assert.equal(await spend('x'), false)
-      await a.commit({ returns: [{ scope, by: 'y' }, { scope: `${scope}/2`, by: 'x' }] }) // prettier-ignore
+      await a.commit({
+        returns: [
+          { scope, by: 'y' },
+          { scope: `${scope}/2`, by: 'x' },
+        ],
+      })
       assert.equal(await spend('y'), true)
       assert.equal(await spend('y', [{ scope, by: 'x' }]), false, 'and spent again at once')
       assert.equal(await spend('x'), true)
@@ -372,7 +399,13 @@ export function storeContract(
 
     test('marks and leases keep any text as it is', async (t) => {
       const { scope, a } = await lead(t)
-      const text = fc.string({ unit: fc.oneof(fc.constantFrom(...ODD_CHARACTERS), fc.string({ unit: 'grapheme', minLength: 1, maxLength: 1 })), maxLength: 20 }) // prettier-ignore
+      const text = fc.string({
+        unit: fc.oneof(
+          fc.constantFrom(...ODD_CHARACTERS),
+          fc.string({ unit: 'grapheme', minLength: 1, maxLength: 1 }),
+        ),
+        maxLength: 20,
+      })
       let run = 0
       await fc.assert(
         fc.asyncProperty(text, text, text, fc.nat(), async (name, id, holder, ttlMs) => {
@@ -402,9 +435,17 @@ export function storeContract(
       const long = `${scope}/${'\u{1f512}%/'.repeat(250)}`
       const half = { id: 'id', holder: 'half \ud83d', ttlMs: 1 }
       const { raised: responses } = await a.commit({
-        raises: [raise(long, token('1')), raise(`${long}x`, token('2')), raise(`${scope}\ud83d`, half)], // prettier-ignore
+        raises: [
+          raise(long, token('1')),
+          raise(`${long}x`, token('2')),
+          raise(`${scope}\ud83d`, half),
+        ],
       })
-      assert.deepEqual(responses, [raised('1', undefined), raised('2', undefined), raised('1', undefined)]) // prettier-ignore
+      assert.deepEqual(responses, [
+        raised('1', undefined),
+        raised('2', undefined),
+        raised('1', undefined),
+      ])
       assert.deepEqual((await a.store.list(long, undefined, 9)).map(markOf), ['1', '2'])
     })
 
@@ -457,7 +498,9 @@ export function storeContract(
       const a = await join()
       const before = await a.store.count()
       await a.commit({ raises: ['a', 'b', 'c'].map((end) => raise(scope + end, token('1'))) })
-      await a.commit({ raises: [raise(`${scope}a`, token('2')), raise(`${scope}d`, token('1'), { rises: false })] }) // prettier-ignore
+      await a.commit({
+        raises: [raise(`${scope}a`, token('2')), raise(`${scope}d`, token('1'), { rises: false })],
+      })
       const after = await a.store.count()
       if (estimates) assert.ok(Number.isInteger(after) && after >= 0, `${after}`)
       else assert.equal(after - before, 3)
@@ -622,7 +665,10 @@ export function storeContract(
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       const wanted = async (session: Replica, changes: Partial<Commit> = {}) =>
-        (await session.commit(changes)).wanted.map(({ scope: name, mark }) => [name, formatToken(mark)]) // prettier-ignore
+        (await session.commit(changes)).wanted.map(({ scope: name, mark }) => [
+          name,
+          formatToken(mark),
+        ])
       await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
       await b.raise(scope, token('5'))
       assert.deepEqual(await wanted(a), [], 'the same token')
@@ -633,7 +679,10 @@ export function storeContract(
       await b.raise(scope, token('8'))
       assert.deepEqual(await wanted(a), [[scope, '8']], 'the newest mark')
 
-      assert.deepEqual(await wanted(a, { raises: [raise(scope, token('8'), { oldest: token('5') })] }), [[scope, '8']]) // prettier-ignore
+      assert.deepEqual(
+        await wanted(a, { raises: [raise(scope, token('8'), { oldest: token('5') })] }),
+        [[scope, '8']],
+      )
       assert.deepEqual(await wanted(a, { raises: [raise(scope, token('8'))] }), [])
       assert.deepEqual(await b.raise(scope, token('8')), raised('8', '8'))
       await b.raise(scope, token('9'))
@@ -646,7 +695,8 @@ export function storeContract(
     test('a session leaves a scope before it raises there in the same commit', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
-      const both = (text: string) => a.commit({ leaves: [scope], raises: [raise(scope, token(text))] }) // prettier-ignore
+      const both = (text: string) =>
+        a.commit({ leaves: [scope], raises: [raise(scope, token(text))] })
       await a.raise(scope, token('5'))
       await both('6')
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '6', { older: true }), 'there')
@@ -843,7 +893,26 @@ const ASCENDING = [
 ]
 
 /** Characters with a special meaning in SQL's LIKE and GLOB, in JSON, in UTF-16 or in C. */
-const ODD_CHARACTERS = ['a', 'b', '/', '%', '_', '*', '[', "'", '"', '\\', '\0', '\x7f', 'é', '\ud7ff', '\ue000', '\uffff', '\u{10000}', '\u{10ffff}'] // prettier-ignore
+const ODD_CHARACTERS = [
+  'a',
+  'b',
+  '/',
+  '%',
+  '_',
+  '*',
+  '[',
+  "'",
+  '"',
+  '\\',
+  '\0',
+  '\x7f',
+  'é',
+  '\ud7ff',
+  '\ue000',
+  '\uffff',
+  '\u{10000}',
+  '\u{10ffff}',
+]
 
 /** The result of a raise. */
 function raised(

@@ -82,7 +82,12 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     await leader.commit({ leaves: raises.map(({ scope }) => scope) })
 
     assert.equal((await pruneAll(store, { unusedForMs: 3_600_000 })).kept.recent, 5)
-    const expected = { scanned: 8, pruned: 2, kept: { external: 4, recent: 0, inUse: 2 }, issueFloor: '3' } // prettier-ignore
+    const expected = {
+      scanned: 8,
+      pruned: 2,
+      kept: { external: 4, recent: 0, inUse: 2 },
+      issueFloor: '3',
+    }
     assert.deepEqual(await pruneAll(store, { prefix: '/a/', dryRun: true }), expected)
     assert.equal((await store.maintenance.status()).issueFloor, undefined)
     assert.deepEqual(await pruneAll(store, { prefix: '/a/' }), expected)
@@ -170,7 +175,12 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     }
     await resetTo(store, '/external', '1')
     const next = await join(store)
-    assert.deepEqual(await next.raise('/external', token('1'), { spentBy: 'owner' }), { mark: 1n, from: 1n, older: false, spent: false }) // prettier-ignore
+    assert.deepEqual(await next.raise('/external', token('1'), { spentBy: 'owner' }), {
+      mark: 1n,
+      from: 1n,
+      older: false,
+      spent: false,
+    })
     assert.equal((await next.raise('/once-leased', terms('next'))).mark, 4n)
   })
 
@@ -224,7 +234,14 @@ export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore)
       commit: (commit) => other.commit().then(() => store.commit(commit)),
     })
     await assert.rejects(resetTo(running, '/a', '1'), /a proxy is running/)
-    const lowering = { session: 'me', scope: '/a', mark: token('99'), to: token('1'), by: '{}', lastGrant: undefined } // prettier-ignore
+    const lowering = {
+      session: 'me',
+      scope: '/a',
+      mark: token('99'),
+      to: token('1'),
+      by: '{}',
+      lastGrant: undefined,
+    }
     assert.equal(await store.maintenance.lower(lowering), false)
     const began = performance.now()
     assert.equal(await resetTo(store, '/a', '1'), 99n)

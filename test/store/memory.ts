@@ -108,7 +108,13 @@ export class MemoryStore implements SharedStore {
       const found = this.#scopes.get(scope)
       if (found?.lease?.token === token) found.lease = undefined
     }
-    return { raised, blockers, wanted: this.#wanted(session), sessions: this.#others(session), leader: this.#leader } // prettier-ignore
+    return {
+      raised,
+      blockers,
+      wanted: this.#wanted(session),
+      sessions: this.#others(session),
+      leader: this.#leader,
+    }
   }
 
   listen(notify: (notice?: Notice) => void): void {
@@ -193,7 +199,13 @@ export class MemoryStore implements SharedStore {
     this.#floors = { ...this.#floors, floor: highest(this.#floors.floor, first) }
     for (const scope of this.#scopes.values()) {
       scope.lease = undefined
-      if (scope.mark < first) Object.assign(scope, { mark: first, raisedAt: Date.now(), raisedBy: undefined, spentBy: undefined }) // prettier-ignore
+      if (scope.mark < first)
+        Object.assign(scope, {
+          mark: first,
+          raisedAt: Date.now(),
+          raisedBy: undefined,
+          spentBy: undefined,
+        })
     }
     return true
   }
@@ -255,7 +267,14 @@ export class MemoryStore implements SharedStore {
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
       return unchanged(scope === undefined ? impliedMark(token, this.#floors) : from)
     }
-    const present: Scope = scope ?? { mark: token, raisedAt: Date.now(), raisedBy: undefined, spentBy: undefined, lease: undefined, presences: new Map() } // prettier-ignore
+    const present: Scope = scope ?? {
+      mark: token,
+      raisedAt: Date.now(),
+      raisedBy: undefined,
+      spentBy: undefined,
+      lease: undefined,
+      presences: new Map(),
+    }
     this.#scopes.set(name, present)
     if (from !== token) {
       Object.assign(present, { mark: token, raisedAt: Date.now(), raisedBy, spentBy: undefined })
@@ -311,7 +330,14 @@ export class MemoryStore implements SharedStore {
   #lower({ session, scope, mark, to, by, lastGrant }: Lowering): boolean {
     const found = this.#scopes.get(scope)
     if (found?.mark !== mark || this.#others(session).length > 0) return false
-    Object.assign(found, { mark: to, raisedAt: Date.now(), raisedBy: by, spentBy: undefined, lease: undefined, lastGrant }) // prettier-ignore
+    Object.assign(found, {
+      mark: to,
+      raisedAt: Date.now(),
+      raisedBy: by,
+      spentBy: undefined,
+      lease: undefined,
+      lastGrant,
+    })
     return true
   }
 

@@ -38,7 +38,13 @@ describe('a migration between stores', () => {
     await fill(from, { '/a': '5', '/b': '5' })
     await fill(to, { '/a': '6', '/b': '4' })
     const there = await leasesIn(to)
-    assert.deepEqual(await migrate(from, to, 0, ignore), { marks: 3, ahead: 1, leases: 0, isTaken: false, voided: 0 }) // prettier-ignore
+    assert.deepEqual(await migrate(from, to, 0, ignore), {
+      marks: 3,
+      ahead: 1,
+      leases: 0,
+      isTaken: false,
+      voided: 0,
+    })
     assert.deepEqual(await marksIn(to), { '/a': '6', '/b': '5', '/leased': '1' })
     assert.deepEqual(await leasesIn(to), there)
   })
@@ -97,7 +103,13 @@ describe('a migration between stores', () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     await (await join(to, 'replica')).commit({ leads: { over: undefined } })
-    assert.deepEqual(await migrate(from, to, 0, ignore), { marks: 2, ahead: 0, leases: 1, isTaken: true, voided: 0 }) // prettier-ignore
+    assert.deepEqual(await migrate(from, to, 0, ignore), {
+      marks: 2,
+      ahead: 0,
+      leases: 1,
+      isTaken: true,
+      voided: 0,
+    })
     assert.deepEqual(await leasesIn(to), [])
   })
 

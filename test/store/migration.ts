@@ -17,7 +17,13 @@ export const token = (text: string) => parseToken(text) as Token
 export async function join(store: Store, session: string, opens = 'a test') {
   let number = 0n
   const commit = async (changes: Partial<Commit>) => {
-    const response = await store.commit({ ...EMPTY, ...changes, session, number: ++number, acknowledged: number - 1n }) // prettier-ignore
+    const response = await store.commit({
+      ...EMPTY,
+      ...changes,
+      session,
+      number: ++number,
+      acknowledged: number - 1n,
+    })
     assert.equal(response.refused, undefined)
     return response
   }
@@ -25,7 +31,9 @@ export async function join(store: Store, session: string, opens = 'a test') {
   return {
     commit,
     raise: (scope: string, to: Token) =>
-      commit({ raises: [{ scope, to, oldest: undefined, rises: true, spentBy: undefined, by: 'somebody' }] }), // prettier-ignore
+      commit({
+        raises: [{ scope, to, oldest: undefined, rises: true, spentBy: undefined, by: 'somebody' }],
+      }),
     end: () => commit({ evicts: [{ session, number: number + 1n }] }),
   }
 }
@@ -60,7 +68,11 @@ interface Outcome {
 /** Runs `fencing-proxy store …` with a configuration that has this store. */
 export async function run(t: TestContext, store: object, ...args: string[]): Promise<Outcome> {
   const config = path.join(await temporaryFolder(t), 'new.json')
-  const settings = { upstream: { url: 'http://h' }, routes: [{ path: '/a' }], fence: { settle: '1s' } } // prettier-ignore
+  const settings = {
+    upstream: { url: 'http://h' },
+    routes: [{ path: '/a' }],
+    fence: { settle: '1s' },
+  }
   writeFileSync(config, JSON.stringify({ ...settings, store }))
   return new Promise((resolve) => {
     const command = [CLI, 'store', ...args, '--config', config]

@@ -122,7 +122,10 @@ class Race {
       if (older) continue
       const missed = this.presences.find(
         (each) =>
-          each.scope === scope && each.racer !== racer && each.oldest < mark && each.endSentAt > respondedAt, // prettier-ignore
+          each.scope === scope &&
+          each.racer !== racer &&
+          each.oldest < mark &&
+          each.endSentAt > respondedAt,
       )
       assert.equal(missed?.oldest, undefined, `nobody older than ${mark} was seen in ${scope}`)
     }
@@ -258,15 +261,27 @@ class Racer {
   #checkWanted({ wanted }: Committed, sentAt: number): void {
     for (const { racer, scope, mark, older, respondedAt } of this.#race.joined) {
       const oldest = this.#present.get(scope)?.oldest
-      if (racer === this || !older || respondedAt > sentAt || oldest === undefined || oldest >= mark) continue // prettier-ignore
+      if (
+        racer === this ||
+        !older ||
+        respondedAt > sentAt ||
+        oldest === undefined ||
+        oldest >= mark
+      )
+        continue
       const told = wanted.find((each) => each.scope === scope)?.mark
-      assert.ok(told !== undefined && told >= mark, `${mark} waits for ${oldest}, which was told of ${told}`) // prettier-ignore
+      assert.ok(
+        told !== undefined && told >= mark,
+        `${mark} waits for ${oldest}, which was told of ${told}`,
+      )
     }
   }
 
   async #wasEvicted(): Promise<void> {
     const { session, acknowledged } = this.#session
-    const evictions = this.#race.evictions.filter((each) => each.session === session && each.number >= acknowledged) // prettier-ignore
+    const evictions = this.#race.evictions.filter(
+      (each) => each.session === session && each.number >= acknowledged,
+    )
     assert.ok(evictions.length > 0, 'only its last number evicts a session')
     const sentAt = Math.min(...evictions.map((each) => each.sentAt))
     for (const scope of [...this.#present.keys()]) this.#end(scope, sentAt)

@@ -25,7 +25,6 @@ export async function startWire(t: Lifetime, serverPort: number): Promise<Wire> 
       [client, upstream],
       [upstream, client],
     ] as const) {
-      // prettier-ignore
       sockets.add(from)
       from.on('data', (chunk) => pass(() => void to.write(chunk)))
       from.on('error', () => undefined)

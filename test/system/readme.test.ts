@@ -20,7 +20,11 @@ async function start(t: TestContext, command: string): Promise<number> {
   const apiPort = String(await freePort())
   const api = spawn('bash', ['-c', `exec ${API.replace('9000', apiPort)}`], { stdio: 'inherit' })
   t.after(() => api.kill())
-  const responses = () => fetch(`http://127.0.0.1:${apiPort}`).then(({ ok }) => ok, () => false) // prettier-ignore
+  const responses = () =>
+    fetch(`http://127.0.0.1:${apiPort}`).then(
+      ({ ok }) => ok,
+      () => false,
+    )
   await until(responses, 'the API responds')
   const folder = await temporaryFolder(t)
   const child = spawn('bash', ['-c', `exec ${command.replace('9000', apiPort)}`], {

@@ -1,7 +1,17 @@
 import { parseToken } from '../../base/token.ts'
 import { clientErrorsIn, type ClientError } from './client-errors.ts'
 import { isOutlier } from './high-mark.ts'
-import { lastAskOf, lateWriter, isUnowned, settleMsOf, urgencyOf, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import {
+  lastAskOf,
+  lateWriter,
+  isUnowned,
+  settleMsOf,
+  urgencyOf,
+  type Blocker,
+  type Late,
+  type Situation,
+  type Waiting,
+} from './situation.ts'
 import { HOUR, MINUTE, andOthers, command, duration, readable, timeLeft } from './words.ts'
 
 export interface Advice {
@@ -39,12 +49,17 @@ export function adviceOn(situation: Situation): Advice[] {
   const latest = late.at(-1)
   if (latest !== undefined) return onLateWrites(situation, latest)
   const [error] = clientErrorsIn(situation)
-  if (error !== undefined) return [onError(error)] // prettier-ignore
+  if (error !== undefined) return [onError(error)]
   if (urgencyOf(situation) === 'slow') {
     return [{ what: 'Nothing, if the API needs this long.', why: 'If it hangs, restart it.' }]
   }
   if (isUnowned(situation, view.mark)) {
-    return [{ what: 'Nothing.', why: `The next owner needs the token ${readable(view.mark)} or a higher one.` }] // prettier-ignore
+    return [
+      {
+        what: 'Nothing.',
+        why: `The next owner needs the token ${readable(view.mark)} or a higher one.`,
+      },
+    ]
   }
   const wasReset = view.history.some(
     ({ event, at }) => event === 'reset_by_hand' && situation.now - Date.parse(at) < HOUR,
@@ -88,7 +103,12 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
       const release = command('release', view.scope, blocker.lease.token)
       if (urgencyOf(situation) === 'soon') {
         const left = duration(blocker.unblockedBy - now)
-        return [{ what: 'Nothing.', why: `If ${holder} stays silent, its lease expires in ${left}, and ${first.who} ${gets}.` }] // prettier-ignore
+        return [
+          {
+            what: 'Nothing.',
+            why: `If ${holder} stays silent, its lease expires in ${left}, and ${first.who} ${gets}.`,
+          },
+        ]
       }
       if (!blocker.isSilent) {
         return [
@@ -152,7 +172,12 @@ function onLateWrites(
   const first = lateWriter(situation, owner.token, senders[0])
   const name = andOthers(first, senders.length)
   if (passed) {
-    return [{ what: 'Set the route to mode: enforce.', why: `Until then, ${name} can overwrite what newer owners have written.` }] // prettier-ignore
+    return [
+      {
+        what: 'Set the route to mode: enforce.',
+        why: `Until then, ${name} can overwrite what newer owners have written.`,
+      },
+    ]
   }
   const hasLeases = view.raisedBy?.holder !== undefined
   if (!hasLeases && isOutlier(parseToken(view.mark), parseToken(owner.token))) {
@@ -217,9 +242,15 @@ function onError({ who, result }: ClientError): Advice {
   const again = 'Nothing was sent, and clients can try again.'
   switch (result) {
     case 'missing':
-      return { what: `Make ${who} send its token.`, why: 'Each write needs the number that came with the lease.' } // prettier-ignore
+      return {
+        what: `Make ${who} send its token.`,
+        why: 'Each write needs the number that came with the lease.',
+      }
     case 'malformed':
-      return { what: `Make ${who} send its token unchanged.`, why: 'It is one decimal number, in one header.' } // prettier-ignore
+      return {
+        what: `Make ${who} send its token unchanged.`,
+        why: 'It is one decimal number, in one header.',
+      }
     case 'above_max':
       return {
         what: `Make ${who} send the token of its lock.`,
@@ -237,11 +268,17 @@ function onError({ who, result }: ClientError): Advice {
         command: 'fencing-proxy history --since 1h',
       }
     case 'unissued':
-      return { what: `Make ${who} send the whole token of its lease.`, why: 'The token includes the seal after the ~, and is valid for one scope only.' } // prettier-ignore
+      return {
+        what: `Make ${who} send the whole token of its lease.`,
+        why: 'The token includes the seal after the ~, and is valid for one scope only.',
+      }
     case 'repeated':
-      return { what: `Make ${who} use a new token for each write.`, why: 'This route accepts each token once.' } // prettier-ignore
+      return {
+        what: `Make ${who} use a new token for each write.`,
+        why: 'This route accepts each token once.',
+      }
     case 'unavailable':
-      return { what: 'Check the proxy log.', why: `If the store fails, it says why. ${again}` } // prettier-ignore
+      return { what: 'Check the proxy log.', why: `If the store fails, it says why. ${again}` }
     case 'unreachable':
       return { what: 'Start the API, if it is down.', why: again }
     case 'busy':

@@ -2,7 +2,17 @@ import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { describeClientError } from './client-errors.ts'
 import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
 import { LONG, OBSERVED, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
-import { HOUR, MINUTE, zonedTime, duration, readable, strong, thousands, type Tone, type RichText } from './words.ts' // prettier-ignore
+import {
+  HOUR,
+  MINUTE,
+  zonedTime,
+  duration,
+  readable,
+  strong,
+  thousands,
+  type Tone,
+  type RichText,
+} from './words.ts'
 
 export interface DiagnosisEvent {
   readonly at: number
@@ -136,7 +146,9 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
     count === 1 ? '' : `, ${thousands(count)} times since ${zonedTime(at, situation.now)}`
   switch (event) {
     case 'write':
-      return isLastSign(situation, entry) ? { ...last, words: [who, ' writes, and is not heard from again'] } : undefined // prettier-ignore
+      return isLastSign(situation, entry)
+        ? { ...last, words: [who, ' writes, and is not heard from again'] }
+        : undefined
     case 'stale_write': {
       const what = result === OBSERVED ? 'passes, because the route only observes' : 'is refused'
       if (situation.highMark !== undefined) {
@@ -150,12 +162,20 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
         }
       }
       const sender = strong(lateWriter(situation, token ?? '', senderOf(entry)))
-      return { ...last, tone: 'refused', words: [sender, ` writes late and ${what}${times}`, since(situation, entry)] } // prettier-ignore
+      return {
+        ...last,
+        tone: 'refused',
+        words: [sender, ` writes late and ${what}${times}`, since(situation, entry)],
+      }
     }
     case 'unissued_write':
     case 'write_refused': {
       const { who, how, end } = describeClientError(entry) ?? { who: '', how: '', end: '' }
-      return { ...last, tone: 'refused', words: [strong(who), ` writes ${how}, and ${end}${times}`] } // prettier-ignore
+      return {
+        ...last,
+        tone: 'refused',
+        words: [strong(who), ` writes ${how}, and ${end}${times}`],
+      }
     }
     case 'outcome_unknown':
       return {
@@ -181,7 +201,9 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
         words: [strong(holder), ' asks for the lease, but does not get it in time'],
       }
     case 'lease_expired':
-      return isSoonFollowed(situation, entry) ? undefined : { at, words: ['The lease of ', who, ' expires'] } // prettier-ignore
+      return isSoonFollowed(situation, entry)
+        ? undefined
+        : { at, words: ['The lease of ', who, ' expires'] }
     case 'lease_released':
       return isSoonFollowed(situation, entry)
         ? undefined
@@ -247,7 +269,9 @@ function since(situation: Situation, { mark, until }: HistoryEntry): string {
 function isSoonFollowed({ owners }: Situation, { token, at }: HistoryEntry): boolean {
   const index = owners.findIndex((owner) => owner.token === token)
   const next = owners[index + 1]?.tookOver
-  return owners[index]?.ended?.how === 'manual' || (next !== undefined && next - Date.parse(at) < MINUTE) // prettier-ignore
+  return (
+    owners[index]?.ended?.how === 'manual' || (next !== undefined && next - Date.parse(at) < MINUTE)
+  )
 }
 
 function nameOf(situation: Situation, token: string): RichText[number] {

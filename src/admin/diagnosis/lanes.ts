@@ -48,7 +48,9 @@ const BRIEF = 1_000
 /** One lane for each owner, then one for each client that requests the lease. Oldest first. */
 export function lanesOf(situation: Situation): Lane[] {
   const owners = situation.owners.filter(({ token }) => !isUnowned(situation, token))
-  const shown = owners.filter((owner, i) => i >= owners.length - MAX_LANES || isBlocking(situation, owner)) // prettier-ignore
+  const shown = owners.filter(
+    (owner, i) => i >= owners.length - MAX_LANES || isBlocking(situation, owner),
+  )
   return [
     ...shown.map((owner) => laneOf(situation, owner)),
     ...requesterLanes(situation).slice(0, MAX_LANES),
@@ -158,7 +160,13 @@ const MARKS: Partial<Record<HistoryEvent, Mark['is']>> = {
 
 function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const { now, view, waiting, blocker, late } = situation
-  const openFor = now - Math.min(...view.writes.filter(({ token }) => token === owner.token).map(({ since }) => Date.parse(since))) // prettier-ignore
+  const openFor =
+    now -
+    Math.min(
+      ...view.writes
+        .filter(({ token }) => token === owner.token)
+        .map(({ since }) => Date.parse(since)),
+    )
   if (openFor > LONG) return { text: `no response for ${duration(openFor)}`, tone: 'wait' }
   if (blocker?.is === 'settling' && blocker.token === owner.token) {
     const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
@@ -184,7 +192,9 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   if (view.lease === undefined && owner.ended !== undefined) {
     return { text: `owner until ${clockTime(owner.ended.at, now)}` }
   }
-  return owner.tookOver === undefined ? undefined : { text: `owner since ${clockTime(owner.tookOver, now)}` } // prettier-ignore
+  return owner.tookOver === undefined
+    ? undefined
+    : { text: `owner since ${clockTime(owner.tookOver, now)}` }
 }
 
 function pastNote(situation: Situation, owner: Owner): Lane['note'] {

@@ -83,7 +83,9 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
   const firstUse = view.raisedBy?.by === undefined ? undefined : entries[0]?.at
   if (token === view.mark) times.push(Date.parse(firstUse ?? view.raisedAt))
   // A manual release is also recorded as `lease_released`.
-  const end = entries.find(({ event }) => event === 'released_by_hand') ?? entries.findLast(({ event }) => event in ENDS) // prettier-ignore
+  const end =
+    entries.find(({ event }) => event === 'released_by_hand') ??
+    entries.findLast(({ event }) => event in ENDS)
   const how = end && ENDS[end.event]
   return {
     token,

@@ -91,7 +91,13 @@ export function situationOf(whole: ScopeView, settings: Settings, now: number): 
   const view = sinceReset(whole)
   const owners = ownersOf(view)
   const found = owners.find(({ token }) => token === view.mark)
-  const owner = found ?? { token: view.mark, name: undefined, tookOver: undefined, ended: undefined, entries: [] } // prettier-ignore
+  const owner = found ?? {
+    token: view.mark,
+    name: undefined,
+    tookOver: undefined,
+    ended: undefined,
+    entries: [],
+  }
   const waiting = [...waitsOf(view, owner, now), ...asksOf(view, now)].toSorted(
     (a, b) => Number(b.owns) - Number(a.owns) || a.since - b.since,
   )
@@ -162,7 +168,9 @@ export function lateWriter(situation: Situation, token: string, sender = SOMEBOD
 function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   const ask = grantingTo(view)
   if (view.waits.length === 0 && ask === undefined && !triesAgain(view, owner, now)) return []
-  const times = [ask, ...view.waits].flatMap((one) => (one === undefined ? [] : [Date.parse(one.since)])) // prettier-ignore
+  const times = [ask, ...view.waits].flatMap((one) =>
+    one === undefined ? [] : [Date.parse(one.since)],
+  )
   // A new owner waits from its first write on, however often it was told to try again.
   const tookOver = otherScopeOf(view) === undefined ? owner.tookOver : undefined
   const since = Math.min(now, tookOver ?? now, ...times, ...abandonedAt(view, owner))
@@ -184,7 +192,9 @@ function otherScopeOf({ waits }: ScopeView): string | undefined {
 
 /** Whether the newest owner has recently timed out or given up, and is still blocked. */
 function triesAgain(view: ScopeView, { entries }: Owner, now: number): boolean {
-  const isBlocked = [...view.settling, ...view.writes].some(({ token }) => isOlder(token, view.mark)) // prettier-ignore
+  const isBlocked = [...view.settling, ...view.writes].some(({ token }) =>
+    isOlder(token, view.mark),
+  )
   const timeout = entries.findLast(
     ({ event }) => event === 'barrier_timeout' || event === 'lease_abandoned',
   )

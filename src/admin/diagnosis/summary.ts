@@ -62,7 +62,7 @@ export function summaryOf(overview: Overview): Summary {
     { title: 'No response yet', tone: 'wait', scopes: lines(those('slow')) },
     { title: 'Queued for a lease', scopes: lines(those('queued')) },
     { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
-    { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) }, // prettier-ignore
+    { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) },
     { title: 'Other writes refused', tone: 'refused', scopes: errors(recent) },
     { title: 'Writes without a route', tone: 'refused', scopes: unrouted(isUnmatched) },
     { title: 'Writes without a scope', tone: 'refused', scopes: unrouted(isMisfit) },
@@ -85,7 +85,7 @@ export function summaryOf(overview: Overview): Summary {
         scopes: group.scopes.filter(
           ({ scope }) => scope === undefined || (!seen.has(scope) && seen.add(scope)),
         ),
-      })) // prettier-ignore
+      }))
       .filter(({ scopes }) => scopes.length > 0),
   }
 }
@@ -129,7 +129,9 @@ function headline(
   slow: readonly Situation[],
 ): Headline {
   const isCut = busy.length >= MOST_BUSY
-  const areStuck = isCut ? `${stuck} or more scopes are stuck.` : `${capitalized(counted(stuck, 'scope'))} ${stuck === 1 ? 'is' : 'are'} stuck.` // prettier-ignore
+  const areStuck = isCut
+    ? `${stuck} or more scopes are stuck.`
+    : `${capitalized(counted(stuck, 'scope'))} ${stuck === 1 ? 'is' : 'are'} stuck.`
   const silent = replicas.flatMap(({ address, trouble }) =>
     trouble === undefined ? [] : [sentence(`${readable(address)}: ${readable(trouble, 200)}`)],
   )
@@ -148,8 +150,14 @@ function headline(
   }
   if (stuck > 0) {
     const rest = isCut ? 0 : total - stuck
-    const others = rest === 1 ? ['The other scope is not stuck.'] : [`The other ${thousands(rest)} scopes are not stuck.`] // prettier-ignore
-    return { title: areStuck, text: ['The fence holds.', ...(rest > 0 ? others : []), ...silent].join(' ') } // prettier-ignore
+    const others =
+      rest === 1
+        ? ['The other scope is not stuck.']
+        : [`The other ${thousands(rest)} scopes are not stuck.`]
+    return {
+      title: areStuck,
+      text: ['The fence holds.', ...(rest > 0 ? others : []), ...silent].join(' '),
+    }
   }
   if (silent.length > 0) {
     const title = `${capitalized(counted(silent.length, 'replica'))} ${silent.length === 1 ? 'does' : 'do'} not respond.`
@@ -157,7 +165,8 @@ function headline(
   }
   const [longest] = slow
   if (longest !== undefined) {
-    const writes = slow.length === 1 ? 'One write has' : `Writes in ${counted(slow.length, 'scope')} have` // prettier-ignore
+    const writes =
+      slow.length === 1 ? 'One write has' : `Writes in ${counted(slow.length, 'scope')} have`
     return {
       title: `${writes} no response yet.`,
       text: `The API has worked on ${slow.length === 1 ? 'it' : 'the oldest'} for ${duration(Math.max(...slow.map(openFor)))}. Nobody has to wait for that.`,
@@ -192,7 +201,12 @@ function headline(
       text: 'They get 400, and no scope has had an owner yet. fencing-proxy check PATH tells why.',
     }
   }
-  const scopes = total === 0 ? 'No scope has had an owner yet.' : total === 1 ? 'One scope, and it is not stuck.' : `${thousands(total)} scopes, none is stuck.` // prettier-ignore
+  const scopes =
+    total === 0
+      ? 'No scope has had an owner yet.'
+      : total === 1
+        ? 'One scope, and it is not stuck.'
+        : `${thousands(total)} scopes, none is stuck.`
   return { title: ALL_IS_WELL, text: `The fence holds. ${scopes}` }
 }
 

@@ -3,7 +3,17 @@ import { formatToken } from '../../base/token.ts'
 import { clientErrorsIn } from './client-errors.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
 import { senderOf, type LeaseEnd } from './owners.ts'
-import { LONG, ownerName, isUnowned, lastAskOf, lateWriter, type Blocker, type Late, type Situation, type Waiting } from './situation.ts' // prettier-ignore
+import {
+  LONG,
+  ownerName,
+  isUnowned,
+  lastAskOf,
+  lateWriter,
+  type Blocker,
+  type Late,
+  type Situation,
+  type Waiting,
+} from './situation.ts'
 import {
   MINUTE,
   pastTime,
@@ -51,10 +61,26 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
       const [oldest, ...others] = blocker.writes
       const before = strong(ownerName(situation, oldest.token))
       const time = duration(now - blocker.since)
-      const waits = first.owns ? [name, ' owns it, but has to wait: '] : [strong(first.who), ' has to wait: '] // prettier-ignore
+      const waits = first.owns
+        ? [name, ' owns it, but has to wait: ']
+        : [strong(first.who), ' has to wait: ']
       return others.length === 0
-        ? [...waits, 'a write of ', before, ', the previous owner, went to the API and ', { text: `has had no response for ${time}`, is: 'wait' }, '.'] // prettier-ignore
-        : [...waits, `${counted(others.length + 1, 'older write')}, the first of `, before, ', went to the API and ', { text: `have had no response for up to ${time}`, is: 'wait' }, '.'] // prettier-ignore
+        ? [
+            ...waits,
+            'a write of ',
+            before,
+            ', the previous owner, went to the API and ',
+            { text: `has had no response for ${time}`, is: 'wait' },
+            '.',
+          ]
+        : [
+            ...waits,
+            `${counted(others.length + 1, 'older write')}, the first of `,
+            before,
+            ', went to the API and ',
+            { text: `have had no response for up to ${time}`, is: 'wait' },
+            '.',
+          ]
     }
     case 'settling': {
       const { token, unblockedBy } = blocker
@@ -78,17 +104,35 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
     }
     case 'other scope': {
       const waited = { text: `has waited ${duration(now - first.since)}`, is: 'wait' } as const
-      return [name, ' owns it. Its write has several scopes, and ', waited, ' for older writes in ', strong(readable(blocker.scope)), '.'] // prettier-ignore
+      return [
+        name,
+        ' owns it. Its write has several scopes, and ',
+        waited,
+        ' for older writes in ',
+        strong(readable(blocker.scope)),
+        '.',
+      ]
     }
     case 'unseen': {
       const time = duration(now - first.since)
-      return [name, ' owns it, but ', { text: `has waited ${time}`, is: 'wait' }, ' for older writes to end.'] // prettier-ignore
+      return [
+        name,
+        ' owns it, but ',
+        { text: `has waited ${time}`, is: 'wait' },
+        ' for older writes to end.',
+      ]
     }
     case 'lease': {
-      const asks = [strong(first.who), waiting.length === 1 ? ' asks for it.' : ` and ${counted(waiting.length - 1, 'other')} ask for it.`] // prettier-ignore
+      const asks = [
+        strong(first.who),
+        waiting.length === 1
+          ? ' asks for it.'
+          : ` and ${counted(waiting.length - 1, 'other')} ask for it.`,
+      ]
       const holder = strong(readable(blocker.lease.holder, 40))
       const silentFor = duration(now - blocker.heardAt)
-      if (!blocker.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks] // prettier-ignore
+      if (!blocker.isSilent)
+        return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks]
       const silence = { text: `has not been heard from for ${silentFor}`, is: 'wait' } as const
       return [
         holder,
@@ -127,7 +171,10 @@ function ownership(situation: Situation): RichText {
       ask === undefined
         ? 'Nobody else asks for it.'
         : `${senderOf(ask)} asked for it ${duration(now - Date.parse(ask.until))} ago.`
-    return [name, ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but has not been heard from for ${silence}. ${others}`] // prettier-ignore
+    return [
+      name,
+      ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but has not been heard from for ${silence}. ${others}`,
+    ]
   }
   const writes = owner.entries.filter(({ event }) => event === 'write')
   const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
@@ -153,7 +200,9 @@ function raisedManually({ view, now }: Situation): RichText {
       ` lowered its mark from ${readable(reset.mark ?? '')} to ${readable(view.mark)} at ${at}. Nobody has taken the scope over since.`,
     ]
   }
-  const lately = view.history.find(({ event }) => event === 'released_by_hand' || event === 'raised_by_hand') // prettier-ignore
+  const lately = view.history.find(
+    ({ event }) => event === 'released_by_hand' || event === 'raised_by_hand',
+  )
   const did =
     lately?.event === 'released_by_hand' && lately.holder !== undefined
       ? ` ended the lease of ${readable(lately.holder, 40)}`
@@ -172,7 +221,9 @@ function aside(situation: Situation): RichText {
   const late = situation.late.at(-1)
   if (late !== undefined) return tooLate(situation, late)
   const [error] = clientErrorsIn(situation)
-  return error === undefined ? [] : [' ', strong(error.who), ` writes ${error.how}, and ${error.end}.`] // prettier-ignore
+  return error === undefined
+    ? []
+    : [' ', strong(error.who), ` writes ${error.how}, and ${error.end}.`]
 }
 
 function tooLate(situation: Situation, { owner, count, senders, passed }: Late): RichText {
@@ -186,5 +237,9 @@ function tooLate(situation: Situation, { owner, count, senders, passed }: Late):
       ` wrote with the old token ${readable(owner.token)}; their ${counted(count, 'late write')} were ${what}.`,
     ]
   }
-  return [' ', strong(lateWriter(situation, owner.token, senders[0])), ` did not notice that it had lost the scope; ${writes} ${what}.`] // prettier-ignore
+  return [
+    ' ',
+    strong(lateWriter(situation, owner.token, senders[0])),
+    ` did not notice that it had lost the scope; ${writes} ${what}.`,
+  ]
 }

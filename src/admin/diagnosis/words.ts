@@ -103,7 +103,19 @@ function daysBetween(from: Date, to: Date): number {
   return Math.round(((b ?? 0) - (a ?? 0)) / DAY)
 }
 
-const NUMBERS = ['no', 'one', 'two', 'three', 'four', 'five', 'six', 'seven', 'eight', 'nine', 'ten'] // prettier-ignore
+const NUMBERS = [
+  'no',
+  'one',
+  'two',
+  'three',
+  'four',
+  'five',
+  'six',
+  'seven',
+  'eight',
+  'nine',
+  'ten',
+]
 
 /** `two scopes`, `1,202 scopes`. The plural has an s. */
 export function counted(count: number, thing: string): string {

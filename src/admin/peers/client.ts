@@ -130,7 +130,9 @@ export class PeerClient {
       return await Promise.race([silence, this.#exchange(address, operation, args, signal)])
     } catch (error) {
       if (error instanceof StoreError) return { trouble: NO_KEY }
-      return { trouble: `cannot be reached (${error instanceof Error ? error.message : 'no reason'})` } // prettier-ignore
+      return {
+        trouble: `cannot be reached (${error instanceof Error ? error.message : 'no reason'})`,
+      }
     } finally {
       clearTimeout(timer)
     }

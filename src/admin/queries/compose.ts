@@ -57,7 +57,8 @@ function viewOf(
   const settling = live.flatMap((one) => one.settling)
   // Without the store, the earliest activity is an upper bound for when the mark rose.
   const seenAt = [...writes, ...waits, ...asking, ...(lease === undefined ? [] : [lease])]
-  const raisedAt = row?.raisedAt ?? Math.min(Date.now(), ...seenAt.map(({ since }) => Date.parse(since))) // prettier-ignore
+  const raisedAt =
+    row?.raisedAt ?? Math.min(Date.now(), ...seenAt.map(({ since }) => Date.parse(since)))
   const raisedBy = parseRaiser(row?.raisedBy)
   return {
     scope,

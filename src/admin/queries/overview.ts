@@ -49,7 +49,14 @@ const LATELY_MS = 2 * 60_000
 const RECENT_MS = 60 * 60_000
 
 const TOLD_TO_WAIT = ['lease_refused', 'barrier_timeout'] as const
-const REFUSALS = ['stale_write', 'unissued_write', 'write_refused', 'superseded', 'released_by_hand', 'raised_by_hand'] as const // prettier-ignore
+const REFUSALS = [
+  'stale_write',
+  'unissued_write',
+  'write_refused',
+  'superseded',
+  'released_by_hand',
+  'raised_by_hand',
+] as const
 /** Queried separately, because they can be very frequent. */
 const TAKEOVERS = ['takeover', 'lease_granted'] as const
 /** Not shown, but they name the owners of late writes. */
@@ -108,7 +115,10 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
   return {
     now: new Date().toISOString(),
     version: version(),
-    upstream: upstream.socketPath === undefined ? upstream.url : formatAddress({ path: upstream.socketPath }), // prettier-ignore
+    upstream:
+      upstream.socketPath === undefined
+        ? upstream.url
+        : formatAddress({ path: upstream.socketPath }),
     ...(trouble !== undefined && { trouble }),
     total,
     leases: leases !== undefined,

@@ -74,7 +74,13 @@ export function addConsoleCommands(program: Command, host: Host): void {
   const withJson = (command: Command) =>
     command.option('--json', "print the proxy's response as JSON")
 
-  withJson(add('scopes', 'list scopes with their marks, holders, writes in flight and waiting clients', SCOPES_HELP)) // prettier-ignore
+  withJson(
+    add(
+      'scopes',
+      'list scopes with their marks, holders, writes in flight and waiting clients',
+      SCOPES_HELP,
+    ),
+  )
     .argument('[prefix]', 'only scopes that begin with this, such as /jobs/')
     .option(
       '--waiting',
@@ -86,23 +92,31 @@ export function addConsoleCommands(program: Command, host: Host): void {
         flags.waiting ? listStuck(it, prefix ?? '', flags) : listScopes(it, prefix ?? '', flags),
       ),
     )
-  withJson(add('show', 'diagnose a scope: who owns it, what blocks it, and what to do', SHOW_HELP)) // prettier-ignore
+  withJson(add('show', 'diagnose a scope: who owns it, what blocks it, and what to do', SHOW_HELP))
     .argument('<scope>', 'such as /jobs/17')
     .action((scope: string, flags: Flags) => run(host, flags, (it) => show(it, scope, flags)))
-  withJson(add('history', 'list owners, refusals and manual changes, newest first', HISTORY_HELP)) // prettier-ignore
+  withJson(add('history', 'list owners, refusals and manual changes, newest first', HISTORY_HELP))
     .argument('[scope]', 'only of this scope')
     .option('--since <time>', 'how far back, such as 10m, 2h or 3d')
     .option('--event <names>', 'only these events, separated by commas, such as stale_write')
     .action((scope: string | undefined, flags: HistoryFlags) =>
       run(host, flags, (it) => listHistory(it, scope, flags)),
     )
-  withJson(add('release', 'end the lease of a scope: its token is stale at once, and the next waiting client gets the scope', RELEASE_HELP)) // prettier-ignore
+  withJson(
+    add(
+      'release',
+      'end the lease of a scope: its token is stale at once, and the next waiting client gets the scope',
+      RELEASE_HELP,
+    ),
+  )
     .argument('<scope>', 'exactly as `scopes` lists it')
     .argument('[token]', 'end only the lease with this token, and no later one')
     .action((scope: string, lease: string | undefined, flags: Flags) =>
       run(host, flags, (it) => change(it, '/release', { scope, lease }, flags)),
     )
-  withJson(add('raise', 'raise the mark of a scope manually; only `reset` can lower it again', RAISE_HELP)) // prettier-ignore
+  withJson(
+    add('raise', 'raise the mark of a scope manually; only `reset` can lower it again', RAISE_HELP),
+  )
     .argument('<scope>', 'exactly as `scopes` lists it')
     .argument('<token>', 'the lowest token that may write from now on')
     .action((scope: string, token: string, flags: Flags) =>
@@ -114,8 +128,9 @@ export function addConsoleCommands(program: Command, host: Host): void {
     .action((file: string, flags: Flags & { force?: true }) =>
       run(host, flags, (it) => backup(it, file, flags.force === true)),
     )
-  withJson(add('reload', 'reload the configuration, as SIGHUP does', RELOAD_HELP)) // prettier-ignore
-    .action((flags: Flags) => run(host, flags, (it) => reload(it, flags)))
+  withJson(add('reload', 'reload the configuration, as SIGHUP does', RELOAD_HELP)).action(
+    (flags: Flags) => run(host, flags, (it) => reload(it, flags)),
+  )
   addCompletionCommand(program, (text) => host.print(text))
   addManualCommand(program, (text) => host.print(text))
 }
@@ -165,7 +180,9 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
     const { scopes, next, ...others } = list
     if (json) {
       // All pages are one document, in the shape of a page.
-      const head = query.has('after') ? '' : `${JSON.stringify({ ...others, next: null }).slice(0, -1)},"scopes":[` // prettier-ignore
+      const head = query.has('after')
+        ? ''
+        : `${JSON.stringify({ ...others, next: null }).slice(0, -1)},"scopes":[`
       await host.print(head + jsonItems(scopes, listed))
     } else if (scopes.length > 0) await host.print(layOut(scopes, Date.now()))
     listed += scopes.length
@@ -174,7 +191,9 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
   if (json) return host.print('\n]}\n')
   if (list.trouble !== undefined) host.note(sanitize(list.trouble))
   if (list.settlingMs > 0) {
-    host.note(`Writes of an earlier run may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`) // prettier-ignore
+    host.note(
+      `Writes of an earlier run may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`,
+    )
   }
   if (listed > 0) suggest(it, 'To see who waits, and for what', 'fencing-proxy scopes --waiting')
   else if (list.total === 0) {
@@ -182,14 +201,16 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
     suggest(it, 'If there should have been one, see what was refused', 'fencing-proxy history')
   } else {
     const what = [held && 'are leased', prefix !== '' && `begin with ${sanitize(prefix)}`]
-    host.note(`There are ${list.total} scopes, but none that ${what.filter(Boolean).join(' and ')}.`) // prettier-ignore
+    host.note(
+      `There are ${list.total} scopes, but none that ${what.filter(Boolean).join(' and ')}.`,
+    )
     suggest(it, 'To see all', 'fencing-proxy scopes')
   }
 }
 
 /** The next items of a streamed JSON array. */
 function jsonItems(items: readonly object[], listed: number): string {
-  const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${sanitizedJson(item)}`) // prettier-ignore
+  const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${sanitizedJson(item)}`)
   return lines.join('')
 }
 
@@ -220,7 +241,10 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
 function warn(host: Host, { trouble, replicas }: Overview): void {
   if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
   for (const { address, trouble } of replicas) {
-    if (trouble !== undefined) host.note(`The replica ${sanitize(address)} ${sanitize(trouble)}. Its writes in flight are not shown.`) // prettier-ignore
+    if (trouble !== undefined)
+      host.note(
+        `The replica ${sanitize(address)} ${sanitize(trouble)}. Its writes in flight are not shown.`,
+      )
   }
 }
 
@@ -256,7 +280,9 @@ async function listHistory(it: Run, scope: string | undefined, flags: HistoryFla
   }
   if (flags.json) return host.print('\n]\n')
   if (listed === 0) {
-    host.note('The history has no matching entries. It begins with the first start of a version that records it, and old entries are deleted (history.keep).') // prettier-ignore
+    host.note(
+      'The history has no matching entries. It begins with the first start of a version that records it, and old entries are deleted (history.keep).',
+    )
     if (scope !== undefined) suggest(it, 'To see the names of scopes', 'fencing-proxy scopes')
   } else if (flags.since === undefined) {
     host.note('These are the newest entries. For a whole period: --since 2h, or --since 3d')
@@ -268,7 +294,8 @@ function historyQuery(scope: string | undefined, { since, event }: HistoryFlags)
   if (scope !== undefined) query.set('scope', scope)
   if (since !== undefined) {
     const ms = parseSpan(since)
-    if (ms === undefined) throw new CommandError(`--since must be a time such as 10m, 2h or 3d, not "${since}"`, true) // prettier-ignore
+    if (ms === undefined)
+      throw new CommandError(`--since must be a time such as 10m, 2h or 3d, not "${since}"`, true)
     query.set('since', new Date(Date.now() - ms).toISOString())
   }
   for (const name of event?.split(',') ?? []) {
@@ -329,15 +356,23 @@ async function backup(it: Run, file: string, force: boolean): Promise<void> {
   const { host, proxy } = it
   const copy = () => proxy.open({ path: '/backup', timeoutMs: COPY_MS })
   if (file === '-') {
-    if (host.screen.columns !== undefined) throw new CommandError('a terminal cannot show a backup. Name a file, or redirect the output: fencing-proxy backup - > FILE', true) // prettier-ignore
+    if (host.screen.columns !== undefined)
+      throw new CommandError(
+        'a terminal cannot show a backup. Name a file, or redirect the output: fencing-proxy backup - > FILE',
+        true,
+      )
     await pipeline(await copy(), host.output, { end: false })
     // The shell created the file, which is world-readable with the usual umask.
-    host.note('Keep this copy of the store private (chmod 600): it has the key that seals tokens.') // prettier-ignore
+    host.note('Keep this copy of the store private (chmod 600): it has the key that seals tokens.')
     return
   }
   const size = await saveBackup(copy, file, force, host)
-  host.note(`${sanitize(file)} is a complete copy of the store, of ${size} bytes. Keep it private: it has the key that seals tokens.`) // prettier-ignore
-  host.note(`To restore it once the proxy has stopped: ${it.again(`fencing-proxy restore ${quoted(file)}`)}`) // prettier-ignore
+  host.note(
+    `${sanitize(file)} is a complete copy of the store, of ${size} bytes. Keep it private: it has the key that seals tokens.`,
+  )
+  host.note(
+    `To restore it once the proxy has stopped: ${it.again(`fencing-proxy restore ${quoted(file)}`)}`,
+  )
 }
 
 /** The proxy may need this long before it sends the first byte of a large store. */

@@ -42,7 +42,8 @@ function placesOf(command: Command, path = ''): Place[] {
   }))
   const [argument] = command.registeredArguments
   const choices = argument?.argChoices?.map((name) => ({ name, description: '' }))
-  const words = choices ?? (argument === undefined && commands.length === 0 ? wordsOf(options) : commands) // prettier-ignore
+  const words =
+    choices ?? (argument === undefined && commands.length === 0 ? wordsOf(options) : commands)
   // `help` is not among them, so what follows it is completed as if it were not there.
   const below = command.commands.filter((sub) => commands.some(({ name }) => name === sub.name()))
   return [

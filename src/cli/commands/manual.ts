@@ -63,4 +63,7 @@ function notesOf(command: Command): string[] {
 
 /** Keeps dashes literal, and prevents lines from being read as roff requests. */
 const escaped = (text: string) =>
-  text.replaceAll('\\', '\\e').replaceAll('-', '\\-').replace(/^(?=[.'])/gm, '\\&') // prettier-ignore
+  text
+    .replaceAll('\\', '\\e')
+    .replaceAll('-', '\\-')
+    .replace(/^(?=[.'])/gm, '\\&')

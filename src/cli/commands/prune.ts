@@ -66,7 +66,10 @@ export function addPruneCommand(program: Command, host: Host): void {
 async function runPrune(host: Host, prefix: string, flags: Flags): Promise<void> {
   const unusedForMs = parsePeriod(flags.unusedFor)
   if (unusedForMs === undefined) {
-    throw new CommandError(`--unused-for must be a duration such as 30d or 12h, not "${flags.unusedFor}"`, true) // prettier-ignore
+    throw new CommandError(
+      `--unused-for must be a duration such as 30d or 12h, not "${flags.unusedFor}"`,
+      true,
+    )
   }
   const request = { prefix, unusedForMs, dryRun: flags.dryRun === true }
   const run = async (pruning: Pruning) => {
@@ -132,7 +135,9 @@ async function showProgress(pruning: AsyncIterable<PruneProgress>, { dryRun }: P
   let last: PruneProgress | undefined
   try {
     for await (last of pruning) {
-      show(`${thousands(last.scanned)} scanned, ${thousands(last.pruned)} ${dryRun ? 'to prune' : 'pruned'}`) // prettier-ignore
+      show(
+        `${thousands(last.scanned)} scanned, ${thousands(last.pruned)} ${dryRun ? 'to prune' : 'pruned'}`,
+      )
     }
   } finally {
     show('')

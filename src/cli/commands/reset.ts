@@ -52,7 +52,10 @@ async function runReset(host: Host, scope: string, text: string, flags: Flags): 
     return
   }
   if (flags.yes !== true) {
-    host.fail('usage', `this lets every token from ${text} on write to ${sanitize(scope)} again. ${FRESH}. Stop all proxies, then confirm with --yes. Nothing was changed`) // prettier-ignore
+    host.fail(
+      'usage',
+      `this lets every token from ${text} on write to ${sanitize(scope)} again. ${FRESH}. Stop all proxies, then confirm with --yes. Nothing was changed`,
+    )
     return
   }
   const loaded = loadStoreSettings(host, flags.config, flags.data)
@@ -64,7 +67,9 @@ async function runReset(host: Host, scope: string, text: string, flags: Flags): 
     )
     const change = from === to ? 'already' : `now; it was ${formatToken(from)}`
     host.say(`the mark of ${sanitize(scope)} is ${formatToken(to)} ${change}`)
-    host.say(`start the proxies again. If ${text} was not a fresh token from the lock service, stale owners can write until a newer one has. Set token.max to refuse wrong tokens`) // prettier-ignore
+    host.say(
+      `start the proxies again. If ${text} was not a fresh token from the lock service, stale owners can write until a newer one has. Set token.max to refuse wrong tokens`,
+    )
   } catch (error) {
     if (!(error instanceof StoreError || error instanceof HistoryError)) throw error
     host.fail('failed', sanitize(error.message))

@@ -110,12 +110,19 @@ function describeRestored(restored: Restored, file: string, path: string): strin
   const { marks, newest, kept, isLossy, aside } = restored
   const result = [`the store ${path} now has the marks of ${file} (${marks})`]
   if (kept > 0) {
-    result.push(`it keeps ${count(kept, 'mark')} of the store there, higher than in the backup or missing in it`) // prettier-ignore
+    result.push(
+      `it keeps ${count(kept, 'mark')} of the store there, higher than in the backup or missing in it`,
+    )
   }
   if (aside !== undefined) result.push(`the previous store is now ${aside}`)
-  result.push('all leases have ended, and none of their sealed tokens passes any more. The holders have to acquire new ones') // prettier-ignore
+  result.push(
+    'all leases have ended, and none of their sealed tokens passes any more. The holders have to acquire new ones',
+  )
   if (!isLossy) return [...result, 'no mark was lost']
-  const time = newest === undefined ? '' : ` after ${new Date(newest).toISOString().slice(0, 19).replace('T', ' ')} UTC` // prettier-ignore
+  const time =
+    newest === undefined
+      ? ''
+      : ` after ${new Date(newest).toISOString().slice(0, 19).replace('T', ' ')} UTC`
   return [
     ...result,
     `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
@@ -137,7 +144,7 @@ function restoreOf(store: SharedStoreConfig): string {
     store.type === 'postgres'
       ? 'PostgreSQL; restore them with its own tools: pg_restore --clean'
       : 'etcd; restore them with its own tool: etcdutl snapshot restore'
-  return `the marks are in ${tool}. Stop all replicas before, and afterwards run: fencing-proxy store resume --generation N. N has to be above the generation of every token so far, because newer marks may be lost` // prettier-ignore
+  return `the marks are in ${tool}. Stop all replicas before, and afterwards run: fencing-proxy store resume --generation N. N has to be above the generation of every token so far, because newer marks may be lost`
 }
 
 async function printSchema(host: Host, file: string | undefined, role: string | undefined) {
@@ -148,7 +155,10 @@ async function printSchema(host: Host, file: string | undefined, role: string | 
     host.print(postgresSchema(store.schema, role))
   } else if (store.type === 'etcd') {
     const grant = `etcdctl role grant-permission ROLE --prefix=true readwrite ${store.prefix}`
-    host.fail('usage', `etcd has no schema. The user of the proxy needs a role with one permission: ${grant}`) // prettier-ignore
+    host.fail(
+      'usage',
+      `etcd has no schema. The user of the proxy needs a role with one permission: ${grant}`,
+    )
   } else host.fail('usage', 'SQLite needs nothing: the proxy creates the file when it starts')
 }
 

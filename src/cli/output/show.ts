@@ -19,7 +19,13 @@ export function showDiagnosis(
 ): string {
   const title = (text: string) => '\n' + paragraph([{ text, is: 'strong' }], screen)
   const parts = [
-    paragraph([{ text: view.scope, is: 'strong' }, `  mark ${view.mark}, ${resetOf(view) === undefined ? 'raised' : 'lowered'} ${ago(view.raisedAt, now)}${raiserOf(view)}`], screen), // prettier-ignore
+    paragraph(
+      [
+        { text: view.scope, is: 'strong' },
+        `  mark ${view.mark}, ${resetOf(view) === undefined ? 'raised' : 'lowered'} ${ago(view.raisedAt, now)}${raiserOf(view)}`,
+      ],
+      screen,
+    ),
     '\n',
     paragraph(diagnosis.verdict, screen),
   ]
@@ -27,7 +33,13 @@ export function showDiagnosis(
   if (lease !== undefined) {
     parts.push(
       title('Lease'),
-      paragraph([`${lease.holder}, token ${lease.token}, for ${duration(now - Date.parse(lease.since))}. Renewed ${ago(lease.heardAt, now)}, ends ${ahead(lease.until, now)}.`], screen, INDENT), // prettier-ignore
+      paragraph(
+        [
+          `${lease.holder}, token ${lease.token}, for ${duration(now - Date.parse(lease.since))}. Renewed ${ago(lease.heardAt, now)}, ends ${ahead(lease.until, now)}.`,
+        ],
+        screen,
+        INDENT,
+      ),
     )
   }
   if (writes.length > 0) parts.push(title('In flight'), writeTable(view, writes, screen, now))
@@ -35,11 +47,17 @@ export function showDiagnosis(
     parts.push(title('Waits for older writes'), writeTable(view, waits, screen, now))
   if (asking.length > 0) {
     const lines = asking.map(({ holder, since }) => [holder, duration(now - Date.parse(since))])
-    parts.push(title('Waits for the lease'), table([{ title: 'HOLDER', atLeast: 12 }, { title: 'FOR' }], screen, INDENT)(lines)) // prettier-ignore
+    parts.push(
+      title('Waits for the lease'),
+      table([{ title: 'HOLDER', atLeast: 12 }, { title: 'FOR' }], screen, INDENT)(lines),
+    )
   }
   if (settling.length > 0) {
     const lines = settling.map(({ token, until }) => [token, ahead(until, now)])
-    parts.push(title('May still take effect'), table([{ title: 'TOKEN' }, { title: 'SETTLES' }], screen, INDENT)(lines)) // prettier-ignore
+    parts.push(
+      title('May still take effect'),
+      table([{ title: 'TOKEN' }, { title: 'SETTLES' }], screen, INDENT)(lines),
+    )
   }
   if (diagnosis.events.length > 0) {
     parts.push(title('What happened'))
@@ -75,7 +93,9 @@ function raiserOf({ raisedBy }: ScopeView): string {
 
 /** Names the sender of a write. If the write has no holder, the history may have one for its token. */
 function writerOf({ history }: ScopeView, write: WriteView): string {
-  const holder = history.find(({ token, holder }) => token === write.token && holder !== undefined)?.holder // prettier-ignore
+  const holder = history.find(
+    ({ token, holder }) => token === write.token && holder !== undefined,
+  )?.holder
   return nameOf({ ...(holder !== undefined && { holder }), ...write })
 }
 

@@ -65,7 +65,11 @@ function check(files: Pem, { cert, key, ca, clientCa }: Pem): void {
     // Node would accept a CA file without certificates, and then trust no peer.
     if (pem === undefined || areCertificates(pem)) continue
     const known = setting as 'cert' | 'ca' | 'clientCa'
-    throw new CertificateError(known, files[known], 'holds no certificate in PEM form, or only a part of one') // prettier-ignore
+    throw new CertificateError(
+      known,
+      files[known],
+      'holds no certificate in PEM form, or only a part of one',
+    )
   }
   if (cert === undefined || key === undefined) return
   const error = errorInKey(key, cert, files)
@@ -147,13 +151,19 @@ export function watchPem<F extends Pem>(
       changed(renewed)
       known = renewed
       loggedAge = 'young'
-      log.info({ event: 'certificate_read', file: files.cert ?? files.ca }, 'the certificate changed') // prettier-ignore
+      log.info(
+        { event: 'certificate_read', file: files.cert ?? files.ca },
+        'the certificate changed',
+      )
     } catch (error) {
       const reason = messageOf(error)
       // A single failure may come from a file that was being written.
       if (reason === lastReason && reason !== loggedReason) {
         loggedReason = reason
-        log.warn({ event: 'certificate_unreadable', err: error }, 'the previous certificate stays in use') // prettier-ignore
+        log.warn(
+          { event: 'certificate_unreadable', err: error },
+          'the previous certificate stays in use',
+        )
       }
       lastReason = reason
     }

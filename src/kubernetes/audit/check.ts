@@ -129,7 +129,10 @@ function withChanges(policy: NetworkPolicy, changes: readonly PolicyChange[]): N
 
 /** `spec.ports[0].targetPort`, as kubectl writes it. */
 function formatPath(path: Path): string {
-  return path.map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`)).join('').slice(1) // prettier-ignore
+  return path
+    .map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`))
+    .join('')
+    .slice(1)
 }
 
 function checkIngress({ label }: NetworkPolicy, change: PolicyChange): Finding {
@@ -296,7 +299,7 @@ function isBypassPort(
   if (owners.some(({ owner }) => owner === SIDECAR)) return false
   const known = [serviceName, ...owners.map(({ name }) => name)].flatMap((name) => name || [])
   const all = known.length === 0 ? [String(number)] : known
-  return all.some((name) => WEB.test(name)) && !all.some((name) => OTHER_PURPOSE.test(name)) // prettier-ignore
+  return all.some((name) => WEB.test(name)) && !all.some((name) => OTHER_PURPOSE.test(name))
 }
 
 function checkService(service: Service, relations: Relations): Finding[] {

@@ -121,7 +121,8 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
   }
   if (found.length === 0) {
     const owner = only === undefined ? 'no container' : `no container named ${only}`
-    const correct = asked === undefined && only === undefined ? '' : ', or correct app-port and container' // prettier-ignore
+    const correct =
+      asked === undefined && only === undefined ? '' : ', or correct app-port and container'
     return deny(
       `${owner} declares ${asked === undefined ? 'a TCP port' : `a port ${asked}`}`,
       `add the port of the API to the ports of its container${correct}; the Pod declares: ${known}`,
@@ -130,7 +131,8 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
   if (app === undefined) return ambiguous(found)
   let risk = sure === undefined ? ambiguous(found) : undefined
   const probe = findProbe(app)
-  const obstacle = probe ?? (asked === undefined && kept === undefined ? findObstacle(app) : undefined) // prettier-ignore
+  const obstacle =
+    probe ?? (asked === undefined && kept === undefined ? findObstacle(app) : undefined)
   if (obstacle !== undefined) {
     const name = app.originalName || app.port.containerPort
     risk ??= deny(

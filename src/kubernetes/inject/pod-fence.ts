@@ -75,7 +75,9 @@ export function readFence(pod: Pod): PodFence | undefined {
  * steering, clients use the ports that they used before, or the user routes them.
  */
 export function takesOverName({ portName, proxyPort, appPort }: PodFence): boolean {
-  return appPort !== undefined && appPort !== proxyPort && ![undefined, OWN_PORT_NAME].includes(portName) // prettier-ignore
+  return (
+    appPort !== undefined && appPort !== proxyPort && ![undefined, OWN_PORT_NAME].includes(portName)
+  )
 }
 
 function readSharedStore(pod: Pod, sidecar: Container): string | undefined {

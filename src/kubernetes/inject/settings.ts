@@ -124,10 +124,16 @@ const Annotations = z
     if (first !== undefined) {
       for (const key of ['steering', 'proxy-port'] as const) {
         if (given[key] === undefined) continue
-        refuse(key, `${first} is set too, and the sidecar takes over the port of the app; remove this`) // prettier-ignore
+        refuse(
+          key,
+          `${first} is set too, and the sidecar takes over the port of the app; remove this`,
+        )
       }
       if (first === 'app-socket' && moved.length > 1) {
-        refuse(first, `${moved[1] ?? ''} is set too, and the app listens in one place; keep one of them`) // prettier-ignore
+        refuse(
+          first,
+          `${moved[1] ?? ''} is set too, and the app listens in one place; keep one of them`,
+        )
       }
     } else if (given['admin-port'] === (given['proxy-port'] ?? PROXY_PORT)) {
       refuse('admin-port', 'valid: a port other than proxy-port')
@@ -144,12 +150,14 @@ const Annotations = z
     const [needed, needless] = given.store === 'sqlite' ? [[], SHARED_STORE] : [NEEDED, VOLUME]
     for (const key of needless) {
       if (key === 'allow-ephemeral-store' && given[key] === 'false') continue
-      if (given[key] !== undefined) refuse(key, `store is "${given.store}", which has no use for it; remove this`) // prettier-ignore
+      if (given[key] !== undefined)
+        refuse(key, `store is "${given.store}", which has no use for it; remove this`)
     }
     for (const key of needed) {
       // The ConfigMap may have it. If not, the proxy says so when it starts.
       if (key === 'settle' && given.config !== undefined) continue
-      if (given[key] === undefined) refuse(key, `store: "${given.store}" needs it; ${WHY_NEEDED[key]}`) // prettier-ignore
+      if (given[key] === undefined)
+        refuse(key, `store: "${given.store}" needs it; ${WHY_NEEDED[key]}`)
     }
     if (given['app-address'] !== undefined && given['app-socket'] !== undefined) {
       refuse(

@@ -6,8 +6,21 @@
  */
 
 const byteOf = (character: string) => character.charCodeAt(0)
-const [LF, SPACE, QUOTE, BACKSLASH, HASH, DASH, DOT] = [byteOf('\n'), byteOf(' '), byteOf('"'), byteOf('\\'), byteOf('#'), byteOf('-'), byteOf('.')] // prettier-ignore
-const [OPEN_MAP, CLOSE_MAP, OPEN_LIST, CLOSE_LIST] = [byteOf('{'), byteOf('}'), byteOf('['), byteOf(']')] // prettier-ignore
+const [LF, SPACE, QUOTE, BACKSLASH, HASH, DASH, DOT] = [
+  byteOf('\n'),
+  byteOf(' '),
+  byteOf('"'),
+  byteOf('\\'),
+  byteOf('#'),
+  byteOf('-'),
+  byteOf('.'),
+]
+const [OPEN_MAP, CLOSE_MAP, OPEN_LIST, CLOSE_LIST] = [
+  byteOf('{'),
+  byteOf('}'),
+  byteOf('['),
+  byteOf(']'),
+]
 
 export interface Document {
   /** The line `---` before it, with its comment; empty if there is none. */

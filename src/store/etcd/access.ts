@@ -40,9 +40,14 @@ async function readSecret(folder: string, given: TlsFiles): Promise<Access> {
   const scheme = tls.ca === undefined ? 'http' : 'https'
   const isWrong = (text: string) => !text.startsWith(scheme) || !URL.canParse(text)
   if (endpoints.length === 0 || endpoints.some(isWrong)) {
-    throw new StoreError(`the file endpoints in ${folder} (store.secret) must have URLs such as ${scheme}://etcd-0:2379, separated by commas. Correct the Secret`) // prettier-ignore
+    throw new StoreError(
+      `the file endpoints in ${folder} (store.secret) must have URLs such as ${scheme}://etcd-0:2379, separated by commas. Correct the Secret`,
+    )
   }
-  const [username, password] = [await readValue(folder, 'username'), await readValue(folder, 'password')] // prettier-ignore
+  const [username, password] = [
+    await readValue(folder, 'username'),
+    await readValue(folder, 'password'),
+  ]
   return { endpoints, username, password, tls: await readTls(tls) }
 }
 

@@ -352,11 +352,17 @@ class EtcdStore implements SharedStore {
       success: [
         // This put is at the top level, because etcd's quota check ignores writes in nested transactions.
         ends ? putEvicted(keys, session) : put(me, stamp),
-        txn([], [
-          ...(about === undefined ? [] : [put(keys.about + session, about)]),
-          ...steps.flatMap((step) => this.#write(session, step)),
-        ]),
-        txn([], raises.map(({ op }) => op)),
+        txn(
+          [],
+          [
+            ...(about === undefined ? [] : [put(keys.about + session, about)]),
+            ...steps.flatMap((step) => this.#write(session, step)),
+          ],
+        ),
+        txn(
+          [],
+          raises.map(({ op }) => op),
+        ),
         getAll(keys.sessions),
         about === undefined
           ? txn([noneSince(keys.about, this.#about.revision)], [], [getAll(keys.about)])
@@ -367,7 +373,7 @@ class EtcdStore implements SharedStore {
         ...(stateRevision === 0n ? [put(keys.state, writeState({})), get(keys.state)] : []),
       ],
       failure: [get(keys.state), get(keys.leader), get(me), get(keys.evicted + session)],
-    } // prettier-ignore
+    }
   }
 
   /** The operations for any step except a raise. */
@@ -379,7 +385,9 @@ class EtcdStore implements SharedStore {
         return []
       case 'evict': {
         const { session: other, number } = step
-        return [txn(is(keys.sessions + other, number), [...end(keys, other), putEvicted(keys, other)])] // prettier-ignore
+        return [
+          txn(is(keys.sessions + other, number), [...end(keys, other), putEvicted(keys, other)]),
+        ]
       }
       case 'end':
         return [txn([], end(keys, session))]
@@ -394,7 +402,9 @@ class EtcdStore implements SharedStore {
       case 'keep': {
         const { scope, lease } = step
         if (!isLeader || (this.#view.state.floor ?? 0n) > lease.token) return []
-        return [txn(is(keys.marks + scope, lease.token), [put(keys.leases + scope, writeLease(lease))])] // prettier-ignore
+        return [
+          txn(is(keys.marks + scope, lease.token), [put(keys.leases + scope, writeLease(lease))]),
+        ]
       }
       case 'return': {
         const spent = keys.spent + step.scope

@@ -207,7 +207,13 @@ function readPresent(
     .filter((other) => other !== session)
   if (joined) {
     const [spent] = found(responses[0])
-    return { mark: token, from: token, older, notified, spent: spent !== undefined && text(spent.value) !== spentBy } // prettier-ignore
+    return {
+      mark: token,
+      from: token,
+      older,
+      notified,
+      spent: spent !== undefined && text(spent.value) !== spentBy,
+    }
   }
   const before = replaced(responses[0])
   const from = highest(before === undefined ? undefined : tokenIn(before), floor)

@@ -57,7 +57,9 @@ function readState(value: string): State {
   const { version } = parse(Versioned, value, 'state')
   if (version === FIRST_VERSION) return parse(First, value, 'state')
   if (version > PRUNED_VERSION) {
-    throw new StoreError(`a newer version of fencing-proxy has changed the layout in etcd to version ${version}. Run that version or a newer one`) // prettier-ignore
+    throw new StoreError(
+      `a newer version of fencing-proxy has changed the layout in etcd to version ${version}. Run that version or a newer one`,
+    )
   }
   const { halted, floors } = parse(Pruned, value, 'state')
   return { halted, floor: floors.marks, issueFloor: floors.issue }

@@ -15,7 +15,9 @@ export async function findPassword(endpoint: Endpoint): Promise<string> {
     const password = await readPassfile(file, [hosts, [String(port)], [database], [user]])
     if (password) return password
   }
-  throw new NoPasswordError('the server asks for a password, and there is none. Set store.passwordFile or store.secret') // prettier-ignore
+  throw new NoPasswordError(
+    'the server asks for a password, and there is none. Set store.passwordFile or store.secret',
+  )
 }
 
 /** The method that each of the server's requests begins. */
@@ -45,10 +47,14 @@ export function authenticationCheck(
     hasBegun = true
     awaitsProof ||= name === 'authenticationSASL'
     if (allowed && allowed.split(/[!,]/).includes(method) === allowed.startsWith('!')) {
-      throw new StoreError(`require_auth=${allowed} forbids the server's authentication method (${method})`) // prettier-ignore
+      throw new StoreError(
+        `require_auth=${allowed} forbids the server's authentication method (${method})`,
+      )
     }
     if (binding === 'require' && !(isEncrypted && mechanisms.includes('SCRAM-SHA-256-PLUS'))) {
-      throw new StoreError(`channel_binding=require needs TLS and SCRAM-SHA-256-PLUS, which this login (${method}) lacks`) // prettier-ignore
+      throw new StoreError(
+        `channel_binding=require needs TLS and SCRAM-SHA-256-PLUS, which this login (${method}) lacks`,
+      )
     }
   }
 }

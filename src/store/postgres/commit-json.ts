@@ -8,9 +8,18 @@ export type CommitResponse =
   | { readonly refused: Refused['refused'] }
   | {
       readonly refused?: undefined
-      readonly raised: readonly (readonly [mark: string | null, from: string | null, older: boolean, spent: boolean, blockers?: readonly string[] | null])[] | null // prettier-ignore
+      readonly raised:
+        | readonly (readonly [
+            mark: string | null,
+            from: string | null,
+            older: boolean,
+            spent: boolean,
+            blockers?: readonly string[] | null,
+          ])[]
+        | null
       readonly wanted: readonly (readonly [scope: string, mark: string])[] | null
-      readonly sessions: readonly (readonly [session: string, number: string, about: string])[] | null // prettier-ignore
+      readonly sessions:
+        readonly (readonly [session: string, number: string, about: string])[] | null
       readonly revision?: number
       readonly master: string | null
     }
@@ -26,9 +35,21 @@ export function readResponse(
   }
   return {
     blockers,
-    raised: (raised ?? []).map(([mark, from, older, spent]) => ({ mark: readToken(mark), from: readToken(from), older, spent })), // prettier-ignore
-    wanted: (wanted ?? []).map(([scope, mark]) => ({ scope: decode(scope), mark: BigInt(mark) as Token })), // prettier-ignore
-    sessions: (sessions ?? []).map(([session, number, about]) => ({ session: decode(session), number: BigInt(number), about: decode(about) })), // prettier-ignore
+    raised: (raised ?? []).map(([mark, from, older, spent]) => ({
+      mark: readToken(mark),
+      from: readToken(from),
+      older,
+      spent,
+    })),
+    wanted: (wanted ?? []).map(([scope, mark]) => ({
+      scope: decode(scope),
+      mark: BigInt(mark) as Token,
+    })),
+    sessions: (sessions ?? []).map(([session, number, about]) => ({
+      session: decode(session),
+      number: BigInt(number),
+      about: decode(about),
+    })),
     leader: master === null ? undefined : decode(master),
   }
 }
@@ -39,11 +60,28 @@ export function readToken(text: string | null): Token | undefined {
 
 /** Empty lists are omitted. */
 export function writeCommit(commit: Commit, assumeDurable: boolean): string {
-  const { session, number, acknowledged, opens, tells, evicts, leads, leaves, raises, forgets, keeps, returns } = commit // prettier-ignore
+  const {
+    session,
+    number,
+    acknowledged,
+    opens,
+    tells,
+    evicts,
+    leads,
+    leaves,
+    raises,
+    forgets,
+    keeps,
+    returns,
+  } = commit
   const steps = [
     ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
     ...raises.map(writeRaise),
-    ...returns.map(({ scope, by }) => ({ does: 'return', scope: encode(scope), spender: encode(by) })), // prettier-ignore
+    ...returns.map(({ scope, by }) => ({
+      does: 'return',
+      scope: encode(scope),
+      spender: encode(by),
+    })),
   ]
   return JSON.stringify({
     session: encode(session),
@@ -53,9 +91,12 @@ export function writeCommit(commit: Commit, assumeDurable: boolean): string {
     opens: opens === undefined ? undefined : encode(opens),
     tells: tells === undefined ? undefined : encode(tells),
     buries: filled(evicts.map(writeSession)),
-    leads: leads === undefined ? undefined : leads.over === undefined ? {} : writeSession(leads.over), // prettier-ignore
+    leads:
+      leads === undefined ? undefined : leads.over === undefined ? {} : writeSession(leads.over),
     steps: filled(steps),
-    forgets: filled(forgets.map(({ scope, token }) => ({ scope: encode(scope), token: String(token) }))), // prettier-ignore
+    forgets: filled(
+      forgets.map(({ scope, token }) => ({ scope: encode(scope), token: String(token) })),
+    ),
     keeps: filled(keeps.map(writeLease)),
   })
 }

@@ -129,7 +129,9 @@ export class Connection {
     try {
       return await new Promise<Link>((resolve, reject) => {
         this.#onLink = resolve
-        const silent = new StoreError(`PostgreSQL: no response within ${SILENCE_MS} ms while connecting`) // prettier-ignore
+        const silent = new StoreError(
+          `PostgreSQL: no response within ${SILENCE_MS} ms while connecting`,
+        )
         timer = setTimeout(() => reject(this.#lateError ?? silent), SILENCE_MS)
         this.#attempt(abort, () => timer?.refresh()).catch((cause: unknown) => {
           const error = toStoreError(cause)

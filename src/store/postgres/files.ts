@@ -33,11 +33,15 @@ export function readUrl(url: string): ConnectionParameters {
 /** Reads the file `uri`. Files that are named after parameters supply what it leaves out. */
 export async function readSecret(folder: string): Promise<ConnectionParameters> {
   // In a Secret, `service` is more likely to name a Kubernetes Service.
-  const names = [...PARAMETERS.keys(), 'uri', 'username', 'database'].filter((name) => name !== 'service') // prettier-ignore
+  const names = [...PARAMETERS.keys(), 'uri', 'username', 'database'].filter(
+    (name) => name !== 'service',
+  )
   const entries = await Promise.all(
     names.map(async (name) => [name, await readValue(folder, name)] as const),
   )
-  const { uri, username, database, ...files } = Object.fromEntries(entries.filter(([, value]) => value !== '')) // prettier-ignore
+  const { uri, username, database, ...files } = Object.fromEntries(
+    entries.filter(([, value]) => value !== ''),
+  )
   const parameters: ConnectionParameters = {
     ...(database !== undefined && { dbname: database }),
     ...(uri === undefined && { port: '5432' }),
@@ -45,7 +49,9 @@ export async function readSecret(folder: string): Promise<ConnectionParameters> 
     ...(username !== undefined && { user: username }),
   }
   if (uri === undefined && parameters.host === undefined) {
-    throw new StoreError(`the folder ${folder} (store.secret) has neither a file uri nor a file host. Correct the Secret`) // prettier-ignore
+    throw new StoreError(
+      `the folder ${folder} (store.secret) has neither a file uri nor a file host. Correct the Secret`,
+    )
   }
   // Such a file holds either PEM or the name of the file that does.
   for (const name of ['sslrootcert', 'sslcert', 'sslkey', 'sslcrl'] as const) {
@@ -78,13 +84,17 @@ export async function readService(name: string): Promise<ConnectionParameters> {
       if (line.startsWith('[')) break
       const [, key = '', value = ''] = /^(\w+)=(.*)$/.exec(line) ?? []
       if (!PARAMETERS.has(key) || key === 'service') {
-        throw new StoreError(`line ${i + 1} of the service file ${file} must be parameter=value; LDAP and nested services are not supported`) // prettier-ignore
+        throw new StoreError(
+          `line ${i + 1} of the service file ${file} must be parameter=value; LDAP and nested services are not supported`,
+        )
       }
       parameters[key] ??= value
     }
     return parameters
   }
-  throw new StoreError(`no service file defines the service "${name}" (PGSERVICE). Set PGSERVICEFILE`) // prettier-ignore
+  throw new StoreError(
+    `no service file defines the service "${name}" (PGSERVICE). Set PGSERVICEFILE`,
+  )
 }
 
 const PASSFILE_LINE = new RegExp(

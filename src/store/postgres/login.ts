@@ -75,7 +75,9 @@ async function login(endpoint: Endpoint, attempt: Attempt): Promise<pg.Client> {
   const { sslmode, requirepeer } = endpoint.parameters
   if (isUnixSocket(endpoint)) {
     if (!requirepeer) return loginOver('plain', endpoint, attempt)
-    throw new StoreError("requirepeer (PGREQUIREPEER) is not supported. Restrict access to the socket's folder instead") // prettier-ignore
+    throw new StoreError(
+      "requirepeer (PGREQUIREPEER) is not supported. Restrict access to the socket's folder instead",
+    )
   }
   try {
     return await loginOver(sslmode === 'disable' ? 'plain' : 'tls', endpoint, attempt)
@@ -135,7 +137,8 @@ async function requestTls(socket: net.Socket): Promise<void> {
     socket.once('error', reject).once('close', () => reject(new Error('Connection terminated')))
     socket.write(SSL_REQUEST)
   })
-  if (response === 'N') throw new TlsError('the server does not support SSL, which sslmode or store.tls requires') // prettier-ignore
+  if (response === 'N')
+    throw new TlsError('the server does not support SSL, which sslmode or store.tls requires')
   // Bytes after the S would be unencrypted (CVE-2021-23222).
   if (response !== 'S') throw new StoreError('the response to the request for TLS is not valid')
 }
@@ -184,7 +187,10 @@ function catchParserErrors(socket: net.Socket): void {
     try {
       for (const listener of listeners) listener(chunk)
     } catch (error) {
-      const reason = explain(error).replace(/^Unknown authentication.*/, 'the server asks for an unsupported authentication method, such as GSSAPI') // prettier-ignore
+      const reason = explain(error).replace(
+        /^Unknown authentication.*/,
+        'the server asks for an unsupported authentication method, such as GSSAPI',
+      )
       socket.destroy(new StoreError(reason))
     }
   })

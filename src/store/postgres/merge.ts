@@ -130,7 +130,10 @@ export class Merge {
   async finish(): Promise<void> {
     const [source, target, s] = [this.#source, this.#target, this.#quoted]
     const fence = await readFence(source, this.#schema)
-    const leases = await query<{ json: string }>(source, `SELECT to_json(l)::text AS json FROM ${s}.leases l`) // prettier-ignore
+    const leases = await query<{ json: string }>(
+      source,
+      `SELECT to_json(l)::text AS json FROM ${s}.leases l`,
+    )
     const otherKey = await this.#copyKey()
     const keepsKey = otherKey !== undefined && leases.length > 0
     if (keepsKey) await installAdditions(target, this.#schema)

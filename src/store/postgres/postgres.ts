@@ -272,7 +272,9 @@ class PostgresStore implements SharedStore {
          AND NOT EXISTS (SELECT FROM pg_replication_slots s WHERE s.active_pid = r.pid AND slot_type = 'logical')`,
     )
     if (rows.length === 0) return
-    this.#warn('PostgreSQL has a standby that is not synchronous. If that becomes the primary, marks can be missing, and older tokens pass. Set synchronous_standby_names') // prettier-ignore
+    this.#warn(
+      'PostgreSQL has a standby that is not synchronous. If that becomes the primary, marks can be missing, and older tokens pass. Set synchronous_standby_names',
+    )
   }
 
   async #subscribe(client: pg.Client): Promise<void> {
@@ -309,7 +311,9 @@ class PostgresStore implements SharedStore {
     await this.#resubscribe()
     if (this.#receivesNotifications || this.#tries > NOTIFICATION_TRIES) return
     if (this.#tries++ === NOTIFICATION_TRIES) {
-      this.#warn('PostgreSQL accepts LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode') // prettier-ignore
+      this.#warn(
+        'PostgreSQL accepts LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode',
+      )
       return
     }
     // Use the other connection, because a pooler may still deliver a client's own notifications.

@@ -33,14 +33,18 @@ export async function prepareSession(
     )
   }
   if (!['UTF8', 'SQL_ASCII'].includes(rows[0].encoding)) {
-    throw new StoreError(`the database has the encoding ${rows[0].encoding}, which lacks characters that scopes may have. Create one with ENCODING 'UTF8'`) // prettier-ignore
+    throw new StoreError(
+      `the database has the encoding ${rows[0].encoding}, which lacks characters that scopes may have. Create one with ENCODING 'UTF8'`,
+    )
   }
   const { version = 0, halted } = (await readFence(client, schema)) ?? {}
   if (version === RETIRED_VERSION) {
     throw new StoreError(`the schema ${schema} is retired: ${halted}`)
   }
   if (version > PRUNED_VERSION) {
-    throw new StoreError(`a newer version of fencing-proxy has changed the schema ${schema}. Run that version or a newer one`) // prettier-ignore
+    throw new StoreError(
+      `a newer version of fencing-proxy has changed the schema ${schema}. Run that version or a newer one`,
+    )
   }
   if (version < SCHEMA_VERSION) await client.query(postgresSchema(schema))
   else if (assumeDurable) await installOptionalParts(client, schema)

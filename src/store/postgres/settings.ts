@@ -128,9 +128,13 @@ function toEndpoints(parameters: ConnectionParameters, serverName: string | unde
   const hosts = parameters.host ? parameters.host.split(',') : (addresses ?? [''])
   // Unlike in libpq, PGPORT also counts for the hosts of a list that have no port of their own.
   const defaults = (process.env['PGPORT'] ?? '').split(',')
-  const ports = (parameters.port ?? '').split(',').map((port, i) => port || (defaults[i] ?? defaults[0])) // prettier-ignore
+  const ports = (parameters.port ?? '')
+    .split(',')
+    .map((port, i) => port || (defaults[i] ?? defaults[0]))
   if (addresses && (addresses.length !== hosts.length || addresses.some((ip) => ip && !isIP(ip)))) {
-    throw new StoreError('the parameter hostaddr (PGHOSTADDR) must have one IP address for each host') // prettier-ignore
+    throw new StoreError(
+      'the parameter hostaddr (PGHOSTADDR) must have one IP address for each host',
+    )
   }
   if (![1, hosts.length].includes(ports.length) || !ports.every(isPort)) {
     throw new StoreError('the parameter port (PGPORT) must have one port, or one for each host')

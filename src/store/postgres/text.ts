@@ -1,6 +1,8 @@
 /** Escapes U+0000, which PostgreSQL cannot store in text. Preserves sort order and prefixes. */
 export function encode(text: string): string {
-  return text.toWellFormed().replace(/[\0\x01]/g, (character) => (character === '\0' ? '\x01\x01' : '\x01\x02')) // prettier-ignore
+  return text
+    .toWellFormed()
+    .replace(/[\0\x01]/g, (character) => (character === '\0' ? '\x01\x01' : '\x01\x02'))
 }
 
 export function decode(text: string): string {

@@ -71,9 +71,13 @@ async function readRevocations({ sslcrl, sslcrldir }: ConnectionParameters): Pro
     ? [sslcrl, ...(await filesIn(sslcrldir, /\.r[0-9]+$/))]
     : [sslcrl || homeFile('.postgresql/root.crl')]
   // Node reads only the first list of each text.
-  const lists = (await readAll(files)).join().match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g) // prettier-ignore
+  const lists = (await readAll(files))
+    .join()
+    .match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g)
   if (lists === null && (sslcrl || sslcrldir)) {
-    throw new StoreError('sslcrl or sslcrldir has no revocation list in PEM. A folder needs `openssl rehash`') // prettier-ignore
+    throw new StoreError(
+      'sslcrl or sslcrldir has no revocation list in PEM. A folder needs `openssl rehash`',
+    )
   }
   return lists ?? []
 }

@@ -54,7 +54,12 @@ export class UpgradeGate {
     if (this.#isStopped) throw new StoreError('the store is closed')
     if (this.#obstacle !== undefined) throw this.#obstacle
     await new Promise<void>((resolve, reject) => {
-      const slow = () => reject(new StoreError('PostgreSQL: still collecting the marks that an earlier release may have kept in another database')) // prettier-ignore
+      const slow = () =>
+        reject(
+          new StoreError(
+            'PostgreSQL: still collecting the marks that an earlier release may have kept in another database',
+          ),
+        )
       const timer = setTimeout(slow, WAIT_MS).unref()
       this.#waiting.add(reject)
       void this.#start()
@@ -119,9 +124,16 @@ export class UpgradeGate {
     })
     if (await isMerged(target, schema, from)) return true
     try {
-      const source = await openLegacyDatabase({ ...legacy, endpoints: limited(legacy.endpoints) }, schema, target, signal) // prettier-ignore
+      const source = await openLegacyDatabase(
+        { ...legacy, endpoints: limited(legacy.endpoints) },
+        schema,
+        target,
+        signal,
+      )
       if (source.state === 'inaccessible') {
-        this.#warn(`${context}. If it kept marks there, they are missing until access is restored: ${source.reason}. ${OPT_OUT}`) // prettier-ignore
+        this.#warn(
+          `${context}. If it kept marks there, they are missing until access is restored: ${source.reason}. ${OPT_OUT}`,
+        )
       }
       if (source.state !== 'found') return false
       const merge = new Merge(source.client, target, schema, from)
@@ -131,10 +143,15 @@ export class UpgradeGate {
       this.#obstacle = undefined
       const marks = await merge.copyMarks()
       await merge.finish()
-      this.#warn(`${context}. Its marks (${marks}) and leases were carried over, and its schema ${schema} is retired`) // prettier-ignore
+      this.#warn(
+        `${context}. Its marks (${marks}) and leases were carried over, and its schema ${schema} is retired`,
+      )
       return true
     } catch (cause) {
-      throw new StoreError(`${context}. Its marks cannot be carried over: ${explain(cause)}. ${OPT_OUT}`, { cause }) // prettier-ignore
+      throw new StoreError(
+        `${context}. Its marks cannot be carried over: ${explain(cause)}. ${OPT_OUT}`,
+        { cause },
+      )
     }
   }
 
@@ -153,7 +170,9 @@ export class UpgradeGate {
       if (state !== seen) [seen, since] = [state, performance.now()]
       const silenceMs = Math.max(0, ...sessions.map(({ about }) => maxSilenceMsOf(about)))
       if (performance.now() - since < silenceMs) {
-        this.#obstacle = new StoreError(`${context}, and replicas still use it. Stop them all. Their marks are then carried over: at once, or ${formatDuration(silenceMs)} after a crash. ${OPT_OUT}`) // prettier-ignore
+        this.#obstacle = new StoreError(
+          `${context}, and replicas still use it. Stop them all. Their marks are then carried over: at once, or ${formatDuration(silenceMs)} after a crash. ${OPT_OUT}`,
+        )
         for (const reject of this.#waiting) reject(this.#obstacle)
       } else if (await merge.retire(sessions, to)) return
       await sleep(POLL_MS, undefined, { signal })

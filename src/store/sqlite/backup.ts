@@ -39,13 +39,17 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
 
 function checkSpace(db: Database, path: string, spareBytes: number): void {
   const folder = dirname(path)
-  const [pages, pageSize] = ['page_count', 'page_size'].map((name) => Number(db.pragma(name, { simple: true }))) // prettier-ignore
+  const [pages, pageSize] = ['page_count', 'page_size'].map((name) =>
+    Number(db.pragma(name, { simple: true })),
+  )
   const size = (pages ?? 0) * (pageSize ?? 0)
   const { blocks, bavail, bsize } = statfsSync(folder)
   const needed = size + Math.min(spareBytes, (blocks * bsize) / 4)
   if (bavail * bsize >= needed) return
   const megabytes = Math.ceil(needed / 1e6)
-  throw new StoreError(`there is not enough space in ${folder} for a copy of the store; ${megabytes} MB have to be free`) // prettier-ignore
+  throw new StoreError(
+    `there is not enough space in ${folder} for a copy of the store; ${megabytes} MB have to be free`,
+  )
 }
 
 async function copyTo(db: Database, draft: string): Promise<void> {

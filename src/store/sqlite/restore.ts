@@ -88,7 +88,9 @@ export async function restore(
       reserve(store)
       // The writes that its last run left in flight are unknown. Let them settle now, before the next start.
       const waitMs = Math.max(settleMs, backup.silenceMs)
-      report(`the store ${path} is ${target}; waits ${formatDuration(waitMs)}, until its last writes have settled`) // prettier-ignore
+      report(
+        `the store ${path} is ${target}; waits ${formatDuration(waitMs)}, until its last writes have settled`,
+      )
       await sleep(waitMs)
       target = openTarget(location, report)
     }
@@ -171,7 +173,10 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
   }
   const { db, earlier } = openCopy(file, draft)
   try {
-    const [marks, newest] = db.prepare<[], [number, number | null]>('SELECT count(*), max(raised_at) FROM marks').raw().get() ?? [0, null] // prettier-ignore
+    const [marks, newest] = db
+      .prepare<[], [number, number | null]>('SELECT count(*), max(raised_at) FROM marks')
+      .raw()
+      .get() ?? [0, null]
     db.exec(`
       BEGIN;
       UPDATE marks SET presence = 0, spent_by = ifnull(spent_by, 'restore');
@@ -207,9 +212,11 @@ function openCopy(file: string, draft: string) {
 const UNFIT: Readonly<Record<FileProblem, string>> = {
   missing: 'is gone',
   damaged: 'is damaged, or is not a backup of a store',
-  incomplete: 'lacks the newest marks, because it is a plain copy of a store that was in use; use one that `fencing-proxy backup` has made', // prettier-ignore
+  incomplete:
+    'lacks the newest marks, because it is a plain copy of a store that was in use; use one that `fencing-proxy backup` has made',
   foreign: 'is not a backup of a store of fencing-proxy',
-  unknown: 'is of a version of fencing-proxy that this one does not know; use that version, or a newer one', // prettier-ignore
+  unknown:
+    'is of a version of fencing-proxy that this one does not know; use that version, or a newer one',
 }
 
 /** Raises the marks and the issue floor of `db` to those of the store `from`, and ends all leases. */

@@ -52,7 +52,15 @@ const ENTRY: Arbitrary<HistoryEntry> = fc
   .tuple(
     fc.record({ event: fc.constantFrom(...EVENTS), at: AT, until: AT, count: COUNT }),
     RAISER,
-    some({ token: TOKEN, mark: TOKEN, result: TEXT, method: TEXT, path: TEXT, replica: TEXT, scope: TEXT }), // prettier-ignore
+    some({
+      token: TOKEN,
+      mark: TOKEN,
+      result: TEXT,
+      method: TEXT,
+      path: TEXT,
+      replica: TEXT,
+      scope: TEXT,
+    }),
   )
   .map(([entry, raiser, more]) => ({ ...entry, ...raiser, ...more }))
 
@@ -105,7 +113,11 @@ const OVERVIEW: Arbitrary<Overview> = fc
       settings: fc.constant(SETTINGS),
       busy: few(VIEW),
       recent: few(ENTRY),
-      replicas: few(fc.record({ address: TEXT }).chain((one) => some({ trouble: TEXT }).map((more) => ({ ...one, ...more })))), // prettier-ignore
+      replicas: few(
+        fc
+          .record({ address: TEXT })
+          .chain((one) => some({ trouble: TEXT }).map((more) => ({ ...one, ...more }))),
+      ),
     }),
     some({ trouble: TEXT }),
   )

@@ -7,16 +7,29 @@ import {
   type Diagnosis,
   type RichText,
 } from '../../../src/admin/diagnosis/diagnosis.ts'
-import { BLOCKED, BLOCKED_WITHOUT_LEASES, LATE, NOW, QUIET, SETTINGS, SETTLING, SILENT, entry, iso } from './fixtures.ts' // prettier-ignore
+import {
+  BLOCKED,
+  BLOCKED_WITHOUT_LEASES,
+  LATE,
+  NOW,
+  QUIET,
+  SETTINGS,
+  SETTLING,
+  SILENT,
+  entry,
+  iso,
+} from './fixtures.ts'
 
-const plain = (words: RichText) => words.map((part) => (typeof part === 'string' ? part : part.text)).join('') // prettier-ignore
+const plain = (words: RichText) =>
+  words.map((part) => (typeof part === 'string' ? part : part.text)).join('')
 
 const diagnose = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
 const verdict = (view: ScopeView) => plain(diagnose(view).verdict)
 const advice = (view: ScopeView) => diagnose(view).advice.map(({ what, why }) => `${what} ${why}`)
 const events = ({ events }: Diagnosis) =>
   events.map(({ at, words }) => `${time(at)} ${plain(words)}`)
-const notes = ({ lanes }: Diagnosis) => lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`) // prettier-ignore
+const notes = ({ lanes }: Diagnosis) =>
+  lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`)
 const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
 
 describe('a write that gets no response', () => {
@@ -57,9 +70,13 @@ describe('a write that gets no response', () => {
   })
 
   it('is one wait, however many leases the client was refused meanwhile', () => {
-    const attempts = ['44', '45', '46'].map(
-      (token, i) =>
-      entry(`03:${9 + i}:00`, { event: 'lease_abandoned', scope: '/jobs/17', token, holder: 'worker-c' }), // prettier-ignore
+    const attempts = ['44', '45', '46'].map((token, i) =>
+      entry(`03:${9 + i}:00`, {
+        event: 'lease_abandoned',
+        scope: '/jobs/17',
+        token,
+        holder: 'worker-c',
+      }),
     )
     const view = { ...BLOCKED, mark: '47', history: [...attempts.toReversed(), ...BLOCKED.history] }
     assert.deepEqual(
@@ -76,7 +93,10 @@ describe('a write that gets no response', () => {
       asking: [],
       raisedBy: { holder: 'worker-b' },
     }
-    assert.match(verdict(view), / One write has had no response for 6 min 20 s, but nobody has to wait for that\.$/) // prettier-ignore
+    assert.match(
+      verdict(view),
+      / One write has had no response for 6 min 20 s, but nobody has to wait for that\.$/,
+    )
   })
 })
 
@@ -89,7 +109,10 @@ describe('a lease', () => {
     const { advice, lanes } = diagnose(SILENT)
     assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
     assert.equal(advice[0].what, 'If worker-x is dead, end its lease.')
-    assert.deepEqual(lanes.at(0)?.spans.map(({ is }) => is), ['owns', 'quiet']) // prettier-ignore
+    assert.deepEqual(
+      lanes.at(0)?.spans.map(({ is }) => is),
+      ['owns', 'quiet'],
+    )
     assert.deepEqual(events(diagnose(SILENT)), [
       '02:31:00 worker-y asks for the lease',
       '01:12:30 worker-x writes, and is not heard from again',
@@ -98,32 +121,67 @@ describe('a lease', () => {
   })
 
   it('that expires in seconds needs no operator', () => {
-    const lease = { holder: 'worker-m', token: '42', ttlMs: 15_000, since: iso('02:52:00'), heardAt: iso('03:12:30'), until: iso('03:12:45') } // prettier-ignore
+    const lease = {
+      holder: 'worker-m',
+      token: '42',
+      ttlMs: 15_000,
+      since: iso('02:52:00'),
+      heardAt: iso('03:12:30'),
+      until: iso('03:12:45'),
+    }
     const asking = [{ holder: 'worker-n', since: iso('03:12:20') }]
     const view = { ...LATE, history: [], lease, asking }
-    assert.match(verdict(view), /^worker-m holds it for another 5 s, but has not been heard from for 10 s\./) // prettier-ignore
-    assert.deepEqual(advice(view), ['Nothing. If worker-m stays silent, its lease expires in 5 s, and worker-n gets the scope at once.']) // prettier-ignore
+    assert.match(
+      verdict(view),
+      /^worker-m holds it for another 5 s, but has not been heard from for 10 s\./,
+    )
+    assert.deepEqual(advice(view), [
+      'Nothing. If worker-m stays silent, its lease expires in 5 s, and worker-n gets the scope at once.',
+    ])
   })
 
   it('of an active holder makes others queue', () => {
-    const view = { ...LATE, asking: ['n', 'o', 'p'].map((name) => ({ holder: `worker-${name}`, since: iso('03:10') })) } // prettier-ignore
-    assert.equal(verdict(view), 'worker-m owns it, and was heard from 5 s ago. worker-n and two others ask for it.') // prettier-ignore
+    const view = {
+      ...LATE,
+      asking: ['n', 'o', 'p'].map((name) => ({ holder: `worker-${name}`, since: iso('03:10') })),
+    }
+    assert.equal(
+      verdict(view),
+      'worker-m owns it, and was heard from 5 s ago. worker-n and two others ask for it.',
+    )
   })
 
   it('is no longer wanted by those who have had it since they were refused', () => {
-    const refused = entry('03:10:00', { event: 'lease_refused', scope: '/jobs/88', holder: 'worker-n' }) // prettier-ignore
-    const granted = entry('03:11:00', { event: 'lease_granted', scope: '/jobs/88', token: '41', holder: 'worker-n' }) // prettier-ignore
+    const refused = entry('03:10:00', {
+      event: 'lease_refused',
+      scope: '/jobs/88',
+      holder: 'worker-n',
+    })
+    const granted = entry('03:11:00', {
+      event: 'lease_granted',
+      scope: '/jobs/88',
+      token: '41',
+      holder: 'worker-n',
+    })
     assert.match(verdict({ ...LATE, history: [refused] }), /worker-n asks for it\.$/)
     assert.equal(verdict({ ...LATE, history: [granted, refused] }), 'worker-m owns it.')
   })
 
   it('that is over leaves the scope to the next who asks', () => {
     const history = [
-      entry('03:05:00', { event: 'lease_released', scope: '/jobs/88', token: '42', holder: 'worker-m' }), // prettier-ignore
+      entry('03:05:00', {
+        event: 'lease_released',
+        scope: '/jobs/88',
+        token: '42',
+        holder: 'worker-m',
+      }),
     ]
     const { lease, ...free } = { ...LATE, history }
     assert.equal(lease?.holder, 'worker-m')
-    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m; it released its lease at 03:05 UTC (7 min 40 s ago).') // prettier-ignore
+    assert.equal(
+      verdict(free),
+      'Nobody holds it. The last owner was worker-m; it released its lease at 03:05 UTC (7 min 40 s ago).',
+    )
   })
 })
 
@@ -154,30 +212,64 @@ describe('refused writes', () => {
   })
 
   it('that were forwarded in observe mode are not reported as fenced', () => {
-    const history = LATE.history.map((one) => one.event === 'stale_write' ? { ...one, result: 'observed' } : one) // prettier-ignore
-    assert.match(verdict({ ...LATE, history }), /its four late writes were let through, because the route only observes\.$/) // prettier-ignore
+    const history = LATE.history.map((one) =>
+      one.event === 'stale_write' ? { ...one, result: 'observed' } : one,
+    )
+    assert.match(
+      verdict({ ...LATE, history }),
+      /its four late writes were let through, because the route only observes\.$/,
+    )
     assert.match(advice({ ...LATE, history }).join(), /^Set the route to mode: enforce\./)
   })
 
   it('for another reason come with the remedy', () => {
     const told = (noted: Partial<HistoryEntry>) => {
-      const history = [{ ...entry('03:10:00', { event: 'write_refused', remote: '10.1.4.9' }), ...noted }] // prettier-ignore
+      const history = [
+        { ...entry('03:10:00', { event: 'write_refused', remote: '10.1.4.9' }), ...noted },
+      ]
       return [verdict({ ...LATE, history }), ...advice({ ...LATE, history })]
     }
     assert.deepEqual(told({ result: 'missing' }), [
       'worker-m owns it. 10.1.4.9 writes without a token, and is refused.',
       'Make 10.1.4.9 send its token. Each write needs the number that came with the lease.',
     ])
-    assert.match(told({ event: 'unissued_write', token: '99' }).join(), /Make 10\.1\.4\.9 send the whole token/) // prettier-ignore
-    assert.match(told({ event: 'unissued_write', result: 'observed' }).join(), /not issued for this scope, and passes, because the route only observes/) // prettier-ignore
-    assert.match(told({ result: 'constructor' }).join(), /10\.1\.4\.9 writes \(constructor\), and is refused/) // prettier-ignore
+    assert.match(
+      told({ event: 'unissued_write', token: '99' }).join(),
+      /Make 10\.1\.4\.9 send the whole token/,
+    )
+    assert.match(
+      told({ event: 'unissued_write', result: 'observed' }).join(),
+      /not issued for this scope, and passes, because the route only observes/,
+    )
+    assert.match(
+      told({ result: 'constructor' }).join(),
+      /10\.1\.4\.9 writes \(constructor\), and is refused/,
+    )
   })
 
   it('are perhaps those of the right owner, if tokens come from elsewhere', () => {
-    const invented = entry('03:10:00', { event: 'takeover', token: '9999', mark: '42', remote: '10.1.4.7' }) // prettier-ignore
-    const late = entry('03:12:00', { event: 'stale_write', until: '03:12:39', count: 900, token: '42', mark: '9999', remote: '10.1.4.9' }) // prettier-ignore
+    const invented = entry('03:10:00', {
+      event: 'takeover',
+      token: '9999',
+      mark: '42',
+      remote: '10.1.4.7',
+    })
+    const late = entry('03:12:00', {
+      event: 'stale_write',
+      until: '03:12:39',
+      count: 900,
+      token: '42',
+      mark: '9999',
+      remote: '10.1.4.9',
+    })
     const owned = entry('01:00:00', { event: 'takeover', token: '42', remote: '10.1.4.9' })
-    const view = { ...QUIET, scope: '/jobs/5', mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] } // prettier-ignore
+    const view = {
+      ...QUIET,
+      scope: '/jobs/5',
+      mark: '9999',
+      raisedAt: iso('03:10'),
+      history: [late, invented, owned],
+    }
     assert.deepEqual(advice(view), [
       'If 10.1.4.9 is an old owner, stop it. It keeps writing, although each response says that the scope has a newer owner.',
       'If it is the right one, give it a token above 9999. A client has written with that token, perhaps by accident. Only the command reset lowers a mark.',
@@ -189,20 +281,42 @@ describe('refused writes', () => {
   })
 
   it('of an owner that is new point to a lock service that counts from lower numbers again', () => {
-    const late = entry('03:10:00', { event: 'stale_write', token: '3', mark: '42', remote: '10.1.4.9' }) // prettier-ignore
+    const late = entry('03:10:00', {
+      event: 'stale_write',
+      token: '3',
+      mark: '42',
+      remote: '10.1.4.9',
+    })
     const view = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [late] }
-    assert.match(advice(view).join(), /If 10\.1\.4\.9 is a new owner, raise the generation of the tokens\./) // prettier-ignore
+    assert.match(
+      advice(view).join(),
+      /If 10\.1\.4\.9 is a new owner, raise the generation of the tokens\./,
+    )
   })
 })
 
 test('an invented token makes nobody an owner', () => {
-  const invented = entry('03:10:00', { event: 'unissued_write', token: '99', mark: '42', remote: '10.1.4.9' }) // prettier-ignore
+  const invented = entry('03:10:00', {
+    event: 'unissued_write',
+    token: '99',
+    mark: '42',
+    remote: '10.1.4.9',
+  })
   const { lanes } = diagnose({ ...LATE, history: [invented, ...LATE.history] })
-  assert.deepEqual(lanes.map(({ token }) => token), ['41', '42']) // prettier-ignore
+  assert.deepEqual(
+    lanes.map(({ token }) => token),
+    ['41', '42'],
+  )
 })
 
 describe('a manual override', () => {
-  const overrides = { ...QUIET, scope: '/jobs/5', mark: '8', raisedAt: iso('03:10'), raisedBy: { by: 'alice' } } // prettier-ignore
+  const overrides = {
+    ...QUIET,
+    scope: '/jobs/5',
+    mark: '8',
+    raisedAt: iso('03:10'),
+    raisedBy: { by: 'alice' },
+  }
 
   it('names the operator', () => {
     const raised = entry('03:10:00', {
@@ -212,20 +326,40 @@ describe('a manual override', () => {
       by: 'alice',
     })
     const view = { ...overrides, history: [raised] }
-    assert.equal(verdict(view), 'alice raised its mark to 8 at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.') // prettier-ignore
+    assert.equal(
+      verdict(view),
+      'alice raised its mark to 8 at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.',
+    )
     assert.deepEqual(events(diagnose(view)), ['03:10:00 alice raises the mark to 8'])
-    const late = entry('03:11:00', { event: 'stale_write', token: '7', mark: '8', remote: '10.1.4.9' }) // prettier-ignore
-    assert.match(events(diagnose({ ...view, history: [late, raised] }))[0] ?? '', /is refused; the mark had been set to 8$/) // prettier-ignore
+    const late = entry('03:11:00', {
+      event: 'stale_write',
+      token: '7',
+      mark: '8',
+      remote: '10.1.4.9',
+    })
+    assert.match(
+      events(diagnose({ ...view, history: [late, raised] }))[0] ?? '',
+      /is refused; the mark had been set to 8$/,
+    )
   })
 
   it('is why a holder has lost its lease', () => {
     const history = [
-      entry('03:10:00', { event: 'released_by_hand', token: '8', mark: '7', holder: 'worker-x', by: 'alice' }), // prettier-ignore
+      entry('03:10:00', {
+        event: 'released_by_hand',
+        token: '8',
+        mark: '7',
+        holder: 'worker-x',
+        by: 'alice',
+      }),
       entry('03:10:00', { event: 'lease_released', token: '7', holder: 'worker-x' }),
       entry('01:10:04', { event: 'lease_granted', token: '7', holder: 'worker-x' }),
     ]
     const view = { ...overrides, history }
-    assert.equal(verdict(view), 'alice ended the lease of worker-x at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.') // prettier-ignore
+    assert.equal(
+      verdict(view),
+      'alice ended the lease of worker-x at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.',
+    )
     assert.deepEqual(events(diagnose(view)), [
       '03:10:00 alice ends the lease of worker-x',
       '01:10:04 worker-x is the first owner, with 7',
@@ -243,7 +377,10 @@ describe('a scope', () => {
 
   it('tells workers of one name apart by their tokens', () => {
     const text = JSON.stringify(BLOCKED_WITHOUT_LEASES).replaceAll(/worker-[bc]/g, 'worker')
-    assert.match(verdict(JSON.parse(text) as ScopeView), /^worker owns it, but has to wait: a write of worker \(token 42\), the previous owner,/) // prettier-ignore
+    assert.match(
+      verdict(JSON.parse(text) as ScopeView),
+      /^worker owns it, but has to wait: a write of worker \(token 42\), the previous owner,/,
+    )
   })
 
   it('whose mark does not say who raised it has the owner who asked for its lease', () => {
@@ -254,7 +391,10 @@ describe('a scope', () => {
 
   it('may have to wait for writes that nobody can see', () => {
     const view = { ...BLOCKED, inFlight: 0, writes: [] }
-    assert.equal(verdict(view), 'worker-c owns it, but has waited 4 min 34 s for older writes to end.') // prettier-ignore
+    assert.equal(
+      verdict(view),
+      'worker-c owns it, but has waited 4 min 34 s for older writes to end.',
+    )
     assert.match(advice(view).join(), /^Wait a minute\./)
   })
 })

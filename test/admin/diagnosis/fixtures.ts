@@ -40,7 +40,15 @@ const newestFirst = (entries: readonly HistoryEntry[]) =>
   entries.toSorted((a, b) => b.at.localeCompare(a.at))
 
 /** Nothing is in flight. */
-export const QUIET = { inFlight: 0, waiting: 0, settlingUntil: null, asking: [], writes: [], waits: [], settling: [] } // prettier-ignore
+export const QUIET = {
+  inFlight: 0,
+  waiting: 0,
+  settlingUntil: null,
+  asking: [],
+  writes: [],
+  waits: [],
+  settling: [],
+}
 
 const RESULT = { route: 'jobs', method: 'PUT', path: '/jobs/17/result' }
 
@@ -66,13 +74,50 @@ export const BLOCKED: ScopeView = {
     },
   ],
   history: newestFirst([
-    entry('02:51:00', { event: 'lease_granted', scope: '/jobs/17', token: '41', holder: 'worker-a' }), // prettier-ignore
-    ...writes(['02:51:20', '02:52:10', '02:53:05', '02:54:15', '02:55:10', '02:56:20', '02:57:00'], 2, { ...RESULT, scope: '/jobs/17', token: '41', remote: '10.1.4.22', requestId: '18c1a5a0' }), // prettier-ignore
-    entry('02:58:30', { event: 'lease_expired', scope: '/jobs/17', token: '41', holder: 'worker-a' }), // prettier-ignore
-    entry('02:58:31', { event: 'lease_granted', scope: '/jobs/17', token: '42', mark: '41', holder: 'worker-b' }), // prettier-ignore
-    ...writes(['02:58:50', '02:59:55', '03:01:05', '03:02:10', '03:03:20', '03:04:30', '03:05:45'], 2, { ...RESULT, scope: '/jobs/17', token: '42', remote: '10.1.4.28', requestId: 'e4519fd3' }), // prettier-ignore
-    entry('03:02:12', { ...RESULT, event: 'stale_write', scope: '/jobs/17', token: '41', mark: '42', remote: '10.1.4.22', requestId: '1b77e0d4' }), // prettier-ignore
-    entry('03:08:05', { event: 'lease_expired', scope: '/jobs/17', token: '42', holder: 'worker-b' }), // prettier-ignore
+    entry('02:51:00', {
+      event: 'lease_granted',
+      scope: '/jobs/17',
+      token: '41',
+      holder: 'worker-a',
+    }),
+    ...writes(
+      ['02:51:20', '02:52:10', '02:53:05', '02:54:15', '02:55:10', '02:56:20', '02:57:00'],
+      2,
+      { ...RESULT, scope: '/jobs/17', token: '41', remote: '10.1.4.22', requestId: '18c1a5a0' },
+    ),
+    entry('02:58:30', {
+      event: 'lease_expired',
+      scope: '/jobs/17',
+      token: '41',
+      holder: 'worker-a',
+    }),
+    entry('02:58:31', {
+      event: 'lease_granted',
+      scope: '/jobs/17',
+      token: '42',
+      mark: '41',
+      holder: 'worker-b',
+    }),
+    ...writes(
+      ['02:58:50', '02:59:55', '03:01:05', '03:02:10', '03:03:20', '03:04:30', '03:05:45'],
+      2,
+      { ...RESULT, scope: '/jobs/17', token: '42', remote: '10.1.4.28', requestId: 'e4519fd3' },
+    ),
+    entry('03:02:12', {
+      ...RESULT,
+      event: 'stale_write',
+      scope: '/jobs/17',
+      token: '41',
+      mark: '42',
+      remote: '10.1.4.22',
+      requestId: '1b77e0d4',
+    }),
+    entry('03:08:05', {
+      event: 'lease_expired',
+      scope: '/jobs/17',
+      token: '42',
+      holder: 'worker-b',
+    }),
   ]),
 }
 
@@ -101,12 +146,46 @@ export const BLOCKED_WITHOUT_LEASES: ScopeView = {
     },
   ],
   history: newestFirst([
-    entry('02:58:31', { ...RESULT, event: 'takeover', scope: '/jobs/17', token: '42', mark: '41', client: 'worker-b', remote: '10.1.4.28', requestId: 'd09f3b77' }), // prettier-ignore
-    ...writes(['02:58:50', '03:01:05', '03:04:30', '03:05:45'], 3, { ...RESULT, scope: '/jobs/17', token: '42', client: 'worker-b', remote: '10.1.4.28', requestId: 'e4519fd3' }), // prettier-ignore
-    entry('03:08:06', { ...RESULT, event: 'takeover', scope: '/jobs/17', token: '43', mark: '42', client: 'worker-c', remote: '10.1.4.31', requestId: '0a53dd10' }), // prettier-ignore
-    ...['03:08:36', '03:09:38', '03:10:40', '03:11:42'].map(
-      (at) =>
-      entry(at, { ...RESULT, event: 'barrier_timeout', count: 2, result: 'busy', scope: '/jobs/17', token: '43', client: 'worker-c', remote: '10.1.4.31', requestId: '96ab4a21' }), // prettier-ignore
+    entry('02:58:31', {
+      ...RESULT,
+      event: 'takeover',
+      scope: '/jobs/17',
+      token: '42',
+      mark: '41',
+      client: 'worker-b',
+      remote: '10.1.4.28',
+      requestId: 'd09f3b77',
+    }),
+    ...writes(['02:58:50', '03:01:05', '03:04:30', '03:05:45'], 3, {
+      ...RESULT,
+      scope: '/jobs/17',
+      token: '42',
+      client: 'worker-b',
+      remote: '10.1.4.28',
+      requestId: 'e4519fd3',
+    }),
+    entry('03:08:06', {
+      ...RESULT,
+      event: 'takeover',
+      scope: '/jobs/17',
+      token: '43',
+      mark: '42',
+      client: 'worker-c',
+      remote: '10.1.4.31',
+      requestId: '0a53dd10',
+    }),
+    ...['03:08:36', '03:09:38', '03:10:40', '03:11:42'].map((at) =>
+      entry(at, {
+        ...RESULT,
+        event: 'barrier_timeout',
+        count: 2,
+        result: 'busy',
+        scope: '/jobs/17',
+        token: '43',
+        client: 'worker-c',
+        remote: '10.1.4.31',
+        requestId: '96ab4a21',
+      }),
     ),
   ]),
 }
@@ -134,11 +213,24 @@ export const SILENT: ScopeView = {
     until: iso('01:10:04', 1),
   },
   history: newestFirst([
-    entry('01:10:04', { event: 'lease_granted', scope: '/jobs/204', token: '7', holder: 'worker-x' }), // prettier-ignore
-    entry('01:12:30', { event: 'write', route: 'jobs', scope: '/jobs/204', token: '7', method: 'PUT', path: '/jobs/204/progress', remote: '10.1.4.19', requestId: '90be11a7' }), // prettier-ignore
-    ...MINUTES.map(
-      (at) =>
-      entry(at, { event: 'lease_refused', scope: '/jobs/204', holder: 'worker-y' }), // prettier-ignore
+    entry('01:10:04', {
+      event: 'lease_granted',
+      scope: '/jobs/204',
+      token: '7',
+      holder: 'worker-x',
+    }),
+    entry('01:12:30', {
+      event: 'write',
+      route: 'jobs',
+      scope: '/jobs/204',
+      token: '7',
+      method: 'PUT',
+      path: '/jobs/204/progress',
+      remote: '10.1.4.19',
+      requestId: '90be11a7',
+    }),
+    ...MINUTES.map((at) =>
+      entry(at, { event: 'lease_refused', scope: '/jobs/204', holder: 'worker-y' }),
     ),
   ]),
 }
@@ -155,10 +247,42 @@ export const SETTLING: ScopeView = {
   asking: [{ holder: 'worker-q', since: iso('03:12:38') }],
   settling: [{ token: '12', until: iso('03:12:42') }],
   history: newestFirst([
-    entry('03:11:40', { event: 'lease_granted', scope: '/jobs/202', token: '12', mark: '11', holder: 'worker-p' }), // prettier-ignore
-    entry('03:11:45', { event: 'write', count: 40, until: '03:12:36', route: 'jobs', scope: '/jobs/202', token: '12', method: 'POST', path: '/jobs/202/rows', remote: '10.1.4.7', requestId: '0fd2b6aa' }), // prettier-ignore
-    entry('03:12:37', { event: 'outcome_unknown', result: 'reset', route: 'jobs', scope: '/jobs/202', token: '12', method: 'POST', path: '/jobs/202/rows', remote: '10.1.4.7', requestId: '5ad01c3e' }), // prettier-ignore
-    entry('03:12:38', { event: 'lease_released', scope: '/jobs/202', token: '12', holder: 'worker-p' }), // prettier-ignore
+    entry('03:11:40', {
+      event: 'lease_granted',
+      scope: '/jobs/202',
+      token: '12',
+      mark: '11',
+      holder: 'worker-p',
+    }),
+    entry('03:11:45', {
+      event: 'write',
+      count: 40,
+      until: '03:12:36',
+      route: 'jobs',
+      scope: '/jobs/202',
+      token: '12',
+      method: 'POST',
+      path: '/jobs/202/rows',
+      remote: '10.1.4.7',
+      requestId: '0fd2b6aa',
+    }),
+    entry('03:12:37', {
+      event: 'outcome_unknown',
+      result: 'reset',
+      route: 'jobs',
+      scope: '/jobs/202',
+      token: '12',
+      method: 'POST',
+      path: '/jobs/202/rows',
+      remote: '10.1.4.7',
+      requestId: '5ad01c3e',
+    }),
+    entry('03:12:38', {
+      event: 'lease_released',
+      scope: '/jobs/202',
+      token: '12',
+      holder: 'worker-p',
+    }),
   ]),
 }
 
@@ -182,14 +306,68 @@ export const LATE: ScopeView = {
     until: iso('03:13:05'),
   },
   history: newestFirst([
-    entry('02:38:00', { event: 'lease_granted', scope: '/jobs/88', token: '41', holder: 'worker-k' }), // prettier-ignore
-    ...writes(['02:38:30', '02:39:40', '02:41:15', '02:43:20', '02:45:20'], 2, { route: 'jobs', scope: '/jobs/88', token: '41', method: 'PUT', path: '/jobs/88/result', remote: '10.1.4.12', requestId: '4dc9a1e0' }), // prettier-ignore
-    entry('02:51:59', { event: 'lease_expired', scope: '/jobs/88', token: '41', holder: 'worker-k' }), // prettier-ignore
-    entry('02:52:00', { event: 'lease_granted', scope: '/jobs/88', token: '42', mark: '41', holder: 'worker-m' }), // prettier-ignore
-    ...writes(['02:52:20', '02:55:00', '02:58:10', '03:01:30', '03:04:45', '03:08:00', '03:10:30', '03:12:15'], 2, { route: 'jobs', scope: '/jobs/88', token: '42', method: 'PUT', path: '/jobs/88/result', remote: '10.1.4.13', requestId: 'b30b1d56' }), // prettier-ignore
-    ...LATE_WRITES.map(
-      (at) =>
-      entry(at, { event: 'stale_write', route: 'jobs', scope: '/jobs/88', token: '41', mark: '42', method: 'PUT', path: '/jobs/88/result', remote: '10.1.4.12', requestId: 'c41f77aa' }), // prettier-ignore
+    entry('02:38:00', {
+      event: 'lease_granted',
+      scope: '/jobs/88',
+      token: '41',
+      holder: 'worker-k',
+    }),
+    ...writes(['02:38:30', '02:39:40', '02:41:15', '02:43:20', '02:45:20'], 2, {
+      route: 'jobs',
+      scope: '/jobs/88',
+      token: '41',
+      method: 'PUT',
+      path: '/jobs/88/result',
+      remote: '10.1.4.12',
+      requestId: '4dc9a1e0',
+    }),
+    entry('02:51:59', {
+      event: 'lease_expired',
+      scope: '/jobs/88',
+      token: '41',
+      holder: 'worker-k',
+    }),
+    entry('02:52:00', {
+      event: 'lease_granted',
+      scope: '/jobs/88',
+      token: '42',
+      mark: '41',
+      holder: 'worker-m',
+    }),
+    ...writes(
+      [
+        '02:52:20',
+        '02:55:00',
+        '02:58:10',
+        '03:01:30',
+        '03:04:45',
+        '03:08:00',
+        '03:10:30',
+        '03:12:15',
+      ],
+      2,
+      {
+        route: 'jobs',
+        scope: '/jobs/88',
+        token: '42',
+        method: 'PUT',
+        path: '/jobs/88/result',
+        remote: '10.1.4.13',
+        requestId: 'b30b1d56',
+      },
+    ),
+    ...LATE_WRITES.map((at) =>
+      entry(at, {
+        event: 'stale_write',
+        route: 'jobs',
+        scope: '/jobs/88',
+        token: '41',
+        mark: '42',
+        method: 'PUT',
+        path: '/jobs/88/result',
+        remote: '10.1.4.12',
+        requestId: 'c41f77aa',
+      }),
     ),
   ]),
 }
@@ -225,8 +403,23 @@ export const INCIDENT: Overview = {
   busy: [SILENT, BLOCKED, SETTLING],
   recent: [
     LATE_IN_SHORT,
-    entry('03:02:12', { ...RESULT, event: 'stale_write', scope: '/jobs/17', token: '41', mark: '42', holder: 'worker-a', remote: '10.1.4.22', requestId: '1b77e0d4' }), // prettier-ignore
-    entry('02:52:00', { event: 'lease_granted', scope: '/jobs/88', token: '42', mark: '41', holder: 'worker-m' }), // prettier-ignore
+    entry('03:02:12', {
+      ...RESULT,
+      event: 'stale_write',
+      scope: '/jobs/17',
+      token: '41',
+      mark: '42',
+      holder: 'worker-a',
+      remote: '10.1.4.22',
+      requestId: '1b77e0d4',
+    }),
+    entry('02:52:00', {
+      event: 'lease_granted',
+      scope: '/jobs/88',
+      token: '42',
+      mark: '41',
+      holder: 'worker-m',
+    }),
   ],
 }
 
@@ -235,9 +428,27 @@ export const CALM: Overview = {
   ...INSTANCE,
   busy: [],
   recent: [
-    entry('03:10:20', { event: 'lease_granted', scope: '/jobs/1031', token: '3', mark: '2', holder: 'worker-d' }), // prettier-ignore
-    entry('03:08:06', { event: 'lease_granted', scope: '/jobs/17', token: '43', mark: '42', holder: 'worker-c' }), // prettier-ignore
+    entry('03:10:20', {
+      event: 'lease_granted',
+      scope: '/jobs/1031',
+      token: '3',
+      mark: '2',
+      holder: 'worker-d',
+    }),
+    entry('03:08:06', {
+      event: 'lease_granted',
+      scope: '/jobs/17',
+      token: '43',
+      mark: '42',
+      holder: 'worker-c',
+    }),
     LATE_IN_SHORT,
-    entry('02:59:12', { event: 'lease_granted', scope: '/jobs/5', token: '9', mark: '8', holder: 'worker-m' }), // prettier-ignore
+    entry('02:59:12', {
+      event: 'lease_granted',
+      scope: '/jobs/5',
+      token: '9',
+      mark: '8',
+      holder: 'worker-m',
+    }),
   ],
 }

@@ -88,7 +88,14 @@ describe('the first thing to read', () => {
   })
 
   it('does not call it a success if late writes went on because a route only observes', () => {
-    const recent = [entry('03:01:10', { event: 'stale_write', scope: '/jobs/88', result: 'observed', remote: '10.1.4.9' })] // prettier-ignore
+    const recent = [
+      entry('03:01:10', {
+        event: 'stale_write',
+        scope: '/jobs/88',
+        result: 'observed',
+        remote: '10.1.4.9',
+      }),
+    ]
     assert.deepEqual(lines({ ...CALM, recent }), [
       'Late writes are let through.',
       'Their route only observes, so old owners can overwrite what newer ones have written.',
@@ -99,7 +106,13 @@ describe('the first thing to read', () => {
 
   it('is an API that takes no connections, as long as it refuses them', () => {
     const refused = (until: string) =>
-      entry('03:01:10', { event: 'write_refused', until, result: 'unreachable', scope: '/jobs/5', remote: '10.1.4.9' }) // prettier-ignore
+      entry('03:01:10', {
+        event: 'write_refused',
+        until,
+        result: 'unreachable',
+        scope: '/jobs/5',
+        remote: '10.1.4.9',
+      })
     assert.deepEqual(lines({ ...CALM, recent: [refused('03:12:38')] }), [
       'The API could not be reached.',
       'The last write failed 2 s ago. If the API is down, start it. Then clients can try again.',
@@ -107,12 +120,29 @@ describe('the first thing to read', () => {
       '  /jobs/5: 10.1.4.9, while the API cannot be reached',
     ])
     assert.equal(lines({ ...CALM, recent: [refused('03:10:00')] })[0], 'All is well.')
-    assert.match(lines({ ...INCIDENT, recent: [refused('03:12:38')] })[1] ?? '', /Two scopes are stuck\.$/) // prettier-ignore
+    assert.match(
+      lines({ ...INCIDENT, recent: [refused('03:12:38')] })[1] ?? '',
+      /Two scopes are stuck\.$/,
+    )
   })
 
   it('is a scope that an operator has closed to its only owner', () => {
-    const late = entry('03:01:10', { event: 'stale_write', until: '03:12:38', count: 900, token: '7', mark: '50', remote: '10.1.4.9' }) // prettier-ignore
-    const closed = { ...QUIET, scope: '/jobs/5', mark: '50', raisedAt: iso('03:01:05'), raisedBy: { by: 'alice' }, history: [late] } // prettier-ignore
+    const late = entry('03:01:10', {
+      event: 'stale_write',
+      until: '03:12:38',
+      count: 900,
+      token: '7',
+      mark: '50',
+      remote: '10.1.4.9',
+    })
+    const closed = {
+      ...QUIET,
+      scope: '/jobs/5',
+      mark: '50',
+      raisedAt: iso('03:01:05'),
+      raisedBy: { by: 'alice' },
+      history: [late],
+    }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [closed] }), [
       'Nobody can write to one scope.',
       'An operator has locked out the last owner, which still uses its old token. There is no new owner yet.',

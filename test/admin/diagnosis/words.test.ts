@@ -13,11 +13,27 @@ import { NOW, clock } from './fixtures.ts'
 describe('words', () => {
   it('give a duration in two units at the most', () => {
     const times = [0, 2_400, 60_000, 380_000, 1_500_000, 7_210_000, 8_100_000, 90_000_000, 3e8]
-    assert.deepEqual(times.map(duration), ['1 s', '2 s', '1 min', '6 min 20 s', '25 min', '2 h', '2 h 15 min', '25 h', '3 days']) // prettier-ignore
+    assert.deepEqual(times.map(duration), [
+      '1 s',
+      '2 s',
+      '1 min',
+      '6 min 20 s',
+      '25 min',
+      '2 h',
+      '2 h 15 min',
+      '25 h',
+      '3 days',
+    ])
   })
 
   it('give a time by the clock on the wall, and another day by its name', () => {
-    const times = [clock('03:16'), clock('01:10', 1), clock('23:59', -1), clock('14:05', -11), clock('14:05', -400)] // prettier-ignore
+    const times = [
+      clock('03:16'),
+      clock('01:10', 1),
+      clock('23:59', -1),
+      clock('14:05', -11),
+      clock('14:05', -400),
+    ]
     assert.deepEqual(
       times.map((at) => clockTime(at, NOW)),
       ['03:16', '01:10 tomorrow', '23:59 yesterday', '14:05 on 3 Jan', '14:05 on 10 Dec 2024'],
@@ -34,7 +50,21 @@ describe('words', () => {
   it('make commands that a shell takes as they are meant', () => {
     assert.equal(command('release', '/jobs/17'), 'fencing-proxy release /jobs/17')
     assert.equal(command('release', '-rf'), "fencing-proxy release -- '-rf'")
-    const scopes = ['/a b', "/it's", '/$(id)', '/`id`;ls|cat&', '~root', '/"x"\\', '/!!', '/*', '/ü', '#', '', '/a\u202eb\'\\', '/\u001b[201~\nid\n'] // prettier-ignore
+    const scopes = [
+      '/a b',
+      "/it's",
+      '/$(id)',
+      '/`id`;ls|cat&',
+      '~root',
+      '/"x"\\',
+      '/!!',
+      '/*',
+      '/ü',
+      '#',
+      '',
+      "/a\u202eb'\\",
+      '/\u001b[201~\nid\n',
+    ]
     for (const scope of scopes) {
       const script = command('show', scope).replace('fencing-proxy', "printf '%s|'")
       const got = execFileSync('bash', ['-c', script], { encoding: 'utf8' })

@@ -14,7 +14,10 @@ import { temporaryFolder } from '../../support/harness.ts'
 import { podOf, prefixed, without } from '../../kubernetes/inject/samples.ts'
 
 const FENCED = JSON.stringify({ kind: 'Pod', ...podOf() })
-const REFUSED = JSON.stringify({ kind: 'Pod', ...podOf({ metadata: { name: 'a', annotations: prefixed(without('scope')) } }) }) // prettier-ignore
+const REFUSED = JSON.stringify({
+  kind: 'Pod',
+  ...podOf({ metadata: { name: 'a', annotations: prefixed(without('scope')) } }),
+})
 const log = createLog('silent', { write: () => undefined })
 
 type Outcome = ReturnType<typeof joined>
@@ -46,7 +49,10 @@ async function command(
     },
   })
   try {
-    await program.parseAsync(args.map((arg) => (arg === 'FILE' ? file : arg)), { from: 'user' }) // prettier-ignore
+    await program.parseAsync(
+      args.map((arg) => (arg === 'FILE' ? file : arg)),
+      { from: 'user' },
+    )
   } catch (error) {
     assert.ok(error instanceof CommanderError)
     ended = error
@@ -60,10 +66,13 @@ test('inject -f writes the injected manifest, from a file or from standard input
     const ended = await command(t, FENCED, 'inject', '-f', file, '--kubernetes-version', '1.33')
     assert.ok('code' in ended && 'output' in ended)
     assert.equal(ended.code, 0)
-    assert.match(ended.output, /initContainers:\n.*- name: fencing-proxy\n +image: fencing-proxy:1\.2\.3\n/s)
+    assert.match(
+      ended.output,
+      /initContainers:\n.*- name: fencing-proxy\n +image: fencing-proxy:1\.2\.3\n/s,
+    )
     assert.match(ended.messages.join(), /^Pod web: port http of app is fenced/)
   }
-}) // prettier-ignore
+})
 
 test('inject check -f keeps its flags from inject', async (t) => {
   const ended = await command(t, FENCED, 'inject', 'check', '-f', 'FILE', '--image', 'x:1')
@@ -102,7 +111,10 @@ test('for unreadable text the message names the file, the place and a remedy', a
       return ended.messages.join('\n')
     }
     const broken = `${FENCED}\n---\na: b: c`
-    assert.match(await unreadable(broken, 'FILE'), /^\/\S+\/pod\.yaml: not valid YAML: .* at line 3, column 4; correct it there$/) // prettier-ignore
+    assert.match(
+      await unreadable(broken, 'FILE'),
+      /^\/\S+\/pod\.yaml: not valid YAML: .* at line 3, column 4; correct it there$/,
+    )
     assert.match(await unreadable(broken, '-'), /^standard input: not valid YAML: /)
     assert.match(await unreadable('a: 1', 'FILE'), /^\/\S+\/pod\.yaml: not a Kubernetes object: /)
   }
@@ -122,20 +134,33 @@ test('the manual injects the image that it builds', () => {
 test('the exit codes for refused and for unreadable differ', () => {
   const flags = { image: 'fencing-proxy:1' }
   assert.equal(runInject(FENCED, flags).code, 0)
-  assert.deepEqual({ ...runInject(REFUSED, flags), messages: [] }, { code: 1, output: '', messages: [] }) // prettier-ignore
-  assert.deepEqual({ ...runInject('a: [', flags), messages: [] }, { code: 2, output: '', messages: [] }) // prettier-ignore
+  assert.deepEqual(
+    { ...runInject(REFUSED, flags), messages: [] },
+    { code: 1, output: '', messages: [] },
+  )
+  assert.deepEqual(
+    { ...runInject('a: [', flags), messages: [] },
+    { code: 2, output: '', messages: [] },
+  )
   assert.equal(runInjectCheck(REFUSED, flags).code, 1)
   assert.equal(runInjectCheck('a: [', flags).code, 2)
 })
 
 test('a check that finds nothing says how many Pods are fenced, and how many will be', () => {
   const flags = { image: 'fencing-proxy:1' }
-  const asking = JSON.stringify({ kind: 'Pod', ...podOf({ annotations: { steering: 'redirect' } }) }) // prettier-ignore
+  const asking = JSON.stringify({
+    kind: 'Pod',
+    ...podOf({ annotations: { steering: 'redirect' } }),
+  })
   const fenced = runInject(asking, flags).output
   const isFenced = '1 Pod or template is fenced, and no way around the fence was found'
-  const asks = '1 Pod or template asks for a fence: it gets a fence where the injector is installed, and no way around the fence was found' // prettier-ignore
-  const nothing = 'nothing here asks for a fence; a Pod template does so with the annotation fencing-proxy.io/inject: "true"' // prettier-ignore
-  assert.deepEqual(runInject('{kind: Pod, spec: {containers: [{name: a}]}}', flags).messages, [nothing]) // prettier-ignore
+  const asks =
+    '1 Pod or template asks for a fence: it gets a fence where the injector is installed, and no way around the fence was found'
+  const nothing =
+    'nothing here asks for a fence; a Pod template does so with the annotation fencing-proxy.io/inject: "true"'
+  assert.deepEqual(runInject('{kind: Pod, spec: {containers: [{name: a}]}}', flags).messages, [
+    nothing,
+  ])
   const cases: [documents: string[], messages: string[]][] = [
     [['{kind: List, items: []}'], [nothing]],
     [[fenced], [isFenced]],
@@ -145,7 +170,12 @@ test('a check that finds nothing says how many Pods are fenced, and how many wil
       [isFenced, asks],
     ],
     [[fenced, fenced], ['2 Pods and templates are fenced, and no way around the fence was found']],
-    [[asking, asking], ['2 Pods and templates ask for a fence: they get a fence where the injector is installed, and no way around the fence was found']], // prettier-ignore
+    [
+      [asking, asking],
+      [
+        '2 Pods and templates ask for a fence: they get a fence where the injector is installed, and no way around the fence was found',
+      ],
+    ],
   ]
   for (const [documents, messages] of cases) {
     const ended = runInjectCheck(documents.join('\n---\n'), flags)
@@ -181,11 +211,14 @@ test('all wrong flags are reported at once, and nothing starts', async () => {
   const serving = { image: 'x', tlsCert: 'c', tlsKey: 'k' }
   for (const listen of ['host', 'host:', 'host:99999']) {
     await assert.rejects(runInjectServe({ ...serving, listen }, log), (error) => {
-      return error instanceof WebhookStartError && error.message.startsWith(`--listen ${listen}: must be HOST:PORT`)
+      return (
+        error instanceof WebhookStartError &&
+        error.message.startsWith(`--listen ${listen}: must be HOST:PORT`)
+      )
     })
   }
   await assert.rejects(runInjectServe({ ...serving, ...flags, listen: '[::1]:0' }, log), /--prefix/)
-}) // prettier-ignore
+})
 
 test('every -f is read: repeated, with commas, before the subcommand, or a directory', async (t) => {
   const folder = await temporaryFolder(t)

@@ -25,7 +25,14 @@ test('a replica that finds marks missing does not go on before the others can kn
   const clock = new ManualClock()
   const store = new LossyStore()
   const ignore = () => undefined
-  const events = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore } // prettier-ignore
+  const events = {
+    committed: ignore,
+    failed: ignore,
+    lapsed: ignore,
+    recovered: ignore,
+    evicted: ignore,
+    halted: ignore,
+  }
   const replica = new Replica(store, { sessionTtlMs: 1_000, settleMs: 0 }, clock, events)
   await replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
   assert.ok(replica.isValid)

@@ -22,7 +22,14 @@ test('a notification that arrives while a commit is acknowledged is not lost', a
     }
   }
   const ignore = () => undefined
-  const events = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore } // prettier-ignore
+  const events = {
+    committed: ignore,
+    failed: ignore,
+    lapsed: ignore,
+    recovered: ignore,
+    evicted: ignore,
+    halted: ignore,
+  }
   const settings = { sessionTtlMs: 1_000, settleMs: 0 }
   const replica = new Replica(new Slow(), settings, new ManualClock(), events)
   let notified = 0

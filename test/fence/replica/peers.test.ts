@@ -11,7 +11,11 @@ import { ManualClock } from '../../simulation/world.ts'
 
 /** Which replica waits while two configurations name scopes differently. */
 
-const OLD = { sessionTtlMs: 100, silenceMs: 150, names: { '/jobs/{job}': 'old', '/users/{user}': 'same' } } // prettier-ignore
+const OLD = {
+  sessionTtlMs: 100,
+  silenceMs: 150,
+  names: { '/jobs/{job}': 'old', '/users/{user}': 'same' },
+}
 const NEW = { ...OLD, names: { ...OLD.names, '/jobs/{job}': 'new', '/added': 'x' } }
 const session = (name: string, about: typeof OLD, number = 1n) => ({
   session: name,
@@ -178,10 +182,25 @@ class Renaming {
 
 const ROUTES = ['/a', '/b']
 
-type Event = readonly ['rename' | 'tell' | 'lose' | 'renew' | 'listen' | 'restart', number, string, string] // prettier-ignore
+type Event = readonly [
+  'rename' | 'tell' | 'lose' | 'renew' | 'listen' | 'restart',
+  number,
+  string,
+  string,
+]
 
 const event: fc.Arbitrary<Event> = fc.tuple(
-  fc.constantFrom('rename', 'rename', 'tell', 'lose', 'renew', 'renew', 'listen', 'listen', 'restart'), // prettier-ignore
+  fc.constantFrom(
+    'rename',
+    'rename',
+    'tell',
+    'lose',
+    'renew',
+    'renew',
+    'listen',
+    'listen',
+    'restart',
+  ),
   fc.nat(2),
   fc.constantFrom('1', '2', '3'),
   fc.constantFrom('1', '2', ''),
@@ -191,7 +210,9 @@ test('whenever replicas rename a route, two never both go on with it under diffe
   fc.assert(
     fc.property(fc.array(event, { maxLength: 60 }), (events) => {
       const sessions = new Sessions()
-      const replicas = ['x', 'y', 'z'].map((name) => new Renaming(sessions, name, { '/a': '1', '/b': '1' })) // prettier-ignore
+      const replicas = ['x', 'y', 'z'].map(
+        (name) => new Renaming(sessions, name, { '/a': '1', '/b': '1' }),
+      )
       const check = () => {
         for (const route of ROUTES) {
           const names = new Set(replicas.map((one) => one.goesOnWith(route)))
@@ -215,7 +236,10 @@ test('whenever replicas rename a route, two never both go on with it under diffe
         check()
       }
       for (const route of ROUTES) {
-        assert.deepEqual(replicas.map((one) => one.goesOnWith(route)), ['4', '4', '4']) // prettier-ignore
+        assert.deepEqual(
+          replicas.map((one) => one.goesOnWith(route)),
+          ['4', '4', '4'],
+        )
       }
     }),
     { numRuns: 3_000 },

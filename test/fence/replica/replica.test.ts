@@ -207,7 +207,12 @@ describe('commits that fail', () => {
       await calm()
       await link.decide(fate)
     }
-    assert.deepEqual(await raised, { mark: token('1'), from: undefined, older: false, spent: false }) // prettier-ignore
+    assert.deepEqual(await raised, {
+      mark: token('1'),
+      from: undefined,
+      older: false,
+      spent: false,
+    })
     assert.deepEqual(commits.map(changesOf), [['a'], [], ['a']])
     const [first = 0n, ...later] = commits.map(({ number }) => number)
     assert.deepEqual(later, [first + 1n, first + 2n])

@@ -17,7 +17,14 @@ class Recording extends MemoryStore {
 const ignore = () => undefined
 
 function newReplica(store: MemoryStore): Replica {
-  const events = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore } // prettier-ignore
+  const events = {
+    committed: ignore,
+    failed: ignore,
+    lapsed: ignore,
+    recovered: ignore,
+    evicted: ignore,
+    halted: ignore,
+  }
   const settings = { sessionTtlMs: 1_000, settleMs: 0, leads: true }
   return new Replica(store, settings, new ManualClock(), events)
 }

@@ -21,7 +21,9 @@ async function connected(t: TestContext, kind: Kind): Promise<{ client: Socket; 
   await once(server, 'listening')
   const accepted = once(server, certificate ? 'secureConnection' : 'connection')
   const address = server.address()
-  const plain = net.connect(typeof address === 'string' ? { path: address } : { port: address?.port ?? 0 }) // prettier-ignore
+  const plain = net.connect(
+    typeof address === 'string' ? { path: address } : { port: address?.port ?? 0 },
+  )
   await once(plain, 'connect')
   const client = certificate ? tls.connect({ socket: plain, ca: certificate.cert }) : plain
   const [served] = (await accepted) as [Socket]
@@ -30,7 +32,8 @@ async function connected(t: TestContext, kind: Kind): Promise<{ client: Socket; 
 }
 
 /** How many connections this process has, in whatever state. */
-const open = () => process.getActiveResourcesInfo().filter((name) => /Socket|Pipe/.test(name)).length // prettier-ignore
+const open = () =>
+  process.getActiveResourcesInfo().filter((name) => /Socket|Pipe/.test(name)).length
 
 /** What `ours` does when it is dropped. Returns how many bytes it had to send. */
 const doing: Record<string, (ours: Socket) => Promise<number> | number> = {

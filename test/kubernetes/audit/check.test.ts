@@ -46,7 +46,11 @@ function bypassed(name: string, annotations = prefixed(ENOUGH)): Json {
 }
 
 function service(port: Json, more: Json = {}): Json {
-  return { kind: 'Service', metadata: { name: 'web' }, spec: { selector: LABELS, ports: [port], ...more } } // prettier-ignore
+  return {
+    kind: 'Service',
+    metadata: { name: 'web' },
+    spec: { selector: LABELS, ports: [port], ...more },
+  }
 }
 
 const GOOD_SERVICE = service({ port: 80, targetPort: 'http' })
@@ -55,7 +59,11 @@ const GOOD_SERVICE = service({ port: 80, targetPort: 'http' })
 const POLICY = policy([{ ports: [{ port: 15080 }, { port: 15081, protocol: 'TCP' }] }])
 
 function policy(ingress: Json[], more: Json = {}): Json {
-  return { kind: 'NetworkPolicy', metadata: { name: 'only-fence' }, spec: { podSelector: { matchLabels: LABELS }, ingress, ...more } } // prettier-ignore
+  return {
+    kind: 'NetworkPolicy',
+    metadata: { name: 'only-fence' },
+    spec: { podSelector: { matchLabels: LABELS }, ingress, ...more },
+  }
 }
 
 function check(...objects: unknown[]) {
@@ -124,12 +132,21 @@ describe('Services', () => {
   })
 
   test('with the new name of the app port as targetPort', () => {
-    assert.deepEqual(findingsOf(service({ port: 80, targetPort: 'http-app' })), ['app-port-targeted']) // prettier-ignore
+    assert.deepEqual(findingsOf(service({ port: 80, targetPort: 'http-app' })), [
+      'app-port-targeted',
+    ])
   })
 
   test('with another port of the same Pod, where the same API may listen', () => {
-    const ports = [...APP.ports, { name: 'https', containerPort: 8443 }, { name: 'metrics', containerPort: 9100 }] // prettier-ignore
-    const pod = live('web', { containers: [{ ...APP, ports }], annotations: { 'app-port': 'http' } }) // prettier-ignore
+    const ports = [
+      ...APP.ports,
+      { name: 'https', containerPort: 8443 },
+      { name: 'metrics', containerPort: 9100 },
+    ]
+    const pod = live('web', {
+      containers: [{ ...APP, ports }],
+      annotations: { 'app-port': 'http' },
+    })
     const leading = (port: Json, rules = policy([{}])) =>
       ways(pod, service({ port: 443, ...port }), rules).filter((way) => way !== 'open-app-port')
     assert.deepEqual(leading({ targetPort: 'https' }), ['second-port'])
@@ -176,7 +193,6 @@ describe('Services', () => {
       service(wrong, { selector: null }),
       service(wrong, { selector: {} }),
     ]) {
-      // prettier-ignore
       assert.deepEqual(findingsOf(one), [])
     }
     const here = { ...service(wrong), metadata: { name: 'web', namespace: 'default' } }
@@ -207,7 +223,10 @@ describe('EndpointSlices', () => {
   })
 
   test('that hold unfenced Pods beside fenced ones', () => {
-    const both = { ...slice(15080, byName), endpoints: [byName, { targetRef: { kind: 'Pod', name: 'second' } }] } // prettier-ignore
+    const both = {
+      ...slice(15080, byName),
+      endpoints: [byName, { targetRef: { kind: 'Pod', name: 'second' } }],
+    }
     assert.deepEqual(ways(live(), bypassed('second', {}), POLICY, both), ['unfenced-endpoint'])
   })
 })
@@ -219,23 +238,38 @@ describe('Pods', () => {
     assert.deepEqual(ways(bypassed('web', forged)), ['missing-sidecar'])
     const fake = bypassed('web')
     const spec = fake.spec as { containers: Json[] }
-    spec.containers.push({ name: 'fencing-proxy', image: INJECTOR.image, command: ['sleep'], args: ['--listen', ':1', '--upstream', ':2'] }) // prettier-ignore
+    spec.containers.push({
+      name: 'fencing-proxy',
+      image: INJECTOR.image,
+      command: ['sleep'],
+      args: ['--listen', ':1', '--upstream', ':2'],
+    })
     assert.deepEqual(ways(fake), ['missing-sidecar'])
   })
 
   test('that will be refused', () => {
     const pod = manifestOf({ metadata: { annotations: prefixed(without('scope')) } })
     const { findings } = check(pod)
-    assert.deepEqual(findings.map(({ way }) => way), ['refused']) // prettier-ignore
+    assert.deepEqual(
+      findings.map(({ way }) => way),
+      ['refused'],
+    )
     assert.match(findings[0]?.message ?? '', /nothing says what to fence/)
   })
 
   test('that the webhook will refuse, with what stands in their way if they choose steering by name', () => {
     const pod = manifestOf({ annotations: {} })
-    const deployment = { kind: 'Deployment', metadata: { name: 'web' }, spec: { strategy: { type: 'Recreate' }, template: pod } } // prettier-ignore
+    const deployment = {
+      kind: 'Deployment',
+      metadata: { name: 'web' },
+      spec: { strategy: { type: 'Recreate' }, template: pod },
+    }
     for (const object of [pod, deployment]) {
       const { findings } = check(object, policy([{ ports: [{ port: 8080 }] }]))
-      assert.deepEqual(findings.map(({ way }) => way), ['refused', 'cut-off']) // prettier-ignore
+      assert.deepEqual(
+        findings.map(({ way }) => way),
+        ['refused', 'cut-off'],
+      )
       assert.match(findings[0]?.message ?? '', /no annotation says how clients reach the fence/)
     }
   })
@@ -246,12 +280,24 @@ describe('Pods', () => {
       change(pod.spec as { containers: Json[] } & Json)
       return ways(pod, POLICY)
     }
-    assert.deepEqual(changed((spec) => (spec.hostNetwork = true)), ['host-network'])
+    assert.deepEqual(
+      changed((spec) => (spec.hostNetwork = true)),
+      ['host-network'],
+    )
     const port = { name: 'http-app', containerPort: 8080, hostPort: 80 }
-    assert.deepEqual(changed((spec) => (spec.containers[0] = { ...APP, ports: [port] })), ['host-port']) // prettier-ignore
-    const ports = [{ name: 'http-app', containerPort: 8080 }, { ...port, name: 'h3', protocol: 'UDP' }] // prettier-ignore
-    assert.deepEqual(changed((spec) => (spec.containers[0] = { ...APP, ports })), [])
-  }) // prettier-ignore
+    assert.deepEqual(
+      changed((spec) => (spec.containers[0] = { ...APP, ports: [port] })),
+      ['host-port'],
+    )
+    const ports = [
+      { name: 'http-app', containerPort: 8080 },
+      { ...port, name: 'h3', protocol: 'UDP' },
+    ]
+    assert.deepEqual(
+      changed((spec) => (spec.containers[0] = { ...APP, ports })),
+      [],
+    )
+  })
 
   test('with two ports of one name', () => {
     const pod = structuredClone(live())
@@ -300,7 +346,10 @@ describe('a sidecar that was written manually is a fence', () => {
       const checked = checkManifests(text, INJECTOR)
       assert.ok(checked.kind === 'checked')
       const found = checked.findings.map(({ way }) => way)
-      assert.deepEqual({ ...checked, findings: found }, { kind: 'checked', warnings: [], fenced: 1, asking: 0, findings: [] }) // prettier-ignore
+      assert.deepEqual(
+        { ...checked, findings: found },
+        { kind: 'checked', warnings: [], fenced: 1, asking: 0, findings: [] },
+      )
     }
   })
 
@@ -317,7 +366,12 @@ describe('a sidecar that was written manually is a fence', () => {
       { args: ['serve', '--upstream=http://127.0.0.1:8080', '--listen=0.0.0.0:15080'] },
       { args: ['serve', '--upstream', 'http://localhost:8080/', '--listen', ':15080'], ports },
       { args: ['serve', '--config', '/etc/fencing-proxy/config.yaml'], ports },
-      { env: [{ name: 'FENCING_PROXY_UPSTREAM', value: 'http://[::1]:8080' }, { name: 'FENCING_PROXY_LISTEN', value: '0.0.0.0:15080' }] }, // prettier-ignore
+      {
+        env: [
+          { name: 'FENCING_PROXY_UPSTREAM', value: 'http://[::1]:8080' },
+          { name: 'FENCING_PROXY_LISTEN', value: '0.0.0.0:15080' },
+        ],
+      },
     ]) {
       const { fenced, found } = beside(sidecar)
       assert.equal(fenced, 1)
@@ -330,7 +384,10 @@ describe('a sidecar that was written manually is a fence', () => {
 
   test('but not a container that runs something else', () => {
     assert.equal(beside({ args: ['serve'] }).fenced, 0)
-    assert.equal(beside({ command: ['sleep'], args: ['--upstream=http://127.0.0.1:8080'] }).fenced, 0) // prettier-ignore
+    assert.equal(
+      beside({ command: ['sleep'], args: ['--upstream=http://127.0.0.1:8080'] }).fenced,
+      0,
+    )
   })
 })
 
@@ -348,20 +405,41 @@ describe('NetworkPolicies', () => {
 
   test('that allow only the port behind a redirection, or nobody', () => {
     const redirected = live('web', { annotations: { steering: 'redirect' } })
-    assert.match(found(redirected, POLICY).join(), /^cut-off: .* replace "- port: 15080" with "- port: 8080"$/) // prettier-ignore
+    assert.match(
+      found(redirected, POLICY).join(),
+      /^cut-off: .* replace "- port: 15080" with "- port: 8080"$/,
+    )
     assert.deepEqual(found(redirected, policy([{ ports: [{ port: 8080 }] }])), [])
     assert.deepEqual(found(live(), policy([])), [])
   })
 
   test('that keep replicas with a shared store from each other', () => {
     const pod = podOf({ metadata: { labels: LABELS } })
-    pod.metadata = { ...pod.metadata, annotations: prefixed({ ...NAMED, inject: 'true', scope: '/jobs/{job}', store: 'postgres', 'store-name': 'jobs', 'store-secret': 'db', settle: '30s' }) } // prettier-ignore
+    pod.metadata = {
+      ...pod.metadata,
+      annotations: prefixed({
+        ...NAMED,
+        inject: 'true',
+        scope: '/jobs/{job}',
+        store: 'postgres',
+        'store-name': 'jobs',
+        'store-secret': 'db',
+        settle: '30s',
+      }),
+    }
     const other = structuredClone(pod)
-    other.metadata = { ...other.metadata, name: 'b', annotations: { ...other.metadata?.annotations, 'fencing-proxy.io/store-name': 'orders' } } // prettier-ignore
+    other.metadata = {
+      ...other.metadata,
+      name: 'b',
+      annotations: { ...other.metadata?.annotations, 'fencing-proxy.io/store-name': 'orders' },
+    }
     const kind = { kind: 'Pod' }
     const of = (from: Json[]) => policy([{ from, ports: [{ port: 15080 }] }])
     assert.deepEqual(found({ ...kind, ...pod }, { ...kind, ...pod }, GOOD_SERVICE, POLICY), [])
-    assert.match(found({ ...kind, ...pod }, of([{ podSelector: { matchLabels: { app: 'client' } } }])).join(), /^cut-off: Pod web: replicas that share a store connect to each other on port 15080/) // prettier-ignore
+    assert.match(
+      found({ ...kind, ...pod }, of([{ podSelector: { matchLabels: { app: 'client' } } }])).join(),
+      /^cut-off: Pod web: replicas that share a store connect to each other on port 15080/,
+    )
     assert.deepEqual(found({ ...kind, ...pod }, of([{ podSelector: { matchLabels: LABELS } }])), [])
     for (const second of [
       other,
@@ -369,14 +447,20 @@ describe('NetworkPolicies', () => {
         metadata: { name: 'c', labels: LABELS, annotations: prefixed({ ...ENOUGH, ...NAMED }) },
       }),
     ]) {
-      // prettier-ignore
-      assert.match(found({ ...kind, ...pod }, { ...kind, ...second }, GOOD_SERVICE, POLICY).join(), /^different-stores: Service web: /) // prettier-ignore
+      assert.match(
+        found({ ...kind, ...pod }, { ...kind, ...second }, GOOD_SERVICE, POLICY).join(),
+        /^different-stores: Service web: /,
+      )
     }
   })
 
   test('that let clients out to the port of the app only', () => {
     const out = (ports: Json[], podSelector: Json = { matchLabels: LABELS }) => {
-      const spec = { podSelector: { matchLabels: { app: 'client' } }, policyTypes: ['Egress'], egress: [{ to: [{ podSelector }], ports }] } // prettier-ignore
+      const spec = {
+        podSelector: { matchLabels: { app: 'client' } },
+        policyTypes: ['Egress'],
+        egress: [{ to: [{ podSelector }], ports }],
+      }
       return { kind: 'NetworkPolicy', metadata: { name: 'client' }, spec }
     }
     assert.deepEqual(found(live(), POLICY, out([{ port: 53 }, { port: 8080 }])), [
@@ -399,8 +483,14 @@ describe('NetworkPolicies', () => {
   })
 
   test('that allow some clients at the one port, and others at the other', () => {
-    const from = (app: string, port: number) => ({ from: [{ podSelector: { matchLabels: { app } } }], ports: [{ port }] }) // prettier-ignore
-    assert.match(found(live(), policy([from('a', 15080), from('b', 8080)])).join(), /^cut-off: .*in spec\.ingress\[1\]\.ports/) // prettier-ignore
+    const from = (app: string, port: number) => ({
+      from: [{ podSelector: { matchLabels: { app } } }],
+      ports: [{ port }],
+    })
+    assert.match(
+      found(live(), policy([from('a', 15080), from('b', 8080)])).join(),
+      /^cut-off: .*in spec\.ingress\[1\]\.ports/,
+    )
   })
 })
 
@@ -460,7 +550,10 @@ describe('workloads', () => {
     assert.deepEqual(ways(deployment({}), POLICY, GOOD_SERVICE), [])
     assert.deepEqual(ways(deployment({ replicas: 2 }), POLICY), ['several-replicas'])
     assert.deepEqual(ways(deployment({ strategy: null }), POLICY), ['rolling-update'])
-    const misplaced = { ...deployment({ template: { spec } }), metadata: { name: 'web', annotations: prefixed(ENOUGH) } } // prettier-ignore
+    const misplaced = {
+      ...deployment({ template: { spec } }),
+      metadata: { name: 'web', annotations: prefixed(ENOUGH) },
+    }
     assert.deepEqual(ways(misplaced), ['misplaced-annotation'])
     const refused = deployment({ template: { metadata, spec: { ...spec, hostNetwork: true } } })
     assert.deepEqual(ways(refused), ['refused'])
@@ -475,13 +568,26 @@ describe('workloads', () => {
     const owned = (owner: Json, hash?: string) => {
       const pod = live() as { metadata: Json }
       const labels = { ...(pod.metadata['labels'] as Json), 'pod-template-hash': hash }
-      return { ...pod, metadata: { ...pod.metadata, labels: hash ? labels : pod.metadata['labels'], ownerReferences: [owner] } } // prettier-ignore
+      return {
+        ...pod,
+        metadata: {
+          ...pod.metadata,
+          labels: hash ? labels : pod.metadata['labels'],
+          ownerReferences: [owner],
+        },
+      }
     }
     const hpa = scaler('HorizontalPodAutoscaler', 'web', { maxReplicas: 5 })
     assert.deepEqual(found(deployment({}), hpa), ['several-replicas'])
     assert.deepEqual(found(deployment({}), scaler('ScaledObject', 'web', {})), ['several-replicas'])
-    assert.deepEqual(found(deployment({}), scaler('ScaledObject', 'web', { maxReplicaCount: 1 })), []) // prettier-ignore
-    assert.deepEqual(found(deployment({}), scaler('HorizontalPodAutoscaler', 'x', { maxReplicas: 5 })), []) // prettier-ignore
+    assert.deepEqual(
+      found(deployment({}), scaler('ScaledObject', 'web', { maxReplicaCount: 1 })),
+      [],
+    )
+    assert.deepEqual(
+      found(deployment({}), scaler('HorizontalPodAutoscaler', 'x', { maxReplicas: 5 })),
+      [],
+    )
     const set = scaler('HorizontalPodAutoscaler', 'web', { maxReplicas: 5 }, 'StatefulSet')
     assert.deepEqual(found(owned({ kind: 'StatefulSet', name: 'web' }), set), ['several-replicas'])
     assert.deepEqual(found(owned({ kind: 'StatefulSet', name: 'web' }), hpa), [])
@@ -491,7 +597,10 @@ describe('workloads', () => {
 
   test('without the label that a server before 1.28 chooses Pods by', () => {
     const old = (object: Json, kubernetesMinor: number) => {
-      const checked = checkManifests(JSON.stringify({ kind: 'List', items: [object, POLICY, GOOD_SERVICE] }), { ...INJECTOR, kubernetesMinor }) // prettier-ignore
+      const checked = checkManifests(
+        JSON.stringify({ kind: 'List', items: [object, POLICY, GOOD_SERVICE] }),
+        { ...INJECTOR, kubernetesMinor },
+      )
       assert.ok(checked.kind === 'checked')
       return checked.findings.map(({ way }) => way)
     }
@@ -502,20 +611,41 @@ describe('workloads', () => {
     assert.deepEqual(old(labelled, 27), [])
     const refused = deployment({ template: { metadata, spec: { ...spec, hostNetwork: true } } })
     assert.deepEqual(old(refused, 27), ['missing-label', 'refused'])
-    const written = injectManifests(JSON.stringify(deployment({})), { ...INJECTOR, kubernetesMinor: 27 }) // prettier-ignore
+    const written = injectManifests(JSON.stringify(deployment({})), {
+      ...INJECTOR,
+      kubernetesMinor: 27,
+    })
     assert.ok(written.kind === 'injected')
-    assert.doesNotMatch(written.warnings.join(), /label/, 'what is written into the manifest needs none') // prettier-ignore
+    assert.doesNotMatch(
+      written.warnings.join(),
+      /label/,
+      'what is written into the manifest needs none',
+    )
     const done: unknown = parse(written.yaml)
     assert.deepEqual(old(done as Json, 27), [])
   })
 
   test('that share a fence by accident, since they have the same store-name', () => {
-    const shared = { inject: 'true', scope: '/jobs/{job}', 'port-variable': 'PORT', store: 'postgres', 'store-secret': 'db', settle: '30s' } // prettier-ignore
+    const shared = {
+      inject: 'true',
+      scope: '/jobs/{job}',
+      'port-variable': 'PORT',
+      store: 'postgres',
+      'store-secret': 'db',
+      settle: '30s',
+    }
     const api = (name: string, labels: Json, storeName = 'jobs', kind = 'Deployment') => {
       const annotations = prefixed({ ...shared, 'store-name': storeName })
-      return { kind, metadata: { name }, spec: { template: { metadata: { labels, annotations }, spec } } } // prettier-ignore
+      return {
+        kind,
+        metadata: { name },
+        spec: { template: { metadata: { labels, annotations }, spec } },
+      }
     }
-    const leading = (name: string, selector: Json) => ({ ...service({ port: 80 }, { selector }), metadata: { name } }) // prettier-ignore
+    const leading = (name: string, selector: Json) => ({
+      ...service({ port: 80 }, { selector }),
+      metadata: { name },
+    })
     const services = [leading('jobs', { app: 'jobs' }), leading('orders', { app: 'orders' })]
     const found = (...objects: Json[]) =>
       check(...objects, ...services)
@@ -526,11 +656,17 @@ describe('workloads', () => {
       'Deployment orders: Deployment orders and Deployment jobs share one fence (postgres jobs (Secret db)), so the tokens of one make those of the other stale: give each API its own store-name',
     ])
     const replica = (hash: string, label: string) => {
-      const template = podOf({ metadata: { annotations: prefixed({ ...shared, 'store-name': 'jobs' }) } }) // prettier-ignore
+      const template = podOf({
+        metadata: { annotations: prefixed({ ...shared, 'store-name': 'jobs' }) },
+      })
       const { pod } = inject(template)
       const labels = { app: hash === 'a1' ? 'jobs' : 'orders', [label]: hash }
       const ownerReferences = [{ kind: 'ReplicaSet', name: `jobs-${hash}` }]
-      return { kind: 'Pod', ...pod, metadata: { ...pod.metadata, name: hash, uid: hash, labels, ownerReferences } } // prettier-ignore
+      return {
+        kind: 'Pod',
+        ...pod,
+        metadata: { ...pod.metadata, name: hash, uid: hash, labels, ownerReferences },
+      }
     }
     for (const others of [
       [api('orders', { app: 'orders' }, 'orders')],
@@ -547,19 +683,28 @@ describe('workloads', () => {
 
   test('a Deployment’s ReplicaSet is not checked as well', () => {
     const owner = { ownerReferences: [{ kind: 'Deployment', name: 'web' }] }
-    const set = { kind: 'ReplicaSet', metadata: { name: 'web-1', ...owner }, spec: { replicas: 2, template: { metadata, spec } } } // prettier-ignore
+    const set = {
+      kind: 'ReplicaSet',
+      metadata: { name: 'web-1', ...owner },
+      spec: { replicas: 2, template: { metadata, spec } },
+    }
     assert.deepEqual(ways(set, POLICY), [])
   })
 
   test('a Deployment that an operator owns is checked', () => {
     const owner = { ownerReferences: [{ kind: 'Jenkins', name: 'web' }] }
-    const deployment = { kind: 'Deployment', metadata: { name: 'web', ...owner }, spec: { template: { metadata, spec } } } // prettier-ignore
+    const deployment = {
+      kind: 'Deployment',
+      metadata: { name: 'web', ...owner },
+      spec: { template: { metadata, spec } },
+    }
     assert.equal(check(deployment).asking, 1)
   })
 })
 
 test('a cluster of ten thousand Pods is checked in seconds', { timeout: 60_000 }, () => {
-  const many = (count: number, object: (index: number) => Json) => Array.from({ length: count }, (_, i) => object(i)) // prettier-ignore
+  const many = (count: number, object: (index: number) => Json) =>
+    Array.from({ length: count }, (_, i) => object(i))
   const fenced = live()
   const pods = many(10_000, (i) => {
     const labels = { app: `app-${i % 500}` }
@@ -567,16 +712,25 @@ test('a cluster of ten thousand Pods is checked in seconds', { timeout: 60_000 }
     return { ...pod, metadata: { ...(pod.metadata as Json), name: `pod-${i}`, labels } }
   })
   const selector = (i: number) => ({ app: `app-${i}` })
-  const services = many(500, (i) => service({ port: 80, targetPort: 8080 }, { selector: selector(i) })) // prettier-ignore
-  const policies = many(500, (i) => policy([{ ports: [{ port: 8080 }] }], { podSelector: { matchLabels: selector(i) } })) // prettier-ignore
+  const services = many(500, (i) =>
+    service({ port: 80, targetPort: 8080 }, { selector: selector(i) }),
+  )
+  const policies = many(500, (i) =>
+    policy([{ ports: [{ port: 8080 }] }], { podSelector: { matchLabels: selector(i) } }),
+  )
   const slices = many(500, (i) => ({
     ...{ kind: 'EndpointSlice', metadata: { name: `app-${i}` }, ports: [{ port: 15080 }] },
     endpoints: many(20, (n) => ({ targetRef: { kind: 'Pod', name: `pod-${i + 500 * n}` } })),
   }))
   const started = process.cpuUsage()
   const counts = new Map<string, number>()
-  for (const way of ways(...pods, ...services, ...policies, ...slices)) counts.set(way, (counts.get(way) ?? 0) + 1) // prettier-ignore
-  assert.deepEqual(Object.fromEntries(counts), { 'cut-off': 250, 'numeric-target-port': 250, 'several-replicas': 250 }) // prettier-ignore
+  for (const way of ways(...pods, ...services, ...policies, ...slices))
+    counts.set(way, (counts.get(way) ?? 0) + 1)
+  assert.deepEqual(Object.fromEntries(counts), {
+    'cut-off': 250,
+    'numeric-target-port': 250,
+    'several-replicas': 250,
+  })
   // It takes about 3 s.
   const { user } = process.cpuUsage(started)
   assert.ok(user < 20_000_000, `${user / 1e6} s`)

@@ -15,7 +15,10 @@ interface Parts {
   readonly ports?: readonly Json[]
 }
 
-const PORTS = [{ name: 'http', containerPort: 8080 }, { name: 'metrics', containerPort: 9100 }] // prettier-ignore
+const PORTS = [
+  { name: 'http', containerPort: 8080 },
+  { name: 'metrics', containerPort: 9100 },
+]
 
 /** A Deployment as public charts write it, with the annotations for a fence. */
 function app({ name = 'shop', labels = LABELS, fence = {}, ports = PORTS }: Parts = {}): Json {
@@ -26,7 +29,10 @@ function app({ name = 'shop', labels = LABELS, fence = {}, ports = PORTS }: Part
     'app-port': 'http',
     ...fence,
   }
-  const prefixed = Object.entries(annotations).map(([key, value]) => [`fencing-proxy.io/${key}`, value]) // prettier-ignore
+  const prefixed = Object.entries(annotations).map(([key, value]) => [
+    `fencing-proxy.io/${key}`,
+    value,
+  ])
   return {
     ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name } },
     spec: {
@@ -53,7 +59,12 @@ function policy(ports: Json[] | undefined, spec: Json = {}, more: Json = {}): Js
 }
 
 function service(...ports: Json[]): Json {
-  return { apiVersion: 'v1', kind: 'Service', metadata: { name: 'shop' }, spec: { selector: LABELS, ports } } // prettier-ignore
+  return {
+    apiVersion: 'v1',
+    kind: 'Service',
+    metadata: { name: 'shop' },
+    spec: { selector: LABELS, ports },
+  }
 }
 
 const textOf = (objects: readonly Json[]) =>
@@ -94,7 +105,10 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
   })
 
   test('in each of its rules, and only once', () => {
-    const extra = { from: [{ podSelector: { matchLabels: { app: 'web' } } }], ports: [{ port: 8080 }] } // prettier-ignore
+    const extra = {
+      from: [{ podSelector: { matchLabels: { app: 'web' } } }],
+      ports: [{ port: 8080 }],
+    }
     const ingress = [{ from: [{ podSelector: {} }], ports: [{ port: 8080 }] }, extra]
     const once = fix([app(), policy([], { ingress })])
     assert.deepEqual(portsOf(once.spec), [[FENCE], [FENCE]])
@@ -111,7 +125,10 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
   test('but the port stays open for Pods without a fence', () => {
     const { spec, told } = fix([app(), plain(), policy([{ port: 8080 }])])
     assert.deepEqual(portsOf(spec), [[{ port: 8080 }, FENCE]])
-    assert.match(told.join(), /now allows port 15080, .*; port 8080 stays open for Pods without a fence \(Deployment plain\)$/) // prettier-ignore
+    assert.match(
+      told.join(),
+      /now allows port 15080, .*; port 8080 stays open for Pods without a fence \(Deployment plain\)$/,
+    )
     const all = fix([app(), policy([{ port: 8080 }], { podSelector: {} })])
     assert.deepEqual(portsOf(all.spec), [[{ port: 8080 }, FENCE]])
     assert.match(all.told.join(), /the policy is for every Pod of the namespace$/)
@@ -136,7 +153,13 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
     const port = { port: 8080 }
     const others = [
       policy([port], { podSelector: { matchLabels: { app: 'other' } } }),
-      policy([port], { podSelector: { matchExpressions: [{ key: 'app.kubernetes.io/name', operator: 'NotIn', values: ['shop'] }] } }), // prettier-ignore
+      policy([port], {
+        podSelector: {
+          matchExpressions: [
+            { key: 'app.kubernetes.io/name', operator: 'NotIn', values: ['shop'] },
+          ],
+        },
+      }),
       policy([port], {}, { namespace: 'other' }),
       policy([port], { policyTypes: ['Egress'] }),
       policy([]),
@@ -149,7 +172,11 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
       const { spec, told } = fix([app(), one])
       assert.deepEqual({ spec, told }, { spec: one.spec, told: [] })
     }
-    const calico = { ...policy([port]), apiVersion: 'crd.projectcalico.org/v1', spec: { selector: 'all()', ingress: 'x' } } // prettier-ignore
+    const calico = {
+      ...policy([port]),
+      apiVersion: 'crd.projectcalico.org/v1',
+      spec: { selector: 'all()', ingress: 'x' },
+    }
     assert.deepEqual(fix([app(), calico]).spec, calico.spec)
   })
 
@@ -176,18 +203,28 @@ test('inject fixes a NetworkPolicy that allows egress to the port of the app onl
     'NetworkPolicy shop: now allows egress to port 15080, where they reach Deployment shop',
   ])
   assert.equal(found, '')
-  for (const [fence, port] of [[{}, 5432], [{ 'port-variable': 'PORT' }, 8080]] as const) {
+  for (const [fence, port] of [
+    [{}, 5432],
+    [{ 'port-variable': 'PORT' }, 8080],
+  ] as const) {
     assert.deepEqual(fix([app({ fence }), clients({ port })]).told, [])
   }
-}) // prettier-ignore
+})
 
 describe('inject fixes a Service that bypasses the fence by number', () => {
   const close = policy([{ port: 15080 }])
 
   test('written or by default: it gets the name of the port', () => {
-    const { spec, told, found } = fix([app(), close, service({ port: 80, targetPort: 8080 }, { port: 8080 })]) // prettier-ignore
-    assert.deepEqual(spec.ports, [{ port: 80, targetPort: 'http' }, { port: 8080, targetPort: 'http' }]) // prettier-ignore
-    const line = 'Service shop: now has targetPort http: 8080 bypasses the fence of Deployment shop' // prettier-ignore
+    const { spec, told, found } = fix([
+      app(),
+      close,
+      service({ port: 80, targetPort: 8080 }, { port: 8080 }),
+    ])
+    assert.deepEqual(spec.ports, [
+      { port: 80, targetPort: 'http' },
+      { port: 8080, targetPort: 'http' },
+    ])
+    const line = 'Service shop: now has targetPort http: 8080 bypasses the fence of Deployment shop'
     assert.deepEqual(told, [line, line])
     assert.equal(found, '')
   })
@@ -201,7 +238,10 @@ describe('inject fixes a Service that bypasses the fence by number', () => {
     assert.match(refusal([app(), second, numeric]), /^Service shop: targetPort 8080 bypasses /)
     const left = fix([chosen, second, numeric])
     assert.deepEqual(left.spec, numeric.spec)
-    assert.match(left.told.join(), /^Service shop: targetPort 8080 bypasses .*; give the port one name in all of them/) // prettier-ignore
+    assert.match(
+      left.told.join(),
+      /^Service shop: targetPort 8080 bypasses .*; give the port one name in all of them/,
+    )
     const job = structuredClone(second)
     Object.assign(spec.template.spec, { restartPolicy: 'Never' })
     assert.deepEqual(fix([app(), second, numeric]).spec.ports, [{ port: 80, targetPort: 'http' }])
@@ -229,13 +269,24 @@ describe('inject names the port of the app, if a Service in the same file can us
     ] as const) {
       const { output, messages, code } = runInject(textOf([nameless(), close, one]), FLAGS)
       assert.equal(code, 0, messages.join())
-      const [deployment, rules, led] = parseAllDocuments(output).map((document) => document.toJS() as { spec: Json }) // prettier-ignore
+      const [deployment, rules, led] = parseAllDocuments(output).map(
+        (document) => document.toJS() as { spec: Json },
+      )
       assert.deepEqual(led?.spec.ports, spec)
       assert.deepEqual(portsOf(rules?.spec ?? {}), [[FENCE]])
-      assert.match(JSON.stringify(deployment), /"ports":\[\{"containerPort":8080,"name":"http-8080-app"\}\].*"ports":\[\{"name":"http-8080","containerPort":15080/) // prettier-ignore
+      assert.match(
+        JSON.stringify(deployment),
+        /"ports":\[\{"containerPort":8080,"name":"http-8080-app"\}\].*"ports":\[\{"name":"http-8080","containerPort":15080/,
+      )
       const [first, , second] = messages
-      assert.equal(first, 'Deployment shop: port 8080 had no name, and is called http-8080 now; Pods that already run get no traffic until they are replaced') // prettier-ignore
-      assert.equal(second, 'Service shop: now has targetPort http-8080: 8080 bypasses the fence of Deployment shop') // prettier-ignore
+      assert.equal(
+        first,
+        'Deployment shop: port 8080 had no name, and is called http-8080 now; Pods that already run get no traffic until they are replaced',
+      )
+      assert.equal(
+        second,
+        'Service shop: now has targetPort http-8080: 8080 bypasses the fence of Deployment shop',
+      )
       assert.equal(runInjectCheck(output, FLAGS).output, '')
       assert.equal(runInject(output, FLAGS).output, output)
     }
@@ -244,13 +295,18 @@ describe('inject names the port of the app, if a Service in the same file can us
   test('in a List, and for several Services and workloads, all with a fence', () => {
     const canary = nameless({ name: 'canary' })
     const items = [service({ port: 8080 }), nameless(), canary, numeric]
-    const { messages, output } = runInject(JSON.stringify({ apiVersion: 'v1', kind: 'List', items }), FLAGS) // prettier-ignore
+    const { messages, output } = runInject(
+      JSON.stringify({ apiVersion: 'v1', kind: 'List', items }),
+      FLAGS,
+    )
     assert.equal(messages.filter((line) => /had no name/.test(line)).length, 2, messages.join())
     const list = parseAllDocuments(output)[0]?.toJS() as { items: { spec: Json }[] }
     assert.deepEqual(list.items[0]?.spec.ports, [{ port: 8080, targetPort: 'http-8080' }])
     assert.deepEqual(list.items[3]?.spec.ports, NAMED)
     // No name suits both here.
-    assert.deepEqual(fix([nameless(), app({ name: 'canary' }), numeric]).spec.ports, [{ port: 80, targetPort: 15080 }]) // prettier-ignore
+    assert.deepEqual(fix([nameless(), app({ name: 'canary' }), numeric]).spec.ports, [
+      { port: 80, targetPort: 15080 },
+    ])
   })
 
   test('and leaves the UDP port of the same number alone', () => {
@@ -261,7 +317,8 @@ describe('inject names the port of the app, if a Service in the same file can us
   })
 
   test('or refuses the workload as before: without such a Service, or if one cannot follow', () => {
-    const reason = /^Deployment shop: port 8080 has no name by which clients could reach the fence; set port-variable [^\n]*$/ // prettier-ignore
+    const reason =
+      /^Deployment shop: port 8080 has no name by which clients could reach the fence; set port-variable [^\n]*$/
     const headless = { ...numeric, spec: { ...(numeric.spec as Json), clusterIP: 'None' } }
     const elsewhere = { ...numeric, metadata: { name: 'shop', namespace: 'other' } }
     for (const steering of [{}, { steering: 'named-port' }]) {
@@ -272,14 +329,19 @@ describe('inject names the port of the app, if a Service in the same file can us
         [elsewhere],
         [service({ port: 80, targetPort: 9100 })],
       ]) {
-        // prettier-ignore
         assert.match(refusal([one, ...others]), reason)
       }
       const unfenced = plain({ ports: [{ containerPort: 8080 }] })
-      assert.match(refusal([one, unfenced, numeric]), /^Service shop: targetPort 8080 bypasses the fence of Deployment shop, and no other value suits all Pods behind it/) // prettier-ignore
+      assert.match(
+        refusal([one, unfenced, numeric]),
+        /^Service shop: targetPort 8080 bypasses the fence of Deployment shop, and no other value suits all Pods behind it/,
+      )
       const itself = service({ port: 8080 })
       Object.assign(itself.spec as Json, { clusterIP: 'None' })
-      assert.match(refusal([one, numeric, itself]), /^Deployment shop: clients of the headless Service shop connect to port 8080 of the Pod itself/) // prettier-ignore
+      assert.match(
+        refusal([one, numeric, itself]),
+        /^Deployment shop: clients of the headless Service shop connect to port 8080 of the Pod itself/,
+      )
     }
   })
 
@@ -307,7 +369,10 @@ test('inject refuses a Pod whose fence a headless Service bypasses, unless its s
     return messages.filter((line) => /clients of the headless .* bypassing the fence$/.test(line))
   }
   const reason = refusal([app(), headless(8080)])
-  assert.match(reason, /^Deployment shop: clients of the headless Service shop connect to port 8080 .*; add fencing-proxy.io\/port-variable: "PORT" if /) // prettier-ignore
+  assert.match(
+    reason,
+    /^Deployment shop: clients of the headless Service shop connect to port 8080 .*; add fencing-proxy.io\/port-variable: "PORT" if /,
+  )
   for (const fence of [{ 'port-variable': 'PORT' }, { steering: 'redirect' }]) {
     assert.deepEqual(passed(app({ fence }), headless(8080)), [])
   }
@@ -315,7 +380,7 @@ test('inject refuses a Pod whose fence a headless Service bypasses, unless its s
   assert.equal(passed(chosen, headless(8080)).length, 1)
   // Replicas of the app find each other by this one.
   assert.deepEqual(passed(app(), headless(7946)), [])
-}) // prettier-ignore
+})
 
 test('comments in documents that need no change survive', () => {
   const text = `${JSON.stringify(app())}

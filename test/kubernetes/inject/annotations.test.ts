@@ -4,7 +4,19 @@ import { describe, test } from 'node:test'
 import { loadConfig } from '../../../src/config/config.ts'
 import { decide } from '../../../src/kubernetes/inject/patch.ts'
 import { KEYS } from '../../../src/kubernetes/inject/settings.ts'
-import { ENOUGH, INJECTOR, APP, containerOf, denial, inject, podOf, prefixed, realPod, without, type Annotations } from './samples.ts' // prettier-ignore
+import {
+  ENOUGH,
+  INJECTOR,
+  APP,
+  containerOf,
+  denial,
+  inject,
+  podOf,
+  prefixed,
+  realPod,
+  without,
+  type Annotations,
+} from './samples.ts'
 
 /** A Pod with these annotations only, without the usual ones. */
 function only(annotations: Annotations) {
@@ -24,7 +36,10 @@ describe('who asks for a fence', () => {
   })
 
   test('a Pod with inject: "false" passes unchanged, whatever else it asks for', () => {
-    assert.equal(decide(podOf({ annotations: { inject: 'false', scope: 'x' } }), INJECTOR).kind, 'ignored') // prettier-ignore
+    assert.equal(
+      decide(podOf({ annotations: { inject: 'false', scope: 'x' } }), INJECTOR).kind,
+      'ignored',
+    )
   })
 
   test('a status that somebody wrote does not ask for a fence', () => {
@@ -48,14 +63,21 @@ describe('who asks for a fence', () => {
   for (const value of ['', 'true,b=c', 'maybe', '2']) {
     test(`inject: ${JSON.stringify(value)} is refused with what is valid`, () => {
       const reason = denial(podOf({ annotations: { inject: value } }))
-      assert.ok(reason.includes(`fencing-proxy.io/inject: ${JSON.stringify(value)}: valid: "true", "false"`), reason) // prettier-ignore
+      assert.ok(
+        reason.includes(
+          `fencing-proxy.io/inject: ${JSON.stringify(value)}: valid: "true", "false"`,
+        ),
+        reason,
+      )
     })
   }
 
   test('with another prefix, annotations with the default one mean nothing', () => {
     const injector = { prefix: 'fence.example.org' }
     assert.equal(decide(podOf(), { ...INJECTOR, ...injector }).kind, 'ignored')
-    const annotations = Object.fromEntries(Object.entries(ENOUGH).map(([k, v]) => [`fence.example.org/${k}`, v])) // prettier-ignore
+    const annotations = Object.fromEntries(
+      Object.entries(ENOUGH).map(([k, v]) => [`fence.example.org/${k}`, v]),
+    )
     const { pod } = inject(podOf({ metadata: { annotations } }), injector)
     assert.equal(pod.metadata?.labels?.['fence.example.org/fenced'], 'true')
   })
@@ -89,7 +111,11 @@ describe('a wrong value is refused, and the message names the key, the value and
     ['store-name', 'pg-jobs', /a name such as jobs-api/],
     ['store-name', 'x'.repeat(41), /at most 40 characters/],
     ['store-secret', 'DB', /the name of a Secret/],
-    ['store-ca', 'file/ca', /the name of a Secret with ca\.crt, or configmap\/ and that of a ConfigMap/],
+    [
+      'store-ca',
+      'file/ca',
+      /the name of a Secret with ca\.crt, or configmap\/ and that of a ConfigMap/,
+    ],
     ['settle', '30', /a duration such as 30s/],
     ['leases', 'some', /"true", "false"/],
     ['store-volume', 'Data', /the name of a volume/],
@@ -111,7 +137,7 @@ describe('a wrong value is refused, and the message names the key, the value and
     ['log-level', 'verbose', /"trace", "debug", "info"/],
     ['shutdown-grace-seconds', '0', /a number from 1 to 3600/],
     ['shutdown-grace-seconds', '1.5s', /a number from 1 to 3600/],
-  ] // prettier-ignore
+  ]
   for (const [key, value, valid] of cases) {
     test(`${key}: ${JSON.stringify(value)}`, () => {
       const reason = denial(podOf({ annotations: { [key]: value } }))
@@ -122,7 +148,10 @@ describe('a wrong value is refused, and the message names the key, the value and
 
   test('an unknown key is refused, and the message lists the valid keys', () => {
     const reason = denial(podOf({ annotations: { 'store-volumes': 'data' } }))
-    assert.match(reason, /store-volumes: unknown key \(did you mean store-volume\?\); valid: inject, app-port/) // prettier-ignore
+    assert.match(
+      reason,
+      /store-volumes: unknown key \(did you mean store-volume\?\); valid: inject, app-port/,
+    )
   })
 
   test('the reference lists every key, and no others', () => {
@@ -143,19 +172,37 @@ describe('a wrong value is refused, and the message names the key, the value and
   })
 })
 
-const SHARED: Annotations = { ...ENOUGH, store: 'etcd', 'store-name': 'jobs-api', 'store-secret': 'db', settle: '30s' } // prettier-ignore
+const SHARED: Annotations = {
+  ...ENOUGH,
+  store: 'etcd',
+  'store-name': 'jobs-api',
+  'store-secret': 'db',
+  settle: '30s',
+}
 
 describe('annotations that contradict each other are refused', () => {
   const cases: [Annotations, RegExp][] = [
     [{ ...ENOUGH, 'store-claim': 'marks' }, /store-claim: "marks": store-volume is set too/],
     [{ ...ENOUGH, config: 'fence' }, /scope: "\/jobs\/{job}\/\*\*": config is set too/],
-    [{ ...ENOUGH, 'app-socket': '/run/a/b', steering: 'redirect' }, /steering: "redirect": app-socket is set too.*; remove this/],
-    [{ ...ENOUGH, 'app-socket': '/run/a/b', 'proxy-port': '15080' }, /proxy-port: "15080": app-socket is set too/],
+    [
+      { ...ENOUGH, 'app-socket': '/run/a/b', steering: 'redirect' },
+      /steering: "redirect": app-socket is set too.*; remove this/,
+    ],
+    [
+      { ...ENOUGH, 'app-socket': '/run/a/b', 'proxy-port': '15080' },
+      /proxy-port: "15080": app-socket is set too/,
+    ],
     [without('scope'), /scope: nothing says what to fence/],
-    [{ ...ENOUGH, 'store-name': 'a' }, /store-name: "a": store is "sqlite", which has no use for it/],
+    [
+      { ...ENOUGH, 'store-name': 'a' },
+      /store-name: "a": store is "sqlite", which has no use for it/,
+    ],
     [SHARED, /store-volume: "data": store is "etcd", which has no use for it; remove this/],
-    [{ ...without('store-volume'), store: 'etcd' }, /store-name: .* jobs-api; .*store-secret: .*; .*settle: .* such as 30s/],
-  ] // prettier-ignore
+    [
+      { ...without('store-volume'), store: 'etcd' },
+      /store-name: .* jobs-api; .*store-secret: .*; .*settle: .* such as 30s/,
+    ],
+  ]
   for (const [annotations, reason] of cases) {
     test(reason.source, () => assert.match(denial(only(annotations)), reason))
   }
@@ -168,7 +215,7 @@ function configOf(annotations: Annotations) {
   const values = (flag: string) => (args ?? []).filter((_, i) => args?.[i - 1] === flag)
   const loaded = loadConfig({
     // The kubelet fills in the only value that comes from elsewhere, the address of the Pod.
-    env: Object.fromEntries((env ?? []).map(({ name, value }) => [name, value ?? 'fd00::7'])), // prettier-ignore
+    env: Object.fromEntries((env ?? []).map(({ name, value }) => [name, value ?? 'fd00::7'])),
     flags: {
       upstream: values('--upstream')[0],
       listen: values('--listen')[0],
@@ -193,7 +240,10 @@ describe('the sidecar gets what the annotations ask for', () => {
       path: '/var/lib/fencing-proxy/fence.db',
       create: true,
     })
-    assert.deepEqual(config.routes.map(({ path }) => path), ['/jobs/{job}/**']) // prettier-ignore
+    assert.deepEqual(
+      config.routes.map(({ path }) => path),
+      ['/jobs/{job}/**'],
+    )
     assert.equal(config.shutdownTimeoutMs, 25_000)
     assert.equal(config.log.level, 'info')
   })
@@ -209,7 +259,10 @@ describe('the sidecar gets what the annotations ask for', () => {
     })
     assert.deepEqual(config.listen, { host: '::', port: 2000 })
     assert.equal(config.admin.port, 2001)
-    assert.deepEqual(config.routes.map(({ path }) => path), ['/jobs/{job}/**', '/files/**', '/$(HOME)/{x}']) // prettier-ignore
+    assert.deepEqual(
+      config.routes.map(({ path }) => path),
+      ['/jobs/{job}/**', '/files/**', '/$(HOME)/{x}'],
+    )
     assert.equal(config.log.level, 'debug')
     assert.equal(config.shutdownTimeoutMs, 7_000)
   })

@@ -23,7 +23,10 @@ describe('the resources of all sidecars', () => {
       limits: { cpu: '2', memory: '512Mi' },
     })
     const low = podOf({ annotations: { 'memory-limit': '128Mi' } })
-    assert.match(denial(low, { defaults }), /memory-request: "200Mi": valid: at most memory-limit, which is 128Mi/) // prettier-ignore
+    assert.match(
+      denial(low, { defaults }),
+      /memory-request: "200Mi": valid: at most memory-limit, which is 128Mi/,
+    )
   })
 
   test('do not ask for a fence by themselves', () => {

@@ -37,7 +37,13 @@ export const istio: OtherInjector = (original, native = false) => {
   const asked = Object.fromEntries([...own, ...pod.spec.containers].flatMap(leadThroughAgent))
   const setup = {
     ...{ name: 'istio-init', image: 'istio/proxyv2' },
-    args: ['istio-iptables', '-b', '*', '-d', ['15090,15021', AGENT, excluded].filter(Boolean).join(',')], // prettier-ignore
+    args: [
+      'istio-iptables',
+      '-b',
+      '*',
+      '-d',
+      ['15090,15021', AGENT, excluded].filter(Boolean).join(','),
+    ],
   }
   const proxy = {
     ...{ name: 'istio-proxy', image: 'istio/proxyv2', args: ['proxy', 'sidecar'] },
@@ -96,10 +102,15 @@ export const dapr: OtherInjector = (original, native = false) => {
   const appPort = pod.metadata?.annotations?.['dapr.io/app-port'] ?? '0'
   const proxy = {
     ...{ name: 'daprd', image: 'daprio/daprd', args: ['/daprd', '--app-port', appPort] },
-    ports: [port('dapr-http', 3500), port('dapr-grpc', 50001), port('dapr-internal', 50002), port('dapr-metrics', 9090)], // prettier-ignore
+    ports: [
+      port('dapr-http', 3500),
+      port('dapr-grpc', 50001),
+      port('dapr-internal', 50002),
+      port('dapr-metrics', 9090),
+    ],
   }
   if (native)
-    pod.spec.initContainers = [...(pod.spec.initContainers ?? []), { ...proxy, ...always }] // prettier-ignore
+    pod.spec.initContainers = [...(pod.spec.initContainers ?? []), { ...proxy, ...always }]
   else pod.spec.containers.push(proxy)
   return pod
 }

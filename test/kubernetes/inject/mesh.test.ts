@@ -25,7 +25,10 @@ const withoutProbes = (container: Container) =>
 function asked(pod: Pod, kind: (typeof PROBES)[number]): unknown {
   const own = containerOf(pod, 'fencing-proxy')[kind]?.httpGet
   const value = containerOf(pod, 'istio-proxy').env?.[0]?.['value']
-  const probers = JSON.parse(String(value)) as Record<string, { httpGet: { path: string; port: number; [field: string]: unknown } }> // prettier-ignore
+  const probers = JSON.parse(String(value)) as Record<
+    string,
+    { httpGet: { path: string; port: number; [field: string]: unknown } }
+  >
   const last = own?.port === 15020 ? probers[String(own['path'])]?.httpGet : own
   return { path: last?.['path'], port: last?.port }
 }
@@ -36,14 +39,20 @@ for (const [name, other] of Object.entries(OTHERS)) {
       for (const [steering, annotations] of Object.entries(STEERINGS)) {
         test(`called after ours, it changes neither the fenced port nor the sidecar (${steering})`, () => {
           for (const kubernetesMinor of [30, 33]) {
-            const first = inject(podOf({ containers: [PROBED], annotations }), { kubernetesMinor }).pod // prettier-ignore
+            const first = inject(podOf({ containers: [PROBED], annotations }), {
+              kubernetesMinor,
+            }).pod
             const { pod } = inject(other(first, native), { kubernetesMinor })
             const [before, after] = [first, pod].map((one) => containerOf(one, 'fencing-proxy'))
             assert.ok(before && after)
             const env = (after.env ?? []).filter((one) => one.name !== 'DAPR_HTTP_PORT')
             assert.deepEqual(withoutProbes({ ...after, env }), withoutProbes(before))
             assert.deepEqual(containerOf(pod, 'app').ports, containerOf(first, 'app').ports)
-            assert.deepEqual(inject(pod, { kubernetesMinor }).patch, [], 'a third call changes nothing') // prettier-ignore
+            assert.deepEqual(
+              inject(pod, { kubernetesMinor }).patch,
+              [],
+              'a third call changes nothing',
+            )
           }
         })
 
@@ -71,7 +80,11 @@ test('a container of an injector that is not known leaves a doubt, and the Pod i
 
 describe('probes of the sidecar under Istio', () => {
   test('stay as Istio has rewritten them, and lead to the sidecar', () => {
-    for (const [native, kubernetesMinor] of [[true, 33], [true, 30], [false, 30]] as const) {
+    for (const [native, kubernetesMinor] of [
+      [true, 33],
+      [true, 30],
+      [false, 30],
+    ] as const) {
       const first = inject(podOf(), { kubernetesMinor }).pod
       const { pod } = inject(istio(first, native), { kubernetesMinor })
       const sidecar = containerOf(pod, 'fencing-proxy')
@@ -81,7 +94,7 @@ describe('probes of the sidecar under Istio', () => {
         assert.deepEqual(asked(pod, kind), { path: PATHS[kind], port: 15081 })
       }
     }
-  }) // prettier-ignore
+  })
 
   test('are written back if the agent would start only after the sidecar', () => {
     const { pod } = inject(istio(inject(podOf()).pod, false))
@@ -102,7 +115,8 @@ describe('probes of the sidecar under Istio', () => {
     }
     const changes: ((pod: Pod) => unknown)[] = [
       (pod) => (containerOf(pod, 'istio-proxy').env = []),
-      (pod) => (containerOf(pod, 'istio-proxy').env = [{ name: 'ISTIO_KUBE_APP_PROBERS', value: '{' }]), // prettier-ignore
+      (pod) =>
+        (containerOf(pod, 'istio-proxy').env = [{ name: 'ISTIO_KUBE_APP_PROBERS', value: '{' }]),
       (pod) => changeVariable(pod, '15081', '8080'),
       (pod) => changeVariable(pod, '"/readyz"', '"/"'),
       (pod) => {
@@ -134,8 +148,18 @@ describe('the admin port', () => {
 
   test('stays out of the mesh, beside the ports that the user has named', () => {
     const cases = [
-      { mesh: istio, setup: 'istio-init', key: 'traffic.sidecar.istio.io/excludeInboundPorts', own: '15090,15021,15020' }, // prettier-ignore
-      { mesh: linkerd, setup: 'linkerd-init', key: 'config.linkerd.io/skip-inbound-ports', own: '4190,4191' }, // prettier-ignore
+      {
+        mesh: istio,
+        setup: 'istio-init',
+        key: 'traffic.sidecar.istio.io/excludeInboundPorts',
+        own: '15090,15021,15020',
+      },
+      {
+        mesh: linkerd,
+        setup: 'linkerd-init',
+        key: 'config.linkerd.io/skip-inbound-ports',
+        own: '4190,4191',
+      },
     ]
     for (const { mesh, setup, key, own } of cases) {
       for (const isFirst of [true, false]) {
@@ -166,7 +190,10 @@ describe('the admin port', () => {
 
   test('causes no annotation where there is no mesh', () => {
     const keys = Object.keys(inject(dapr(podOf())).pod.metadata?.annotations ?? {})
-    assert.deepEqual(keys.filter((key) => /istio|linkerd/.test(key)), []) // prettier-ignore
+    assert.deepEqual(
+      keys.filter((key) => /istio|linkerd/.test(key)),
+      [],
+    )
   })
 })
 
@@ -175,14 +202,20 @@ test('a native sidecar starts after the proxy of the mesh, and before the userâ€
     const user = podOf({ spec: { initContainers: [{ name: 'migrate', image: 'x' }] } })
     for (const pod of [inject(mesh(user, true)).pod, inject(mesh(inject(user).pod, true)).pod]) {
       const names = (pod.spec.initContainers ?? []).map(({ name }) => name)
-      assert.deepEqual(names.slice(1).map((name) => name.replace(/^(istio|linkerd)-/, '')), ['proxy', 'fencing-proxy', 'migrate']) // prettier-ignore
+      assert.deepEqual(
+        names.slice(1).map((name) => name.replace(/^(istio|linkerd)-/, '')),
+        ['proxy', 'fencing-proxy', 'migrate'],
+      )
     }
   }
 })
 
 test('the resources that a VerticalPodAutoscaler has set are not written back, or it would evict the Pod for ever', () => {
   const { pod } = inject(podOf({ annotations: { 'native-sidecar': 'false' } }))
-  const resources = { requests: { cpu: '35m', memory: '200Mi' }, limits: { cpu: '350m', memory: '800Mi' } } // prettier-ignore
+  const resources = {
+    requests: { cpu: '35m', memory: '200Mi' },
+    limits: { cpu: '350m', memory: '800Mi' },
+  }
   containerOf(pod, 'fencing-proxy')['resources'] = resources
   assert.notDeepEqual(inject(pod).patch, [])
   Object.assign(pod.metadata?.annotations ?? {}, { vpaUpdates: 'Pod resources updated by web' })

@@ -2,7 +2,19 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
 import { readFence } from '../../../src/kubernetes/inject/pod-fence.ts'
-import { APP, REAL_ENOUGH, containerOf, denial, inject, parsePod, podOf, prefixed, realPod, type Annotations, type Parts } from './samples.ts' // prettier-ignore
+import {
+  APP,
+  REAL_ENOUGH,
+  containerOf,
+  denial,
+  inject,
+  parsePod,
+  podOf,
+  prefixed,
+  realPod,
+  type Annotations,
+  type Parts,
+} from './samples.ts'
 
 /** Apps that leave their port to the sidecar, and listen on another (`port-variable`, `app-moved-to`). */
 
@@ -28,7 +40,10 @@ describe('an app that takes its port from a variable', () => {
     assert.deepEqual(linkOf(pod), ['[::]:8080', 'http://127.0.0.1:15082'])
     const moved = { ...APP, env: [{ ...PORT, value: '15082' }] }
     assert.deepEqual(containerOf(pod, 'app'), moved, 'nothing else in its container changes')
-    assert.deepEqual(containerOf(pod, 'fencing-proxy').ports?.map(({ name }) => name), ['fence-admin']) // prettier-ignore
+    assert.deepEqual(
+      containerOf(pod, 'fencing-proxy').ports?.map(({ name }) => name),
+      ['fence-admin'],
+    )
     assert.equal(readFence(pod)?.openPort, 15082, 'it is open on the Pod’s own address')
     assert.equal(
       warning,
@@ -100,7 +115,10 @@ describe('an app that takes its port from a variable', () => {
         /from elsewhere \(valueFrom\).*; write value: "8080" in its place, or let the app listen on another port yourself.*app-moved-to/,
       ],
       [{ envFrom: [{ configMapRef: { name: 'x' } }] }, /may come from envFrom.*; add PORT to env/],
-      [{ env: [{ name: 'PORT', value: '3000' }] }, /PORT of container app is "3000", and the container declares port 8080; correct one/], // prettier-ignore
+      [
+        { env: [{ name: 'PORT', value: '3000' }] },
+        /PORT of container app is "3000", and the container declares port 8080; correct one/,
+      ],
       [{ env: [{ name: 'PORT', value: '$(BASE)' }] }, /is "\$\(BASE\)"/],
     ]
     for (const [more, reason] of cases) {
@@ -127,13 +145,26 @@ describe('an app that its owner has moved', () => {
 
   test('is refused if it cannot have that port for itself', () => {
     const second = { name: 'second', image: 'x', ports: [{ containerPort: 9000 }] }
-    const own = { ...APP, env: [PORT], ports: [...APP.ports, { name: 'metrics', containerPort: 9000 }] } // prettier-ignore
+    const own = {
+      ...APP,
+      env: [PORT],
+      ports: [...APP.ports, { name: 'metrics', containerPort: 9000 }],
+    }
     const cases: [Parts, RegExp][] = [
-      [{ annotations: { 'app-moved-to': '8080' } }, /the sidecar listens there now; let the app listen on another/],
-      [{ annotations: { 'app-moved-to': '15081' } }, /the port of the sidecar's admin-port; the app needs one of its own/],
+      [
+        { annotations: { 'app-moved-to': '8080' } },
+        /the sidecar listens there now; let the app listen on another/,
+      ],
+      [
+        { annotations: { 'app-moved-to': '15081' } },
+        /the port of the sidecar's admin-port; the app needs one of its own/,
+      ],
       [{ annotations: moved, containers: [APP, second] }, /the port of container second/],
-      [{ annotations: { ...moved, 'port-variable': 'PORT' }, containers: [own] }, /the port of container app/],
-    ] // prettier-ignore
+      [
+        { annotations: { ...moved, 'port-variable': 'PORT' }, containers: [own] },
+        /the port of container app/,
+      ],
+    ]
     for (const [parts, reason] of cases) assert.match(denial(podOf(parts)), reason)
   })
 })
@@ -150,9 +181,11 @@ describe('a port below 1024', () => {
       { 'port-variable': 'PORT' },
       { 'app-socket': '/run/jobs/api.sock' },
     ]) {
-      // prettier-ignore
       const { pod: after } = inject(pod(others, annotations), { kubernetesMinor: 22 })
-      assert.deepEqual(after.spec.securityContext?.sysctls, [...others, { name: START, value: '0' }]) // prettier-ignore
+      assert.deepEqual(after.spec.securityContext?.sysctls, [
+        ...others,
+        { name: START, value: '0' },
+      ])
       assert.equal(linkOf(after)[0], '[::]:80')
       assert.deepEqual(inject(after, { kubernetesMinor: 22 }).patch, [])
     }
@@ -161,7 +194,10 @@ describe('a port below 1024', () => {
   test('is refused where only root may listen on it', () => {
     for (const kubernetesMinor of [21, undefined]) {
       const reason = denial(pod(), { kubernetesMinor })
-      assert.match(reason, /only root may listen there before Kubernetes 1\.22; declare another number, such as 8080; or.*--kubernetes-version/) // prettier-ignore
+      assert.match(
+        reason,
+        /only root may listen there before Kubernetes 1\.22; declare another number, such as 8080; or.*--kubernetes-version/,
+      )
     }
   })
 

@@ -5,9 +5,29 @@ import { decide } from '../../../src/kubernetes/inject/patch.ts'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
 import { readFence } from '../../../src/kubernetes/inject/pod-fence.ts'
 import { applyPatch } from './rfc6902.ts'
-import { APP, ENOUGH, INJECTOR, REAL_ENOUGH, containerOf, denial, inject, parsePod, podOf, prefixed, realPod, reviews, without, type Annotations } from './samples.ts' // prettier-ignore
+import {
+  APP,
+  ENOUGH,
+  INJECTOR,
+  REAL_ENOUGH,
+  containerOf,
+  denial,
+  inject,
+  parsePod,
+  podOf,
+  prefixed,
+  realPod,
+  reviews,
+  without,
+  type Annotations,
+} from './samples.ts'
 
-const named = (name: string, containerPort: number, more: object = {}) => ({ name, containerPort, protocol: 'TCP', ...more }) // prettier-ignore
+const named = (name: string, containerPort: number, more: object = {}) => ({
+  name,
+  containerPort,
+  protocol: 'TCP',
+  ...more,
+})
 const names = (list: Pod['spec']['initContainers']) => (list ?? []).map(({ name }) => name)
 
 describe('a Pod is refused, with a remedy, for', () => {
@@ -90,14 +110,21 @@ describe('a Pod is refused, with a remedy, for', () => {
   test('a port name of ours that a container already uses', () => {
     const other = (name: string) => ({ name: 'other', image: 'x', ports: [named(name, 7000)] })
     const annotations = { 'app-port': 'http' }
-    for (const [name, steering] of [['fence-admin', 'named-port'], ['fence-http', 'named-port'], ['fence-http', 'none']] as const) {
+    for (const [name, steering] of [
+      ['fence-admin', 'named-port'],
+      ['fence-http', 'named-port'],
+      ['fence-http', 'none'],
+    ] as const) {
       const containers = [APP, other(name)]
       const reason = denial(podOf({ containers, annotations: { ...annotations, steering } }))
       assert.match(reason, new RegExp(`container other already uses the port name ${name}`))
     }
     const containers = [{ ...APP, ports: [named('fence-admin', 8080)] }]
-    assert.match(denial(podOf({ containers })), /container app already uses the port name fence-admin/)
-  }) // prettier-ignore
+    assert.match(
+      denial(podOf({ containers })),
+      /container app already uses the port name fence-admin/,
+    )
+  })
 
   test('a hostPort, which bypasses the sidecar; redirect catches it', () => {
     const containers = [{ ...APP, ports: [named('http', 8080, { hostPort: 80 })] }]
@@ -143,7 +170,10 @@ describe('a Pod is refused, with a remedy, for', () => {
   test('a native sidecar on 1.29 to 1.32, unless it redirects (kubernetes #127958)', () => {
     const native = { 'native-sidecar': 'true' }
     for (const kubernetesMinor of [29, 32]) {
-      assert.match(denial(podOf({ annotations: native }), { kubernetesMinor }), /needs Kubernetes 1\.33/) // prettier-ignore
+      assert.match(
+        denial(podOf({ annotations: native }), { kubernetesMinor }),
+        /needs Kubernetes 1\.33/,
+      )
       const redirect = podOf({ annotations: { ...native, steering: 'redirect' } })
       assert.ok(inject(redirect, { kubernetesMinor }).pod.spec.initContainers)
     }
@@ -162,7 +192,10 @@ describe('a Pod is refused, with a remedy, for', () => {
 
   test('redirect, where the cluster assigns users', () => {
     const pod = podOf({ annotations: { steering: 'redirect' } })
-    assert.match(denial(pod, { assignsUsers: true }), /has to know the user of the sidecar.*--openshift/) // prettier-ignore
+    assert.match(
+      denial(pod, { assignsUsers: true }),
+      /has to know the user of the sidecar.*--openshift/,
+    )
   })
 
   test('a foreign image under our name', () => {
@@ -201,7 +234,12 @@ describe('the store of sqlite', () => {
     ['nfs', { nfs: { server: 'x', path: '/' } }, /a kind on which SQLite cannot keep marks/, false],
     ['configMap', { configMap: { name: 'x' } }, /a kind on which SQLite cannot keep marks/, false],
     ['a claim', { persistentVolumeClaim: { claimName: 'x' } }, undefined, false],
-    ['a read-only claim', { persistentVolumeClaim: { claimName: 'x', readOnly: true } }, /read-only; remove readOnly/, false], // prettier-ignore
+    [
+      'a read-only claim',
+      { persistentVolumeClaim: { claimName: 'x', readOnly: true } },
+      /read-only; remove readOnly/,
+      false,
+    ],
   ]
   for (const [name, volume, reason, losable] of kinds) {
     test(`on ${name}`, () => {
@@ -229,7 +267,10 @@ describe('the store of sqlite', () => {
   test('a claim is added, or found among the volumes of the Pod', () => {
     const annotations = prefixed({ ...without('store-volume'), 'store-claim': 'marks' })
     const added = inject(podOf({ metadata: { annotations } })).pod
-    assert.deepEqual(added.spec.volumes?.at(-1), { name: 'fence-store', persistentVolumeClaim: { claimName: 'marks' } }) // prettier-ignore
+    assert.deepEqual(added.spec.volumes?.at(-1), {
+      name: 'fence-store',
+      persistentVolumeClaim: { claimName: 'marks' },
+    })
 
     const volumes = [{ name: 'mine', persistentVolumeClaim: { claimName: 'marks' } }]
     const found = inject(podOf({ metadata: { annotations }, spec: { volumes } })).pod
@@ -261,11 +302,24 @@ describe('the store of sqlite', () => {
 
   test('a volume that another container mounts is taken only if the marks do not lie among its files', () => {
     const mounting = (mount: object) => {
-      const agent = { name: 'agent', image: 'x', volumeMounts: [{ name: 'data', mountPath: '/d', ...mount }] } // prettier-ignore
+      const agent = {
+        name: 'agent',
+        image: 'x',
+        volumeMounts: [{ name: 'data', mountPath: '/d', ...mount }],
+      }
       return podOf({ spec: { initContainers: [agent] } })
     }
-    for (const mount of [{}, { subPath: '' }, { subPath: './' }, { subPath: 'fencing-proxy/x' }, { subPathExpr: 'fencing-proxy' }]) {
-      assert.match(denial(mounting(mount)), /container agent mounts the whole volume data.*; give the marks a claim of their own/)
+    for (const mount of [
+      {},
+      { subPath: '' },
+      { subPath: './' },
+      { subPath: 'fencing-proxy/x' },
+      { subPathExpr: 'fencing-proxy' },
+    ]) {
+      assert.match(
+        denial(mounting(mount)),
+        /container agent mounts the whole volume data.*; give the marks a claim of their own/,
+      )
     }
     for (const mount of [{ subPath: 'html' }, { subPathExpr: '$(POD_NAME)' }, { name: 'other' }]) {
       inject(mounting(mount))
@@ -274,7 +328,7 @@ describe('the store of sqlite', () => {
     const twice = mounting({ name: 'again' })
     twice.spec.volumes?.push(again)
     assert.match(denial(twice), /container agent mounts the whole volume/)
-  }) // prettier-ignore
+  })
 
   test('a missing fsGroup causes a warning, since a new claim belongs to root', () => {
     assert.match(
@@ -297,9 +351,13 @@ describe('named ports', () => {
       ['UDP', 'TCP'],
       ['TCP', 'UDP'],
     ]) {
-      const ports = protocols.map((protocol) => named(protocol === 'TCP' ? 'http' : 'h3', 8080, { protocol })) // prettier-ignore
+      const ports = protocols.map((protocol) =>
+        named(protocol === 'TCP' ? 'http' : 'h3', 8080, { protocol }),
+      )
       const { pod } = inject(podOf({ containers: [{ ...APP, ports }] }))
-      const renamed = ports.map((port) => (port.name === 'http' ? { ...port, name: 'http-app' } : port)) // prettier-ignore
+      const renamed = ports.map((port) =>
+        port.name === 'http' ? { ...port, name: 'http-app' } : port,
+      )
       assert.deepEqual(containerOf(pod, 'app').ports, renamed)
       assert.deepEqual(inject(pod).patch, [])
     }
@@ -312,13 +370,23 @@ describe('named ports', () => {
       named('http', 15080),
       named('fence-admin', 15081),
     ])
-    const rename = patch.findIndex(({ op, path }) => op === 'replace' && path === '/spec/containers/0/ports/0/name') // prettier-ignore
-    assert.deepEqual(patch[rename - 1], { op: 'test', path: '/spec/containers/0/ports/0/name', value: 'http' }) // prettier-ignore
+    const rename = patch.findIndex(
+      ({ op, path }) => op === 'replace' && path === '/spec/containers/0/ports/0/name',
+    )
+    assert.deepEqual(patch[rename - 1], {
+      op: 'test',
+      path: '/spec/containers/0/ports/0/name',
+      value: 'http',
+    })
   })
 
   test('the new name has at most 15 characters and no double hyphen, and no other port has it', () => {
     const renamed = (name: string, others: string[] = []) => {
-      const other = { name: 'other', image: 'x', ports: others.map((one, i) => named(one, 9000 + i)) } // prettier-ignore
+      const other = {
+        name: 'other',
+        image: 'x',
+        ports: others.map((one, i) => named(one, 9000 + i)),
+      }
       const containers = [{ ...APP, ports: [named(name, 8080)] }, other]
       const { pod } = inject(podOf({ containers, annotations: { 'app-port': name } }))
       return containerOf(pod, 'app').ports?.[0]?.name
@@ -425,11 +493,18 @@ describe('the container', () => {
   })
 
   test('is probed on its admin port', () => {
-    const sidecar = containerOf(inject(podOf({ annotations: { 'admin-port': '2001' } })).pod, 'fencing-proxy') // prettier-ignore
-    for (const [probe, path] of [['startupProbe', '/healthz'], ['livenessProbe', '/healthz'], ['readinessProbe', '/readyz']] as const) {
+    const sidecar = containerOf(
+      inject(podOf({ annotations: { 'admin-port': '2001' } })).pod,
+      'fencing-proxy',
+    )
+    for (const [probe, path] of [
+      ['startupProbe', '/healthz'],
+      ['livenessProbe', '/healthz'],
+      ['readinessProbe', '/readyz'],
+    ] as const) {
       assert.deepEqual(sidecar[probe]?.httpGet, { path, port: 2001, scheme: 'HTTP' })
     }
-  }) // prettier-ignore
+  })
 
   test('leaves the app’s env, mounts and resources alone (kuma #4525, network-resources-injector #8)', () => {
     const { pod } = inject(podOf())
@@ -473,7 +548,10 @@ describe('a store that replicas share', () => {
     assert.deepEqual(containerOf(pod, 'app').volumeMounts, undefined)
     assert.deepEqual(inject(pod).patch, [])
     const bundle = inject(shared({ 'store-ca': 'configmap/trust' })).pod.spec.volumes?.at(-1)
-    assert.deepEqual(bundle?.projected?.sources?.[1]?.['configMap'], { name: 'trust', items: [{ key: 'ca.crt', path: 'ca.crt' }] }) // prettier-ignore
+    assert.deepEqual(bundle?.projected?.sources?.[1]?.['configMap'], {
+      name: 'trust',
+      items: [{ key: 'ca.crt', path: 'ca.crt' }],
+    })
   })
 
   test('is the same for Pods with the same name and Secret, and for no others', () => {
@@ -526,14 +604,20 @@ describe('metadata', () => {
   })
 
   test('missing parents are created as objects and lists, never as text (kubernetes #90623)', () => {
-    const pod = podOf({ annotations: { 'allow-ephemeral-store': 'true' }, spec: { volumes: null, initContainers: null } })
+    const pod = podOf({
+      annotations: { 'allow-ephemeral-store': 'true' },
+      spec: { volumes: null, initContainers: null },
+    })
     if (pod.metadata?.annotations) delete pod.metadata.annotations['fencing-proxy.io/store-volume']
     const { patch } = inject(pod)
-    const values = ['/metadata/labels', '/spec/volumes', '/spec/initContainers'].map(
-      (path) => patch.find((operation) => operation.path === path && 'value' in operation),
+    const values = ['/metadata/labels', '/spec/volumes', '/spec/initContainers'].map((path) =>
+      patch.find((operation) => operation.path === path && 'value' in operation),
     )
-    assert.deepEqual(values.map((operation) => operation && 'value' in operation && operation.value), [{}, [], []])
-  }) // prettier-ignore
+    assert.deepEqual(
+      values.map((operation) => operation && 'value' in operation && operation.value),
+      [{}, [], []],
+    )
+  })
 
   test('the warning says in one line what stays open', () => {
     const { warning } = inject(podOf())
@@ -605,10 +689,13 @@ describe('a Pod that was injected before', () => {
     assert.deepEqual(names(after.spec.containers), ['mesh', 'app'])
     assert.deepEqual(names(after.spec.initContainers), ['mesh-init', 'fencing-proxy'])
     assert.equal(containerOf(after, 'app').readinessProbe?.httpGet?.port, 'http-app')
-    assert.deepEqual(patch.map(({ op, path }) => `${op} ${path}`), [
-      'test /spec/containers/1/readinessProbe/httpGet/port',
-      'replace /spec/containers/1/readinessProbe/httpGet/port',
-    ]) // prettier-ignore
+    assert.deepEqual(
+      patch.map(({ op, path }) => `${op} ${path}`),
+      [
+        'test /spec/containers/1/readinessProbe/httpGet/port',
+        'replace /spec/containers/1/readinessProbe/httpGet/port',
+      ],
+    )
   })
 
   test('is refused when another webhook adds a second port of the fenced name', () => {
@@ -635,14 +722,24 @@ describe('a Pod that was injected before', () => {
       const pod = parsePod(structuredClone(original))
       change(containerOf(pod, 'fencing-proxy'))
       const { pod: after, patch } = inject(pod)
-      assert.deepEqual(containerOf(after, 'fencing-proxy'), containerOf(original, 'fencing-proxy'), change.toString()) // prettier-ignore
-      assert.deepEqual(patch[0], { op: 'test', path: '/spec/initContainers/0/name', value: 'fencing-proxy' }) // prettier-ignore
+      assert.deepEqual(
+        containerOf(after, 'fencing-proxy'),
+        containerOf(original, 'fencing-proxy'),
+        change.toString(),
+      )
+      assert.deepEqual(patch[0], {
+        op: 'test',
+        path: '/spec/initContainers/0/name',
+        value: 'fencing-proxy',
+      })
     }
   })
 
   test('gets a fence even if somebody forged its status (vault-k8s)', () => {
     const annotations = { status: 'injected' }
-    const { pod } = inject(podOf({ annotations, metadata: { labels: { 'fencing-proxy.io/fenced': 'true' } } })) // prettier-ignore
+    const { pod } = inject(
+      podOf({ annotations, metadata: { labels: { 'fencing-proxy.io/fenced': 'true' } } }),
+    )
     assert.ok(containerOf(pod, 'fencing-proxy'))
     const real = inject(realPod('replicaset-first', { ...REAL_ENOUGH, status: 'injected' })).pod
     assert.ok(containerOf(real, 'fencing-proxy'))
@@ -682,7 +779,14 @@ describe('a Pod that was injected before', () => {
 })
 
 describe('real requests of a 1.36.2 server', () => {
-  const files = ['replicaset-first', 'replicaset-reinvoked', 'statefulset-first', 'statefulset-reinvoked', 'job-first', 'job-reinvoked'] // prettier-ignore
+  const files = [
+    'replicaset-first',
+    'replicaset-reinvoked',
+    'statefulset-first',
+    'statefulset-reinvoked',
+    'job-first',
+    'job-reinvoked',
+  ]
   for (const file of files) {
     test(`${file} is injected, and then left as it is`, () => {
       const { pod } = inject(realPod(file, REAL_ENOUGH))
@@ -711,7 +815,10 @@ describe('real requests of a 1.36.2 server', () => {
 
   test('a megabyte of managedFields survives', () => {
     const pod = realPod('replicaset-first', REAL_ENOUGH)
-    const managedFields = Array.from({ length: 1000 }, (_, i) => ({ manager: `m${i}`, x: 'x'.repeat(1000) })) // prettier-ignore
+    const managedFields = Array.from({ length: 1000 }, (_, i) => ({
+      manager: `m${i}`,
+      x: 'x'.repeat(1000),
+    }))
     pod.metadata = { ...pod.metadata, managedFields }
     assert.deepEqual(inject(pod).pod.metadata?.managedFields, managedFields)
   })
@@ -746,9 +853,14 @@ describe('steering', () => {
 
   test('redirect warns of TCP probes, which find the sidecar instead of the app', () => {
     const warningWith = (readinessProbe: object) =>
-      inject(podOf({ annotations: { steering: 'redirect' }, containers: [{ ...APP, readinessProbe }] })).warning // prettier-ignore
+      inject(
+        podOf({ annotations: { steering: 'redirect' }, containers: [{ ...APP, readinessProbe }] }),
+      ).warning
     for (const port of ['http', 8080]) {
-      assert.match(warningWith({ tcpSocket: { port } }), /readinessProbe of app would succeed without the app.*use httpGet/) // prettier-ignore
+      assert.match(
+        warningWith({ tcpSocket: { port } }),
+        /readinessProbe of app would succeed without the app.*use httpGet/,
+      )
       assert.doesNotMatch(warningWith({ httpGet: { port } }), /Probe/)
     }
     assert.doesNotMatch(warningWith({ tcpSocket: { port: 9 } }), /Probe/)

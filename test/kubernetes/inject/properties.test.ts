@@ -17,11 +17,25 @@ function mostly<T>(usual: T, ...others: T[]): fc.Arbitrary<T> {
 const maybe = <T>(arbitrary: fc.Arbitrary<T>) =>
   fc.oneof({ weight: 2, arbitrary }, fc.constant(undefined), fc.constant(null))
 
-const portName = fc.constantFrom('http', 'http-app', 'web', 'metrics', 'grpc-api-v1-long', 'fence-http', 'fence-admin', 'a-b-c-d-e-f-g-h').map((name) => name.slice(0, 15)) // prettier-ignore
+const portName = fc
+  .constantFrom(
+    'http',
+    'http-app',
+    'web',
+    'metrics',
+    'grpc-api-v1-long',
+    'fence-http',
+    'fence-admin',
+    'a-b-c-d-e-f-g-h',
+  )
+  .map((name) => name.slice(0, 15))
 
 const port = fc.record(
   {
-    containerPort: fc.oneof({ weight: 8, arbitrary: fc.integer({ min: 8080, max: 8085 }) }, fc.constantFrom(15080, 15081)), // prettier-ignore
+    containerPort: fc.oneof(
+      { weight: 8, arbitrary: fc.integer({ min: 8080, max: 8085 }) },
+      fc.constantFrom(15080, 15081),
+    ),
     name: maybe(portName),
     protocol: mostly('TCP', 'UDP', 'SCTP'),
     hostPort: mostly(0, 80),
@@ -31,7 +45,12 @@ const port = fc.record(
 )
 
 const action = fc.oneof(
-  fc.record({ httpGet: fc.record({ port: fc.oneof(portName, fc.integer({ min: 1, max: 65535 })), host: fc.constant('localhost') }) }), // prettier-ignore
+  fc.record({
+    httpGet: fc.record({
+      port: fc.oneof(portName, fc.integer({ min: 1, max: 65535 })),
+      host: fc.constant('localhost'),
+    }),
+  }),
   fc.record({ tcpSocket: fc.record({ port: portName }), periodSeconds: fc.nat() }),
   fc.record({ exec: fc.record({ command: fc.array(fc.string()) }) }),
 )
@@ -41,7 +60,11 @@ const container = fc.record(
     name: fc.constantFrom('app', 'web', 'agent', 'queue', 'mesh'),
     image: fc.constant('example/app:1'),
     ports: maybe(fc.array(port, { maxLength: 3 })),
-    env: maybe(fc.array(fc.record({ name: mostly('PORT', 'OTHER', 'X'), value: mostly('', '8080', 'x') }), { maxLength: 2 })), // prettier-ignore
+    env: maybe(
+      fc.array(fc.record({ name: mostly('PORT', 'OTHER', 'X'), value: mostly('', '8080', 'x') }), {
+        maxLength: 2,
+      }),
+    ),
     livenessProbe: maybe(action),
     readinessProbe: maybe(action),
     startupProbe: maybe(action),
@@ -53,7 +76,11 @@ const container = fc.record(
   { requiredKeys: ['name', 'image'] },
 )
 
-const containers = fc.uniqueArray(container, { minLength: 1, maxLength: 4, selector: ({ name }) => name }) // prettier-ignore
+const containers = fc.uniqueArray(container, {
+  minLength: 1,
+  maxLength: 4,
+  selector: ({ name }) => name,
+})
 
 const initContainers = fc.uniqueArray(
   fc.tuple(container, fc.boolean()).map(([one, native]) => ({
@@ -84,7 +111,16 @@ const annotations = fc.record(
 )
 
 const steering = fc.oneof(
-  { weight: 3, arbitrary: fc.record({ steering: fc.constantFrom('named-port', 'redirect', 'none'), 'proxy-port': mostly('15080', '8085', '2000') }, { requiredKeys: [] }) }, // prettier-ignore
+  {
+    weight: 3,
+    arbitrary: fc.record(
+      {
+        steering: fc.constantFrom('named-port', 'redirect', 'none'),
+        'proxy-port': mostly('15080', '8085', '2000'),
+      },
+      { requiredKeys: [] },
+    ),
+  },
   fc.record({ 'app-socket': mostly('/run/jobs/api.sock', '/d/api.sock') }),
   fc.record({ 'port-variable': mostly('PORT', 'OTHER') }),
 )
@@ -93,7 +129,9 @@ const store = fc.oneof(
   { weight: 4, arbitrary: fc.constant({ 'store-volume': 'data' }) },
   fc.constantFrom({ 'store-volume': 'scratch' }, { 'store-volume': 'nothing' }, {}),
   fc.constantFrom({ 'store-claim': 'marks' }, { 'store-claim': 'new' }),
-  fc.constantFrom('postgres', 'etcd').map((one) => ({ store: one, 'store-name': 'jobs-api', 'store-secret': 'db', settle: '9s' })), // prettier-ignore
+  fc
+    .constantFrom('postgres', 'etcd')
+    .map((one) => ({ store: one, 'store-name': 'jobs-api', 'store-secret': 'db', settle: '9s' })),
 )
 
 interface Drawn {
@@ -126,7 +164,9 @@ function tidy({ containers }: Drawn): void {
 
 /** One of the declared ports, by its name or its number, or nothing. */
 function appPort({ containers }: Drawn, choice: number, by: string): Record<string, string> {
-  const declared = containers.flatMap(({ name: owner, ports }) => (ports ?? []).map((one) => ({ owner, ...one }))) // prettier-ignore
+  const declared = containers.flatMap(({ name: owner, ports }) =>
+    (ports ?? []).map((one) => ({ owner, ...one })),
+  )
   const chosen = declared[choice % Math.max(1, declared.length)]
   if (chosen === undefined || by === 'nothing') return {}
   const port = by === 'name' && chosen.name ? chosen.name : String(chosen.containerPort)
@@ -168,7 +208,7 @@ const pods: fc.Arbitrary<Pod> = fc
 
 const injectors = fc.constantFrom(20, 30, 33, 36, undefined).map((kubernetesMinor) => {
   return { ...INJECTOR, kubernetesMinor }
-}) // prettier-ignore
+})
 
 test('a fence is whole, steady, and takes nothing from the user, whatever the Pod', () => {
   let injected = 0
@@ -180,7 +220,9 @@ test('a fence is whole, steady, and takes nothing from the user, whatever the Po
       if (decision.kind === 'denied') assert.match(decision.reason, /^[^\n]+$/)
       if (decision.kind !== 'injected') return
       injected += 1
-      const after = parsePod(applyPatch(pod, JSON.parse(JSON.stringify(decision.patch)) as unknown[]))
+      const after = parsePod(
+        applyPatch(pod, JSON.parse(JSON.stringify(decision.patch)) as unknown[]),
+      )
       assert.deepEqual(after, decision.pod)
 
       const again = decide(after, injector)
@@ -196,7 +238,7 @@ test('a fence is whole, steady, and takes nothing from the user, whatever the Po
     { numRuns: 1_000 },
   )
   assert.ok(injected > 100, `only ${injected} of the Pods were injected`)
-}) // prettier-ignore
+})
 
 function nothingIsLost(before: Pod, after: Pod): void {
   for (const list of ['containers', 'initContainers'] as const) {
@@ -267,7 +309,9 @@ function actionsOf(container: Container) {
 function portsAreUnique(before: Pod, after: Pod): void {
   const own = containerOf(after, 'fencing-proxy').ports ?? []
   const annotations = before.metadata?.annotations ?? {}
-  const isMoved = ['app-socket', 'port-variable'].some((key) => annotations[`fencing-proxy.io/${key}`] !== undefined) // prettier-ignore
+  const isMoved = ['app-socket', 'port-variable'].some(
+    (key) => annotations[`fencing-proxy.io/${key}`] !== undefined,
+  )
   assert.equal(own.length, isMoved ? 1 : 2)
   const renamed = before.spec.containers.flatMap(({ name: owner, ports }) =>
     (ports ?? []).filter(({ name }, i) => name !== containerOf(after, owner).ports?.[i]?.name),
@@ -275,13 +319,23 @@ function portsAreUnique(before: Pod, after: Pod): void {
   const isNamed = annotations['fencing-proxy.io/steering'] ?? 'named-port'
   assert.equal(renamed.length, isNamed === 'named-port' && !isMoved ? 1 : 0)
   for (const { name } of renamed) assert.equal(own[0]?.name, name, 'the sidecar has the old name')
-  const all = containersOf(after).flatMap(({ container: { ports } }) => ports ?? []).filter(isTcp) // prettier-ignore
+  const all = containersOf(after)
+    .flatMap(({ container: { ports } }) => ports ?? [])
+    .filter(isTcp)
   for (const { name, containerPort } of own) {
     assert.equal(all.filter((one) => one.containerPort === containerPort).length, 1)
-    const owners = containersOf(after).filter(({ container: { ports } }) => ports?.some((one) => one.name === name)) // prettier-ignore
-    assert.deepEqual(owners.map(({ container: { name: owner } }) => owner), ['fencing-proxy']) // prettier-ignore
+    const owners = containersOf(after).filter(({ container: { ports } }) =>
+      ports?.some((one) => one.name === name),
+    )
+    assert.deepEqual(
+      owners.map(({ container: { name: owner } }) => owner),
+      ['fencing-proxy'],
+    )
   }
-  const names = (pod: Pod) => containersOf(pod).flatMap(({ container: { ports } }) => (ports ?? []).flatMap(({ name }) => name ?? [])) // prettier-ignore
+  const names = (pod: Pod) =>
+    containersOf(pod).flatMap(({ container: { ports } }) =>
+      (ports ?? []).flatMap(({ name }) => name ?? []),
+    )
   const twice = (list: string[]) => list.filter((name, i) => list.indexOf(name) !== i)
   const were = twice(names(before))
   for (const name of twice(names(after))) assert.ok(were.includes(name), `${name} is there twice`)

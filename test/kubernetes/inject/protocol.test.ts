@@ -16,17 +16,51 @@ const refusal = (names: string[], annotations: Annotations = {}, more: object = 
 
 describe('a port that speaks something else', () => {
   test('is refused by its name, which app-port overrides', () => {
-    for (const name of ['https', 'https-web', 'api-https', 'http2', 'h2c', 'grpc', 'grpc-api', 'tls', 'tcp-api', 'redis', 'tcp-redis', 'mysql', 'postgresql', 'mongodb', 'amqp', 'amqps', 'ldap']) {
-      assert.match(refusal([name]), /has the name of another protocol.*; set app-port: ".*" if it does serve plain HTTP\/1/, name)
+    for (const name of [
+      'https',
+      'https-web',
+      'api-https',
+      'http2',
+      'h2c',
+      'grpc',
+      'grpc-api',
+      'tls',
+      'tcp-api',
+      'redis',
+      'tcp-redis',
+      'mysql',
+      'postgresql',
+      'mongodb',
+      'amqp',
+      'amqps',
+      'ldap',
+    ]) {
+      assert.match(
+        refusal([name]),
+        /has the name of another protocol.*; set app-port: ".*" if it does serve plain HTTP\/1/,
+        name,
+      )
       assert.equal(fenced([name], { 'app-port': name }), name)
     }
-  }) // prettier-ignore
+  })
 
   test('is not suspected for an odd name', () => {
-    for (const name of ['http', 'web', 'api', 'metrics-http', 'http-metrics', 'jobs-api', 'http-alt', 'graphql', 'metrics', 'management', 'client']) {
+    for (const name of [
+      'http',
+      'web',
+      'api',
+      'metrics-http',
+      'http-metrics',
+      'jobs-api',
+      'http-alt',
+      'graphql',
+      'metrics',
+      'management',
+      'client',
+    ]) {
       assert.equal(fenced([name]), name)
     }
-  }) // prettier-ignore
+  })
 
   test('is refused by its probe, regardless of its name and of app-port', () => {
     const probes: [object, RegExp][] = [
@@ -41,19 +75,30 @@ describe('a port that speaks something else', () => {
       for (const annotations of [{}, { 'app-port': 'http' }, { 'app-port': '9000' }]) {
         assert.match(refusal(['http'], annotations, probe), reason)
       }
-      assert.equal(fenced(['web', 'http'], { 'app-port': 'http' }, { livenessProbe: { grpc: { port: 9000 } } }), 'http') // prettier-ignore
+      assert.equal(
+        fenced(
+          ['web', 'http'],
+          { 'app-port': 'http' },
+          { livenessProbe: { grpc: { port: 9000 } } },
+        ),
+        'http',
+      )
     }
   })
 
   test('is refused by its number, unless its name or a probe says HTTP', () => {
     const on = (containerPort: number, name: string, more = {}) =>
       podOf({ containers: [{ ...APP, ports: [{ name, containerPort }], ...more }] })
-    for (const [port, name] of [[6379, 'keydb'], [8443, 'webhook'], [5432, 'db']] as const) {
+    for (const [port, name] of [
+      [6379, 'keydb'],
+      [8443, 'webhook'],
+      [5432, 'db'],
+    ] as const) {
       assert.match(denial(on(port, name)), /has the usual number of another protocol/)
       inject(on(port, 'http'))
       inject(on(port, name, { readinessProbe: { httpGet: { port: name } } }))
     }
-  }) // prettier-ignore
+  })
 
   test('is fenced if an HTTP probe shows that its name is misleading', () => {
     assert.equal(fenced(['tcp-api'], {}, { livenessProbe: { httpGet: { port: 9000 } } }), 'tcp-api')
@@ -66,14 +111,23 @@ describe('among several ports', () => {
     const app = { ...APP, ports: [{ containerPort: 9090 }] }
     const probed = { ...app, readinessProbe: { httpGet: { port: 9090 } } }
     assert.match(denial(podOf({ containers: [app, reload] })), /more than one port/)
-    assert.match(denial(podOf({ containers: [probed, reload] })), /port 9090 has no name.*; set port-variable .*or name the port/) // prettier-ignore
+    assert.match(
+      denial(podOf({ containers: [probed, reload] })),
+      /port 9090 has no name.*; set port-variable .*or name the port/,
+    )
   })
 
   test('the only one is fenced that can be the API', () => {
-    for (const names of [['grpc', 'http'], ['http', 'metrics'], ['health', 'api', 'https'], ['http', 'http-metrics', 'http-health'], ['http-api', 'https-api']]) {
+    for (const names of [
+      ['grpc', 'http'],
+      ['http', 'metrics'],
+      ['health', 'api', 'https'],
+      ['http', 'http-metrics', 'http-health'],
+      ['http-api', 'https-api'],
+    ]) {
       assert.match(fenced(names) ?? '', /^(http|api|http-api)$/)
     }
-  }) // prettier-ignore
+  })
 
   test('none is fenced if there is a doubt, and the message says which are of another protocol', () => {
     for (const names of [
@@ -89,13 +143,19 @@ describe('among several ports', () => {
     ]) {
       assert.match(refusal(names), /more than one port could be the one to fence.*; set app-port/)
     }
-    assert.match(refusal(['redis', 'metrics']), /redis 9000\/TCP of app \(the name of another protocol\), metrics 9001\/TCP of app;/) // prettier-ignore
+    assert.match(
+      refusal(['redis', 'metrics']),
+      /redis 9000\/TCP of app \(the name of another protocol\), metrics 9001\/TCP of app;/,
+    )
   })
 
   test('the warning names those that may lead to the same API', () => {
     const warningOf = (...names: string[]) =>
       inject(podOf({ containers: withPorts(names), annotations: { 'app-port': 'http' } })).warning
-    assert.match(warningOf('http', 'https', 'http-admin', 'metrics'), /not fenced: https, http-admin; close it/) // prettier-ignore
+    assert.match(
+      warningOf('http', 'https', 'http-admin', 'metrics'),
+      /not fenced: https, http-admin; close it/,
+    )
     assert.doesNotMatch(warningOf('http', 'http-metrics', 'redis'), /not fenced/)
   })
 })

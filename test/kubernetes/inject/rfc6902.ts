@@ -15,10 +15,13 @@ function applyOperation(document: unknown, operation: unknown): unknown {
   const { op, path } = operation
   if (typeof path !== 'string') throw new Error('path is missing')
   if (path !== '' && !path.startsWith('/')) throw new Error(`${path} is not a JSON pointer`)
-  const keys = path.split('/').slice(1).map((key) => {
-    if (/~(?![01])/.test(key)) throw new Error(`${path}: only ~0 and ~1 are valid escapes`)
-    return key.replaceAll('~1', '/').replaceAll('~0', '~')
-  }) // prettier-ignore
+  const keys = path
+    .split('/')
+    .slice(1)
+    .map((key) => {
+      if (/~(?![01])/.test(key)) throw new Error(`${path}: only ~0 and ~1 are valid escapes`)
+      return key.replaceAll('~1', '/').replaceAll('~0', '~')
+    })
   if (op !== 'remove' && !Object.hasOwn(operation, 'value')) throw new Error('value is missing')
   const value = structuredClone(operation.value)
   const key = keys.pop()

@@ -1,7 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
-import { APP, REAL_ENOUGH, containerOf, denial, inject, podOf, realPod, type Parts } from './samples.ts' // prettier-ignore
+import {
+  APP,
+  REAL_ENOUGH,
+  containerOf,
+  denial,
+  inject,
+  podOf,
+  realPod,
+  type Parts,
+} from './samples.ts'
 
 /** Apps that listen on a Unix socket (`app-socket`). */
 
@@ -128,7 +137,12 @@ describe('an app with a socket is refused, with a remedy, for', () => {
   })
 
   test('a volume of ours that is not what it should be', () => {
-    const spec = { volumes: [...volumes({}).volumes.slice(0, 1), { name: 'fence-socket', hostPath: { path: '/' } }] } // prettier-ignore
+    const spec = {
+      volumes: [
+        ...volumes({}).volumes.slice(0, 1),
+        { name: 'fence-socket', hostPath: { path: '/' } },
+      ],
+    }
     assert.match(denial(socketPod({ spec })), /another volume named fence-socket; rename it/)
   })
 
@@ -168,12 +182,17 @@ describe('injecting again', () => {
   }
 
   test('changes nothing', () => {
-    for (const file of ['replicaset-first', 'replicaset-reinvoked', 'statefulset-first', 'job-first']) {
+    for (const file of [
+      'replicaset-first',
+      'replicaset-reinvoked',
+      'statefulset-first',
+      'job-first',
+    ]) {
       const { pod } = inject(realPod(file, { ...REAL_ENOUGH, 'app-socket': SOCKET }))
       assert.equal(upstreamOf(pod).url, 'unix:/run/app/api.sock')
       assert.deepEqual(inject(pod).patch, [], file)
     }
-  }) // prettier-ignore
+  })
 
   test('follows an app that moves from its port to a socket, and back', () => {
     const onPort = inject(podOf()).pod

@@ -20,17 +20,36 @@ test('quantities are read as Kubernetes reads them', () => {
 })
 
 test('anything else is not a quantity', () => {
-  for (const text of ['', '.', 'm', '1 Gi', '1gi', '1KB', '1K', '-1', '0x10', '1e', '1e400', 'NaN', '１']) {
+  for (const text of [
+    '',
+    '.',
+    'm',
+    '1 Gi',
+    '1gi',
+    '1KB',
+    '1K',
+    '-1',
+    '0x10',
+    '1e',
+    '1e400',
+    'NaN',
+    '１',
+  ]) {
     assert.equal(parseQuantity(text), undefined, text)
   }
-}) // prettier-ignore
+})
 
 test('a larger number of the same unit is a larger quantity', () => {
   fc.assert(
-    fc.property(fc.nat(10_000), fc.nat(10_000), fc.constantFrom('', 'm', 'k', 'Mi'), (a, b, unit) => {
-      const [left, right] = [parseQuantity(`${a}${unit}`), parseQuantity(`${b}${unit}`)]
-      assert.ok(left !== undefined && right !== undefined)
-      assert.equal(Math.sign(left - right), Math.sign(a - b))
-    }),
+    fc.property(
+      fc.nat(10_000),
+      fc.nat(10_000),
+      fc.constantFrom('', 'm', 'k', 'Mi'),
+      (a, b, unit) => {
+        const [left, right] = [parseQuantity(`${a}${unit}`), parseQuantity(`${b}${unit}`)]
+        assert.ok(left !== undefined && right !== undefined)
+        assert.equal(Math.sign(left - right), Math.sign(a - b))
+      },
+    ),
   )
-}) // prettier-ignore
+})

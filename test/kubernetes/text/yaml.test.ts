@@ -12,9 +12,24 @@ const edit = (text: string, value: unknown) => editYaml(parseYaml(text), value)
 test('values are read as kubectl reads them', () => {
   const texts = ['.', 'e2', '_1', '-.', '1.2.3', '12:30', '2026-12-01', '=', '._5', '1e999', '0x']
   assert.deepEqual(read(`[${texts.join(', ')}]`), texts)
-  assert.deepEqual(read('[1e3, 0o17, 017, 08, -0X1f, 0b11, 1_000, 1., +.5]'), [1000, 15, 15, 8, -31, 3, 1000, 1, 0.5]) // prettier-ignore
-  assert.deepEqual(read('[y, Off, ~, !!str 1, !!int "3", !!binary aGk=]'), [true, false, null, '1', 3, 'hi']) // prettier-ignore
-  assert.deepEqual(read('[&b {a: 1}, {a: 2, <<: *b}, {<<: *b, a: 3}, {<<: [*b, {a: 4}]}]'), [{ a: 1 }, { a: 1 }, { a: 3 }, { a: 1 }]) // prettier-ignore
+  assert.deepEqual(
+    read('[1e3, 0o17, 017, 08, -0X1f, 0b11, 1_000, 1., +.5]'),
+    [1000, 15, 15, 8, -31, 3, 1000, 1, 0.5],
+  )
+  assert.deepEqual(read('[y, Off, ~, !!str 1, !!int "3", !!binary aGk=]'), [
+    true,
+    false,
+    null,
+    '1',
+    3,
+    'hi',
+  ])
+  assert.deepEqual(read('[&b {a: 1}, {a: 2, <<: *b}, {<<: *b, a: 3}, {<<: [*b, {a: 4}]}]'), [
+    { a: 1 },
+    { a: 1 },
+    { a: 3 },
+    { a: 1 },
+  ])
 })
 
 test('invalid YAML that kubectl accepts is accepted', () => {
@@ -65,7 +80,26 @@ test('any edit gives the wanted value, without printing the document anew', () =
 })
 
 test('printed text means the same in every version of YAML', () => {
-  const texts = ['yes', 'n', 'null', '0644', '1e3', 'e2', '-e2', '--e2', '.', '12:30', '2026-12-01', '<<', 'a:', 'a #b', '-', '---', '\u0085\u2028', ''] // prettier-ignore
+  const texts = [
+    'yes',
+    'n',
+    'null',
+    '0644',
+    '1e3',
+    'e2',
+    '-e2',
+    '--e2',
+    '.',
+    '12:30',
+    '2026-12-01',
+    '<<',
+    'a:',
+    'a #b',
+    '-',
+    '---',
+    '\u0085\u2028',
+    '',
+  ]
   for (const printed of [printBlock(texts).join('\n'), printFlow(texts)]) {
     for (const value of [read(printed), parse(printed), parse(printed, { version: '1.1' })])
       assert.deepEqual(value, texts)

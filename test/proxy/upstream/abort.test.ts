@@ -237,7 +237,10 @@ test('a body that was read ahead does not end while its last chunk is still queu
           done(error, null)
           return
         }
-        const send = socket.write.bind(socket) as (chunk: string | Buffer, encoding?: string) => boolean // prettier-ignore
+        const send = socket.write.bind(socket) as (
+          chunk: string | Buffer,
+          encoding?: string,
+        ) => boolean
         const write = (chunk: string | Buffer, ...rest: (string | (() => void) | undefined)[]) => {
           written.push(chunk.toString('latin1'))
           const next = rest.at(-1)
@@ -255,7 +258,9 @@ test('a body that was read ahead does not end while its last chunk is still queu
   await until(inFlight(proxy, 1))
   const body = 'x'.repeat(20_000)
   const client = await connect(t, proxy.port)
-  client.send(`${head(42, 'Transfer-Encoding: chunked')}${body.length.toString(16)}\r\n${body}\r\n0\r\n\r\n`) // prettier-ignore
+  client.send(
+    `${head(42, 'Transfer-Encoding: chunked')}${body.length.toString(16)}\r\n${body}\r\n0\r\n\r\n`,
+  )
   await until(() => proxy.events('takeover').length === 1)
   // What has arrived is read before these are served.
   for (let i = 0; i < 10; i++) await proxy.metric('fencing_waiting')

@@ -72,13 +72,19 @@ const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = 
   'a certificate for another name': async (t) => {
     const certificate = await certify(t, 'DNS:elsewhere')
     const { url } = await secure(t, certificate)
-    return [{ url, tls: { ca: certificate.file } }, /for another name: set upstream.tls.serverName .*DNS:elsewhere/] // prettier-ignore
+    return [
+      { url, tls: { ca: certificate.file } },
+      /for another name: set upstream.tls.serverName .*DNS:elsewhere/,
+    ]
   },
   'no TLS': async (t) => {
     const server = http.createServer()
     const port = await listenOn(server)
     t.after(() => server.close())
-    return [{ url: `https://localhost:${port}` }, /does not speak TLS there: begin upstream.url with http:/] // prettier-ignore
+    return [
+      { url: `https://localhost:${port}` },
+      /does not speak TLS there: begin upstream.url with http:/,
+    ]
   },
   ...Object.fromEntries(
     (['TLSv1.2', 'TLSv1.3'] as const).map((version) => [
@@ -88,7 +94,10 @@ const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = 
         const { key, cert } = certificate
         const wish = { requestCert: true, ca: (await certify(t, 'DNS:client')).cert }
         const { url } = await secure(t, { key, cert, ...wish, maxVersion: version })
-        return [{ url, tls: { ca: certificate.file } }, /requires a client certificate: give one as upstream.tls.cert/] // prettier-ignore
+        return [
+          { url, tls: { ca: certificate.file } },
+          /requires a client certificate: give one as upstream.tls.cert/,
+        ]
       },
     ]),
   ),

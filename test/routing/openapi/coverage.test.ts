@@ -4,10 +4,13 @@ import { coverageOf } from '../../../src/routing/openapi/coverage.ts'
 import { configured } from '../configured.ts'
 import { described } from './described.ts'
 
-// prettier-ignore
 const CASES: [call: string, route: object, expected: RegExp][] = [
   ['PUT /db/{id}/files/{n}', { path: '/db/{doc}/**' }, /^fenced$/],
-  ['POST /db/_bulk_docs', { path: '/db/{doc}/**' }, /^fenced FINDING "_bulk_docs" falls into {doc}/],
+  [
+    'POST /db/_bulk_docs',
+    { path: '/db/{doc}/**' },
+    /^fenced FINDING "_bulk_docs" falls into {doc}/,
+  ],
   ['POST /db/_bulk_docs', { path: '/db/{doc}/**', scope: '/db' }, /^fenced$/],
   ['POST /jobs/search', { path: '/jobs/{job:int}' }, /^refused .*plain number.* FINDING/],
   ['POST /jobs/{n}:cancel', { path: '/jobs/{job}' }, /FINDING "{…}:cancel"/],
@@ -18,11 +21,19 @@ const CASES: [call: string, route: object, expected: RegExp][] = [
   ['POST /login', { path: '/{any}', mode: 'pass' }, /^unfenced$/],
   ['POST /login', { path: '/login', mode: 'observe' }, /^observed$/],
   ['POST /login', { path: '/login', methods: ['PUT'] }, /^unfenced FINDING No route/],
-  ['POST /rpc', { path: '/rpc', declare: ['/{a}'], missingToken: 'pass' }, /^fenced Unfenced without/],
+  [
+    'POST /rpc',
+    { path: '/rpc', declare: ['/{a}'], missingToken: 'pass' },
+    /^fenced Unfenced without/,
+  ],
   ['PUT /a/b;c', { path: '/a/{x}' }, /^refused The path has ;/],
   ['PUT /a/b;c', { path: '/a/**' }, /^fenced$/],
   ['PUT /a/...', { path: '/a/**', paths: 'literal' }, /^fenced$/],
-  ['PUT /a/b;c', [{ path: '/a/{x}', mode: 'observe' }, { path: '/z' }], /^observed Forwarded, though/],
+  [
+    'PUT /a/b;c',
+    [{ path: '/a/{x}', mode: 'observe' }, { path: '/z' }],
+    /^observed Forwarded, though/,
+  ],
   ['PUT /a/b;c', [{ path: '/a/b' }, { path: '/a/**', mode: 'observe' }], /^refused/],
   ['PUT /a/...', [{ path: '/a/**', mode: 'observe' }, { path: '/z' }], /^refused/],
   ['PUT /a/...', { path: '/z', mode: 'observe' }, /^unfenced Forwarded, though/],
@@ -32,13 +43,29 @@ const CASES: [call: string, route: object, expected: RegExp][] = [
   ['PUT /v1/{name=shelves/*/books/*}:move', { path: '/v1/shelves/{shelf}/**' }, /^fenced$/],
   ['POST /{db}/_bulk_docs', { path: '/jobs/{doc}/**' }, /^fenced FINDING "_bulk_docs".*\nunfenced/],
   ['PUT /{kind}', [{ path: '/jobs' }, { path: '/tasks' }, { path: '/other' }], /^fenced\nfenced$/],
-  ['POST /{Bucket}#delete', [{ path: '/{b}/{key**}' }, { path: '/{b}' }], /^fenced FINDING It can write the resources of \/{b}\/{key/],
-  ['POST /b?delete', [{ path: '/b/{folder}/**' }, { path: '/b/**' }], /^fenced FINDING It can write/],
-  ['POST /b?delete', [{ path: '/b/{folder}/**' }, { path: '/b', declare: ['/b/{folder}'] }], /^fenced$/],
+  [
+    'POST /{Bucket}#delete',
+    [{ path: '/{b}/{key**}' }, { path: '/{b}' }],
+    /^fenced FINDING It can write the resources of \/{b}\/{key/,
+  ],
+  [
+    'POST /b?delete',
+    [{ path: '/b/{folder}/**' }, { path: '/b/**' }],
+    /^fenced FINDING It can write/,
+  ],
+  [
+    'POST /b?delete',
+    [{ path: '/b/{folder}/**' }, { path: '/b', declare: ['/b/{folder}'] }],
+    /^fenced$/,
+  ],
   ['POST /b?delete', [{ path: '/b/{folder}/**', scope: '/b' }, { path: '/b' }], /^fenced$/],
   ['POST /b/{key}#uploads', { path: '/b/{key**}' }, /^fenced$/],
   ['DELETE /jobs', [{ path: '/jobs/{job}' }, { path: '/jobs' }], /^fenced FINDING It can write/],
-  ['DELETE /jobs', [{ path: '/jobs/{job}' }, { path: '/jobs', scope: '/jobs/{query.id}' }], /describe\.$/],
+  [
+    'DELETE /jobs',
+    [{ path: '/jobs/{job}' }, { path: '/jobs', scope: '/jobs/{query.id}' }],
+    /describe\.$/,
+  ],
   ['GET /a', { path: '/a' }, /^$/],
   ['GET /a', { path: '/a', methods: ['GET'] }, /^fenced$/],
 ]

@@ -44,7 +44,16 @@ test('Swagger 2 is read as editors save it', async (t) => {
 
 test('base paths come from the nearest servers', async (t) => {
   const variables = { v: { default: 'v2', enum: ['v1', 'v2'] }, base: { default: '/api' } }
-  const cases = { 'https://{tenant}.example:8443/{v}/': ['v2', 'v1'], '//a.example{base}': ['api'], '{origin}/x': ['x'], 'a.example/x': ['x'], './v1': ['v1'], 'v1.33': ['v1.33'], '127.0.0.1:80/x': ['x'], '/': [''] } // prettier-ignore
+  const cases = {
+    'https://{tenant}.example:8443/{v}/': ['v2', 'v1'],
+    '//a.example{base}': ['api'],
+    '{origin}/x': ['x'],
+    'a.example/x': ['x'],
+    './v1': ['v1'],
+    'v1.33': ['v1.33'],
+    '127.0.0.1:80/x': ['x'],
+    '/': [''],
+  }
   for (const [url, bases] of Object.entries(cases)) {
     const { operations } = await described(t, ['PUT /a'], { servers: [{ url, variables }] })
     assert.deepEqual(

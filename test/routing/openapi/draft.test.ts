@@ -15,7 +15,17 @@ const UPSTREAM = 'http://127.0.0.1:9000'
 const run = (...args: string[]) => spawnSync(process.execPath, [CLI, ...args], { encoding: 'utf8' })
 
 test('init prints routes that pass check, and check finds a literal in a name', async (t) => {
-  const calls = ['PUT /jobs/{n}', 'DELETE /jobs/{n}/logs/{log}', 'POST /jobs/{n}:cancel', 'POST /jobs', 'POST /jobs/search', 'PATCH /repos/{host}/{repo.name}', 'POST /batch', 'PUT /settings', 'GET /status'] // prettier-ignore
+  const calls = [
+    'PUT /jobs/{n}',
+    'DELETE /jobs/{n}/logs/{log}',
+    'POST /jobs/{n}:cancel',
+    'POST /jobs',
+    'POST /jobs/search',
+    'PATCH /repos/{host}/{repo.name}',
+    'POST /batch',
+    'PUT /settings',
+    'GET /status',
+  ]
   const api = await saved(t, { api: descriptionOf(calls) })
   const { stdout } = run('init', '--openapi', api, '--upstream', UPSTREAM)
   assert.equal(
@@ -105,7 +115,21 @@ test('a resource has one scope below all base paths, and a type only if its writ
 })
 
 test('the draft for any mix of paths is valid, and fences every write without a finding', async (t) => {
-  const segment = fc.constantFrom('a', 'b', 'a.json', 'bulk', '{n}', '{id}', '{kind}', '{id}.json', '{n}:run', '@{id}', 'a({id})', '{x}.{y}', '{key+}') // prettier-ignore
+  const segment = fc.constantFrom(
+    'a',
+    'b',
+    'a.json',
+    'bulk',
+    '{n}',
+    '{id}',
+    '{kind}',
+    '{id}.json',
+    '{n}:run',
+    '@{id}',
+    'a({id})',
+    '{x}.{y}',
+    '{key+}',
+  )
   const call = fc
     .tuple(fc.constantFrom('GET', 'PUT', 'POST'), fc.array(segment, { maxLength: 4 }))
     .map(([method, segments]) => `${method} /${segments.join('/')}`)

@@ -46,27 +46,70 @@ async function drafted(t: TestContext, ...given: Parameters<typeof describeCalls
   return { scopeOf, comments, facts: doubtsOf(operations, routes).map(({ fact }) => fact) }
 }
 
-// prettier-ignore
 const ONE_SCOPE: [calls: string[], scope: string, targets: string[], refused?: string[]][] = [
-  [['/issues/{id}.{format}', '/issues/{id}/watchers.{format}'], '/issues/17', ['/issues/17.json', '/issues/17.xml', '/issues/17/watchers.json'], ['/issues/017.json', '/issues/17.csv']],
-  [['/wiki/{page}.{format}', '/wiki/{page}/lock'], '/wiki/a', ['/wiki/a.json', '/wiki/a/lock'], ['/wiki/a.csv']],
-  [['/a/{id}.{listed}', '/a/{id}:{listed}'], '/a/17', ['/a/17.csv', '/a/17.pdf', '/a/17:pdf'], ['/a/17.json']],
+  [
+    ['/issues/{id}.{format}', '/issues/{id}/watchers.{format}'],
+    '/issues/17',
+    ['/issues/17.json', '/issues/17.xml', '/issues/17/watchers.json'],
+    ['/issues/017.json', '/issues/17.csv'],
+  ],
+  [
+    ['/wiki/{page}.{format}', '/wiki/{page}/lock'],
+    '/wiki/a',
+    ['/wiki/a.json', '/wiki/a/lock'],
+    ['/wiki/a.csv'],
+  ],
+  [
+    ['/a/{id}.{listed}', '/a/{id}:{listed}'],
+    '/a/17',
+    ['/a/17.csv', '/a/17.pdf', '/a/17:pdf'],
+    ['/a/17.json'],
+  ],
   [['/a/{id}(.{format})'], '/a/17', ['/a/17', '/a/17.json']],
   [['/a/:name(.:format)'], '/a/b', ['/a/b', '/a/b.xml']],
   [['/a/{id}{.format}'], '/a/17', ['/a/17', '/a/17.json']],
   [['/a/{id}{mediaTypeExtension}'], '/a/17', ['/a/17', '/a/17.json']],
-  [['/secret/data/{path}', '/secret/delete/{path}', '/secret/destroy/{path}'], '/secret/a', ['/secret/data/a/b', '/secret/delete/a', '/secret/destroy/a']],
-  [['/jobs/{id}', '/jobs/cancel/{id}', '/deleteJob/{id}', '/v2/jobs/{id}', '/Jobs({id})', '/jobs/{id}-run'], '/jobs/17', ['/jobs/17', '/jobs/cancel/17', '/deleteJob/17', '/v2/jobs/17', '/Jobs(17)', '/jobs/17-run']],
+  [
+    ['/secret/data/{path}', '/secret/delete/{path}', '/secret/destroy/{path}'],
+    '/secret/a',
+    ['/secret/data/a/b', '/secret/delete/a', '/secret/destroy/a'],
+  ],
+  [
+    [
+      '/jobs/{id}',
+      '/jobs/cancel/{id}',
+      '/deleteJob/{id}',
+      '/v2/jobs/{id}',
+      '/Jobs({id})',
+      '/jobs/{id}-run',
+    ],
+    '/jobs/17',
+    ['/jobs/17', '/jobs/cancel/17', '/deleteJob/17', '/v2/jobs/17', '/Jobs(17)', '/jobs/17-run'],
+  ],
   [['/jobs/{name}/{action}'], '/jobs/a', ['/jobs/a/start', '/jobs/a/stop']],
   [['/jobs/{id}/{field}'], '/jobs/17', ['/jobs/17/owner', '/jobs/17/state']],
-  [['/jobs/{action}/{id}', '/v2/jobs/{id}'], '/jobs/17', ['/jobs/start/17', '/jobs/stop/17', '/v2/jobs/17']],
+  [
+    ['/jobs/{action}/{id}', '/v2/jobs/{id}'],
+    '/jobs/17',
+    ['/jobs/start/17', '/jobs/stop/17', '/v2/jobs/17'],
+  ],
   [['/server/{command}'], '/server', ['/server/start', '/server/stop']],
   [['/job/health/{jobId}', '/job/drain/{jobId}'], '/job/a', ['/job/health/a', '/job/drain/a']],
-  [['/a/{n:long}', '/a/<int:n>/b', '/a/{n:\\d{1,9}}/c', '/a/:n(\\d+)/d', '/a/{n:int:min(1)}/e'], '/a/17', ['/a/17', '/a/17/b'], ['/a/017']],
+  [
+    ['/a/{n:long}', '/a/<int:n>/b', '/a/{n:\\d{1,9}}/c', '/a/:n(\\d+)/d', '/a/{n:int:min(1)}/e'],
+    '/a/17',
+    ['/a/17', '/a/17/b'],
+    ['/a/017'],
+  ],
   [['/a/{id}-{number}'], '/a/1-2', ['/a/1-2'], ['/a/01-2']],
   [['/a/{id}{format}', '/a/{id}'], '/a/17', ['/a/17', '/a/17.json']],
   [['/a/{name}-cancel', '/a/{name}'], '/a/b', ['/a/b', '/a/b-cancel']],
-  [['/api/v{version}/jobs/{id}', '/api/v{version}/jobs', '/api/v1/jobs/{id}/logs'], '/api/jobs/17', ['/api/v1/jobs/17', '/api/v2/jobs/17'], ['/api/v2/jobs/017']],
+  [
+    ['/api/v{version}/jobs/{id}', '/api/v{version}/jobs', '/api/v1/jobs/{id}/logs'],
+    '/api/jobs/17',
+    ['/api/v1/jobs/17', '/api/v2/jobs/17'],
+    ['/api/v2/jobs/017'],
+  ],
   [['/{locale}/{format}/jobs/{id}'], '/jobs/17', ['/en/json/jobs/17', '/de/xml/jobs/17']],
   [['DELETE /{locale}', '/{locale}/pages/{id}'], '/en', ['/en', '/en/pages/1']],
   [['/{locale}/pages/{id}', '/{site}/menu'], '/en', ['/en/menu', '/en/pages/1']],
@@ -74,7 +117,11 @@ const ONE_SCOPE: [calls: string[], scope: string, targets: string[], refused?: s
   [['/payment_methods/{payment_method}'], '/payment_methods/a', ['/payment_methods/a']],
   [['/kv/{key}/{value}'], '/kv/a', ['/kv/a/1', '/kv/a/2']],
   [['/a/{id}/{number}'], '/a/17', ['/a/17/1', '/a/17/2']],
-  [['/people/{id}', '/person/delete/{id}', '/updateperson/{id}'], '/people/17', ['/person/delete/17', '/updateperson/17']],
+  [
+    ['/people/{id}', '/person/delete/{id}', '/updateperson/{id}'],
+    '/people/17',
+    ['/person/delete/17', '/updateperson/17'],
+  ],
   [['/houses/{id}', '/house/delete/{id}'], '/houses/17', ['/house/delete/17']],
 ]
 
@@ -90,26 +137,49 @@ for (const [calls, scope, targets, refused = []] of ONE_SCOPE) {
 
 test('every way to describe an id gives it one spelling', async (t) => {
   const uuid = '3f2504e0-4f89-41d3-9a0c-0305e82c3301'
-  // prettier-ignore
   const cases: [accepted: string, refused: string, schemas: object[]][] = [
-    ['17', '017', [
-      { type: ['integer', 'string'], format: 'int32' },
-      { type: ['integer', 'string'], pattern: '^-?(?:0|[1-9]\\d*)$' },
-      { type: 'string', format: 'uint64' }, { type: 'string', pattern: '^[0-9]+$' }, { pattern: '\\d+' },
-      { type: 'number', format: 'double' }, { type: 'Long' }, { enum: [17, 18] },
-      { enum: [17, null] }, { type: 'string', format: 'number' }, { type: 'java.lang.Long' },
-      ...['/^\\d+$/', '^[[:digit:]]+$', '\\p{Nd}++', '^\\d{2}\\d{0,1}$'].map((pattern) => ({ pattern })),
-      { type: 'integer', minimum: -2147483648 },
-      { anyOf: [{ type: 'integer' }, { type: 'null' }] },
-      { oneOf: [{ $ref: '#/schemas/Id' }, { type: 'string', pattern: '^\\d+$' }] },
-      { allOf: [{ description: 'An id' }, { $ref: '#/schemas/Id' }, { $ref: '#/schemas/Cycle' }] },
-    ]],
+    [
+      '17',
+      '017',
+      [
+        { type: ['integer', 'string'], format: 'int32' },
+        { type: ['integer', 'string'], pattern: '^-?(?:0|[1-9]\\d*)$' },
+        { type: 'string', format: 'uint64' },
+        { type: 'string', pattern: '^[0-9]+$' },
+        { pattern: '\\d+' },
+        { type: 'number', format: 'double' },
+        { type: 'Long' },
+        { enum: [17, 18] },
+        { enum: [17, null] },
+        { type: 'string', format: 'number' },
+        { type: 'java.lang.Long' },
+        ...['/^\\d+$/', '^[[:digit:]]+$', '\\p{Nd}++', '^\\d{2}\\d{0,1}$'].map((pattern) => ({
+          pattern,
+        })),
+        { type: 'integer', minimum: -2147483648 },
+        { anyOf: [{ type: 'integer' }, { type: 'null' }] },
+        { oneOf: [{ $ref: '#/schemas/Id' }, { type: 'string', pattern: '^\\d+$' }] },
+        {
+          allOf: [{ description: 'An id' }, { $ref: '#/schemas/Id' }, { $ref: '#/schemas/Cycle' }],
+        },
+      ],
+    ],
     ['-1', '-01', [{ type: 'integer', minimum: -1 }]],
-    [uuid, uuid.replaceAll('-', ''), [
-      { type: 'string', format: 'guid' }, { type: 'uuid' }, { type: 'string', format: 'uuid-v4' },
-      { type: 'string', pattern: '^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$' },
-    ]],
-    ['0a1b', '0A1B', [{ type: 'string', pattern: '^[0-9a-fA-F]{4}$' }, { pattern: '^[A-F\\da-f]+$' }]],
+    [
+      uuid,
+      uuid.replaceAll('-', ''),
+      [
+        { type: 'string', format: 'guid' },
+        { type: 'uuid' },
+        { type: 'string', format: 'uuid-v4' },
+        { type: 'string', pattern: '^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$' },
+      ],
+    ],
+    [
+      '0a1b',
+      '0A1B',
+      [{ type: 'string', pattern: '^[0-9a-fA-F]{4}$' }, { pattern: '^[A-F\\da-f]+$' }],
+    ],
     ['0a'.repeat(12), '0A'.repeat(12), [{ type: 'string', format: 'ObjectId' }]],
     ['1234', '01234', [{ type: 'string', pattern: '^\\d{4,10}$' }]],
     ['01234', '1234', [{ type: 'string', pattern: '^\\d{5}$' }]],
@@ -128,7 +198,6 @@ test('every way to describe an id gives it one spelling', async (t) => {
   }
 })
 
-// prettier-ignore
 const DOUBTS: [calls: string[], id?: object][] = [
   [['/jobs/{id}'], { schema: { oneOf: [{ type: 'integer' }, { type: 'string' }] } }],
   [['/jobs/{id}'], { schema: { type: ['integer', 'string'] } }],
@@ -137,7 +206,10 @@ const DOUBTS: [calls: string[], id?: object][] = [
   [['/jobs/{id}'], { schema: { $ref: '#/none' } }],
   [['/jobs/{id}'], { ...TEXT, description: 'The ID or URL-encoded path of the job' }],
   [['/jobs/{id}'], { ...TEXT, example: '123' }],
-  [['/jobs/{id}'], { schema: { type: 'string', examples: ['3f2504e0-4f89-41d3-9a0c-0305e82c3301'] } }],
+  [
+    ['/jobs/{id}'],
+    { schema: { type: 'string', examples: ['3f2504e0-4f89-41d3-9a0c-0305e82c3301'] } },
+  ],
   [['/jobs/{id}'], { ...TEXT, examples: { first: { value: 17 } } }],
   [['/jobs/{id}'], { schema: { type: 'string', description: 'Name or UUID' } }],
   [['/jobs/{id}'], { schema: { type: 'string', format: 'int-or-string' } }],

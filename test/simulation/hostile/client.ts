@@ -26,7 +26,10 @@ export class Client {
     this.number = number
     this.#signal = signal
     this.carrier = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
-    this.socket = ca === undefined ? this.carrier : secure({ socket: this.carrier, ca, servername: 'localhost' }) // prettier-ignore
+    this.socket =
+      ca === undefined
+        ? this.carrier
+        : secure({ socket: this.carrier, ca, servername: 'localhost' })
     this.carrier.on('error', () => undefined)
     this.socket.on('error', () => undefined)
     this.socket.on('data', (chunk: Buffer) => (this.#received += chunk.length))
@@ -142,7 +145,9 @@ const MANNERS: Readonly<Record<string, Manner>> = {
     client.send(bytes.subarray(40))
   },
   'many times at once': (client, bytes, random) =>
-    client.send(Buffer.concat(Array<Buffer>(bytes.length > 10_000 ? 3 : random.between(2, 150)).fill(bytes))), // prettier-ignore
+    client.send(
+      Buffer.concat(Array<Buffer>(bytes.length > 10_000 ? 3 : random.between(2, 150)).fill(bytes)),
+    ),
 }
 
 /** Keeps the connection open until the program's descriptors have been counted. */

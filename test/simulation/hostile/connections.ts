@@ -15,8 +15,9 @@ export interface Connection {
 
 /** The kernel's names of the states, which it counts from 1. */
 const STATES =
-  'open syn-sent syn-received fin-wait-1 fin-wait-2 time-wait closed close-wait last-ack listens closing' // prettier-ignore
-    .split(' ')
+  'open syn-sent syn-received fin-wait-1 fin-wait-2 time-wait closed close-wait last-ack listens closing'.split(
+    ' ',
+  )
 
 export async function connectionsOf(pid: number): Promise<Connection[]> {
   const folder = `/proc/${pid}/fd`

@@ -29,7 +29,10 @@ export class Neighbour {
 
   /** Sends requests until the signal. @throws Error that says which response was wrong or late. */
   async ask(signal: AbortSignal): Promise<void> {
-    const agent = new (this.#tls === undefined ? Agent : SecureAgent)({ keepAlive: true, maxSockets: 1 }) // prettier-ignore
+    const agent = new (this.#tls === undefined ? Agent : SecureAgent)({
+      keepAlive: true,
+      maxSockets: 1,
+    })
     try {
       while (!signal.aborted) {
         const turn = ++this.#turn
@@ -40,7 +43,8 @@ export class Neighbour {
         const token = this.#token
         await this.#expect(200, `PUT ${path} ${body}`, { ...on, method: 'PUT', token, body })
         await this.#expect(200, `GET ${path} `, on)
-        if (turn % 5 === 0) await this.#expect(409, ':stale"', { ...on, method: 'PUT', token: token - 1, body }) // prettier-ignore
+        if (turn % 5 === 0)
+          await this.#expect(409, ':stale"', { ...on, method: 'PUT', token: token - 1, body })
         await delay(5)
       }
     } finally {

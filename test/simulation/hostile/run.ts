@@ -61,7 +61,9 @@ export async function run(
   say: (progress: string) => void,
 ): Promise<void> {
   const folder = await temporaryFolder(t)
-  const certificate = options.tls ? await selfSigned(folder, 'DNS:localhost', 'IP:127.0.0.1') : undefined // prettier-ignore
+  const certificate = options.tls
+    ? await selfSigned(folder, 'DNS:localhost', 'IP:127.0.0.1')
+    : undefined
   const { file, cert } = certificate ?? {}
   const upstream = await startUpstream(certificate)
   t.after(() => upstream.close())
@@ -177,7 +179,12 @@ class Attack {
       const turn = this.#next++
       const number = clients[turn % clients.length] ?? turn
       const toAdmin = number % 10 === 9
-      const client = new Client(number, toAdmin ? adminPort : port, signal, toAdmin ? undefined : this.#ca) // prettier-ignore
+      const client = new Client(
+        number,
+        toAdmin ? adminPort : port,
+        signal,
+        toAdmin ? undefined : this.#ca,
+      )
       const { carrier } = client
       carrier.once('connect', () => this.#clients.set(carrier.localPort ?? 0, client))
       await client.run(seed)

@@ -44,7 +44,10 @@ export async function startUpstream(certificate?: Certificate): Promise<HostileU
   const sockets = new Set<Socket>()
   const wrong: string[] = []
   const options = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: 1 << 20 }
-  const server = certificate === undefined ? createServer(options) : createSecureServer({ ...options, ...certificate }) // prettier-ignore
+  const server =
+    certificate === undefined
+      ? createServer(options)
+      : createSecureServer({ ...options, ...certificate })
   server.on('connection', (socket: Socket) => {
     sockets.add(socket)
     socket.on('error', () => undefined)

@@ -31,7 +31,10 @@ function leader(defect?: LeaderDefect): Case {
 }
 
 /** Each of the two writes is newer in one scope and older in the other. */
-const CROSSED: readonly Tokens[] = [[1, 2], [2, 1]] // prettier-ignore
+const CROSSED: readonly Tokens[] = [
+  [1, 2],
+  [2, 1],
+]
 
 function several(name: string, writes: readonly Tokens[]): Case {
   return { name, expected: 'holds', run: () => explore(severalModel(writes)) }
@@ -42,7 +45,10 @@ function severalBroken(defect: SeveralDefect, expected: Case['expected'], writes
 }
 
 /** The second write takes both scopes over. */
-const OVERTAKING: readonly Tokens[] = [[1, 1], [2, 2]] // prettier-ignore
+const OVERTAKING: readonly Tokens[] = [
+  [1, 1],
+  [2, 2],
+]
 
 function prune(defect?: PruneDefect): Case {
   const expected = defect === undefined ? 'holds' : 'unsafe'
@@ -77,7 +83,10 @@ export const CASES: readonly Case[] = [
   severalBroken('no-second-comparison', 'unsafe'),
   severalBroken('leave-while-waiting', 'unsafe'),
   severalBroken('wake-ups-of-one-scope', 'stuck', OVERTAKING),
-  severalBroken('settle-in-one-scope', 'unsafe', [[1, 1], [0, 2]]), // prettier-ignore
+  severalBroken('settle-in-one-scope', 'unsafe', [
+    [1, 1],
+    [0, 2],
+  ]),
   leader(),
   leader('any-session-issues'),
   leader('late-issues-apply'),

@@ -76,7 +76,10 @@ function step(label: string, change: Partial<State>, violation?: string): Step<S
 }
 
 function* leaseSteps({ mark, floor, isLeased, areLeasesOn, issued }: State): Iterable<Step<State>> {
-  yield step(`leases are turned ${areLeasesOn ? 'off' : 'on'}`, { areLeasesOn: !areLeasesOn, isLeased: false }) // prettier-ignore
+  yield step(`leases are turned ${areLeasesOn ? 'off' : 'on'}`, {
+    areLeasesOn: !areLeasesOn,
+    isLeased: false,
+  })
   const token = (mark === 0 ? floor : mark) + 1
   if (isLeased) yield step('the lease ends', { isLeased: false })
   else if (areLeasesOn && token <= TOKENS) {

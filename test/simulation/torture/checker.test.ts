@@ -63,7 +63,10 @@ const ordinary = (id: string, token: number, start: number) =>
   })
 
 function verdict(...parts: readonly Happening[][]) {
-  return check(parts.flat().sort((a, b) => a.at - b.at), PROMISED) // prettier-ignore
+  return check(
+    parts.flat().sort((a, b) => a.at - b.at),
+    PROMISED,
+  )
 }
 
 const ruleOf = (...parts: readonly Happening[][]) => verdict(...parts)?.rule
@@ -76,7 +79,7 @@ const crash = (ends: number, killed: number, starts: number, runs: number): Happ
 ]
 
 test('writes in order, with a stale one among them, violate nothing', () => {
-  const stale = write('c', 1, { sent: 250, received: 260, status: 409, result: 'stale' }) // prettier-ignore
+  const stale = write('c', 1, { sent: 250, received: 260, status: 409, result: 'stale' })
   assert.equal(verdict(ordinary('a', 1, 0), ordinary('b', 2, 100), stale), undefined)
 })
 
@@ -137,7 +140,13 @@ describe('rules 1 and 2', () => {
   })
 
   test('an older write that begins after a newer one breaks rule 2 at the latest when it gets its response', () => {
-    assert.equal(ruleOf(ordinary('b', 2, 0), write('a', 1, { sent: 0, begun: 45, applied: 46, responded: 47, received: 48 })), 1) // prettier-ignore
+    assert.equal(
+      ruleOf(
+        ordinary('b', 2, 0),
+        write('a', 1, { sent: 0, begun: 45, applied: 46, responded: 47, received: 48 }),
+      ),
+      1,
+    )
   })
 
   const aborted = { sent: 0, begun: 10, applied: 12, received: 102, status: 502, result: 'unknown' }
@@ -159,14 +168,26 @@ describe('rules 1 and 2', () => {
   })
 
   test('a write aborted by a newer owner settles from the moment at which the newer one was sent, at the earliest', () => {
-    const superseded = write('a', 1, { sent: 0, begun: 10, received: 60, status: 409, result: 'superseded' }) // prettier-ignore
+    const superseded = write('a', 1, {
+      sent: 0,
+      begun: 10,
+      received: 60,
+      status: 409,
+      result: 'superseded',
+    })
     const newer = (begun: number) => write('b', 2, { sent: 50, begun })
     assert.equal(ruleOf(superseded, newer(640)), 2)
     assert.equal(ruleOf(superseded, newer(651)), undefined)
   })
 
   test('silence of the upstream settles from the response timeout on', () => {
-    const timedOut = write('a', 1, { sent: 0, begun: 10, received: 805, status: 504, result: 'unknown' }) // prettier-ignore
+    const timedOut = write('a', 1, {
+      sent: 0,
+      begun: 10,
+      received: 805,
+      status: 504,
+      result: 'unknown',
+    })
     assert.equal(ruleOf(timedOut, ordinary('b', 2, 1_380)), 2)
     assert.equal(ruleOf(timedOut, ordinary('b', 2, 1_395)), undefined)
   })
@@ -196,7 +217,9 @@ describe('rules 1 and 2', () => {
 
   test('other scopes are no concern', () => {
     const slow = write('a', 1, { sent: 0, begun: 5, applied: 6, responded: 100, received: 110 })
-    const elsewhere = ordinary('b', 2, 50).map((it) => ('scope' in it ? { ...it, scope: '/x' } : it)) // prettier-ignore
+    const elsewhere = ordinary('b', 2, 50).map((it) =>
+      'scope' in it ? { ...it, scope: '/x' } : it,
+    )
     assert.equal(verdict(slow, elsewhere), undefined)
   })
 })
@@ -211,13 +234,35 @@ describe('rule 3', () => {
     ['2xx before it was applied', write('a', 1, { ...good, applied: 50 })],
     ['2xx with a part of its body applied', write('a', 1, { ...good, appliedBytes: 9 })],
     ['applied twice', [...write('a', 1, good), at(60)({ kind: 'applied', write: 'a', bytes: 10 })]],
-    ['sent to the upstream twice', [...write('a', 1, good), at(60)({ kind: 'begun', write: 'a', scope: SCOPE, token: '1', port: 9 })]],
-    ['sent with another token', write('a', 1, good).map((it) => (it.kind === 'begun' ? { ...it, token: '2' } : it))],
+    [
+      'sent to the upstream twice',
+      [
+        ...write('a', 1, good),
+        at(60)({ kind: 'begun', write: 'a', scope: SCOPE, token: '1', port: 9 }),
+      ],
+    ],
+    [
+      'sent with another token',
+      write('a', 1, good).map((it) => (it.kind === 'begun' ? { ...it, token: '2' } : it)),
+    ],
     ['sent by nobody', [at(5)({ kind: 'begun', write: 'x', scope: SCOPE, token: '1', port: 9 })]],
     ['busy, but forwarded', write('a', 1, { ...good, status: 503, result: 'busy' })],
     ['unreachable, but forwarded', write('a', 1, { ...good, status: 502, result: 'unreachable' })],
-    ['superseded, but applied', [...write('a', 1, { sent: 0, begun: 10, applied: 20, received: 40, status: 409, result: 'superseded' }), ...write('b', 2, { sent: 5 })]],
-  ] // prettier-ignore
+    [
+      'superseded, but applied',
+      [
+        ...write('a', 1, {
+          sent: 0,
+          begun: 10,
+          applied: 20,
+          received: 40,
+          status: 409,
+          result: 'superseded',
+        }),
+        ...write('b', 2, { sent: 5 }),
+      ],
+    ],
+  ]
   for (const [name, happenings] of cases) {
     test(name, () => assert.equal(ruleOf(happenings), 3))
   }
@@ -273,7 +318,7 @@ describe('rule 5', () => {
     ]
     assert.equal(ruleOf(named, write('a', 1, { sent: 10, begun: 15 })), 5)
     assert.equal(ruleOf(named, write('a', 1, { sent: 8, begun: 15 })), undefined)
-    const raced = write('a', 1, { sent: 5, received: 60, status: 409, result: 'stale' }) // prettier-ignore
+    const raced = write('a', 1, { sent: 5, received: 60, status: 409, result: 'stale' })
     assert.equal(ruleOf(ordinary('b', 2, 0), raced), undefined)
   })
 })
@@ -297,7 +342,9 @@ function lease(id: string, token: number, moments: LeaseMoments): Happening[] {
     granted === undefined ? undefined : at(granted)({ kind: 'granted', ...its, token: `${token}` }),
     held === undefined ? undefined : at(held)({ kind: 'held', ...its }),
     lost === undefined ? undefined : at(lost)({ kind: 'lost', ...its, why: 'no response' }),
-    renewed === undefined ? undefined : at(renewed + 5)({ kind: 'renewed', ...its, since: renewed }), // prettier-ignore
+    renewed === undefined
+      ? undefined
+      : at(renewed + 5)({ kind: 'renewed', ...its, since: renewed }),
     released === undefined ? undefined : at(released)({ kind: 'released', ...its }),
   ]
   return happenings.filter((happening) => happening !== undefined)
@@ -327,7 +374,13 @@ describe('leases of the sidecar', () => {
   })
 
   test('rule 8: a write aborted by a grant settles from its request on, at the earliest', () => {
-    const superseded = write('w', 1, { sent: 0, begun: 10, received: 60, status: 409, result: 'superseded' }) // prettier-ignore
+    const superseded = write('w', 1, {
+      sent: 0,
+      begun: 10,
+      received: 60,
+      status: 409,
+      result: 'superseded',
+    })
     const next = (granted: number) => lease('a', 2, { asked: 50, granted })
     assert.equal(ruleOf(superseded, next(640)), 8)
     assert.equal(ruleOf(superseded, next(651)), undefined)
@@ -466,7 +519,13 @@ test('rule 6: silence, and what is stuck', () => {
   const { at: end, message } =
     verdict([at(5)({ kind: 'stuck', scope: SCOPE, why: 'no way' })]) ?? {}
   assert.deepEqual([end, message], [5, 'no way'])
-  const late = write('a', 1, { sent: 0, begun: 10, received: 11_000, status: 504, result: 'unknown' }) // prettier-ignore
+  const late = write('a', 1, {
+    sent: 0,
+    begun: 10,
+    received: 11_000,
+    status: 504,
+    result: 'unknown',
+  })
   assert.equal(ruleOf(late, [at(12_000)({ kind: 'calm' })], ordinary('b', 2, 12_100)), undefined)
 })
 
@@ -474,10 +533,16 @@ test('of several violations the first is told, and the history that leads to it'
   const late = write('a', 1, { sent: 0, begun: 5, applied: 200, responded: 210, received: 220 })
   const lost = [at(300)({ kind: 'marks', since: 299, marks: {} })]
   const elsewhere = ordinary('z', 1, 0).map((it) => ('scope' in it ? { ...it, scope: '/x' } : it))
-  const all =
-    [late, ordinary('b', 2, 50), lost, elsewhere, ordinary('d', 3, 400), crash(52, 53, 54, 55)] // prettier-ignore
-      .flat()
-      .sort((x, y) => x.at - y.at)
+  const all = [
+    late,
+    ordinary('b', 2, 50),
+    lost,
+    elsewhere,
+    ordinary('d', 3, 400),
+    crash(52, 53, 54, 55),
+  ]
+    .flat()
+    .sort((x, y) => x.at - y.at)
   const found = check(all, PROMISED)
   assert.equal(found?.rule, 1)
   const led = stretch(all, found)

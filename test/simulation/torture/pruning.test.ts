@@ -15,9 +15,24 @@ const lease = (at: number, token: string, ttlMs = 100): Happening[] => [
 ]
 
 const PRUNED: Happening[] = [{ at: 2_001, kind: 'marks', since: 2_000, marks: {} }]
-const SENT: Happening = { at: 3_000, kind: 'sent', write: 'w', scope, token: '5', bytes: 0, how: '', faults: [] } // prettier-ignore
-const REFUSED: Happening[] = [SENT, { at: 3_001, kind: 'received', write: 'w', status: 409, result: 'stale' }] // prettier-ignore
-const FORWARDED: Happening[] = [SENT, { at: 3_001, kind: 'begun', write: 'w', scope, token: '5', port: 1 }] // prettier-ignore
+const SENT: Happening = {
+  at: 3_000,
+  kind: 'sent',
+  write: 'w',
+  scope,
+  token: '5',
+  bytes: 0,
+  how: '',
+  faults: [],
+}
+const REFUSED: Happening[] = [
+  SENT,
+  { at: 3_001, kind: 'received', write: 'w', status: 409, result: 'stale' },
+]
+const FORWARDED: Happening[] = [
+  SENT,
+  { at: 3_001, kind: 'begun', write: 'w', scope, token: '5', port: 1 },
+]
 
 test('a pruned scope may refuse its last token, and issue the next', () => {
   const history = [lease(0, '5'), PRUNED, REFUSED, lease(4_000, '6')].flat()

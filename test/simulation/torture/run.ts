@@ -196,7 +196,8 @@ async function createWorld(
   const failed = new Promise<never>((_, reject) => (fail = reject))
   failed.catch(() => undefined)
   const start = (script: string, ...args: string[]) => startPart(script, args, fail)
-  const store = options.store === 'sqlite' ? undefined : await startStore(options, random.seed(), failed, fail) // prettier-ignore
+  const store =
+    options.store === 'sqlite' ? undefined : await startStore(options, random.seed(), failed, fail)
   const relay = start('relay.js', history, String(upstreamPort), String(random.seed()))
   const tellRelay = (told: ToRelay) => void relay.send(told)
 
@@ -243,7 +244,9 @@ async function createWorld(
     const place = { ...common, ...ports, which, store: store?.settings[i] }
     return { ...ports, sidecar: new Sidecar(place, append) }
   }
-  const built = nonEmpty(await Promise.all(Array.from({ length: options.replicas }, (_, i) => build(i)))) // prettier-ignore
+  const built = nonEmpty(
+    await Promise.all(Array.from({ length: options.replicas }, (_, i) => build(i))),
+  )
   const sidecars = nonEmpty(built.map(({ sidecar }) => sidecar))
   const ports = nonEmpty(built.map(({ port }) => port))
   const readable: Readable = {
@@ -308,7 +311,16 @@ async function createWorld(
     await within(2_000, () => !unbegun.has(id))
     unbegun.delete(id)
   }
-  const targets = { sidecars, disk, workers, tellRelay, restartUpstream, leaseTaken, upload, tellStore } // prettier-ignore
+  const targets = {
+    sidecars,
+    disk,
+    workers,
+    tellRelay,
+    restartUpstream,
+    leaseTaken,
+    upload,
+    tellStore,
+  }
 
   return {
     failed,

@@ -155,7 +155,14 @@ export class EtcdCluster {
     await until(
       async () => {
         for (const member of this.members) {
-          const args = [`--endpoints=${member.endpoint}`, '--command-timeout=1s', 'endpoint', 'status', '-w', 'json'] // prettier-ignore
+          const args = [
+            `--endpoints=${member.endpoint}`,
+            '--command-timeout=1s',
+            'endpoint',
+            'status',
+            '-w',
+            'json',
+          ]
           const text = await this.ctl(...args).catch(() => '[]')
           const [response] = JSON.parse(text) as { Status: Record<string, unknown> }[]
           const status = response?.Status as
@@ -202,7 +209,15 @@ export async function startEtcd(
       ...['--listen-client-urls', client, '--advertise-client-urls', client],
       ...(tls === undefined
         ? []
-        : ['--cert-file', tls.cert, '--key-file', tls.key, '--trusted-ca-file', tls.ca, '--client-cert-auth']), // prettier-ignore
+        : [
+            '--cert-file',
+            tls.cert,
+            '--key-file',
+            tls.key,
+            '--trusted-ca-file',
+            tls.ca,
+            '--client-cert-auth',
+          ]),
       // A single member need not wait long before it elects itself.
       ...(count === 1 ? ['--heartbeat-interval', '20', '--election-timeout', '100'] : []),
       ...args,

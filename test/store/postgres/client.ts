@@ -31,7 +31,10 @@ export async function join(t: TestContext, settings: PostgresSettings): Promise<
 
 /** The message with which a call fails. */
 export async function refusal(call: Promise<unknown>): Promise<string> {
-  const error = await call.then(() => assert.fail('it succeeded'), (reason: unknown) => reason) // prettier-ignore
+  const error = await call.then(
+    () => assert.fail('it succeeded'),
+    (reason: unknown) => reason,
+  )
   assert.ok(error instanceof StoreError, String(error))
   return error.message
 }

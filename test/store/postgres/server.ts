@@ -17,7 +17,10 @@ export const PSQL = path.join(PROGRAMS, 'psql')
 const PGBOUNCER = '/usr/sbin/pgbouncer'
 
 /** Why tests over PostgreSQL cannot run here, or false. */
-export const WITHOUT_POSTGRES = lacking([path.join(PROGRAMS, 'postgres'), PGBOUNCER], 'postgresql pgbouncer') // prettier-ignore
+export const WITHOUT_POSTGRES = lacking(
+  [path.join(PROGRAMS, 'postgres'), PGBOUNCER],
+  'postgresql pgbouncer',
+)
 
 /** A real PostgreSQL server on a free port of 127.0.0.1. It is gone after the test, however that went. */
 export interface PostgresServer {
@@ -53,7 +56,18 @@ export async function startPostgres(
   settings: Record<string, string> = {},
 ): Promise<PostgresServer> {
   const folder = await newFolder()
-  run('initdb', ['-D', folder, '-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync']) // prettier-ignore
+  run('initdb', [
+    '-D',
+    folder,
+    '-U',
+    'postgres',
+    '-A',
+    'trust',
+    '-E',
+    'UTF8',
+    '--locale=C',
+    '--no-sync',
+  ])
   return startIn(t, folder, settings)
 }
 
@@ -153,21 +167,44 @@ async function startIn(
       started.stderr.on('data', (chunk: Buffer) => (log += chunk.toString()))
       const isReady = async () => {
         assert.equal(started.exitCode, null, `PostgreSQL has ended: ${log}`)
-        return server.sql('SELECT 1').then(() => true, () => false) // prettier-ignore
+        return server.sql('SELECT 1').then(
+          () => true,
+          () => false,
+        )
       }
       await until(isReady, 'PostgreSQL is ready', 30_000)
     },
     async addStandby(synchronous) {
       const copy = await newFolder()
       const name = `standby${port}_${Math.random().toString(36).slice(2, 8)}`
-      run('pg_basebackup', ['-D', copy, '-d', `${url}?application_name=${name}`, '-R', '-X', 'stream', '-c', 'fast', '--no-sync']) // prettier-ignore
-      const standby = await startIn(t, copy, { synchronous_standby_names: '', wal_receiver_status_interval: '1s', wal_retrieve_retry_interval: '200ms' }) // prettier-ignore
+      run('pg_basebackup', [
+        '-D',
+        copy,
+        '-d',
+        `${url}?application_name=${name}`,
+        '-R',
+        '-X',
+        'stream',
+        '-c',
+        'fast',
+        '--no-sync',
+      ])
+      const standby = await startIn(t, copy, {
+        synchronous_standby_names: '',
+        wal_receiver_status_interval: '1s',
+        wal_retrieve_retry_interval: '200ms',
+      })
       const follows = `SELECT 1 FROM pg_stat_replication WHERE application_name = '${name}' AND state = 'streaming'`
       await until(async () => (await server.sql(follows)).length > 0, 'the standby follows')
       if (synchronous) {
         await server.sql(`ALTER SYSTEM SET synchronous_standby_names = '${name}'`)
         await server.sql('SELECT pg_reload_conf()')
-        await until(async () => (await server.sql("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'")).length > 0, 'the standby is synchronous') // prettier-ignore
+        await until(
+          async () =>
+            (await server.sql("SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'"))
+              .length > 0,
+          'the standby is synchronous',
+        )
       }
       return standby
     },
@@ -206,7 +243,11 @@ auth_file = ${folder}/users
 pool_mode = ${mode}
 `,
   )
-  const child = spawn(PGBOUNCER, [file], { ...identity(), cwd: '/', stdio: ['ignore', 'ignore', 'pipe'] }) // prettier-ignore
+  const child = spawn(PGBOUNCER, [file], {
+    ...identity(),
+    cwd: '/',
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
   const exit = once(child, 'exit')
   t.after(async () => {
     child.kill('SIGKILL')
@@ -220,7 +261,13 @@ pool_mode = ${mode}
     assert.equal(child.exitCode, null, `PgBouncer has ended: ${log}`)
     const client = new pg.Client(url)
     client.on('error', () => undefined)
-    return client.connect().then(() => client.end()).then(() => true, () => false) // prettier-ignore
+    return client
+      .connect()
+      .then(() => client.end())
+      .then(
+        () => true,
+        () => false,
+      )
   }
   await until(isReady, 'PgBouncer is ready')
   return url
@@ -265,7 +312,9 @@ function signal(pid: number, name: NodeJS.Signals): void {
 
 /** Each child is a process group of its own, so their parent is all that they have in common. */
 function childrenOf(parent: number): number[] {
-  const all = readdirSync('/proc').filter((name) => /^[0-9]+$/.test(name)).map(Number) // prettier-ignore
+  const all = readdirSync('/proc')
+    .filter((name) => /^[0-9]+$/.test(name))
+    .map(Number)
   return all.filter((pid) => parentOf(pid) === parent)
 }
 

@@ -70,7 +70,10 @@ describe('a backup of an SQLite store in use', () => {
     const copies = newFolder()
     const names = ['a', 'b', 'a'].map((name) => join(copies, name))
     const outcomes = await Promise.allSettled(names.map((name) => store.backup(name)))
-    assert.deepEqual(outcomes.map(({ status }) => status), ['fulfilled', 'fulfilled', 'rejected']) // prettier-ignore
+    assert.deepEqual(
+      outcomes.map(({ status }) => status),
+      ['fulfilled', 'fulfilled', 'rejected'],
+    )
     const [, , taken] = outcomes
     assert.match(String(taken?.status === 'rejected' && taken.reason), /already exists/)
     assert.deepEqual(readdirSync(copies), ['a', 'b'])

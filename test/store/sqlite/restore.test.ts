@@ -99,7 +99,10 @@ describe('a restored store', () => {
       const key = `made anew ${keys.size}`
       assert.equal(String(await store.store.sealingKey(Buffer.from(key))), key)
       keys.add(key)
-      assert.equal(formatToken((await store.raise('/leased', terms('one'))).mark ?? token('0')), '2') // prettier-ignore
+      assert.equal(
+        formatToken((await store.raise('/leased', terms('one'))).mark ?? token('0')),
+        '2',
+      )
       await store.raise('/leased', token('1'))
       await store.close(true)
       // For the next round.
@@ -204,7 +207,10 @@ describe('a restored store', () => {
 describe('nothing is restored, and nothing changes', () => {
   /** What stands in the folder of the store. */
   const contentOf = (path: string) =>
-    readdirSync(dirname(path)).map((name) => [name, readFileSync(join(dirname(path), name), 'latin1')]) // prettier-ignore
+    readdirSync(dirname(path)).map((name) => [
+      name,
+      readFileSync(join(dirname(path), name), 'latin1'),
+    ])
 
   test('if the store is in use', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, {})
@@ -215,7 +221,10 @@ describe('nothing is restored, and nothing changes', () => {
   })
 
   test('if the file is no whole backup', async () => {
-    const { path, backup } = await makeBoth(Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`/jobs/${i}`, '1'])), {}) // prettier-ignore
+    const { path, backup } = await makeBoth(
+      Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`/jobs/${i}`, '1'])),
+      {},
+    )
     const before = contentOf(path)
     const file = join(dirname(backup), 'other.db')
     const change = (sql: string) => {
@@ -226,7 +235,10 @@ describe('nothing is restored, and nothing changes', () => {
     }
     const cases: [() => void, RegExp][] = [
       [() => undefined, /there is no file .*other\.db; name a backup/],
-      [() => writeFileSync(file, ''), /other\.db is damaged, or is not a backup of a store; nothing was changed/], // prettier-ignore
+      [
+        () => writeFileSync(file, ''),
+        /other\.db is damaged, or is not a backup of a store; nothing was changed/,
+      ],
       [() => writeFileSync(file, 'x'.repeat(9_000)), /other\.db is damaged/],
       [
         () => {
@@ -235,7 +247,10 @@ describe('nothing is restored, and nothing changes', () => {
         },
         /other\.db is damaged/,
       ],
-      [() => change('PRAGMA application_id = 1'), /other\.db is not a backup of a store of fencing-proxy/], // prettier-ignore
+      [
+        () => change('PRAGMA application_id = 1'),
+        /other\.db is not a backup of a store of fencing-proxy/,
+      ],
       [() => change('PRAGMA user_version = 99'), /other\.db is of a version .* does not know/],
       [() => change('UPDATE run SET complete = 0'), /other\.db lacks the newest marks/],
     ]
@@ -265,7 +280,11 @@ describe('nothing is restored, and nothing changes', () => {
 describe('a restore that is killed', () => {
   const KILLED = new URL('./restore-killed.js', import.meta.url)
   /** Before which of its files gets a name. */
-  const states: Record<string, number[]> = { whole: [2], damaged: [2, 3], 'gone without its -wal': [2, 3] } // prettier-ignore
+  const states: Record<string, number[]> = {
+    whole: [2],
+    damaged: [2, 3],
+    'gone without its -wal': [2, 3],
+  }
   for (const [state, steps] of Object.entries(states)) {
     test(`over a store that is ${state} leaves the old one or the new one, and can be repeated`, async () => {
       const { path, backup } = await makeBoth({ '/a': '2' }, {})
@@ -300,7 +319,11 @@ describe('a proxy with its backup', () => {
 
   /** Takes a lease, and gives it back. */
   async function acquire({ port }: Started): Promise<string> {
-    const { lease, token: given } = await leased(port, { scope: '/jobs/17', ttl: '60s', holder: 'worker' }) // prettier-ignore
+    const { lease, token: given } = await leased(port, {
+      scope: '/jobs/17',
+      ttl: '60s',
+      holder: 'worker',
+    })
     assert.equal((await release(port, lease)).status, 204)
     return given
   }
@@ -315,7 +338,8 @@ describe('a proxy with its backup', () => {
     const path = join(where, 'fence.db')
     const backup = join(dirname(newPath()), 'backup.db')
     const { url } = await startUpstream(t)
-    const start = () => startProgram(t, url, { folder: where, settings: { leases: {}, fence: { settle: '100ms' } } }) // prettier-ignore
+    const start = () =>
+      startProgram(t, url, { folder: where, settings: { leases: {}, fence: { settle: '100ms' } } })
     const restoreIt = () => run('restore', backup, '--config', join(where, 'config.json'))
 
     const first = await open(path)
@@ -367,10 +391,17 @@ describe('a proxy with its backup', () => {
   })
 
   test('where replicas share the store, the command names the tool for it', async () => {
-    const settings = { upstream: { url: 'http://h' }, routes: [{ path: '/a' }], fence: { settle: '1s' } } // prettier-ignore
+    const settings = {
+      upstream: { url: 'http://h' },
+      routes: [{ path: '/a' }],
+      fence: { settle: '1s' },
+    }
     const cases: [object, RegExp][] = [
       [{ type: 'postgres' }, /PostgreSQL.* pg_restore .*store resume --generation N/],
-      [{ type: 'etcd', endpoints: ['http://h:1'] }, /etcd.* etcdutl snapshot restore.*store resume/], // prettier-ignore
+      [
+        { type: 'etcd', endpoints: ['http://h:1'] },
+        /etcd.* etcdutl snapshot restore.*store resume/,
+      ],
     ]
     const tell = async ([store, expected]: [object, RegExp]) => {
       const file = join(dirname(newPath()), 'config.json')

@@ -260,7 +260,12 @@ describe('an SQLite store over several runs', () => {
     async () => {
       const path = newPath()
       await (await open(path)).close(true)
-      for (const [file, mode] of [[folder, 0o755], [dirname(path), 0o777], [path, 0o666]] as const) chmodSync(file, mode) // prettier-ignore
+      for (const [file, mode] of [
+        [folder, 0o755],
+        [dirname(path), 0o777],
+        [path, 0o666],
+      ] as const)
+        chmodSync(file, mode)
       const warnings: string[] = []
       const events = { ...QUIET, warned: (message: string) => void warnings.push(message) }
       process.seteuid?.(65534)

@@ -32,7 +32,16 @@ export function createFaultyDisk(word: string): FaultyDisk {
   const folder = mkdtempSync(join(tmpdir(), 'faulty-disk-'))
   const library = join(folder, 'disk.so')
   const control = join(folder, 'control')
-  execFileSync('cc', ['-shared', '-fPIC', '-O1', '-Wall', '-o', library, resolve('test/support/faults/disk.c'), '-ldl']) // prettier-ignore
+  execFileSync('cc', [
+    '-shared',
+    '-fPIC',
+    '-O1',
+    '-Wall',
+    '-o',
+    library,
+    resolve('test/support/faults/disk.c'),
+    '-ldl',
+  ])
   const write = (text: string) => {
     writeFileSync(`${control}.new`, text)
     renameSync(`${control}.new`, control) // never seen half written

@@ -67,7 +67,24 @@ Object.assign(process.env, {
   AWS_EC2_METADATA_DISABLED: 'true',
 })
 
-const ODD_KEYS = ['Acme Inc./r.pdf', '#1.txt', 'why?', 'x//y', 'x\\y', 'a;b=c', '100%', 'a%2Fb', 'a+b &c', 'ends.', 'ends ', '.hidden', '...', 'é/日本', 'e\u0301', '[{"<^|>"}]'] // prettier-ignore
+const ODD_KEYS = [
+  'Acme Inc./r.pdf',
+  '#1.txt',
+  'why?',
+  'x//y',
+  'x\\y',
+  'a;b=c',
+  '100%',
+  'a%2Fb',
+  'a+b &c',
+  'ends.',
+  'ends ',
+  '.hidden',
+  '...',
+  'é/日本',
+  'e\u0301',
+  '[{"<^|>"}]',
+]
 const PART = Buffer.alloc(5 * 1024 * 1024, 'x')
 
 const refusal = ({

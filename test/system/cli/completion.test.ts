@@ -62,7 +62,13 @@ async function inBash(lines: readonly string[]): Promise<string[]> {
       echo "\${COMPREPLY[*]}"
     done`
   const words = lines.map((line) => line.replace(/ $/, " ''"))
-  const { stdout } = await run('bash', ['-c', script, 'bash', await cli('completion', 'bash'), ...words]) // prettier-ignore
+  const { stdout } = await run('bash', [
+    '-c',
+    script,
+    'bash',
+    await cli('completion', 'bash'),
+    ...words,
+  ])
   return stdout.split('\n').slice(0, -1)
 }
 
@@ -73,7 +79,13 @@ async function inFish(lines: readonly string[]): Promise<string[]> {
       set names (complete -C $line | string replace -r '\\t.*' '')
       echo "$names"
     end`
-  const { stdout } = await run('fish', ['--no-config', '-c', script, await cli('completion', 'fish'), ...lines]) // prettier-ignore
+  const { stdout } = await run('fish', [
+    '--no-config',
+    '-c',
+    script,
+    await cli('completion', 'fish'),
+    ...lines,
+  ])
   return stdout.split('\n').slice(0, -1)
 }
 

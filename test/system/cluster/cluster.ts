@@ -44,9 +44,17 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     const objects = manifest('annotated-deployment.yaml')
     const service = ofKind(objects, 'Service')
     const ports = [{ port: 80, targetPort: 9000 }]
-    const numeric = { ...service, metadata: { name: 'numeric' }, spec: { ...(service['spec'] as object), ports } } // prettier-ignore
+    const numeric = {
+      ...service,
+      metadata: { name: 'numeric' },
+      spec: { ...(service['spec'] as object), ports },
+    }
     assert.deepEqual(await apply(name, [...objects, numeric]), [])
-    await until(async () => (await podsOf(name, 'jobs-api')).length === 3, 'it has its Pods', 60_000) // prettier-ignore
+    await until(
+      async () => (await podsOf(name, 'jobs-api')).length === 3,
+      'it has its Pods',
+      60_000,
+    )
     const [pod] = await podsOf(name, 'jobs-api')
     assert.ok(pod)
     const { spec, metadata } = parsePod(pod)
@@ -61,22 +69,38 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     await cluster.bind(pod, NODE)
     await cluster.reportReady(pod, '10.1.0.1')
     for (const one of ['jobs-api', 'numeric']) {
-      await until(async () => (await endpointsOf(name, one)).length > 0, 'there is an endpoint', 60_000) // prettier-ignore
+      await until(
+        async () => (await endpointsOf(name, one)).length > 0,
+        'there is an endpoint',
+        60_000,
+      )
       assert.deepEqual(await endpointsOf(name, one), ['10.1.0.1:9000'])
     }
     const { messages, output } = await check(name)
-    assert.deepEqual(messages, ['3 Pods and templates are fenced, and no way around the fence was found'], output) // prettier-ignore
+    assert.deepEqual(
+      messages,
+      ['3 Pods and templates are fenced, and no way around the fence was found'],
+      output,
+    )
   })
 
   await t.test('the other annotated samples get their fence', async () => {
     for (const sample of ['annotated-sqlite', 'annotated-socket']) {
       const name = await namespace(sample)
       await apply(name, manifest(`${sample}.yaml`))
-      await until(async () => (await podsOf(name, 'jobs-api')).length === 1, 'it has its Pod', 60_000) // prettier-ignore
+      await until(
+        async () => (await podsOf(name, 'jobs-api')).length === 1,
+        'it has its Pod',
+        60_000,
+      )
       const { args } = containerOf(parsePod((await podsOf(name, 'jobs-api'))[0]), 'fencing-proxy')
       assert.match(args?.[args.indexOf('--listen') + 1] ?? '', /^\[::\]:\d+$/)
       const { messages, output } = await check(name)
-      assert.deepEqual(messages, ['1 Pod or template is fenced, and no way around the fence was found'], output) // prettier-ignore
+      assert.deepEqual(
+        messages,
+        ['1 Pod or template is fenced, and no way around the fence was found'],
+        output,
+      )
     }
   })
 
@@ -86,9 +110,18 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const name = await namespace('named-port')
       const text = readFileSync('deploy/kubernetes/annotated-deployment.yaml', 'utf8')
       const named = text.replace('port-variable: PORT', 'steering: named-port')
-      const service = { apiVersion: 'v1', kind: 'Service', metadata: { name: 'numeric' }, spec: { selector: { app: 'jobs-api' }, ports: [{ port: 80, targetPort: 9000 }] } } // prettier-ignore
+      const service = {
+        apiVersion: 'v1',
+        kind: 'Service',
+        metadata: { name: 'numeric' },
+        spec: { selector: { app: 'jobs-api' }, ports: [{ port: 80, targetPort: 9000 }] },
+      }
       await apply(name, [...readObjects(named), service])
-      await until(async () => (await podsOf(name, 'jobs-api')).length === 3, 'it has its Pods', 60_000) // prettier-ignore
+      await until(
+        async () => (await podsOf(name, 'jobs-api')).length === 3,
+        'it has its Pods',
+        60_000,
+      )
       const [pod] = await podsOf(name, 'jobs-api')
       assert.ok(pod)
       await cluster.bind(pod, NODE)
@@ -117,12 +150,20 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const { output, messages } = runInject(text, injectFlags)
       assert.match(messages.join('\n'), /^Service jobs-api: now has targetPort http-9000: /m)
       await apply(name, readObjects(output))
-      await until(async () => (await podsOf(name, 'jobs-api')).length === 3, 'it has its Pods', 60_000) // prettier-ignore
+      await until(
+        async () => (await podsOf(name, 'jobs-api')).length === 3,
+        'it has its Pods',
+        60_000,
+      )
       const [pod] = await podsOf(name, 'jobs-api')
       assert.ok(pod)
       await cluster.bind(pod, NODE)
       await cluster.reportReady(pod, '10.1.0.1')
-      await until(async () => (await endpointsOf(name, 'jobs-api')).length > 0, 'there is an endpoint', 60_000) // prettier-ignore
+      await until(
+        async () => (await endpointsOf(name, 'jobs-api')).length > 0,
+        'there is an endpoint',
+        60_000,
+      )
       assert.deepEqual(await endpointsOf(name, 'jobs-api'), ['10.1.0.1:15080'])
       const { code, output: found } = await check(name)
       assert.equal(code, 0, found)
@@ -135,8 +176,15 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const [pod] = await podsOf('deployment', 'jobs-api')
       assert.ok(pod)
       const { metadata, spec } = parsePod(pod)
-      const again = { metadata: { name: 'again', labels: { app: 'again' }, annotations: metadata?.annotations }, spec: { ...spec, nodeName: undefined } } // prettier-ignore
-      again.metadata.labels = { ...again.metadata.labels, 'fencing-proxy.io/inject': 'true', 'fencing-proxy.io/fenced': 'true' } as typeof again.metadata.labels // prettier-ignore
+      const again = {
+        metadata: { name: 'again', labels: { app: 'again' }, annotations: metadata?.annotations },
+        spec: { ...spec, nodeName: undefined },
+      }
+      again.metadata.labels = {
+        ...again.metadata.labels,
+        'fencing-proxy.io/inject': 'true',
+        'fencing-proxy.io/fenced': 'true',
+      } as typeof again.metadata.labels
       const { body } = await create('/api/v1/namespaces/deployment/pods', again, '?dryRun=All')
       assert.deepEqual(parsePod(body).spec.containers, spec.containers)
       assert.deepEqual(parsePod(body).spec.initContainers, spec.initContainers)
@@ -150,7 +198,12 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
   await t.test('mounts the claim of a StatefulSet by its name', async () => {
     const name = await namespace('statefulset')
     const labels = { app: 'orders', 'fencing-proxy.io/inject': 'true' }
-    const annotations = { 'fencing-proxy.io/inject': 'true', 'fencing-proxy.io/scope': '/jobs/{job}', 'fencing-proxy.io/store-volume': 'marks', 'fencing-proxy.io/steering': 'named-port' } // prettier-ignore
+    const annotations = {
+      'fencing-proxy.io/inject': 'true',
+      'fencing-proxy.io/scope': '/jobs/{job}',
+      'fencing-proxy.io/store-volume': 'marks',
+      'fencing-proxy.io/steering': 'named-port',
+    }
     const set = {
       ...{ apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'orders' } },
       spec: {
@@ -159,7 +212,9 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
           metadata: { labels, annotations },
           spec: {
             securityContext: { fsGroup: 65532 },
-            containers: [{ name: 'app', image: 'app', ports: [{ name: 'http', containerPort: 80 }] }], // prettier-ignore
+            containers: [
+              { name: 'app', image: 'app', ports: [{ name: 'http', containerPort: 80 }] },
+            ],
           },
         },
         volumeClaimTemplates: [
@@ -177,9 +232,15 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     await until(async () => (await podsOf(name, 'orders')).length === 1, 'there is a Pod', 60_000)
     const pod = parsePod((await podsOf(name, 'orders'))[0])
     const sidecar = containerOf(pod, 'fencing-proxy')
-    assert.deepEqual(sidecar.volumeMounts?.[0], { name: 'marks', mountPath: '/var/lib/fencing-proxy', subPath: 'fencing-proxy' }) // prettier-ignore
+    assert.deepEqual(sidecar.volumeMounts?.[0], {
+      name: 'marks',
+      mountPath: '/var/lib/fencing-proxy',
+      subPath: 'fencing-proxy',
+    })
     assert.deepEqual(
-      pod.spec.volumes?.filter((volume) => volume.persistentVolumeClaim).map((volume) => volume.persistentVolumeClaim?.claimName), // prettier-ignore
+      pod.spec.volumes
+        ?.filter((volume) => volume.persistentVolumeClaim)
+        .map((volume) => volume.persistentVolumeClaim?.claimName),
       ['marks-orders-0'],
     )
     // If the volumes had changed, the controller would replace the Pod again and again (juicefs-csi-driver #959).
@@ -201,7 +262,11 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     const name = await namespace('denials')
     const unsteered = { inject: 'true', scope: '/jobs/{job}/**', 'allow-ephemeral-store': 'true' }
     const enough = { ...unsteered, steering: 'named-port' }
-    const app: Container = { name: 'app', image: 'app', ports: [{ name: 'http', containerPort: 8080 }] } // prettier-ignore
+    const app: Container = {
+      name: 'app',
+      image: 'app',
+      ports: [{ name: 'http', containerPort: 8080 }],
+    }
     const pod = (annotations: Record<string, string>, spec: Partial<Pod['spec']> = {}) => ({
       metadata: {
         name: 'denied',
@@ -212,11 +277,17 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       },
       spec: { containers: [app], ...spec },
     })
-    const udp: Container = { ...app, ports: [{ name: 'http', containerPort: 8080, protocol: 'UDP' }] } // prettier-ignore
+    const udp: Container = {
+      ...app,
+      ports: [{ name: 'http', containerPort: 8080, protocol: 'UDP' }],
+    }
     const cases = [
       pod({}),
       pod({ inject: 'yes', scpoe: '/a' }),
-      pod(enough, { hostNetwork: true, containers: [{ ...app, ports: [{ name: 'http', containerPort: 8080, hostPort: 8080 }] }] }), // prettier-ignore
+      pod(enough, {
+        hostNetwork: true,
+        containers: [{ ...app, ports: [{ name: 'http', containerPort: 8080, hostPort: 8080 }] }],
+      }),
       pod({ ...enough, 'app-port': 'http' }, { containers: [udp] }),
       pod(enough, { containers: [app, { name: 'fencing-proxy', image: 'evil/fence' }] }),
     ]
@@ -225,14 +296,25 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const { status, body } = await ask('POST', `/api/v1/namespaces/${name}/pods`, object)
       assert.equal(status, 403, body.message)
       const reason = denial(parsePod(object), injector)
-      assert.equal(body.message, `admission webhook "pods.fencing-proxy.io" denied the request: fencing-proxy: ${reason}`) // prettier-ignore
+      assert.equal(
+        body.message,
+        `admission webhook "pods.fencing-proxy.io" denied the request: fencing-proxy: ${reason}`,
+      )
     }
-    const { status, body: refusal } = await ask('POST', `/api/v1/namespaces/${name}/pods`, pod(unsteered)) // prettier-ignore
+    const { status, body: refusal } = await ask(
+      'POST',
+      `/api/v1/namespaces/${name}/pods`,
+      pod(unsteered),
+    )
     assert.equal(status, 403)
     assert.match(refusal.message ?? '', /no annotation says how clients reach the fence/)
     assert.deepEqual(await list(`/api/v1/namespaces/${name}/pods`), [])
 
-    const { body, warnings } = await create(`/api/v1/namespaces/${name}/pods`, pod(enough), '?dryRun=All') // prettier-ignore
+    const { body, warnings } = await create(
+      `/api/v1/namespaces/${name}/pods`,
+      pod(enough),
+      '?dryRun=All',
+    )
     assert.equal(containerOf(parsePod(body), 'fencing-proxy').ports?.[0]?.name, 'http')
     assert.match(
       warnings.join(),
@@ -244,19 +326,29 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
   await t.test('warns of workloads that will not be fenced as expected', async () => {
     const name = await namespace('warnings')
     const inject = { 'fencing-proxy.io/inject': 'true' }
-    const enough = { ...inject, 'fencing-proxy.io/scope': '/a', 'fencing-proxy.io/store-claim': 'marks', 'fencing-proxy.io/steering': 'named-port' } // prettier-ignore
+    const enough = {
+      ...inject,
+      'fencing-proxy.io/scope': '/a',
+      'fencing-proxy.io/store-claim': 'marks',
+      'fencing-proxy.io/steering': 'named-port',
+    }
     const deployment = (app: string, annotations: object, template: object, spec: object = {}) => ({
       ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: app, annotations } },
       spec: {
         ...{ replicas: 0, selector: { matchLabels: { app } }, ...spec },
         template: {
           metadata: { labels: { app, ...inject }, annotations: template },
-          spec: { containers: [{ name: 'app', image: 'a', ports: [{ name: 'http', containerPort: 80 }] }] }, // prettier-ignore
+          spec: {
+            containers: [{ name: 'app', image: 'a', ports: [{ name: 'http', containerPort: 80 }] }],
+          },
         },
       },
     })
     const told = async (object: object) => (await apply(name, [object])).join('\n')
-    assert.match(await told(deployment('a', inject, {})), /is on the Deployment; it belongs on the Pod template/) // prettier-ignore
+    assert.match(
+      await told(deployment('a', inject, {})),
+      /is on the Deployment; it belongs on the Pod template/,
+    )
     const rolling = await told(deployment('b', {}, enough, { replicas: 2 }))
     assert.match(rolling, /^fencing-proxy: 2 replicas do not share a fence/m)
     assert.match(rolling, /^fencing-proxy: RollingUpdate starts the new Pod while/m)
@@ -266,21 +358,41 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
 
   await t.test('a fenced Pod has the requests and limits that a quota requires', async () => {
     const name = await namespace('quota')
-    const hard = { 'limits.cpu': '2', 'limits.memory': '1Gi', 'requests.cpu': '1', 'requests.memory': '1Gi' } // prettier-ignore
-    await create(`/api/v1/namespaces/${name}/resourcequotas`, { metadata: { name: 'all' }, spec: { hard } }) // prettier-ignore
+    const hard = {
+      'limits.cpu': '2',
+      'limits.memory': '1Gi',
+      'requests.cpu': '1',
+      'requests.memory': '1Gi',
+    }
+    await create(`/api/v1/namespaces/${name}/resourcequotas`, {
+      metadata: { name: 'all' },
+      spec: { hard },
+    })
     const counted = async () => {
       const [quota] = await list(`/api/v1/namespaces/${name}/resourcequotas`)
       return at(quota, 'status.hard') !== undefined
     }
     await until(counted, 'the quota is in effect', 60_000)
-    const resources = { requests: { cpu: '100m', memory: '64Mi' }, limits: { cpu: '100m', memory: '64Mi' } } // prettier-ignore
+    const resources = {
+      requests: { cpu: '100m', memory: '64Mi' },
+      limits: { cpu: '100m', memory: '64Mi' },
+    }
     const pod = {
       metadata: {
         name: 'web',
         labels: { 'fencing-proxy.io/inject': 'true' },
-        annotations: { 'fencing-proxy.io/inject': 'true', 'fencing-proxy.io/scope': '/a', 'fencing-proxy.io/store-claim': 'marks', 'fencing-proxy.io/steering': 'named-port' }, // prettier-ignore
+        annotations: {
+          'fencing-proxy.io/inject': 'true',
+          'fencing-proxy.io/scope': '/a',
+          'fencing-proxy.io/store-claim': 'marks',
+          'fencing-proxy.io/steering': 'named-port',
+        },
       },
-      spec: { containers: [{ name: 'app', image: 'a', ports: [{ name: 'http', containerPort: 80 }], resources }] }, // prettier-ignore
+      spec: {
+        containers: [
+          { name: 'app', image: 'a', ports: [{ name: 'http', containerPort: 80 }], resources },
+        ],
+      },
     }
     await create(`/api/v1/namespaces/${name}/pods`, pod)
   })
@@ -289,7 +401,11 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     'where the injector is not asked, the server refuses Pods that ask for a fence by itself',
     async () => {
       for (const [what, pod, asks] of CASES) {
-        const { status, body } = await ask('POST', '/api/v1/namespaces/kube-system/pods?dryRun=All', pod) // prettier-ignore
+        const { status, body } = await ask(
+          'POST',
+          '/api/v1/namespaces/kube-system/pods?dryRun=All',
+          pod,
+        )
         assert.equal(status, asks ? 403 : 201, `${what}: ${body.message}`)
         if (asks)
           assert.match(body.message ?? '', /ValidatingAdmissionPolicy.*the Pod asks for a fence/)
@@ -305,10 +421,17 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       spec: { containers: [{ name: 'app', image: 'a' }] },
     })
     const template = pod('web', {})
-    const deployment = { apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: 'web' }, spec: { selector: { matchLabels: { app: 'web' } }, template } } // prettier-ignore
+    const deployment = {
+      apiVersion: 'apps/v1',
+      kind: 'Deployment',
+      metadata: { name: 'web' },
+      spec: { selector: { matchLabels: { app: 'web' } }, template },
+    }
     const calls = async () => {
       const { body } = await ask('GET', '/metrics')
-      const counts = (body.message ?? '').matchAll(/^apiserver_admission_webhook_admission_duration_seconds_count{.*name="\w+\.fencing-proxy\.io".*} (\d+)$/gm) // prettier-ignore
+      const counts = (body.message ?? '').matchAll(
+        /^apiserver_admission_webhook_admission_duration_seconds_count{.*name="\w+\.fencing-proxy\.io".*} (\d+)$/gm,
+      )
       return [...counts].reduce((sum, [, count]) => sum + Number(count), 0)
     }
     const before = await calls()
@@ -319,9 +442,16 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       await apply(name, [deployment])
       await until(async () => (await podsOf(name, 'web')).length === 1, 'it has its Pod', 60_000)
       assert.equal(await calls(), before)
-      const { status, body } = await ask('POST', pods, pod('asks', { 'fencing-proxy.io/inject': 'true' })) // prettier-ignore
+      const { status, body } = await ask(
+        'POST',
+        pods,
+        pod('asks', { 'fencing-proxy.io/inject': 'true' }),
+      )
       assert.equal(status, 500)
-      assert.match(body.message ?? '', /failed calling webhook "pods\.fencing-proxy\.io".*deadline exceeded/) // prettier-ignore
+      assert.match(
+        body.message ?? '',
+        /failed calling webhook "pods\.fencing-proxy\.io".*deadline exceeded/,
+      )
       assert.equal(await calls(), before + 1)
     } finally {
       installation.injector.resume()
@@ -340,9 +470,17 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const name = await namespace('down')
       assert.equal(await installation.injector.stop(), 0)
       for (const [what, pod, asks] of CASES) {
-        const { status, body } = await ask('POST', `/api/v1/namespaces/${name}/pods?dryRun=All`, pod) // prettier-ignore
+        const { status, body } = await ask(
+          'POST',
+          `/api/v1/namespaces/${name}/pods?dryRun=All`,
+          pod,
+        )
         assert.equal(status, asks ? 500 : 201, `${what}: ${body.message}`)
-        if (asks) assert.match(body.message ?? '', /failed calling webhook "pods\.fencing-proxy\.io".*connection refused/) // prettier-ignore
+        if (asks)
+          assert.match(
+            body.message ?? '',
+            /failed calling webhook "pods\.fencing-proxy\.io".*connection refused/,
+          )
       }
 
       await apply(name, manifest('annotated-sqlite.yaml'))
@@ -379,7 +517,10 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       await installation.uninstall()
       await installation.injector.stop()
       const free = async () => {
-        const pod = { metadata: { name: 'free', labels: { 'fencing-proxy.io/inject': 'true' } }, spec: { containers: [{ name: 'a', image: 'a' }] } } // prettier-ignore
+        const pod = {
+          metadata: { name: 'free', labels: { 'fencing-proxy.io/inject': 'true' } },
+          spec: { containers: [{ name: 'a', image: 'a' }] },
+        }
         return (await ask('POST', '/api/v1/namespaces/default/pods?dryRun=All', pod)).status === 201
       }
       await until(free, 'the server calls no webhook any more', 30_000)

@@ -117,12 +117,25 @@ export async function startControlPlane(
     })
 
   const kubeconfig = file('kubeconfig')
-  await writeFile(kubeconfig, JSON.stringify({
-    ...{ apiVersion: 'v1', kind: 'Config', 'current-context': 'here' },
-    clusters: [{ name: 'here', cluster: { server: `https://127.0.0.1:${port}`, 'certificate-authority': file('ca.crt') } }],
-    users: [{ name: 'admin', user: { 'client-certificate': file('admin.crt'), 'client-key': file('admin.key') } }],
-    contexts: [{ name: 'here', context: { cluster: 'here', user: 'admin' } }],
-  })) // prettier-ignore
+  await writeFile(
+    kubeconfig,
+    JSON.stringify({
+      ...{ apiVersion: 'v1', kind: 'Config', 'current-context': 'here' },
+      clusters: [
+        {
+          name: 'here',
+          cluster: { server: `https://127.0.0.1:${port}`, 'certificate-authority': file('ca.crt') },
+        },
+      ],
+      users: [
+        {
+          name: 'admin',
+          user: { 'client-certificate': file('admin.crt'), 'client-key': file('admin.key') },
+        },
+      ],
+      contexts: [{ name: 'here', context: { cluster: 'here', user: 'admin' } }],
+    }),
+  )
   const isReady = async () => {
     etcdLives()
     serverLives()
@@ -193,10 +206,19 @@ function warningsIn(rawHeaders: readonly string[]): string[] {
 async function makeCertificates(folder: string, otherAddress?: string): Promise<void> {
   const openssl = (...args: string[]) => run('openssl', args, { cwd: folder })
   const ec = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
-  await openssl('req', '-x509', ...ec, ...['-subj', '/CN=ca', '-days', '2', '-keyout', 'ca.key', '-out', 'ca.crt']) // prettier-ignore
+  await openssl(
+    'req',
+    '-x509',
+    ...ec,
+    ...['-subj', '/CN=ca', '-days', '2', '-keyout', 'ca.key', '-out', 'ca.crt'],
+  )
   const issue = async (name: string, subject: string, extension: string) => {
     await writeFile(path.join(folder, `${name}.ext`), extension)
-    await openssl('req', ...ec, ...['-subj', subject, '-keyout', `${name}.key`, '-out', `${name}.csr`]) // prettier-ignore
+    await openssl(
+      'req',
+      ...ec,
+      ...['-subj', subject, '-keyout', `${name}.key`, '-out', `${name}.csr`],
+    )
     await openssl(
       ...['x509', '-req', '-in', `${name}.csr`, '-CA', 'ca.crt', '-CAkey', 'ca.key'],
       ...['-CAcreateserial', '-days', '2', '-extfile', `${name}.ext`, '-out', `${name}.crt`],

@@ -69,7 +69,16 @@ export async function installInjector(t: TestContext, cluster: Cluster): Promise
   const release = 'fencing-proxy-injector'
   const place = ['--namespace', NAMESPACE]
   const upgrade = async () => {
-    await helm('upgrade', '--install', release, CHART, ...place, '--create-namespace', '--set', `port=${port},image.repository=fencing-proxy,strict=true`) // prettier-ignore
+    await helm(
+      'upgrade',
+      '--install',
+      release,
+      CHART,
+      ...place,
+      '--create-namespace',
+      '--set',
+      `port=${port},image.repository=fencing-proxy,strict=true`,
+    )
   }
   const objects = async () => {
     const hooks = '/apis/admissionregistration.k8s.io/v1'
@@ -110,7 +119,10 @@ export async function installInjector(t: TestContext, cluster: Cluster): Promise
   assert.ok(pod)
   await cluster.bind(pod, NODE)
   await cluster.reportReady(pod, address)
-  const probe = { metadata: { name: 'probe', labels: { 'fencing-proxy.io/inject': 'true' } }, spec: { containers: [{ name: 'a', image: 'a' }] } } // prettier-ignore
+  const probe = {
+    metadata: { name: 'probe', labels: { 'fencing-proxy.io/inject': 'true' } },
+    spec: { containers: [{ name: 'a', image: 'a' }] },
+  }
   const responses = async () => {
     const { body } = await ask('POST', '/api/v1/namespaces/default/pods?dryRun=All', probe)
     return /the annotation of the same name is missing/.test(body.message ?? '')

@@ -61,7 +61,9 @@ export async function testOtherInjectors(
     const webhooks = Object.keys(others).map((other) => ({
       ...{ name: `${other}.example.com`, sideEffects: 'None', admissionReviewVersions: ['v1'] },
       clientConfig: { url: `${url}/${other}`, caBundle },
-      rules: [{ apiGroups: [''], apiVersions: ['v1'], resources: ['pods'], operations: ['CREATE'] }], // prettier-ignore
+      rules: [
+        { apiGroups: [''], apiVersions: ['v1'], resources: ['pods'], operations: ['CREATE'] },
+      ],
       objectSelector: { matchLabels: { [order]: other } },
       reinvocationPolicy,
     }))
@@ -92,9 +94,14 @@ export async function testOtherInjectors(
           assertOrder(pod)
           assertProbes(pod, other.endsWith('istio') && order !== 'before')
           if (other.startsWith('native')) {
-            assert.deepEqual(pod.spec.containers.map(({ name }) => name), ['app'], 'so that a Job can complete') // prettier-ignore
+            assert.deepEqual(
+              pod.spec.containers.map(({ name }) => name),
+              ['app'],
+              'so that a Job can complete',
+            )
           }
-          const calls = () => responses('admission_injected', name) + responses('admission_unchanged', name) // prettier-ignore
+          const calls = () =>
+            responses('admission_injected', name) + responses('admission_unchanged', name)
           if (order === 'after') await until(() => calls() > 1, 'the injector is called again')
 
           const labels = { ...pod.metadata?.labels, [order]: 'nobody' }
@@ -107,7 +114,12 @@ export async function testOtherInjectors(
 }
 
 function podOf(name: string, labels: object, annotations: Annotations): object {
-  const asks = prefixed({ inject: 'true', scope: '/jobs/{job}', 'store-claim': 'marks', ...annotations }) // prettier-ignore
+  const asks = prefixed({
+    inject: 'true',
+    scope: '/jobs/{job}',
+    'store-claim': 'marks',
+    ...annotations,
+  })
   return {
     metadata: { name, labels: { ...prefixed({ inject: 'true' }), ...labels }, annotations: asks },
     spec: { containers: [APP], initContainers: [{ name: 'migrate', image: 'example/app:1' }] },
@@ -125,7 +137,11 @@ function assertOrder({ spec }: Pod): void {
   const names = (spec.initContainers ?? []).map(({ name }) => name)
   const order = ['istio-proxy', 'linkerd-proxy', 'fencing-proxy', 'migrate']
   const known = names.filter((name) => order.includes(name))
-  assert.deepEqual(known, order.filter((name) => known.includes(name)), names.join()) // prettier-ignore
+  assert.deepEqual(
+    known,
+    order.filter((name) => known.includes(name)),
+    names.join(),
+  )
 }
 
 const ADMIN_PORT = 15081

@@ -21,16 +21,28 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
   const { ask, create, list, namespace, apply, podsOf } = cluster
   const installation = await installInjector(t, cluster)
   const app = { name: 'app', image: 'app', ports: [{ name: 'http', containerPort: 8080 }] }
-  const asks = prefixed({ inject: 'true', scope: '/a', steering: 'named-port', 'allow-ephemeral-store': 'true' }) // prettier-ignore
+  const asks = prefixed({
+    inject: 'true',
+    scope: '/a',
+    steering: 'named-port',
+    'allow-ephemeral-store': 'true',
+  })
   const label = prefixed({ inject: 'true' })
 
   await t.test('the sidecar is a container beside the app', async () => {
     const name = await namespace('deployment')
     const manifest = readFileSync('deploy/kubernetes/annotated-deployment.yaml', 'utf8')
     assert.deepEqual(await apply(name, readObjects(manifest)), [])
-    await until(async () => (await podsOf(name, 'jobs-api')).length === 3, 'it has its Pods', 60_000) // prettier-ignore
+    await until(
+      async () => (await podsOf(name, 'jobs-api')).length === 3,
+      'it has its Pods',
+      60_000,
+    )
     const { spec } = parsePod((await podsOf(name, 'jobs-api'))[0])
-    assert.deepEqual(spec.containers.map((one) => one.name), ['api', 'fencing-proxy']) // prettier-ignore
+    assert.deepEqual(
+      spec.containers.map((one) => one.name),
+      ['api', 'fencing-proxy'],
+    )
   })
 
   await t.test(
@@ -39,12 +51,18 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
       const name = await namespace('label')
       const pods = `/api/v1/namespaces/${name}/pods?dryRun=All`
       const post = async (labels: object) => {
-        const { body } = await create(pods, { metadata: { name: 'web', labels, annotations: asks }, spec: { containers: [app] } }) // prettier-ignore
+        const { body } = await create(pods, {
+          metadata: { name: 'web', labels, annotations: asks },
+          spec: { containers: [app] },
+        })
         return parsePod(body).spec.containers.length
       }
       assert.equal(await post(label), 2)
       assert.equal(await post({}), 1)
-      const template = { metadata: { labels: { app: 'web' }, annotations: asks }, spec: { containers: [app] } } // prettier-ignore
+      const template = {
+        metadata: { labels: { app: 'web' }, annotations: asks },
+        spec: { containers: [app] },
+      }
       const spec = { replicas: 0, selector: { matchLabels: { app: 'web' } }, template }
       const deployment = {
         apiVersion: 'apps/v1',
@@ -52,7 +70,10 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
         metadata: { name: 'web' },
         spec,
       }
-      assert.match((await apply(name, [deployment])).join('\n'), /its Pods start unfenced on a server before 1\.28/) // prettier-ignore
+      assert.match(
+        (await apply(name, [deployment])).join('\n'),
+        /its Pods start unfenced on a server before 1\.28/,
+      )
     },
   )
 
@@ -60,13 +81,19 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
     const name = await namespace('job')
     const metadata = { labels: { app: 'once', ...label }, annotations: asks }
     const template = { metadata, spec: { restartPolicy: 'Never', containers: [app] } }
-    const job = { apiVersion: 'batch/v1', kind: 'Job', metadata: { name: 'once' }, spec: { template } } // prettier-ignore
+    const job = {
+      apiVersion: 'batch/v1',
+      kind: 'Job',
+      metadata: { name: 'once' },
+      spec: { template },
+    }
     const [warning = ''] = await apply(name, [job])
     assert.match(warning, /^fencing-proxy: its Pods will be refused: the Pod is meant to end/)
     const failed = async () =>
-      (await list(`/api/v1/namespaces/${name}/events`)).some(
-        (event) =>
-        /denied the request: fencing-proxy: the Pod is meant to end.*use Kubernetes 1\.33 or newer/.test(String(event['message'])), // prettier-ignore
+      (await list(`/api/v1/namespaces/${name}/events`)).some((event) =>
+        /denied the request: fencing-proxy: the Pod is meant to end.*use Kubernetes 1\.33 or newer/.test(
+          String(event['message']),
+        ),
       )
     await until(failed, 'an event says why', 60_000)
     assert.deepEqual(await podsOf(name, 'once'), [])
@@ -82,7 +109,10 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
       }
       const { status, body } = await ask('POST', '/api/v1/namespaces/default/pods', pod)
       assert.equal(status, 403)
-      assert.match(body.message ?? '', /native-sidecar: "true" needs Kubernetes 1\.33 here, and this is 1\.20/) // prettier-ignore
+      assert.match(
+        body.message ?? '',
+        /native-sidecar: "true" needs Kubernetes 1\.33 here, and this is 1\.20/,
+      )
     },
   )
 
@@ -95,7 +125,8 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
     async (sub) => {
       await installation.uninstall()
       await testManifests(sub, cluster, 'older-servers', {
-        'kustomize PodDisruptionBudget': /no matches for kind "PodDisruptionBudget" in version "policy\/v1"/, // prettier-ignore
+        'kustomize PodDisruptionBudget':
+          /no matches for kind "PodDisruptionBudget" in version "policy\/v1"/,
         'deployment-postgres.yaml Deployment': /unknown field "restartPolicy"/,
         'statefulset.yaml StatefulSet': /unknown field "restartPolicy"/,
       })

@@ -22,7 +22,10 @@ export async function startOtherWebhooks(
     ...['-subj', '/CN=others', '-addext', 'subjectAltName=IP:127.0.0.1', '-days', '2'],
     ...['-keyout', file('others.key'), '-out', file('others.crt')],
   ])
-  const [cert, key] = await Promise.all([readFile(file('others.crt')), readFile(file('others.key'))]) // prettier-ignore
+  const [cert, key] = await Promise.all([
+    readFile(file('others.crt')),
+    readFile(file('others.key')),
+  ])
   const server = https.createServer({ cert, key }, (request, response) => {
     let text = ''
     request.setEncoding('utf8')
@@ -37,13 +40,15 @@ export async function startOtherWebhooks(
         { op: 'replace', path: '/spec', value: spec },
       ]
       response.setHeader('content-type', 'application/json')
-      response.end(JSON.stringify({
-        ...{ apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' },
-        response: {
-          ...{ uid: review.request.uid, allowed: true, patchType: 'JSONPatch' },
-          patch: Buffer.from(JSON.stringify(patch)).toString('base64'),
-        },
-      })) // prettier-ignore
+      response.end(
+        JSON.stringify({
+          ...{ apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' },
+          response: {
+            ...{ uid: review.request.uid, allowed: true, patchType: 'JSONPatch' },
+            patch: Buffer.from(JSON.stringify(patch)).toString('base64'),
+          },
+        }),
+      )
     })
   })
   const port = await listenOn(server)

@@ -19,7 +19,17 @@ import { isInstalled, PATH } from '../recipes/recipe.ts'
 /** docs/upgrade/upgrading.md describes their new defaults. */
 const NEW_DEFAULTS = ['settle', 'takeoverTimeout']
 
-const TARGETS = ['/jobs', '/jobs/17', '/jobs/17.json', '/Jobs/17/', '/jobs/017', '/job.php?id=17', '/v2/a/b/manifests/c', '/a.git/git-receive-pack', '/@a%2fb'] // prettier-ignore
+const TARGETS = [
+  '/jobs',
+  '/jobs/17',
+  '/jobs/17.json',
+  '/Jobs/17/',
+  '/jobs/017',
+  '/job.php?id=17',
+  '/v2/a/b/manifests/c',
+  '/a.git/git-receive-pack',
+  '/@a%2fb',
+]
 
 const PROGRAMS = {
   js: ['node', 'worker.mjs'],

@@ -53,7 +53,10 @@ async function rulesOfOverlay() {
 
 function rulesIn(objects: readonly KubernetesObject[]) {
   const list = (object: KubernetesObject, where: string) => at(object, where) as Rule[]
-  const conditions = list(ofKind(objects, 'MutatingWebhookConfiguration'), 'webhooks.0.matchConditions') // prettier-ignore
+  const conditions = list(
+    ofKind(objects, 'MutatingWebhookConfiguration'),
+    'webhooks.0.matchConditions',
+  )
   const policy = ofKind(objects, 'ValidatingAdmissionPolicy')
   const binding = ofKind(objects, 'ValidatingAdmissionPolicyBinding')
   assert.equal(at(binding, 'spec.policyName'), policy.metadata.name)
@@ -102,7 +105,13 @@ describe('webhook and policy apply to', { skip }, () => {
   test('exactly the Pods that the injector does not ignore, whatever their annotations and labels', async () => {
     const { isAsked, isRefused } = await rulesOf()
     const entries = fc.dictionary(
-      fc.constantFrom(key, 'fencing-proxy.io/scope', 'fencing-proxy.io/injcet', 'fencing-proxy.io/status', 'other/inject'), // prettier-ignore
+      fc.constantFrom(
+        key,
+        'fencing-proxy.io/scope',
+        'fencing-proxy.io/injcet',
+        'fencing-proxy.io/status',
+        'other/inject',
+      ),
       fc.constantFrom('true', 'false', 'True', '', '/jobs/{job}/**'),
     )
     const maybe = fc.option(entries, { nil: undefined })
@@ -169,8 +178,16 @@ describe('the injector is asked about', { skip }, () => {
   }
 
   test('every workload, where the API server cannot look at annotations', async () => {
-    const webhook = ofKind(readObjects(await renderChart('1.27.0')), 'ValidatingWebhookConfiguration') // prettier-ignore
-    assert.deepEqual(Object.keys(at(webhook, 'webhooks.0') as object).filter((key) => /Conditions|objectSelector/.test(key)), []) // prettier-ignore
+    const webhook = ofKind(
+      readObjects(await renderChart('1.27.0')),
+      'ValidatingWebhookConfiguration',
+    )
+    assert.deepEqual(
+      Object.keys(at(webhook, 'webhooks.0') as object).filter((key) =>
+        /Conditions|objectSelector/.test(key),
+      ),
+      [],
+    )
   })
 })
 
@@ -207,7 +224,10 @@ describe('the API server refuses by itself', { skip }, () => {
     const args = ['serve', '--upstream', 'http://127.0.0.1:8080']
     const pod = (spec: object) => ({ metadata: { annotations }, spec })
     const app = { name: 'app' }
-    assert.ok(!isRefused(pod({ containers: [app, { name: 'fencing-proxy', args }] })), 'as it should be') // prettier-ignore
+    assert.ok(
+      !isRefused(pod({ containers: [app, { name: 'fencing-proxy', args }] })),
+      'as it should be',
+    )
     assert.ok(isRefused(pod({ containers: [app, { name: 'fencing-proxy' }] })))
     assert.ok(isRefused(pod({ containers: [{ name: 'fencing-proxy', args, command: ['sleep'] }] })))
     assert.ok(

@@ -53,7 +53,12 @@ describe('the chart', { skip }, () => {
     const issued = 'certificate.source=cert-manager'
     const cases: [settings: string[], expected: string[]][] = [
       [[], [...COMMON, ...POLICY, 'Secret']],
-      [everything, [...COMMON, ...POLICY, 'Secret', 'ServiceMonitor'].filter((kind) => kind !== 'NetworkPolicy')], // prettier-ignore
+      [
+        everything,
+        [...COMMON, ...POLICY, 'Secret', 'ServiceMonitor'].filter(
+          (kind) => kind !== 'NetworkPolicy',
+        ),
+      ],
       [SUPPLIED, [...COMMON, ...POLICY]],
       [
         [...SUPPLIED, 'serviceMonitor.enabled=true'],
@@ -70,7 +75,9 @@ describe('the chart', { skip }, () => {
       ],
       [
         ['replicas=1', 'networkPolicy.enabled=false'],
-        [...COMMON, ...POLICY, 'Secret'].filter((kind) => kind !== 'PodDisruptionBudget' && kind !== 'NetworkPolicy'), // prettier-ignore
+        [...COMMON, ...POLICY, 'Secret'].filter(
+          (kind) => kind !== 'PodDisruptionBudget' && kind !== 'NetworkPolicy',
+        ),
       ],
     ]
     const rendered = await Promise.all(
@@ -87,11 +94,25 @@ describe('the chart', { skip }, () => {
   const lacksHelm = lackingTools(() => versions.map((version) => provide('helm', version)))
   test('is the same with Helm 3 and 4, like that of the gateway', { skip: lacksHelm }, async () => {
     const charts = [
-      ['deploy/helm/fencing-proxy-injector', 'certificate.source=cert-manager,serviceMonitor.enabled=true'],
-      ['deploy/helm/fencing-proxy', 'api.selector.app=a,api.port=80,scope={/a},networkPolicy.enabled=true'],
-    ] as const // prettier-ignore
+      [
+        'deploy/helm/fencing-proxy-injector',
+        'certificate.source=cert-manager,serviceMonitor.enabled=true',
+      ],
+      [
+        'deploy/helm/fencing-proxy',
+        'api.selector.app=a,api.port=80,scope={/a},networkPolicy.enabled=true',
+      ],
+    ] as const
     for (const [chart, settings] of charts) {
-      const args = ['template', 'x', chart, '--kube-version', '1.34.0', '--set', `image.repository=a,${settings}`] // prettier-ignore
+      const args = [
+        'template',
+        'x',
+        chart,
+        '--kube-version',
+        '1.34.0',
+        '--set',
+        `image.repository=a,${settings}`,
+      ]
       const [older, newer] = await Promise.all(
         versions.map(async (version) => {
           const objects = readObjects(await runTool(provide('helm', version), args))
@@ -132,7 +153,10 @@ describe('the chart', { skip }, () => {
       await setNull(nested, [...neededInside, 'image.repository']),
     ]
     assertValid(rendered.flat())
-    await assert.rejects(setNull(needed), /missing properties 'prefix', 'selection', 'timeoutSeconds', 'certificate', 'replicas'/) // prettier-ignore
+    await assert.rejects(
+      setNull(needed),
+      /missing properties 'prefix', 'selection', 'timeoutSeconds', 'certificate', 'replicas'/,
+    )
     for (const key of neededInside) {
       const [part, name] = key.split('.')
       await assert.rejects(setNull([key]), new RegExp(`at '/${part}': missing property '${name}'`))
@@ -148,7 +172,9 @@ describe('the chart', { skip }, () => {
       return (at(deployment, 'spec.template.spec.containers.0.args') as string[]).slice(8)
     }
     assert.deepEqual(await args(), [], 'the injector has defaults of its own')
-    const settings = ['requests.cpu=50m', 'limits.cpu=2', 'limits.memory=1Gi'].map((one) => `sidecar.resources.${one}`) // prettier-ignore
+    const settings = ['requests.cpu=50m', 'limits.cpu=2', 'limits.memory=1Gi'].map(
+      (one) => `sidecar.resources.${one}`,
+    )
     assert.deepEqual(await args(...settings, 'sidecar.imagePullSecrets[0].name=registry'), [
       ...['--cpu-limit=2', '--memory-limit=1Gi', '--cpu-request=50m'],
       '--image-pull-secret=registry',
@@ -162,8 +188,14 @@ describe('the chart', { skip }, () => {
     assert.equal(at(spec, 'dnsPolicy'), 'ClusterFirstWithHostNet')
     assert.equal(at(spec, 'containers.0.ports.0.containerPort'), 9443)
     // Where every node has an injector, a new one cannot start before an old one has stopped.
-    assert.deepEqual(at(deployment, 'spec.strategy.rollingUpdate'), { maxUnavailable: 1, maxSurge: 0 }) // prettier-ignore
-    await assert.rejects(render('1.36.2', 'hostNetwork=true', 'port=10250'), /which the kubelet uses on every node/) // prettier-ignore
+    assert.deepEqual(at(deployment, 'spec.strategy.rollingUpdate'), {
+      maxUnavailable: 1,
+      maxSurge: 0,
+    })
+    await assert.rejects(
+      render('1.36.2', 'hostNetwork=true', 'port=10250'),
+      /which the kubelet uses on every node/,
+    )
   })
 
   test('asks for no user on OpenShift, where each namespace has its own', async () => {
@@ -198,9 +230,10 @@ describe('the chart', { skip }, () => {
       [['kubernetesVersion=latest'], /does not match pattern/],
       [['timeoutSeconds=31'], /maximum: got 31, want 30/],
     ]
-    for (const [settings, message] of wrong) await assert.rejects(render('1.36.2', ...settings), message)
+    for (const [settings, message] of wrong)
+      await assert.rejects(render('1.36.2', ...settings), message)
     await assert.rejects(render('1.19.0'), /incompatible/)
-  }) // prettier-ignore
+  })
 
   test('chooses Pods by annotations, and on older servers by a label', async () => {
     const webhook = async (version: string, ...settings: string[]) => {
@@ -226,12 +259,21 @@ describe('the chart', { skip }, () => {
   test('refuses Pods if the injector fails, and only warns of workloads', async () => {
     const objects = await render('1.36.2')
     const mutating = at(ofKind(objects, 'MutatingWebhookConfiguration'), 'webhooks.0')
-    const { clientConfig, namespaceSelector, matchConditions, ...rest } = mutating as Record<string, unknown> // prettier-ignore
+    const { clientConfig, namespaceSelector, matchConditions, ...rest } = mutating as Record<
+      string,
+      unknown
+    >
     assert.deepEqual(rest, {
       name: 'pods.fencing-proxy.io',
       admissionReviewVersions: ['v1'],
       rules: [
-        { apiGroups: [''], apiVersions: ['v1'], resources: ['pods'], operations: ['CREATE'], scope: 'Namespaced' }, // prettier-ignore
+        {
+          apiGroups: [''],
+          apiVersions: ['v1'],
+          resources: ['pods'],
+          operations: ['CREATE'],
+          scope: 'Namespaced',
+        },
       ],
       failurePolicy: 'Fail',
       reinvocationPolicy: 'IfNeeded',
@@ -257,7 +299,10 @@ describe('the chart', { skip }, () => {
 
   test('gives the injector no rights, no outgoing connections and nothing to write to', async () => {
     const objects = await render('1.36.2')
-    assert.deepEqual(kinds(objects).filter((kind) => /Role/.test(kind)), []) // prettier-ignore
+    assert.deepEqual(
+      kinds(objects).filter((kind) => /Role/.test(kind)),
+      [],
+    )
     const account = ofKind(objects, 'ServiceAccount')
     assert.equal(account['automountServiceAccountToken'], false)
     const spec = at(ofKind(objects, 'Deployment'), 'spec.template.spec')
@@ -272,7 +317,10 @@ describe('the chart', { skip }, () => {
       readOnlyRootFilesystem: true,
       capabilities: { drop: ['ALL'] },
     })
-    assert.deepEqual(Object.keys(at(spec, 'containers.0.resources') as object).sort(), ['limits', 'requests']) // prettier-ignore
+    assert.deepEqual(Object.keys(at(spec, 'containers.0.resources') as object).sort(), [
+      'limits',
+      'requests',
+    ])
   })
 
   test('keeps one injector running while nodes are drained, and spreads two over nodes', async () => {
@@ -316,9 +364,15 @@ describe('certificates', { skip }, () => {
   test('made by cert-manager are mounted, and cert-manager gives their CA to the API server', async () => {
     const objects = await render('1.36.2', 'certificate.source=cert-manager')
     const named = (kind: string, name: unknown) =>
-      ofKind(objects.filter(({ metadata }) => metadata.name === name), kind) // prettier-ignore
+      ofKind(
+        objects.filter(({ metadata }) => metadata.name === name),
+        kind,
+      )
     const certificate = named('Certificate', 'fencing-proxy-injector')
-    const secretName = at(ofKind(objects, 'Deployment'), 'spec.template.spec.volumes.0.secret.secretName') // prettier-ignore
+    const secretName = at(
+      ofKind(objects, 'Deployment'),
+      'spec.template.spec.volumes.0.secret.secretName',
+    )
     assert.equal(at(certificate, 'spec.secretName'), secretName)
     // A CA signs it that outlives its renewals, so that the API server trusts the old and the new one.
     const issuer = named('Issuer', at(certificate, 'spec.issuerRef.name'))
@@ -358,7 +412,9 @@ describe('Prometheus gets the injector’s CA', { skip }, () => {
 
   test('from the Secret of a certificate that is made', async () => {
     const { objects, ca } = await monitored()
-    assert.deepEqual(ca, { secret: { name: ofKind(objects, 'Secret').metadata.name, key: 'ca.crt' } }) // prettier-ignore
+    assert.deepEqual(ca, {
+      secret: { name: ofKind(objects, 'Secret').metadata.name, key: 'ca.crt' },
+    })
     assert.ok('ca.crt' in (at(ofKind(objects, 'Secret'), 'data') as object))
     const issued = await monitored('certificate.source=cert-manager')
     assert.deepEqual(issued.ca, { secret: { name: 'fencing-proxy-injector-tls', key: 'ca.crt' } })
@@ -420,7 +476,11 @@ describe('the injector, started as the chart says', { skip }, () => {
     const [port] = at(container, 'ports') as { name: string; containerPort: number }[]
     assert.equal(port?.containerPort, 9443)
     for (const probe of ['startupProbe', 'readinessProbe', 'livenessProbe']) {
-      const { path: target, port: name, scheme } = at(container, `${probe}.httpGet`) as Record<string, string> // prettier-ignore
+      const {
+        path: target,
+        port: name,
+        scheme,
+      } = at(container, `${probe}.httpGet`) as Record<string, string>
       assert.deepEqual({ name, scheme }, { name: port.name, scheme: 'HTTPS' })
       assert.equal((await injector.ask('GET', target ?? '')).status, 200)
     }

@@ -115,7 +115,10 @@ describe('the chart of the gateway', { skip }, () => {
     assert.deepEqual(at(ofKind(all, 'ConfigMap'), 'data'), {
       'config.yaml': 'fence:\n  settle: 10s',
     })
-    assert.equal('volumeClaimTemplates' in (at(ofKind(claimed, 'StatefulSet'), 'spec') as object), false) // prettier-ignore
+    assert.equal(
+      'volumeClaimTemplates' in (at(ofKind(claimed, 'StatefulSet'), 'spec') as object),
+      false,
+    )
   })
 
   test('asks for no user on OpenShift, which would refuse it', async () => {
@@ -141,7 +144,11 @@ describe('the chart of the gateway', { skip }, () => {
     for (const [setting, message] of wrong) await assert.rejects(render(setting), message, setting)
     const labels = JSON.stringify({ 'app.kubernetes.io/name': 'fencing-proxy' })
     const others = NEEDED.filter((setting) => !setting.startsWith('api.selector'))
-    const itself = [...others.flatMap((setting) => ['--set', setting]), '--set-json', `api.selector=${labels}`] // prettier-ignore
+    const itself = [
+      ...others.flatMap((setting) => ['--set', setting]),
+      '--set-json',
+      `api.selector=${labels}`,
+    ]
     await assert.rejects(helm('template', 'a', CHART, ...itself), /also selects the gateway/)
   })
 
@@ -160,7 +167,6 @@ async function startService(t: TestContext, ports: readonly number[]): Promise<n
       [client, replica],
       [replica, client],
     ] as const) {
-      // prettier-ignore
       open.add(one)
       one.pipe(other)
       one.on('error', () => other.resetAndDestroy())
@@ -186,7 +192,10 @@ test('the gateway, started as its manifest says, fences an API with two replicas
     await startUpstream(t, respondWith('one')),
     await startUpstream(t, respondWith('two')),
   ]
-  const service = await startService(t, upstreams.map(({ port }) => port)) // prettier-ignore
+  const service = await startService(
+    t,
+    upstreams.map(({ port }) => port),
+  )
   const [port, adminPort] = [await freePort(), await freePort()]
   const here: Record<string, string> = {
     '--upstream': `http://127.0.0.1:${service}`,
@@ -210,7 +219,9 @@ test('the gateway, started as its manifest says, fences an API with two replicas
   await until(isReady, 'the gateway is ready', 60_000)
 
   const at17 = { path: '/jobs/17/state' }
-  const bodies = await Promise.all([1, 2, 3, 4].map((job) => write(port, 1, { path: `/jobs/${job}/x` }))) // prettier-ignore
+  const bodies = await Promise.all(
+    [1, 2, 3, 4].map((job) => write(port, 1, { path: `/jobs/${job}/x` })),
+  )
   assert.deepEqual(new Set(bodies.map(({ body }) => body)), new Set(['one', 'two']))
   assert.equal((await write(port, 42, at17)).status, 200)
   assert.equal((await write(port, 41, at17)).headers['fencing-result'], 'stale')

@@ -36,7 +36,8 @@ const nameOf = ({ kind, metadata }: KubernetesObject) => `${kind} ${metadata.nam
 
 /** What Helm and Kustomize must agree on, sorted. */
 function essence(objects: readonly KubernetesObject[]): object[] {
-  const isHelms = (key: string) => /^(helm\.sh\/chart|app\.kubernetes\.io\/(version|managed-by|instance))$/.test(key) // prettier-ignore
+  const isHelms = (key: string) =>
+    /^(helm\.sh\/chart|app\.kubernetes\.io\/(version|managed-by|instance))$/.test(key)
   const clean = (value: unknown): unknown => {
     if (Array.isArray(value)) return value.map(clean)
     if (typeof value !== 'object' || value === null) return value
@@ -89,10 +90,17 @@ describe('the overlays of Kustomize', { skip }, () => {
     ]
     const chart = readObjects(await renderChart('1.33.0', settings))
     assert.deepEqual(essence(trimmed(objects)), essence(chart))
-    const mounted = at(ofKind(objects, 'Deployment'), 'spec.template.spec.volumes.0.secret.secretName') // prettier-ignore
+    const mounted = at(
+      ofKind(objects, 'Deployment'),
+      'spec.template.spec.volumes.0.secret.secretName',
+    )
     const secret = ofKind(objects, 'Secret')
     assert.equal(secret.metadata.name, mounted)
-    assert.deepEqual(Object.keys(at(secret, 'data') as object).sort(), ['ca.crt', 'tls.crt', 'tls.key']) // prettier-ignore
+    assert.deepEqual(Object.keys(at(secret, 'data') as object).sort(), [
+      'ca.crt',
+      'tls.crt',
+      'tls.key',
+    ])
   })
 
   test('for older servers choose Pods by the label, as the chart does', async (t) => {
@@ -129,8 +137,11 @@ describe('the overlays of Kustomize', { skip }, () => {
     const objects = await build(overlay)
     assertValid(objects)
     const chart = readObjects(
-      await renderChart('1.33.0', ['certificate.source=cert-manager', 'serviceMonitor.enabled=true']),
-    ) // prettier-ignore
+      await renderChart('1.33.0', [
+        'certificate.source=cert-manager',
+        'serviceMonitor.enabled=true',
+      ]),
+    )
     const monitor = (all: KubernetesObject[]) => essence([ofKind(all, 'ServiceMonitor')])
     assert.deepEqual(monitor(objects), monitor(chart))
     const container = at(ofKind(objects, 'Deployment'), 'spec.template.spec.containers.0')

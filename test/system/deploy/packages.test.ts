@@ -38,11 +38,19 @@ function npmInstall(folder: string, ...args: string[]): void {
  * compiles for minutes.
  */
 function provideSqlite(folder: string): void {
-  const { version } = JSON.parse(readFileSync('node_modules/better-sqlite3/package.json', 'utf8')) as { version: string } // prettier-ignore
+  const { version } = JSON.parse(
+    readFileSync('node_modules/better-sqlite3/package.json', 'utf8'),
+  ) as { version: string }
   const { platform, arch, versions } = process
   const archive = `better-sqlite3-v${version}-node-v${versions.modules}-${platform}-${arch}.tar.gz`
   const file = 'build/Release/better_sqlite3.node'
-  execFileSync('tar', ['-czf', path.join(folder, archive), '-C', 'node_modules/better-sqlite3', file]) // prettier-ignore
+  execFileSync('tar', [
+    '-czf',
+    path.join(folder, archive),
+    '-C',
+    'node_modules/better-sqlite3',
+    file,
+  ])
   writeFileSync(
     path.join(folder, '.prebuild-installrc'),
     JSON.stringify({ 'local-prebuilds': folder }),
@@ -105,7 +113,10 @@ describe('the packages', { timeout: 900_000 }, () => {
     writeFileSync(path.join(project, 'package.json'), '{"type":"module"}')
     npmInstall(project, '--offline', path.join(packages, `fencing-proxy-client-${VERSION}.tgz`))
     const installed = readdirSync(path.join(project, 'node_modules'))
-    assert.deepEqual(installed.filter((name) => !name.startsWith('.')), ['fencing-proxy-client']) // prettier-ignore
+    assert.deepEqual(
+      installed.filter((name) => !name.startsWith('.')),
+      ['fencing-proxy-client'],
+    )
     const upstream = await startUpstream(t)
     const { port } = await startProgram(t, upstream.url, { settings: { leases: {} } })
     const worker = readRecipe('lease-js').replace('127.0.0.1:8080', `127.0.0.1:${port}`)
@@ -143,7 +154,10 @@ describe('the packages', { timeout: 900_000 }, () => {
       execFileSync('dpkg-deb', ['--extract', path.join(packages, file), root])
       const read = (name: string) => readFileSync(path.join(root, name), 'utf8')
       const [, ...command] = /^exec (\S+) (\S+) "\$@"$/m.exec(read('usr/bin/fencing-proxy')) ?? []
-      await tryProgram(t, command.map((name) => path.join(root, name))) // prettier-ignore
+      await tryProgram(
+        t,
+        command.map((name) => path.join(root, name)),
+      )
       assertLinksLead(path.join(root, 'usr/share/doc/fencing-proxy'))
 
       const unit = readFileSync('deploy/systemd/fencing-proxy.service', 'utf8')

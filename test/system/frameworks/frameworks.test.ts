@@ -49,7 +49,9 @@ function start(t: TestContext, [program, ...args]: readonly string[]): Ask {
     child.stdin.end()
     await gone
   })
-  const lines: AsyncIterator<string, undefined> = createInterface(child.stdout)[Symbol.asyncIterator]() // prettier-ignore
+  const lines: AsyncIterator<string, undefined> = createInterface(child.stdout)[
+    Symbol.asyncIterator
+  ]()
   return async (paths) => {
     child.stdin.write(paths.map((path) => `${JSON.stringify(path)}\n`).join(''))
     const ids: (number | null)[] = []
@@ -64,16 +66,115 @@ function start(t: TestContext, [program, ...args]: readonly string[]): Ask {
 
 /** Texts that some framework reads as 17. */
 const SEVENTEENS = [
-  '17', '017', '0017', '17.json', '17.xml', '17.', '17.0', '17.9', '17-title', '17-', '17abc', '17_', '1_7', '0_17', '17%20',
-  '%2017', '%2017%20', '+17', '%2B17', '17+', '-17', '17%00', '17%00x', '17%0a', '%0a17', '17%09', '%0917', '%0b17', '%1f17',
-  '17%0d', '17;x', '17;x=1', '17%3bx', '17,18', '17%2c18', '17:x', '17!', '17*', '17~', "17'", '17%22', '17%2f', '17%2fx',
-  '17%5c', '17%3f', '17%23', '17%25', '17%2500', '17@x', '17=', '17&x', '17$', '17(x)', '0x11', '0b10001', '021', '0o21',
-  '1.7e1', '17e0', '%31%37', '1%37', '%3117', '%EF%BC%91%EF%BC%97', '1%EF%BC%97', '%D9%A1%D9%A7', '%E0%A5%A7%E0%A5%AD',
-  '%F0%9D%9F%8F%F0%9D%9F%95', '17%C2%A0', '%C2%A017', '%E3%80%8017', '%E2%80%8B17', '%EF%BB%BF17', '17%CC%81', '17%E9',
-  '17é', '17%', '17%zz', '17|x', '17<x>', '17[]', '17{x}', '17^', '17`', '18446744073709551633', '4294967313',
-  '00000000000000000000017', '17.json.json', '17-18', '17.18', '١٧', '17%E2%82%AC',
-] // prettier-ignore
-const AROUND = ['/jobs/ID', '/jobs/ID/', '/jobs/ID/state', '/jobs/ID/state/', '/jobs/ID.json', '/jobs/ID?x=18', '//jobs/ID', '/jobs//ID', '/jobs/./ID', '/jobs/18/../ID', '/%6aobs/ID', '/jobs/ID//', '/jobs/ID/state.json', '/Jobs/ID', '/jobs%2fID'] // prettier-ignore
+  '17',
+  '017',
+  '0017',
+  '17.json',
+  '17.xml',
+  '17.',
+  '17.0',
+  '17.9',
+  '17-title',
+  '17-',
+  '17abc',
+  '17_',
+  '1_7',
+  '0_17',
+  '17%20',
+  '%2017',
+  '%2017%20',
+  '+17',
+  '%2B17',
+  '17+',
+  '-17',
+  '17%00',
+  '17%00x',
+  '17%0a',
+  '%0a17',
+  '17%09',
+  '%0917',
+  '%0b17',
+  '%1f17',
+  '17%0d',
+  '17;x',
+  '17;x=1',
+  '17%3bx',
+  '17,18',
+  '17%2c18',
+  '17:x',
+  '17!',
+  '17*',
+  '17~',
+  "17'",
+  '17%22',
+  '17%2f',
+  '17%2fx',
+  '17%5c',
+  '17%3f',
+  '17%23',
+  '17%25',
+  '17%2500',
+  '17@x',
+  '17=',
+  '17&x',
+  '17$',
+  '17(x)',
+  '0x11',
+  '0b10001',
+  '021',
+  '0o21',
+  '1.7e1',
+  '17e0',
+  '%31%37',
+  '1%37',
+  '%3117',
+  '%EF%BC%91%EF%BC%97',
+  '1%EF%BC%97',
+  '%D9%A1%D9%A7',
+  '%E0%A5%A7%E0%A5%AD',
+  '%F0%9D%9F%8F%F0%9D%9F%95',
+  '17%C2%A0',
+  '%C2%A017',
+  '%E3%80%8017',
+  '%E2%80%8B17',
+  '%EF%BB%BF17',
+  '17%CC%81',
+  '17%E9',
+  '17é',
+  '17%',
+  '17%zz',
+  '17|x',
+  '17<x>',
+  '17[]',
+  '17{x}',
+  '17^',
+  '17`',
+  '18446744073709551633',
+  '4294967313',
+  '00000000000000000000017',
+  '17.json.json',
+  '17-18',
+  '17.18',
+  '١٧',
+  '17%E2%82%AC',
+]
+const AROUND = [
+  '/jobs/ID',
+  '/jobs/ID/',
+  '/jobs/ID/state',
+  '/jobs/ID/state/',
+  '/jobs/ID.json',
+  '/jobs/ID?x=18',
+  '//jobs/ID',
+  '/jobs//ID',
+  '/jobs/./ID',
+  '/jobs/18/../ID',
+  '/%6aobs/ID',
+  '/jobs/ID//',
+  '/jobs/ID/state.json',
+  '/Jobs/ID',
+  '/jobs%2fID',
+]
 const SPELLINGS = AROUND.flatMap((path) =>
   SEVENTEENS.map((id) => Buffer.from(path.replace('ID', id)).toString('latin1')),
 )
@@ -106,7 +207,9 @@ for (const { name, command, missing } of FRAMEWORKS) {
       assert.ok(bare.ok)
       const before = astray(new Routes({ ...bare.config, tokenHeader: 'fencing-token' }))
       assert.ok(before.length > 10, before.join(' '))
-      t.diagnostic(`${taken.length} spellings lead to job 17; with {job}, ${before.length} of them unfenced`) // prettier-ignore
+      t.diagnostic(
+        `${taken.length} spellings lead to job 17; with {job}, ${before.length} of them unfenced`,
+      )
     })
 
     test('whatever path it finds a job under is fenced as that job, or refused', async (t) => {
@@ -115,11 +218,32 @@ for (const { name, command, missing } of FRAMEWORKS) {
       const piece = fc.oneof(
         { weight: 4, arbitrary: digits },
         { weight: 2, arbitrary: fc.constant('17') },
-        fc.constantFrom('0', '_', '-', '.', '+', '%20', '%0a', '%00', ';', '%2f', '/', '.json', 'state', '%EF%BC%97', '%', '%25', '..', '%2e'),
+        fc.constantFrom(
+          '0',
+          '_',
+          '-',
+          '.',
+          '+',
+          '%20',
+          '%0a',
+          '%00',
+          ';',
+          '%2f',
+          '/',
+          '.json',
+          'state',
+          '%EF%BC%97',
+          '%',
+          '%25',
+          '..',
+          '%2e',
+        ),
         fc.string({ maxLength: 2 }).map((text) => encodeURIComponent(text)),
         fc.string({ unit: 'grapheme', maxLength: 2 }).map((text) => encodeURIComponent(text)),
-      ) // prettier-ignore
-      const path = fc.array(piece, { minLength: 1, maxLength: 4 }).map((all) => `/jobs/${all.join('')}`) // prettier-ignore
+      )
+      const path = fc
+        .array(piece, { minLength: 1, maxLength: 4 })
+        .map((all) => `/jobs/${all.join('')}`)
       let found = 0
       let fenced = 0
       await fc.assert(

@@ -21,7 +21,12 @@ async function podman(...args: string[]): Promise<string> {
   return stdout.trim()
 }
 
-const CONFINED = ['--read-only', '--read-only-tmpfs=false', '--cap-drop=all', '--security-opt=no-new-privileges'] // prettier-ignore
+const CONFINED = [
+  '--read-only',
+  '--read-only-tmpfs=false',
+  '--cap-drop=all',
+  '--security-opt=no-new-privileges',
+]
 
 /** Creates a volume for the marks. It gets the rights of the folder in the image. */
 async function createVolume(t: TestContext): Promise<string> {
@@ -51,7 +56,16 @@ async function start(url: string, volume: string, ...options: string[]): Promise
     FENCING_PROXY_ADMIN: `127.0.0.1:${adminPort}`,
   }
   const variables = Object.entries(environment).map(([name, value]) => `--env=${name}=${value}`)
-  const name = await podman('run', '--detach', '--network=host', `--volume=${volume}:${DATA}`, ...CONFINED, ...variables, ...options, IMAGE) // prettier-ignore
+  const name = await podman(
+    'run',
+    '--detach',
+    '--network=host',
+    `--volume=${volume}:${DATA}`,
+    ...CONFINED,
+    ...variables,
+    ...options,
+    IMAGE,
+  )
   const inspect = (format: string) => podman('inspect', `--format=${format}`, name)
   const hasStarted = async () => {
     const { stdout, stderr } = await run('podman', ['logs', name])
@@ -77,7 +91,9 @@ test('the image is small: it holds only what runs', async (t) => {
   const megabytes = (folder: string) =>
     Number.parseInt(execFileSync('du', ['-sb', path.join(root, folder)]).toString()) / 1e6
   const [all, node, own] = [megabytes('/'), megabytes('usr/local/bin/node'), megabytes('app')]
-  t.diagnostic(`unpacked: ${all.toFixed(1)} MB, of which Node.js ${node.toFixed(1)}, the program ${own.toFixed(1)}`) // prettier-ignore
+  t.diagnostic(
+    `unpacked: ${all.toFixed(1)} MB, of which Node.js ${node.toFixed(1)}, the program ${own.toFixed(1)}`,
+  )
   assert.ok(all < 200 && own < 15)
   const packages = readdirSync(path.join(root, 'app/node_modules')).sort()
   assert.deepEqual(packages, ['better-sqlite3', 'bindings', 'file-uri-to-path'])
@@ -111,14 +127,43 @@ test('it runs as any user of the group 0, as on OpenShift', async (t) => {
 })
 
 test('it says so if it cannot write its marks', async () => {
-  const refused = podman('run', '--rm', '--network=none', ...CONFINED, `--tmpfs=${DATA}:ro`, '--env=FENCING_PROXY_UPSTREAM_URL=http://api', '--env=FENCING_PROXY_SCOPE=/jobs/{job}/**', IMAGE) // prettier-ignore
+  const refused = podman(
+    'run',
+    '--rm',
+    '--network=none',
+    ...CONFINED,
+    `--tmpfs=${DATA}:ro`,
+    '--env=FENCING_PROXY_UPSTREAM_URL=http://api',
+    '--env=FENCING_PROXY_SCOPE=/jobs/{job}/**',
+    IMAGE,
+  )
   await assert.rejects(refused, { code: 1, stderr: /\/var\/lib\/fencing-proxy/ })
 })
 
 test('it redirects a port, and injects itself into a Pod', async () => {
   const rules = redirectRules(8080, 15080, 65532)
-  await podman('run', '--rm', '--network=none', ...CONFINED, '--cap-add=net_admin', '--user=0:0', '--entrypoint=nft', IMAGE, rules) // prettier-ignore
+  await podman(
+    'run',
+    '--rm',
+    '--network=none',
+    ...CONFINED,
+    '--cap-add=net_admin',
+    '--user=0:0',
+    '--entrypoint=nft',
+    IMAGE,
+    rules,
+  )
   const manifest = path.resolve('deploy/kubernetes/annotated-deployment.yaml')
-  const patched = await podman('run', '--rm', '--network=none', ...CONFINED, `--volume=${manifest}:/manifest.yaml:ro`, IMAGE, 'inject', '-f', '/manifest.yaml') // prettier-ignore
+  const patched = await podman(
+    'run',
+    '--rm',
+    '--network=none',
+    ...CONFINED,
+    `--volume=${manifest}:/manifest.yaml:ro`,
+    IMAGE,
+    'inject',
+    '-f',
+    '/manifest.yaml',
+  )
   assert.match(patched, /name: fencing-proxy\n/)
 })

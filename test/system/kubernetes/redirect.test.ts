@@ -93,22 +93,56 @@ describe('redirection in a network namespace', { skip }, () => {
       for (const namespace of [pod, node]) await run('ip', ['netns', 'delete', namespace])
     })
     for (const namespace of [pod, node]) await run('ip', ['netns', 'add', namespace])
-    await run('ip', ['-n', pod, 'link', 'add', 'eth0', 'type', 'veth', 'peer', 'eth0', 'netns', node])
-    for (const [namespace, host] of [[pod, 2], [node, 1]] as const) {
+    await run('ip', [
+      '-n',
+      pod,
+      'link',
+      'add',
+      'eth0',
+      'type',
+      'veth',
+      'peer',
+      'eth0',
+      'netns',
+      node,
+    ])
+    for (const [namespace, host] of [
+      [pod, 2],
+      [node, 1],
+    ] as const) {
       await run('ip', ['-n', namespace, 'address', 'add', `10.99.0.${host}/24`, 'dev', 'eth0'])
-      await run('ip', ['-n', namespace, 'address', 'add', `fd99::${host}/64`, 'dev', 'eth0', 'nodad'])
-      for (const link of ['lo', 'eth0']) await run('ip', ['-n', namespace, 'link', 'set', link, 'up'])
+      await run('ip', [
+        '-n',
+        namespace,
+        'address',
+        'add',
+        `fd99::${host}/64`,
+        'dev',
+        'eth0',
+        'nodad',
+      ])
+      for (const link of ['lo', 'eth0'])
+        await run('ip', ['-n', namespace, 'link', 'set', link, 'up'])
     }
     for (const { name, port, user, next } of servers) {
       const args = [name, String(port), ...(next === undefined ? [] : [JSON.stringify(next)])]
       const as = ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups']
-      const child = spawn('ip', ['netns', 'exec', pod, ...as, process.execPath, '-e', SERVER, ...args])
+      const child = spawn('ip', [
+        'netns',
+        'exec',
+        pod,
+        ...as,
+        process.execPath,
+        '-e',
+        SERVER,
+        ...args,
+      ])
       children.push(child)
       let output = ''
       child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
       await until(() => output.includes('listening'), `port ${port} listens`)
     }
-  } // prettier-ignore
+  }
 
   test('every connection to the app passes the fence, from outside the Pod and from inside', async (t) => {
     await startPod(t, app, other, fence)

@@ -14,7 +14,12 @@ import { CLI } from '../../support/built.ts'
 
 async function resume(t: TestContext, store: SharedStore, generation: number): Promise<string> {
   const file = path.join(await temporaryFolder(t), 'config.json')
-  const settings = { upstream: { url: 'http://127.0.0.1:1' }, store, routes: [{ path: '/**' }], fence: { settle: '1s' } } // prettier-ignore
+  const settings = {
+    upstream: { url: 'http://127.0.0.1:1' },
+    store,
+    routes: [{ path: '/**' }],
+    fence: { settle: '1s' },
+  }
   await writeFile(file, JSON.stringify(settings))
   const args = [CLI, 'store', 'resume', '--generation', String(generation), '--config', file]
   return (await promisify(execFile)(process.execPath, args)).stderr
@@ -51,37 +56,50 @@ async function loseMarks(
   }
 }
 
-test('after a failover to a standby that lags, all replicas refuse writes until an operator resumes', { skip: WITHOUT_POSTGRES }, async (t) => {
-  const primary = await startPostgres(t)
-  const standby = await primary.addStandby(false)
-  const url = `postgres://postgres@127.0.0.1:${primary.port},127.0.0.1:${standby.port}/postgres`
-  const hasMark = async () => {
-    const rows = await standby.sql('SELECT 1 FROM fencing.marks').catch(() => [])
-    return rows.length > 0
-  }
-  const remember = async () => {
-    await until(hasMark, 'the standby follows')
-    await standby.kill()
-  }
-  const fall = async () => {
-    await primary.kill()
-    await standby.start()
-    await standby.promote()
-  }
-  await loseMarks(t, { type: 'postgres', url, schema: 'fencing' }, remember, fall)
-}) // prettier-ignore
+test(
+  'after a failover to a standby that lags, all replicas refuse writes until an operator resumes',
+  { skip: WITHOUT_POSTGRES },
+  async (t) => {
+    const primary = await startPostgres(t)
+    const standby = await primary.addStandby(false)
+    const url = `postgres://postgres@127.0.0.1:${primary.port},127.0.0.1:${standby.port}/postgres`
+    const hasMark = async () => {
+      const rows = await standby.sql('SELECT 1 FROM fencing.marks').catch(() => [])
+      return rows.length > 0
+    }
+    const remember = async () => {
+      await until(hasMark, 'the standby follows')
+      await standby.kill()
+    }
+    const fall = async () => {
+      await primary.kill()
+      await standby.start()
+      await standby.promote()
+    }
+    await loseMarks(t, { type: 'postgres', url, schema: 'fencing' }, remember, fall)
+  },
+)
 
-test('after etcd was restored from a snapshot, all replicas refuse writes until an operator resumes', { skip: NO_ETCD }, async (t) => {
-  const etcd = await startEtcd(t)
-  const [member] = etcd.members
-  assert.ok(member !== undefined)
-  const snapshot = path.join(await temporaryFolder(t), 'snapshot')
-  const fall = async () => {
-    await member.stop()
-    await etcd.restore(member, snapshot)
-    member.start()
-    await etcd.ready()
-  }
-  const remember = () => etcd.ctl('snapshot', 'save', snapshot)
-  await loseMarks(t, { type: 'etcd', endpoints: etcd.endpoints, prefix: '/fence/' }, remember, fall)
-}) // prettier-ignore
+test(
+  'after etcd was restored from a snapshot, all replicas refuse writes until an operator resumes',
+  { skip: NO_ETCD },
+  async (t) => {
+    const etcd = await startEtcd(t)
+    const [member] = etcd.members
+    assert.ok(member !== undefined)
+    const snapshot = path.join(await temporaryFolder(t), 'snapshot')
+    const fall = async () => {
+      await member.stop()
+      await etcd.restore(member, snapshot)
+      member.start()
+      await etcd.ready()
+    }
+    const remember = () => etcd.ctl('snapshot', 'save', snapshot)
+    await loseMarks(
+      t,
+      { type: 'etcd', endpoints: etcd.endpoints, prefix: '/fence/' },
+      remember,
+      fall,
+    )
+  },
+)

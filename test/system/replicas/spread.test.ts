@@ -30,7 +30,9 @@ overEach(1, (server) => {
       const since = performance.now()
       const slowest = Math.max(...(await Promise.all(all)))
       const ms = performance.now() - since
-      t.diagnostic(`token ${token}: ${3 * jobs} writes in ${ms.toFixed(0)} ms, the slowest took ${slowest.toFixed(0)} ms`) // prettier-ignore
+      t.diagnostic(
+        `token ${token}: ${3 * jobs} writes in ${ms.toFixed(0)} ms, the slowest took ${slowest.toFixed(0)} ms`,
+      )
       return ms
     }
     await everywhere(1, 200)

@@ -37,7 +37,10 @@ async function move(t: TestContext, store: object, opened: SharedStoreConfig): P
   await another.sealingKey(randomBytes(32))
   await another.close()
   const { stderr } = await run(t, store, 'migrate', '--from', other)
-  assert.match(stderr, /the tokens of 1 lease no longer pass, .* a key of its own; the holders have to acquire/) // prettier-ignore
+  assert.match(
+    stderr,
+    /the tokens of 1 lease no longer pass, .* a key of its own; the holders have to acquire/,
+  )
 
   await storage.halt('a test')
   const halted = await run(t, store, 'migrate', '--from', file)

@@ -136,7 +136,6 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
       [640, 400],
       [PHONE.width, PHONE.height],
     ] as const) {
-      // prettier-ignore
       await page.setViewportSize({ width, height })
       for (const [i, view] of [...SCOPES, BLOCKED_WITHOUT_LEASES, SHORT, LONG].entries()) {
         await check(view, `/fixture/${width}/${i}`)
@@ -230,9 +229,21 @@ function lateAt(scope: string, began: number, tookOver: number, ...late: number[
 }
 
 /** Five seconds, ten minutes ago. */
-const SHORT = lateAt('/short', clock('03:01:10'), clock('03:02:02'), clock('03:02:04'), clock('03:02:07')) // prettier-ignore
+const SHORT = lateAt(
+  '/short',
+  clock('03:01:10'),
+  clock('03:02:02'),
+  clock('03:02:04'),
+  clock('03:02:07'),
+)
 /** Late writes in the last minute. The owner is two days old. */
-const LONG = lateAt('/long', clock('01:00', -3), clock('02:00', -2), clock('03:12:05'), clock('03:12:30')) // prettier-ignore
+const LONG = lateAt(
+  '/long',
+  clock('01:00', -3),
+  clock('02:00', -2),
+  clock('03:12:05'),
+  clock('03:12:30'),
+)
 
 async function choose(page: Page, scope: string): Promise<void> {
   await page.evaluate(`location.hash = ${JSON.stringify(scope)}`)
@@ -319,7 +330,13 @@ const anyView: fc.Arbitrary<ScopeView> = fc
     waiting: waits.length + asking.length,
     settlingUntil: null,
     asking: asking.map((one) => ({ holder: one.holder, since: ago(one.age) })),
-    writes: writes.map((one) => ({ token: `${one.token}`, method: 'PUT', path: '/jobs/17', since: ago(one.age), endsBy: ago(-600_000) })), // prettier-ignore
+    writes: writes.map((one) => ({
+      token: `${one.token}`,
+      method: 'PUT',
+      path: '/jobs/17',
+      since: ago(one.age),
+      endsBy: ago(-600_000),
+    })),
     waits: waits.map((one) => ({ token: '13', method: 'PUT', path: '/jobs/17', since: ago(one) })),
     settling: [],
     history: history.toSorted((a, b) => b.at.localeCompare(a.at)),

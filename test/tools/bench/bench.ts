@@ -31,7 +31,8 @@ function say(message: string): void {
 }
 
 function describeMachine(): string {
-  const [, system = 'Linux'] = /^PRETTY_NAME="(.*)"$/m.exec(readFileSync('/etc/os-release', 'utf8')) ?? [] // prettier-ignore
+  const [, system = 'Linux'] =
+    /^PRETTY_NAME="(.*)"$/m.exec(readFileSync('/etc/os-release', 'utf8')) ?? []
   const gib = (totalmem() / 1024 ** 3).toFixed(0)
   return `${cpus()[0]?.model ?? 'An unknown processor'}, ${cpus().length} cores, ${gib} GiB, ${system}, kernel ${release()}`
 }

@@ -102,7 +102,9 @@ try {
       const began = performance.now()
       const busy = await takeoverMsDuring(leader, pruneAll(store))
       const rate = Math.round((1000 * JOBS) / (performance.now() - began))
-      process.stdout.write(`${start.name}, round ${round}: ${bytes} bytes a mark; prunes ${rate} a second; takeover p99 ${idle} ms before, ${busy} ms meanwhile\n`) // prettier-ignore
+      process.stdout.write(
+        `${start.name}, round ${round}: ${bytes} bytes a mark; prunes ${rate} a second; takeover p99 ${idle} ms before, ${busy} ms meanwhile\n`,
+      )
       await size()
     }
   }

@@ -1,4 +1,4 @@
-import { DIRECT, HTTP_PROXY, NGINX, SIDECAR, type Result, type SituationName } from './compare.ts' // prettier-ignore
+import { DIRECT, HTTP_PROXY, NGINX, SIDECAR, type Result, type SituationName } from './compare.ts'
 import { median, number, ratio, table } from './figures.ts'
 import { PER_SECOND } from './load.ts'
 import { TURN_SECONDS, type Effort, type Figure } from './rounds.ts'
@@ -63,11 +63,13 @@ export function busyWarning(others: number): string | undefined {
 
 /** The comparison with other servers, in Markdown. */
 export function markdown(results: readonly Result[], effort: Effort): string {
-  const warnings = results.flatMap(
-    (result) =>
+  const warnings = results.flatMap((result) =>
     Object.entries(result.responses)
       .filter(([status]) => status !== expected(result))
-      .map(([status, count]) => `**⚠ ${result.server}, ${result.situation}: ${count} × ${status}**\n\n`), // prettier-ignore
+      .map(
+        ([status, count]) =>
+          `**⚠ ${result.server}, ${result.situation}: ${count} × ${status}**\n\n`,
+      ),
   )
   return `${warnings.join('')}${TABLES.map((one) => section(one, results)).join('\n')}
 ### How this is measured

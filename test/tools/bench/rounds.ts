@@ -31,7 +31,14 @@ export interface Subject {
 }
 
 export function subjectOf({ port, processes, startMs }: Server, load: Load): Subject {
-  const figures = { cpuUs: [], p50Ms: [], p99Ms: [], startMs: [startMs], idleMiB: [], loadedMiB: [] } // prettier-ignore
+  const figures = {
+    cpuUs: [],
+    p50Ms: [],
+    p99Ms: [],
+    startMs: [startMs],
+    idleMiB: [],
+    loadedMiB: [],
+  }
   return { port, pids: processes.map(({ pid = 0 }) => pid), load, figures, responses: {} }
 }
 

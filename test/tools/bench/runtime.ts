@@ -1,5 +1,14 @@
 import { execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs' // prettier-ignore
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs'
 import path from 'node:path'
 import { CLI } from '../../support/built.ts'
 import { CACHE } from '../../deploy/tools.ts'
@@ -40,7 +49,9 @@ function installRuntime(version: string, base: string, say: (message: string) =>
     try {
       // It holds the official build, which the image has, too. Other builds take more CPU time.
       const archive = `node-${process.platform}-${process.arch}@${version}`
-      const [name = ''] = run('npm', ['pack', '--silent', '--pack-destination', folder, archive]).trim().split('\n') // prettier-ignore
+      const [name = ''] = run('npm', ['pack', '--silent', '--pack-destination', folder, archive])
+        .trim()
+        .split('\n')
       run('tar', ['-xzf', path.join(folder, name), '--strip-components=1', '-C', folder])
       rmSync(path.join(folder, name))
       const PATH = `${folder}/bin:${process.env['PATH'] ?? ''}`
@@ -55,7 +66,8 @@ function installRuntime(version: string, base: string, say: (message: string) =>
 
   const sidecar = path.join(base, version)
   rmSync(sidecar, { recursive: true, force: true })
-  for (const part of ['dist', 'package.json']) cpSync(part, path.join(sidecar, part), { recursive: true }) // prettier-ignore
+  for (const part of ['dist', 'package.json'])
+    cpSync(part, path.join(sidecar, part), { recursive: true })
   symlinkSync(path.join(home, 'sidecar/node_modules'), path.join(sidecar, 'node_modules'))
   return { version, node: path.join(home, 'bin/node'), cli: path.join(sidecar, 'dist/cli.js') }
 }

@@ -199,12 +199,31 @@ const COMMANDS: Record<string, Operation> = {
 const DATA_PORT = 'http://127.0.0.1:8080'
 const ADMIN_PORT = 'http://127.0.0.1:9901'
 
-// prettier-ignore
 const TAGS = [
-  { name: 'leases', operations: LEASES, url: DATA_PORT, description: 'On the data port, with leases on. `leases.prefix` replaces /_fencing.' },
-  { name: 'probes', operations: PROBES, url: ADMIN_PORT, description: 'On the admin port, for anyone.' },
-  { name: 'queries', operations: QUERIES, url: ADMIN_PORT, description: 'On the admin port, for the local machine.' },
-  { name: 'commands', operations: COMMANDS, url: 'http://localhost', description: 'Only on the Unix socket admin.sock in the data directory.' },
+  {
+    name: 'leases',
+    operations: LEASES,
+    url: DATA_PORT,
+    description: 'On the data port, with leases on. `leases.prefix` replaces /_fencing.',
+  },
+  {
+    name: 'probes',
+    operations: PROBES,
+    url: ADMIN_PORT,
+    description: 'On the admin port, for anyone.',
+  },
+  {
+    name: 'queries',
+    operations: QUERIES,
+    url: ADMIN_PORT,
+    description: 'On the admin port, for the local machine.',
+  },
+  {
+    name: 'commands',
+    operations: COMMANDS,
+    url: 'http://localhost',
+    description: 'Only on the Unix socket admin.sock in the data directory.',
+  },
 ]
 
 function inputsOf({ route, schema }: Operation) {

@@ -151,7 +151,9 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     // Leases need the most operations.
     for (let again = 0; again < 2; again++) {
       const { raised } = await a.commit({
-        raises: scopes.map((scope) => raise(scope, terms(scope), { spentBy: 'x', oldest: token('0') })), // prettier-ignore
+        raises: scopes.map((scope) =>
+          raise(scope, terms(scope), { spentBy: 'x', oldest: token('0') }),
+        ),
       })
       assert.ok(raised.every(({ mark }) => mark === token('1')))
       assert.equal(raised[7]?.older, true)
@@ -311,7 +313,10 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     async (t, start) => {
       const etcd = await start()
       const relay = await startRelay(t, etcd.endpoints[0] ?? '')
-      const [quiet, cut] = [await join(t, etcd), await join(t, etcd, { endpoints: [relay.url, ...etcd.endpoints] })] // prettier-ignore
+      const [quiet, cut] = [
+        await join(t, etcd),
+        await join(t, etcd, { endpoints: [relay.url, ...etcd.endpoints] }),
+      ]
       const notifications = { quiet: 0, cut: 0 }
       quiet.store.listen(() => notifications.quiet++)
       cut.store.listen(() => notifications.cut++)
@@ -333,7 +338,10 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       const filled = async () => {
         for (let i = 0; i < 50; i++) {
           const text = 'x'.repeat(100_000)
-          await a.commit({ raises: [raise('/jobs/1', token('1'), { spentBy: text })], returns: [{ scope: '/jobs/1', by: text }] }) // prettier-ignore
+          await a.commit({
+            raises: [raise('/jobs/1', token('1'), { spentBy: text })],
+            returns: [{ scope: '/jobs/1', by: text }],
+          })
         }
       }
       await assert.rejects(filled, (error) => {

@@ -13,7 +13,12 @@ import { temporaryFolder, until } from '../../../support/harness.ts'
 import { Random } from '../../../simulation/random.ts'
 import { raise, Replica, terms, token } from '../../../store/session.ts'
 import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
-import { startPgbouncer, startPostgres, WITHOUT_POSTGRES, type PostgresServer } from '../../../store/postgres/server.ts' // prettier-ignore
+import {
+  startPgbouncer,
+  startPostgres,
+  WITHOUT_POSTGRES,
+  type PostgresServer,
+} from '../../../store/postgres/server.ts'
 import { startWire } from '../../../store/wire.ts'
 
 describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, () => {
@@ -41,7 +46,11 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
   test('replicas that start at once make the tables once', async (t) => {
     const settings = newSettings()
     // On a busy machine, one of them may have to try again.
-    const opens = () => opening(settings, t).then(() => true, () => false) // prettier-ignore
+    const opens = () =>
+      opening(settings, t).then(
+        () => true,
+        () => false,
+      )
     await Promise.all(Array.from({ length: 5 }, () => until(opens)))
   })
 
@@ -62,7 +71,10 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
 
   test('a commit notifies only if a session waits for it', async (t) => {
     const { url, schema } = newSettings()
-    const [a, b] = [await join(t, { url: server.url, schema }), await join(t, { url: server.url, schema })] // prettier-ignore
+    const [a, b] = [
+      await join(t, { url: server.url, schema }),
+      await join(t, { url: server.url, schema }),
+    ]
     const reader = new pg.Client(url)
     await reader.connect()
     t.after(() => reader.end())
@@ -153,9 +165,15 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
   test('a role that lacks rights is told which, and works with the schema that an administrator made', async (t) => {
     const { role, url } = await newRole()
     const settings = { url, schema: newName() }
-    assert.match(await refusal(opening(settings, t)), /permission denied for database postgres\. .*fencing-proxy store schema/) // prettier-ignore
+    assert.match(
+      await refusal(opening(settings, t)),
+      /permission denied for database postgres\. .*fencing-proxy store schema/,
+    )
     await server.sql(postgresSchema(settings.schema))
-    assert.match(await refusal(opening(settings, t)), /permission denied for schema .*fencing-proxy store schema/) // prettier-ignore
+    assert.match(
+      await refusal(opening(settings, t)),
+      /permission denied for schema .*fencing-proxy store schema/,
+    )
     await server.sql(postgresSchema(settings.schema, role))
     await opening(settings, t)
     await server.sql(`REVOKE UPDATE ON ${settings.schema}.marks FROM ${role}`)
@@ -176,7 +194,9 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await a.raise('/jobs/1', token('5'))
     await server.sql(`UPDATE ${settings.schema}.fence SET version = ${PRUNED_VERSION + 1}`)
     assert.match(await refusal(opening(settings, t)), /newer version of fencing-proxy/)
-    await server.sql(`UPDATE ${settings.schema}.fence SET version = 0; DROP FUNCTION ${settings.schema}.commit`) // prettier-ignore
+    await server.sql(
+      `UPDATE ${settings.schema}.fence SET version = 0; DROP FUNCTION ${settings.schema}.commit`,
+    )
     const b = await join(t, settings)
     assert.equal((await b.raise('/jobs/1', token('4'))).mark, token('5'))
   })
@@ -260,38 +280,73 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     t.after(() => backup.end())
     await backup.query(`BEGIN; SELECT FROM ${schema}.leases`)
     await refusal(opening(settings, t))
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
     await backup.query('COMMIT')
-    await until(() => opening(settings, t).then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      opening(settings, t).then(
+        () => true,
+        () => false,
+      ),
+    )
   })
 
   test('a database whose encoding lacks characters is refused; one that keeps bytes as they are is not', async (t) => {
-    for (const [name, encoding] of [['latin', 'LATIN1'], ['bytes', 'SQL_ASCII']]) await server.sql(`CREATE DATABASE ${name} TEMPLATE template0 ENCODING '${encoding}'`) // prettier-ignore
-    const settings = (name: string) => ({ url: server.url.replace(/postgres$/, name), schema: newName() }) // prettier-ignore
+    for (const [name, encoding] of [
+      ['latin', 'LATIN1'],
+      ['bytes', 'SQL_ASCII'],
+    ])
+      await server.sql(`CREATE DATABASE ${name} TEMPLATE template0 ENCODING '${encoding}'`)
+    const settings = (name: string) => ({
+      url: server.url.replace(/postgres$/, name),
+      schema: newName(),
+    })
     assert.match(await refusal(opening(settings('latin'), t)), /the encoding LATIN1/)
     const a = await join(t, settings('bytes'))
     const scopes = ['é\0', '\uffff', '\u{1f512}']
     await a.commit({ raises: scopes.map((scope) => raise(scope, token('5'))) })
-    assert.deepEqual((await a.store.list('', undefined, 9)).map(({ scope }) => scope), scopes) // prettier-ignore
+    assert.deepEqual(
+      (await a.store.list('', undefined, 9)).map(({ scope }) => scope),
+      scopes,
+    )
   })
 
   test('many marks are counted by an estimate, and listed by their index', async (t) => {
     const settings = newSettings()
     const a = await join(t, settings)
-    await server.sql(`INSERT INTO ${settings.schema}.marks SELECT '/jobs/' || i, 5 FROM generate_series(1, 150000) AS i; ANALYZE ${settings.schema}.marks`) // prettier-ignore
+    await server.sql(
+      `INSERT INTO ${settings.schema}.marks SELECT '/jobs/' || i, 5 FROM generate_series(1, 150000) AS i; ANALYZE ${settings.schema}.marks`,
+    )
     assert.ok(Math.abs((await a.store.count()) - 150_000) < 5_000)
     const page = await a.store.list('/jobs/149', undefined, 2)
-    assert.deepEqual(page.map(({ scope }) => scope), ['/jobs/149', '/jobs/1490']) // prettier-ignore
+    assert.deepEqual(
+      page.map(({ scope }) => scope),
+      ['/jobs/149', '/jobs/1490'],
+    )
     await a.store.close()
     // The count has read 100,000 rows one after the other. The list must not.
-    const readRows = async () => Number((await server.sql(`SELECT seq_tup_read::int AS n FROM pg_stat_all_tables WHERE schemaname = '${settings.schema}' AND relname = 'marks'`))[0]?.['n']) // prettier-ignore
+    const readRows = async () =>
+      Number(
+        (
+          await server.sql(
+            `SELECT seq_tup_read::int AS n FROM pg_stat_all_tables WHERE schemaname = '${settings.schema}' AND relname = 'marks'`,
+          )
+        )[0]?.['n'],
+      )
     await until(async () => (await readRows()) > 0)
     assert.equal(await readRows(), 100_000)
   })
 
   test('a read replica is refused with a clear message', async (t) => {
     const standby = await server.addStandby(false)
-    assert.match(await refusal(opening({ url: standby.url, schema: newName() }, t)), /accepts no writes: it is a read replica/) // prettier-ignore
+    assert.match(
+      await refusal(opening({ url: standby.url, schema: newName() }, t)),
+      /accepts no writes: it is a read replica/,
+    )
   })
 
   /** A role that has to show its password, which is "right". */
@@ -310,7 +365,8 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const { port } = new URL(url)
     const secret = await temporaryFolder(t)
     const write = async (files: Record<string, string>) => {
-      for (const [name, value] of Object.entries(files)) await writeFile(path.join(secret, name), value) // prettier-ignore
+      for (const [name, value] of Object.entries(files))
+        await writeFile(path.join(secret, name), value)
     }
     const settings = { secret, schema: newName() }
     assert.match(await refusal(opening(settings, t)), /neither a file uri nor a file host/)
@@ -324,15 +380,25 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     })
     const a = await join(t, settings)
     await server.sql(`ALTER ROLE ${role} PASSWORD 'newer'`)
-    await server.sql(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '${role}'`) // prettier-ignore
+    await server.sql(
+      `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '${role}'`,
+    )
     await write({ password: 'newer\n' })
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
 
     await rm(path.join(secret, 'uri'))
     await write({ host: '127.0.0.1\n', port: `${port}\n` })
     await opening(settings, t)
     await write({ password: 'wrong' })
-    assert.match(await refusal(opening(settings, t)), /password authentication failed .* store\.secret/) // prettier-ignore
+    assert.match(
+      await refusal(opening(settings, t)),
+      /password authentication failed .* store\.secret/,
+    )
   })
 
   test('a password comes from a file, which is read for each connection', async (t) => {
@@ -340,17 +406,28 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const passwordFile = path.join(await temporaryFolder(t), 'password')
     await writeFile(passwordFile, 'wrong')
     const schema = newName()
-    assert.match(await refusal(opening({ url, schema }, t)), /asks for a password, and there is none/) // prettier-ignore
+    assert.match(
+      await refusal(opening({ url, schema }, t)),
+      /asks for a password, and there is none/,
+    )
     const { store } = open(t, { url: url.replace('@', ':not-this-one@'), schema, passwordFile })
     const a = new Replica(store)
-    assert.match(await refusal(a.commit({ opens: '' })), /password authentication failed .* store\.passwordFile/) // prettier-ignore
+    assert.match(
+      await refusal(a.commit({ opens: '' })),
+      /password authentication failed .* store\.passwordFile/,
+    )
     await writeFile(passwordFile, 'right\n')
     await a.commit({ opens: '' })
   })
 
   test('what the URL leaves out comes from the variables that every client reads', async (t) => {
     const { port } = new URL(server.url)
-    const env = { PGHOST: '127.0.0.1,localhost', PGPORT: `1,${port}`, PGUSER: 'postgres', PGDATABASE: 'postgres' } // prettier-ignore
+    const env = {
+      PGHOST: '127.0.0.1,localhost',
+      PGPORT: `1,${port}`,
+      PGUSER: 'postgres',
+      PGDATABASE: 'postgres',
+    }
     const before = process.env
     process.env = { ...before, ...env }
     t.after(() => {
@@ -358,10 +435,22 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     })
     await opening({ schema: newName() }, t)
     await opening({ url: 'postgres://', schema: newName() }, t)
-    assert.match(await refusal(opening({ url: 'db1/fence', schema: newName() }, t)), /must begin with postgres:/) // prettier-ignore
+    assert.match(
+      await refusal(opening({ url: 'db1/fence', schema: newName() }, t)),
+      /must begin with postgres:/,
+    )
     process.env['PGDATABASE'] = 'none'
-    assert.match(await refusal(opening({ schema: newName() }, t)), /127\.0\.0\.1:1: .*ECONNREFUSED.*; localhost:.*"none" does not exist/) // prettier-ignore
-    await opening({ url: `postgres:///postgres?host=${encodeURIComponent(server.folder)}&port=${port}`, schema: newName() }, t) // prettier-ignore
+    assert.match(
+      await refusal(opening({ schema: newName() }, t)),
+      /127\.0\.0\.1:1: .*ECONNREFUSED.*; localhost:.*"none" does not exist/,
+    )
+    await opening(
+      {
+        url: `postgres:///postgres?host=${encodeURIComponent(server.folder)}&port=${port}`,
+        schema: newName(),
+      },
+      t,
+    )
   })
 
   test('TLS is used as the settings and the URL say', async (t) => {
@@ -377,9 +466,18 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const isEncrypted = async (settings: Omit<PostgresSettings, 'schema'>) => {
       const { store } = open(t, { schema, ...settings })
       await new Replica(store).commit({ opens: '' })
-      const [row] = await secure.sql("SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()") // prettier-ignore
+      const [row] = await secure.sql(
+        "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()",
+      )
       await store.close()
-      await until(async () => (await secure.sql("SELECT 1 FROM pg_stat_activity WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()")).length === 0) // prettier-ignore
+      await until(
+        async () =>
+          (
+            await secure.sql(
+              "SELECT 1 FROM pg_stat_activity WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()",
+            )
+          ).length === 0,
+      )
       return row?.['ssl']
     }
     const { url } = secure
@@ -396,14 +494,27 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await writeFile(path.join(folder, 'uri'), url)
     assert.match(await refusal(isEncrypted({ secret: folder })), /127\.0\.0\.1.*altnames/)
     assert.equal(await isEncrypted({ secret: folder, tls: { serverName: 'db.internal' } }), true)
-    assert.match(await refusal(isEncrypted({ url, tls: { ca: `${ca}.gone` } })), /ENOENT.*ca\.crt\.gone/) // prettier-ignore
-    assert.match(await refusal(isEncrypted({ url: `${server.url}?sslmode=require` })), /does not support SSL/) // prettier-ignore
+    assert.match(
+      await refusal(isEncrypted({ url, tls: { ca: `${ca}.gone` } })),
+      /ENOENT.*ca\.crt\.gone/,
+    )
+    assert.match(
+      await refusal(isEncrypted({ url: `${server.url}?sslmode=require` })),
+      /does not support SSL/,
+    )
   })
 
   test('renewals do not make the database grow', async (t) => {
     const settings = newSettings()
     const a = await join(t, settings)
-    const size = async () => Number((await server.sql(`SELECT pg_total_relation_size('${settings.schema}.sessions')::int AS size`))[0]?.['size']) // prettier-ignore
+    const size = async () =>
+      Number(
+        (
+          await server.sql(
+            `SELECT pg_total_relation_size('${settings.schema}.sessions')::int AS size`,
+          )
+        )[0]?.['size'],
+      )
     for (let i = 0; i < 200; i++) await a.commit()
     const before = await size()
     for (let i = 0; i < 1_000; i++) await a.commit()
@@ -415,8 +526,9 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const { schema } = settings
     const [a, b] = [await join(t, settings), await join(t, settings)]
     await server.sql(`INSERT INTO ${schema}.marks SELECT '/jobs/' || i, 5 FROM generate_series(1, 20000) AS i;
-      INSERT INTO ${schema}.presences SELECT '/jobs/' || i, '${a.session}', 5 FROM generate_series(1, 20000) AS i`) // prettier-ignore
-    const count = async (table: string) => Number((await server.sql(`SELECT count(*) AS n FROM ${schema}.${table}`))[0]?.['n']) // prettier-ignore
+      INSERT INTO ${schema}.presences SELECT '/jobs/' || i, '${a.session}', 5 FROM generate_series(1, 20000) AS i`)
+    const count = async (table: string) =>
+      Number((await server.sql(`SELECT count(*) AS n FROM ${schema}.${table}`))[0]?.['n'])
     const { raised } = await b.commit({ evicts: [a], raises: [raise('/jobs/20000', token('6'))] })
     assert.equal(raised[0]?.older, false)
     assert.ok((await count('presences')) > 10_000)
@@ -424,10 +536,14 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
       await b.commit()
       return (await count('presences')) === 1
     })
-    await server.sql(`UPDATE ${schema}.sessions SET buried_at = now() - interval '29 days' WHERE session = '${a.session}'`) // prettier-ignore
+    await server.sql(
+      `UPDATE ${schema}.sessions SET buried_at = now() - interval '29 days' WHERE session = '${a.session}'`,
+    )
     await join(t, settings)
     assert.deepEqual(await a.ask({}), { refused: 'buried' })
-    await server.sql(`UPDATE ${schema}.sessions SET buried_at = now() - interval '31 days' WHERE session = '${a.session}'`) // prettier-ignore
+    await server.sql(
+      `UPDATE ${schema}.sessions SET buried_at = now() - interval '31 days' WHERE session = '${a.session}'`,
+    )
     await join(t, settings)
     assert.equal(await count('sessions'), 3)
   })
@@ -435,7 +551,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
   test('a scope that is too long for the database is refused with a clear message', async (t) => {
     const a = await join(t, newSettings())
     const digits = new Random(1)
-    const random = Array.from({ length: 4_000 }, () => digits.between(0, 35).toString(36)).join('') // prettier-ignore
+    const random = Array.from({ length: 4_000 }, () => digits.between(0, 35).toString(36)).join('')
     assert.match(await refusal(a.raise(random, token('5'))), /A scope must be shorter/)
     await a.commit({ leads: { over: undefined }, raises: [raise('/jobs/1', terms('one'))] })
   })

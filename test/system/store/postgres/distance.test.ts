@@ -27,20 +27,39 @@ function startDelay(t: Lifetime, port: number, delayMs: number): Promise<number>
   return listenOn(server)
 }
 
-test('a PostgreSQL that is 200 ms away in each direction works with TLS, SCRAM and the defaults', { skip: WITHOUT_POSTGRES }, async (t) => {
-  const server = await startPostgres(t)
-  await server.sql("CREATE ROLE fence LOGIN PASSWORD 'right'; GRANT CREATE ON DATABASE postgres TO fence")
-  await server.write('pg_hba.conf', 'hostssl all fence 127.0.0.1/32 scram-sha-256\nhost all postgres 127.0.0.1/32 trust\n')
-  const { file: ca } = await server.enableTls('IP:127.0.0.1')
-  const url = `postgres://fence:right@127.0.0.1:${await startDelay(t, server.port, 200)}/postgres`
-  const upstream = await startUpstream(t)
-  const proxy = await startProgram(t, upstream.url, {
-    settings: { store: { type: 'postgres', url, tls: { ca } }, fence: { settle: '1s' } },
-  })
-  await until(async () => (await request(proxy.adminPort, { path: '/readyz' })).status === 200, 'it is ready', 30_000)
-  assert.equal((await write(proxy.port, 42)).status, 200)
-  assert.equal((await write(proxy.port, 41)).status, 409)
+test(
+  'a PostgreSQL that is 200 ms away in each direction works with TLS, SCRAM and the defaults',
+  { skip: WITHOUT_POSTGRES },
+  async (t) => {
+    const server = await startPostgres(t)
+    await server.sql(
+      "CREATE ROLE fence LOGIN PASSWORD 'right'; GRANT CREATE ON DATABASE postgres TO fence",
+    )
+    await server.write(
+      'pg_hba.conf',
+      'hostssl all fence 127.0.0.1/32 scram-sha-256\nhost all postgres 127.0.0.1/32 trust\n',
+    )
+    const { file: ca } = await server.enableTls('IP:127.0.0.1')
+    const url = `postgres://fence:right@127.0.0.1:${await startDelay(t, server.port, 200)}/postgres`
+    const upstream = await startUpstream(t)
+    const proxy = await startProgram(t, upstream.url, {
+      settings: { store: { type: 'postgres', url, tls: { ca } }, fence: { settle: '1s' } },
+    })
+    await until(
+      async () => (await request(proxy.adminPort, { path: '/readyz' })).status === 200,
+      'it is ready',
+      30_000,
+    )
+    assert.equal((await write(proxy.port, 42)).status, 200)
+    assert.equal((await write(proxy.port, 41)).status, 409)
 
-  await server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'fence'")
-  await until(async () => (await write(proxy.port, 43)).status === 200, 'it connects again', 30_000)
-}) // prettier-ignore
+    await server.sql(
+      "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'fence'",
+    )
+    await until(
+      async () => (await write(proxy.port, 43)).status === 200,
+      'it connects again',
+      30_000,
+    )
+  },
+)

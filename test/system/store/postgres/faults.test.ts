@@ -35,7 +35,9 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
   /** A role that may create schemas, with settings of its own. */
   async function newRole(...roleSettings: string[]): Promise<{ role: string; url: string }> {
     const role = newName()
-    await server.sql(`CREATE ROLE ${role} LOGIN PASSWORD 'right'; GRANT CREATE ON DATABASE postgres TO ${role}`) // prettier-ignore
+    await server.sql(
+      `CREATE ROLE ${role} LOGIN PASSWORD 'right'; GRANT CREATE ON DATABASE postgres TO ${role}`,
+    )
     for (const each of roleSettings) await server.sql(`ALTER ROLE ${role} SET ${each}`)
     return { role, url: server.url.replace('postgres@', `${role}@`) }
   }
@@ -65,7 +67,9 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
           await replica.commit({
             raises: raised.map((scope) => raise(scope, joinToken(0n, ++next))),
             leaves: left.filter((scope) => !raised.includes(scope)),
-            returns: some().slice(20).map((scope) => ({ scope, by: 'x' })), // prettier-ignore
+            returns: some()
+              .slice(20)
+              .map((scope) => ({ scope, by: 'x' })),
           })
         }
       }),
@@ -83,9 +87,15 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await slow.query('BEGIN')
     const steps = [{ does: 'raise', scope: '/jobs/1', place: 0, token: '41', rises: true }]
     const { session, number } = a.draft({})
-    await slow.query(`SELECT ${settings.schema}.commit($1)`, [JSON.stringify({ session, number: `${number}`, answered: '0', steps })]) // prettier-ignore
+    await slow.query(`SELECT ${settings.schema}.commit($1)`, [
+      JSON.stringify({ session, number: `${number}`, answered: '0', steps }),
+    ])
     const raised = b.raise('/jobs/1', token('42'))
-    await until(async () => (await server.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock'")).length > 0) // prettier-ignore
+    await until(
+      async () =>
+        (await server.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock'")).length >
+        0,
+    )
     await slow.query('COMMIT')
     assert.equal((await raised).older, true)
   })
@@ -94,11 +104,17 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const wire = await startWire(t, server.port)
     const { schema } = newSettings()
     const direct = { url: server.url, schema }
-    const a = await join(t, { url: server.url.replace(String(server.port), String(wire.port)), schema }) // prettier-ignore
+    const a = await join(t, {
+      url: server.url.replace(String(server.port), String(wire.port)),
+      schema,
+    })
     const b = await join(t, direct)
     await a.raise('/jobs/1', token('5'))
     wire.hold()
-    assert.match(await refusal(a.commit({ leaves: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] })), /no response within/) // prettier-ignore
+    assert.match(
+      await refusal(a.commit({ leaves: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] })),
+      /no response within/,
+    )
     await a.commit()
     wire.release()
     await until(async () => server.log().includes('a later commit of the session came first'))
@@ -116,17 +132,30 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     } finally {
       server.resume()
     }
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
     assert.equal((await a.raise('/jobs/1', token('5'))).mark, token('5'))
   })
 
   test('a connection that is swallowed while it is made is given up, too', async (t) => {
     const wire = await startWire(t, server.port)
-    const a = await join(t, { url: server.url.replace(`${server.port}`, `${wire.port}`), schema: newName() }) // prettier-ignore
+    const a = await join(t, {
+      url: server.url.replace(`${server.port}`, `${wire.port}`),
+      schema: newName(),
+    })
     wire.hold(1)
     await refusal(a.commit())
     await refusal(a.commit())
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
   })
 
   test('what was acknowledged survives a crash of the server, and the next commits reach the new one', async (t) => {
@@ -135,7 +164,12 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.kill()
     assert.match(await refusal(a.commit()), /Connection terminated|ECONNREFUSED|ECONNRESET/)
     await server.start()
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
     assert.equal((await a.raise('/jobs/1', token('4'))).mark, token('5'))
   })
 
@@ -146,14 +180,24 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.stop()
     await refusal(a.commit())
     await server.start()
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
     assert.equal((await a.raise('/jobs/1', token('4'))).mark, token('5'))
   })
 
   test('a file that is missing or unreadable is a store error', async (t) => {
     const [cert, key] = [`${server.folder}/server.crt`, `${server.folder}/server.key`]
     for (const bad of [`${server.folder}/missing`, server.folder]) {
-      const files = [{ passwordFile: bad }, { tls: { ca: bad } }, { tls: { cert: bad, key } }, { tls: { cert, key: bad } }] // prettier-ignore
+      const files = [
+        { passwordFile: bad },
+        { tls: { ca: bad } },
+        { tls: { cert: bad, key } },
+        { tls: { cert, key: bad } },
+      ]
       for (const each of files) {
         assert.match(await refusal(join(t, { ...newSettings(), ...each })), /ENOENT|EISDIR/)
       }
@@ -168,13 +212,25 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const { store } = open(t, { url, schema: newName() })
     await refusal(store.count())
     await server.sql(`ALTER ROLE ${role} RESET ALL`)
-    await until(() => store.count().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      store.count().then(
+        () => true,
+        () => false,
+      ),
+    )
   })
 
   test('a commit whose connection the server ends is in doubt, and the next one works', async (t) => {
     const a = await join(t, newSettings())
-    await server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'") // prettier-ignore
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await server.sql(
+      "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'",
+    )
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
   })
 
   test('a commit is not done while its synchronous standby is unavailable, even if somebody cancels the wait', async (t) => {
@@ -230,11 +286,21 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await standby.pause()
     await refusal(a.raise('/jobs/1', token('6')))
     standby.resume()
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
     await a.raise('/jobs/1', token('7'))
     await primary.kill()
     await standby.promote()
-    await until(() => a.commit().then(() => true, () => false)) // prettier-ignore
+    await until(() =>
+      a.commit().then(
+        () => true,
+        () => false,
+      ),
+    )
     assert.equal((await a.raise('/jobs/1', token('1'))).mark, token('7'))
     assert.deepEqual(warnings, [])
   })

@@ -36,7 +36,9 @@ async function proxySession(settings: Omit<PostgresSettings, 'schema'>, env: Env
   process.env = env
   try {
     const endpoints = await readEndpoints({ ...settings, schema: 'fencing' })
-    const { rows } = await loginAtAny(endpoints, { signal: abort.signal }, (client) => client.query<{ session: string }>(SESSION)) // prettier-ignore
+    const { rows } = await loginAtAny(endpoints, { signal: abort.signal }, (client) =>
+      client.query<{ session: string }>(SESSION),
+    )
     return rows[0]?.session
   } finally {
     process.env = before
@@ -70,7 +72,14 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
     '.pg_service.conf': `[other]\ndbname=none\n[jobs]\n# A comment\nhost=127.0.0.1\nport=${port}\nuser=fence\ndbname=jobs\n`,
     passwords: `*:*:other:*:wrong\n127.0.0.1:${port}:*:scram:a+b\\:?#\n`,
     key,
-    encrypted: String(createPrivateKey(key).export({ type: 'pkcs8', format: 'pem', cipher: 'aes-128-cbc', passphrase: 'open' })), // prettier-ignore
+    encrypted: String(
+      createPrivateKey(key).export({
+        type: 'pkcs8',
+        format: 'pem',
+        cipher: 'aes-128-cbc',
+        passphrase: 'open',
+      }),
+    ),
     'ca.conf': `[ca]\ndefault_ca=ca\ndatabase=index\ncertificate=${ca}\nprivate_key=key\ndefault_md=sha256\ndefault_crl_days=2\n`,
     index: '',
   })
@@ -85,7 +94,10 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
   await run('openssl', ['rehash', 'crls'], { cwd: home })
   const stranger = await selfSignedBy('/CN=stranger', home)
   const wary = await folderWith({ '.postgresql/root.crt': stranger.cert })
-  const certified = await folderWith({ '.postgresql/postgresql.crt': cert, '.postgresql/postgresql.key': key }) // prettier-ignore
+  const certified = await folderWith({
+    '.postgresql/postgresql.crt': cert,
+    '.postgresql/postgresql.key': key,
+  })
 
   const base = `postgres://fence@127.0.0.1:${port}`
   const jobs = `${base}/jobs`
@@ -93,7 +105,6 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
   const JOBS = 'fence jobs TLSv1.3'
   const defaults = { HOME: home, PGHOST: '127.0.0.1', PGPORT: closed, PGGSSENCMODE: 'disable' }
 
-  // prettier-ignore
   const likePsql: Case[] = [
     [base, 'fence fence TLSv1.3'],
     [base, JOBS, { PGDATABASE: 'jobs' }],
@@ -118,7 +129,10 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
     [`${jobs}?options=-c%20my.option%3Don`, `${JOBS} on`],
     [jobs, `${JOBS} on`, { PGOPTIONS: '-c my.option=on' }],
     [`${jobs}?target_session_attrs=standby`, /target_session_attrs/],
-    [`${jobs}?target_session_attrs=read-write&application_name=a@b&connect_timeout=0&keepalives=1&keepalives_idle=9&tcp_user_timeout=9000&client_encoding=UTF8&sslcompression=0&sslsni=0`, JOBS],
+    [
+      `${jobs}?target_session_attrs=read-write&application_name=a@b&connect_timeout=0&keepalives=1&keepalives_idle=9&tcp_user_timeout=9000&client_encoding=UTF8&sslcompression=0&sslsni=0`,
+      JOBS,
+    ],
 
     [`${jobs}?sslmode=disable&sslrootcert=${home}/missing`, 'fence jobs plain'],
     [`${jobs}?sslmode=verify_full`, /sslmode/],
@@ -133,19 +147,32 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
     [`${jobs}?sslmode=verify-ca`, /sslrootcert/],
     [`${jobs}?sslmode=require&sslrootcert=${stranger.file}`, /self-signed/],
     [`${jobs}?sslmode=require`, /self-signed/, { HOME: wary }],
-    [`${jobs}?sslmode=verify-full&host=db.test`, JOBS, { PGSSLROOTCERT: ca, PGHOSTADDR: '127.0.0.1' }],
-    [`${jobs}?sslmode=verify-full&host=other.test&hostaddr=127.0.0.1&sslrootcert=${ca}`, /altnames/],
+    [
+      `${jobs}?sslmode=verify-full&host=db.test`,
+      JOBS,
+      { PGSSLROOTCERT: ca, PGHOSTADDR: '127.0.0.1' },
+    ],
+    [
+      `${jobs}?sslmode=verify-full&host=other.test&hostaddr=127.0.0.1&sslrootcert=${ca}`,
+      /altnames/,
+    ],
     [`${jobs}?sslmode=verify-ca&host=other.test&hostaddr=127.0.0.1&sslrootcert=${ca}`, JOBS],
     [`${jobs}?sslmode=verify-full&sslrootcert=${ca}&sslcrl=${home}/empty.crl`, JOBS],
     [`${jobs}?sslmode=verify-full&sslrootcert=${ca}&sslcrl=${home}/crls/all.crl`, /revoked/],
     [`${jobs}?sslmode=verify-full&sslrootcert=${ca}`, /revoked/, { PGSSLCRLDIR: `${home}/crls` }],
     [`${jobs}?ssl_max_protocol_version=TLSv1.2`, 'fence jobs TLSv1.2'],
-    [`${jobs}?sslmode=require&ssl_min_protocol_version=TLSv1.3&ssl_max_protocol_version=TLSv1.2`, /TLS/],
+    [
+      `${jobs}?sslmode=require&ssl_min_protocol_version=TLSv1.3&ssl_max_protocol_version=TLSv1.2`,
+      /TLS/,
+    ],
     [`${jobs}?host=${server.folder}&requirepeer=nobody`, /requirepeer/],
 
     [as('backend'), /client certificate/],
     [as('backend'), 'backend jobs TLSv1.3', { HOME: certified }],
-    [`${as('backend')}?sslcert=${ca}&sslkey=${home}/encrypted&sslpassword=open`, 'backend jobs TLSv1.3'],
+    [
+      `${as('backend')}?sslcert=${ca}&sslkey=${home}/encrypted&sslpassword=open`,
+      'backend jobs TLSv1.3',
+    ],
     [jobs.replace('fence', 'scram:a+b:?#'), 'scram jobs TLSv1.3'],
     [`${jobs}?user=scram&password=a+b:?%23`, 'scram jobs TLSv1.3'],
     [`${jobs}?user=scram&passfile=${home}/passwords`, 'scram jobs TLSv1.3'],
@@ -156,7 +183,6 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
     [`${as('clear')}?channel_binding=require`, /channel_binding/],
     [jobs, /channel_binding/, { PGCHANNELBINDING: 'require' }],
   ]
-  // prettier-ignore
   const likePsql16: Case[] = [
     [`${jobs}?sslrootcert=system`, JOBS, { SSL_CERT_FILE: ca }],
     [`${jobs}?sslrootcert=system`, /self-signed/],
@@ -174,7 +200,11 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
     for (const [url, expected, env] of [...likePsql, ...(version >= 16 ? likePsql16 : [])]) {
       const session = run(psql, ['-XwAtc', SESSION, url], { env: { ...defaults, ...env } })
       const result = typeof expected === 'string' ? expected : /psql: error/
-      await expectSession(session.then(({ stdout }) => stdout.trim()), result, `psql ${url}`) // prettier-ignore
+      await expectSession(
+        session.then(({ stdout }) => stdout.trim()),
+        result,
+        `psql ${url}`,
+      )
     }
     for (const [url, expected, env] of [...likePsql, ...likePsql16]) {
       for (const settings of [{ url }, { secret: await folderWith({ uri: url }) }]) {

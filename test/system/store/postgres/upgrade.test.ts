@@ -12,7 +12,12 @@ import { startProgram, type Started } from '../../../support/program.ts'
 import { releasedCli } from '../../../support/releases.ts'
 import { finish, join as joinAsLeader, pruneAll } from '../../../store/maintenance.ts'
 import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
-import { startPgbouncer, startPostgres, WITHOUT_POSTGRES, type PostgresServer } from '../../../store/postgres/server.ts' // prettier-ignore
+import {
+  startPgbouncer,
+  startPostgres,
+  WITHOUT_POSTGRES,
+  type PostgresServer,
+} from '../../../store/postgres/server.ts'
 import { Replica, resumeNow, token } from '../../../store/session.ts'
 
 const status = async (proxy: Started, text: string | number, job = 17) =>
@@ -244,7 +249,10 @@ describe(
       await seed(t, base, schema, { a: '5' })
       await resumeNow(old, 3n)
       await old.halt('marks are missing')
-      await server.sql(`${postgresSchema(schema, 'fence')} REVOKE INSERT ON ${schema}.marks FROM fence`, 'jobs') // prettier-ignore
+      await server.sql(
+        `${postgresSchema(schema, 'fence')} REVOKE INSERT ON ${schema}.marks FROM fence`,
+        'jobs',
+      )
       const { store } = open(t, settings)
       assert.match(await refusal(store.count()), /cannot be carried over: permission denied/)
       await server.sql(postgresSchema(schema, 'fence'), 'jobs')
@@ -282,7 +290,15 @@ describe(
       ]) {
         const settings = { url, schema: newName() }
         const { store } = open(t, settings)
-        await until(() => store.count().then(() => true, () => false), url, 30_000) // prettier-ignore
+        await until(
+          () =>
+            store.count().then(
+              () => true,
+              () => false,
+            ),
+          url,
+          30_000,
+        )
         await new Replica(store).commit({ opens: '' })
       }
     })

@@ -38,7 +38,10 @@ describe('a backup to a faulty disk', { skip: noFaultyDisk }, () => {
     const store = await openApart(join(newFolder(), 'fence.db'), { env: disk.env })
     const copies = newFolder('faulty')
     disk.fail({ freeKiB: 10_000 })
-    await assert.rejects(store.backup(join(copies, 'fence.db')), /there is not enough space in .*; \d+ MB have to be free/) // prettier-ignore
+    await assert.rejects(
+      store.backup(join(copies, 'fence.db')),
+      /there is not enough space in .*; \d+ MB have to be free/,
+    )
     disk.heal()
     await store.close(true)
   })
