@@ -72,11 +72,16 @@ export function problemOf({
   marks,
 }: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): string | undefined {
   if (stopping()) return 'the proxy is stopping, and refuses new requests'
+  return storeTroubleOf(replica, marks.trouble)
+}
+
+/** `readTrouble`: why the last query of the admin API has failed, if it has. */
+export function storeTroubleOf(replica: Replica, readTrouble?: string): string | undefined {
   if (!replica.hasBegun) {
     return `the proxy waits for the store, and refuses writes until it responds: ${replica.lastError}`
   }
   if (!replica.isValid) return `writes are refused until the store responds: ${replica.lastError}`
-  const why = replica.failure ?? marks.trouble
+  const why = replica.failure ?? readTrouble
   return why === undefined
     ? undefined
     : `new owners are refused until the store works again: ${why}`

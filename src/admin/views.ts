@@ -3,6 +3,7 @@
  * clock of the responding machine.
  */
 import type { HistoryEntry } from '../telemetry/history/history.ts'
+import type { Finding, RouteView } from './findings/finding.ts'
 
 /** `GET /scopes`: a page of all scopes that have a mark, in the order of their names. */
 export interface ScopeList {
@@ -112,12 +113,16 @@ export interface Overview {
    * too high. At most `MOST_BUSY`, longest wait first.
    */
   readonly busy: readonly ScopeView[]
-  /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result. Writes that still match no route have one for each suggested route. */
+  /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result, or without a scope for each route. Writes that still match no route have one for each path without its ids. */
   readonly recent: readonly RecentEntry[]
   /** For each route, the last write within an hour that took longer than its `settle`. */
   readonly settleTooShort?: readonly HistoryEntry[]
   /** The other replicas that were asked. */
   readonly replicas: readonly ReplicaView[]
+  /** All conclusions, the most urgent first. The proxy is healthy only if all are notes. */
+  readonly findings: readonly Finding[]
+  /** The routes with writes, and the first of those without. */
+  readonly routes: readonly RouteView[]
 }
 
 /** Merged history entries, with the sender of the newest. */

@@ -64,3 +64,12 @@ export function outcomeOf({ sent, status, endedBy, cause, detail }: Facts): Outc
   const why = endedBy === 'upstream' || endedBy === 'busy' ? 'reset' : endedBy
   return { kind: 'unknown', why, cause }
 }
+
+/**
+ * The whole milliseconds from the last byte of a request until `now`. Undefined if that time may have been spent
+ * waiting for the client's body.
+ */
+export function upstreamMs({ lastSentAt, status, endedBy }: Facts, now: number): number | undefined {
+  const hasWaited = status !== undefined || endedBy === 'timeout' || endedBy === 'unavailable'
+  return hasWaited && lastSentAt !== undefined ? Math.ceil(now - lastSentAt) : undefined
+}

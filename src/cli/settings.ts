@@ -49,7 +49,7 @@ export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): 
   if (errors.length > MAX_SHOWN) process.stderr.write(`  and ${errors.length - MAX_SHOWN} more\n`)
   if (!errors.some(isNeeded)) return
   process.stderr.write(
-    `The upstream URL and the paths to fence are required. For example:\n  ${START}\n`,
+    `The upstream URL and the paths to fence are required. For example:\n  ${START}\nIf you do not know the paths yet, add --observe instead of --scope. Nothing is fenced then.\n`,
   )
 }
 

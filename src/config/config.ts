@@ -7,6 +7,7 @@ import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
+import { formatAddress } from '../base/address.ts'
 import { formatDuration, MAX_DURATION_MS } from '../base/duration.ts'
 import {
   address,
@@ -34,7 +35,7 @@ import { explain, storeType, valueAt } from './explain.ts'
 import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
-import { hasOwnScope, routes, scopeOf, statuses } from './routes.ts'
+import { hasOwnScope, optionalRoutes, routes, scopeOf, statuses } from './routes.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
 import { gather, type Sources } from './sources.ts'
 import { store } from './store.ts'
@@ -42,7 +43,10 @@ import { clientTls, serverTls } from './tls.ts'
 
 export { coversMethods, READS } from './routes.ts'
 
-export type Config = DeepReadonly<ReturnType<typeof complete>>
+export type Config = DeepReadonly<ReturnType<typeof complete>> & {
+  /** Set by `--observe`, with the configured value that the flag has replaced. */
+  readonly observe?: { readonly unmatchedWrites: 'reject' | 'pass' }
+}
 export type Route = Config['routes'][number]
 
 /**
@@ -62,21 +66,37 @@ export type Loaded =
 export function loadConfig(sources: Sources): Loaded {
   const { given, errors } = gather(sources, Settings)
   if (given === undefined) return { ok: false, errors }
-  const parsed = Settings.safeParse(given.settings, ONCE)
+  const { observe = false } = sources.flags
+  const schema = observe ? Settings.safeExtend({ routes: optionalRoutes() }) : Settings
+  const parsed = schema.safeParse(given.settings, ONCE)
   if (!parsed.success) {
     const found = parsed.error.issues.flatMap((issue) => explain(Settings, issue, given))
     return { ok: false, errors: [...errors, ...found] }
   }
   if (errors.length > 0) return { ok: false, errors }
-  const settings = fillIn(parsed.data)
+  const { unmatchedWrites } = parsed.data
+  const settings = fillIn(observe ? observeOnly(parsed.data) : parsed.data)
   return {
     ok: true,
-    config: complete(settings),
+    config: { ...complete(settings), ...(observe && { observe: { unmatchedWrites } }) },
     // Computed on demand, because it is only used for display.
     get settings() {
-      return z.encode(Settings, hideSecrets(settings))
+      return z.encode(schema, hideSecrets(settings))
     },
   }
+}
+
+/** The settings with which no write is refused. */
+function observeOnly(settings: z.output<typeof Settings>): z.output<typeof Settings> {
+  const routes = settings.routes.map((route) =>
+    route.mode === 'enforce' ? { ...route, mode: 'observe' as const } : route,
+  )
+  return { ...settings, routes, unmatchedWrites: 'pass' }
+}
+
+/** The upstream as the setting `upstream.url` names it. */
+export function formatUpstream({ upstream: { url, socketPath } }: Config): string {
+  return socketPath === undefined ? url : formatAddress({ path: socketPath })
 }
 
 /** The data directory of a process, and the source that set it. */

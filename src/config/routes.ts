@@ -232,6 +232,11 @@ export function coversMethods(earlier: Methods, later: Methods): boolean {
 export const MAX_ROUTES = 20_000
 
 const ROUTES = 'must be a list of at least one route, each with a path such as /jobs/{job}/**'
-export const routes = list(checkedRoute, ROUTES)
-  .max(MAX_ROUTES, `must have at most ${MAX_ROUTES} routes`)
-  .superRefine(checkRepeated)
+
+const checkedRoutes = (all: z.ZodArray<typeof checkedRoute>) =>
+  all.max(MAX_ROUTES, `must have at most ${MAX_ROUTES} routes`).superRefine(checkRepeated)
+
+export const routes = checkedRoutes(list(checkedRoute, ROUTES))
+
+/** With `--observe`, the routes are still to be found. */
+export const optionalRoutes = () => checkedRoutes(z.array(checkedRoute, { error: ROUTES }))

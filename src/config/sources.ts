@@ -27,6 +27,8 @@ export interface Flags {
   /** Turns the lease service on. Its other settings stay. */
   readonly leases?: boolean | undefined
   readonly buffer?: string | undefined
+  /** Every fenced route only observes, writes without a route pass, and no route is needed. */
+  readonly observe?: boolean | undefined
 }
 
 export interface RawSettings {
@@ -60,6 +62,7 @@ export function gather(
     put(settings, path, value)
     origins.set(formatPath(path), from)
   }
+  if (sources.flags.observe === true && isMapping(settings)) settings['routes'] ??= []
   const from = (path: readonly PropertyKey[]) => {
     for (let length = path.length; length > 0; length--) {
       const origin = origins.get(formatPath(path.slice(0, length)))

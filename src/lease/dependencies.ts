@@ -6,6 +6,7 @@ import type { Permissions } from '../http/permissions.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
+import type { Recorder } from '../telemetry/records/recorder.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { Leases } from './leases.ts'
 import type { Relay } from './relay.ts'
@@ -37,6 +38,7 @@ export interface LeaseEndpointDependencies {
   readonly log: Log
   readonly refusals: ThrottledLog
   readonly history: History
+  readonly recorder: Pick<Recorder, 'recordValidLeaseRequest' | 'recordRefusedLeaseRequest'>
   /** Used while another replica is the leader. */
   readonly relay?: Relay | undefined
 }

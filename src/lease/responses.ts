@@ -74,6 +74,18 @@ export function reportRefusal(
   } else refusals.warn(line, 'a request to the lease service was refused', client)
 }
 
+/** A 409 and a 5xx are no mistakes of the client or of the settings. */
+export function recordAcquire(
+  { recorder, clients }: LeaseEndpointDependencies,
+  { raw, headers }: FastifyRequest,
+  status: number,
+): void {
+  // A relayed request is recorded by the replica that knows the client.
+  if (headers[RELAYED] !== undefined || status >= 500) return
+  if (status < 400 || status === 409) recorder.recordValidLeaseRequest()
+  else recorder.recordRefusedLeaseRequest(status === 403 ? 'forbidden' : 'invalid', clients.of(raw))
+}
+
 /** Maps an error to a problem response. */
 export function fail(request: FastifyRequest, reply: FastifyReply, error: FastifyError, log: Log) {
   if (error instanceof StoreError) return refuse(request, reply, 'lease-unavailable')

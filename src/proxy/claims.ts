@@ -48,7 +48,8 @@ function fromToken(
   const { route, scope } = target
   const presented = header.read(headers)
   if (presented === 'missing') {
-    const detail = `${REFUSALS.missing.detail} The header is ${header.name}.`
+    const remedy = header.hasSeals ? USE_RUN : ''
+    const detail = `${REFUSALS.missing.detail} The header is ${header.name}.${remedy}`
     return { result: 'missing', detail, passes: missingToken === 'pass' }
   }
   if (scope === undefined || missingScope === 'reject') {
@@ -156,6 +157,9 @@ function accepted(target: Covered): string {
 function unscoped(problem: string): Unclaimed {
   return tokenError('unscoped', problem)
 }
+
+const USE_RUN =
+  ' Acquire a lease and send its token, or start the program with "fencing-proxy run", which does both.'
 
 const TOO_LONG = unscoped(`A scope is longer than ${MAX_SCOPE_BYTES} bytes. Use shorter names.`)
 const TWO_SPELLINGS = unscoped(

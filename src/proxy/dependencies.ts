@@ -6,6 +6,7 @@ import type { ScopeRenames } from '../fence/scope-renames.ts'
 import type { Seals } from '../fence/seal.ts'
 import type { SettleTime } from '../fence/settle-time.ts'
 import type { Clients } from '../http/client.ts'
+import type { OpenObserved } from './open-observed.ts'
 import type { Report } from './report.ts'
 import type { ProxySettings } from './settings.ts'
 import type { Unfenced } from './unfenced.ts'
@@ -31,6 +32,7 @@ export interface Fencing {
 export interface WriteDependencies extends Fencing {
   readonly currentSettings: () => ProxySettings
   readonly unfenced: Unfenced
+  readonly openObserved: OpenObserved
   readonly spoolSpace: SpoolSpace
   readonly report: Report
 }

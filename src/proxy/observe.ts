@@ -1,13 +1,16 @@
 /** A write on routes with `mode: observe`. It is forwarded at once, and the fence's decision is only reported. */
-import { observe, type Rejected } from '../fence/admission.ts'
+import { observe, type Parts, type Rejected } from '../fence/admission.ts'
 import type { Result } from '../http/problems.ts'
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
+import type { Observed } from './open-observed.ts'
 import { unfencedTraffic, type Compare } from './plan.ts'
 import type { NotAdmitted } from './report.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import { partsOf, verifyThen } from './verify.ts'
+
+type Verdict = Result | 'skipped'
 
 export async function observeWrite(
   deps: WriteDependencies,
@@ -15,7 +18,7 @@ export async function observeWrite(
   request: Request,
   plan: Compare,
 ): Promise<undefined> {
-  const { fence, report, unfenced } = deps
+  const { fence, report, unfenced, openObserved } = deps
   const { path, claims, rules, route } = plan
   const traffic = unfencedTraffic(request)
   const unauthorized = authorize(settings, deps.clients, request, claims)
@@ -34,26 +37,58 @@ export async function observeWrite(
 
   const parts = partsOf(plan, report, request)
   const [write] = parts
-  const resultOf = (decided: Rejected<NotAdmitted> | 'skipped' | undefined): Result | 'skipped' => {
-    if (decided === 'skipped') return decided
-    if (decided === undefined || decided.reason.verdict === 'left') return 'accepted'
-    report.badTokens(request, 'observe', decided.write, decided.reason)
-    return decided.reason.verdict
-  }
-  const decided = verifyThen(deps, settings.config, claims, parts, () => observe(fence, parts))
-  if (decided instanceof Promise) settings.routes.checkLooseNames(route, path)
-  const pending = decided instanceof Promise ? decided.then(resultOf) : resultOf(decided)
+  const pending = decide(deps, settings, request, plan, parts)
+  const isAccepted = Promise.resolve(pending).then((verdict) => verdict === 'accepted')
+  const open = parts.map((part) => ({ write: part, request, isAccepted, isOverlapped: false }))
+  const older = open.flatMap((observed) => openObserved.add(observed))
+  const overlaps = reportOverlaps(deps, settings, isAccepted, older)
 
   const info = { route: write.route, scope: write.scope, token: write.token, parts: write.parts }
   const known = pending instanceof Promise || pending === 'skipped' ? undefined : pending
-  const outcome = await unfenced.write(request, settings, path, {
-    traffic,
-    write: info,
-    result: known,
-  })
-  const result = await pending
-  if (outcome.kind === 'unsent' && result === 'accepted') await fence.giveBack(write)
-  if (outcome.kind !== 'responded') return
-  if (result === 'accepted') report.accepted(request.req, write)
-  else report.count(request.req, info, result)
+  const outcome = await unfenced
+    .write(request, settings, path, { traffic, write: info, result: known })
+    .finally(() => open.forEach((observed) => openObserved.delete(observed)))
+  const [verdict] = await Promise.all([pending, overlaps])
+  if (verdict !== 'accepted') {
+    if (outcome.kind === 'responded') report.count(request.req, info, verdict)
+  } else if (outcome.kind === 'unsent') await fence.giveBack(write)
+  else report.observedEnded(request, write, outcome, open)
+}
+
+/** What enforcing would do with the write. Returns a promise only if it needs the store. */
+function decide(
+  deps: WriteDependencies,
+  settings: ProxySettings,
+  request: Request,
+  { claims, route, path }: Compare,
+  parts: Parts,
+): Verdict | Promise<Verdict> {
+  const { fence, report } = deps
+  const toVerdict = (decided: Rejected<NotAdmitted> | 'skipped' | undefined): Verdict => {
+    if (decided === 'skipped') return (request.verdict = decided)
+    if (decided === undefined || decided.reason.verdict === 'left') return 'accepted'
+    const { write, reason } = decided
+    report.badTokens(request, 'observe', write, reason)
+    report.letThrough(request, settings, write, decided.reason.verdict, 'observed')
+    return decided.reason.verdict
+  }
+  const decided = verifyThen(deps, settings.config, claims, parts, () => observe(fence, parts))
+  if (!(decided instanceof Promise)) return toVerdict(decided)
+  settings.routes.checkLooseNames(route, path)
+  return decided.then(toVerdict)
+}
+
+/** Enforcing would have held the newer write back. If either would be refused, that is reported instead. */
+async function reportOverlaps(
+  { report }: WriteDependencies,
+  settings: ProxySettings,
+  isNewerAccepted: Promise<boolean>,
+  older: readonly Observed[],
+): Promise<void> {
+  if (!(await isNewerAccepted)) return
+  for (const observed of older) {
+    if (!(await observed.isAccepted) || observed.isOverlapped) continue
+    observed.isOverlapped = true
+    report.overlapped(observed.request, settings, observed.write)
+  }
 }

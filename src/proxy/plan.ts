@@ -7,6 +7,7 @@ import { READS, type Config } from '../config/config.ts'
 import type { RequestHeaders } from '../http/headers.ts'
 import type { Refusal } from '../http/problems.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
+import { unmatchedMode } from '../routing/modes.ts'
 import { methodOverride } from '../routing/overrides.ts'
 import type { Covered, Resolution, RouteRef, Routes } from '../routing/route.ts'
 import { combineRules, onlyObserves, readRules, type Rules } from '../routing/rules.ts'
@@ -34,6 +35,8 @@ export interface Forward {
   readonly info: WriteInfo | undefined
   /** For a write that the settings let pass: why it would be refused. */
   readonly result: Refusal | undefined
+  /** A setting with the value `pass` covers this write, so enforcing would forward it too. */
+  readonly isExempt?: boolean
   /** The target to forward. */
   readonly path: string
   readonly traffic: Traffic
@@ -100,6 +103,7 @@ export class Planner {
           rules,
           info: passed,
           result: undefined,
+          isExempt: true,
           path,
           traffic: 'read',
           isSafe,
@@ -108,13 +112,14 @@ export class Planner {
       case 'unmatched': {
         const { detail, path } = resolution
         const refusal = { kind: 'refuse', rules, info, result: 'unmatched', detail } as const
-        return this.#config.unmatchedWrites === 'pass' ? letPass(refusal, head, path) : refusal
+        const mode = unmatchedMode(this.#config)
+        return mode === 'enforce' ? refusal : letPass(refusal, head, path, mode === 'pass')
       }
       case 'refused': {
         const { result, detail, path } = resolution
         const refusal = { kind: 'refuse', rules, info, result, detail } as const
         const passes = path !== undefined && onlyObserves(rules?.mode, this.#routes.all)
-        return passes ? letPass(refusal, head, path) : refusal
+        return passes ? letPass(refusal, head, path, false) : refusal
       }
       default:
         return resolution satisfies never
@@ -144,7 +149,7 @@ export class Planner {
     const { result, detail, passes = false } = claims
     const info = { route: route.label, scope }
     const refusal = { kind: 'refuse', rules, info, result, detail } as const
-    return passes || isObserved ? letPass(refusal, head, path) : refusal
+    return passes || isObserved ? letPass(refusal, head, path, passes) : refusal
   }
 
   #rulesOf(route: CompiledRoute): Rules {
@@ -154,8 +159,8 @@ export class Planner {
   }
 }
 
-function letPass({ rules, info, result }: Refuse, head: RequestHead, path: string): Forward {
-  return { kind: 'forward', rules, info, result, path, traffic: unfencedTraffic(head) }
+function letPass({ rules, info, result }: Refuse, head: RequestHead, path: string, isExempt: boolean): Forward {
+  return { kind: 'forward', rules, info, result, isExempt, path, traffic: unfencedTraffic(head) }
 }
 
 /** A query or a subscription must not use up the connections of writes. It is still reported as a write. */

@@ -6,8 +6,9 @@ import { drop } from '../http/net/drop.ts'
 import type { Fencing, WriteDependencies } from './dependencies.ts'
 import type { Upstream } from './forward.ts'
 import { observeWrite } from './observe.ts'
+import { OpenObserved } from './open-observed.ts'
 import { endOpenReads } from './open-reads.ts'
-import { UNROUTED } from './plan.ts'
+import { UNROUTED, type Plan } from './plan.ts'
 import type { Report } from './report.ts'
 import { isOptionsForProxy, readRequest, type Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
@@ -46,6 +47,7 @@ export class Proxy {
       ...fencing,
       currentSettings: settings,
       unfenced: this.#unfenced,
+      openObserved: new OpenObserved(),
       spoolSpace: new SpoolSpace(settings().config.data),
       report,
     }
@@ -124,19 +126,22 @@ export class Proxy {
     if (endpoint !== undefined) return endpoint.handle(request, this.#report.forEndpoint(request))
     for (;;) {
       const settings = this.#settings()
+      const plan = settings.planner.plan(request)
       settings.upstream.requests.add()
       try {
-        if ((await this.#follow(request, settings)) !== 'replan') return
+        if ((await this.#follow(request, settings, plan)) === 'replan') continue
       } finally {
         settings.upstream.requests.done()
       }
+      // The refusals of a stop say nothing about the next run.
+      if (!this.#isStopping || request.result !== 'unavailable')
+        this.#report.record(request, settings, plan)
+      return
     }
   }
 
-  /** Plans the request, and follows the plan. */
-  #follow(request: Request, settings: ProxySettings): Promise<'replan' | undefined> | undefined {
+  #follow(request: Request, settings: ProxySettings, plan: Plan): Promise<'replan' | undefined> | undefined {
     const { req, res, id } = request
-    const plan = settings.planner.plan(request)
     request.rules = plan.rules
     if (this.#isStopping) {
       res.shouldKeepAlive = false

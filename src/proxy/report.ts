@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { LEGACY_HINTS, type Legacy } from '../base/legacy.ts'
-import type { Outcome } from '../base/outcome.ts'
+import { outcomeOf, upstreamMs, type Facts, type Outcome } from '../base/outcome.ts'
 import type { WriteInfo, Sender } from '../base/sender.ts'
 import type { WaitResult, Write } from '../fence/write.ts'
 import {
@@ -16,7 +16,13 @@ import {
 import type { EndpointReport } from '../http/endpoint.ts'
 import type { AccessLog } from '../telemetry/access-log.ts'
 import { logFailure } from '../telemetry/failure.ts'
-import { UNROUTED } from './plan.ts'
+import type { Recorder } from '../telemetry/records/recorder.ts'
+import { OVERLAPPED } from '../telemetry/records/types.ts'
+import type { Observed } from './open-observed.ts'
+import { UNROUTED, type Plan } from './plan.ts'
+import { recordIfEndless, recordWrite } from './recording.ts'
+import type { ProxySettings } from './settings.ts'
+import { timeoutDetail, timeoutMessage } from './timed-out.ts'
 import type { Request } from './request.ts'
 import { isOvertaken } from '../fence/admission.ts'
 import type { Decision } from '../fence/decision.ts'
@@ -55,13 +61,14 @@ export interface ReportDependencies {
   readonly refusals: ThrottledLog
   readonly accessLog: AccessLog
   readonly history: History
+  readonly recorder: Recorder<Request>
   readonly clients: Clients
   readonly tracing: Tracing | undefined
 }
 
 /**
- * Reports the result of a request to the client, the log, the metrics and the history. The decisions
- * are made in `plan.ts` and `write.ts`.
+ * Reports the result of a request to the client, the log, the metrics, the history and the records. The
+ * decisions are made in `plan.ts` and `write.ts`.
  */
 export class Report {
   readonly settle: SettleWarnings
@@ -70,12 +77,13 @@ export class Report {
   readonly #refusals: ThrottledLog
   readonly #accessLog: AccessLog
   readonly #history: History
+  readonly #recorder: Recorder<Request>
   readonly #clients: Clients
   readonly #tracing: Tracing | undefined
   readonly #legacy: () => readonly Legacy[]
 
   constructor(
-    { metrics, log, refusals, accessLog, history, clients, tracing }: ReportDependencies,
+    { metrics, log, refusals, accessLog, history, recorder, clients, tracing }: ReportDependencies,
     legacy: () => readonly Legacy[],
   ) {
     this.settle = new SettleWarnings({ metrics, log, history })
@@ -84,6 +92,7 @@ export class Report {
     this.#refusals = refusals
     this.#accessLog = accessLog
     this.#history = history
+    this.#recorder = recorder
     this.#clients = clients
     this.#tracing = tracing
     this.#legacy = legacy
@@ -116,10 +125,19 @@ export class Report {
     )
   }
 
+  /** Every planned request ends here, whatever its mode and result are. */
+  record(request: Request, settings: ProxySettings, plan: Plan): void {
+    recordWrite(this.#recorder, request, settings, plan)
+  }
+
   forEndpoint({ req, res, id }: Request): EndpointReport {
     return {
       count: (result) => this.count(req, UNROUTED, result),
-      reject: (problem) => this.reject(req, res, problem, { requestId: id }),
+      reject: (problem) => {
+        if (problem === 'leases-off' && req.method === 'POST')
+          this.#recorder.recordRefusedLeaseRequest(problem, this.#clients.of(req))
+        this.reject(req, res, problem, { requestId: id })
+      },
     }
   }
 
@@ -141,10 +159,8 @@ export class Report {
   }
 
   /** Describes the sender for the log and the history. Expensive: see `Clients.of`. */
-  senderOf({ req, id }: Request): Sender {
-    const { method = '', url = '' } = req
-    const { remote, client, traceId } = this.#clients.of(req)
-    return { requestId: id, method, path: readablePath(url), remote, client, traceId }
+  senderOf(request: Request): Sender {
+    return describeSender(this.#clients, request)
   }
 
   count(req: IncomingMessage, info: WriteInfo, result: Counted): void {
@@ -194,6 +210,7 @@ export class Report {
   ): void {
     const { req, res, upload, id } = request
     const causes = causesOf(refusal, info)
+    request.result = refusal
     this.count(req, info, refusal)
     for (const part of info.parts ?? [info]) {
       const { route, scope, token } = part
@@ -235,17 +252,65 @@ export class Report {
     })
   }
 
-  /** A write without a route is forwarded. The web UI suggests a route for it. */
-  passedUnmatched(request: Request): void {
-    const sender = () => this.senderOf(request)
-    this.#history.note(
-      { event: 'write_passed', route: UNROUTED.route, result: 'unmatched' },
-      sender,
-    )
+  /** A write is forwarded although the fence would refuse it. */
+  letThrough(
+    request: Request,
+    settings: ProxySettings,
+    { route, scope }: WriteInfo,
+    result: Refusal,
+    handling: 'observed' | 'passed',
+  ): void {
+    request.verdict = result
+    recordIfEndless(this.#recorder, request, settings, route, result, handling)
+    if (NOTED_BEFORE.has(result)) return
+    this.#history.note({ event: 'write_passed', route, scope, result }, () => this.senderOf(request))
+  }
+
+  /** An observed write is still open, and a newer owner's write has begun. */
+  overlapped(request: Request, { recording }: ProxySettings, write: Write): void {
+    const { route, scope, token, sender } = write
+    this.#history.note({ event: 'write', route, scope, token, result: OVERLAPPED }, sender)
+    this.#recorder.recordOverlap(request, route, recording)
+  }
+
+  /** Reports the end of an observed write that enforcing would have accepted. */
+  observedEnded(
+    { req }: Request,
+    write: Write,
+    outcome: Exclude<Outcome, { kind: 'unsent' }>,
+    parts: readonly Observed[],
+  ): void {
+    if (outcome.kind === 'responded') this.count(req, write, 'accepted')
+    for (const part of parts) {
+      const { route, scope, token, sender } = part.write
+      if (outcome.kind === 'unknown') {
+        const result = outcome.why
+        this.#history.note({ event: 'outcome_unknown', route, scope, token, result }, sender)
+      } else if (!part.isOverlapped) this.#history.note({ event: 'write', route, scope, token }, sender)
+    }
+  }
+
+  /** Responds to a write that skipped the barrier, and got no upstream response. */
+  unfencedFailed(
+    request: Request,
+    info: WriteInfo,
+    outcome: Exclude<Outcome, { kind: 'responded' }>,
+  ): void {
+    if (outcome.why === 'timeout') {
+      const { route, scope } = info
+      this.#refusals.warn(
+        { event: 'outcome_unknown', route, scope, reason: outcome.why, requestId: request.id },
+        timeoutMessage(request),
+        () => this.#clients.of(request.req),
+      )
+    }
+    this.#respondToOutcome(request, outcome, info)
   }
 
   /** The client disconnected and gets no response. Closes the socket, which may be only half-closed. */
-  clientDisconnected({ req, upload }: Request, info: WriteInfo): void {
+  clientDisconnected(request: Request, info: WriteInfo): void {
+    const { req, upload } = request
+    request.result = 'left'
     this.count(req, info, 'left')
     upload?.destroy()
     req.socket.destroy()
@@ -337,7 +402,13 @@ export class Report {
   }
 
   /** Records a finished upstream exchange. `began` is a `performance.now()` time. */
-  exchanged({ req, id }: Request, route: string, began: number, outcome: Outcome): void {
+  exchanged(request: Request, route: string, began: number, facts: Facts): Outcome {
+    const { req, id } = request
+    const now = performance.now()
+    const outcome = (request.outcome = outcomeOf(facts))
+    // A WebSocket is open for as long as its client likes.
+    if (!request.isUpgrade) request.upstreamMs = upstreamMs(facts, now)
+    this.#recorder.recordExchange(outcome)
     if (outcome.kind === 'unsent' && outcome.why === 'unreachable') {
       this.#refusals.warn(
         { event: 'backend_unreachable', route, requestId: id, err: outcome.cause },
@@ -346,7 +417,8 @@ export class Report {
       )
     }
     const code = outcome.kind === 'responded' ? outcome.status.toString() : outcome.why
-    this.#metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
+    this.#metrics.of(route).exchanged(code, (now - began) / 1000)
+    return outcome
   }
 
   /** Reports a finished read, and responds if the upstream did not. */
@@ -361,7 +433,7 @@ export class Report {
   }
 
   /** Reports an owner's write to which the upstream has responded. */
-  accepted(req: IncomingMessage, write: Write): void {
+  #accepted(req: IncomingMessage, write: Write): void {
     this.count(req, write, 'accepted')
     for (const { route, scope, token, sender } of partsOf(write))
       this.#history.note({ event: 'write', route, scope, token }, sender)
@@ -370,13 +442,13 @@ export class Report {
   /** Reports the end of an admitted write, and responds if the upstream did not. */
   writeEnded(request: Request, write: Write, outcome: Outcome): void {
     if (outcome.kind === 'responded') {
-      this.accepted(request.req, write)
+      this.#accepted(request.req, write)
       return
     }
     if (outcome.kind === 'unknown')
       this.#metrics.unknownOutcomes.inc({ route: write.route, reason: outcome.why })
     for (const part of partsOf(write)) this.#noResponse(request, part, outcome)
-    this.respondToOutcome(request, outcome, write)
+    this.#respondToOutcome(request, outcome, write)
   }
 
   #noResponse(
@@ -399,7 +471,7 @@ export class Report {
           ...this.#clients.of(request.req),
           err: outcome.cause,
         },
-        'it is unknown whether the upstream applied this write; newer owners wait until it has settled',
+        outcome.why === 'timeout' ? timeoutMessage(request) : OUTCOME_UNKNOWN,
       )
     }
     if (outcome.why === 'overtaken' && write.overtakenBy !== undefined) {
@@ -419,7 +491,7 @@ export class Report {
   }
 
   /** Responds to a write that got no upstream response. */
-  respondToOutcome(
+  #respondToOutcome(
     request: Request,
     outcome: Exclude<Outcome, { kind: 'responded' }>,
     info: WriteInfo,
@@ -445,7 +517,7 @@ export class Report {
         this.refuse(request, 'unknown', info)
         return
       case 'timeout':
-        this.refuse(request, 'unknown', info, { status: 504 })
+        this.refuse(request, 'unknown', info, { status: 504, detail: timeoutDetail(request, info.once === true) })
         return
       case 'client-timeout':
         if (outcome.kind === 'unsent') this.refuse(request, 'incomplete', info)
@@ -465,6 +537,9 @@ const LOGGED_BEFORE: ReadonlySet<Refusal> = new Set([...NOTED_BEFORE, 'unreachab
 
 const WITH_ARTICLE = { stale: 'a stale', unissued: 'an unissued' } as const
 
+const OUTCOME_UNKNOWN =
+  'it is unknown whether the upstream applied this write; newer owners wait until it has settled'
+
 const NO_CONNECTION = 'No connection to the upstream was free in time. Nothing was sent. Try again.'
 
 const READ_PROBLEMS = {
@@ -477,6 +552,12 @@ const READ_PROBLEMS = {
   stopping: 'stopping',
   unavailable: 'read-failed',
 } as const
+
+export function describeSender(clients: Clients, { req, id }: Request): Sender {
+  const { method = '', url = '' } = req
+  const { remote, client, traceId } = clients.of(req)
+  return { requestId: id, method, path: readablePath(url), remote, client, traceId }
+}
 
 function partsOf(write: Write): readonly Write[] {
   return write.parts ?? [write]

@@ -1,9 +1,10 @@
 /** Validates the head of a request. */
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Outcome } from '../base/outcome.ts'
 import { checkHead, type Framing } from '../http/framing.ts'
 import { RequestHeaders } from '../http/headers.ts'
-import type { Problem, ResponseDetails } from '../http/problems.ts'
+import type { Problem, Refusal, ResponseDetails } from '../http/problems.ts'
 import type { Rules } from '../routing/rules.ts'
 import type { RequestHead } from './plan.ts'
 import type { Outgoing } from './upstream/exchange.ts'
@@ -25,6 +26,17 @@ export interface Request extends RequestHead {
   isNew: boolean
   /** Those of its plan, once it has one. */
   rules: Rules | undefined
+
+  // What has become of a write, for `recording.ts`.
+
+  /** Set if the upstream has not responded. */
+  result: Refusal | 'left' | undefined
+  /** Set if it is forwarded although the fence has not accepted it. */
+  verdict: Refusal | 'skipped' | undefined
+  outcome: Outcome | undefined
+  /** See `RecordedWrite`. */
+  upstreamMs: number | undefined
+  isRecorded: boolean
 }
 
 interface Invalid {
@@ -70,6 +82,11 @@ export function readRequest(
     upgrade,
     isNew: true,
     rules: undefined,
+    result: undefined,
+    verdict: undefined,
+    outcome: undefined,
+    upstreamMs: undefined,
+    isRecorded: false,
   }
 }
 

@@ -1,4 +1,3 @@
-import type { Facts } from '../base/outcome.ts'
 import { formatDuration } from '../base/duration.ts'
 import type { SettleRule } from '../base/settle.ts'
 import type { History } from '../telemetry/history/history.ts'
@@ -28,15 +27,12 @@ export class SettleWarnings {
     this.#telemetry = telemetry
   }
 
-  /** Call it when an exchange has just ended. */
-  observe(route: string, rule: SettleRule, facts: Facts): void {
+  /** Call it when an exchange has ended. `upstreamMs` is undefined if the write did not wait for the upstream. */
+  observe(route: string, rule: SettleRule, status?: number, upstreamMs?: number): void {
+    if (upstreamMs === undefined) return
     if (!rule.isConfigured) {
-      if (facts.status === 202) this.#warnOf202(route, rule)
-    } else if (facts.lastSentAt !== undefined && waitedForUpstream(facts)) {
-      const durationMs = performance.now() - facts.lastSentAt
-      if (durationMs > rule.afterEndMs)
-        this.#warnOfSlowWrite(route, rule.afterEndMs, Math.ceil(durationMs))
-    }
+      if (status === 202) this.#warnOf202(route, rule)
+    } else if (upstreamMs > rule.afterEndMs) this.#warnOfSlowWrite(route, rule.afterEndMs, upstreamMs)
   }
 
   #warnOf202(route: string, { statuses, afterEndMs }: SettleRule): void {
@@ -62,9 +58,4 @@ export class SettleWarnings {
       `a write ${result}: after a crash or a store outage, such a write can land after a newer owner's; set settle above the longest write, including its time in the API's queue`,
     )
   }
-}
-
-/** With other outcomes, the time may have been spent waiting for the client's body. */
-function waitedForUpstream({ status, endedBy }: Facts): boolean {
-  return status !== undefined || endedBy === 'timeout' || endedBy === 'unavailable'
 }

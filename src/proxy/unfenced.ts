@@ -1,4 +1,4 @@
-import { outcomeOf, type Facts, type Outcome } from '../base/outcome.ts'
+import type { Facts, Outcome } from '../base/outcome.ts'
 import type { WriteInfo } from '../base/sender.ts'
 import type { SendOptions } from './forward.ts'
 import { UNROUTED, type Forward, type Plan } from './plan.ts'
@@ -20,7 +20,8 @@ export class Unfenced {
   async forward(request: Request, settings: ProxySettings, plan: Forward): Promise<undefined> {
     const { path, traffic, info = UNROUTED, result } = plan
     if (result !== undefined) {
-      if (result === 'unmatched') this.#report.passedUnmatched(request)
+      const handling = plan.isExempt === true ? 'passed' : 'observed'
+      this.#report.letThrough(request, settings, info, result, handling)
       const outcome = await this.write(request, settings, path, { traffic, write: info, result })
       if (outcome.kind === 'responded') this.#report.count(request.req, info, result)
       return
@@ -28,8 +29,7 @@ export class Unfenced {
     const began = performance.now()
     const exchange = settings.upstream.send(request, path, plan)
     const facts = await (plan.info === undefined ? exchange.ended : this.#track(request, exchange))
-    const outcome = outcomeOf(facts)
-    this.#report.exchanged(request, info.route, began, outcome)
+    const outcome = this.#report.exchanged(request, info.route, began, facts)
     this.#report.readEnded(request, info.route, outcome)
   }
 
@@ -41,9 +41,9 @@ export class Unfenced {
     options: SendOptions & { readonly write: WriteInfo },
   ): Promise<Outcome> {
     const began = performance.now()
-    const outcome = outcomeOf(await this.#track(request, upstream.send(request, path, options)))
-    this.#report.exchanged(request, options.write.route, began, outcome)
-    if (outcome.kind !== 'responded') this.#report.respondToOutcome(request, outcome, options.write)
+    const facts = await this.#track(request, upstream.send(request, path, options))
+    const outcome = this.#report.exchanged(request, options.write.route, began, facts)
+    if (outcome.kind !== 'responded') this.#report.unfencedFailed(request, options.write, outcome)
     return outcome
   }
 

@@ -103,9 +103,8 @@ export async function handleWrite(
       admission.end(settleMs)
       report.inFlight(write, -1)
     }
-    const outcome = outcomeOf(facts)
-    if (facts !== OVERTAKEN) report.exchanged(request, write.route, sentAt, outcome)
-    if (!request.isUpgrade) report.settle.observe(write.route, admission.settle, facts)
+    const outcome = facts === OVERTAKEN ? outcomeOf(facts) : report.exchanged(request, write.route, sentAt, facts)
+    report.settle.observe(write.route, admission.settle, facts.status, request.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
     report.writeEnded(request, write, outcome)
     return

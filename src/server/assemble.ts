@@ -1,9 +1,11 @@
 /** Constructs the components and connects them. `lifecycle.ts` starts and stops them. */
+import { countFindings } from '../admin/findings/metric.ts'
 import { Overrides } from '../admin/overrides.ts'
 import { PeerClient } from '../admin/peers/client.ts'
 import { PeerEndpoint } from '../admin/peers/endpoint.ts'
 import { LiveScopes } from '../admin/peers/live.ts'
 import { Local } from '../admin/peers/local.ts'
+import { storeTroubleOf } from '../admin/probes.ts'
 import { createAdmin } from '../admin/server.ts'
 import type { Reloaded } from '../admin/views.ts'
 import { within, type Clock } from '../base/clock.ts'
@@ -27,7 +29,8 @@ import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
 import { createListener } from '../proxy/listener.ts'
 import { Proxy } from '../proxy/proxy.ts'
-import { Report, type ReportDependencies as Telemetry } from '../proxy/report.ts'
+import { describeSender, Report, type ReportDependencies as Telemetry } from '../proxy/report.ts'
+import type { Request } from '../proxy/request.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
 import type { OpenedStore } from '../store/open.ts'
 import { IS_NEW } from '../store/sqlite/deferred.ts'
@@ -35,6 +38,7 @@ import { StoreError, type Store, type StoreEvents } from '../store/store.ts'
 import { AccessLog } from '../telemetry/access-log.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { collectorOf } from '../telemetry/collector.ts'
+import { Recorder } from '../telemetry/records/recorder.ts'
 import { addStoreUsage } from '../telemetry/store-usage.ts'
 import { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { listenAddressesOf } from './addresses.ts'
@@ -42,6 +46,7 @@ import type { Builders } from './builders.ts'
 import { readCertificates } from './certificates.ts'
 import { startErrorOf } from './errors.ts'
 import { reportReplica, reportTakeovers } from './events.ts'
+import { Recording } from './recording.ts'
 import { Settings } from './settings.ts'
 
 /** How long a scrape of the metrics waits for the store. */
@@ -68,6 +73,11 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const metrics = createMetrics({
     ready: (): boolean => core.replica.hasBegun,
     scopes: countScopes(() => store, build.clock),
+    findings: (): Record<string, number> => {
+      const { config, routes } = settings.current
+      const reports = [{ records: recorder.read(), modes: '' }]
+      return countFindings({ now: Date.now(), config, routes, reports })
+    },
     settlingScopes: (): number => core.barrier.settlingScopes,
     blockingWriteAgeMs: (): number => core.barrier.blockingWriteAgeMs,
     leases: config.leases && {
@@ -89,12 +99,16 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   })
   const clients = new Clients(() => settings.current.config.trustedProxies)
   const accessLog = new AccessLog(log, clients, () => settings.current.config.log.access)
-  const telemetry: Telemetry = { metrics, log, refusals, accessLog, history, tracing, clients }
+  const recorder = new Recorder<Request>(
+    () => settings.current.recording,
+    (request) => describeSender(clients, request),
+  )
+  const telemetry: Telemetry = { metrics, log, refusals, accessLog, history, recorder, tracing, clients }
 
   const core = createCore(settings, store, build, telemetry)
   const { leaseEndpoint } = settings.current
   const leasing = leaseEndpoint && createLeasing(core, leaseEndpoint, telemetry)
-  const { admin, peerClient, peerEndpoints } = createAdminApi(
+  const { admin, peerClient, peerEndpoints, recording } = createAdminApi(
     core,
     leasing,
     telemetry,
@@ -125,6 +139,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     ...core,
     ...telemetry,
     leasing,
+    recording,
     admin,
     adminAddress: addresses.admin,
     peerClient,
@@ -217,10 +232,13 @@ function createAdminApi(
   listening: () => boolean,
 ) {
   const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
-  const { metrics, log, history } = telemetry
+  const { metrics, log, history, recorder } = telemetry
+  const config = () => settings.current.config
   const { leases, pruner } = leasing ?? {}
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
-  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, clock)
+  const recording = new Recording({ recorder, history, store, log, clock, config })
+  const report = async () => ({ ...(await recording.report()), storeTrouble: storeTroubleOf(replica) })
+  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, report, clock)
   const peerClient = isShared ? new PeerClient(replica, seals) : undefined
   const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []
   const admin = createAdmin({
@@ -234,12 +252,12 @@ function createAdminApi(
     leasable: scopes,
     routes: () => settings.current.routes,
     pruner,
-    config: () => settings.current.config,
+    config,
     stopping: host.isStopping,
     listening,
     reload: host.reloadConfig,
   })
-  return { admin, peerClient, peerEndpoints }
+  return { admin, peerClient, peerEndpoints, recording }
 }
 
 async function openStore(

@@ -2,11 +2,15 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Config } from '../config/config.ts'
 
+function whollyFixedIn({ listen, admin, advertise, store, data, history, telemetry }: Config) {
+  return { listen, admin, advertise, store, data, history, telemetry }
+}
+
 /** The settings that take effect only at startup. */
 function fixedIn(config: Config) {
-  const { listen, tls, admin, advertise, store, data, history, telemetry, leases } = config
+  const { tls, leases } = config
   return {
-    ...{ listen, admin, advertise, store, data, history, telemetry },
+    ...whollyFixedIn(config),
     'tls (on or off)': tls !== undefined,
     'tls.clientCa (on or off)': tls?.clientCa !== undefined,
     'leases (on, off or prefix)': leases?.prefix,
@@ -24,12 +28,12 @@ export function needingRestart(wanted: Config, running: Config): string[] {
 
 /** `wanted`, with the running values of the settings that need a restart. */
 export function withFixed(wanted: Config, running: Config): Config {
-  const { listen, admin, advertise, store, data, history, telemetry, leases } = running
+  const { leases } = running
   const asksClients = (tls: Config['tls']) => tls?.clientCa !== undefined
   const isSameKind = wanted.tls && asksClients(wanted.tls) === asksClients(running.tls)
   return {
     ...wanted,
-    ...{ listen, admin, advertise, store, data, history, telemetry },
+    ...whollyFixedIn(running),
     tls: running.tls && isSameKind === true ? wanted.tls : running.tls,
     leases: leases && { ...(wanted.leases ?? leases), prefix: leases.prefix },
   }

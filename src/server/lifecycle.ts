@@ -1,6 +1,6 @@
 /** The order in which the components start and stop. */
-import { formatAddress } from '../base/address.ts'
 import { within } from '../base/clock.ts'
+import { formatUpstream } from '../config/config.ts'
 import { addressOf } from '../http/net/sockets.ts'
 import { reportLeader } from '../lease/report.ts'
 import { StoreError } from '../store/store.ts'
@@ -55,6 +55,7 @@ export async function start(components: Components): Promise<Addresses> {
     await Promise.all([replica.abandon(), history.close(), sendLastSpans(components)])
     throw startErrorOf(error)
   }
+  components.recording.start(isStoreDeferred ? sessionOpened : undefined)
   // The admin socket is on the store's disk. If that disk fails, the start must not wait for it.
   const socketOpened = sessionOpened.then(() => admin.openSocket())
   if (!isStoreDeferred) await socketOpened
@@ -106,6 +107,7 @@ export async function stop(components: Components): Promise<Stopped> {
   barrier.close()
   refusals.flush()
   const stopped = await endSession(components, allEnded && !barrier.isHalted)
+  components.recording.stop()
   history.note({ event: 'stopped', result: stopped.clean ? 'clean' : 'unclean' })
   const leftMs = clock.now() < killedAt ? killedAt - EXIT_MS - clock.now() : Infinity
   await Promise.all([history.close(), sendLastSpans(components, leftMs)])
@@ -120,6 +122,7 @@ async function sendLastSpans({ tracing, clock }: Components, leftMs = Infinity):
 export function halt(components: Components): void {
   components.barrier.halt()
   void closeAll(components)
+  components.recording.stop()
   void components.history.close()
   void sendLastSpans(components)
 }
@@ -165,16 +168,15 @@ function logSettling({ replica, log }: Components): void {
 
 function logStart({ settings, log, history }: Components, addresses: Addresses): void {
   const { config } = settings.current
-  const { url, socketPath } = config.upstream
   log.info(
     {
       event: 'started',
       ...addresses,
-      upstream: socketPath === undefined ? url : formatAddress({ path: socketPath }),
+      upstream: formatUpstream(config),
       routes: config.routes.map(({ path, mode }) => `${path} (${mode})`),
       leases: config.leases?.prefix ?? 'off',
     },
-    'fencing',
+    config.observe === undefined ? 'fencing' : 'observing; nothing is fenced',
   )
   logWarnings(log, config)
   history.note({ event: 'started' })

@@ -42,12 +42,13 @@ export class Reloader {
   }
 
   async #reload(wanted: Config): Promise<Applied> {
-    const { settings, renames, settleTime, replica, log, history } = this.#components
+    const { settings, renames, settleTime, replica, log, history, recorder } = this.#components
     const config = withFixed(wanted, settings.current.config)
     const certificates = await readCertificates(config)
     if (this.#isStopped) return { needRestart: [], renamed: [] }
     this.#hadScopes ||= settings.current.config.routes.some(({ mode }) => mode !== 'pass')
     this.#replace(config, certificates)
+    recorder.follow()
     const { settleMs, names } = settings.current.announced
     settleTime.follow(settleMs)
     const renamed = renames.follow(names, () => replica.announce({ names }))

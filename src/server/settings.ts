@@ -17,6 +17,7 @@ import { namingOf, namingWithoutNewPatterns } from '../routing/naming.ts'
 import { Routes } from '../routing/route.ts'
 import type { Builders } from './builders.ts'
 import type { Certificates } from './certificates.ts'
+import { createRecordSettings } from './record-settings.ts'
 
 /** A commit has at least this long to reach the disk, even if `takeoverTimeout` is shorter. */
 export const LEAST_COMMIT_MS = 1_000
@@ -88,6 +89,7 @@ export class Settings {
       permissions,
       cors: config.cors && new Cors(config.cors.origins, config.token.header),
       routes,
+      recording: createRecordSettings(config, routes),
       planner: new Planner(config, routes, tokenHeader),
       upstream: new Upstream(
         this.#build.forwarder(forwarding),

@@ -76,6 +76,8 @@ export interface Gauges {
   readonly settlingScopes: () => number
   readonly blockingWriteAgeMs: () => number
   readonly scopes: () => Promise<number>
+  /** By kind. */
+  readonly findings: () => Readonly<Record<string, number>>
   /** Undefined if leases are off. Their metrics are then left out. */
   readonly leases: { readonly active: () => number; readonly oldestMs: () => number } | undefined
 }
@@ -108,6 +110,16 @@ export function createMetrics(gauges: Gauges) {
     () => gauges.blockingWriteAgeMs() / 1000,
   )
   gauge('fencing_scopes', 'Scopes with a recorded mark.', gauges.scopes)
+
+  new Gauge({
+    name: 'fencing_findings',
+    help: 'Findings of this replica that need action. "fencing-proxy status" explains them.',
+    labelNames: ['kind'],
+    registers,
+    collect() {
+      for (const [kind, count] of Object.entries(gauges.findings())) this.set({ kind }, count)
+    },
+  })
 
   const meters = new Map<string, RouteMeter>()
   const upstreamSeconds = new Histogram({

@@ -114,6 +114,7 @@ test('the telemetry reference lists every metric, and no others', async () => {
   const { registry } = createMetrics({
     ready: () => true,
     scopes: () => Promise.resolve(0),
+    findings: () => ({}),
     blockingWriteAgeMs: () => 0,
     settlingScopes: () => 0,
     leases: { active: () => 0, oldestMs: () => 0 },

@@ -586,6 +586,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     blockingWriteAgeMs: () => 0,
     settlingScopes: () => 0,
     scopes: () => store.count(),
+    findings: () => ({}),
   }
   const log = createLog('silent', { write: ignore })
   const routes = new Routes({ routes: [ROUTE], tokenHeader: 'fencing-token' })
@@ -603,6 +604,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
       metrics,
       log,
       refusals: new ThrottledLog(log),
+      recorder: { recordValidLeaseRequest: ignore, recordRefusedLeaseRequest: ignore },
       history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
     },
     () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined, legacy: [] }),

@@ -15,7 +15,6 @@ import { readable, type RichText } from './words.ts'
 export type { Advice } from './advice.ts'
 export type { DiagnosisEvent } from './events.ts'
 export type { Lane } from './lanes.ts'
-export { summaryOf, type Summary } from './summary.ts'
 export type { Tone, RichText } from './words.ts'
 
 /** The state of one scope, and what to do about it. All times are ms since 1970. */

@@ -1,6 +1,7 @@
-import { capitalized } from '../../base/text.ts'
-import { MOST_BUSY, type Overview, type RecentEntry, type ScopeView } from '../views.ts'
+/** The lists of scopes on the page. The overall status is in `../status/`. */
+import { groupBy } from '../../base/lists.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import type { Overview, RecentEntry } from '../views.ts'
 import { describeClientError } from './client-errors.ts'
 import { senderOf } from './owners.ts'
 import {
@@ -12,25 +13,17 @@ import {
   type Situation,
   type Urgency,
 } from './situation.ts'
-import { describeUnrouted, isMisfit, isUnmatched, suggestRoute } from './unrouted.ts'
-import { andOthers, clockTime, counted, duration, readable, thousands, type Tone } from './words.ts'
+import { andOthers, clockTime, duration, readable, thousands, type Tone } from './words.ts'
 
-/** The overall status, and the scopes that need attention. */
-export interface Summary {
-  /** Such as "Two scopes are stuck." */
+export interface Group {
   readonly title: string
-  readonly text: string
-  /** Non-empty groups, stuck scopes first. Each scope is in one group only. */
-  readonly groups: readonly {
-    readonly title: string
-    readonly tone?: Tone
-    readonly scopes: readonly Line[]
-  }[]
+  readonly tone?: Tone
+  readonly scopes: readonly Line[]
 }
 
 export interface Line {
-  /** The exact name, for the admin API. Absent for a write that has no scope. */
-  readonly scope?: string
+  /** The exact name, for the admin API. */
+  readonly scope: string
   /** The name, sanitized for display. */
   readonly name: string
   readonly text: string
@@ -39,179 +32,46 @@ export interface Line {
 /** Limits each list of past events. */
 const MAX_LINES = 10
 
-export function summaryOf(overview: Overview): Summary {
-  const { busy, recent, settings } = overview
-  const now = Date.parse(overview.now)
-  const scopes = busy.map((view) => {
-    const situation = situationOf(view, settings, now)
-    return { view, situation, urgency: urgencyOf(situation) }
-  })
-  const those = (urgency: Urgency) => scopes.filter((each) => each.urgency === urgency)
-  // An unresponsive upstream is more urgent than a silent lease holder.
-  const stuck = those('stuck').toSorted((a, b) => rank(a.situation) - rank(b.situation))
-  const lines = (scopes: readonly { view: ScopeView; situation: Situation }[]) =>
-    scopes.map(({ view, situation }) => line(view.scope, stateOf(situation)))
-  const unrouted = (is: (entry: RecentEntry) => boolean): Line[] =>
-    recent.filter(is).slice(0, MAX_LINES).map(describeUnrouted)
-
-  const groups = [
-    { title: 'Stuck', tone: 'wait', scopes: lines(stuck) },
-    { title: 'Mark too high', tone: 'refused', scopes: lines(those('high mark')) },
-    { title: 'Locked out manually', tone: 'refused', scopes: lines(those('locked out')) },
-    { title: 'Continues automatically', tone: 'wait', scopes: lines(those('soon')) },
-    { title: 'No response yet', tone: 'wait', scopes: lines(those('slow')) },
-    { title: 'Queued for a lease', scopes: lines(those('queued')) },
+/** The groups that have a scope, stuck scopes first. */
+export function groupScopes({ busy, recent, settings, now: time }: Overview): Group[] {
+  const now = Date.parse(time)
+  const situations = busy.map((view) => situationOf(view, settings, now))
+  const those = (urgency: Urgency) =>
+    situations
+      .filter((situation) => urgencyOf(situation) === urgency)
+      // An unresponsive upstream is more urgent than a silent lease holder.
+      .toSorted((a, b) => rank(a) - rank(b))
+      .map((situation) => line(situation.view.scope, stateOf(situation)))
+  const stuck = those('stuck')
+  const groups: Group[] = [
+    { title: 'Stuck', tone: 'wait', scopes: stuck },
+    { title: 'Mark too high', tone: 'refused', scopes: those('high mark') },
+    { title: 'Locked out manually', tone: 'refused', scopes: those('locked out') },
+    { title: 'Continues automatically', tone: 'wait', scopes: those('soon') },
+    { title: 'No response yet', tone: 'wait', scopes: those('slow') },
+    { title: 'Queued for a lease', scopes: those('queued') },
     { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
     { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) },
-    { title: 'Other writes refused', tone: 'refused', scopes: errors(recent) },
-    { title: 'Writes without a route', tone: 'refused', scopes: unrouted(isUnmatched) },
-    { title: 'Writes without a scope', tone: 'refused', scopes: unrouted(isMisfit) },
-    // These would distract from the stuck scopes.
-    { title: 'New owners', scopes: stuck.length > 0 ? [] : newOwners(recent, now) },
-  ] as const
-  const seen = new Set<string>()
-  const slow = those('slow').map(({ situation }) => situation)
-  return {
-    ...withSettleWarning(
-      withHighMarks(
-        headline(overview, stuck.length, those('locked out').length, slow),
-        those('high mark').length,
-      ),
-      overview,
-    ),
-    groups: groups
-      .map((group) => ({
-        ...group,
-        scopes: group.scopes.filter(
-          ({ scope }) => scope === undefined || (!seen.has(scope) && seen.add(scope)),
-        ),
-      }))
-      .filter(({ scopes }) => scopes.length > 0),
-  }
+    { title: 'Other writes refused', tone: 'refused', scopes: errors(recent, false) },
+    { title: 'Other writes that would be refused', tone: 'refused', scopes: errors(recent, true) },
+  ]
+  const listed = new Set(groups.flatMap(({ scopes }) => scopes.map(({ scope }) => scope)))
+  // These would distract from the stuck scopes.
+  const owners = stuck.length > 0 ? [] : newOwners(recent, now)
+  groups.push({ title: 'New owners', scopes: owners.filter(({ scope }) => !listed.has(scope)) })
+  return groups.filter(({ scopes }) => scopes.length > 0)
 }
 
 function line(scope: string, text: string): Line {
   return { scope, name: readable(scope), text }
 }
 
-type Headline = Pick<Summary, 'title' | 'text'>
-
-const ALL_IS_WELL = 'All is well.'
-
-/** The title has no number, because an overview examines only some of these scopes. */
-function withHighMarks({ title, text }: Headline, count: number): Headline {
-  if (count === 0) return { title, text }
-  const seems = count === 1 ? 'a mark seems too high.' : 'several marks seem too high.'
-  const remedy =
-    'Rising tokens keep being refused. If a client has sent a wrong token, lower the mark with fencing-proxy reset, and set token.max.'
-  return title === ALL_IS_WELL
-    ? { title: capitalized(seems), text: remedy }
-    : { title, text: `${text} Also, ${seems} ${remedy}` }
-}
-
-function withSettleWarning({ title, text }: Headline, overview: Overview): Headline {
-  const { settleTooShort = [], now } = overview
-  if (settleTooShort.length === 0) return { title, text }
-  const writes = settleTooShort.slice(0, MAX_LINES).map(({ route = '', result = '', until }) => {
-    const time = clockTime(Date.parse(until), Date.parse(now))
-    return `At ${time}, a write to ${readable(route)} ${readable(result)}.`
-  })
-  const warning = `${writes.join(' ')} After a crash or a store outage, such a write can land after a newer owner's. Set settle above the longest write, including its time in the API's queue.`
-  return title === ALL_IS_WELL
-    ? { title: 'The settle time is too short.', text: warning }
-    : { title, text: `${text} Also, the settle time is too short. ${warning}` }
-}
-
-function headline(
-  { trouble, replicas, total, busy, recent, now }: Overview,
-  stuck: number,
-  lockedOut: number,
-  slow: readonly Situation[],
-): Headline {
-  const isCut = busy.length >= MOST_BUSY
-  const areStuck = isCut
-    ? `${stuck} or more scopes are stuck.`
-    : `${capitalized(counted(stuck, 'scope'))} ${stuck === 1 ? 'is' : 'are'} stuck.`
-  const silent = replicas.flatMap(({ address, trouble }) =>
-    trouble === undefined ? [] : [sentence(`${readable(address)}: ${readable(trouble, 200)}`)],
-  )
-  if (trouble !== undefined) {
-    const texts = [sentence(readable(trouble, 400)), ...silent, ...(stuck === 0 ? [] : [areStuck])]
-    return { title: 'Something is wrong with the fence.', text: texts.join(' ') }
-  }
-  const unreached = recent.find(({ result }) => result === 'unreachable')
-  const unreachedFor = Date.parse(now) - Date.parse(unreached?.until ?? '')
-  if (unreachedFor < SOON) {
-    const text = `The last write failed ${duration(unreachedFor)} ago. If the API is down, start it. Then clients can try again.`
-    return {
-      title: 'The API could not be reached.',
-      text: stuck > 0 ? `${text} ${areStuck}` : text,
-    }
-  }
-  if (stuck > 0) {
-    const rest = isCut ? 0 : total - stuck
-    const others =
-      rest === 1
-        ? ['The other scope is not stuck.']
-        : [`The other ${thousands(rest)} scopes are not stuck.`]
-    return {
-      title: areStuck,
-      text: ['The fence holds.', ...(rest > 0 ? others : []), ...silent].join(' '),
-    }
-  }
-  if (silent.length > 0) {
-    const title = `${capitalized(counted(silent.length, 'replica'))} ${silent.length === 1 ? 'does' : 'do'} not respond.`
-    return { title, text: [...silent, 'Writes in flight there are not shown.'].join(' ') }
-  }
-  const [longest] = slow
-  if (longest !== undefined) {
-    const writes =
-      slow.length === 1 ? 'One write has' : `Writes in ${counted(slow.length, 'scope')} have`
-    return {
-      title: `${writes} no response yet.`,
-      text: `The API has worked on ${slow.length === 1 ? 'it' : 'the oldest'} for ${duration(Math.max(...slow.map(openFor)))}. Nobody has to wait for that.`,
-    }
-  }
-  if (lockedOut > 0) {
-    return {
-      title: `Nobody can write to ${counted(lockedOut, 'scope')}.`,
-      text: 'An operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
-    }
-  }
-  if (recent.some(isLetThrough)) {
-    return {
-      title: 'Late writes are let through.',
-      text: 'Their route only observes, so old owners can overwrite what newer ones have written.',
-    }
-  }
-  const unmatched = recent.find(isUnmatched)
-  // With `unmatchedWrites: pass`, the routes may be meant to cover only a part of the API.
-  if (unmatched !== undefined && (unmatched.event === 'write_refused' || total === 0)) {
-    const { event, method = '', path = '' } = unmatched
-    const fate =
-      event === 'write_refused' ? 'get 403, and do not reach the API' : 'reach the API unfenced'
-    return {
-      title: 'Writes match no route.',
-      text: `They ${fate}. To fence ${readable(`${method} ${path}`)}, add a route such as ${readable(suggestRoute(path), 200)} to the configuration.`,
-    }
-  }
-  if (total === 0 && recent.some(isMisfit)) {
-    return {
-      title: 'Writes do not fit their routes.',
-      text: 'They get 400, and no scope has had an owner yet. fencing-proxy check PATH tells why.',
-    }
-  }
-  const scopes =
-    total === 0
-      ? 'No scope has had an owner yet.'
-      : total === 1
-        ? 'One scope, and it is not stuck.'
-        : `${thousands(total)} scopes, none is stuck.`
-  return { title: ALL_IS_WELL, text: `The fence holds. ${scopes}` }
-}
-
-function sentence(text: string): string {
-  return capitalized(/[.!?…]$/.test(text) ? text : `${text}.`)
+/** One line for each scope, with the texts of its first entries. */
+function linesOf(entries: readonly RecentEntry[], describe: (entry: RecentEntry) => string, most = 1): Line[] {
+  const scoped = entries.filter(({ scope }) => scope !== undefined).toSorted((a, b) => b.until.localeCompare(a.until))
+  return groupBy(scoped, ({ scope = '' }) => scope)
+    .slice(0, MAX_LINES)
+    .map((ofScope) => line(ofScope[0].scope ?? '', ofScope.slice(0, most).map(describe).join('; ')))
 }
 
 function openFor({ view, now }: Situation): number {
@@ -246,43 +106,30 @@ function stateOf(situation: Situation): string {
   return `${first.who} has waited for ${duration(now - first.since)}`
 }
 
-function late(recent: readonly RecentEntry[], passed: boolean, now: number): Line[] {
-  return recent
-    .filter((entry) => entry.event === 'stale_write' && isLetThrough(entry) === passed)
-    .slice(0, MAX_LINES)
-    .map((entry) => {
-      const { scope = '', count, at } = entry
-      const time = clockTime(Date.parse(at), now)
-      const times = count === 1 ? `at ${time}` : `${thousands(count)} times since ${time}`
-      return line(scope, `${andOthers(senderOf(entry), entry.senders)}, ${times}`)
-    })
+function late(recent: readonly RecentEntry[], isForwarded: boolean, now: number): Line[] {
+  const stale = recent.filter((entry) => entry.event === 'stale_write' && wasForwarded(entry) === isForwarded)
+  return linesOf(stale, (entry) => {
+    const { count, at, senders } = entry
+    const time = clockTime(Date.parse(at), now)
+    const times = count === 1 ? `at ${time}` : `${thousands(count)} times since ${time}`
+    return `${andOthers(senderOf(entry), senders)}, ${times}`
+  })
 }
 
-/** Whether these were late writes on a route that only observes. */
-function isLetThrough({ event, result }: HistoryEntry): boolean {
-  return event === 'stale_write' && result === OBSERVED
+function wasForwarded({ result }: HistoryEntry): boolean {
+  return result === OBSERVED
 }
 
-/** Writes that were refused for a reason other than a stale token. */
-function errors(recent: readonly RecentEntry[]): Line[] {
-  return recent
-    .flatMap((entry) => {
-      const error = describeClientError(entry)
-      const { scope } = entry
-      return error && scope !== undefined
-        ? [line(scope, `${andOthers(error.who, entry.senders)}, ${error.how}`)]
-        : []
-    })
-    .slice(0, MAX_LINES)
+/** Writes that were refused, or would be, for a reason other than a stale token. */
+function errors(recent: readonly RecentEntry[], isForwarded: boolean): Line[] {
+  const refused = recent.filter((entry) => describeClientError(entry) !== undefined && wasForwarded(entry) === isForwarded)
+  const describe = (entry: RecentEntry) =>
+    `${andOthers(senderOf(entry), entry.senders)}, ${describeClientError(entry)?.how}`
+  return linesOf(refused, describe, 3)
 }
 
-function newOwners(recent: readonly HistoryEntry[], now: number): Line[] {
-  return recent
-    .filter(({ event }) => event === 'takeover' || event === 'lease_granted')
-    .slice(0, MAX_LINES)
-    .map((entry) => {
-      // There may have been several, and this is the newest.
-      const { scope = '', until } = entry
-      return line(scope, `${senderOf(entry)}, since ${clockTime(Date.parse(until), now)}`)
-    })
+function newOwners(recent: readonly RecentEntry[], now: number): Line[] {
+  const takeovers = recent.filter(({ event }) => event === 'takeover' || event === 'lease_granted')
+  // There may have been several, and `until` is the time of the newest.
+  return linesOf(takeovers, (entry) => `${senderOf(entry)}, since ${clockTime(Date.parse(entry.until), now)}`)
 }

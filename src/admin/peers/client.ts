@@ -7,6 +7,7 @@ import type { Replies } from './local.ts'
 import {
   PEER_REQUEST_HEADER,
   PEER_REQUEST_PATH,
+  REPORT_AS_RECALL,
   digestOf,
   newId,
   signedValues,
@@ -144,8 +145,9 @@ export class PeerClient {
     args: unknown,
     signal: AbortSignal,
   ): Promise<{ answer?: unknown; trouble?: string }> {
-    const path = `${PEER_REQUEST_PATH}${operation}`
-    const body = JSON.stringify(args)
+    const isReport = operation === 'report'
+    const path = `${PEER_REQUEST_PATH}${isReport ? 'recall' : operation}`
+    const body = JSON.stringify(isReport ? REPORT_AS_RECALL : args)
     const [id, digest] = [newId(), digestOf(body)]
     const signature = await this.#seals.prove(signedValues(path, id, address, digest), 'question')
     const response = await this.#agent.request(address, {
@@ -162,11 +164,13 @@ export class PeerClient {
     const sealed = String(response.headers[PEER_REQUEST_HEADER])
     const isProven = await this.#seals.isProven(sealed, [id, digestOf(text)], 'answer')
     if (response.statusCode !== 200 || !isProven) return { trouble: NOT_A_PEER }
-    return JSON.parse(text) as { answer?: unknown; trouble?: string }
+    const reply = JSON.parse(text) as { answer?: unknown; trouble?: string }
+    return isReport && Array.isArray(reply.answer) ? { trouble: NO_RECORDS } : reply
   }
 }
 
 const SILENT = 'does not respond'
+const NO_RECORDS = 'runs a release that keeps no records of its writes; upgrade it'
 const NO_ADDRESS = 'has no known address; set advertise in its configuration'
 const NO_KEY = 'cannot be queried, because the store that holds the signing key does not respond'
 const NOT_A_PEER =

@@ -30,6 +30,12 @@ const WITHIN_MS = 1_000
 
 const OPERATIONS: readonly (keyof Replies)[] = ['find', 'read', 'history', 'recall', 'override']
 
+/**
+ * `report` travels as a `recall` of no scopes. A replica of 0.2.0 or before responds to that with an empty list. It
+ * would log a warning for an unknown operation, on each poll of the page.
+ */
+export const REPORT_AS_RECALL = { scopes: [], limit: 0, report: true }
+
 export class PeerEndpoint implements Endpoint {
   readonly #seals: Seals
   readonly #replica: Pick<Replica, 'address'>
@@ -72,7 +78,9 @@ export class PeerEndpoint implements Endpoint {
       drop(req.socket)
       return true
     }
-    const response = await this.#reply(operation, JSON.parse(body))
+    const args: unknown = JSON.parse(body)
+    const isReport = operation === 'recall' && (args as { report?: true }).report === true
+    const response = await this.#reply(isReport ? 'report' : operation, args)
     const sealed = await this.#seals.prove([id, digestOf(response)], 'answer')
     res.writeHead(200, { 'Content-Type': 'application/json', [PEER_REQUEST_HEADER]: sealed })
     res.end(response)

@@ -5,6 +5,7 @@ import {
   type HistoryEntry,
   type HistoryQuery,
 } from '../../telemetry/history/history.ts'
+import type { ReplicaReport } from '../findings/evidence.ts'
 import type { Overrides, OverrideRequest } from '../overrides.ts'
 import type { Live, LiveScopes, Search } from './live.ts'
 import type { Problem, Raised } from '../views.ts'
@@ -23,6 +24,8 @@ export interface Replies {
     readonly scopes: readonly string[]
     readonly limit: number
   }): Promise<HistoryEntry[]>
+  /** Its records, and what is wrong with it. */
+  report(nothing: undefined): Promise<ReplicaReport>
   /** Does not forward the request to the leader. */
   override(request: OverrideRequest): Promise<Raised | Problem>
 }
@@ -32,12 +35,14 @@ const HISTORY_WITHIN_MS = 800
 const RECALL_WITHIN_MS = 500
 
 export class Local implements Replies {
+  readonly report: () => Promise<ReplicaReport>
   readonly #scopes: LiveScopes
   readonly #history: History
   readonly #overrides: Overrides
   readonly #clock: Clock
 
-  constructor(scopes: LiveScopes, history: History, overrides: Overrides, clock: Clock) {
+  constructor(scopes: LiveScopes, history: History, overrides: Overrides, report: () => Promise<ReplicaReport>, clock: Clock) {
+    this.report = report
     this.#scopes = scopes
     this.#history = history
     this.#overrides = overrides

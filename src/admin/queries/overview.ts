@@ -1,22 +1,23 @@
-import { formatAddress } from '../../base/address.ts'
-import { READS, type Config } from '../../config/config.ts'
-import { RequestHeaders } from '../../http/headers.ts'
+/** Gathers the evidence for `GET /overview`, from the store, the history and all replicas. */
+import { version } from '../../base/version.ts'
+import { formatUpstream, type Config } from '../../config/config.ts'
 import type { Routes } from '../../routing/route.ts'
 import {
   HistoryError,
   type HistoryEntry,
-  type HistoryQuery,
+  type HistoryEvent,
 } from '../../telemetry/history/history.ts'
-import { version } from '../../base/version.ts'
 import { highMarkOf, suspectsIn } from '../diagnosis/high-mark.ts'
-import { senderOf } from '../diagnosis/owners.ts'
-import { isUnmatched, suggestRoute } from '../diagnosis/unrouted.ts'
-import { withHolders } from './compose.ts'
-import type { Replies } from '../peers/local.ts'
+import { conclude } from '../findings/conclude.ts'
+import type { Evidence } from '../findings/evidence.ts'
+import { createRouteTable } from '../findings/route-table.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
+import type { Replies } from '../peers/local.ts'
 import { problemOf, type ProbeDependencies } from '../probes.ts'
+import { MOST_BUSY, type Overview, type ScopeView } from '../views.ts'
+import { withHolders } from './compose.ts'
+import { condense, MAX_RECENT } from './recent.ts'
 import type { Scopes } from './scopes.ts'
-import { MOST_BUSY, type Overview, type RecentEntry } from '../views.ts'
 
 export interface OverviewDependencies extends Pick<
   ProbeDependencies,
@@ -30,12 +31,6 @@ export interface OverviewDependencies extends Pick<
   readonly routes: () => Routes
 }
 
-/** How many history entries of each kind are returned. Ten times as many are read. */
-const MAX_RECENT = 100
-
-/** A scanner must not displace the other refusals. */
-const MAX_UNMATCHED = 10
-
 /** Enough history for a diagnosis to name a scope's owners. */
 const ENTRIES = 30
 
@@ -48,129 +43,120 @@ const LATELY_MS = 2 * 60_000
 
 const RECENT_MS = 60 * 60_000
 
-const TOLD_TO_WAIT = ['lease_refused', 'barrier_timeout'] as const
-const REFUSALS = [
-  'stale_write',
-  'unissued_write',
-  'write_refused',
-  'superseded',
-  'released_by_hand',
-  'raised_by_hand',
-] as const
-/** Queried separately, because they can be very frequent. */
-const TAKEOVERS = ['takeover', 'lease_granted'] as const
-/** Not shown, but they name the owners of late writes. */
-const LEASE_ENDS = ['lease_expired', 'lease_released', 'lease_abandoned'] as const
+const LEASE_ENDS: readonly HistoryEvent[] = ['lease_expired', 'lease_released', 'lease_abandoned']
 
 /** The overall status, and the scopes that need attention. Resolves within two seconds, whatever hangs. */
 export async function overviewOf(dependencies: OverviewDependencies): Promise<Overview> {
-  const { scopes, marks, local, others } = dependencies
-  const now = Date.now()
-  const find = (query: HistoryQuery) =>
-    scopes.history(query).catch((error: unknown) => {
-      if (!(error instanceof HistoryError)) throw error
-      return []
-    })
-  const [total, busy, blocked, refusals, takeovers, slow, passed] = await Promise.all([
+  const { marks, local, others, replica } = dependencies
+  const [total, active, reported, lately] = await Promise.all([
     marks.count(),
     askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
-    find({ events: TOLD_TO_WAIT, since: now - LATELY_MS, limit: MOST_BUSY }),
-    find({ events: REFUSALS, since: now - RECENT_MS, limit: 10 * MAX_RECENT }),
-    find({ events: [...TAKEOVERS, ...LEASE_ENDS], since: now - RECENT_MS, limit: 10 * MAX_RECENT }),
-    find({ events: ['settle_too_short'], since: now - RECENT_MS, limit: MAX_RECENT }),
-    find({ events: ['write_passed'], since: now - RECENT_MS, limit: 10 * MAX_RECENT }),
+    askAll(local, others, 'report', undefined),
+    readLately(dependencies),
   ])
-  const names = new Set(busy.replies.flatMap(({ response }) => response))
-  const live = await askAll(local, others, 'read', [...names])
-  const since = new Map(blocked.map(({ scope = '', at }) => [scope, at]))
-  since.delete('')
-  for (const { scope, waits, asking, writes } of live.replies.flatMap(({ response }) => response)) {
-    const first = [...waits, ...asking, ...writes].map((one) => one.since)
-    const known = since.get(scope) ?? NEVER
-    since.set(
-      scope,
-      first.reduce((a, b) => (a < b ? a : b), known),
-    )
-  }
-  // A manual change may have locked an owner out by accident.
-  for (const { scope = '', event } of refusals) {
-    if (event.endsWith('by_hand') && !since.has(scope)) since.set(scope, NEVER)
-  }
-  const longest = [...since]
-    .sort(([, a], [, b]) => (a < b ? -1 : 1))
-    .slice(0, MOST_BUSY)
-    .map(([scope]) => scope)
-  const suspects = suspectsIn([...refusals, ...takeovers]).slice(0, MAX_SUSPECTS)
-  const [active, suspected] = await Promise.all([
-    scopes.view(longest, ENTRIES),
-    suspects.length === 0 ? { views: [] } : scopes.view(suspects, SUSPECT_ENTRIES),
-  ])
-  const tooHigh = suspected.views.filter((view) => highMarkOf(view, now) !== undefined)
-  const views = new Map([...active.views, ...tooHigh].map((view) => [view.scope, view]))
-  const recent = summarize(withHolders([...refusals, ...takeovers, ...passed]))
-  // Takeovers have their own limit. On a busy proxy, they would displace everything else.
-  const isTakeover = ({ event }: HistoryEntry) => TAKEOVERS.some((one) => one === event)
-  const { upstream, fence, leases } = dependencies.config()
+  const names = active.replies.flatMap(({ response }) => response)
+  const busy = await viewBusy(dependencies, names, lately)
+
+  const [config, routes] = [dependencies.config(), dependencies.routes()]
   const trouble = problemOf(dependencies)
+  const settings = {
+    settleMs: config.fence.settleMs,
+    takeoverTimeoutMs: config.fence.takeoverTimeoutMs,
+    responseTimeoutMs: config.upstream.responseTimeoutMs,
+  }
+  const evidence: Evidence = {
+    now: Date.now(),
+    config,
+    routes,
+    reports: reported.replies.map(({ replica, response }) =>
+      replica === undefined
+        ? { ...response, storeTrouble: trouble, historyTrouble: response.historyTrouble ?? lately.trouble }
+        : { ...response, replica },
+    ),
+    replicas: reported.others,
+    busy,
+    settings,
+    settlingMs: replica.settlingMs,
+  }
+  const { stale, refused, manual, owners, passed, slow } = lately
+  // The ends of leases are not shown, but they name the owners of late writes.
+  const recent = withHolders([...stale, ...refused, ...manual, ...passed, ...owners]).filter(
+    ({ event }) => !LEASE_ENDS.includes(event),
+  )
   return {
-    now: new Date().toISOString(),
+    now: new Date(evidence.now).toISOString(),
     version: version(),
-    upstream:
-      upstream.socketPath === undefined
-        ? upstream.url
-        : formatAddress({ path: upstream.socketPath }),
+    upstream: formatUpstream(config),
     ...(trouble !== undefined && { trouble }),
     total,
-    leases: leases !== undefined,
-    settings: {
-      settleMs: fence.settleMs,
-      takeoverTimeoutMs: fence.takeoverTimeoutMs,
-      responseTimeoutMs: upstream.responseTimeoutMs,
-    },
-    busy: [...views.values()].slice(0, MOST_BUSY),
-    recent: [
-      ...recent.filter((entry) => !isTakeover(entry) && !isUnmatched(entry)).slice(0, MAX_RECENT),
-      ...recent.filter((entry) => isStillUnmatched(dependencies, entry)).slice(0, MAX_UNMATCHED),
-      ...recent.filter(isTakeover).slice(0, MAX_RECENT),
-    ],
+    leases: config.leases !== undefined,
+    settings,
+    busy,
+    recent: condense(recent, config, routes),
     settleTooShort: [...new Map(slow.toReversed().map((entry) => [entry.route, entry])).values()],
-    replicas: busy.others,
+    replicas: active.others,
+    findings: conclude(evidence),
+    routes: createRouteTable(evidence),
   }
 }
 
-/** The user may have added the route since, or changed `unmatchedWrites`. */
-function isStillUnmatched({ config, routes }: OverviewDependencies, entry: HistoryEntry): boolean {
-  const event = config().unmatchedWrites === 'pass' ? 'write_passed' : 'write_refused'
-  if (!isUnmatched(entry) || entry.event !== event) return false
-  const { method = 'GET', path = '/' } = entry
-  const headers = new RequestHeaders([])
-  const resolution = READS.has(method)
-    ? routes().resolveUpgrade(path, headers)
-    : routes().resolve(method, path, headers)
-  return resolution.kind === 'unmatched'
+type Lately = Awaited<ReturnType<typeof readLately>>
+
+/** Each kind has a query of its own, so that a frequent one cannot displace the others. */
+async function readLately({ scopes }: OverviewDependencies) {
+  const now = Date.now()
+  let trouble: string | undefined
+  const find = (events: readonly HistoryEvent[], periodMs = RECENT_MS, limit = 10 * MAX_RECENT) =>
+    scopes.history({ events, since: now - periodMs, limit }).catch((error: unknown) => {
+      if (!(error instanceof HistoryError)) throw error
+      trouble = error.message
+      return [] as HistoryEntry[]
+    })
+  const [blocked, stale, refused, manual, owners, passed, slow] = await Promise.all([
+    find(['lease_refused', 'barrier_timeout'], LATELY_MS, MOST_BUSY),
+    find(['stale_write']),
+    find(['unissued_write', 'write_refused', 'superseded']),
+    find(['released_by_hand', 'raised_by_hand'], RECENT_MS, MOST_BUSY),
+    find(['takeover', 'lease_granted', ...LEASE_ENDS]),
+    find(['write_passed']),
+    find(['settle_too_short'], RECENT_MS, MAX_RECENT),
+  ])
+  return { blocked, stale, refused, manual, owners, passed, slow, trouble }
 }
 
 /** Sorts after every timestamp. */
 const NEVER = '~'
 
-/** One entry for each scope or missing route, event and result, with the sender of the newest. */
-function summarize(entries: readonly HistoryEntry[]): RecentEntry[] {
-  const short = new Map<string, RecentEntry>()
-  const senders = new Map<string, Set<string>>()
-  for (const entry of entries) {
-    if (LEASE_ENDS.some((end) => end === entry.event)) continue
-    const subject = isUnmatched(entry) ? suggestRoute(entry.path ?? '') : entry.scope
-    const key = JSON.stringify([subject, entry.event, entry.result])
-    const newer = short.get(key)
-    const at = newer === undefined || entry.at < newer.at ? entry.at : newer.at
-    const names = (senders.get(key) ?? new Set<string>()).add(senderOf(entry))
-    senders.set(key, names)
-    short.set(key, {
-      ...(newer ?? entry),
-      at,
-      count: entry.count + (newer?.count ?? 0),
-      ...(names.size > 1 && { senders: names.size }),
-    })
+/** The scopes with the longest waits, and those whose mark seems too high. */
+async function viewBusy(
+  { scopes, local, others }: OverviewDependencies,
+  active: readonly string[],
+  { blocked, stale, manual, owners }: Lately,
+): Promise<ScopeView[]> {
+  const live = await askAll(local, others, 'read', [...new Set(active)])
+  const since = new Map<string, string>()
+  const note = (scope: string | undefined, at: string) => {
+    if (scope !== undefined && at <= (since.get(scope) ?? NEVER)) since.set(scope, at)
   }
-  return [...short.values()]
+  for (const { scope, at } of blocked) note(scope, at)
+  for (const { scope, waits, asking, writes } of live.replies.flatMap(({ response }) => response)) {
+    note(scope, NEVER)
+    for (const one of [...waits, ...asking, ...writes]) note(scope, one.since)
+  }
+  // A manual change may have locked an owner out by accident.
+  for (const { scope } of manual) note(scope, NEVER)
+  const longest = [...since]
+    .sort(([, a], [, b]) => (a < b ? -1 : 1))
+    .slice(0, MOST_BUSY)
+    .map(([scope]) => scope)
+  const suspects = suspectsIn([...stale, ...owners]).slice(0, MAX_SUSPECTS)
+  const [waiting, suspected] = await Promise.all([
+    scopes.view(longest, ENTRIES),
+    suspects.length === 0 ? { views: [] } : scopes.view(suspects, SUSPECT_ENTRIES),
+  ])
+  const tooHigh = suspected.views.filter((view) => highMarkOf(view, Date.now()) !== undefined)
+  // The waits must leave room for these.
+  const room = MOST_BUSY - tooHigh.filter(({ scope }) => !longest.includes(scope)).length
+  const views = [...waiting.views.slice(0, room), ...tooHigh]
+  return [...new Map(views.map((view) => [view.scope, view])).values()]
 }

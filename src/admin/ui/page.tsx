@@ -2,11 +2,13 @@
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Overview } from '../views.ts'
-import { summaryOf, type Summary } from '../diagnosis/diagnosis.ts'
+import { groupScopes, type Group } from '../diagnosis/summary.ts'
 import { readable, zoneAt } from '../diagnosis/words.ts'
+import { describeStatus } from '../status/status.ts'
 import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
+import { Problems, Remedies, RouteTable } from './status.tsx'
 import { second } from './time.ts'
 
 /** The scope in the URL fragment, which makes scopes linkable. */
@@ -25,8 +27,8 @@ function linkTo(scope: string): string {
 }
 
 /** The default selection is the first scope. It stays selected while it is in the first group. */
-function firstScope({ groups }: Summary, before: string | undefined): string | undefined {
-  const scopes = groups.find((group) => group.scopes[0]?.scope !== undefined)?.scopes ?? []
+function firstScope(groups: readonly Group[], before: string | undefined): string | undefined {
+  const scopes = groups[0]?.scopes ?? []
   return scopes.some(({ scope }) => scope === before) ? before : scopes[0]?.scope
 }
 
@@ -40,7 +42,7 @@ function Page() {
   useEffect(() => {
     let shown: string | undefined
     const choose = (overview: Overview) =>
-      (shown = chosenScope() ?? firstScope(summaryOf(overview), shown))
+      (shown = chosenScope() ?? firstScope(groupScopes(overview), shown))
     const take = (latest: Responses) => {
       setResponses(latest)
       setLost(undefined)
@@ -59,9 +61,9 @@ function Page() {
     isOpen.current = true
   }, [chosen])
 
-  const summary = responses && summaryOf(responses.overview)
+  const status = responses && describeStatus(responses.overview)
   const now = responses && Date.parse(responses.overview.now)
-  const title = lost === undefined ? summary?.title : noResponse(now)
+  const title = lost === undefined ? status?.headline.title : noResponse(now)
   useEffect(() => {
     document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
   }, [title])
@@ -84,11 +86,13 @@ function Page() {
           </div>
           <p>
             {lost === undefined
-              ? summary?.text
+              ? status?.headline.text
               : lost ||
                 'The proxy may have stopped, or the connection is lost. This page reconnects automatically.'}
           </p>
+          {lost === undefined && status && <Problems status={status} />}
         </section>
+        {status && <Remedies status={status} />}
         <svg class="defs" aria-hidden="true">
           <pattern
             id="hatch"
@@ -100,7 +104,7 @@ function Page() {
             <path class="hatch" d="M0 0v6" />
           </pattern>
         </svg>
-        {summary && <Groups groups={summary.groups} current={name} />}
+        {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
         <article aria-labelledby="scope">
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
@@ -127,7 +131,7 @@ function linkProps(scope: string, current: string | undefined) {
   return { href: linkTo(scope), 'aria-current': scope === current ? 'true' : undefined } as const
 }
 
-function Groups({ groups, current }: { groups: Summary['groups']; current: string | undefined }) {
+function Groups({ groups, current }: { groups: readonly Group[]; current: string | undefined }) {
   return (
     <nav aria-label="Scopes">
       {groups.map(({ title, tone, scopes }) => (
@@ -135,9 +139,8 @@ function Groups({ groups, current }: { groups: Summary['groups']; current: strin
           <h2>{title}</h2>
           <ul>
             {scopes.map(({ scope, name, text }) => (
-              <li key={scope ?? name}>
-                {/* Without a scope, this is a placeholder link, which is plain text. */}
-                <a {...(scope === undefined ? {} : linkProps(scope, current))}>
+              <li key={scope}>
+                <a {...linkProps(scope, current)}>
                   <span class={`dot ${tone ?? ''}`} />
                   <span class="name">{name}</span>
                   <span class="say">{text}</span>

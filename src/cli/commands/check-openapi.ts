@@ -22,7 +22,9 @@ export async function checkDescription(
   const description = await loadDescription(host, file, basePath)
   if (description === undefined) return
   const routes = routesOf(config)
-  const operations = coverageOf(description.operations, routes, config.unmatchedWrites)
+  // With --observe, a write without a route is still judged by what enforcing would do.
+  const { unmatchedWrites } = config.observe ?? config
+  const operations = coverageOf(description.operations, routes, unmatchedWrites)
   const findings = operations.filter(({ finding }) => finding !== undefined).length
   const lines =
     json === true

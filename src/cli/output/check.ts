@@ -111,10 +111,13 @@ function explain(resolution: Resolution, plan: Plan): string {
       ]
       return `${scopes.join(' and ')}, by route ${label}${methods}${buffered}`
     }
-    case 'unmatched':
-      return plan.kind === 'forward'
+    case 'unmatched': {
+      const why = `${REFUSALS.unmatched.status} unmatched. ${resolution.detail}`
+      if (plan.kind !== 'forward') return why
+      return plan.isExempt === true
         ? 'forwarded unfenced: no route covers it, and unmatchedWrites is pass'
-        : `${REFUSALS.unmatched.status} unmatched. ${resolution.detail}`
+        : `forwarded, though it would be ${why}`
+    }
     case 'refused': {
       const { result, detail, route } = resolution
       const known = route === undefined ? '' : `, by route ${route.label}`

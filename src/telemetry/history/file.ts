@@ -77,6 +77,16 @@ export class HistoryFile {
     return this.#table.find(query)
   }
 
+  loadRecords(name: string): string | undefined {
+    return this.#table.records.load(name, Date.now() - this.#limits.keepMs)
+  }
+
+  saveRecords(name: string, text: string): void {
+    if (this.#isShort) throw new HistoryError(ALMOST_FULL)
+    const now = Date.now()
+    this.#table.records.save(name, text, now, now - this.#limits.keepMs)
+  }
+
   /** Deletes one batch of expired or excess entries. Returns whether there may be more. */
   tidy(): boolean {
     if (performance.now() - this.#checkedAt > CHECK_EVERY_MS) this.#check()

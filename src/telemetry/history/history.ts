@@ -19,8 +19,17 @@ export interface History {
   /** Newest first, including entries that are not written yet. Rejects with a `HistoryError`. */
   find(query: HistoryQuery): Promise<HistoryEntry[]>
 
+  /** Undefined if nothing outlasts the process. */
+  readonly records?: RecordFile
+
   /** Flushes pending entries, for at most a second. */
   close(): Promise<void>
+}
+
+/** Stores the text of `src/telemetry/records/` beside the entries. Both methods reject with a `HistoryError`. */
+export interface RecordFile {
+  load(name: string): Promise<string | undefined>
+  save(name: string, text: string): Promise<void>
 }
 
 /** The history cannot be read. `message` tells an operator why. */
@@ -28,12 +37,18 @@ export class HistoryError extends Error {
   override readonly name = 'HistoryError'
 }
 
-/** The names are those of the log's events. `write` and `write_passed` are not logged. */
+/**
+ * The names are those of the log's events. `write` and `write_passed` are not logged. Add no name: `show` of 0.2.0
+ * fails on an entry that it does not know, and replicas read each other's entries.
+ */
 export const HISTORY_EVENTS = [
   'started',
   'stopped',
   'reloaded',
-  /** Writes of the owner that got an upstream response. */
+  /**
+   * Writes of the owner that got an upstream response. With the `result` `overlapped`: an observed write was still
+   * open when a newer owner's began.
+   */
   'write',
   /** The scope has its first mark, or a newer one. */
   'takeover',
@@ -62,7 +77,7 @@ export const HISTORY_EVENTS = [
   'left_out',
   /** A write took longer than its route's `settle`. */
   'settle_too_short',
-  /** A write without a route was forwarded, because `unmatchedWrites` is `pass`. */
+  /** A write was forwarded although it has no route or no usable token. `result` is the reason. */
   'write_passed',
 ] as const
 

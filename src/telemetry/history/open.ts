@@ -8,6 +8,7 @@ import {
   type History,
   type HistoryEntry,
   type HistoryQuery,
+  type RecordFile,
 } from './history.ts'
 import { HISTORY_WORKER } from '../../base/paths.ts'
 import type { RowUpdate, NewRow, State } from './table.ts'
@@ -49,6 +50,10 @@ interface Waiting {
 }
 
 class SqliteHistory implements History {
+  readonly records: RecordFile = {
+    load: (name) => this.#ask('load', name),
+    save: (name, text) => this.#ask('save', { name, text }),
+  }
   readonly #tally = new Tally()
   readonly #now: () => number
   readonly #settings: HistorySettings

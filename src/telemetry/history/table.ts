@@ -1,6 +1,7 @@
 import type { Database } from 'better-sqlite3'
 import { formatToken, type Token } from '../../base/token.ts'
 import { HistoryError, type HistoryEntry, type HistoryEvent, type HistoryQuery } from './history.ts'
+import { RecordTable } from './record-table.ts'
 import type { SenderColumns } from './tally.ts'
 
 /**
@@ -79,6 +80,7 @@ const LONGEST_MS = 60_000
 
 /** The table of entries. Every method may throw SQLite errors. */
 export class Table {
+  readonly records: RecordTable
   readonly #db: Database
   readonly #sql: ReturnType<typeof prepare>
   /** The last entry that was added. */
@@ -87,6 +89,7 @@ export class Table {
   #counts: Map<string, number> | undefined
 
   constructor(db: Database) {
+    this.records = new RecordTable(db)
     this.#db = db
     this.#sql = prepare(db)
   }

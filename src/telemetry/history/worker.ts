@@ -11,12 +11,17 @@ export interface Requests {
   readonly write: { readonly fresh: readonly NewRow[]; readonly changed: readonly RowUpdate[] }
   /** `unwritten` are new entries that could not be written. */
   readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly NewRow[] }
+  /** See `RecordFile`. */
+  readonly load: string
+  readonly save: { readonly name: string; readonly text: string }
 }
 
 export interface Responses {
   /** The ids of the new entries. */
   readonly write: number[]
   readonly find: HistoryEntry[]
+  readonly load: string | undefined
+  readonly save: undefined
 }
 
 export type ToThread =
@@ -58,16 +63,30 @@ export function run(port: MessagePort, limits: Limits): void {
       return newest
     }
   }
-  port.on('message', ({ ask, args }: ToThread) => {
-    if (ask === 'close') {
+  const respond = ({ ask, args }: Exclude<ToThread, { ask: 'close' }>) => {
+    switch (ask) {
+      case 'find':
+        return find(args)
+      case 'write':
+        return file.write(args.fresh, args.changed)
+      case 'load':
+        return file.loadRecords(args)
+      case 'save':
+        file.saveRecords(args.name, args.text)
+        return undefined
+      default:
+        return ask satisfies never
+    }
+  }
+  port.on('message', (request: ToThread) => {
+    if (request.ask === 'close') {
       clearTimeout(timer)
       port.close()
       file.close()
       return
     }
     try {
-      const response = ask === 'find' ? find(args) : file.write(args.fresh, args.changed)
-      post({ kind: 'response', response })
+      post({ kind: 'response', response: respond(request) })
     } catch (error) {
       post({ kind: 'failed', why: file.recover(error) })
     }

@@ -1,0 +1,57 @@
+/**
+ * Draws every conclusion about the deployment. Pure. The page, `status` and `show` only put the result into words.
+ *
+ * Each rule looks at the evidence on its own, so no finding can hide another. The proxy is healthy only if all
+ * findings are notes. That takes evidence too: without a fenced write that has succeeded, there is a warning.
+ */
+import { judgeEnforcement, judgeSources } from './deployment.ts'
+import type { Evidence } from './evidence.ts'
+import type { Finding, Severity } from './finding.ts'
+import { judgeRows } from './refusals.ts'
+import { judgeScopes } from './scopes.ts'
+import { judgeStreaks } from './streaks.ts'
+import { judgeTimes } from './times.ts'
+
+/** All findings, the most urgent first. */
+export function conclude(evidence: Evidence): Finding[] {
+  const findings = [
+    ...judgeSources(evidence),
+    ...judgeStreaks(evidence),
+    ...judgeTimes(evidence),
+    ...judgeScopes(evidence),
+    ...judgeRows(evidence),
+    ...judgeEnforcement(evidence),
+  ]
+  return findings.toSorted((a, b) => rank(a) - rank(b))
+}
+
+/** A cause comes before its effects. */
+const URGENCY: readonly Finding['kind'][] = [
+  'store_failing',
+  'marks_lost',
+  'api_unreachable',
+  'writes_failing',
+  'writes_refused',
+  'leases_refused',
+  'response_timeout',
+  'settle_too_short',
+  'scopes_stuck',
+  'mark_too_high',
+  'locked_out',
+  'replica_unreadable',
+  'history_unreadable',
+  'modes_differ',
+  'stale_forwarded',
+  'writes_overlapped',
+  'not_enforcing',
+  'no_route',
+  'refusals',
+  'settling_after_restart',
+  'no_response_yet',
+  'nothing_fenced_yet',
+  'settle_not_configured',
+]
+
+function rank({ kind, severity }: { kind: Finding['kind']; severity: Severity }): number {
+  return URGENCY.indexOf(kind) + (severity === 'note' ? URGENCY.length : 0)
+}

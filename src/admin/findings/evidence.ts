@@ -1,0 +1,49 @@
+/** All that findings are drawn from. */
+import type { Config } from '../../config/config.ts'
+import type { Routes } from '../../routing/route.ts'
+import type { Example, Records, RouteRecord } from '../../telemetry/records/types.ts'
+import type { ReplicaView, ScopeView, Settings } from '../views.ts'
+import type { WriteExample } from './finding.ts'
+
+/** What one replica says about itself. All values are JSON. */
+export interface ReplicaReport {
+  readonly records: Records
+  /** See `digestModes`. */
+  readonly modes: string
+  /** Why it refuses some requests, if it does. */
+  readonly storeTrouble?: string | undefined
+  /** Why the records of its earlier runs are missing, if they are. */
+  readonly historyTrouble?: string | undefined
+}
+
+/** The records, and the settings to judge them by. Times are ms since 1970. */
+export interface Recorded {
+  readonly now: number
+  readonly config: Config
+  readonly routes: Routes
+  /** The responding replica comes first, without an address. */
+  readonly reports: readonly (ReplicaReport & { readonly replica?: string | undefined })[]
+}
+
+export interface Evidence extends Recorded {
+  /** The other replicas, with the reason if one has sent no report. */
+  readonly replicas: readonly ReplicaView[]
+  /** The scopes that may need attention. */
+  readonly busy: readonly ScopeView[]
+  readonly settings: Settings
+  /** See `ScopeList`. */
+  readonly settlingMs: number
+}
+
+/** The records of all replicas. Those of routes that were removed are included. */
+export function routeRecords({ reports }: Pick<Recorded, 'reports'>): RouteRecord[] {
+  return reports.flatMap(({ records }) => records.routes)
+}
+
+export function isoTime(at: number): string {
+  return new Date(at).toISOString()
+}
+
+export function showExample({ method, path, sender }: Example): WriteExample {
+  return { method, path, sender }
+}

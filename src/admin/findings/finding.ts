@@ -1,0 +1,232 @@
+/** The findings and the table of routes in `GET /overview`. All times are ISO 8601. */
+
+/**
+ * `action`: somebody has to do something, and `fencing-proxy status` exits with 1. `warning`: nothing needs to be done
+ * now, but the proxy is not healthy. `note`: it is, and this is still worth knowing.
+ */
+export type Severity = 'action' | 'warning' | 'note'
+
+/** A conclusion, with the facts that it rests on. Later versions may add kinds. */
+export type Finding =
+  | StoreFailing
+  | MarksLost
+  | SourceUnreadable
+  | ModesDiffer
+  | ApiFailing
+  | WritesRefused
+  | LeasesRefused
+  | TimeLimit
+  | SettleNotConfigured
+  | Refusals
+  | NoRoute
+  | ScopesAffected
+  | SettlingAfterCrash
+  | NotEnforcing
+  | NothingFencedYet
+
+interface Judged {
+  readonly severity: Severity
+}
+
+/** The proxy refuses some requests, because its store fails or it is stopping. */
+export interface StoreFailing extends Judged {
+  readonly kind: 'store_failing'
+  /** Absent for the responding replica. */
+  readonly replica?: string | undefined
+  readonly trouble: string
+}
+
+/** At a start, the history knew higher tokens than the store. */
+export interface MarksLost extends Judged {
+  readonly kind: 'marks_lost'
+  readonly at: string
+  /** In at least this many scopes. */
+  readonly count: number
+  /** One of them, and the token that it had. */
+  readonly scope: string
+  readonly token: string
+}
+
+/** The history or another replica cannot be read, so other findings may be missing. */
+export interface SourceUnreadable extends Judged {
+  readonly kind: 'history_unreadable' | 'replica_unreadable'
+  readonly replica?: string | undefined
+  readonly trouble: string
+}
+
+/** These replicas do not enforce the same routes as the responding one. */
+export interface ModesDiffer extends Judged {
+  readonly kind: 'modes_differ'
+  readonly replicas: readonly string[]
+}
+
+/** Requests that have all failed or were all refused. */
+interface InARow extends Judged {
+  readonly count: number
+  readonly since: string
+  readonly until: string
+  /** That of the last: a result, a status or an error. */
+  readonly reason: string
+}
+
+/** No connection to the API since its last response, or three or more failed writes since the last success. */
+export interface ApiFailing extends InARow {
+  readonly kind: 'api_unreachable' | 'writes_failing'
+  readonly replica?: string | undefined
+  /** Those of the failed writes. */
+  readonly routes: readonly string[]
+}
+
+/** The last ten or more writes of a route were refused, and not as stale. */
+export interface WritesRefused extends InARow {
+  readonly kind: 'writes_refused'
+  readonly route: string
+  /** The first few. */
+  readonly senders: readonly string[]
+}
+
+/** The last ten or more requests for a lease were invalid or forbidden. */
+export interface LeasesRefused extends InARow {
+  readonly kind: 'leases_refused'
+  readonly senders: readonly string[]
+}
+
+/** A write as an example. */
+export interface WriteExample {
+  readonly method: string
+  /** Without its query. */
+  readonly path: string
+  readonly sender: string
+}
+
+/** Within a day, a write has outlasted `responseTimeout` on a route without `settle`, or has outlasted `settle`. */
+export interface TimeLimit extends Judged {
+  readonly kind: 'response_timeout' | 'settle_too_short'
+  readonly route: string
+  readonly example: WriteExample
+  readonly at: string
+  /** After a timeout, the API may have needed longer. */
+  readonly durationMs: number
+  /** The current value of the setting. */
+  readonly limitMs: number
+}
+
+/** Within a day, a route without `settle` got a response after which the API may still be working. */
+export interface SettleNotConfigured extends Judged {
+  readonly kind: 'settle_not_configured'
+  readonly route: string
+  readonly status: number
+  readonly at: string
+}
+
+/** Writes that were refused, or would be, in the last 26 hours. */
+interface Listed extends Judged {
+  /** `observed`: forwarded, because nothing was enforced. `passed`: forwarded, because a setting asks for it. */
+  readonly handling: 'refused' | 'observed' | 'passed'
+  readonly count: number
+  readonly until: string
+  readonly senders: readonly string[]
+  readonly example: WriteExample
+}
+
+/** Those of one route and one reason. The first two kinds were forwarded, and may have landed out of order. */
+export interface Refusals extends Listed {
+  readonly kind: 'stale_forwarded' | 'writes_overlapped' | 'refusals'
+  readonly route: string
+  readonly reason: string
+  /** Their methods that only read, such as PROPFIND. */
+  readonly readingMethods: readonly string[]
+}
+
+/** Those that match no route. */
+export interface NoRoute extends Listed {
+  readonly kind: 'no_route'
+  /** With these routes at the end of `routes`, the writes are accepted. */
+  readonly suggestions: readonly Suggestion[]
+  /** A write for which there is no suggestion, and why. */
+  readonly unroutable?: { readonly method: string; readonly path: string; readonly detail: string } | undefined
+}
+
+export interface Suggestion {
+  /** `narrow`: a scope for each id. `wide`: one scope, which can be split. `pass`: for methods that only read. */
+  readonly kind: 'narrow' | 'wide' | 'pass'
+  /** As YAML. */
+  readonly route: string
+  /** The scope of one of its writes. */
+  readonly scope?: string | undefined
+}
+
+/** Scopes that need attention. `busy` has their details. */
+export interface ScopesAffected extends Judged {
+  readonly kind: 'scopes_stuck' | 'mark_too_high' | 'locked_out' | 'no_response_yet'
+  readonly scopes: readonly string[]
+  /** Whether more scopes may be affected than were examined. */
+  readonly isCut: boolean
+}
+
+/** New owners wait for writes that an earlier run or a dead replica may have left in flight. */
+export interface SettlingAfterCrash extends Judged {
+  readonly kind: 'settling_after_restart'
+  readonly until: string
+}
+
+/** Some routes only observe, or none fences. */
+export interface NotEnforcing extends Judged {
+  readonly kind: 'not_enforcing'
+  /** How many routes have each mode. */
+  readonly enforcing: number
+  readonly observing: number
+  /** The proxy was started with `--observe`. */
+  readonly byFlag: boolean
+  /** The writes that were observed since that time, and how many of them enforcing would have refused. */
+  readonly since: string
+  readonly writes: number
+  readonly wouldRefuse: number
+  /** The last of those. */
+  readonly until?: string | undefined
+}
+
+/** No write has passed the fence and succeeded under the current modes and upstream. */
+export interface NothingFencedYet extends Judged {
+  readonly kind: 'nothing_fenced_yet'
+  readonly since: string
+  /** All writes since then. */
+  readonly writes: number
+}
+
+/** A route, and the writes that all replicas have recorded for it. */
+export interface RouteView {
+  /** Its path. `none` stands for writes without a route, and `others` for routes beyond the limit of the records. */
+  readonly route: string
+  readonly mode: 'enforce' | 'observe' | 'pass'
+  readonly writes: number
+  /** How many passed the fence and succeeded. */
+  readonly fenced: number
+  /** What the fence has decided, or would have. */
+  readonly results: readonly { readonly result: string; readonly count: number }[]
+  /** The first write. */
+  readonly since?: string | undefined
+  readonly lastSuccessAt?: string | undefined
+  /** The last write that got a 5xx or no response. */
+  readonly lastFailureAt?: string | undefined
+  /** From its last byte to the end of the response. */
+  readonly slowest?: { readonly durationMs: number; readonly example: WriteExample } | undefined
+  /** Of the last eight days. */
+  readonly refusals: readonly RefusalView[]
+}
+
+/** Writes that were refused, or would be. */
+export interface RefusalView {
+  /** A result, or `overlapped` for an observed write that was still open when a newer one began. */
+  readonly reason: string
+  readonly handling: 'refused' | 'observed' | 'passed'
+  /** In `path`, ids are replaced with `{n}`, `{uuid}` or `{hex}`. */
+  readonly method: string
+  readonly path: string
+  readonly sender: string
+  /** There was no room to list these writes. The fields above describe only the last of them. */
+  readonly isRest: boolean
+  readonly count: number
+  readonly since: string
+  readonly until: string
+}

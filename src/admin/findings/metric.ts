@@ -1,0 +1,22 @@
+/** The findings that an alert needs, and that no other metric shows. Each replica judges its own records. Pure. */
+import { judgeLostMarks } from './deployment.ts'
+import type { Recorded } from './evidence.ts'
+import type { Finding } from './finding.ts'
+import { judgeStreaks } from './streaks.ts'
+import { judgeTimes } from './times.ts'
+
+const KINDS: readonly Finding['kind'][] = [
+  'writes_refused',
+  'leases_refused',
+  'writes_failing',
+  'response_timeout',
+  'marks_lost',
+]
+
+/** How many findings there are of each kind. */
+export function countFindings(recorded: Recorded): Record<string, number> {
+  const findings = [...judgeStreaks(recorded), ...judgeTimes(recorded), ...judgeLostMarks(recorded)]
+  return Object.fromEntries(
+    KINDS.map((kind) => [kind, findings.filter((finding) => finding.kind === kind).length]),
+  )
+}

@@ -1,0 +1,72 @@
+/** Findings about the writes that were refused, or would be if their route enforced. Pure. */
+import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
+import { isReadOnly } from '../../base/methods.ts'
+import { suggestRoutes } from '../../routing/suggest.ts'
+import { routeKey } from '../../telemetry/records/rows.ts'
+import { NIGHTLY_MS, OVERLAPPED, STALE, type Mode, type Row } from '../../telemetry/records/types.ts'
+import { isoTime, routeRecords, showExample, type Evidence } from './evidence.ts'
+import type { Finding, NoRoute, Refusals, Severity } from './finding.ts'
+import { NAMED_SENDERS } from './streaks.ts'
+
+type Judged = Row & { readonly severity: Severity }
+type Group = readonly [Judged, ...Judged[]]
+
+export function* judgeRows(evidence: Evidence): Iterable<Finding> {
+  const modes = new Set(evidence.config.routes.map(({ mode }) => mode))
+  const onlyObserves = evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
+  const rows = routeRecords(evidence).flatMap(({ rows, mode }) =>
+    rows
+      .filter(({ until }) => evidence.now - until < NIGHTLY_MS)
+      // A refused stale write is the product at work.
+      .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
+      .map((row) => ({ ...row, severity: severityOf(row, mode, onlyObserves) })),
+  )
+  const keyOf = (row: Judged) => [routeKey(row), row.reason, row.handling, row.severity].join(' ')
+  for (const group of groupBy(rows, keyOf))
+    yield group[0].reason === 'unmatched' ? noRoute(group, evidence) : refusals(group)
+}
+
+/** A write needs action while it is let through that enforcing would stop. `streaks.ts` judges real refusals. */
+function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Severity {
+  if (row.handling !== 'observed') return 'note'
+  // An ambiguous write is forwarded on any route, as long as none enforces.
+  const isStillForwarded = mode === 'observe' || (onlyObserves && row.reason !== 'unmatched')
+  return isStillForwarded ? 'action' : 'note'
+}
+
+function refusals(rows: Group): Refusals {
+  const [{ route, reason }] = rows
+  const kind = reason === 'stale' ? 'stale_forwarded' : reason === OVERLAPPED ? 'writes_overlapped' : 'refusals'
+  const readingMethods = unique(rows.map(({ example }) => example.method)).filter(isReadOnly)
+  return { kind, route, reason, readingMethods, ...factsOf(rows) }
+}
+
+/** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */
+const SUGGESTED_FOR = 60
+
+function noRoute(rows: Group, { config }: Evidence): NoRoute {
+  const examples = rows.toSorted((a, b) => b.count - a.count).slice(0, SUGGESTED_FOR).map(({ example }) => example)
+  const { routes, unroutable } = suggestRoutes(examples, config)
+  const [first] = unroutable
+  return {
+    kind: 'no_route',
+    suggestions: routes,
+    unroutable: first && { method: first.write.method, path: first.write.path, detail: first.detail },
+    ...factsOf(rows),
+  }
+}
+
+function factsOf(rows: Group) {
+  // Methods that only read have a remedy of their own.
+  const writes = rows.filter(({ example }) => !isReadOnly(example.method))
+  const named = writes.length > 0 ? writes : rows
+  const { severity, handling, example } = writes[0] ?? rows[0]
+  return {
+    severity,
+    handling,
+    count: sumBy(rows, ({ count }) => count),
+    until: isoTime(maxBy(rows, ({ until }) => until).until),
+    senders: unique(named.map((row) => row.example.sender)).slice(0, NAMED_SENDERS),
+    example: showExample(example),
+  }
+}

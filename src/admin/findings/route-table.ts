@@ -1,0 +1,83 @@
+/** Merges the records of all replicas into the table of routes. Pure. */
+import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
+import { routeKey, shapeOf } from '../../telemetry/records/rows.ts'
+import { LISTED_MS, NO_ROUTE, type Mode, type RouteRecord, type Row } from '../../telemetry/records/types.ts'
+import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
+import type { RefusalView, RouteView } from './finding.ts'
+
+/** Routes without a write are listed only until the table has this many. */
+export const MAX_IDLE_ROUTES = 20
+
+type Current = RouteRecord & { readonly mode: Mode }
+
+/** In the order of the configuration. Writes without a route come last. */
+export function createRouteTable(evidence: Recorded): RouteView[] {
+  const { config, now } = evidence
+  const records = routeRecords(evidence).filter(isListed)
+  const used = groupBy(records, (record) => `${record.mode} ${routeKey(record)}`)
+  const table = used.map((group) => mergeRoute(group, now))
+  const listed = new Set(records.map(routeKey))
+  for (const { path: route, mode } of config.routes) {
+    if (table.length >= MAX_IDLE_ROUTES) break
+    const key = routeKey({ route, isPass: mode === 'pass' })
+    if (!listed.has(key)) table.push({ route, mode, writes: 0, fenced: 0, results: [], refusals: [] })
+    listed.add(key)
+  }
+  const places = new Map(config.routes.map(({ path }, i) => [path, i]))
+  const placeOf = ({ route }: RouteView) =>
+    places.get(route) ?? config.routes.length + Number(route === NO_ROUTE)
+  return table.sort((a, b) => placeOf(a) - placeOf(b))
+}
+
+export function countWrites({ results }: RouteRecord): number {
+  return sumBy(Object.values(results), (count) => count)
+}
+
+function isListed(record: RouteRecord): record is Current {
+  return record.mode !== undefined && countWrites(record) + record.rows.length > 0
+}
+
+function mergeRoute(records: readonly [Current, ...Current[]], now: number): RouteView {
+  const [{ route, mode }] = records
+  const results = groupBy(records.flatMap((record) => Object.entries(record.results)), ([result]) => result)
+    .map((entries) => ({ result: entries[0][0], count: sumBy(entries, ([, count]) => count) }))
+    .filter(({ count }) => count > 0)
+  const last = (time: 'lastSuccessAt' | 'lastFailureAt') => {
+    const at = maxBy(records, (record) => record[time])[time]
+    return at === 0 ? undefined : isoTime(at)
+  }
+  const slowest = maxBy(records.flatMap((record) => record.slowest), (write) => write.durationMs)
+  const rows = records.flatMap((record) => record.rows).filter(({ until }) => now - until < LISTED_MS)
+  return {
+    route,
+    mode,
+    writes: sumBy(records, countWrites),
+    fenced: sumBy(records, ({ fenced }) => fenced),
+    results,
+    since: isoTime(maxBy(records, ({ since }) => -since).since),
+    lastSuccessAt: last('lastSuccessAt'),
+    lastFailureAt: last('lastFailureAt'),
+    slowest: slowest && { durationMs: slowest.durationMs, example: showExample(slowest.example) },
+    refusals: groupBy(rows, rowKey).map(mergeRows),
+  }
+}
+
+function rowKey({ reason, handling, rest, example: { method, path, sender } }: Row): string {
+  const what = rest === undefined ? [method, shapeOf(path)] : []
+  return JSON.stringify([reason, handling, rest, rest === 'senders' ? '' : sender, what])
+}
+
+function mergeRows(rows: readonly [Row, ...Row[]]): RefusalView {
+  const { reason, handling, rest, example, until } = maxBy(rows, (row) => row.until)
+  return {
+    reason,
+    handling,
+    method: example.method,
+    path: shapeOf(example.path),
+    sender: example.sender,
+    isRest: rest !== undefined,
+    count: sumBy(rows, ({ count }) => count),
+    since: isoTime(maxBy(rows, ({ since }) => -since).since),
+    until: isoTime(until),
+  }
+}

@@ -1,0 +1,52 @@
+/** Condenses the last hour of the history for `Overview.recent`. Pure. */
+import { groupBy, sumBy, unique } from '../../base/lists.ts'
+import { READS, type Config } from '../../config/config.ts'
+import { resolveExample } from '../../routing/example.ts'
+import type { Routes } from '../../routing/route.ts'
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { shapeOf } from '../../telemetry/records/rows.ts'
+import { senderOf } from '../diagnosis/owners.ts'
+import type { RecentEntry } from '../views.ts'
+
+/** How many entries of each event and result are returned. So no kind can displace another. */
+export const MAX_RECENT = 100
+const MAX_UNMATCHED = 10
+
+/** `entries` are newest first. */
+export function condense(entries: readonly HistoryEntry[], config: Config, routes: Routes): RecentEntry[] {
+  const current = entries.filter((entry) =>
+    isUnmatched(entry) ? isStillUnmatched(entry, config, routes) : entry.event !== 'write_passed',
+  )
+  return groupBy(current, ({ event, result }) => `${event} ${result}`).flatMap((ofKind) =>
+    groupBy(ofKind, subjectOf)
+      .slice(0, isUnmatched(ofKind[0]) ? MAX_UNMATCHED : MAX_RECENT)
+      .map(merge),
+  )
+}
+
+function isUnmatched({ result }: HistoryEntry): boolean {
+  return result === 'unmatched'
+}
+
+/** The user may have added the route since, or changed `unmatchedWrites`. */
+function isStillUnmatched(entry: HistoryEntry, { unmatchedWrites }: Config, routes: Routes): boolean {
+  const { event, method = 'GET', path = '/' } = entry
+  if (event !== (unmatchedWrites === 'pass' ? 'write_passed' : 'write_refused')) return false
+  return resolveExample(routes, { method, path, isUpgrade: READS.has(method) }).kind === 'unmatched'
+}
+
+function subjectOf(entry: HistoryEntry): string {
+  return isUnmatched(entry) ? shapeOf(entry.path ?? '') : (entry.scope ?? `\0${entry.route}`)
+}
+
+/** The result has the sender of the newest. */
+function merge(entries: readonly [HistoryEntry, ...HistoryEntry[]]): RecentEntry {
+  const [newest] = entries
+  const senders = unique(entries.map(senderOf)).length
+  return {
+    ...newest,
+    at: entries.reduce((first, { at }) => (at < first ? at : first), newest.at),
+    count: sumBy(entries, ({ count }) => count),
+    ...(senders > 1 && { senders }),
+  }
+}

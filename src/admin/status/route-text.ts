@@ -1,0 +1,104 @@
+/** The table of routes in words. It stays short, whatever clients have sent. */
+import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
+import { readable, thousands } from '../diagnosis/words.ts'
+import type { RefusalView, RouteView } from '../findings/finding.ts'
+import { ago, countOf, exactDuration, nameReason, nameRequest, nameSender } from './wording.ts'
+
+export interface RouteLines {
+  readonly name: string
+  readonly mode: string
+  /** Its writes, in a few words. */
+  readonly text: string
+  readonly rows: readonly RowLine[]
+}
+
+export interface RowLine {
+  readonly count: string
+  /** What became of the writes. */
+  readonly handling: string
+  readonly isRefused: boolean
+  readonly reason: string
+  readonly request: string
+  readonly sender: string
+  readonly last: string
+}
+
+const MAX_ROUTES = 20
+
+/** For the whole table. Each reason of a route gets an equal share, within these bounds. */
+const ROWS = 48
+const ROWS_PER_REASON = { least: 2, most: 12 }
+
+export function describeRoutes(routes: readonly RouteView[], now: number): RouteLines[] {
+  const weight = ({ refusals, writes }: RouteView) => (refusals.length > 0 ? 2 : Math.min(1, writes))
+  const shown = new Set(routes.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAX_ROUTES))
+  const reasons = sumBy([...shown], (route) => byReason(route).length)
+  const { least, most } = ROWS_PER_REASON
+  const limit = Math.min(most, Math.max(least, Math.floor(ROWS / reasons)))
+  const lines = routes.filter((route) => shown.has(route)).map((route) => ({
+    name: NAMES.get(route.route) ?? readable(route.route, 100),
+    mode: route.mode,
+    text: describeWrites(route, now),
+    rows: byReason(route).flatMap((rows) => selectRows(rows, limit)).map((row) => describeRow(row, now)),
+  }))
+  const others = routes.filter((route) => !shown.has(route))
+  if (others.length === 0) return lines
+  const text = `${countOf(sumBy(others, ({ writes }) => writes), 'write')}; status --json has them`
+  return [...lines, { name: `(${countOf(others.length, 'more route')})`, mode: '', text, rows: [] }]
+}
+
+const NAMES: ReadonlyMap<string, string> = new Map([
+  ['none', '(no route)'],
+  ['others', '(other routes)'],
+])
+
+function byReason({ refusals }: RouteView) {
+  return groupBy(refusals, ({ reason, handling }) => `${reason} ${handling}`)
+}
+
+function describeWrites({ writes, slowest, lastFailureAt }: RouteView, now: number): string {
+  if (writes === 0) return 'no write yet'
+  const parts = [countOf(writes, 'write')]
+  if (slowest !== undefined)
+    parts.push(`the slowest ${exactDuration(slowest.durationMs)} (${nameRequest(slowest.example)})`)
+  if (lastFailureAt !== undefined) parts.push(`the last failure ${ago(lastFailureAt, now)}`)
+  return parts.join(', ')
+}
+
+/**
+ * Selects `limit` rows of one reason, and one for all others. Senders take turns, and the earliest and the latest come
+ * first. So a rare writer is shown, whether it came before a flood or after it.
+ */
+function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] {
+  const listed = rows.filter(({ isRest }) => !isRest).toSorted((a, b) => a.since.localeCompare(b.since))
+  const senders = groupBy(listed, ({ sender }) => sender)
+  const shown = senders
+    .flatMap((ofSender, i) => {
+      const fromEnd = Math.min(i, senders.length - 1 - i)
+      return ofSender.map((row, turn) => ({ row, turn, fromEnd }))
+    })
+    .sort((a, b) => a.turn - b.turn || a.fromEnd - b.fromEnd)
+    .slice(0, limit)
+    .map(({ row }) => row)
+    .sort((a, b) => b.count - a.count)
+  const rest = rows.filter((row) => !shown.includes(row))
+  const last = maxBy(rest, ({ until }) => Date.parse(until))
+  if (last === undefined) return shown
+  const count = sumBy(rest, (row) => row.count)
+  return [...shown, { ...last, count, isRest: count > 1 && (last.isRest || rest.length > 1) }]
+}
+
+function describeRow(row: RefusalView, now: number): RowLine {
+  const { count, reason, handling, isRest, sender, until } = row
+  return {
+    count: thousands(count),
+    handling: reason === 'overlapped' ? 'would be ordered' : HANDLING[handling],
+    isRefused: handling !== 'passed',
+    reason: nameReason(reason),
+    request: `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}`,
+    sender: nameSender(sender),
+    last: ago(until, now),
+  }
+}
+
+const HANDLING = { refused: 'refused', observed: 'would be refused', passed: 'passed' } as const

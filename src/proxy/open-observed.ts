@@ -1,0 +1,32 @@
+import type { Write } from '../fence/write.ts'
+import type { Request } from './request.ts'
+
+/** An observed write in one of its scopes. */
+export interface Observed {
+  readonly write: Write
+  readonly request: Request
+  /** Whether enforcing would have accepted it. */
+  readonly isAccepted: Promise<boolean>
+  /** It was still open when a newer owner's write began. */
+  isOverlapped: boolean
+}
+
+/** The observed writes that are open at this replica. They skip the barrier, which knows the fenced ones. */
+export class OpenObserved {
+  readonly #scopes = new Map<string, Set<Observed>>()
+
+  /** Returns the open writes of its scope that have an older token. */
+  add(observed: Observed): Observed[] {
+    const { scope, token } = observed.write
+    const open = this.#scopes.get(scope) ?? new Set()
+    this.#scopes.set(scope, open.add(observed))
+    return [...open].filter(({ write }) => write.token < token)
+  }
+
+  delete(observed: Observed): void {
+    const { scope } = observed.write
+    const open = this.#scopes.get(scope)
+    open?.delete(observed)
+    if (open?.size === 0) this.#scopes.delete(scope)
+  }
+}

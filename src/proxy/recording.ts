@@ -1,0 +1,44 @@
+/** Passes each write to the records, once. */
+import type { Refusal } from '../http/problems.ts'
+import type { Recorder } from '../telemetry/records/recorder.ts'
+import type { Handling } from '../telemetry/records/types.ts'
+import { unfencedTraffic, type Plan } from './plan.ts'
+import type { Request } from './request.ts'
+import type { ProxySettings } from './settings.ts'
+
+/** Call it when a planned request is over. Does nothing for a read. */
+export function recordWrite(
+  recorder: Recorder<Request>,
+  request: Request,
+  { recording }: ProxySettings,
+  plan: Plan,
+): void {
+  const route = 'route' in plan ? plan.route.label : plan.info?.route
+  if (route === undefined || request.isRecorded) return
+  const { verdict, result = plan.kind === 'forward' ? 'passed' : 'accepted' } = request
+  recorder.record(request, route, verdict ?? result, handlingOf(request, plan), recording)
+}
+
+/**
+ * A WebSocket or a subscription can stay open for days. If enforcing would refuse it, that must be known before it
+ * ends.
+ */
+export function recordIfEndless(
+  recorder: Recorder<Request>,
+  request: Request,
+  { recording }: ProxySettings,
+  route: string,
+  refusal: Refusal,
+  handling: Handling,
+): void {
+  if (unfencedTraffic(request) !== 'read') return
+  request.isRecorded = true
+  recorder.record(request, route, refusal, handling, recording)
+}
+
+function handlingOf({ verdict, outcome }: Request, plan: Plan): Handling {
+  const isSent = outcome !== undefined && outcome.kind !== 'unsent'
+  if (!isSent && verdict === undefined) return 'refused'
+  if (plan.kind === 'fence') return 'fenced'
+  return plan.kind === 'forward' && plan.isExempt === true ? 'passed' : 'observed'
+}

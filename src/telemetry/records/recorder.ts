@@ -1,0 +1,378 @@
+import type { Outcome } from '../../base/outcome.ts'
+import type { Client, Sender } from '../../base/sender.ts'
+import type { RequestHeaders } from '../../http/headers.ts'
+import { REFUSALS } from '../../http/problems.ts'
+import { carryOver, placementText, type RecordSettings } from './placement.ts'
+import {
+  addEarlier,
+  addSlowWrite,
+  continueStreak,
+  countResult,
+  createRouteRecord,
+  extendStreak,
+  isSlowest,
+} from './route-record.ts'
+import { routeKey, Rows } from './rows.ts'
+import {
+  LISTED_MS,
+  NIGHTLY_MS,
+  NO_ROUTE,
+  OVERLAPPED,
+  STALE,
+  type Example,
+  type Handling,
+  type LeaseRecord,
+  type LostMarks,
+  type Records,
+  type RouteKey,
+  type RouteRecord,
+  type Row,
+  type Streak,
+} from './types.ts'
+
+/** A request, with what has become of it. */
+export interface RecordedWrite {
+  readonly headers: RequestHeaders
+  readonly isUpgrade: boolean
+  /** Undefined without a route. */
+  readonly rules: { readonly mode: string } | undefined
+  /** Undefined if there was no exchange with the upstream. */
+  readonly outcome: Outcome | undefined
+  /** From its last byte to the end of the response. Undefined if it did not wait for the upstream. */
+  readonly upstreamMs: number | undefined
+}
+
+/** Further routes with writes share one record. */
+export const MAX_ROUTE_RECORDS = 500
+export const OTHER_ROUTES = 'others'
+
+const MAX_PATH = 300
+const MAX_LEASE_SENDERS = 5
+
+/** These are failures of the upstream. */
+const FAILED: ReadonlySet<string> = new Set(['unreachable', 'unknown'])
+
+/**
+ * Keeps a bounded record of all writes. Unlike the history, it drops nothing in a flood. It draws no conclusion:
+ * `src/admin/findings/` does that.
+ *
+ * An ordinary accepted write only updates counters and times. Its sender is described only if the write is the
+ * slowest of its hour.
+ */
+export class Recorder<Write extends RecordedWrite = RecordedWrite> {
+  /** Whether there is something new to store. */
+  hasChanged = false
+  readonly #settings: () => RecordSettings
+  readonly #describe: (write: Write) => Sender
+  readonly #now: () => number
+  /** By label. */
+  readonly #fencing = new Map<string, RouteRecord>()
+  readonly #passing = new Map<string, RouteRecord>()
+  readonly #rows = new Rows()
+  #since: number
+  #upstream: string
+  #unreachable: Streak | undefined
+  #hasResponded = false
+  #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
+  #lostMarks: LostMarks | undefined
+
+  constructor(
+    settings: () => RecordSettings,
+    describe: (write: Write) => Sender,
+    now: () => number = () => Date.now(),
+  ) {
+    this.#settings = settings
+    this.#describe = describe
+    this.#now = now
+    this.#since = now()
+    this.#upstream = settings().upstream
+  }
+
+  /**
+   * Call it once for each write. `result` is what the fence has decided, or would have. `settings` are those that the
+   * write began with.
+   */
+  record(
+    write: Write,
+    route: string,
+    result: string,
+    handling: Handling,
+    settings: RecordSettings,
+  ): void {
+    const now = this.#now()
+    const record = this.#recordOf(route, write.rules?.mode === 'pass', now)
+    this.hasChanged = true
+    record.until = now
+    countResult(record, result, 1)
+    if (handling === 'observed') record.observed++
+    if (handling !== 'fenced' && result in REFUSALS && !FAILED.has(result)) {
+      this.#addRow(record, result, handling, this.#exampleOf(write), settings)
+      if (handling === 'refused' && !STALE.has(result))
+        record.refusals = extendStreak(record.refusals, result, now)
+    }
+    const { outcome } = write
+    if (outcome === undefined || outcome.kind === 'unsent') return
+    record.lastForwardedAt = now
+    record.refusals = undefined
+    recordOutcome(record, outcome, handling, now)
+    // The time limits of a fenced route do not apply to the writes that it lets pass.
+    if (handling !== 'passed' || record.mode === 'pass')
+      this.#recordTimes(record, write, outcome, settings, now)
+  }
+
+  /** An observed write was still open when a newer owner's write began. */
+  recordOverlap(write: Write, route: string, settings: RecordSettings): void {
+    const record = this.#recordOf(route, false, this.#now())
+    this.hasChanged = true
+    this.#addRow(record, OVERLAPPED, 'observed', this.#exampleOf(write), settings)
+  }
+
+  /** Call it after each exchange with the upstream, also for reads. */
+  recordExchange(outcome: Outcome): void {
+    if (outcome.kind === 'responded') {
+      this.#hasResponded = true
+      if (this.#unreachable === undefined) return
+      this.#unreachable = undefined
+      this.hasChanged = true
+    } else if (outcome.why === 'unreachable') {
+      const cause = outcome.cause?.message.slice(0, MAX_PATH) ?? 'no connection in time'
+      this.#unreachable = extendStreak(this.#unreachable, cause, this.#now())
+      this.hasChanged = true
+    }
+  }
+
+  /** A request for a lease was valid and permitted, whether or not the scope was free. */
+  recordValidLeaseRequest(): void {
+    this.#leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
+    this.hasChanged = true
+  }
+
+  recordRefusedLeaseRequest(reason: string, { client, remote }: Client): void {
+    const leases = this.#leases
+    leases.refusals = extendStreak(leases.refusals, reason, this.#now())
+    leases.senders = firstSenders([...leases.senders, client ?? remote])
+    this.hasChanged = true
+  }
+
+  get lostMarks(): LostMarks | undefined {
+    return this.#lostMarks
+  }
+
+  set lostMarks(lost: LostMarks | undefined) {
+    this.#lostMarks = lost
+    this.hasChanged = true
+  }
+
+  /** A copy of the records, under the current settings. */
+  read(): Records {
+    this.follow()
+    const routes = new Map(this.#records.map((one) => [routeKey(one), structuredClone(one)]))
+    for (const row of this.#rows.all()) routes.get(routeKey(row))?.rows.push({ ...row })
+    return {
+      since: this.#since,
+      upstream: this.#upstream,
+      routes: [...routes.values()],
+      unreachable: this.#unreachable,
+      leases: { ...this.#leases },
+      lostMarks: this.#lostMarks,
+    }
+  }
+
+  /** Adds the records of an earlier run. This one may have seen writes already. */
+  restore(earlier: Records): void {
+    if (earlier.upstream !== this.#upstream) {
+      earlier.unreachable = undefined
+      earlier.routes.forEach(forgetUpstream)
+    }
+    this.#since = Math.min(this.#since, earlier.since)
+    this.#unreachable = continueStreak(earlier.unreachable, this.#unreachable, this.#hasResponded)
+    this.#lostMarks ??= earlier.lostMarks
+    if (this.#leases.lastValidAt === 0) {
+      const { refusals, senders } = this.#leases
+      this.#leases = {
+        lastValidAt: earlier.leases.lastValidAt,
+        refusals: continueStreak(earlier.leases.refusals, refusals, false),
+        senders: firstSenders([...earlier.leases.senders, ...senders]),
+      }
+    }
+    // The earlier rows come first, because a full table keeps its oldest rows.
+    const rows = [...earlier.routes.flatMap((one) => one.rows), ...this.#rows.take()]
+    for (const one of earlier.routes) {
+      this.#followMode(one)
+      addEarlier(this.#recordOf(one.route, one.isPass, one.until), one)
+    }
+    for (const row of rows) this.#rows.add(row)
+    this.follow()
+  }
+
+  /** Applies the current settings, and frees the room of old rows. Call it after a reload. */
+  follow(): void {
+    const settings = this.#settings()
+    const now = this.#now()
+    if (settings.upstream !== this.#upstream) {
+      this.#upstream = settings.upstream
+      this.#unreachable = undefined
+      this.#records.forEach(forgetUpstream)
+    }
+    const isOld = (row: Row) => now - row.until > (this.#rows.isFull(row) ? NIGHTLY_MS : LISTED_MS)
+    const old = new Set(this.#rows.all().filter(isOld))
+    for (const row of this.#rows.take()) {
+      const carried = this.#carryOver(row, settings)
+      if (carried === undefined) continue
+      this.#rows.add(old.has(row) ? { ...carried, rest: 'senders' } : carried)
+    }
+    for (const record of this.#records) {
+      this.#followMode(record)
+      if (record.mode === undefined && now - record.until > NIGHTLY_MS)
+        this.#recordsOf(record.isPass).delete(record.route)
+    }
+  }
+
+  /** The counts follow the row, so that a route's rows are always among its writes. */
+  #carryOver(row: Row, settings: RecordSettings): Row | undefined {
+    if (row.route === OTHER_ROUTES) return row
+    const carried = carryOver(row, settings)
+    if (carried === row) return row
+    this.hasChanged = true
+    this.#count(row, -row.count).refusals = undefined
+    if (carried === undefined) return undefined
+    return { ...carried, route: this.#count(carried, carried.count).route }
+  }
+
+  #count(row: Row, count: number): RouteRecord {
+    const record = this.#recordOf(row.route, row.isPass, row.until)
+    if (row.reason === OVERLAPPED) return record
+    countResult(record, row.reason, count)
+    if (row.handling === 'observed') record.observed += count
+    record.since = Math.min(record.since, row.since)
+    record.until = Math.max(record.until, row.until)
+    return record
+  }
+
+  #followMode(record: RouteRecord): void {
+    const mode = this.#modeOf(record)
+    if (mode === record.mode) return
+    record.mode = mode
+    record.refusals = undefined
+    if (mode !== 'enforce') record.lastFencedAt = 0
+  }
+
+  #modeOf(key: RouteKey): RouteRecord['mode'] {
+    return this.#settings().modeOf(key)
+  }
+
+  get #records(): RouteRecord[] {
+    return [...this.#fencing.values(), ...this.#passing.values()]
+  }
+
+  #recordsOf(isPass: boolean): Map<string, RouteRecord> {
+    return isPass ? this.#passing : this.#fencing
+  }
+
+  #recordOf(route: string, isPass: boolean, now: number): RouteRecord {
+    const records = this.#recordsOf(isPass)
+    const known = records.get(route)
+    if (known !== undefined) return known
+    const isFull = this.#fencing.size + this.#passing.size >= MAX_ROUTE_RECORDS
+    if (isFull && route !== OTHER_ROUTES && route !== NO_ROUTE)
+      return this.#recordOf(OTHER_ROUTES, isPass, now)
+    const key = { route, isPass }
+    const record = createRouteRecord(key, this.#modeOf(key), now)
+    records.set(route, record)
+    return record
+  }
+
+  #addRow(
+    { route, isPass }: RouteKey,
+    reason: string,
+    handling: Row['handling'],
+    example: Example,
+    settings: RecordSettings,
+  ): void {
+    const now = this.#now()
+    this.#rows.add({
+      route,
+      isPass,
+      reason,
+      handling,
+      rest: undefined,
+      example,
+      placement: placementText(settings, example),
+      count: 1,
+      since: now,
+      until: now,
+    })
+  }
+
+  #recordTimes(
+    record: RouteRecord,
+    write: Write,
+    outcome: Outcome,
+    { responseTimeoutMs }: RecordSettings,
+    at: number,
+  ): void {
+    const durationMs = write.upstreamMs
+    if (durationMs === undefined) return
+    if (isSlowest(record, durationMs, at)) {
+      const example = this.#exampleOf(write)
+      record.slowest = addSlowWrite(record.slowest, { example, at, durationMs })
+    }
+    if (outcome.kind !== 'responded') {
+      if (outcome.why !== 'timeout') return
+      const example = this.#exampleOf(write)
+      record.timeout = { example, at, durationMs, limitMs: responseTimeoutMs }
+    } else if (outcome.status === 202 || outcome.status === 504) {
+      this.#recordUnfinished(record, write, outcome.status, at)
+    }
+  }
+
+  #recordUnfinished({ unfinished }: RouteRecord, write: Write, status: number, at: number): void {
+    const known = unfinished.find((one) => one.status === status)
+    // Some APIs respond to every write with 202, and describing each would cost too much.
+    if (known === undefined) unfinished.push({ example: this.#exampleOf(write), at, status })
+    else known.at = at
+  }
+
+  #exampleOf(write: Write): Example {
+    const { method, path, client, remote } = this.#describe(write)
+    return {
+      method,
+      // In V8, a slice keeps its whole parent string alive, including the query.
+      path: Buffer.from(path.slice(0, MAX_PATH)).toString(),
+      isUpgrade: write.isUpgrade,
+      hasToken: write.headers.has(this.#settings().tokenHeader),
+      sender: client ?? remote,
+    }
+  }
+}
+
+/** A write that its client or a takeover has interrupted is neither a success nor a failure. */
+function recordOutcome(
+  record: RouteRecord,
+  outcome: Exclude<Outcome, { kind: 'unsent' }>,
+  handling: Handling,
+  now: number,
+): void {
+  if (outcome.kind === 'responded' && outcome.status < 500) {
+    record.lastSuccessAt = now
+    record.failures = undefined
+    if (handling !== 'fenced') return
+    record.fenced++
+    record.lastFencedAt = now
+    return
+  }
+  if (outcome.kind === 'unknown' && outcome.why !== 'reset' && outcome.why !== 'timeout') return
+  const reason = outcome.kind === 'responded' ? String(outcome.status) : outcome.why
+  record.lastFailureAt = now
+  record.failures = extendStreak(record.failures, reason, now)
+}
+
+/** What one upstream has done says nothing about another. */
+function forgetUpstream(record: RouteRecord): void {
+  record.failures = undefined
+  record.lastFencedAt = 0
+}
+
+function firstSenders(senders: readonly string[]): string[] {
+  return [...new Set(senders)].slice(0, MAX_LEASE_SENDERS)
+}

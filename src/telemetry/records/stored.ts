@@ -1,0 +1,75 @@
+/** The records as `history.db` stores them. */
+import * as z from 'zod'
+import type { Records } from './types.ts'
+
+/** Later versions may add fields. A change of meaning needs a new number. */
+const VERSION = 1
+
+export function formatRecords(records: Records): string {
+  return JSON.stringify({ version: VERSION, ...records })
+}
+
+/** Undefined if the text is damaged, or has another version. */
+export function parseRecords(text: string): Records | undefined {
+  try {
+    return schema().safeParse(JSON.parse(text)).data
+  } catch {
+    return undefined
+  }
+}
+
+function schema(): z.ZodType<Records> {
+  /** JSON has no `undefined`, so the key is missing. */
+  const maybe = <T extends z.ZodType>(type: T) => type.optional().transform((value) => value)
+  const count = z.int()
+  // The highest time that a `Date` can hold.
+  const time = z.number().min(0).max(8.64e15)
+  const period = { count, since: time, until: time }
+  const key = { route: z.string(), isPass: z.boolean() }
+  const streak = maybe(z.object({ ...period, reason: z.string() }))
+  const example = z.object({
+    method: z.string(),
+    path: z.string(),
+    isUpgrade: z.boolean(),
+    hasToken: z.boolean(),
+    sender: z.string(),
+  })
+  const slow = z.object({ example, at: time, durationMs: z.number() })
+  const row = z.object({
+    ...key,
+    ...period,
+    reason: z.string(),
+    handling: z.enum(['refused', 'observed', 'passed']),
+    rest: maybe(z.enum(['paths', 'senders'])),
+    example,
+    placement: z.string(),
+  })
+  const route = z.object({
+    ...key,
+    mode: maybe(z.enum(['enforce', 'observe', 'pass'])),
+    since: time,
+    until: time,
+    results: z.record(z.string(), count),
+    observed: count,
+    fenced: count,
+    lastForwardedAt: time,
+    lastSuccessAt: time,
+    lastFailureAt: time,
+    lastFencedAt: time,
+    refusals: streak,
+    failures: streak,
+    slowest: z.array(slow),
+    timeout: maybe(slow.extend({ limitMs: z.number() })),
+    unfinished: z.array(z.object({ example, at: time, status: z.int() })),
+    rows: z.array(row),
+  })
+  return z.object({
+    version: z.literal(VERSION),
+    since: time,
+    upstream: z.string(),
+    routes: z.array(route),
+    unreachable: streak,
+    leases: z.object({ lastValidAt: time, refusals: streak, senders: z.array(z.string()) }),
+    lostMarks: maybe(z.object({ at: time, scopes: count, scope: z.string(), token: z.string() })),
+  })
+}

@@ -1,0 +1,154 @@
+/**
+ * What one proxy has seen of its writes. These values are JSON: they are stored in `history.db`, and sent to other
+ * replicas. All times are ms since 1970.
+ */
+
+export interface Records {
+  /** When recording began. */
+  since: number
+  /** The upstream that `unreachable` and the failures refer to. */
+  upstream: string
+  routes: RouteRecord[]
+  /** Requests that found no connection to the upstream, since its last response. */
+  unreachable: Streak | undefined
+  leases: LeaseRecord
+  lostMarks: LostMarks | undefined
+}
+
+export type Mode = 'enforce' | 'observe' | 'pass'
+
+/** A `pass` route can have the same path as one that fences, so the label alone is not unique. */
+export interface RouteKey {
+  readonly route: string
+  readonly isPass: boolean
+}
+
+export interface RouteRecord extends RouteKey {
+  /** Undefined if the settings no longer have the route. Its slow writes still count for a day. */
+  mode: Mode | undefined
+  /** Its first and its last write. */
+  since: number
+  until: number
+  /** How many writes had each result. */
+  results: Record<string, number>
+  /** How many were forwarded while the route observed. */
+  observed: number
+  /** How many passed the fence and succeeded. */
+  fenced: number
+  /** Each of these times is 0 if there was no such write. */
+  lastForwardedAt: number
+  lastSuccessAt: number
+  lastFailureAt: number
+  /** 0 again after the route has observed, or the upstream has changed. */
+  lastFencedAt: number
+  /** Refused writes since the last that was forwarded. Stale writes do not count. */
+  refusals: Streak | undefined
+  /** Writes that got a 5xx or no response, since the last that succeeded. */
+  failures: Streak | undefined
+  /** The slowest write of each hour, oldest first. A write is left out if a later one was slower. */
+  slowest: SlowWrite[]
+  /** The last write that the upstream did not respond to in time. */
+  timeout: TimedOutWrite | undefined
+  /** The last 202 and the last 504, after which the upstream may still be working. */
+  unfinished: UnfinishedWrite[]
+  rows: Row[]
+}
+
+/** Events of one kind in a row. */
+export interface Streak {
+  count: number
+  since: number
+  until: number
+  /** That of the last: a result, a status or an error code. */
+  reason: string
+}
+
+/** A write without its query, headers and body. */
+export interface Example {
+  readonly method: string
+  readonly path: string
+  readonly isUpgrade: boolean
+  readonly hasToken: boolean
+  /** The identity in its certificate, or else its address. */
+  readonly sender: string
+}
+
+export interface SlowWrite {
+  readonly example: Example
+  readonly at: number
+  /** From its last byte to the end of the response. */
+  readonly durationMs: number
+}
+
+export interface TimedOutWrite extends SlowWrite {
+  /** `responseTimeout` at that time. */
+  readonly limitMs: number
+}
+
+export interface UnfinishedWrite {
+  readonly example: Example
+  at: number
+  readonly status: number
+}
+
+/**
+ * What the proxy did with a write.
+ * - `fenced`: it passed the fence.
+ * - `refused`: it was not forwarded.
+ * - `observed`: it was forwarded, because its route does not enforce.
+ * - `passed`: it was forwarded, because a setting with the value `pass` asks for that.
+ */
+export type Handling = 'fenced' | 'refused' | 'observed' | 'passed'
+
+/** Writes that were refused, or would be, with the same reason, method, path shape and sender. */
+export interface Row extends RouteKey {
+  /** A result, or `OVERLAPPED`. */
+  readonly reason: string
+  readonly handling: Exclude<Handling, 'fenced'>
+  /** The row stands for all further paths of its sender, or for all further senders. */
+  readonly rest: 'paths' | 'senders' | undefined
+  /** The first of the writes. In a row with `rest`, the last. */
+  example: Example
+  /** Where the settings put the example when it was recorded. */
+  placement: string
+  count: number
+  since: number
+  until: number
+}
+
+/** These refusals are the fence at work. */
+export const STALE: ReadonlySet<string> = new Set(['stale', 'superseded', 'repeated'])
+
+/** An observed write was still open when a newer owner's write began. */
+export const OVERLAPPED = 'overlapped'
+
+/** The label of writes that have no route, as in the metrics. */
+export const NO_ROUTE = 'none'
+
+export interface LeaseRecord {
+  /** The last request for a lease that was valid and permitted. 0 if there was none. */
+  lastValidAt: number
+  /** The refused requests since then. */
+  refusals: Streak | undefined
+  /** Their first few senders. */
+  senders: string[]
+}
+
+/** At a start, the history knew higher tokens than the store. */
+export interface LostMarks {
+  readonly at: number
+  /** Only the most recently used scopes are compared. */
+  readonly scopes: number
+  /** One of them, with the token in the history. */
+  readonly scope: string
+  readonly token: string
+}
+
+export const HOUR_MS = 3_600_000
+export const DAY_MS = 24 * HOUR_MS
+
+/** A nightly job comes again within this time, so its last write still says what the next will do. */
+export const NIGHTLY_MS = DAY_MS + 2 * HOUR_MS
+
+/** Rows are listed for this long after their last write, so that a weekly job stays visible. */
+export const LISTED_MS = 8 * DAY_MS
