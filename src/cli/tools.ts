@@ -67,9 +67,7 @@ export async function addAdminCommands(program: Command, host: Host): Promise<vo
 
 /** Undefined if the output is not shown in a terminal. watch(1) sets COLUMNS. */
 function terminalWidth(): number | undefined {
-  const { columns } = process.stdout.isTTY
-    ? process.stdout
-    : { columns: Number(process.env['COLUMNS']) }
+  const columns = process.stdout.isTTY ? process.stdout.columns : Number(process.env['COLUMNS'])
   return columns > 0 ? columns : undefined
 }
 

@@ -158,10 +158,8 @@ function isProxy(text: string): boolean {
   const [address = '', bits, ...rest] = text.split('/')
   const family = isIP(address)
   if (family === 0 || rest.length > 0) return text === 'unix:'
-  return (
-    bits === undefined ||
-    (/^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= (family === 4 ? 32 : 128))
-  )
+  if (bits === undefined) return true
+  return /^(0|[1-9][0-9]{0,2})$/.test(bits) && Number(bits) <= (family === 4 ? 32 : 128)
 }
 
 /** Headers that have another meaning, and so cannot carry the token. */
@@ -274,11 +272,8 @@ export const Settings = mapping({
       report(context, ['admin'], message)
     }
     if (upstream.tls !== undefined && !upstream.url.startsWith('https:')) {
-      report(
-        context,
-        ['upstream', 'tls'],
-        'must not be given, unless upstream.url begins with https://',
-      )
+      const message = 'must not be given, unless upstream.url begins with https://'
+      report(context, ['upstream', 'tls'], message)
     }
     for (const [i, { certificate }] of settings.clients?.entries() ?? []) {
       if (certificate === undefined || settings.tls?.clientCa !== undefined) continue
@@ -313,13 +308,12 @@ function fillIn(settings: z.output<typeof Settings>) {
   const idleTimeout = settings.idleTimeout ?? Math.max(IDLE_TIMEOUT_MS, settings.clientTimeout)
   const others = { ...settings, idleTimeout, routes, fence: { ...settings.fence, takeoverTimeout } }
   if (settings.store.type === 'postgres' || settings.store.type === 'etcd') {
+    const listenAddress = 'path' in listen || EVERY_ADDRESS.test(listen.host) ? undefined : listen
     return {
       ...others,
       store: settings.store,
       data: settings.data ?? DATA,
-      advertise:
-        settings.advertise ??
-        ('path' in listen || EVERY_ADDRESS.test(listen.host) ? undefined : listen),
+      advertise: settings.advertise ?? listenAddress,
     }
   }
   const path = settings.store.path ?? join(settings.data ?? DATA, 'fence.db')

@@ -41,9 +41,8 @@ export function parsePostgresUrl(url: string): ConnectionParameters | undefined 
   const [user, password] = splitAt(':', credentials)
   const servers = hosts.split(',').map((each) => /^(\[.*\]|[^:]*):?(.*)$/s.exec(each) ?? [])
   const host = servers.map(([, name]) => name).join()
-  const port = servers.some(([, , digits]) => digits)
-    ? servers.map(([, , digits]) => digits).join()
-    : ''
+  const ports = servers.map(([, , digits]) => digits)
+  const port = ports.some(Boolean) ? ports.join() : ''
   const parameters = new Map<string, string>()
   for (const [name, value] of Object.entries({ user, password, host, port, dbname })) {
     if (value !== '') parameters.set(name, unescape(value))

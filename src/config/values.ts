@@ -22,7 +22,7 @@ export function textValue<T>(
   /** The usual unit, which the error suggests for a bare number. */
   unit?: string,
 ) {
-  return z.codec(z.string({ error: error }), z.custom<T>(), {
+  return z.codec(z.string({ error }), z.custom<T>(), {
     decode: (text, context) => {
       const value = parse(text) ?? parse(text.trim())
       if (value !== undefined) return value

@@ -281,18 +281,19 @@ function decodeLayers(path: string): string | undefined {
       .replace(/%u([0-9a-f]{4})|%([0-9a-f]{2})/gi, (_, wide?: string, byte?: string) =>
         String.fromCharCode(parseInt(wide ?? byte ?? '', 16)),
       )
-      .replace(LENIENT_UTF8, (bytes) => {
-        const [first = 0, ...others] = Array.from(bytes, (byte) => byte.charCodeAt(0))
-        const bits = others.reduce(
-          (code, byte) => (code << 6) | (byte & 0x3f),
-          first & (0x3f >> others.length),
-        )
-        return String.fromCodePoint(Math.min(bits, 0x10ffff))
-      })
+      .replace(LENIENT_UTF8, decodeSequence)
     if (decoded === text) return text
     text = decoded
   }
   return undefined
+}
+
+/** Decodes one match of `LENIENT_UTF8`. */
+function decodeSequence(bytes: string): string {
+  const [first = 0, ...others] = Array.from(bytes, (byte) => byte.charCodeAt(0))
+  const leadingBits = first & (0x3f >> others.length)
+  const bits = others.reduce((code, byte) => (code << 6) | (byte & 0x3f), leadingBits)
+  return String.fromCodePoint(Math.min(bits, 0x10ffff))
 }
 
 /** Sequences of two to four bytes, including overlong ones. */

@@ -194,10 +194,8 @@ function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
       const lines = value === undefined && isRefused ? report.reasons : report.warnings
       lines.push(`${service.label}: ${value === undefined ? not : now}`)
     }
-    changes.set(
-      service.place,
-      ours.filter(({ value }) => value !== undefined),
-    )
+    const fixable = ours.filter(({ value }) => value !== undefined)
+    changes.set(service.place, fixable)
   }
   for (const policy of cluster.policies) {
     const { label, place } = policy

@@ -141,11 +141,10 @@ export class Relay {
       if (response === undefined) return exchange.isSent() ? 'unknown' : 'not sent'
       if (RELAYED in response.headers) return 'declined'
       const headerList = RESPONSE_HEADERS.map((name) => [name, response.headers[name]])
+      const present = headerList.filter(([, value]) => value !== undefined)
       return {
         status: response.status,
-        headers: Object.fromEntries(
-          headerList.filter(([, value]) => value !== undefined),
-        ) as Relayed['headers'],
+        headers: Object.fromEntries(present) as Relayed['headers'],
         body: response.body,
       }
     } catch (error) {

@@ -114,13 +114,17 @@ function overlap(
     if (!rest) return
   }
   const text = segments[at]
-  const children =
-    text === undefined
-      ? [
-          ...(node.literals?.values() ?? []),
-          ...node.around.flatMap(({ nodes }) => [...nodes.values()]),
-        ]
-      : [node.literals?.get(text), ...node.around.map((group) => childAround(group, text))]
+  const children = text === undefined ? childrenWithText(node) : childrenMatching(node, text)
   for (const child of [node.any, ...children]) overlap(child, segments, rest, found, at + 1)
   overlap(node.long, [], true, found)
+}
+
+/** The children that require some text in the segment: all but `any` and `long`. */
+function childrenWithText({ literals, around }: Node): Node[] {
+  return [...(literals?.values() ?? []), ...around.flatMap(({ nodes }) => [...nodes.values()])]
+}
+
+/** Those of `childrenWithText` that accept `text`. */
+function childrenMatching({ literals, around }: Node, text: string): (Node | undefined)[] {
+  return [literals?.get(text), ...around.map((group) => childAround(group, text))]
 }

@@ -165,10 +165,11 @@ async function carryFloor(
     if (pruned.length === 0) await session.commit({})
     raised += pruned.length
   }
-  if (raised > 0)
+  if (raised > 0) {
     report(
       `marks that rose above the issue floor, because the old store may have pruned their scopes: ${raised}`,
     )
+  }
 }
 
 /** Counts the leases to copy, and those with a seal of the source's own key, even if the target has them. */

@@ -132,12 +132,11 @@ const CLEAR_LINE = '\r\x1b[K'
 /** Returns the final totals. */
 async function showProgress(pruning: AsyncIterable<PruneProgress>, { dryRun }: PruneRequest) {
   const show = (text: string) => process.stderr.isTTY && process.stderr.write(CLEAR_LINE + text)
+  const outcome = dryRun ? 'to prune' : 'pruned'
   let last: PruneProgress | undefined
   try {
     for await (last of pruning) {
-      show(
-        `${thousands(last.scanned)} scanned, ${thousands(last.pruned)} ${dryRun ? 'to prune' : 'pruned'}`,
-      )
+      show(`${thousands(last.scanned)} scanned, ${thousands(last.pruned)} ${outcome}`)
     }
   } finally {
     show('')

@@ -119,10 +119,7 @@ function describeRestored(restored: Restored, file: string, path: string): strin
     'all leases have ended, and none of their sealed tokens passes any more. The holders have to acquire new ones',
   )
   if (!isLossy) return [...result, 'no mark was lost']
-  const time =
-    newest === undefined
-      ? ''
-      : ` after ${new Date(newest).toISOString().slice(0, 19).replace('T', ' ')} UTC`
+  const time = newest === undefined ? '' : ` after ${formatUtc(newest)}`
   return [
     ...result,
     `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
@@ -130,6 +127,10 @@ function describeRestored(restored: Restored, file: string, path: string): strin
     // With only --data, the command does not know the proxy's settings.
     'if the proxy runs with legacy: [bare-tokens], its leases are affected too: old holders can write, and lost tokens are issued again. Raise these scopes before workers connect',
   ]
+}
+
+function formatUtc(epochMs: number): string {
+  return `${new Date(epochMs).toISOString().slice(0, 19).replace('T', ' ')} UTC`
 }
 
 /** How to back up a store that replicas share. */

@@ -65,11 +65,8 @@ function check(files: Pem, { cert, key, ca, clientCa }: Pem): void {
     // Node would accept a CA file without certificates, and then trust no peer.
     if (pem === undefined || areCertificates(pem)) continue
     const known = setting as 'cert' | 'ca' | 'clientCa'
-    throw new CertificateError(
-      known,
-      files[known],
-      'holds no certificate in PEM form, or only a part of one',
-    )
+    const reason = 'holds no certificate in PEM form, or only a part of one'
+    throw new CertificateError(known, files[known], reason)
   }
   if (cert === undefined || key === undefined) return
   const error = errorInKey(key, cert, files)

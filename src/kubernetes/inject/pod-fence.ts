@@ -75,9 +75,8 @@ export function readFence(pod: Pod): PodFence | undefined {
  * steering, clients use the ports that they used before, or the user routes them.
  */
 export function takesOverName({ portName, proxyPort, appPort }: PodFence): boolean {
-  return (
-    appPort !== undefined && appPort !== proxyPort && ![undefined, OWN_PORT_NAME].includes(portName)
-  )
+  const hasOtherNumber = appPort !== undefined && appPort !== proxyPort
+  return hasOtherNumber && ![undefined, OWN_PORT_NAME].includes(portName)
 }
 
 function readSharedStore(pod: Pod, sidecar: Container): string | undefined {

@@ -150,14 +150,16 @@ const Annotations = z
     const [needed, needless] = given.store === 'sqlite' ? [[], SHARED_STORE] : [NEEDED, VOLUME]
     for (const key of needless) {
       if (key === 'allow-ephemeral-store' && given[key] === 'false') continue
-      if (given[key] !== undefined)
+      if (given[key] !== undefined) {
         refuse(key, `store is "${given.store}", which has no use for it; remove this`)
+      }
     }
     for (const key of needed) {
       // The ConfigMap may have it. If not, the proxy says so when it starts.
       if (key === 'settle' && given.config !== undefined) continue
-      if (given[key] === undefined)
+      if (given[key] === undefined) {
         refuse(key, `store: "${given.store}" needs it; ${WHY_NEEDED[key]}`)
+      }
     }
     if (given['app-address'] !== undefined && given['app-socket'] !== undefined) {
       refuse(

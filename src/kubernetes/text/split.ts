@@ -6,21 +6,17 @@
  */
 
 const byteOf = (character: string) => character.charCodeAt(0)
-const [LF, SPACE, QUOTE, BACKSLASH, HASH, DASH, DOT] = [
-  byteOf('\n'),
-  byteOf(' '),
-  byteOf('"'),
-  byteOf('\\'),
-  byteOf('#'),
-  byteOf('-'),
-  byteOf('.'),
-]
-const [OPEN_MAP, CLOSE_MAP, OPEN_LIST, CLOSE_LIST] = [
-  byteOf('{'),
-  byteOf('}'),
-  byteOf('['),
-  byteOf(']'),
-]
+const LF = byteOf('\n')
+const SPACE = byteOf(' ')
+const QUOTE = byteOf('"')
+const BACKSLASH = byteOf('\\')
+const HASH = byteOf('#')
+const DASH = byteOf('-')
+const DOT = byteOf('.')
+const OPEN_MAP = byteOf('{')
+const CLOSE_MAP = byteOf('}')
+const OPEN_LIST = byteOf('[')
+const CLOSE_LIST = byteOf(']')
 
 export interface Document {
   /** The line `---` before it, with its comment; empty if there is none. */

@@ -44,10 +44,8 @@ async function readSecret(folder: string, given: TlsFiles): Promise<Access> {
       `the file endpoints in ${folder} (store.secret) must have URLs such as ${scheme}://etcd-0:2379, separated by commas. Correct the Secret`,
     )
   }
-  const [username, password] = [
-    await readValue(folder, 'username'),
-    await readValue(folder, 'password'),
-  ]
+  const username = await readValue(folder, 'username')
+  const password = await readValue(folder, 'password')
   return { endpoints, username, password, tls: await readTls(tls) }
 }
 

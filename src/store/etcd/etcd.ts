@@ -343,6 +343,11 @@ class EtcdStore implements SharedStore {
     const { stateRevision, leaderRevision } = this.#view
     const me = keys.sessions + session
     const ends = steps.some(({ kind }) => kind === 'end')
+    const writes = [
+      ...(about === undefined ? [] : [put(keys.about + session, about)]),
+      ...steps.flatMap((step) => this.#write(session, step)),
+    ]
+    const raiseOps = raises.map(({ op }) => op)
     return {
       compare: [
         unchanged(keys.state, stateRevision),
@@ -352,17 +357,8 @@ class EtcdStore implements SharedStore {
       success: [
         // This put is at the top level, because etcd's quota check ignores writes in nested transactions.
         ends ? putEvicted(keys, session) : put(me, stamp),
-        txn(
-          [],
-          [
-            ...(about === undefined ? [] : [put(keys.about + session, about)]),
-            ...steps.flatMap((step) => this.#write(session, step)),
-          ],
-        ),
-        txn(
-          [],
-          raises.map(({ op }) => op),
-        ),
+        txn([], writes),
+        txn([], raiseOps),
         getAll(keys.sessions),
         about === undefined
           ? txn([noneSince(keys.about, this.#about.revision)], [], [getAll(keys.about)])
@@ -385,9 +381,8 @@ class EtcdStore implements SharedStore {
         return []
       case 'evict': {
         const { session: other, number } = step
-        return [
-          txn(is(keys.sessions + other, number), [...end(keys, other), putEvicted(keys, other)]),
-        ]
+        const eviction = [...end(keys, other), putEvicted(keys, other)]
+        return [txn(is(keys.sessions + other, number), eviction)]
       }
       case 'end':
         return [txn([], end(keys, session))]
@@ -402,9 +397,8 @@ class EtcdStore implements SharedStore {
       case 'keep': {
         const { scope, lease } = step
         if (!isLeader || (this.#view.state.floor ?? 0n) > lease.token) return []
-        return [
-          txn(is(keys.marks + scope, lease.token), [put(keys.leases + scope, writeLease(lease))]),
-        ]
+        const putLease = put(keys.leases + scope, writeLease(lease))
+        return [txn(is(keys.marks + scope, lease.token), [putLease])]
       }
       case 'return': {
         const spent = keys.spent + step.scope

@@ -8,21 +8,22 @@ export type CommitResponse =
   | { readonly refused: Refused['refused'] }
   | {
       readonly refused?: undefined
-      readonly raised:
-        | readonly (readonly [
-            mark: string | null,
-            from: string | null,
-            older: boolean,
-            spent: boolean,
-            blockers?: readonly string[] | null,
-          ])[]
-        | null
-      readonly wanted: readonly (readonly [scope: string, mark: string])[] | null
-      readonly sessions:
-        readonly (readonly [session: string, number: string, about: string])[] | null
+      readonly raised: readonly RaisedRow[] | null
+      readonly wanted: readonly WantedRow[] | null
+      readonly sessions: readonly SessionRow[] | null
       readonly revision?: number
       readonly master: string | null
     }
+
+type RaisedRow = readonly [
+  mark: string | null,
+  from: string | null,
+  older: boolean,
+  spent: boolean,
+  blockers?: readonly string[] | null,
+]
+type WantedRow = readonly [scope: string, mark: string]
+type SessionRow = readonly [session: string, number: string, about: string]
 
 export function readResponse(
   { raises }: Commit,
@@ -60,44 +61,24 @@ export function readToken(text: string | null): Token | undefined {
 
 /** Empty lists are omitted. */
 export function writeCommit(commit: Commit, assumeDurable: boolean): string {
-  const {
-    session,
-    number,
-    acknowledged,
-    opens,
-    tells,
-    evicts,
-    leads,
-    leaves,
-    raises,
-    forgets,
-    keeps,
-    returns,
-  } = commit
+  const { opens, tells, leads } = commit
   const steps = [
-    ...leaves.map((scope) => ({ does: 'leave', scope: encode(scope) })),
-    ...raises.map(writeRaise),
-    ...returns.map(({ scope, by }) => ({
-      does: 'return',
-      scope: encode(scope),
-      spender: encode(by),
-    })),
+    ...commit.leaves.map(writeLeave),
+    ...commit.raises.map(writeRaise),
+    ...commit.returns.map(writeReturn),
   ]
   return JSON.stringify({
-    session: encode(session),
-    number: String(number),
-    answered: String(acknowledged),
+    session: encode(commit.session),
+    number: String(commit.number),
+    answered: String(commit.acknowledged),
     assumeDurable: assumeDurable || undefined,
     opens: opens === undefined ? undefined : encode(opens),
     tells: tells === undefined ? undefined : encode(tells),
-    buries: filled(evicts.map(writeSession)),
-    leads:
-      leads === undefined ? undefined : leads.over === undefined ? {} : writeSession(leads.over),
+    buries: filled(commit.evicts.map(writeSession)),
+    leads: leads === undefined ? undefined : writeLead(leads),
     steps: filled(steps),
-    forgets: filled(
-      forgets.map(({ scope, token }) => ({ scope: encode(scope), token: String(token) })),
-    ),
-    keeps: filled(keeps.map(writeLease)),
+    forgets: filled(commit.forgets.map(writeForget)),
+    keeps: filled(commit.keeps.map(writeLease)),
   })
 }
 
@@ -107,6 +88,22 @@ function filled<T>(list: readonly T[]): readonly T[] | undefined {
 
 function writeSession({ session, number }: { session: string; number: bigint }) {
   return { session: encode(session), number: String(number) }
+}
+
+function writeLead({ over }: NonNullable<Commit['leads']>) {
+  return over === undefined ? {} : writeSession(over)
+}
+
+function writeLeave(scope: string) {
+  return { does: 'leave', scope: encode(scope) }
+}
+
+function writeReturn({ scope, by }: Commit['returns'][number]) {
+  return { does: 'return', scope: encode(scope), spender: encode(by) }
+}
+
+function writeForget({ scope, token }: Commit['forgets'][number]) {
+  return { scope: encode(scope), token: String(token) }
 }
 
 function writeRaise({ scope, to, oldest, rises, spentBy, by }: Raise, place: number) {

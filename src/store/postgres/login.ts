@@ -137,8 +137,9 @@ async function requestTls(socket: net.Socket): Promise<void> {
     socket.once('error', reject).once('close', () => reject(new Error('Connection terminated')))
     socket.write(SSL_REQUEST)
   })
-  if (response === 'N')
+  if (response === 'N') {
     throw new TlsError('the server does not support SSL, which sslmode or store.tls requires')
+  }
   // Bytes after the S would be unencrypted (CVE-2021-23222).
   if (response !== 'S') throw new StoreError('the response to the request for TLS is not valid')
 }

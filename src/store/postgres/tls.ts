@@ -70,10 +70,9 @@ async function readRevocations({ sslcrl, sslcrldir }: ConnectionParameters): Pro
   const files = sslcrldir
     ? [sslcrl, ...(await filesIn(sslcrldir, /\.r[0-9]+$/))]
     : [sslcrl || homeFile('.postgresql/root.crl')]
+  const pem = (await readAll(files)).join()
   // Node reads only the first list of each text.
-  const lists = (await readAll(files))
-    .join()
-    .match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g)
+  const lists = pem.match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g)
   if (lists === null && (sslcrl || sslcrldir)) {
     throw new StoreError(
       'sslcrl or sslcrldir has no revocation list in PEM. A folder needs `openssl rehash`',

@@ -18,6 +18,8 @@ const QUERY_TIMEOUT = { query_timeout: '30000' }
 const RECHECK_MS = 1_000
 const MAX_RECHECK_MS = 300_000
 
+const STILL_COLLECTING =
+  'PostgreSQL: still collecting the marks that an earlier release may have kept in another database'
 const OPT_OUT =
   'If this fence never used it, write host, port and database as postgres://user@host:port/database, with no parameter that overrides them'
 
@@ -54,12 +56,7 @@ export class UpgradeGate {
     if (this.#isStopped) throw new StoreError('the store is closed')
     if (this.#obstacle !== undefined) throw this.#obstacle
     await new Promise<void>((resolve, reject) => {
-      const slow = () =>
-        reject(
-          new StoreError(
-            'PostgreSQL: still collecting the marks that an earlier release may have kept in another database',
-          ),
-        )
+      const slow = () => reject(new StoreError(STILL_COLLECTING))
       const timer = setTimeout(slow, WAIT_MS).unref()
       this.#waiting.add(reject)
       void this.#start()
@@ -124,12 +121,8 @@ export class UpgradeGate {
     })
     if (await isMerged(target, schema, from)) return true
     try {
-      const source = await openLegacyDatabase(
-        { ...legacy, endpoints: limited(legacy.endpoints) },
-        schema,
-        target,
-        signal,
-      )
+      const limitedLegacy = { ...legacy, endpoints: limited(legacy.endpoints) }
+      const source = await openLegacyDatabase(limitedLegacy, schema, target, signal)
       if (source.state === 'inaccessible') {
         this.#warn(
           `${context}. If it kept marks there, they are missing until access is restored: ${source.reason}. ${OPT_OUT}`,

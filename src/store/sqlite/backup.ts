@@ -39,10 +39,8 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
 
 function checkSpace(db: Database, path: string, spareBytes: number): void {
   const folder = dirname(path)
-  const [pages, pageSize] = ['page_count', 'page_size'].map((name) =>
-    Number(db.pragma(name, { simple: true })),
-  )
-  const size = (pages ?? 0) * (pageSize ?? 0)
+  const pragma = (name: string) => Number(db.pragma(name, { simple: true }))
+  const size = pragma('page_count') * pragma('page_size')
   const { blocks, bavail, bsize } = statfsSync(folder)
   const needed = size + Math.min(spareBytes, (blocks * bsize) / 4)
   if (bavail * bsize >= needed) return

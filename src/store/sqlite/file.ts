@@ -325,8 +325,9 @@ function restrictAccess(path: string): string | undefined {
     } catch (error) {
       // It belongs to another user, or the file system has no modes.
       if (codeOf(error) !== 'EPERM') throw error
-      if ((mode & 0o007) !== 0)
+      if ((mode & 0o007) !== 0) {
         return `every user of this machine may read the store ${path}, which holds the key that seals tokens; make the file belong${asUser('to')}`
+      }
     }
   }
   return undefined
