@@ -27,11 +27,8 @@ export function assertValid(objects: readonly KubernetesObject[]): void {
     (object, i) => `const object${i}: ${typeOf(object)} = ${JSON.stringify(object, null, 2)}`,
   )
   const errors = compile(`${source.join('\n')}\n`)
-  assert.deepEqual(
-    errors,
-    [],
-    JSON.stringify(objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`)),
-  )
+  const names = objects.map(({ kind, metadata }) => `${kind} ${metadata.name}`)
+  assert.deepEqual(errors, [], JSON.stringify(names))
 }
 
 function typeOf({ apiVersion, kind }: KubernetesObject): string {

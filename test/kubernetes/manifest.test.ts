@@ -12,13 +12,14 @@ const TEMPLATE = { metadata: { labels: { app: 'web' }, annotations: metadata?.an
 function objectOf(kind: string, more: Json = {}): Json {
   const name = { name: 'web' }
   if (kind === 'Pod') return { kind, metadata: { ...metadata }, spec, ...more }
-  if (kind === 'CronJob')
+  if (kind === 'CronJob') {
     return {
       kind,
       metadata: name,
       spec: { jobTemplate: { spec: { template: TEMPLATE } } },
       ...more,
     }
+  }
   return { kind, metadata: name, spec: { template: TEMPLATE }, ...more }
 }
 

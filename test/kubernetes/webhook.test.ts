@@ -533,16 +533,14 @@ describe('TLS', () => {
     await assert.rejects(untrusting, { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' })
     const old = new Promise((resolve, reject) => {
       const options = {
+        host: '127.0.0.1',
+        port: webhook.port,
+        rejectUnauthorized: false,
         maxVersion: 'TLSv1.1',
         minVersion: 'TLSv1',
         ciphers: 'DEFAULT@SECLEVEL=0',
       } as const
-      tls
-        .connect(
-          { host: '127.0.0.1', port: webhook.port, rejectUnauthorized: false, ...options },
-          () => resolve(undefined),
-        )
-        .on('error', reject)
+      tls.connect(options, () => resolve(undefined)).on('error', reject)
     })
     await assert.rejects(old, /alert protocol version/)
   })

@@ -286,17 +286,19 @@ function rightScope(body: string): string | undefined {
   const { scope, holder = 'h', ttl = '1s', wait = '0s' } = given
   const right =
     entries.every(([name]) => ['scope', 'holder', 'ttl', 'wait'].includes(name)) &&
-    typeof scope === 'string' &&
-    /^\/jobs\/\w+$/.test(scope) &&
-    typeof holder === 'string' &&
-    holder.isWellFormed() &&
-    holder !== '' &&
-    !CONTROL.test(holder) &&
-    typeof ttl === 'string' &&
-    /^[1-9][0-9]*(ms|s|m)$/.test(ttl) &&
-    typeof wait === 'string' &&
-    /^(0|[1-9][0-9]*)(ms|s|m)$/.test(wait)
+    matches(scope, /^\/jobs\/\w+$/) &&
+    isHolder(holder) &&
+    matches(ttl, /^[1-9][0-9]*(ms|s|m)$/) &&
+    matches(wait, /^(0|[1-9][0-9]*)(ms|s|m)$/)
   return right ? scope : undefined
+}
+
+function matches(value: unknown, pattern: RegExp): value is string {
+  return typeof value === 'string' && pattern.test(value)
+}
+
+function isHolder(value: unknown): boolean {
+  return typeof value === 'string' && value.isWellFormed() && value !== '' && !CONTROL.test(value)
 }
 
 test('any text is either an acquire or an explained 4xx that changes nothing', async (t) => {

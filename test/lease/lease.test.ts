@@ -432,6 +432,7 @@ type Move =
   | { do: 'pass'; ms: number; noticed: boolean }
 
 const TIMES = [0, 1, 10, 25, 40, 60]
+const mostlyTrue = fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false))
 const move: fc.Arbitrary<Move> = fc.oneof(
   {
     weight: 6,
@@ -441,20 +442,8 @@ const move: fc.Arbitrary<Move> = fc.oneof(
       waitMs: fc.constantFrom(...TIMES),
     }),
   },
-  {
-    weight: 5,
-    arbitrary: fc.record({
-      do: fc.constant('disk' as const),
-      ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)),
-    }),
-  },
-  {
-    weight: 5,
-    arbitrary: fc.record({
-      do: fc.constant('clear' as const),
-      ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)),
-    }),
-  },
+  { weight: 5, arbitrary: fc.record({ do: fc.constant('disk' as const), ok: mostlyTrue }) },
+  { weight: 5, arbitrary: fc.record({ do: fc.constant('clear' as const), ok: mostlyTrue }) },
   { weight: 3, arbitrary: fc.record({ do: fc.constant('leave' as const), index: fc.nat(6) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('renew' as const) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('release' as const) }) },

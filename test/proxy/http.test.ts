@@ -289,26 +289,18 @@ describe('smuggling', () => {
 describe('headers', () => {
   test('hop-by-hop headers and those that Connection names end here, in both directions (node-http-proxy #446, #1488)', async (t) => {
     const upstream = await startUpstream(t, ({ res }) => {
-      res.writeHead(200, [
-        'Connection',
-        'X-Hop-Back',
-        'X-Hop-Back',
-        '1',
-        'Proxy-Authenticate',
-        'Basic',
-        'Keep-Alive',
-        'timeout=9',
-        'X-End',
-        '1',
-        'Set-Cookie',
-        'a=1',
-        'Set-Cookie',
-        'b=2',
-        'Fencing-Result',
-        'forged',
-        'Fencing-Other',
-        'x',
-      ])
+      const headers = [
+        ['Connection', 'X-Hop-Back'],
+        ['X-Hop-Back', '1'],
+        ['Proxy-Authenticate', 'Basic'],
+        ['Keep-Alive', 'timeout=9'],
+        ['X-End', '1'],
+        ['Set-Cookie', 'a=1'],
+        ['Set-Cookie', 'b=2'],
+        ['Fencing-Result', 'forged'],
+        ['Fencing-Other', 'x'],
+      ]
+      res.writeHead(200, headers.flat())
       res.end('x')
     })
     const proxy = await startProxy(t, upstream.url)

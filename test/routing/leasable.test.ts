@@ -15,12 +15,18 @@ function routes(...configs: Partial<Route>[]): Routes {
 const leasable = (...configs: Partial<Route>[]) => new LeasableScopes(() => routes(...configs))
 
 describe('a lease can be for', () => {
-  for (const [what, config, scopes, others] of [
-    [
-      'a name',
-      {},
-      ['/jobs/17', '/jobs/a b', '/jobs/100%'],
-      [
+  interface Case {
+    what: string
+    config: Partial<Route>
+    scopes: string[]
+    others: string[]
+  }
+  const cases: Case[] = [
+    {
+      what: 'a name',
+      config: {},
+      scopes: ['/jobs/17', '/jobs/a b', '/jobs/100%'],
+      others: [
         '/jobs',
         '/jobs/',
         'jobs/17',
@@ -32,60 +38,81 @@ describe('a lease can be for', () => {
         '/jobs/a%2fb',
         '',
       ],
-    ],
-    [
-      'a number',
-      { path: '/jobs/{job:int}/**' },
-      ['/jobs/17', '/jobs/0'],
-      ['/jobs/017', '/jobs/17a', '/jobs/１７'],
-    ],
-    [
-      'a UUID in lower case',
-      { path: '/jobs/{job:uuid}' },
-      ['/jobs/0b4e28ba-2fa1-11d2-883f-0016d3cca427'],
-      ['/jobs/0B4E28BA-2fa1-11d2-883f-0016d3cca427', '/jobs/17'],
-    ],
-    [
-      'what a regular expression has',
-      { segments: { job: '[a-z]+' } },
-      ['/jobs/a'],
-      ['/jobs/A', '/jobs/a1'],
-    ],
-    [
-      'a name in one case, where case makes no difference',
-      { caseInsensitive: true, scope: '/Jobs/{job}' },
-      ['/jobs/ab'],
-      ['/Jobs/ab', '/jobs/AB'],
-    ],
-    [
-      'a name with text around it',
-      { path: '/@{org}/{package}.tgz', scope: '{package}@{org}' },
-      ['a@b', 'a@b@c'],
-      ['a', '@a', 'a@', 'a/b@c'],
-    ],
-    [
-      'several segments',
-      { path: '/v2/{image**}/tags/{tag}', scope: '{image}/{tag}' },
-      ['a/1', 'a/b/c/1'],
-      ['a', '/a/1', 'a//1', 'a/1/'],
-    ],
-    ['an allowed character', { allow: ['/', ';'] }, ['/jobs/a/b', '/jobs/a;b'], ['/jobs/a?b']],
-    [
-      'a header',
-      { scope: '{header.Tenant}:{job}' },
-      ['t:17', 'é:17'],
-      [':17', 'a b:17', 'a,b:17', '17'],
-    ],
-    ['a query', { scope: '{job}?{query.part:int}' }, ['17?1'], ['17?01', '17?', '17']],
-    [
-      'a host',
-      { scope: '{host}/{job}' },
-      ['example.org/17', '[::1]/17'],
-      ['Example.org/17', 'h:80/17', '/17'],
-    ],
-    ['a text', { path: '/**', scope: 'all' }, ['all'], ['/', 'al', 'all ']],
-    ['nothing, where nothing is fenced', { mode: 'pass' }, [], ['/jobs/17']],
-  ] as [string, Partial<Route>, string[], string[]][]) {
+    },
+    {
+      what: 'a number',
+      config: { path: '/jobs/{job:int}/**' },
+      scopes: ['/jobs/17', '/jobs/0'],
+      others: ['/jobs/017', '/jobs/17a', '/jobs/１７'],
+    },
+    {
+      what: 'a UUID in lower case',
+      config: { path: '/jobs/{job:uuid}' },
+      scopes: ['/jobs/0b4e28ba-2fa1-11d2-883f-0016d3cca427'],
+      others: ['/jobs/0B4E28BA-2fa1-11d2-883f-0016d3cca427', '/jobs/17'],
+    },
+    {
+      what: 'what a regular expression has',
+      config: { segments: { job: '[a-z]+' } },
+      scopes: ['/jobs/a'],
+      others: ['/jobs/A', '/jobs/a1'],
+    },
+    {
+      what: 'a name in one case, where case makes no difference',
+      config: { caseInsensitive: true, scope: '/Jobs/{job}' },
+      scopes: ['/jobs/ab'],
+      others: ['/Jobs/ab', '/jobs/AB'],
+    },
+    {
+      what: 'a name with text around it',
+      config: { path: '/@{org}/{package}.tgz', scope: '{package}@{org}' },
+      scopes: ['a@b', 'a@b@c'],
+      others: ['a', '@a', 'a@', 'a/b@c'],
+    },
+    {
+      what: 'several segments',
+      config: { path: '/v2/{image**}/tags/{tag}', scope: '{image}/{tag}' },
+      scopes: ['a/1', 'a/b/c/1'],
+      others: ['a', '/a/1', 'a//1', 'a/1/'],
+    },
+    {
+      what: 'an allowed character',
+      config: { allow: ['/', ';'] },
+      scopes: ['/jobs/a/b', '/jobs/a;b'],
+      others: ['/jobs/a?b'],
+    },
+    {
+      what: 'a header',
+      config: { scope: '{header.Tenant}:{job}' },
+      scopes: ['t:17', 'é:17'],
+      others: [':17', 'a b:17', 'a,b:17', '17'],
+    },
+    {
+      what: 'a query',
+      config: { scope: '{job}?{query.part:int}' },
+      scopes: ['17?1'],
+      others: ['17?01', '17?', '17'],
+    },
+    {
+      what: 'a host',
+      config: { scope: '{host}/{job}' },
+      scopes: ['example.org/17', '[::1]/17'],
+      others: ['Example.org/17', 'h:80/17', '/17'],
+    },
+    {
+      what: 'a text',
+      config: { path: '/**', scope: 'all' },
+      scopes: ['all'],
+      others: ['/', 'al', 'all '],
+    },
+    {
+      what: 'nothing, where nothing is fenced',
+      config: { mode: 'pass' },
+      scopes: [],
+      others: ['/jobs/17'],
+    },
+  ]
+  for (const { what, config, scopes, others } of cases) {
     test(`${what}: ${scopes.join(' ')}; not ${others.join(' ')}`, () => {
       const all = leasable(config)
       for (const scope of scopes) assert.equal(all.find(scope), scope)

@@ -302,17 +302,27 @@ describe('the values of a name', () => {
   const UUID = '0b4e28ba-2fa1-11d2-883f-0016d3cca427'
   const JOBS = { scope: 'job {job}' }
 
-  for (const [path, config, taken, misfits, others] of [
-    [
-      '/jobs/{job:int}',
-      {},
-      {
+  interface Case {
+    path: string
+    config: Partial<Route>
+    /** Targets that the route takes, each with the value of `job`. */
+    taken: Record<string, string>
+    /** Targets that match the path, but are refused. */
+    misfits: string[]
+    /** Targets that are left to a later route. */
+    others: string[]
+  }
+  const cases: Case[] = [
+    {
+      path: '/jobs/{job:int}',
+      config: {},
+      taken: {
         '/jobs/17': '17',
         '/jobs/0': '0',
         '/jobs/%31%37/': '17',
         '/jobs/9999999999999999999': '9999999999999999999',
       },
-      [
+      misfits: [
         '/jobs/017',
         '/jobs/00',
         '/jobs/17.json',
@@ -327,55 +337,80 @@ describe('the values of a name', () => {
         '/jobs/18446744073709551633',
         '/jobs/search',
       ],
-      ['/jobs', '/jobs/17/a'],
-    ],
-    [
-      '/jobs/{job:uuid}/**',
-      {},
-      { [`/jobs/${UUID}/x`]: UUID, [`/jobs/${UUID.toUpperCase()}`]: UUID },
-      [`/jobs/${UUID.replaceAll('-', '')}`, `/jobs/%7B${UUID}%7D`, '/jobs/17'],
-      ['/jobs'],
-    ],
-    [
-      '/jobs/{job}',
-      { segments: { job: '[a-z]{2,4}|x' } },
-      { '/jobs/abc': 'abc', '/jobs/x': 'x' },
-      ['/jobs/a', '/jobs/abcde', '/jobs/ABC', '/jobs/xx1'],
-      [],
-    ],
-    [
-      '/jobs/{job}',
-      { segments: { job: '[a-z]+' }, caseInsensitive: true },
-      { '/Jobs/AbC': 'abc' },
-      ['/jobs/a1'],
-      [],
-    ],
-    [
-      '/jobs/{job:int}.json',
-      {},
-      { '/jobs/17.json': '17' },
-      ['/jobs/017.json', '/jobs/17.json.json'],
-      ['/jobs/17', '/jobs/.json', '/jobs/17.JSON'],
-    ],
-    ['/@{job}/{x}', {}, { '/@a/b': 'a', '/%40a@/b': 'a@' }, [], ['/a/b', '/@/b', '/@a']],
-    ['/A{job}Z', { caseInsensitive: true }, { '/axz': 'x', '/AaXzZ': 'axz' }, [], ['/az', '/b']],
-    [
-      '/{job**}/state',
-      {},
-      { '/a/state': 'a', '/a/b/state': 'a/b', '/a/state/state': 'a/state' },
-      [],
-      ['/state', '/a', '/a/state/b'],
-    ],
-    ['/v/{job**}/{x}/end', {}, { '/v/a/b/end': 'a', '/v/a/b/c/end': 'a/b' }, [], ['/v/a/end']],
-    [
-      '/{job**}/up/**',
-      {},
-      { '/a/up': 'a', '/a/b/up/c/d': 'a/b', '/up/up': 'up' },
-      ['/a/up/up', '/a/up/b/up/c'],
-      ['/up/a', '/a/b'],
-    ],
-    ['/{job**}', { segments: { job: '[a-z]+' } }, { '/a/b': 'a/b' }, ['/a/1', '/1/a'], ['/']],
-  ] as [string, Partial<Route>, Record<string, string>, string[], string[]][]) {
+      others: ['/jobs', '/jobs/17/a'],
+    },
+    {
+      path: '/jobs/{job:uuid}/**',
+      config: {},
+      taken: { [`/jobs/${UUID}/x`]: UUID, [`/jobs/${UUID.toUpperCase()}`]: UUID },
+      misfits: [`/jobs/${UUID.replaceAll('-', '')}`, `/jobs/%7B${UUID}%7D`, '/jobs/17'],
+      others: ['/jobs'],
+    },
+    {
+      path: '/jobs/{job}',
+      config: { segments: { job: '[a-z]{2,4}|x' } },
+      taken: { '/jobs/abc': 'abc', '/jobs/x': 'x' },
+      misfits: ['/jobs/a', '/jobs/abcde', '/jobs/ABC', '/jobs/xx1'],
+      others: [],
+    },
+    {
+      path: '/jobs/{job}',
+      config: { segments: { job: '[a-z]+' }, caseInsensitive: true },
+      taken: { '/Jobs/AbC': 'abc' },
+      misfits: ['/jobs/a1'],
+      others: [],
+    },
+    {
+      path: '/jobs/{job:int}.json',
+      config: {},
+      taken: { '/jobs/17.json': '17' },
+      misfits: ['/jobs/017.json', '/jobs/17.json.json'],
+      others: ['/jobs/17', '/jobs/.json', '/jobs/17.JSON'],
+    },
+    {
+      path: '/@{job}/{x}',
+      config: {},
+      taken: { '/@a/b': 'a', '/%40a@/b': 'a@' },
+      misfits: [],
+      others: ['/a/b', '/@/b', '/@a'],
+    },
+    {
+      path: '/A{job}Z',
+      config: { caseInsensitive: true },
+      taken: { '/axz': 'x', '/AaXzZ': 'axz' },
+      misfits: [],
+      others: ['/az', '/b'],
+    },
+    {
+      path: '/{job**}/state',
+      config: {},
+      taken: { '/a/state': 'a', '/a/b/state': 'a/b', '/a/state/state': 'a/state' },
+      misfits: [],
+      others: ['/state', '/a', '/a/state/b'],
+    },
+    {
+      path: '/v/{job**}/{x}/end',
+      config: {},
+      taken: { '/v/a/b/end': 'a', '/v/a/b/c/end': 'a/b' },
+      misfits: [],
+      others: ['/v/a/end'],
+    },
+    {
+      path: '/{job**}/up/**',
+      config: {},
+      taken: { '/a/up': 'a', '/a/b/up/c/d': 'a/b', '/up/up': 'up' },
+      misfits: ['/a/up/up', '/a/up/b/up/c'],
+      others: ['/up/a', '/a/b'],
+    },
+    {
+      path: '/{job**}',
+      config: { segments: { job: '[a-z]+' } },
+      taken: { '/a/b': 'a/b' },
+      misfits: ['/a/1', '/1/a'],
+      others: ['/'],
+    },
+  ]
+  for (const { path, config, taken, misfits, others } of cases) {
     test(`${path} ${JSON.stringify(config)}`, () => {
       const later = { path: '/**', scope: 'later' }
       const all = routes({ ...JOBS, ...config, path }, later)
@@ -783,20 +818,10 @@ describe('headers that change what a request is', () => {
         for (const value of ['', 'PUT, GET', 'P@T', 'PUT DELETE', '\xe9']) {
           ambiguous({ method, headers: [[name, value]] })
         }
-        ambiguous({
-          method,
-          headers: [
-            [name, 'PUT'],
-            [name, 'PUT'],
-          ],
-        })
-        ambiguous({
-          method,
-          headers: [
-            [name, 'GET'],
-            [name.toLowerCase().replaceAll(/[-.]/g, '_'), 'PUT'],
-          ],
-        })
+        const put: Header = [name, 'PUT']
+        const twin: Header = [name.toLowerCase().replaceAll(/[-.]/g, '_'), 'PUT']
+        ambiguous({ method, headers: [put, put] })
+        ambiguous({ method, headers: [[name, 'GET'], twin] })
       }
     })
 

@@ -382,9 +382,11 @@ export function storeContract(
     test('a token is given back by the name that has spent it', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
-      const spend = async (spentBy: string, returns: Commit['returns'] = []) =>
-        (await a.commit({ raises: [raise(scope, token('1'), { spentBy })], returns })).raised[0]
-          ?.spent
+      const spend = async (spentBy: string, returns: Commit['returns'] = []) => {
+        const raises = [raise(scope, token('1'), { spentBy })]
+        const committed = await a.commit({ raises, returns })
+        return committed.raised[0]?.spent
+      }
       assert.equal(await spend('x'), false)
       await a.commit({
         returns: [

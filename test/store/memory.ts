@@ -199,13 +199,14 @@ export class MemoryStore implements SharedStore {
     this.#floors = { ...this.#floors, floor: highest(this.#floors.floor, first) }
     for (const scope of this.#scopes.values()) {
       scope.lease = undefined
-      if (scope.mark < first)
+      if (scope.mark < first) {
         Object.assign(scope, {
           mark: first,
           raisedAt: Date.now(),
           raisedBy: undefined,
           spentBy: undefined,
         })
+      }
     }
     return true
   }

@@ -260,15 +260,9 @@ class Racer {
   /** Every raise that this session blocked before it sent this commit has notified it. */
   #checkWanted({ wanted }: Committed, sentAt: number): void {
     for (const { racer, scope, mark, older, respondedAt } of this.#race.joined) {
+      if (racer === this || !older || respondedAt > sentAt) continue
       const oldest = this.#present.get(scope)?.oldest
-      if (
-        racer === this ||
-        !older ||
-        respondedAt > sentAt ||
-        oldest === undefined ||
-        oldest >= mark
-      )
-        continue
+      if (oldest === undefined || oldest >= mark) continue
       const told = wanted.find((each) => each.scope === scope)?.mark
       assert.ok(
         told !== undefined && told >= mark,

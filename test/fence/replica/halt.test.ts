@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { Replica } from '../../../src/fence/replica/replica.ts'
 import { StoreError, type Commit, type Committed, type Refused } from '../../../src/store/store.ts'
 import { MemoryStore } from '../../store/memory.ts'
-import { ManualClock } from '../../simulation/world.ts'
+import { ManualClock, SILENT } from '../../simulation/world.ts'
 
 /** Has lost marks, and cannot be told so at first. */
 class LossyStore extends MemoryStore {
@@ -25,15 +25,7 @@ test('a replica that finds marks missing does not go on before the others can kn
   const clock = new ManualClock()
   const store = new LossyStore()
   const ignore = () => undefined
-  const events = {
-    committed: ignore,
-    failed: ignore,
-    lapsed: ignore,
-    recovered: ignore,
-    evicted: ignore,
-    halted: ignore,
-  }
-  const replica = new Replica(store, { sessionTtlMs: 1_000, settleMs: 0 }, clock, events)
+  const replica = new Replica(store, { sessionTtlMs: 1_000, settleMs: 0 }, clock, SILENT)
   await replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
   assert.ok(replica.isValid)
   store.hasLost = true

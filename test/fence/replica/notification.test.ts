@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { Replica } from '../../../src/fence/replica/replica.ts'
 import type { Commit, Committed, Refused } from '../../../src/store/store.ts'
 import { MemoryStore } from '../../store/memory.ts'
-import { ManualClock } from '../../simulation/world.ts'
+import { ManualClock, SILENT } from '../../simulation/world.ts'
 
 test('a notification that arrives while a commit is acknowledged is not lost', async () => {
   let respond: (() => void) | undefined
@@ -22,16 +22,8 @@ test('a notification that arrives while a commit is acknowledged is not lost', a
     }
   }
   const ignore = () => undefined
-  const events = {
-    committed: ignore,
-    failed: ignore,
-    lapsed: ignore,
-    recovered: ignore,
-    evicted: ignore,
-    halted: ignore,
-  }
   const settings = { sessionTtlMs: 1_000, settleMs: 0 }
-  const replica = new Replica(new Slow(), settings, new ManualClock(), events)
+  const replica = new Replica(new Slow(), settings, new ManualClock(), SILENT)
   let notified = 0
   await replica.start({
     wanted: ignore,

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { Replica } from '../../../src/fence/replica/replica.ts'
 import type { Commit, Committed, Refused } from '../../../src/store/store.ts'
 import { MemoryStore } from '../../store/memory.ts'
-import { ManualClock } from '../../simulation/world.ts'
+import { ManualClock, SILENT } from '../../simulation/world.ts'
 
 class Recording extends MemoryStore {
   readonly commits: Commit[] = []
@@ -17,16 +17,8 @@ class Recording extends MemoryStore {
 const ignore = () => undefined
 
 function newReplica(store: MemoryStore): Replica {
-  const events = {
-    committed: ignore,
-    failed: ignore,
-    lapsed: ignore,
-    recovered: ignore,
-    evicted: ignore,
-    halted: ignore,
-  }
   const settings = { sessionTtlMs: 1_000, settleMs: 0, leads: true }
-  return new Replica(store, settings, new ManualClock(), events)
+  return new Replica(store, settings, new ManualClock(), SILENT)
 }
 
 test('the last commit of a replica that stops ends its session, and does nothing else', async () => {

@@ -140,13 +140,9 @@ describe('rules 1 and 2', () => {
   })
 
   test('an older write that begins after a newer one breaks rule 2 at the latest when it gets its response', () => {
-    assert.equal(
-      ruleOf(
-        ordinary('b', 2, 0),
-        write('a', 1, { sent: 0, begun: 45, applied: 46, responded: 47, received: 48 }),
-      ),
-      1,
-    )
+    const newer = ordinary('b', 2, 0)
+    const older = write('a', 1, { sent: 0, begun: 45, applied: 46, responded: 47, received: 48 })
+    assert.equal(ruleOf(newer, older), 1)
   })
 
   const aborted = { sent: 0, begun: 10, applied: 12, received: 102, status: 502, result: 'unknown' }

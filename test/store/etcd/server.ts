@@ -155,15 +155,10 @@ export class EtcdCluster {
     await until(
       async () => {
         for (const member of this.members) {
-          const args = [
-            `--endpoints=${member.endpoint}`,
-            '--command-timeout=1s',
-            'endpoint',
-            'status',
-            '-w',
-            'json',
-          ]
-          const text = await this.ctl(...args).catch(() => '[]')
+          const flags = [`--endpoints=${member.endpoint}`, '--command-timeout=1s']
+          const text = await this.ctl(...flags, 'endpoint', 'status', '-w', 'json').catch(
+            () => '[]',
+          )
           const [response] = JSON.parse(text) as { Status: Record<string, unknown> }[]
           const status = response?.Status as
             | { readonly leader?: number; readonly header: { readonly member_id: number } }

@@ -38,3 +38,11 @@ export async function refusal(call: Promise<unknown>): Promise<string> {
   assert.ok(error instanceof StoreError, String(error))
   return error.message
 }
+
+/** Whether `attempt` resolves. For polling. */
+export function succeeds(attempt: Promise<unknown>): Promise<boolean> {
+  return attempt.then(
+    () => true,
+    () => false,
+  )
+}

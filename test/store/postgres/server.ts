@@ -56,18 +56,8 @@ export async function startPostgres(
   settings: Record<string, string> = {},
 ): Promise<PostgresServer> {
   const folder = await newFolder()
-  run('initdb', [
-    '-D',
-    folder,
-    '-U',
-    'postgres',
-    '-A',
-    'trust',
-    '-E',
-    'UTF8',
-    '--locale=C',
-    '--no-sync',
-  ])
+  const cluster = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C']
+  run('initdb', ['-D', folder, ...cluster, '--no-sync'])
   return startIn(t, folder, settings)
 }
 
@@ -177,18 +167,9 @@ async function startIn(
     async addStandby(synchronous) {
       const copy = await newFolder()
       const name = `standby${port}_${Math.random().toString(36).slice(2, 8)}`
-      run('pg_basebackup', [
-        '-D',
-        copy,
-        '-d',
-        `${url}?application_name=${name}`,
-        '-R',
-        '-X',
-        'stream',
-        '-c',
-        'fast',
-        '--no-sync',
-      ])
+      const primary = `${url}?application_name=${name}`
+      const options = ['-R', '-X', 'stream', '-c', 'fast', '--no-sync']
+      run('pg_basebackup', ['-D', copy, '-d', primary, ...options])
       const standby = await startIn(t, copy, {
         synchronous_standby_names: '',
         wal_receiver_status_interval: '1s',

@@ -62,13 +62,8 @@ async function inBash(lines: readonly string[]): Promise<string[]> {
       echo "\${COMPREPLY[*]}"
     done`
   const words = lines.map((line) => line.replace(/ $/, " ''"))
-  const { stdout } = await run('bash', [
-    '-c',
-    script,
-    'bash',
-    await cli('completion', 'bash'),
-    ...words,
-  ])
+  const completion = await cli('completion', 'bash')
+  const { stdout } = await run('bash', ['-c', script, 'bash', completion, ...words])
   return stdout.split('\n').slice(0, -1)
 }
 
@@ -79,13 +74,8 @@ async function inFish(lines: readonly string[]): Promise<string[]> {
       set names (complete -C $line | string replace -r '\\t.*' '')
       echo "$names"
     end`
-  const { stdout } = await run('fish', [
-    '--no-config',
-    '-c',
-    script,
-    await cli('completion', 'fish'),
-    ...lines,
-  ])
+  const completion = await cli('completion', 'fish')
+  const { stdout } = await run('fish', ['--no-config', '-c', script, completion, ...lines])
   return stdout.split('\n').slice(0, -1)
 }
 

@@ -33,16 +33,8 @@ os.waitpid(pid, 0)
 print('ended', flush=True)
 `
     const flags = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', folder]
-    const command = [
-      process.execPath,
-      CLI,
-      'serve',
-      '--upstream',
-      upstream.url,
-      '--scope',
-      '/jobs/{job}',
-      ...flags,
-    ]
+    const serve = ['serve', '--upstream', upstream.url, '--scope', '/jobs/{job}', ...flags]
+    const command = [process.execPath, CLI, ...serve]
     const terminal = spawn('python3', ['-c', script, ...command])
     let said = ''
     terminal.stdout.on('data', (text: Buffer) => (said += text.toString()))

@@ -19,6 +19,8 @@ export interface Api {
   apply(namespace: string, objects: readonly object[]): Promise<string[]>
   /** The Pods with the label `app`. */
   podsOf(namespace: string, app: string): Promise<KubernetesObject[]>
+  /** Whether exactly `count` Pods have the label `app`. */
+  hasPods(namespace: string, app: string, count: number): Promise<boolean>
   /** Binds a Pod to a node, as the scheduler would. */
   bind(pod: KubernetesObject, node: string): Promise<void>
   /** Says of a Pod what a kubelet would say when it runs and is ready. */
@@ -68,6 +70,7 @@ export function apiOf({ minor, ask }: ControlPlane): Api {
       api.list(
         `/api/v1/namespaces/${namespace}/pods?labelSelector=${encodeURIComponent(`app=${app}`)}`,
       ),
+    hasPods: async (namespace, app, count) => (await api.podsOf(namespace, app)).length === count,
     async bind({ metadata: { name, namespace } }, node) {
       await api.create(`/api/v1/namespaces/${namespace}/pods/${name}/binding`, {
         ...{ apiVersion: 'v1', kind: 'Binding', metadata: { name } },

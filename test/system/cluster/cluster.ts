@@ -25,7 +25,8 @@ const skip = lackingCluster()
 
 test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
   const cluster = await startCluster(t)
-  const { minor, ask, create, list, patch, namespace, apply, podsOf, endpointsOf, flags } = cluster
+  const { minor, ask, create, list, patch, namespace, apply, podsOf, hasPods, endpointsOf, flags } =
+    cluster
   const manifest = (file: string) => readObjects(readFileSync(`deploy/kubernetes/${file}`, 'utf8'))
 
   // Its own Pods are created, although no injector responds yet.
@@ -50,11 +51,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       spec: { ...(service['spec'] as object), ports },
     }
     assert.deepEqual(await apply(name, [...objects, numeric]), [])
-    await until(
-      async () => (await podsOf(name, 'jobs-api')).length === 3,
-      'it has its Pods',
-      60_000,
-    )
+    await until(() => hasPods(name, 'jobs-api', 3), 'it has its Pods', 60_000)
     const [pod] = await podsOf(name, 'jobs-api')
     assert.ok(pod)
     const { spec, metadata } = parsePod(pod)
@@ -88,11 +85,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     for (const sample of ['annotated-sqlite', 'annotated-socket']) {
       const name = await namespace(sample)
       await apply(name, manifest(`${sample}.yaml`))
-      await until(
-        async () => (await podsOf(name, 'jobs-api')).length === 1,
-        'it has its Pod',
-        60_000,
-      )
+      await until(() => hasPods(name, 'jobs-api', 1), 'it has its Pod', 60_000)
       const { args } = containerOf(parsePod((await podsOf(name, 'jobs-api'))[0]), 'fencing-proxy')
       assert.match(args?.[args.indexOf('--listen') + 1] ?? '', /^\[::\]:\d+$/)
       const { messages, output } = await check(name)
@@ -117,11 +110,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
         spec: { selector: { app: 'jobs-api' }, ports: [{ port: 80, targetPort: 9000 }] },
       }
       await apply(name, [...readObjects(named), service])
-      await until(
-        async () => (await podsOf(name, 'jobs-api')).length === 3,
-        'it has its Pods',
-        60_000,
-      )
+      await until(() => hasPods(name, 'jobs-api', 3), 'it has its Pods', 60_000)
       const [pod] = await podsOf(name, 'jobs-api')
       assert.ok(pod)
       await cluster.bind(pod, NODE)
@@ -150,11 +139,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const { output, messages } = runInject(text, injectFlags)
       assert.match(messages.join('\n'), /^Service jobs-api: now has targetPort http-9000: /m)
       await apply(name, readObjects(output))
-      await until(
-        async () => (await podsOf(name, 'jobs-api')).length === 3,
-        'it has its Pods',
-        60_000,
-      )
+      await until(() => hasPods(name, 'jobs-api', 3), 'it has its Pods', 60_000)
       const [pod] = await podsOf(name, 'jobs-api')
       assert.ok(pod)
       await cluster.bind(pod, NODE)
@@ -176,15 +161,15 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       const [pod] = await podsOf('deployment', 'jobs-api')
       assert.ok(pod)
       const { metadata, spec } = parsePod(pod)
-      const again = {
-        metadata: { name: 'again', labels: { app: 'again' }, annotations: metadata?.annotations },
-        spec: { ...spec, nodeName: undefined },
-      }
-      again.metadata.labels = {
-        ...again.metadata.labels,
+      const labels = {
+        app: 'again',
         'fencing-proxy.io/inject': 'true',
         'fencing-proxy.io/fenced': 'true',
-      } as typeof again.metadata.labels
+      }
+      const again = {
+        metadata: { name: 'again', labels, annotations: metadata?.annotations },
+        spec: { ...spec, nodeName: undefined },
+      }
       const { body } = await create('/api/v1/namespaces/deployment/pods', again, '?dryRun=All')
       assert.deepEqual(parsePod(body).spec.containers, spec.containers)
       assert.deepEqual(parsePod(body).spec.initContainers, spec.initContainers)
@@ -229,7 +214,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       },
     }
     await apply(name, [set])
-    await until(async () => (await podsOf(name, 'orders')).length === 1, 'there is a Pod', 60_000)
+    await until(() => hasPods(name, 'orders', 1), 'there is a Pod', 60_000)
     const pod = parsePod((await podsOf(name, 'orders'))[0])
     const sidecar = containerOf(pod, 'fencing-proxy')
     assert.deepEqual(sidecar.volumeMounts?.[0], {
@@ -440,7 +425,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     try {
       await create(pods, pod('free', { a: 'b' }))
       await apply(name, [deployment])
-      await until(async () => (await podsOf(name, 'web')).length === 1, 'it has its Pod', 60_000)
+      await until(() => hasPods(name, 'web', 1), 'it has its Pod', 60_000)
       assert.equal(await calls(), before)
       const { status, body } = await ask(
         'POST',
@@ -476,11 +461,12 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
           pod,
         )
         assert.equal(status, asks ? 500 : 201, `${what}: ${body.message}`)
-        if (asks)
+        if (asks) {
           assert.match(
             body.message ?? '',
             /failed calling webhook "pods\.fencing-proxy\.io".*connection refused/,
           )
+        }
       }
 
       await apply(name, manifest('annotated-sqlite.yaml'))
@@ -491,11 +477,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       await until(failed, 'an event of the ReplicaSet says why it waits', 60_000)
       assert.deepEqual(await podsOf(name, 'jobs-api'), [])
       await installation.start()
-      await until(
-        async () => (await podsOf(name, 'jobs-api')).length === 1,
-        'its Pod is created',
-        120_000,
-      )
+      await until(() => hasPods(name, 'jobs-api', 1), 'its Pod is created', 120_000)
       containerOf(parsePod((await podsOf(name, 'jobs-api'))[0]), 'fencing-proxy')
     },
   )

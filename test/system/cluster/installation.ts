@@ -69,16 +69,9 @@ export async function installInjector(t: TestContext, cluster: Cluster): Promise
   const release = 'fencing-proxy-injector'
   const place = ['--namespace', NAMESPACE]
   const upgrade = async () => {
-    await helm(
-      'upgrade',
-      '--install',
-      release,
-      CHART,
-      ...place,
-      '--create-namespace',
-      '--set',
-      `port=${port},image.repository=fencing-proxy,strict=true`,
-    )
+    const values = `port=${port},image.repository=fencing-proxy,strict=true`
+    const flags = [...place, '--create-namespace', '--set', values]
+    await helm('upgrade', '--install', release, CHART, ...flags)
   }
   const objects = async () => {
     const hooks = '/apis/admissionregistration.k8s.io/v1'

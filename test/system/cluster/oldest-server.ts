@@ -18,7 +18,7 @@ const skip = lackingCluster(OLDEST)
 
 test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) => {
   const cluster = await startCluster(t, OLDEST)
-  const { ask, create, list, namespace, apply, podsOf } = cluster
+  const { ask, create, list, namespace, apply, podsOf, hasPods } = cluster
   const installation = await installInjector(t, cluster)
   const app = { name: 'app', image: 'app', ports: [{ name: 'http', containerPort: 8080 }] }
   const asks = prefixed({
@@ -33,11 +33,7 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
     const name = await namespace('deployment')
     const manifest = readFileSync('deploy/kubernetes/annotated-deployment.yaml', 'utf8')
     assert.deepEqual(await apply(name, readObjects(manifest)), [])
-    await until(
-      async () => (await podsOf(name, 'jobs-api')).length === 3,
-      'it has its Pods',
-      60_000,
-    )
+    await until(() => hasPods(name, 'jobs-api', 3), 'it has its Pods', 60_000)
     const { spec } = parsePod((await podsOf(name, 'jobs-api'))[0])
     assert.deepEqual(
       spec.containers.map((one) => one.name),

@@ -182,12 +182,9 @@ describe('the injector is asked about', { skip }, () => {
       readObjects(await renderChart('1.27.0')),
       'ValidatingWebhookConfiguration',
     )
-    assert.deepEqual(
-      Object.keys(at(webhook, 'webhooks.0') as object).filter((key) =>
-        /Conditions|objectSelector/.test(key),
-      ),
-      [],
-    )
+    const keys = Object.keys(at(webhook, 'webhooks.0') as object)
+    const filters = keys.filter((key) => /Conditions|objectSelector/.test(key))
+    assert.deepEqual(filters, [])
   })
 })
 

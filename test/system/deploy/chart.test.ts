@@ -104,15 +104,8 @@ describe('the chart', { skip }, () => {
       ],
     ] as const
     for (const [chart, settings] of charts) {
-      const args = [
-        'template',
-        'x',
-        chart,
-        '--kube-version',
-        '1.34.0',
-        '--set',
-        `image.repository=a,${settings}`,
-      ]
+      const values = `image.repository=a,${settings}`
+      const args = ['template', 'x', chart, '--kube-version', '1.34.0', '--set', values]
       const [older, newer] = await Promise.all(
         versions.map(async (version) => {
           const objects = readObjects(await runTool(provide('helm', version), args))

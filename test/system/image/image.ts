@@ -28,6 +28,11 @@ const CONFINED = [
   '--security-opt=no-new-privileges',
 ]
 
+/** Runs a confined container without a network, and removes it when it ends. */
+function runOnce(...args: string[]): Promise<string> {
+  return podman('run', '--rm', '--network=none', ...CONFINED, ...args)
+}
+
 /** Creates a volume for the marks. It gets the rights of the folder in the image. */
 async function createVolume(t: TestContext): Promise<string> {
   const volume = await podman('volume', 'create')
@@ -127,11 +132,7 @@ test('it runs as any user of the group 0, as on OpenShift', async (t) => {
 })
 
 test('it says so if it cannot write its marks', async () => {
-  const refused = podman(
-    'run',
-    '--rm',
-    '--network=none',
-    ...CONFINED,
+  const refused = runOnce(
     `--tmpfs=${DATA}:ro`,
     '--env=FENCING_PROXY_UPSTREAM_URL=http://api',
     '--env=FENCING_PROXY_SCOPE=/jobs/{job}/**',
@@ -142,28 +143,9 @@ test('it says so if it cannot write its marks', async () => {
 
 test('it redirects a port, and injects itself into a Pod', async () => {
   const rules = redirectRules(8080, 15080, 65532)
-  await podman(
-    'run',
-    '--rm',
-    '--network=none',
-    ...CONFINED,
-    '--cap-add=net_admin',
-    '--user=0:0',
-    '--entrypoint=nft',
-    IMAGE,
-    rules,
-  )
+  await runOnce('--cap-add=net_admin', '--user=0:0', '--entrypoint=nft', IMAGE, rules)
   const manifest = path.resolve('deploy/kubernetes/annotated-deployment.yaml')
-  const patched = await podman(
-    'run',
-    '--rm',
-    '--network=none',
-    ...CONFINED,
-    `--volume=${manifest}:/manifest.yaml:ro`,
-    IMAGE,
-    'inject',
-    '-f',
-    '/manifest.yaml',
-  )
+  const volume = `--volume=${manifest}:/manifest.yaml:ro`
+  const patched = await runOnce(volume, IMAGE, 'inject', '-f', '/manifest.yaml')
   assert.match(patched, /name: fencing-proxy\n/)
 })

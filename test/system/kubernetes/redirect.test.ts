@@ -8,6 +8,7 @@ import { until } from '../../support/harness.ts'
 import { skipReason } from '../../support/needs.ts'
 
 const run = promisify(execFile)
+const ipIn = (namespace: string, ...args: string[]) => run('ip', ['-n', namespace, ...args])
 
 /** Why this machine cannot run these tests, or false. */
 function missing(): string | false {
@@ -93,50 +94,20 @@ describe('redirection in a network namespace', { skip }, () => {
       for (const namespace of [pod, node]) await run('ip', ['netns', 'delete', namespace])
     })
     for (const namespace of [pod, node]) await run('ip', ['netns', 'add', namespace])
-    await run('ip', [
-      '-n',
-      pod,
-      'link',
-      'add',
-      'eth0',
-      'type',
-      'veth',
-      'peer',
-      'eth0',
-      'netns',
-      node,
-    ])
+    await ipIn(pod, 'link', 'add', 'eth0', 'type', 'veth', 'peer', 'eth0', 'netns', node)
     for (const [namespace, host] of [
       [pod, 2],
       [node, 1],
     ] as const) {
-      await run('ip', ['-n', namespace, 'address', 'add', `10.99.0.${host}/24`, 'dev', 'eth0'])
-      await run('ip', [
-        '-n',
-        namespace,
-        'address',
-        'add',
-        `fd99::${host}/64`,
-        'dev',
-        'eth0',
-        'nodad',
-      ])
-      for (const link of ['lo', 'eth0'])
-        await run('ip', ['-n', namespace, 'link', 'set', link, 'up'])
+      await ipIn(namespace, 'address', 'add', `10.99.0.${host}/24`, 'dev', 'eth0')
+      await ipIn(namespace, 'address', 'add', `fd99::${host}/64`, 'dev', 'eth0', 'nodad')
+      for (const link of ['lo', 'eth0']) await ipIn(namespace, 'link', 'set', link, 'up')
     }
     for (const { name, port, user, next } of servers) {
       const args = [name, String(port), ...(next === undefined ? [] : [JSON.stringify(next)])]
       const as = ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups']
-      const child = spawn('ip', [
-        'netns',
-        'exec',
-        pod,
-        ...as,
-        process.execPath,
-        '-e',
-        SERVER,
-        ...args,
-      ])
+      const command = [process.execPath, '-e', SERVER, ...args]
+      const child = spawn('ip', ['netns', 'exec', pod, ...as, ...command])
       children.push(child)
       let output = ''
       child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))

@@ -95,11 +95,7 @@ test(
       await etcd.ready()
     }
     const remember = () => etcd.ctl('snapshot', 'save', snapshot)
-    await loseMarks(
-      t,
-      { type: 'etcd', endpoints: etcd.endpoints, prefix: '/fence/' },
-      remember,
-      fall,
-    )
+    const store: SharedStore = { type: 'etcd', endpoints: etcd.endpoints, prefix: '/fence/' }
+    await loseMarks(t, store, remember, fall)
   },
 )

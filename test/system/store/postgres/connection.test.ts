@@ -12,7 +12,7 @@ import { selfSigned } from '../../../support/certificate.ts'
 import { temporaryFolder, until } from '../../../support/harness.ts'
 import { Random } from '../../../simulation/random.ts'
 import { raise, Replica, terms, token } from '../../../store/session.ts'
-import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
+import { join, newName, open, refusal, succeeds } from '../../../store/postgres/client.ts'
 import {
   startPgbouncer,
   startPostgres,
@@ -46,11 +46,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
   test('replicas that start at once make the tables once', async (t) => {
     const settings = newSettings()
     // On a busy machine, one of them may have to try again.
-    const opens = () =>
-      opening(settings, t).then(
-        () => true,
-        () => false,
-      )
+    const opens = () => succeeds(opening(settings, t))
     await Promise.all(Array.from({ length: 5 }, () => until(opens)))
   })
 
@@ -280,27 +276,15 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     t.after(() => backup.end())
     await backup.query(`BEGIN; SELECT FROM ${schema}.leases`)
     await refusal(opening(settings, t))
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
     await backup.query('COMMIT')
-    await until(() =>
-      opening(settings, t).then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(opening(settings, t)))
   })
 
   test('a database whose encoding lacks characters is refused; one that keeps bytes as they are is not', async (t) => {
-    for (const [name, encoding] of [
-      ['latin', 'LATIN1'],
-      ['bytes', 'SQL_ASCII'],
-    ])
+    for (const [name, encoding] of Object.entries({ latin: 'LATIN1', bytes: 'SQL_ASCII' })) {
       await server.sql(`CREATE DATABASE ${name} TEMPLATE template0 ENCODING '${encoding}'`)
+    }
     const settings = (name: string) => ({
       url: server.url.replace(/postgres$/, name),
       schema: newName(),
@@ -329,14 +313,12 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     )
     await a.store.close()
     // The count has read 100,000 rows one after the other. The list must not.
-    const readRows = async () =>
-      Number(
-        (
-          await server.sql(
-            `SELECT seq_tup_read::int AS n FROM pg_stat_all_tables WHERE schemaname = '${settings.schema}' AND relname = 'marks'`,
-          )
-        )[0]?.['n'],
+    const readRows = async () => {
+      const [row] = await server.sql(
+        `SELECT seq_tup_read::int AS n FROM pg_stat_all_tables WHERE schemaname = '${settings.schema}' AND relname = 'marks'`,
       )
+      return Number(row?.['n'])
+    }
     await until(async () => (await readRows()) > 0)
     assert.equal(await readRows(), 100_000)
   })
@@ -384,12 +366,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
       `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '${role}'`,
     )
     await write({ password: 'newer\n' })
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
 
     await rm(path.join(secret, 'uri'))
     await write({ host: '127.0.0.1\n', port: `${port}\n` })
@@ -444,13 +421,8 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
       await refusal(opening({ schema: newName() }, t)),
       /127\.0\.0\.1:1: .*ECONNREFUSED.*; localhost:.*"none" does not exist/,
     )
-    await opening(
-      {
-        url: `postgres:///postgres?host=${encodeURIComponent(server.folder)}&port=${port}`,
-        schema: newName(),
-      },
-      t,
-    )
+    const socketUrl = `postgres:///postgres?host=${encodeURIComponent(server.folder)}&port=${port}`
+    await opening({ url: socketUrl, schema: newName() }, t)
   })
 
   test('TLS is used as the settings and the URL say', async (t) => {
@@ -470,14 +442,9 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
         "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()",
       )
       await store.close()
-      await until(
-        async () =>
-          (
-            await secure.sql(
-              "SELECT 1 FROM pg_stat_activity WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()",
-            )
-          ).length === 0,
-      )
+      const committers =
+        "SELECT 1 FROM pg_stat_activity WHERE query LIKE '%.commit(%' AND pid <> pg_backend_pid()"
+      await until(async () => (await secure.sql(committers)).length === 0)
       return row?.['ssl']
     }
     const { url } = secure
@@ -507,14 +474,12 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
   test('renewals do not make the database grow', async (t) => {
     const settings = newSettings()
     const a = await join(t, settings)
-    const size = async () =>
-      Number(
-        (
-          await server.sql(
-            `SELECT pg_total_relation_size('${settings.schema}.sessions')::int AS size`,
-          )
-        )[0]?.['size'],
+    const size = async () => {
+      const [row] = await server.sql(
+        `SELECT pg_total_relation_size('${settings.schema}.sessions')::int AS size`,
       )
+      return Number(row?.['size'])
+    }
     for (let i = 0; i < 200; i++) await a.commit()
     const before = await size()
     for (let i = 0; i < 1_000; i++) await a.commit()

@@ -6,7 +6,7 @@ import { joinToken } from '../../../../src/base/token.ts'
 import { until } from '../../../support/harness.ts'
 import { Random } from '../../../simulation/random.ts'
 import { raise, Replica, token } from '../../../store/session.ts'
-import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
+import { join, newName, open, refusal, succeeds } from '../../../store/postgres/client.ts'
 import {
   startPostgres,
   WITHOUT_POSTGRES,
@@ -91,11 +91,8 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
       JSON.stringify({ session, number: `${number}`, answered: '0', steps }),
     ])
     const raised = b.raise('/jobs/1', token('42'))
-    await until(
-      async () =>
-        (await server.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock'")).length >
-        0,
-    )
+    const lockWaits = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
+    await until(async () => (await server.sql(lockWaits)).length > 0)
     await slow.query('COMMIT')
     assert.equal((await raised).older, true)
   })
@@ -132,12 +129,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     } finally {
       server.resume()
     }
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
     assert.equal((await a.raise('/jobs/1', token('5'))).mark, token('5'))
   })
 
@@ -150,12 +142,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     wire.hold(1)
     await refusal(a.commit())
     await refusal(a.commit())
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
   })
 
   test('what was acknowledged survives a crash of the server, and the next commits reach the new one', async (t) => {
@@ -164,12 +151,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.kill()
     assert.match(await refusal(a.commit()), /Connection terminated|ECONNREFUSED|ECONNRESET/)
     await server.start()
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
     assert.equal((await a.raise('/jobs/1', token('4'))).mark, token('5'))
   })
 
@@ -180,12 +162,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.stop()
     await refusal(a.commit())
     await server.start()
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
     assert.equal((await a.raise('/jobs/1', token('4'))).mark, token('5'))
   })
 
@@ -212,12 +189,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const { store } = open(t, { url, schema: newName() })
     await refusal(store.count())
     await server.sql(`ALTER ROLE ${role} RESET ALL`)
-    await until(() =>
-      store.count().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(store.count()))
   })
 
   test('a commit whose connection the server ends is in doubt, and the next one works', async (t) => {
@@ -225,12 +197,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await server.sql(
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'",
     )
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
   })
 
   test('a commit is not done while its synchronous standby is unavailable, even if somebody cancels the wait', async (t) => {
@@ -286,21 +253,11 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await standby.pause()
     await refusal(a.raise('/jobs/1', token('6')))
     standby.resume()
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
     await a.raise('/jobs/1', token('7'))
     await primary.kill()
     await standby.promote()
-    await until(() =>
-      a.commit().then(
-        () => true,
-        () => false,
-      ),
-    )
+    await until(() => succeeds(a.commit()))
     assert.equal((await a.raise('/jobs/1', token('1'))).mark, token('7'))
     assert.deepEqual(warnings, [])
   })

@@ -11,7 +11,7 @@ import { request, startUpstream, temporaryFolder, until, write } from '../../../
 import { startProgram, type Started } from '../../../support/program.ts'
 import { releasedCli } from '../../../support/releases.ts'
 import { finish, join as joinAsLeader, pruneAll } from '../../../store/maintenance.ts'
-import { join, newName, open, refusal } from '../../../store/postgres/client.ts'
+import { join, newName, open, refusal, succeeds } from '../../../store/postgres/client.ts'
 import {
   startPgbouncer,
   startPostgres,
@@ -290,15 +290,7 @@ describe(
       ]) {
         const settings = { url, schema: newName() }
         const { store } = open(t, settings)
-        await until(
-          () =>
-            store.count().then(
-              () => true,
-              () => false,
-            ),
-          url,
-          30_000,
-        )
+        await until(() => succeeds(store.count()), url, 30_000)
         await new Replica(store).commit({ opens: '' })
       }
     })
