@@ -164,17 +164,24 @@ function isProxy(text: string): boolean {
 
 /** Headers that have another meaning, and so cannot carry the token. */
 const RESERVED_HEADERS = [
-  ...['authorization', 'connection', 'content-.*', 'cookie', 'destination', 'expect'],
-  ...[
-    'fencing-(key|result|scope)',
-    'host',
-    'keep-alive',
-    'max-forwards',
-    'proxy-.*',
-    'te',
-    'trailer',
-  ],
-  ...['transfer-encoding', 'upgrade', 'via', 'x-forwarded-.*', 'x-request-id'],
+  'authorization',
+  'connection',
+  'content-.*',
+  'cookie',
+  'destination',
+  'expect',
+  'fencing-(key|result|scope)',
+  'host',
+  'keep-alive',
+  'max-forwards',
+  'proxy-.*',
+  'te',
+  'trailer',
+  'transfer-encoding',
+  'upgrade',
+  'via',
+  'x-forwarded-.*',
+  'x-request-id',
 ]
 const IS_RESERVED = new RegExp(`^(${RESERVED_HEADERS.join('|')})$`, 'i')
 const HEADER = 'must be the name of a header with no other meaning, such as Fencing-Token'

@@ -57,9 +57,12 @@ export function preflightHeaders(res: Response, isForProxy: boolean): string[] |
   const { headers } = res.req
   return [
     ...allowing(page),
-    ...['Access-Control-Allow-Methods', headers['access-control-request-method'] ?? ''],
-    ...['Access-Control-Allow-Headers', headers['access-control-request-headers'] ?? ''],
-    ...['Access-Control-Max-Age', PREFLIGHT_MAX_AGE_S.toString()],
+    'Access-Control-Allow-Methods',
+    headers['access-control-request-method'] ?? '',
+    'Access-Control-Allow-Headers',
+    headers['access-control-request-headers'] ?? '',
+    'Access-Control-Max-Age',
+    PREFLIGHT_MAX_AGE_S.toString(),
   ]
 }
 
@@ -81,9 +84,6 @@ export function addedCorsHeaders(res: Response, names: readonly string[]): reado
 
 /** A browser takes a repeated `Access-Control-Allow-Credentials` for a refusal. */
 function allowing({ origin }: Page, hasCredentialsHeader = false): string[] {
-  return [
-    ...['Access-Control-Allow-Origin', origin],
-    ...(hasCredentialsHeader ? NONE : ['Access-Control-Allow-Credentials', 'true']),
-    ...['Vary', 'Origin'],
-  ]
+  const credentials = hasCredentialsHeader ? NONE : ['Access-Control-Allow-Credentials', 'true']
+  return ['Access-Control-Allow-Origin', origin, ...credentials, 'Vary', 'Origin']
 }

@@ -166,7 +166,11 @@ export function restored(
 ): LeaseState {
   const leftMs = ttlMs <= SHORT_MS ? ttlMs : renewedAt + ttlMs - wallNow
   const lease: Lease = {
-    ...{ id, token, holder, ttlMs, sealed },
+    id,
+    token,
+    holder,
+    ttlMs,
+    sealed,
     isReplayable: hasRetryTag(id) && renewedAt === grantedAt,
     // The wall clock may have been set back meanwhile.
     grantedAt: now - Math.max(0, wallNow - grantedAt),
@@ -318,8 +322,14 @@ function apply(
       if (holding.is !== 'granting' || holding.to.id !== event.id) return state
       const { id, holder, ttlMs, sealed = true } = holding.to
       const lease: Lease = {
-        ...{ id, holder, ttlMs, token: event.token, sealed, isReplayable: hasRetryTag(id) },
-        ...{ grantedAt: now, until: now + ttlMs },
+        id,
+        holder,
+        ttlMs,
+        token: event.token,
+        sealed,
+        isReplayable: hasRetryTag(id),
+        grantedAt: now,
+        until: now + ttlMs,
       }
       if (holding.left) {
         effects.push({ do: 'end', lease, why: 'abandoned' })

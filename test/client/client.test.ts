@@ -646,7 +646,12 @@ describe('odd responses', { timeout: 60_000 }, () => {
     })
     const client = new FencingClient(upstream.url)
     for (const [said, ms] of Object.entries({
-      ...{ '7': 7_000, '0': 0, soon: 1_000, '-1': 1_000, '1e9': 1_000, '': 1_000 },
+      '7': 7_000,
+      '0': 0,
+      soon: 1_000,
+      '-1': 1_000,
+      '1e9': 1_000,
+      '': 1_000,
       'Wed, 21 Oct 2026 07:28:00 GMT': 1_000,
     })) {
       header = said
@@ -713,7 +718,11 @@ describe('lease.fetch', { timeout: 60_000 }, () => {
     await lease.fetch(new Request(url, { method: 'POST', headers: { 'X-Own': 'b' }, body: 'b' }))
     assert.deepEqual(
       upstream.seen.map(({ method, url, headers, body }) => [
-        ...[method, url, headers['x-own'], headers['fencing-token'], body],
+        method,
+        url,
+        headers['x-own'],
+        headers['fencing-token'],
+        body,
       ]),
       [
         ['PUT', '/jobs/17/a?x=1', 'a', numberOf(lease.token), ''],
@@ -742,7 +751,9 @@ describe('lease.fetch', { timeout: 60_000 }, () => {
     })
     const lease = await client.acquire({ scope: SCOPE })
     for (const target of [
-      ...[`${elsewhere.url}/jobs/17`, new URL(elsewhere.url), new Request(elsewhere.url)],
+      `${elsewhere.url}/jobs/17`,
+      new URL(elsewhere.url),
+      new Request(elsewhere.url),
       `//127.0.0.1:${elsewhere.port}/jobs/17`,
     ]) {
       await assert.rejects(lease.fetch(target, { method: 'PUT' }), TypeError)

@@ -98,7 +98,10 @@ describe('fencing-proxy-client', { timeout: 120_000 }, () => {
       writeFileSync(path.join(folder, 'package.json'), '{"type":"module"}')
       writeFileSync(path.join(folder, 'sample.ts'), SAMPLE)
       const compilerOptions = {
-        ...{ strict: true, exactOptionalPropertyTypes: true, target: 'es2022', noEmit: true },
+        strict: true,
+        exactOptionalPropertyTypes: true,
+        target: 'es2022',
+        noEmit: true,
         // This also checks the library's own types. The types of Node and of browsers disagree.
         skipLibCheck: name !== 'a browser’s bundle',
         ...options,
@@ -148,7 +151,10 @@ describe('fencing-proxy-client', { timeout: 120_000 }, () => {
   test('its source compiles against the types of browsers alone', async (t) => {
     const config = path.join(await temporaryFolder(t), 'tsconfig.json')
     const compilerOptions = {
-      ...{ lib: ['es2022', 'dom'], types: [], noEmit: true, incremental: false },
+      lib: ['es2022', 'dom'],
+      types: [],
+      noEmit: true,
+      incremental: false,
     }
     const files = [path.resolve('src/client/client.ts')]
     writeFileSync(

@@ -42,7 +42,10 @@ describe('a client', { timeout: 60_000 }, () => {
       const file = path.join(await temporaryFolder(t), 'go')
       const worker = run(t, [
         fileURLToPath(new URL('worker.js', import.meta.url)),
-        ...[url, '2s', file, habit],
+        url,
+        '2s',
+        file,
+        habit,
       ])
       await until(() => worker.lines.length === 1, 'its first write')
       await pause(worker.child)
@@ -107,7 +110,8 @@ describe('a client', { timeout: 60_000 }, () => {
     const proxy = await startProxy(t, upstream.url, { leases: {} })
     const module = new URL('../../src/client/client.js', import.meta.url).href
     const holder = run(t, [
-      ...['--input-type=module', '--eval'],
+      '--input-type=module',
+      '--eval',
       `import { FencingClient } from '${module}'
        const client = new FencingClient('http://127.0.0.1:${proxy.port}')
        const lease = await client.acquire({ scope: '/jobs/17', ttl: '10m' })

@@ -622,9 +622,18 @@ describe('a store that replicas share', () => {
       assert.equal(store.type === 'postgres' && store.url, url)
     }
     for (const url of [
-      ...['', 'db', 'http://db', 'postgres:db', 'postgres://db:x', 'postgres://db:0,db2'],
-      ...['postgres://db1 db2/x', 'postgres://db:65536', 'postgres://u:1/secret@db/x'],
-      ...['postgres://db?port=5432,x', 'postgres://u:se#secret@db/x', 'postgres://db/a/b'],
+      '',
+      'db',
+      'http://db',
+      'postgres:db',
+      'postgres://db:x',
+      'postgres://db:0,db2',
+      'postgres://db1 db2/x',
+      'postgres://db:65536',
+      'postgres://u:1/secret@db/x',
+      'postgres://db?port=5432,x',
+      'postgres://u:se#secret@db/x',
+      'postgres://db/a/b',
     ]) {
       const text = formatConfigError(errorOf(postgres({ url })))
       assert.match(
@@ -1254,8 +1263,13 @@ describe('samples', () => {
     )
     const route = { ...NEEDED.routes[0], methods: ['PUT'], segments: { job: 'a' } }
     const complete = load({
-      ...{ advertise: 'h:1', trustedProxies: ['::1'], leases: {}, routes: [route] },
-      ...{ token: { max: '1' }, cors: { origins: ['http://h'] }, legacy: ['bare-tokens'] },
+      advertise: 'h:1',
+      trustedProxies: ['::1'],
+      leases: {},
+      routes: [route],
+      token: { max: '1' },
+      cors: { origins: ['http://h'] },
+      legacy: ['bare-tokens'],
       clients: [{ name: 'a', keyFile: 'a', scopes: ['/'] }],
       tls: { cert: 'a', key: 'a', clientCa: 'a' },
       telemetry: { otlp: 'http://h' },

@@ -87,14 +87,13 @@ export async function startInjector(
       new Promise((resolve, reject) => {
         const request = https.request(
           {
-            ...{
-              host: listen.replace(/:\d+$/, ''),
-              port: injector.port,
-              servername: serverName,
-              ca,
-              agent: false,
-            },
-            ...{ method, path: target },
+            host: listen.replace(/:\d+$/, ''),
+            port: injector.port,
+            servername: serverName,
+            ca,
+            agent: false,
+            method,
+            path: target,
             headers: { 'content-type': 'application/json' },
           },
           (response) => {

@@ -64,10 +64,17 @@ function install(specification: string, folder: string): void {
     execFileSync(
       'micromamba',
       [
-        ...['create', '--quiet', '--yes', '--prefix', made],
-        ...['--channel', 'conda-forge', '--override-channels'],
+        'create',
+        '--quiet',
+        '--yes',
+        '--prefix',
+        made,
+        '--channel',
+        'conda-forge',
+        '--override-channels',
         // The programs need no libraries but those of the system.
-        ...['--no-deps', specification],
+        '--no-deps',
+        specification,
       ],
       { stdio: 'pipe' },
     )
@@ -123,9 +130,7 @@ export async function runTool(program: string, args: readonly string[]): Promise
 
 /** Renders the chart for a server of this version. `settings` are what follows helm's --set. */
 export function renderChart(version: string, settings: readonly string[] = []): Promise<string> {
-  return helm(
-    ...['template', 'fencing-proxy-injector', CHART, '--namespace', 'fencing-proxy'],
-    ...['--kube-version', version, '--set', 'image.repository=fencing-proxy'],
-    ...settings.flatMap((setting) => ['--set', setting]),
-  )
+  const flags = ['--namespace', 'fencing-proxy', '--kube-version', version]
+  const values = ['image.repository=fencing-proxy', ...settings].flatMap((one) => ['--set', one])
+  return helm('template', 'fencing-proxy-injector', CHART, ...flags, ...values)
 }

@@ -6,8 +6,17 @@ import { checkHead } from '../../src/http/framing.ts'
 
 /** Headers that frame a message or control the connection. */
 const FRAMING = [
-  ...['Content-Length', 'Transfer-Encoding', 'Connection', 'Keep-Alive', 'Proxy-Connection'],
-  ...['TE', 'Trailer', 'Upgrade', 'Expect', 'Host', 'HTTP2-Settings'],
+  'Content-Length',
+  'Transfer-Encoding',
+  'Connection',
+  'Keep-Alive',
+  'Proxy-Connection',
+  'TE',
+  'Trailer',
+  'Upgrade',
+  'Expect',
+  'Host',
+  'HTTP2-Settings',
 ]
 /** The characters that a header name can have besides letters, digits and hyphens (RFC 9110, 5.6.2). */
 const ODD = ['!', '#', '$', '%', '&', "'", '*', '+', '.', '^', '_', '`', '|', '~']

@@ -101,6 +101,13 @@ test('every line about a request names its trace', async (t) => {
 })
 
 const EVENTS = [
-  ...['takeover', 'superseded', 'stale_write', 'outcome_unknown', 'write_refused'],
-  ...['request_refused', 'backend_unreachable', 'lease_granted', 'lease_refused'],
+  'takeover',
+  'superseded',
+  'stale_write',
+  'outcome_unknown',
+  'write_refused',
+  'request_refused',
+  'backend_unreachable',
+  'lease_granted',
+  'lease_refused',
 ]

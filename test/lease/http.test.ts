@@ -804,15 +804,15 @@ describe('what is told of leases', () => {
     assert.match(String(borrowed?.['reason']), /belongs to another scope/)
     const route = '/jobs/{job}/**'
     assert.deepEqual(about, {
-      ...{
-        event: 'unissued_write',
-        mode: 'enforce',
-        route,
-        scope: SCOPE,
-        token: '7',
-        highest: '2',
-      },
-      ...{ method: 'PUT', path: '/jobs/17/state', remote: '127.0.0.1' },
+      event: 'unissued_write',
+      mode: 'enforce',
+      route,
+      scope: SCOPE,
+      token: '7',
+      highest: '2',
+      method: 'PUT',
+      path: '/jobs/17/state',
+      remote: '127.0.0.1',
     })
     const { scope, token, path } = borrowed ?? {}
     assert.deepEqual([scope, token, path], ['/jobs/18', '2', '/jobs/18/state'])

@@ -110,8 +110,14 @@ describe('the rules of leases', () => {
     assert.equal(recorded?.do, 'clear')
     scope.now += 10
     const lease = {
-      ...{ id: a.id, holder: 'a', ttlMs: 70, token: 1n as Token },
-      ...{ grantedAt: scope.now, until: scope.now + 70, sealed: true, isReplayable: false },
+      id: a.id,
+      holder: 'a',
+      ttlMs: 70,
+      token: 1n as Token,
+      grantedAt: scope.now,
+      until: scope.now + 70,
+      sealed: true,
+      isReplayable: false,
     }
     assert.deepEqual(scope.cleared(), [
       { do: 'begin', lease, request: a, from: undefined, clearedMs: 10 },

@@ -45,7 +45,11 @@ describe('the log of refusals', () => {
     const { time, msg, ...count } = lines[103] ?? {}
     assert.ok(time !== undefined && msg !== undefined)
     assert.deepEqual(count, {
-      ...{ level: 'warn', event: 'lines_left_out', of: 'stale_write', route: '/a', count: 900 },
+      level: 'warn',
+      event: 'lines_left_out',
+      of: 'stale_write',
+      route: '/a',
+      count: 900,
     })
     refusals.warn(stale, 'refused')
     assert.equal(lines.length, 105, 'after the window, lines are written again')
@@ -115,7 +119,10 @@ test('every refusal is logged with its reason and its client, and nothing of que
   await write(proxy.port, 1, { path: '/once/1' })
   for (const [result, { path, ...ask }] of Object.entries(REFUSED)) {
     const response = await request(proxy.port, {
-      ...{ method: 'PUT', path: `${path}?key=hidden`, body: 'hidden', ...ask },
+      method: 'PUT',
+      path: `${path}?key=hidden`,
+      body: 'hidden',
+      ...ask,
       headers: { Authorization: 'hidden', Cookie: 'hidden', 'X-Request-Id': result },
     })
     assert.equal(response.headers['fencing-result'], result)

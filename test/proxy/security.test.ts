@@ -167,8 +167,14 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       `${['PUT', target, 'HTTP/1.1\r\nHost: api\r\n'].join(' ')}${lines.join('\r\n')}\r\n\r\n`
     const [old, none] = ['Fencing-Token: 41', 'Content-Length: 0']
     const attempts = [
-      ...['/jobs/17/state', '/jobs/%31%37/state', '/jobs//17/state', '/jobs/18/../17/state'],
-      ...['/./jobs/17/state', '/jobs/17;a/state', '/jobs%2f17/state', 'http://api/jobs/17/state'],
+      '/jobs/17/state',
+      '/jobs/%31%37/state',
+      '/jobs//17/state',
+      '/jobs/18/../17/state',
+      '/./jobs/17/state',
+      '/jobs/17;a/state',
+      '/jobs%2f17/state',
+      'http://api/jobs/17/state',
     ].map((target) => put(target, old, none))
     attempts.push(
       put('/jobs/17/state', none),
@@ -367,9 +373,15 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
 
   async 'It cannot end the proxy with a malformed response, or have a write sent twice.'(t) {
     const responses = [
-      ...['', 'x', 'HTTP/1.1 200\r\n\r\n', 'HTTP/1.1 999 \r\n\r\n', 'HTTP/9.9 200 OK\r\n\r\n'],
-      ...['HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n', 'HTTP/1.1 101 Switching\r\n\r\n'],
-      ...['HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n', '\0'.repeat(100_000)],
+      '',
+      'x',
+      'HTTP/1.1 200\r\n\r\n',
+      'HTTP/1.1 999 \r\n\r\n',
+      'HTTP/9.9 200 OK\r\n\r\n',
+      'HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n',
+      'HTTP/1.1 101 Switching\r\n\r\n',
+      'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n',
+      '\0'.repeat(100_000),
       `HTTP/1.1 200 OK\r\nA: ${'a'.repeat(200_000)}\r\n\r\n`,
     ]
     let received = 0

@@ -60,8 +60,12 @@ async function tls(t: TestContext, upstreamServer: string): Promise<AdminListene
       upstream: { ...upstream, tls: { ...upstream.tls, cert, key } },
     },
     to: (port) => ({
-      ...{ port, protocol: 'https:', servername: 'localhost' },
-      ...{ ca: versions.map((version) => version.cert), cert: client.cert, key: client.key },
+      port,
+      protocol: 'https:',
+      servername: 'localhost',
+      ca: versions.map((version) => version.cert),
+      cert: client.cert,
+      key: client.key,
     }),
     renew,
   }

@@ -17,6 +17,15 @@ export type Rule = keyof typeof RULES
 
 /** Results after which nothing of a write may have been forwarded. */
 export const NEVER_FORWARDED = [
-  ...['stale', 'repeated', 'unissued', 'busy', 'unavailable', 'unreachable'],
-  ...['missing', 'malformed', 'incomplete', 'ambiguous', 'unscoped'],
+  'stale',
+  'repeated',
+  'unissued',
+  'busy',
+  'unavailable',
+  'unreachable',
+  'missing',
+  'malformed',
+  'incomplete',
+  'ambiguous',
+  'unscoped',
 ]

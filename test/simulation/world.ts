@@ -311,12 +311,14 @@ export class World {
     )
     const settings = {
       ...SETTINGS,
-      ...{ commitTimeoutMs: takeoverTimeoutMs, leases, cachedMarks: 2, idleMs: 70 },
+      commitTimeoutMs: takeoverTimeoutMs,
+      leases,
+      cachedMarks: 2,
+      idleMs: 70,
       ...(isShared && { warm: { ms: 140, scopes: 1 } }),
     }
-    const fence = (this.#parts.fence ?? ((...args) => new Fence(...args)))(
-      ...([replica, barrier, () => settings, clock, { takeover: () => undefined }] as const),
-    )
+    const buildFence = this.#parts.fence ?? ((...args) => new Fence(...args))
+    const fence = buildFence(replica, barrier, () => settings, clock, { takeover: () => undefined })
     void replica.start(fence)
     const lists = { sending: [], waiting: new Set<Write>(), granting: new Set<string>() }
     return { process, link, replica, barrier, fence, ...lists }

@@ -85,7 +85,11 @@ try {
     { sessionTtlMs: Infinity, settleMs: SETTLE_MS },
     monotonicClock,
     {
-      ...{ lapsed: ignore, recovered: ignore, evicted: ignore, halted: ignore, failed },
+      lapsed: ignore,
+      recovered: ignore,
+      evicted: ignore,
+      halted: ignore,
+      failed,
       committed: (_seconds, changes) => tell({ say: 'committed', changes }),
     },
   )

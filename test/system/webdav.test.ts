@@ -94,9 +94,7 @@ test(
     await t.test('a MOVE or a COPY into the files of another owner is refused', async () => {
       for (const method of ['MOVE', 'COPY']) {
         const elsewhere = ['-H', `Destination: ${base}/bob/stolen.txt`]
-        const got = await curl(
-          ...[...token(7), '-X', method, ...elsewhere, `${base}/alice/sub/b.txt`],
-        )
+        const got = await curl(...token(7), '-X', method, ...elsewhere, `${base}/alice/sub/b.txt`)
         assert.equal(got.status, 400)
         assert.match(got.heads, /Fencing-Result: ambiguous/)
       }
@@ -137,7 +135,7 @@ test(
     await t.test('an upload of unknown length (chunked) arrives whole', async () => {
       const file = path.join(folder, 'stream')
       await writeFile(file, randomBytes(3 * MEGABYTE))
-      const curling = spawn('curl', [...['-sS', '-T', '-', ...token(7)], `${base}/alice/stream`], {
+      const curling = spawn('curl', ['-sS', '-T', '-', ...token(7), `${base}/alice/stream`], {
         stdio: ['pipe', 'ignore', 'inherit'],
       })
       createReadStream(file).pipe(curling.stdin)

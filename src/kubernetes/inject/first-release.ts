@@ -4,12 +4,30 @@ import { WRITTEN, type PodSettings } from './settings.ts'
 import { findSidecar } from './sidecar.ts'
 
 const KEYS = new Set([
-  ...['inject', 'app-port', 'container', 'steering', 'proxy-port', 'admin-port', 'config', 'scope'],
-  ...['store', 'store-volume', 'store-claim', 'allow-ephemeral-store', 'native-sidecar', 'image'],
-  ...['cpu-request', 'cpu-limit', 'memory-request', 'memory-limit', 'log-level'],
-  ...['shutdown-grace-seconds', ...WRITTEN],
+  'inject',
+  'app-port',
+  'container',
+  'steering',
+  'proxy-port',
+  'admin-port',
+  'config',
+  'scope',
+  'store',
+  'store-volume',
+  'store-claim',
+  'allow-ephemeral-store',
+  'native-sidecar',
+  'image',
+  'cpu-request',
+  'cpu-limit',
+  'memory-request',
+  'memory-limit',
+  'log-level',
+  'shutdown-grace-seconds',
+  ...WRITTEN,
   // These came later, but an upgraded Pod needs them to behave as before.
-  ...['legacy', 'settle'],
+  'legacy',
+  'settle',
 ])
 
 export function suitsFirstRelease(pod: Pod, wanted: PodSettings, prefix: string): boolean {

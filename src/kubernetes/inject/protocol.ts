@@ -14,8 +14,8 @@ const OTHER_PROTOCOL =
 
 /** Well-known ports of TLS services, databases, brokers and other protocols. */
 const OTHER_NUMBERS = [
-  ...[22, 25, 53, 389, 443, 636, 1433, 1521, 2181, 3306, 5432, 5672],
-  ...[6379, 8443, 9042, 9092, 9443, 11211, 26379, 27017],
+  22, 25, 53, 389, 443, 636, 1433, 1521, 2181, 3306, 5432, 5672, 6379, 8443, 9042, 9092, 9443,
+  11211, 26379, 27017,
 ]
 
 /** Metrics and health ports, which are not candidates for fencing. */

@@ -62,6 +62,12 @@ export interface SidecarPlan {
 export function sidecar(plan: SidecarPlan): Container {
   const { wanted, portName, proxyPort, socketMount } = plan
   const adminPort = wanted['admin-port']
+  const flags = {
+    '--listen': `[::]:${proxyPort}`,
+    '--admin': `[::]:${adminPort}`,
+    '--upstream': plan.upstream,
+    '--data': DATA,
+  }
   const routes = wanted.scope?.flatMap((pattern) => ['--scope', escapeArgument(pattern)]) ?? [
     '--config',
     `${CONFIG}/config.yaml`,
@@ -69,14 +75,7 @@ export function sidecar(plan: SidecarPlan): Container {
   return {
     name: SIDECAR,
     image: plan.image,
-    args: [
-      'serve',
-      ...['--listen', `[::]:${proxyPort}`],
-      ...['--admin', `[::]:${adminPort}`],
-      ...['--upstream', plan.upstream],
-      ...['--data', DATA],
-      ...routes,
-    ],
+    args: ['serve', ...Object.entries(flags).flat(), ...routes],
     env: [
       { name: 'FENCING_PROXY_SHUTDOWN_TIMEOUT', value: `${plan.shutdownSeconds}s` },
       ...settingsOf(wanted),

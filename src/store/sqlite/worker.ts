@@ -285,9 +285,8 @@ class Marks {
         this.#sql.recordGrant.run({ scope, generation: row[0], number: row[1] })
       }
       const { generation, number } = splitToken(token)
-      this.#sql.rise.run(
-        ...[scope, generation, number, Date.now(), presence, spentBy ?? null, by ?? null],
-      )
+      const now = Date.now()
+      this.#sql.rise.run(scope, generation, number, now, presence, spentBy ?? null, by ?? null)
       if (from === undefined) this.#scopes += 1
     }
     if (lease !== undefined) {

@@ -192,8 +192,12 @@ test('the version is read as Kubernetes tools write it', () => {
 
 test('all wrong flags are reported at once, and nothing starts', async () => {
   const flags = {
-    ...{ image: '--x', prefix: 'Not/A/Domain', kubernetesVersion: 'latest' },
-    ...{ imagePullSecret: ['a', 'B/c'], cpuLimit: 'much', memoryRequest: '1Gi' },
+    image: '--x',
+    prefix: 'Not/A/Domain',
+    kubernetesVersion: 'latest',
+    imagePullSecret: ['a', 'B/c'],
+    cpuLimit: 'much',
+    memoryRequest: '1Gi',
   }
   const words = [
     /^--kubernetes-version latest: /,

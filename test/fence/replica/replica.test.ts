@@ -41,7 +41,8 @@ async function start(
 /** What a commit changes. */
 const changesOf = ({ raises, leaves, returns, keeps, forgets }: Commit) => [
   ...raises.map(({ scope }) => scope),
-  ...[...leaves, ...[returns, keeps, forgets].flat().map(({ scope }) => scope)],
+  ...leaves,
+  ...[returns, keeps, forgets].flat().map(({ scope }) => scope),
 ]
 
 /** Lets everything happen that does not need the disk. */

@@ -22,7 +22,10 @@ test('a file that cannot be used is named, with the reason', async (t) => {
   }
   const half = (text: string) => text.slice(0, text.length / 2)
   const locked = createPrivateKey(own.key).export({
-    ...{ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'x' },
+    type: 'pkcs8',
+    format: 'pem',
+    cipher: 'aes-256-cbc',
+    passphrase: 'x',
   })
   const cert = own.file
   const key = path.join(folder, 'tls.key')

@@ -719,7 +719,9 @@ test('a cluster of ten thousand Pods is checked in seconds', { timeout: 60_000 }
     policy([{ ports: [{ port: 8080 }] }], { podSelector: { matchLabels: selector(i) } }),
   )
   const slices = many(500, (i) => ({
-    ...{ kind: 'EndpointSlice', metadata: { name: `app-${i}` }, ports: [{ port: 15080 }] },
+    kind: 'EndpointSlice',
+    metadata: { name: `app-${i}` },
+    ports: [{ port: 15080 }],
     endpoints: many(20, (n) => ({ targetRef: { kind: 'Pod', name: `pod-${i + 500 * n}` } })),
   }))
   const started = process.cpuUsage()

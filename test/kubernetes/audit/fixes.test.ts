@@ -34,7 +34,9 @@ function app({ name = 'shop', labels = LABELS, fence = {}, ports = PORTS }: Part
     value,
   ])
   return {
-    ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name } },
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata: { name },
     spec: {
       strategy: { type: 'Recreate' },
       template: {
@@ -52,7 +54,8 @@ function plain(parts: Parts = {}): Json {
 
 function policy(ports: Json[] | undefined, spec: Json = {}, more: Json = {}): Json {
   return {
-    ...{ apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy' },
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
     metadata: { name: 'shop', ...more },
     spec: { podSelector: { matchLabels: LABELS }, ingress: [{ ports }], ...spec },
   }

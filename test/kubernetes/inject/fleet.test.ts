@@ -31,7 +31,9 @@ describe('the resources of all sidecars', () => {
 
   test('do not ask for a fence by themselves', () => {
     const { output } = runInject('{kind: Pod, spec: {containers: [{name: a}]}}', {
-      ...{ image: 'x', cpuLimit: '2', imagePullSecret: ['registry'] },
+      image: 'x',
+      cpuLimit: '2',
+      imagePullSecret: ['registry'],
     })
     assert.doesNotMatch(output, /fencing-proxy|registry/)
   })

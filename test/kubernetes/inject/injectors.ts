@@ -36,7 +36,8 @@ export const istio: OtherInjector = (original, native = false) => {
   const own = pod.spec.initContainers ?? []
   const asked = Object.fromEntries([...own, ...pod.spec.containers].flatMap(leadThroughAgent))
   const setup = {
-    ...{ name: 'istio-init', image: 'istio/proxyv2' },
+    name: 'istio-init',
+    image: 'istio/proxyv2',
     args: [
       'istio-iptables',
       '-b',
@@ -46,7 +47,9 @@ export const istio: OtherInjector = (original, native = false) => {
     ],
   }
   const proxy = {
-    ...{ name: 'istio-proxy', image: 'istio/proxyv2', args: ['proxy', 'sidecar'] },
+    name: 'istio-proxy',
+    image: 'istio/proxyv2',
+    args: ['proxy', 'sidecar'],
     ports: [port('http-envoy-prom', 15090)],
     env: [{ name: 'ISTIO_KUBE_APP_PROBERS', value: JSON.stringify(asked) }],
     readinessProbe: { httpGet: { path: '/healthz/ready', port: 15021 } },
@@ -78,11 +81,13 @@ export const linkerd: OtherInjector = (original, native = false) => {
   const pod = structuredClone(original)
   const skipped = pod.metadata?.annotations?.['config.linkerd.io/skip-inbound-ports']
   const setup = {
-    ...{ name: 'linkerd-init', image: 'linkerd/proxy' },
+    name: 'linkerd-init',
+    image: 'linkerd/proxy',
     args: ['--inbound-ports-to-ignore', ['4190,4191', skipped ?? '4567,4568'].join(',')],
   }
   const proxy = {
-    ...{ name: 'linkerd-proxy', image: 'linkerd/proxy' },
+    name: 'linkerd-proxy',
+    image: 'linkerd/proxy',
     ports: [port('linkerd-proxy', 4143), port('linkerd-admin', 4191)],
     readinessProbe: { httpGet: { path: '/ready', port: 4191 } },
   }
@@ -101,7 +106,9 @@ export const dapr: OtherInjector = (original, native = false) => {
   }
   const appPort = pod.metadata?.annotations?.['dapr.io/app-port'] ?? '0'
   const proxy = {
-    ...{ name: 'daprd', image: 'daprio/daprd', args: ['/daprd', '--app-port', appPort] },
+    name: 'daprd',
+    image: 'daprio/daprd',
+    args: ['/daprd', '--app-port', appPort],
     ports: [
       port('dapr-http', 3500),
       port('dapr-grpc', 50001),

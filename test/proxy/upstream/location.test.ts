@@ -42,9 +42,15 @@ test('with upstream.host, a worker that follows a Location is still fenced', asy
 test('every spelling of the API is mapped, and the rest of the URL is kept', async (t) => {
   const { mapped } = await start(t, 'api.example')
   for (const origin of [
-    ...['http://api.example', 'HTTP://API.Example', 'http://api.example:80', '//api.example'],
-    ...['https://api.example', 'https://api.example:443', 'http://api.example:PORT'],
-    ...['http://127.0.0.1:PORT', 'http://user@api.example'],
+    'http://api.example',
+    'HTTP://API.Example',
+    'http://api.example:80',
+    '//api.example',
+    'https://api.example',
+    'https://api.example:443',
+    'http://api.example:PORT',
+    'http://127.0.0.1:PORT',
+    'http://user@api.example',
   ]) {
     for (const rest of ['', '?a', '//a/../%2f\xe9?b=http://api.example/#c'])
       assert.equal(await mapped(origin + rest), `http://front:8080${rest}`, origin)
@@ -55,9 +61,17 @@ test('other URLs are kept', async (t) => {
   const { mapped } = await start(t, 'api.example:81')
   assert.equal(await mapped('http://api.example:81/a'), 'http://front:8080/a')
   for (const url of [
-    ...['/a', 'a', '', 'http://api.example/', 'http://api.example:810/', 'http://127.0.0.1:1/'],
-    ...['http://api.example.org:81/', 'http://api.example:81@other/', 'ftp://api.example:81/'],
-    ...['http://other/?next=http://api.example:81/', 'http://[/'],
+    '/a',
+    'a',
+    '',
+    'http://api.example/',
+    'http://api.example:810/',
+    'http://127.0.0.1:1/',
+    'http://api.example.org:81/',
+    'http://api.example:81@other/',
+    'ftp://api.example:81/',
+    'http://other/?next=http://api.example:81/',
+    'http://[/',
   ]) {
     assert.equal(await mapped(url), url)
   }

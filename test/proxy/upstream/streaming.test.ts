@@ -178,7 +178,10 @@ test('what passes arrives unchanged, though both sides read late', async (t) => 
   const bodies = Array.from({ length: 4 }, () => randomBytes(12 * MIB))
   const responses = bodies.map(async (body, i) => {
     const req = http.request({
-      ...{ port: proxy.port, method: 'PUT', path: `/jobs/${i}/state`, agent: false },
+      port: proxy.port,
+      method: 'PUT',
+      path: `/jobs/${i}/state`,
+      agent: false,
       headers: { 'Fencing-Token': '41', 'Content-Length': body.length },
     })
     req.end(body)

@@ -3,19 +3,43 @@ import type { Random } from '../random.ts'
 
 export const FEATURES = [
   // The deployment: one proxy with its own store, or up to three with a shared one.
-  ...(['single', 'shared'] as const),
+  'single',
+  'shared',
   // Who issues the tokens.
-  ...(['external', 'leases'] as const),
+  'external',
+  'leases',
   // Settings.
-  ...(['autoSettle', 'finish', 'buffer', 'observe', 'prune'] as const),
+  'autoSettle',
+  'finish',
+  'buffer',
+  'observe',
+  'prune',
   // Requests.
-  ...(['upload', 'websocket', 'once', 'several', 'move', 'pinned', 'tokenless'] as const),
-  ...(['subscribers', 'flood', 'retrySecret', 'forged'] as const),
+  'upload',
+  'websocket',
+  'once',
+  'several',
+  'move',
+  'pinned',
+  'tokenless',
+  'subscribers',
+  'flood',
+  'retrySecret',
+  'forged',
   // Failures.
-  ...(['kill', 'pause', 'outage', 'slowStore'] as const),
+  'kill',
+  'pause',
+  'outage',
+  'slowStore',
   // What operators do. `retime`, `rename` and `addRoute` are reloads.
-  ...(['stop', 'retime', 'rename', 'addRoute', 'override', 'reset', 'resume'] as const),
-]
+  'stop',
+  'retime',
+  'rename',
+  'addRoute',
+  'override',
+  'reset',
+  'resume',
+] as const
 
 export type Feature = (typeof FEATURES)[number]
 

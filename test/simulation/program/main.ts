@@ -35,8 +35,15 @@ function readOptions() {
   const [string, boolean] = [{ type: 'string' }, { type: 'boolean' }] as const
   const { values } = parseArgs({
     options: {
-      ...{ seed: string, seconds: string, histories: string, seeds: string, defect: string },
-      ...{ 'keep-going': boolean, trace: boolean, digests: boolean, help: boolean },
+      seed: string,
+      seconds: string,
+      histories: string,
+      seeds: string,
+      defect: string,
+      'keep-going': boolean,
+      trace: boolean,
+      digests: boolean,
+      help: boolean,
     },
   })
   const number = (name: string, text: string) => {

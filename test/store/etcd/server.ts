@@ -196,23 +196,18 @@ export async function startEtcd(
   const members = places.map(({ name, client, listener, peer }) => {
     const data = path.join(folder, name)
     const place = [
-      ...['--name', name, '--initial-advertise-peer-urls', peer],
-      ...['--initial-cluster', cluster, '--initial-cluster-token', path.basename(folder)],
+      `--name=${name}`,
+      `--initial-advertise-peer-urls=${peer}`,
+      `--initial-cluster=${cluster}`,
+      `--initial-cluster-token=${path.basename(folder)}`,
     ]
     return new EtcdMember(name, client, data, place, [
-      ...['--data-dir', data, '--log-level', 'error', '--listen-peer-urls', listener],
-      ...['--listen-client-urls', client, '--advertise-client-urls', client],
-      ...(tls === undefined
-        ? []
-        : [
-            '--cert-file',
-            tls.cert,
-            '--key-file',
-            tls.key,
-            '--trusted-ca-file',
-            tls.ca,
-            '--client-cert-auth',
-          ]),
+      `--data-dir=${data}`,
+      '--log-level=error',
+      `--listen-peer-urls=${listener}`,
+      `--listen-client-urls=${client}`,
+      `--advertise-client-urls=${client}`,
+      ...(tls === undefined ? [] : serverTlsFlags(tls)),
       // A single member need not wait long before it elects itself.
       ...(count === 1 ? ['--heartbeat-interval', '20', '--election-timeout', '100'] : []),
       ...args,
@@ -225,4 +220,8 @@ export async function startEtcd(
   const etcd = new EtcdCluster(members, tls)
   await etcd.ready()
   return etcd
+}
+
+function serverTlsFlags({ cert, key, ca }: EtcdTls): string[] {
+  return ['--cert-file', cert, '--key-file', key, '--trusted-ca-file', ca, '--client-cert-auth']
 }

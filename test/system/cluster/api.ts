@@ -31,7 +31,8 @@ export interface Api {
 
 export function apiOf({ minor, ask }: ControlPlane): Api {
   const api: Api = {
-    ...{ minor, ask },
+    minor,
+    ask,
     async create(target, object, query = '') {
       const reply = await ask('POST', `${target}${query}`, object)
       assert.ok(reply.status < 300, `${reply.status} ${reply.body.message}`)
@@ -73,7 +74,9 @@ export function apiOf({ minor, ask }: ControlPlane): Api {
     hasPods: async (namespace, app, count) => (await api.podsOf(namespace, app)).length === count,
     async bind({ metadata: { name, namespace } }, node) {
       await api.create(`/api/v1/namespaces/${namespace}/pods/${name}/binding`, {
-        ...{ apiVersion: 'v1', kind: 'Binding', metadata: { name } },
+        apiVersion: 'v1',
+        kind: 'Binding',
+        metadata: { name },
         target: { apiVersion: 'v1', kind: 'Node', name: node },
       })
     },

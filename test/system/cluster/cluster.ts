@@ -190,9 +190,13 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       'fencing-proxy.io/steering': 'named-port',
     }
     const set = {
-      ...{ apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'orders' } },
+      apiVersion: 'apps/v1',
+      kind: 'StatefulSet',
+      metadata: { name: 'orders' },
       spec: {
-        ...{ serviceName: 'orders', replicas: 1, selector: { matchLabels: { app: 'orders' } } },
+        serviceName: 'orders',
+        replicas: 1,
+        selector: { matchLabels: { app: 'orders' } },
         template: {
           metadata: { labels, annotations },
           spec: {
@@ -318,9 +322,13 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       'fencing-proxy.io/steering': 'named-port',
     }
     const deployment = (app: string, annotations: object, template: object, spec: object = {}) => ({
-      ...{ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: app, annotations } },
+      apiVersion: 'apps/v1',
+      kind: 'Deployment',
+      metadata: { name: app, annotations },
       spec: {
-        ...{ replicas: 0, selector: { matchLabels: { app } }, ...spec },
+        replicas: 0,
+        selector: { matchLabels: { app } },
+        ...spec,
         template: {
           metadata: { labels: { app, ...inject }, annotations: template },
           spec: {

@@ -63,19 +63,25 @@ export async function startControlPlane(
   const peer = `http://127.0.0.1:${peerPort}`
   const etcdLives = start(
     'etcd',
-    ...['--data-dir', file('etcd'), '--log-level', 'warn'],
-    ...['--listen-client-urls', etcd, '--advertise-client-urls', etcd],
-    ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
-    ...['--initial-cluster', `default=${peer}`],
+    `--data-dir=${file('etcd')}`,
+    '--log-level=warn',
+    `--listen-client-urls=${etcd}`,
+    `--advertise-client-urls=${etcd}`,
+    `--listen-peer-urls=${peer}`,
+    `--initial-advertise-peer-urls=${peer}`,
+    `--initial-cluster=default=${peer}`,
   )
   const serverLives = start(
     provide('kube-apiserver', version),
     `--etcd-servers=${etcd}`,
-    ...['--bind-address=127.0.0.1', '--advertise-address=127.0.0.1', `--secure-port=${port}`],
+    '--bind-address=127.0.0.1',
+    '--advertise-address=127.0.0.1',
+    `--secure-port=${port}`,
     '--service-cluster-ip-range=10.0.0.0/24',
     // Without a node there is no kube-proxy, so the server has to connect to a Service's endpoints itself.
     ...(node === undefined ? ['--enable-aggregator-routing=true'] : await reachNode(folder, node)),
-    ...['--endpoint-reconciler-type=none', '--authorization-mode=RBAC'],
+    '--endpoint-reconciler-type=none',
+    '--authorization-mode=RBAC',
     `--tls-cert-file=${file('server.crt')}`,
     `--tls-private-key-file=${file('server.key')}`,
     `--client-ca-file=${file('ca.crt')}`,
@@ -92,12 +98,13 @@ export async function startControlPlane(
     new Promise((resolve, reject) => {
       const text = body === undefined ? '' : JSON.stringify(body)
       const headers = {
-        ...{ 'content-type': contentType, accept: 'application/json' },
+        'content-type': contentType,
+        accept: 'application/json',
         // Node does not send the length of a DELETE's body by itself.
         'content-length': Buffer.byteLength(text),
       }
       const request = https.request(
-        { ...{ host: '127.0.0.1', port, method, path: target, ca, cert, key, agent }, headers },
+        { host: '127.0.0.1', port, method, path: target, ca, cert, key, agent, headers },
         (response) => {
           let reply = ''
           response.setEncoding('utf8')
@@ -120,7 +127,9 @@ export async function startControlPlane(
   await writeFile(
     kubeconfig,
     JSON.stringify({
-      ...{ apiVersion: 'v1', kind: 'Config', 'current-context': 'here' },
+      apiVersion: 'v1',
+      kind: 'Config',
+      'current-context': 'here',
       clusters: [
         {
           name: 'here',
@@ -151,7 +160,8 @@ export async function startControlPlane(
     `--kubeconfig=${kubeconfig}`,
     `--service-account-private-key-file=${file('accounts.key')}`,
     `--root-ca-file=${file('ca.crt')}`,
-    ...['--leader-elect=false', '--bind-address=127.0.0.1'],
+    '--leader-elect=false',
+    '--bind-address=127.0.0.1',
     `--secure-port=${await freePort()}`,
     // Older ones also have a port without TLS, which is always the same.
     ...(minor < 24 ? ['--port=0'] : []),
@@ -206,23 +216,15 @@ function warningsIn(rawHeaders: readonly string[]): string[] {
 async function makeCertificates(folder: string, otherAddress?: string): Promise<void> {
   const openssl = (...args: string[]) => run('openssl', args, { cwd: folder })
   const ec = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
-  await openssl(
-    'req',
-    '-x509',
-    ...ec,
-    ...['-subj', '/CN=ca', '-days', '2', '-keyout', 'ca.key', '-out', 'ca.crt'],
-  )
+  const days = ['-days', '2']
+  const caFiles = ['-keyout', 'ca.key', '-out', 'ca.crt']
+  await openssl('req', '-x509', ...ec, '-subj', '/CN=ca', ...days, ...caFiles)
+  const signing = ['-CA', 'ca.crt', '-CAkey', 'ca.key', '-CAcreateserial', ...days]
   const issue = async (name: string, subject: string, extension: string) => {
-    await writeFile(path.join(folder, `${name}.ext`), extension)
-    await openssl(
-      'req',
-      ...ec,
-      ...['-subj', subject, '-keyout', `${name}.key`, '-out', `${name}.csr`],
-    )
-    await openssl(
-      ...['x509', '-req', '-in', `${name}.csr`, '-CA', 'ca.crt', '-CAkey', 'ca.key'],
-      ...['-CAcreateserial', '-days', '2', '-extfile', `${name}.ext`, '-out', `${name}.crt`],
-    )
+    const [csr, ext, crt] = [`${name}.csr`, `${name}.ext`, `${name}.crt`]
+    await writeFile(path.join(folder, ext), extension)
+    await openssl('req', ...ec, '-subj', subject, '-keyout', `${name}.key`, '-out', csr)
+    await openssl('x509', '-req', '-in', csr, ...signing, '-extfile', ext, '-out', crt)
   }
   const names = ['IP:127.0.0.1', 'DNS:localhost']
   if (otherAddress !== undefined) names.push(`IP:${otherAddress}`)

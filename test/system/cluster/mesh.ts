@@ -59,7 +59,9 @@ export async function testOtherInjectors(
 
   for (const [order, { first, reinvocationPolicy }] of Object.entries(ORDERS)) {
     const webhooks = Object.keys(others).map((other) => ({
-      ...{ name: `${other}.example.com`, sideEffects: 'None', admissionReviewVersions: ['v1'] },
+      name: `${other}.example.com`,
+      sideEffects: 'None',
+      admissionReviewVersions: ['v1'],
       clientConfig: { url: `${url}/${other}`, caBundle },
       rules: [
         { apiGroups: [''], apiVersions: ['v1'], resources: ['pods'], operations: ['CREATE'] },

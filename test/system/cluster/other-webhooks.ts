@@ -17,11 +17,10 @@ export async function startOtherWebhooks(
   injectors: Readonly<Record<string, OtherInjector>>,
 ): Promise<{ url: string; caBundle: string }> {
   const file = (name: string) => path.join(folder, name)
-  await run('openssl', [
-    ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'],
-    ...['-subj', '/CN=others', '-addext', 'subjectAltName=IP:127.0.0.1', '-days', '2'],
-    ...['-keyout', file('others.key'), '-out', file('others.crt')],
-  ])
+  const ec = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
+  const names = ['-subj', '/CN=others', '-addext', 'subjectAltName=IP:127.0.0.1']
+  const files = ['-keyout', file('others.key'), '-out', file('others.crt')]
+  await run('openssl', ['req', '-x509', ...ec, ...names, '-days', '2', ...files])
   const [cert, key] = await Promise.all([
     readFile(file('others.crt')),
     readFile(file('others.key')),
@@ -42,9 +41,12 @@ export async function startOtherWebhooks(
       response.setHeader('content-type', 'application/json')
       response.end(
         JSON.stringify({
-          ...{ apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' },
+          apiVersion: 'admission.k8s.io/v1',
+          kind: 'AdmissionReview',
           response: {
-            ...{ uid: review.request.uid, allowed: true, patchType: 'JSONPatch' },
+            uid: review.request.uid,
+            allowed: true,
+            patchType: 'JSONPatch',
             patch: Buffer.from(JSON.stringify(patch)).toString('base64'),
           },
         }),

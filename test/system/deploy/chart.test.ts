@@ -169,7 +169,9 @@ describe('the chart', { skip }, () => {
       (one) => `sidecar.resources.${one}`,
     )
     assert.deepEqual(await args(...settings, 'sidecar.imagePullSecrets[0].name=registry'), [
-      ...['--cpu-limit=2', '--memory-limit=1Gi', '--cpu-request=50m'],
+      '--cpu-limit=2',
+      '--memory-limit=1Gi',
+      '--cpu-request=50m',
       '--image-pull-secret=registry',
     ])
   })
@@ -439,7 +441,8 @@ describe('the injector, started as the chart says', { skip }, () => {
     const kind = { group: '', version: 'v1', kind: 'Pod' }
     const ask = async (target: string, request: object) => {
       const response = await injector.ask('POST', target, {
-        ...{ apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' },
+        apiVersion: 'admission.k8s.io/v1',
+        kind: 'AdmissionReview',
         request: { uid: '1', operation: 'CREATE', namespace: 'orders', ...request },
       })
       assert.equal(response.status, 200, response.text)
@@ -452,7 +455,8 @@ describe('the injector, started as the chart says', { skip }, () => {
     assert.equal(sidecar.restartPolicy, 'Always', 'the server is new enough for native sidecars')
 
     const deployment = {
-      ...{ apiVersion: 'apps/v1', kind: 'Deployment' },
+      apiVersion: 'apps/v1',
+      kind: 'Deployment',
       metadata: { name: 'web', annotations: prefixed({ inject: 'true' }) },
       spec: { template: { spec: pod.spec } },
     }

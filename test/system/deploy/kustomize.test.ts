@@ -20,11 +20,9 @@ async function copyWithCertificate(t: TestContext): Promise<string> {
   const folder = await temporaryFolder(t)
   await cp('deploy/kustomize', folder, { recursive: true })
   const place = path.join(folder, 'overlays/supplied-certificate')
-  await run('openssl', [
-    ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'],
-    ...['-subj', '/CN=webhook', '-days', '2'],
-    ...['-keyout', path.join(place, 'tls.key'), '-out', path.join(place, 'tls.crt')],
-  ])
+  const ec = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
+  const files = ['-keyout', path.join(place, 'tls.key'), '-out', path.join(place, 'tls.crt')]
+  await run('openssl', ['req', '-x509', ...ec, '-subj', '/CN=webhook', '-days', '2', ...files])
   await copyFile(path.join(place, 'tls.crt'), path.join(place, 'ca.crt'))
   return folder
 }

@@ -107,10 +107,16 @@ async function isNodeReady({ list }: Cluster): Promise<boolean> {
 
 async function installInjector({ ask }: Cluster, flags: readonly string[]): Promise<void> {
   await runTool(provide('helm'), [
-    ...['install', 'fencing-proxy-injector', CHART, ...flags],
-    ...['--namespace', 'fencing-proxy', '--create-namespace', '--wait', '--timeout', '10m'],
+    'install',
+    'fencing-proxy-injector',
+    CHART,
+    ...flags,
+    '--namespace=fencing-proxy',
+    '--create-namespace',
+    '--wait',
+    '--timeout=10m',
     // The webhook's timeout runs on the host's clock.
-    ...['--set', 'strict=true,replicas=1,timeoutSeconds=30'],
+    '--set=strict=true,replicas=1,timeoutSeconds=30',
   ])
   const probe = {
     metadata: { name: 'probe', labels: { 'fencing-proxy.io/inject': 'true' } },

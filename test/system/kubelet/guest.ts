@@ -75,22 +75,35 @@ export async function bootGuest(
     'mitigations=off norandmaps',
     `ROLE=${options.role}`,
   ]
-  const assertRuns = startDaemon(t, folder, 'qemu-system-x86_64', [
-    ...['-nodefaults', '-display', 'none', '-serial', 'stdio', '-no-reboot'],
-    ...['-m', '4096', '-cpu', 'Nehalem', '-accel', 'tcg', '-icount', 'shift=0'],
-    ...['-nic', network.join(), '-device', 'virtio-rng-pci'],
-    ...['-drive', `file=${file('disk')},format=raw,if=none,id=d,cache=unsafe`],
-    ...['-device', 'nvme,drive=d,serial=d'],
-    ...['-kernel', await findKernel(root), '-append', kernelArguments.join(' ')],
-  ])
-
-  const ssh = [
-    ...['-n', '-F', 'none', '-i', file('key'), '-p', String(sshPort)],
-    ...['-o', 'IdentitiesOnly=yes', '-o', 'BatchMode=yes', '-o', 'ConnectTimeout=60'],
-    // The guest makes a new host key at each boot.
-    ...['-o', 'StrictHostKeyChecking=no', '-o', 'UserKnownHostsFile=/dev/null'],
-    ...['-o', 'LogLevel=error', 'root@127.0.0.1'],
+  const options = [
+    ['-nodefaults'],
+    ['-display', 'none'],
+    ['-serial', 'stdio'],
+    ['-no-reboot'],
+    ['-m', '4096'],
+    ['-cpu', 'Nehalem'],
+    ['-accel', 'tcg'],
+    ['-icount', 'shift=0'],
+    ['-nic', network.join()],
+    ['-device', 'virtio-rng-pci'],
+    ['-drive', `file=${file('disk')},format=raw,if=none,id=d,cache=unsafe`],
+    ['-device', 'nvme,drive=d,serial=d'],
+    ['-kernel', await findKernel(root)],
+    ['-append', kernelArguments.join(' ')],
   ]
+  const assertRuns = startDaemon(t, folder, 'qemu-system-x86_64', options.flat())
+
+  const sshOptions = [
+    'IdentitiesOnly=yes',
+    'BatchMode=yes',
+    'ConnectTimeout=60',
+    // The guest makes a new host key at each boot.
+    'StrictHostKeyChecking=no',
+    'UserKnownHostsFile=/dev/null',
+    'LogLevel=error',
+  ].flatMap((option) => ['-o', option])
+  const login = ['-i', file('key'), '-p', String(sshPort)]
+  const ssh = ['-n', '-F', 'none', ...login, ...sshOptions, 'root@127.0.0.1']
   const guest: Guest = { tunnelPort, run: (command) => runProgram('ssh', ...ssh, command) }
   await eventually(() => {
     assertRuns()

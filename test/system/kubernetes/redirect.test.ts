@@ -75,11 +75,15 @@ describe('redirection in a network namespace', { skip }, () => {
   const app: Server = { name: 'app', port: 8080, user: APP_USER }
   const other: Server = { name: 'other', port: 8081, user: APP_USER }
   const fence: Server = {
-    ...{ name: 'fence, ', port: 15080, user: FENCE_USER },
+    name: 'fence, ',
+    port: 15080,
+    user: FENCE_USER,
     next: { host: '127.0.0.1', port: 8080 },
   }
   const mesh: Server = {
-    ...{ name: 'mesh, ', port: 15006, user: MESH_USER },
+    name: 'mesh, ',
+    port: 15006,
+    user: MESH_USER,
     next: { host: '10.99.0.2', port: 8080, localAddress: '127.0.0.6' },
   }
 

@@ -136,10 +136,9 @@ export const TEMPORAL: Queue = {
   lacking: () => PG_BOSS.lacking() || lackingTools(() => provide('temporal')),
   async start(t) {
     const port = await freePort()
-    const args = [
-      ...['server', 'start-dev', '--headless', '--ip', '127.0.0.1', '--port', `${port}`],
-      ...['--dynamic-config-value', 'frontend.enableServerVersionCheck=false'],
-    ]
+    const address = ['--ip', '127.0.0.1', '--port', `${port}`]
+    const config = ['--dynamic-config-value', 'frontend.enableServerVersionCheck=false']
+    const args = ['server', 'start-dev', '--headless', ...address, ...config]
     const env = { HOME: await temporaryFolder(t), TEMPORAL_VERSION_CHECK_DISABLED: '1' }
     await startDaemon(t, provide('temporal'), args, () => accepts(port), { env })
     return { ...(await PG_BOSS.start(t)), TEMPORAL_ADDRESS: `127.0.0.1:${port}` }

@@ -45,10 +45,13 @@ const etcd: Service = {
         t,
         'etcd',
         [
-          ...['--data-dir', path.join(folder, data), '--logger', 'zap'],
-          ...['--listen-client-urls', url, '--advertise-client-urls', url],
-          ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
-          ...['--initial-cluster', `default=${peerUrl}`],
+          `--data-dir=${path.join(folder, data)}`,
+          '--logger=zap',
+          `--listen-client-urls=${url}`,
+          `--advertise-client-urls=${url}`,
+          `--listen-peer-urls=${peerUrl}`,
+          `--initial-advertise-peer-urls=${peerUrl}`,
+          `--initial-cluster=default=${peerUrl}`,
         ],
         () => succeeds('etcdctl', ['endpoint', 'health'], env),
       )
@@ -64,8 +67,12 @@ const etcd: Service = {
       async goBack() {
         await daemon.stop()
         run('etcdctl', [
-          ...['snapshot', 'restore', backup, '--data-dir', path.join(folder, 'restored')],
-          ...['--initial-cluster', `default=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl],
+          'snapshot',
+          'restore',
+          backup,
+          `--data-dir=${path.join(folder, 'restored')}`,
+          `--initial-cluster=default=${peerUrl}`,
+          `--initial-advertise-peer-urls=${peerUrl}`,
         ])
         daemon = await open('restored')
       },
@@ -84,8 +91,12 @@ const zookeeper: Service = {
     writeFileSync(
       config,
       [
-        ...['tickTime=500', `dataDir=${data}`, 'admin.enableServer=false'],
-        ...[`clientPort=${port}`, 'clientPortAddress=127.0.0.1', ''],
+        'tickTime=500',
+        `dataDir=${data}`,
+        'admin.enableServer=false',
+        `clientPort=${port}`,
+        'clientPortAddress=127.0.0.1',
+        '',
       ].join('\n'),
     )
     // It accepts connections before it serves sessions.
@@ -123,8 +134,11 @@ const consul: Service = {
     writeFileSync(
       config,
       JSON.stringify({
-        ...{ server: true, bootstrap_expect: 1, bind_addr: '127.0.0.1' },
-        ...{ data_dir: path.join(folder, 'data'), performance: { raft_multiplier: 1 } },
+        server: true,
+        bootstrap_expect: 1,
+        bind_addr: '127.0.0.1',
+        data_dir: path.join(folder, 'data'),
+        performance: { raft_multiplier: 1 },
         disable_update_check: true,
         ports: { ...ports, serf_lan: await freePort(), server: await freePort() },
       }),
@@ -162,9 +176,12 @@ const redis: Service = {
         t,
         'redis-server',
         [
-          ...['--port', String(port), '--bind', '127.0.0.1', '--dir', folder],
-          ...['--appendonly', appendOnly, '--save', ''],
-        ],
+          ['--port', String(port)],
+          ['--bind', '127.0.0.1'],
+          ['--dir', folder],
+          ['--appendonly', appendOnly],
+          ['--save', ''],
+        ].flat(),
         () => succeeds('redis-cli', ['-e', '-u', url, 'PING'], {}),
       )
     let daemon = await open('yes')

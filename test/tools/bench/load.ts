@@ -62,7 +62,8 @@ export async function sendPaced(
       path: `/jobs/${n % scopes}/state`,
       token: token === 'rising' ? first + n : token,
       headers: { 'Content-Type': 'application/octet-stream', 'Content-Length': bodyBytes },
-      ...{ body, agent },
+      body,
+      agent,
     }).then(
       ({ status }) => String(status),
       () => 'connection errors',

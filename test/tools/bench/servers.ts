@@ -75,12 +75,15 @@ export function startSidecar(
     writeFileSync(config, stringify({ routes, upstream: { keepAlive: '1h' } }))
     const start = async () => {
       const [port, admin] = [await freePort(), await freePort()]
-      const child = programs.start(
-        ...(['proxy', 'env', ENVIRONMENT, node, ...FLAGS, cli, 'serve'] as const),
-        ...[`--config=${config}`, `--data=${data}`],
-        ...[`--upstream=http://127.0.0.1:${upstreamPort}`, `--listen=127.0.0.1:${port}`],
+      const serve = [node, ...FLAGS, cli, 'serve']
+      const flags = [
+        `--config=${config}`,
+        `--data=${data}`,
+        `--upstream=http://127.0.0.1:${upstreamPort}`,
+        `--listen=127.0.0.1:${port}`,
         `--admin=127.0.0.1:${admin}`,
-      )
+      ]
+      const child = programs.start('proxy', 'env', ENVIRONMENT, ...serve, ...flags)
       return serving(port, child)
     }
     if (marks > 1) {
@@ -125,11 +128,16 @@ export function startUpstream(programs: Programs): Promise<Server> {
  */
 export const startNginxWithRedis: Start = async (programs, upstreamPort) => {
   const redisPort = await freePort()
-  const redis = programs.start(
-    ...(['proxy', 'redis-server', '--bind', '127.0.0.1', '--port', redisPort] as const),
-    ...['--dir', programs.newFolder(), '--save', '', '--appendonly', 'yes'],
-    ...['--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0'],
-  )
+  const options = [
+    ['--bind', '127.0.0.1'],
+    ['--port', redisPort],
+    ['--dir', programs.newFolder()],
+    ['--save', ''],
+    ['--appendonly', 'yes'],
+    ['--appendfsync', 'always'],
+    ['--auto-aof-rewrite-percentage', '0'],
+  ]
+  const redis = programs.start('proxy', 'redis-server', ...options.flat())
   const nginx = await startNginx(
     programs,
     'proxy',

@@ -619,19 +619,33 @@ test('a stop closes an open WebSocket at once, lets it settle, and is clean', as
 test('an upgrade that a newer owner has overtaken before it was sent never reaches the upstream', async (t) => {
   const upstream = await echoUpstream(t)
   const tunnel = createTunnel({
-    ...{ url: upstream.url, socketPath: undefined, tls: undefined },
-    ...{ responseTimeoutMs: 5_000, clientTimeoutMs: 5_000, keepAliveMs: 5_000 },
-    ...{ maxConnections: 1, maxReads: 1, maxPinnedConnections: 1 },
-    ...{ readTimeoutMs: 5_000, maxConnectionAgeMs: 5_000 },
+    url: upstream.url,
+    socketPath: undefined,
+    tls: undefined,
+    responseTimeoutMs: 5_000,
+    clientTimeoutMs: 5_000,
+    keepAliveMs: 5_000,
+    maxConnections: 1,
+    maxReads: 1,
+    maxPinnedConnections: 1,
+    readTimeoutMs: 5_000,
+    maxConnectionAgeMs: 5_000,
   })
   t.after(() => tunnel.close())
   const endings: Promise<Facts>[] = []
   const server = http.createServer()
   server.on('upgrade', (req: IncomingMessage, socket: Socket, head: Buffer) => {
     const exchange = tunnel.send({
-      ...{ req, res: new ServerResponse(req), path: req.url ?? '', upgrade: { socket, head } },
-      ...{ framing: { kind: 'none' }, upload: undefined, mayContinue: undefined },
-      ...{ headers: ['Host', 'a'], responseHeaders: [], traffic: 'fenced write' },
+      req,
+      res: new ServerResponse(req),
+      path: req.url ?? '',
+      upgrade: { socket, head },
+      framing: { kind: 'none' },
+      upload: undefined,
+      mayContinue: undefined,
+      headers: ['Host', 'a'],
+      responseHeaders: [],
+      traffic: 'fenced write',
     })
     // The first one is overtaken at once, and the second shows when the first would have been there.
     if (endings.length === 0) exchange.overtake()
