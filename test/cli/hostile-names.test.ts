@@ -16,46 +16,18 @@ import { BLOCKED, LATE, NOW, SETTINGS } from '../admin/diagnosis/fixtures.ts'
 /** Clients choose names. Whatever is in them, a terminal shows them, and obeys none. */
 
 /** What plays with terminals and with readers, between ordinary letters. */
+// prettier-ignore
 const TRICKS = [
   // Escape sequences and control characters.
-  '\x1b[2J',
-  '\x1b]0;title\x07',
-  '\x1b]8;;http://evil\x07',
-  '\x9b31m',
-  '\x90',
-  '\x7f',
-  '\b',
-  '\r',
-  '\n',
-  '\0',
-  '\t',
+  '\x1b[2J', '\x1b]0;title\x07', '\x1b]8;;http://evil\x07', '\x9b31m',
+  '\x90', '\x7f', '\b', '\r', '\n', '\0', '\t',
   // Characters that are invisible, or change the direction.
-  '\u202e',
-  '\u2066',
-  '\u200f',
-  '\u061c',
-  '\u2028',
-  '\u200b',
-  '\u200d',
-  '\ufeff',
-  '\u00ad',
-  '\u3164',
-  '\u2800',
+  '\u202e', '\u2066', '\u200f', '\u061c', '\u2028',
+  '\u200b', '\u200d', '\ufeff', '\u00ad', '\u3164', '\u2800',
   // Unusual Unicode.
-  '\ud800',
-  '\u{e0041}',
-  'e' + '\u0301'.repeat(50),
-  '\u05d0\u05d1',
-  '１７',
-  '任务',
-  '👩‍👩‍👧',
+  '\ud800', '\u{e0041}', 'e' + '\u0301'.repeat(50), '\u05d0\u05d1', '１７', '任务', '👩‍👩‍👧',
   // Shell syntax.
-  '`id`',
-  '$(id)',
-  "'",
-  '\\',
-  ' ',
-  '  ',
+  '`id`', '$(id)', "'", '\\', ' ', '  ',
 ]
 
 const name = fc

@@ -127,83 +127,31 @@ describe('the segments of a path', () => {
     })
   }
 
-  for (const target of [
+  // prettier-ignore
+  const AMBIGUOUS = [
     // Empty segments, raw or as some servers read them.
-    '//',
-    '//a',
-    '/a//',
-    '/a//b',
-    '/a/%20/b',
-    '/;x/b',
-    '/%2fa',
+    '//', '//a', '/a//', '/a//b', '/a/%20/b', '/;x/b', '/%2fa',
     // Dot segments.
-    '/.',
-    '/..',
-    '/a/.',
-    '/a/./b',
-    '/a/../b',
-    '/../b',
-    '/a/%2e/b',
-    '/a/%2E%2e/b',
-    '/a/.%2E/b',
-    '/a/..;/b',
-    '/a/..;x=1/b',
-    '/a/.;/b',
-    '/a/..%2f',
-    '/a/x%2f..%2fb',
-    '/a/x%2f%2e%2e',
-    '/a/..%5cb',
-    '/a/x\\..\\b',
-    '/a/..%3fx',
-    '/a/..%23x',
-    '/a/...',
-    '/a/%2e%20',
-    '/a/..%00',
-    '/a/%252e%252e/b',
+    '/.', '/..', '/a/.', '/a/./b', '/a/../b', '/../b',
+    '/a/%2e/b', '/a/%2E%2e/b', '/a/.%2E/b',
+    '/a/..;/b', '/a/..;x=1/b', '/a/.;/b',
+    '/a/..%2f', '/a/x%2f..%2fb', '/a/x%2f%2e%2e', '/a/..%5cb', '/a/x\\..\\b',
+    '/a/..%3fx', '/a/..%23x', '/a/...', '/a/%2e%20', '/a/..%00', '/a/%252e%252e/b',
     // Endings that file systems drop.
-    '/a.',
-    '/a%2e',
-    '/a%20',
-    '/a./b',
-    '/a%20.',
-    '/a../b',
+    '/a.', '/a%2e', '/a%20', '/a./b', '/a%20.', '/a../b',
     // Control characters.
-    '/a%00',
-    '/a%0d%0ab',
-    '/a%7f',
-    '/a%c2%85',
-    '/a\tb',
-    '/a\0',
-    '/a b',
+    '/a%00', '/a%0d%0ab', '/a%7f', '/a%c2%85', '/a\tb', '/a\0', '/a b',
     // Not text.
-    '/a%',
-    '/a%2',
-    '/a%zz',
-    '/a%u002f',
-    '/a%c0%af',
-    '/a%c0%ae%c0%ae',
-    '/a%ff',
-    '/a%ed%a0%80',
-    '/a%e2%80',
-    '/a\xe9',
-    '/a\xc3\xa9',
+    '/a%', '/a%2', '/a%zz', '/a%u002f',
+    '/a%c0%af', '/a%c0%ae%c0%ae', '/a%ff', '/a%ed%a0%80', '/a%e2%80', '/a\xe9', '/a\xc3\xa9',
     // A fragment.
-    '/a#f',
-    '/a?b#c',
-    '/#',
+    '/a#f', '/a?b#c', '/#',
     // Encoded twice, into something that no route can allow.
-    '/a%2500',
-    '/a%25c0%25af',
-    '/a%25u002f',
-    '/a%25252f',
-    '/a%252541',
+    '/a%2500', '/a%25c0%25af', '/a%25u002f', '/a%25252f', '/a%252541',
     // As a Windows code page or NFKC reads it.
-    '/a/%EF%BC%8E%EF%BC%8E/b',
-    '/a%EF%BC%8E',
-    '/a/%E2%80%A5/b',
-    '/a%C2%A0',
-    '/a/x%EF%BC%8F..',
-  ]) {
+    '/a/%EF%BC%8E%EF%BC%8E/b', '/a%EF%BC%8E', '/a/%E2%80%A5/b', '/a%C2%A0', '/a/x%EF%BC%8F..',
+  ]
+  for (const target of AMBIGUOUS) {
     test(`of ${JSON.stringify(target)} are read in more than one way, whatever a route allows`, () => {
       assert.equal(errorOf(readPath(target)).result, 'ambiguous')
     })
