@@ -156,9 +156,8 @@ export class EtcdCluster {
       async () => {
         for (const member of this.members) {
           const flags = [`--endpoints=${member.endpoint}`, '--command-timeout=1s']
-          const text = await this.ctl(...flags, 'endpoint', 'status', '-w', 'json').catch(
-            () => '[]',
-          )
+          const args = [...flags, 'endpoint', 'status', '-w', 'json']
+          const text = await this.ctl(...args).catch(() => '[]')
           const [response] = JSON.parse(text) as { Status: Record<string, unknown> }[]
           const status = response?.Status as
             | { readonly leader?: number; readonly header: { readonly member_id: number } }

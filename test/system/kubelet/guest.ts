@@ -75,7 +75,7 @@ export async function bootGuest(
     'mitigations=off norandmaps',
     `ROLE=${options.role}`,
   ]
-  const options = [
+  const machine = [
     ['-nodefaults'],
     ['-display', 'none'],
     ['-serial', 'stdio'],
@@ -91,7 +91,7 @@ export async function bootGuest(
     ['-kernel', await findKernel(root)],
     ['-append', kernelArguments.join(' ')],
   ]
-  const assertRuns = startDaemon(t, folder, 'qemu-system-x86_64', options.flat())
+  const assertRuns = startDaemon(t, folder, 'qemu-system-x86_64', machine.flat())
 
   const sshOptions = [
     'IdentitiesOnly=yes',
