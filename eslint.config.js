@@ -1,5 +1,6 @@
 import tseslint from 'typescript-eslint'
-import { rules } from './.ci/import-rules.js'
+import { rules as formatRules } from './.ci/format-rules.js'
+import { rules as importRules } from './.ci/import-rules.js'
 
 /** The folders of `src`, and the other folders that each may import. */
 // prettier-ignore
@@ -22,8 +23,31 @@ const MAY_IMPORT = {
   client:     [],
 }
 
+/** The files with tables that the formatter skips, and how many each may have. */
+const TABLES = {
+  'eslint.config.js': 1,
+  'src/proxy/upstream/traffic.ts': 1,
+  'test/cli/hostile-names.test.ts': 1,
+  'test/http/target.test.ts': 1,
+  'test/routing/route.test.ts': 1,
+  'test/system/frameworks/frameworks.test.ts': 1,
+}
+
+const LITERAL = ':matches(ArrayExpression, ObjectExpression)'
+const SPREAD_LITERAL = {
+  selector: `SpreadElement > ${LITERAL}, SpreadElement > TSAsExpression > ${LITERAL}`,
+  message: 'Do not spread a literal. Write its items in place, or give it a name',
+}
+
 export default tseslint.config(
   { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd/etcd_pb.ts'] },
+  {
+    plugins: { format: { rules: formatRules } },
+    rules: {
+      'format/ignore-only-tables': ['error', TABLES],
+      'no-restricted-syntax': ['error', SPREAD_LITERAL],
+    },
+  },
   {
     files: ['src/**/*.{ts,tsx}', 'test/**/*.ts', 'deploy/**/*.ts'],
     extends: [tseslint.configs.strictTypeChecked],
@@ -40,7 +64,7 @@ export default tseslint.config(
   },
   {
     files: ['src/**/*.{ts,tsx}'],
-    plugins: { imports: { rules } },
+    plugins: { imports: { rules: importRules } },
     rules: { 'imports/direction': ['error', MAY_IMPORT], 'imports/no-cycle': 'error' },
   },
   {
