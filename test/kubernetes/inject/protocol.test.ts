@@ -75,8 +75,8 @@ describe('a port that speaks something else', () => {
       for (const annotations of [{}, { 'app-port': 'http' }, { 'app-port': '9000' }]) {
         assert.match(refusal(['http'], annotations, probe), reason)
       }
-      const probes = { livenessProbe: { grpc: { port: 9000 } } }
-      assert.equal(fenced(['web', 'http'], { 'app-port': 'http' }, probes), 'http')
+      const grpc = { livenessProbe: { grpc: { port: 9000 } } }
+      assert.equal(fenced(['web', 'http'], { 'app-port': 'http' }, grpc), 'http')
     }
   })
 
