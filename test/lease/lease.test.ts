@@ -110,8 +110,14 @@ describe('the rules of leases', () => {
     assert.equal(recorded?.do, 'clear')
     scope.now += 10
     const lease = {
-      ...{ id: a.id, holder: 'a', ttlMs: 70, token: 1n as Token },
-      ...{ grantedAt: scope.now, until: scope.now + 70, sealed: true, isReplayable: false },
+      id: a.id,
+      holder: 'a',
+      ttlMs: 70,
+      token: 1n as Token,
+      grantedAt: scope.now,
+      until: scope.now + 70,
+      sealed: true,
+      isReplayable: false,
     }
     assert.deepEqual(scope.cleared(), [
       { do: 'begin', lease, request: a, from: undefined, clearedMs: 10 },
@@ -432,6 +438,7 @@ type Move =
   | { do: 'pass'; ms: number; noticed: boolean }
 
 const TIMES = [0, 1, 10, 25, 40, 60]
+const mostlyTrue = fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false))
 const move: fc.Arbitrary<Move> = fc.oneof(
   {
     weight: 6,
@@ -441,20 +448,8 @@ const move: fc.Arbitrary<Move> = fc.oneof(
       waitMs: fc.constantFrom(...TIMES),
     }),
   },
-  {
-    weight: 5,
-    arbitrary: fc.record({
-      do: fc.constant('disk' as const),
-      ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)),
-    }),
-  },
-  {
-    weight: 5,
-    arbitrary: fc.record({
-      do: fc.constant('clear' as const),
-      ok: fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false)),
-    }),
-  },
+  { weight: 5, arbitrary: fc.record({ do: fc.constant('disk' as const), ok: mostlyTrue }) },
+  { weight: 5, arbitrary: fc.record({ do: fc.constant('clear' as const), ok: mostlyTrue }) },
   { weight: 3, arbitrary: fc.record({ do: fc.constant('leave' as const), index: fc.nat(6) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('renew' as const) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('release' as const) }) },

@@ -155,14 +155,8 @@ export class EtcdCluster {
     await until(
       async () => {
         for (const member of this.members) {
-          const args = [
-            `--endpoints=${member.endpoint}`,
-            '--command-timeout=1s',
-            'endpoint',
-            'status',
-            '-w',
-            'json',
-          ]
+          const flags = [`--endpoints=${member.endpoint}`, '--command-timeout=1s']
+          const args = [...flags, 'endpoint', 'status', '-w', 'json']
           const text = await this.ctl(...args).catch(() => '[]')
           const [response] = JSON.parse(text) as { Status: Record<string, unknown> }[]
           const status = response?.Status as
@@ -201,23 +195,18 @@ export async function startEtcd(
   const members = places.map(({ name, client, listener, peer }) => {
     const data = path.join(folder, name)
     const place = [
-      ...['--name', name, '--initial-advertise-peer-urls', peer],
-      ...['--initial-cluster', cluster, '--initial-cluster-token', path.basename(folder)],
+      `--name=${name}`,
+      `--initial-advertise-peer-urls=${peer}`,
+      `--initial-cluster=${cluster}`,
+      `--initial-cluster-token=${path.basename(folder)}`,
     ]
     return new EtcdMember(name, client, data, place, [
-      ...['--data-dir', data, '--log-level', 'error', '--listen-peer-urls', listener],
-      ...['--listen-client-urls', client, '--advertise-client-urls', client],
-      ...(tls === undefined
-        ? []
-        : [
-            '--cert-file',
-            tls.cert,
-            '--key-file',
-            tls.key,
-            '--trusted-ca-file',
-            tls.ca,
-            '--client-cert-auth',
-          ]),
+      `--data-dir=${data}`,
+      '--log-level=error',
+      `--listen-peer-urls=${listener}`,
+      `--listen-client-urls=${client}`,
+      `--advertise-client-urls=${client}`,
+      ...(tls === undefined ? [] : serverTlsFlags(tls)),
       // A single member need not wait long before it elects itself.
       ...(count === 1 ? ['--heartbeat-interval', '20', '--election-timeout', '100'] : []),
       ...args,
@@ -230,4 +219,8 @@ export async function startEtcd(
   const etcd = new EtcdCluster(members, tls)
   await etcd.ready()
   return etcd
+}
+
+function serverTlsFlags({ cert, key, ca }: EtcdTls): string[] {
+  return ['--cert-file', cert, '--key-file', key, '--trusted-ca-file', ca, '--client-cert-auth']
 }
