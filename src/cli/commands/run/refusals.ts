@@ -1,5 +1,6 @@
 /** Explains failed requests, because many programs do not show the body of an error response. */
 import type http from 'node:http'
+import { isReadOnly } from '../../../base/methods.ts'
 import type { Problem } from '../../../client/errors.ts'
 import { decodeScope } from '../../../client/headers.ts'
 import type { Ownership } from './ownership.ts'
@@ -43,9 +44,12 @@ function parseProblem(body: string): Problem | undefined {
   }
 }
 
+/** Node sets `req` on every response that a client receives, but its types omit it. */
+type Response = http.IncomingMessage & { readonly req?: http.ClientRequest }
+
 /** The proxy's advice is for programs that handle tokens. The user of `run` has only its flags. */
 export function adviseOn(
-  { headers }: http.IncomingMessage,
+  { headers, req }: Response,
   problem: Problem | undefined,
   { leases }: Ownership,
 ): string {
@@ -53,10 +57,15 @@ export function adviseOn(
   const [scope = ''] = String(headers['fencing-scope'] ?? '')
     .split(', ')
     .map(decodeScope)
-  const needsScope = ['unissued', 'unscoped'].includes(String(headers['fencing-result']))
+  const result = String(headers['fencing-result'])
+  const needsScope = ['unissued', 'unscoped'].includes(result)
+  const method = req?.method ?? ''
+  if (isReadOnly(method) && (needsScope || result === 'unmatched'))
+    return `${method} only reads, but the proxy treats it as a write. Add an earlier route to the proxy's configuration, with methods: [${method}] and mode: pass.`
   if (needsScope && scope !== '' && !owned.includes(scope))
     return `It writes to ${scope}, but this run owns only ${owned.join(', ')}. Add --scope ${scope}.`
-  if (headers['fencing-result'] === 'missing' && problem !== undefined)
-    return `${problem.detail ?? ''} Name it with --token-header.`
+  // The proxy's own text may recommend `run`.
+  if (result === 'missing' && problem !== undefined)
+    return "The proxy expects the token in another header. Name the proxy's token.header with --token-header."
   return problem?.detail ?? ''
 }
