@@ -6,7 +6,8 @@ import { test } from 'node:test'
 import type { Ownership } from '../../../src/cli/commands/run/ownership.ts'
 import { adviseOn } from '../../../src/cli/commands/run/refusals.ts'
 
-const OWNERSHIP = { leases: [{ scope: '/files/a' }] as Partial<Ownership['leases']> } as Ownership
+const LEASES: Ownership['leases'] = [{ scope: '/files/a', token: '1' }]
+const OWNERSHIP = { leases: LEASES } as Ownership
 
 /** The advice for a real response that refuses `method` in the scope `/`. */
 async function advise(method: string, result: string, detail = 'Refused.'): Promise<string> {
