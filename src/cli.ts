@@ -89,7 +89,7 @@ const host: Host = {
   hooks,
   say,
   fail(status, message) {
-    say(message)
+    if (message !== undefined) say(message)
     process.exitCode = EXIT_CODES[status]
   },
   exit: (status, message) =>

@@ -69,7 +69,10 @@ export function outcomeOf({ sent, status, endedBy, cause, detail }: Facts): Outc
  * The whole milliseconds from the last byte of a request until `now`. Undefined if that time may have been spent
  * waiting for the client's body.
  */
-export function upstreamMs({ lastSentAt, status, endedBy }: Facts, now: number): number | undefined {
+export function upstreamMs(
+  { lastSentAt, status, endedBy }: Facts,
+  now: number,
+): number | undefined {
   const hasWaited = status !== undefined || endedBy === 'timeout' || endedBy === 'unavailable'
   return hasWaited && lastSentAt !== undefined ? Math.ceil(now - lastSentAt) : undefined
 }

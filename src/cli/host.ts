@@ -8,8 +8,8 @@ export interface Host {
   readonly hooks: Hooks
   /** Prints a message to standard error, after the program's name. */
   readonly say: (message: string) => void
-  /** Prints `message`, and sets the exit code. */
-  readonly fail: (status: 'usage' | 'failed', message: string) => void
+  /** Prints `message` if there is one, and sets the exit code. */
+  readonly fail: (status: 'usage' | 'failed', message?: string) => void
   /** Prints `message`, flushes the log, and ends the process. */
   readonly exit: (status: 'clean' | 'failed' | number, message?: string) => Promise<void>
 }

@@ -116,6 +116,9 @@ function withSettings(command: Command): Command {
     .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')
     .option('--data <directory>', 'where the store is kept (default: data)')
     .option('--leases', 'grant leases with tokens, under /_fencing')
-    .option('--observe', 'refuse nothing, and need no route; `status` shows what enforcing would refuse')
+    .option(
+      '--observe',
+      'refuse nothing, and need no route; `status` shows what enforcing would refuse',
+    )
     .option('--buffer <size>', 'receive uploads up to this size before forwarding, such as 64MB')
 }

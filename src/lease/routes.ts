@@ -9,7 +9,14 @@ import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './depende
 import { atLeader } from './leader.ts'
 import { acquire, lookUp, release, renew, type ByLease, type ByScope } from './operations.ts'
 import { RELAYED } from './relay.ts'
-import { fail, recordAcquire, refuse, refuseForbidden, refuseLate, reportRefusal } from './responses.ts'
+import {
+  fail,
+  recordAcquire,
+  refuse,
+  refuseForbidden,
+  refuseLate,
+  reportRefusal,
+} from './responses.ts'
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW, scopeOf, type AcquireBody } from './schemas.ts'
 import { quoteDurations } from './terms.ts'
 
@@ -59,7 +66,8 @@ export async function createLeaseRoutes(
     done()
   })
   app.addHook('onResponse', (request, reply, done) => {
-    if (request.routeOptions.schema === ACQUIRE) recordAcquire(dependencies, request, reply.statusCode)
+    if (request.routeOptions.schema === ACQUIRE)
+      recordAcquire(dependencies, request, reply.statusCode)
     // A declined request goes to the next leader, so its client is not refused.
     if (reply.statusCode >= 400 && !reply.hasHeader(RELAYED))
       reportRefusal(dependencies, request, reply.statusCode)

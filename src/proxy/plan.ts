@@ -159,7 +159,12 @@ export class Planner {
   }
 }
 
-function letPass({ rules, info, result }: Refuse, head: RequestHead, path: string, isExempt: boolean): Forward {
+function letPass(
+  { rules, info, result }: Refuse,
+  head: RequestHead,
+  path: string,
+  isExempt: boolean,
+): Forward {
   return { kind: 'forward', rules, info, result, isExempt, path, traffic: unfencedTraffic(head) }
 }
 

@@ -140,7 +140,11 @@ export class Proxy {
     }
   }
 
-  #follow(request: Request, settings: ProxySettings, plan: Plan): Promise<'replan' | undefined> | undefined {
+  #follow(
+    request: Request,
+    settings: ProxySettings,
+    plan: Plan,
+  ): Promise<'replan' | undefined> | undefined {
     const { req, res, id } = request
     request.rules = plan.rules
     if (this.#isStopping) {

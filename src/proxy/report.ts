@@ -263,7 +263,9 @@ export class Report {
     request.verdict = result
     recordIfEndless(this.#recorder, request, settings, route, result, handling)
     if (NOTED_BEFORE.has(result)) return
-    this.#history.note({ event: 'write_passed', route, scope, result }, () => this.senderOf(request))
+    this.#history.note({ event: 'write_passed', route, scope, result }, () =>
+      this.senderOf(request),
+    )
   }
 
   /** An observed write is still open, and a newer owner's write has begun. */
@@ -286,7 +288,8 @@ export class Report {
       if (outcome.kind === 'unknown') {
         const result = outcome.why
         this.#history.note({ event: 'outcome_unknown', route, scope, token, result }, sender)
-      } else if (!part.isOverlapped) this.#history.note({ event: 'write', route, scope, token }, sender)
+      } else if (!part.isOverlapped)
+        this.#history.note({ event: 'write', route, scope, token }, sender)
     }
   }
 
@@ -517,7 +520,10 @@ export class Report {
         this.refuse(request, 'unknown', info)
         return
       case 'timeout':
-        this.refuse(request, 'unknown', info, { status: 504, detail: timeoutDetail(request, info.once === true) })
+        this.refuse(request, 'unknown', info, {
+          status: 504,
+          detail: timeoutDetail(request, info.once === true),
+        })
         return
       case 'client-timeout':
         if (outcome.kind === 'unsent') this.refuse(request, 'incomplete', info)

@@ -32,7 +32,8 @@ export class SettleWarnings {
     if (upstreamMs === undefined) return
     if (!rule.isConfigured) {
       if (status === 202) this.#warnOf202(route, rule)
-    } else if (upstreamMs > rule.afterEndMs) this.#warnOfSlowWrite(route, rule.afterEndMs, upstreamMs)
+    } else if (upstreamMs > rule.afterEndMs)
+      this.#warnOfSlowWrite(route, rule.afterEndMs, upstreamMs)
   }
 
   #warnOf202(route: string, { statuses, afterEndMs }: SettleRule): void {

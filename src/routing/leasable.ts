@@ -77,7 +77,8 @@ export class LeasableScopes {
     const made = templatesOf(this.#routes()).map(({ route }) => route.config.scope)
     const declared = this.#routes().all.flatMap(({ config }) => config.declare ?? [])
     const templates = [...new Set([...made, ...declared])]
-    if (templates.length === 0) return 'No write can have this scope, because no route fences. Add a route first.'
+    if (templates.length === 0)
+      return 'No write can have this scope, because no route fences. Add a route first.'
     return `No write can have this scope. The routes make scopes such as ${templates.slice(0, 5).join(', ')}.`
   }
 

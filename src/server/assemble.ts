@@ -103,7 +103,16 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     () => settings.current.recording,
     (request) => describeSender(clients, request),
   )
-  const telemetry: Telemetry = { metrics, log, refusals, accessLog, history, recorder, tracing, clients }
+  const telemetry: Telemetry = {
+    metrics,
+    log,
+    refusals,
+    accessLog,
+    history,
+    recorder,
+    tracing,
+    clients,
+  }
 
   const core = createCore(settings, store, build, telemetry)
   const { leaseEndpoint } = settings.current
@@ -237,7 +246,10 @@ function createAdminApi(
   const { leases, pruner } = leasing ?? {}
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
   const recording = new Recording({ recorder, history, store, log, clock, config })
-  const report = async () => ({ ...(await recording.report()), storeTrouble: storeTroubleOf(replica) })
+  const report = async () => ({
+    ...(await recording.report()),
+    storeTrouble: storeTroubleOf(replica),
+  })
   const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, report, clock)
   const peerClient = isShared ? new PeerClient(replica, seals) : undefined
   const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []

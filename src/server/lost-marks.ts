@@ -54,7 +54,8 @@ async function findLost(
   // Read last, so that it covers every mark that was pruned meanwhile.
   const floors = await store.maintenance.status()
   const lost = tokens.filter(([, text], i) => {
-    const [token = 0n, mark] = [parseToken(text), rows[i]?.mark]
+    const [token, mark] = [parseToken(text), rows[i]?.mark]
+    if (token === undefined) return false
     return mark === undefined ? !mayBePruned(token, floors) : mark < token
   })
   const [first] = lost

@@ -59,7 +59,8 @@ export class Recording {
   /** What this replica has seen. Waits a moment for the records of earlier runs. */
   async report(): Promise<ReplicaReport> {
     const { recorder, clock, config } = this.#dependencies
-    const isComplete = this.#starting === undefined || (await within(clock, READ_WITHIN_MS, this.#starting))
+    const isComplete =
+      this.#starting === undefined || (await within(clock, READ_WITHIN_MS, this.#starting))
     return {
       records: recorder.read(),
       modes: digestModes(config()),

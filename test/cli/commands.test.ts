@@ -40,7 +40,7 @@ async function command(
     onExit: () => undefined,
     print: async (text) => void (outcome.output += text),
     note: (text) => void (outcome.notes += `${text}\n`),
-    fail: (kind, message) => void (outcome.failure = { kind, message }),
+    fail: (kind, message = '') => void (outcome.failure = { kind, message }),
   })
   const written = buffer(output)
   await program.parseAsync(args, { from: 'user' })

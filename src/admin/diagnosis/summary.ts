@@ -67,8 +67,14 @@ function line(scope: string, text: string): Line {
 }
 
 /** One line for each scope, with the texts of its first entries. */
-function linesOf(entries: readonly RecentEntry[], describe: (entry: RecentEntry) => string, most = 1): Line[] {
-  const scoped = entries.filter(({ scope }) => scope !== undefined).toSorted((a, b) => b.until.localeCompare(a.until))
+function linesOf(
+  entries: readonly RecentEntry[],
+  describe: (entry: RecentEntry) => string,
+  most = 1,
+): Line[] {
+  const scoped = entries
+    .filter(({ scope }) => scope !== undefined)
+    .toSorted((a, b) => b.until.localeCompare(a.until))
   return groupBy(scoped, ({ scope = '' }) => scope)
     .slice(0, MAX_LINES)
     .map((ofScope) => line(ofScope[0].scope ?? '', ofScope.slice(0, most).map(describe).join('; ')))
@@ -107,7 +113,9 @@ function stateOf(situation: Situation): string {
 }
 
 function late(recent: readonly RecentEntry[], isForwarded: boolean, now: number): Line[] {
-  const stale = recent.filter((entry) => entry.event === 'stale_write' && wasForwarded(entry) === isForwarded)
+  const stale = recent.filter(
+    (entry) => entry.event === 'stale_write' && wasForwarded(entry) === isForwarded,
+  )
   return linesOf(stale, (entry) => {
     const { count, at, senders } = entry
     const time = clockTime(Date.parse(at), now)
@@ -122,7 +130,9 @@ function wasForwarded({ result }: HistoryEntry): boolean {
 
 /** Writes that were refused, or would be, for a reason other than a stale token. */
 function errors(recent: readonly RecentEntry[], isForwarded: boolean): Line[] {
-  const refused = recent.filter((entry) => describeClientError(entry) !== undefined && wasForwarded(entry) === isForwarded)
+  const refused = recent.filter(
+    (entry) => describeClientError(entry) !== undefined && wasForwarded(entry) === isForwarded,
+  )
   const describe = (entry: RecentEntry) =>
     `${andOthers(senderOf(entry), entry.senders)}, ${describeClientError(entry)?.how}`
   return linesOf(refused, describe, 3)
@@ -131,5 +141,8 @@ function errors(recent: readonly RecentEntry[], isForwarded: boolean): Line[] {
 function newOwners(recent: readonly RecentEntry[], now: number): Line[] {
   const takeovers = recent.filter(({ event }) => event === 'takeover' || event === 'lease_granted')
   // There may have been several, and `until` is the time of the newest.
-  return linesOf(takeovers, (entry) => `${senderOf(entry)}, since ${clockTime(Date.parse(entry.until), now)}`)
+  return linesOf(
+    takeovers,
+    (entry) => `${senderOf(entry)}, since ${clockTime(Date.parse(entry.until), now)}`,
+  )
 }

@@ -144,7 +144,8 @@ export interface NoRoute extends Listed {
   /** With these routes at the end of `routes`, the writes are accepted. */
   readonly suggestions: readonly Suggestion[]
   /** A write for which there is no suggestion, and why. */
-  readonly unroutable?: { readonly method: string; readonly path: string; readonly detail: string } | undefined
+  readonly unroutable?:
+    { readonly method: string; readonly path: string; readonly detail: string } | undefined
 }
 
 export interface Suggestion {

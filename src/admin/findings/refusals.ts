@@ -3,7 +3,13 @@ import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
 import { isReadOnly } from '../../base/methods.ts'
 import { suggestRoutes } from '../../routing/suggest.ts'
 import { routeKey } from '../../telemetry/records/rows.ts'
-import { NIGHTLY_MS, OVERLAPPED, STALE, type Mode, type Row } from '../../telemetry/records/types.ts'
+import {
+  NIGHTLY_MS,
+  OVERLAPPED,
+  STALE,
+  type Mode,
+  type Row,
+} from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, type Evidence } from './evidence.ts'
 import type { Finding, NoRoute, Refusals, Severity } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
@@ -13,7 +19,8 @@ type Group = readonly [Judged, ...Judged[]]
 
 export function* judgeRows(evidence: Evidence): Iterable<Finding> {
   const modes = new Set(evidence.config.routes.map(({ mode }) => mode))
-  const onlyObserves = evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
+  const onlyObserves =
+    evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
   const rows = routeRecords(evidence).flatMap(({ rows, mode }) =>
     rows
       .filter(({ until }) => evidence.now - until < NIGHTLY_MS)
@@ -36,7 +43,12 @@ function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Se
 
 function refusals(rows: Group): Refusals {
   const [{ route, reason }] = rows
-  const kind = reason === 'stale' ? 'stale_forwarded' : reason === OVERLAPPED ? 'writes_overlapped' : 'refusals'
+  const kind =
+    reason === 'stale'
+      ? 'stale_forwarded'
+      : reason === OVERLAPPED
+        ? 'writes_overlapped'
+        : 'refusals'
   const readingMethods = unique(rows.map(({ example }) => example.method)).filter(isReadOnly)
   return { kind, route, reason, readingMethods, ...factsOf(rows) }
 }
@@ -45,13 +57,20 @@ function refusals(rows: Group): Refusals {
 const SUGGESTED_FOR = 60
 
 function noRoute(rows: Group, { config }: Evidence): NoRoute {
-  const examples = rows.toSorted((a, b) => b.count - a.count).slice(0, SUGGESTED_FOR).map(({ example }) => example)
+  const examples = rows
+    .toSorted((a, b) => b.count - a.count)
+    .slice(0, SUGGESTED_FOR)
+    .map(({ example }) => example)
   const { routes, unroutable } = suggestRoutes(examples, config)
   const [first] = unroutable
   return {
     kind: 'no_route',
     suggestions: routes,
-    unroutable: first && { method: first.write.method, path: first.write.path, detail: first.detail },
+    unroutable: first && {
+      method: first.write.method,
+      path: first.write.path,
+      detail: first.detail,
+    },
     ...factsOf(rows),
   }
 }

@@ -1,7 +1,13 @@
 /** Merges the records of all replicas into the table of routes. Pure. */
 import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
 import { routeKey, shapeOf } from '../../telemetry/records/rows.ts'
-import { LISTED_MS, NO_ROUTE, type Mode, type RouteRecord, type Row } from '../../telemetry/records/types.ts'
+import {
+  LISTED_MS,
+  NO_ROUTE,
+  type Mode,
+  type RouteRecord,
+  type Row,
+} from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { RefusalView, RouteView } from './finding.ts'
 
@@ -20,7 +26,8 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
   for (const { path: route, mode } of config.routes) {
     if (table.length >= MAX_IDLE_ROUTES) break
     const key = routeKey({ route, isPass: mode === 'pass' })
-    if (!listed.has(key)) table.push({ route, mode, writes: 0, fenced: 0, results: [], refusals: [] })
+    if (!listed.has(key))
+      table.push({ route, mode, writes: 0, fenced: 0, results: [], refusals: [] })
     listed.add(key)
   }
   const places = new Map(config.routes.map(({ path }, i) => [path, i]))
@@ -39,15 +46,23 @@ function isListed(record: RouteRecord): record is Current {
 
 function mergeRoute(records: readonly [Current, ...Current[]], now: number): RouteView {
   const [{ route, mode }] = records
-  const results = groupBy(records.flatMap((record) => Object.entries(record.results)), ([result]) => result)
+  const results = groupBy(
+    records.flatMap((record) => Object.entries(record.results)),
+    ([result]) => result,
+  )
     .map((entries) => ({ result: entries[0][0], count: sumBy(entries, ([, count]) => count) }))
     .filter(({ count }) => count > 0)
   const last = (time: 'lastSuccessAt' | 'lastFailureAt') => {
     const at = maxBy(records, (record) => record[time])[time]
     return at === 0 ? undefined : isoTime(at)
   }
-  const slowest = maxBy(records.flatMap((record) => record.slowest), (write) => write.durationMs)
-  const rows = records.flatMap((record) => record.rows).filter(({ until }) => now - until < LISTED_MS)
+  const slowest = maxBy(
+    records.flatMap((record) => record.slowest),
+    (write) => write.durationMs,
+  )
+  const rows = records
+    .flatMap((record) => record.rows)
+    .filter(({ until }) => now - until < LISTED_MS)
   return {
     route,
     mode,

@@ -22,20 +22,30 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
   const records = routeRecords(evidence)
   const { responseTimeoutMs } = evidence.config.upstream
 
-  const timeouts = withLimits(evidence, records.flatMap(({ timeout }) => timeout ?? []))
-    .filter(({ settle, limitMs }) => !settle.isConfigured && limitMs >= responseTimeoutMs)
+  const timeouts = withLimits(
+    evidence,
+    records.flatMap(({ timeout }) => timeout ?? []),
+  ).filter(({ settle, limitMs }) => !settle.isConfigured && limitMs >= responseTimeoutMs)
   for (const writes of groupBy(timeouts, ({ route }) => route))
-    yield timeLimit('response_timeout', maxBy(writes, ({ at }) => at), responseTimeoutMs)
+    yield timeLimit(
+      'response_timeout',
+      maxBy(writes, ({ at }) => at),
+      responseTimeoutMs,
+    )
 
-  const slow = withLimits(evidence, records.flatMap(({ slowest }) => slowest))
-    .filter(({ settle, durationMs }) => settle.isConfigured && durationMs > settle.afterEndMs)
+  const slow = withLimits(
+    evidence,
+    records.flatMap(({ slowest }) => slowest),
+  ).filter(({ settle, durationMs }) => settle.isConfigured && durationMs > settle.afterEndMs)
   for (const writes of groupBy(slow, ({ route }) => route)) {
     const slowest = maxBy(writes, ({ durationMs }) => durationMs)
     yield timeLimit('settle_too_short', slowest, slowest.settle.afterEndMs)
   }
 
-  const unfinished = withLimits(evidence, records.flatMap((record) => record.unfinished))
-    .filter(({ settle, status }) => !settle.isConfigured && settle.statuses.includes(status))
+  const unfinished = withLimits(
+    evidence,
+    records.flatMap((record) => record.unfinished),
+  ).filter(({ settle, status }) => !settle.isConfigured && settle.statuses.includes(status))
   for (const writes of groupBy(unfinished, ({ route, status }) => `${status} ${route}`)) {
     const { route, status, at } = maxBy(writes, (write) => write.at)
     yield { kind: 'settle_not_configured', severity: 'note', route, status, at: isoTime(at) }
@@ -44,7 +54,15 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
 
 function timeLimit(kind: TimeLimit['kind'], write: SlowWrite & Limits, limitMs: number): TimeLimit {
   const { route, example, at, durationMs } = write
-  return { kind, severity: 'action', route, example: showExample(example), at: isoTime(at), durationMs, limitMs }
+  return {
+    kind,
+    severity: 'action',
+    route,
+    example: showExample(example),
+    at: isoTime(at),
+    durationMs,
+    limitMs,
+  }
 }
 
 /** The writes of the last day that are fenced, or will be once the proxy enforces. */

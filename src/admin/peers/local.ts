@@ -41,7 +41,13 @@ export class Local implements Replies {
   readonly #overrides: Overrides
   readonly #clock: Clock
 
-  constructor(scopes: LiveScopes, history: History, overrides: Overrides, report: () => Promise<ReplicaReport>, clock: Clock) {
+  constructor(
+    scopes: LiveScopes,
+    history: History,
+    overrides: Overrides,
+    report: () => Promise<ReplicaReport>,
+    clock: Clock,
+  ) {
     this.report = report
     this.#scopes = scopes
     this.#history = history

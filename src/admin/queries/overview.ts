@@ -70,7 +70,11 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     routes,
     reports: reported.replies.map(({ replica, response }) =>
       replica === undefined
-        ? { ...response, storeTrouble: trouble, historyTrouble: response.historyTrouble ?? lately.trouble }
+        ? {
+            ...response,
+            storeTrouble: trouble,
+            historyTrouble: response.historyTrouble ?? lately.trouble,
+          }
         : { ...response, replica },
     ),
     replicas: reported.others,

@@ -13,7 +13,11 @@ export const MAX_RECENT = 100
 const MAX_UNMATCHED = 10
 
 /** `entries` are newest first. */
-export function condense(entries: readonly HistoryEntry[], config: Config, routes: Routes): RecentEntry[] {
+export function condense(
+  entries: readonly HistoryEntry[],
+  config: Config,
+  routes: Routes,
+): RecentEntry[] {
   const current = entries.filter((entry) =>
     isUnmatched(entry) ? isStillUnmatched(entry, config, routes) : entry.event !== 'write_passed',
   )
@@ -29,7 +33,11 @@ function isUnmatched({ result }: HistoryEntry): boolean {
 }
 
 /** The user may have added the route since, or changed `unmatchedWrites`. */
-function isStillUnmatched(entry: HistoryEntry, { unmatchedWrites }: Config, routes: Routes): boolean {
+function isStillUnmatched(
+  entry: HistoryEntry,
+  { unmatchedWrites }: Config,
+  routes: Routes,
+): boolean {
   const { event, method = 'GET', path = '/' } = entry
   if (event !== (unmatchedWrites === 'pass' ? 'write_passed' : 'write_refused')) return false
   return resolveExample(routes, { method, path, isUpgrade: READS.has(method) }).kind === 'unmatched'

@@ -20,7 +20,16 @@ import type {
 } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { remedyNoRoute, remedyReason, remedyRefusals } from './remedies.ts'
-import { ago, countOf, exactDuration, listNames, nameReason, nameRequest, nameRoute, nameSenders } from './wording.ts'
+import {
+  ago,
+  countOf,
+  exactDuration,
+  listNames,
+  nameReason,
+  nameRequest,
+  nameRoute,
+  nameSenders,
+} from './wording.ts'
 
 export interface Described {
   /** One short sentence. */
@@ -36,7 +45,12 @@ export function describeFinding(finding: Finding, overview: Overview): Described
       return {
         title: 'Something is wrong with the fence.',
         text: sentence(`${atReplica(finding)}${readable(finding.trouble, 400)}`),
-        advice: [{ what: 'Check the store, and its disk or network.', why: 'The log of the proxy has the errors.' }],
+        advice: [
+          {
+            what: 'Check the store, and its disk or network.',
+            why: 'The log of the proxy has the errors.',
+          },
+        ],
       }
     case 'marks_lost':
       return marksLost(finding, now)
@@ -47,7 +61,12 @@ export function describeFinding(finding: Finding, overview: Overview): Described
       return {
         title: 'The replicas differ in what they enforce.',
         text: `${listNames(finding.replicas.map((address) => readable(address)))} and this replica do not have the same modes. A replica that does not enforce lets stale writes through.`,
-        advice: [{ what: 'Give all replicas the same modes, unmatchedWrites and --observe.', why: 'During a rollout, wait for its end.' }],
+        advice: [
+          {
+            what: 'Give all replicas the same modes, unmatchedWrites and --observe.',
+            why: 'During a rollout, wait for its end.',
+          },
+        ],
       }
     case 'api_unreachable':
       return unreachable(finding, overview.upstream, now)
@@ -78,7 +97,12 @@ export function describeFinding(finding: Finding, overview: Overview): Described
       return {
         title: 'New owners may have to wait.',
         text: `Writes of an earlier run or a dead replica may still take effect. In the scopes that it used, new owners wait for another ${timeLeft(Date.parse(finding.until), now)}.`,
-        advice: [{ what: 'Wait, and do not restart the proxy.', why: 'A restart does not shorten the wait.' }],
+        advice: [
+          {
+            what: 'Wait, and do not restart the proxy.',
+            why: 'A restart does not shorten the wait.',
+          },
+        ],
       }
     case 'not_enforcing':
       return notEnforcing(finding, overview.findings, now)
@@ -121,14 +145,24 @@ function unreadable({ kind, replica, trouble }: SourceUnreadable): Described {
     return {
       title: 'The history cannot be read.',
       text: `${sentence(atReplica({ replica }) + why)} Findings may be missing.`,
-      advice: [{ what: 'Check the disk of the data directory.', why: 'The log lines history_warning name the cause.' }],
+      advice: [
+        {
+          what: 'Check the disk of the data directory.',
+          why: 'The log lines history_warning name the cause.',
+        },
+      ],
     }
   }
   const address = readable(replica ?? '')
   return {
     title: 'A replica has not reported.',
     text: `${sentence(`The replica ${address} ${why}`)} Its writes are missing here.`,
-    advice: [{ what: `Check the replica ${address}.`, why: 'If it has died, this ends when the others have evicted it.' }],
+    advice: [
+      {
+        what: `Check the replica ${address}.`,
+        why: 'If it has died, this ends when the others have evicted it.',
+      },
+    ],
   }
 }
 
@@ -139,7 +173,12 @@ function unreachable(finding: ApiFailing, upstream: string, now: number): Descri
   return {
     title: 'The API cannot be reached.',
     text: `${atReplica(finding)}${countOf(count, 'request')} found no connection to ${api}, the last ${ago(until, now)} (${readable(reason, 200)}). No response has come since.`,
-    advice: [{ what: 'Start the API, or correct upstream.url.', why: 'This finding ends with the next response.' }],
+    advice: [
+      {
+        what: 'Start the API, or correct upstream.url.',
+        why: 'This finding ends with the next response.',
+      },
+    ],
   }
 }
 
@@ -149,12 +188,15 @@ const FAILURES: ReadonlyMap<string, string> = new Map([
 ])
 
 function failing({ count, routes, until, reason }: ApiFailing, now: number): Described {
-  const where = routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
+  const where =
+    routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
   const last = FAILURES.get(reason) ?? `the API responded ${readable(reason)}`
   return {
     title: 'Writes fail at the API.',
     text: `The last ${thousands(count)} writes to ${where} have failed, the last ${ago(until, now)}: ${last}.`,
-    advice: [{ what: 'Check the log of the API.', why: 'This finding ends when such a write succeeds.' }],
+    advice: [
+      { what: 'Check the log of the API.', why: 'This finding ends when such a write succeeds.' },
+    ],
   }
 }
 
@@ -201,21 +243,37 @@ function timeLimit(finding: TimeLimit, now: number): Described {
     return {
       title: 'A write has outlasted responseTimeout.',
       text: `${write} got no response, ${ago(at, now)}. upstream.responseTimeout is ${limit}, and no settle is set. Such a write can land after a newer owner's.`,
-      advice: [{ what: `Raise upstream.responseTimeout, or set the settle${where}, above the longest write.`, why: ends }],
+      advice: [
+        {
+          what: `Raise upstream.responseTimeout, or set the settle${where}, above the longest write.`,
+          why: ends,
+        },
+      ],
     }
   }
   return {
     title: 'The settle time is too short.',
     text: `${write} took ${exactDuration(durationMs)}, ${ago(at, now)}, but settle is ${limit}. After a crash, a store outage or a responseTimeout, such a write can land after a newer owner's.`,
-    advice: [{ what: `Set the settle${where} above the longest write, including its time in the API's queue.`, why: ends }],
+    advice: [
+      {
+        what: `Set the settle${where} above the longest write, including its time in the API's queue.`,
+        why: ends,
+      },
+    ],
   }
 }
 
 function settleNotConfigured({ route, status, at }: SettleNotConfigured, now: number): Described {
   const remedy =
     status === 202
-      ? { what: 'Set settle to the longest time that its queue needs.', why: 'If the 202 is final, remove it from settleAfter instead.' }
-      : { what: "Set settle above the longest write, or raise the gateway's timeout.", why: 'Until then, newer owners wait for as long as upstream.responseTimeout.' }
+      ? {
+          what: 'Set settle to the longest time that its queue needs.',
+          why: 'If the 202 is final, remove it from settleAfter instead.',
+        }
+      : {
+          what: "Set settle above the longest write, or raise the gateway's timeout.",
+          why: 'Until then, newer owners wait for as long as upstream.responseTimeout.',
+        }
   return {
     title: `The API may keep working after a ${status}.`,
     text: `A write to ${nameRoute(route)} got one ${ago(at, now)}, and no settle is set. The proxy cannot see when that work ends.`,
@@ -237,7 +295,9 @@ function unordered(finding: Refusals, now: number): Described {
   ]
   if (kind === 'stale_forwarded') {
     return {
-      title: isPast ? 'Late writes were let through before the route enforced.' : 'Late writes are let through.',
+      title: isPast
+        ? 'Late writes were let through before the route enforced.'
+        : 'Late writes are let through.',
       text: `${countOf(count, 'stale write')} ${from} reached the API, ${last}.`,
       advice,
     }
@@ -259,9 +319,15 @@ function listed(finding: Refusals | NoRoute, now: number): Omit<Described, 'advi
   const text = `${count === 1 ? 'That' : 'The last'} was ${ago(until, now)}.`
   if (handling === 'refused') return { title: `${writes} ${was} refused${reason}.`, text }
   if (handling === 'passed')
-    return { title: `${writes} passed unfenced${reason}.`, text: `The settings ask for that. ${text}` }
+    return {
+      title: `${writes} passed unfenced${reason}.`,
+      text: `The settings ask for that. ${text}`,
+    }
   if (severity === 'action') return { title: `${writes} would be refused${reason}.`, text }
-  return { title: `${writes} would be refused now${reason}.`, text: `${text} The proxy did not enforce then.` }
+  return {
+    title: `${writes} would be refused now${reason}.`,
+    text: `${text} The proxy did not enforce then.`,
+  }
 }
 
 function scopesAffected({ kind, scopes, isCut }: ScopesAffected): Described {
@@ -270,10 +336,20 @@ function scopesAffected({ kind, scopes, isCut }: ScopesAffected): Described {
   const count = isCut ? `${scopes.length} or more scopes` : counted(scopes.length, 'scope')
   const names = scopes.slice(0, 3).map((scope) => readable(scope))
   const where = scopes.length > names.length ? `${names.join(', ')} and others` : listNames(names)
-  const advice = [{ what: `Look at ${readable(first)}.`, why: 'Its diagnosis says what to do.', command: command('show', first) }]
+  const advice = [
+    {
+      what: `Look at ${readable(first)}.`,
+      why: 'Its diagnosis says what to do.',
+      command: command('show', first),
+    },
+  ]
   switch (kind) {
     case 'scopes_stuck':
-      return { title: `${capitalized(count)} ${isOne ? 'is' : 'are'} stuck.`, text: `New owners wait in ${where}.`, advice }
+      return {
+        title: `${capitalized(count)} ${isOne ? 'is' : 'are'} stuck.`,
+        text: `New owners wait in ${where}.`,
+        advice,
+      }
     case 'mark_too_high':
       return {
         title: scopes.length === 1 ? 'A mark seems too high.' : 'Several marks seem too high.',
@@ -303,11 +379,18 @@ function notEnforcing(finding: NotEnforcing, all: readonly Finding[], now: numbe
     return {
       title: 'Nothing is fenced.',
       text: 'Every route has mode: pass, so no token is compared or recorded.',
-      advice: [{ what: 'Remove mode: pass from the routes that write.', why: 'To try that first, use mode: observe.' }],
+      advice: [
+        {
+          what: 'Remove mode: pass from the routes that write.',
+          why: 'To try that first, use mode: observe.',
+        },
+      ],
     }
   }
   const title =
-    enforcing === 0 ? 'Not enforcing yet.' : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
+    enforcing === 0
+      ? 'Not enforcing yet.'
+      : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
   if (writes === 0) {
     const what = 'Send the traffic of all workers through the proxy.'
     const why = 'Then look here again, to see what enforcing would refuse.'
@@ -316,8 +399,12 @@ function notEnforcing(finding: NotEnforcing, all: readonly Finding[], now: numbe
   const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'write')}`
   const last = until === undefined ? '' : `, the last ${ago(until, now)}`
   const since = zonedTime(Date.parse(finding.since), now)
-  const wouldBreak = all.some(({ kind, severity }) => severity === 'action' && (kind === 'refusals' || kind === 'no_route'))
-  const enforce = byFlag ? 'restart the proxy without --observe' : 'set mode: enforce on the routes that observe'
+  const wouldBreak = all.some(
+    ({ kind, severity }) => severity === 'action' && (kind === 'refusals' || kind === 'no_route'),
+  )
+  const enforce = byFlag
+    ? 'restart the proxy without --observe'
+    : 'set mode: enforce on the routes that observe'
   const advice = wouldBreak
     ? {
         what: `When these writes are corrected, ${enforce}.`,
@@ -327,13 +414,21 @@ function notEnforcing(finding: NotEnforcing, all: readonly Finding[], now: numbe
         what: `When every job has run once, ${enforce}.`,
         why: 'The proxy knows nothing about a job that has not run yet.',
       }
-  return { title, text: `Enforcing would have refused ${share} since ${since}${last}.`, advice: [advice] }
+  return {
+    title,
+    text: `Enforcing would have refused ${share} since ${since}${last}.`,
+    advice: [advice],
+  }
 }
 
 function nothingFencedYet({ since, writes }: NothingFencedYet, now: number): Described {
   const time = zonedTime(Date.parse(since), now)
   if (writes === 0)
-    return { title: 'No write yet.', text: `None has come through the proxy since ${time}.`, advice: [] }
+    return {
+      title: 'No write yet.',
+      text: `None has come through the proxy since ${time}.`,
+      advice: [],
+    }
   return {
     title: 'No write has passed the fence yet.',
     text: `${countOf(writes, 'write', 'has', 'have')} come since ${time}. None was fenced and succeeded under the current modes and upstream.`,

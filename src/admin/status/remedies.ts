@@ -18,7 +18,12 @@ export function remedyRefusals(finding: Refusals, hasLeases: boolean): Advice[] 
 }
 
 /** `request` is an example, if one is known. */
-export function remedyReason(reason: string, who: string, hasLeases: boolean, request = 'the request'): Advice {
+export function remedyReason(
+  reason: string,
+  who: string,
+  hasLeases: boolean,
+  request = 'the request',
+): Advice {
   const ifRead = `If ${request} only reads, give it an earlier route with mode: pass.`
   switch (reason) {
     case 'missing':

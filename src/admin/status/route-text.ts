@@ -30,20 +30,28 @@ const ROWS = 48
 const ROWS_PER_REASON = { least: 2, most: 12 }
 
 export function describeRoutes(routes: readonly RouteView[], now: number): RouteLines[] {
-  const weight = ({ refusals, writes }: RouteView) => (refusals.length > 0 ? 2 : Math.min(1, writes))
+  const weight = ({ refusals, writes }: RouteView) =>
+    refusals.length > 0 ? 2 : Math.min(1, writes)
   const shown = new Set(routes.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAX_ROUTES))
   const reasons = sumBy([...shown], (route) => byReason(route).length)
   const { least, most } = ROWS_PER_REASON
   const limit = Math.min(most, Math.max(least, Math.floor(ROWS / reasons)))
-  const lines = routes.filter((route) => shown.has(route)).map((route) => ({
-    name: NAMES.get(route.route) ?? readable(route.route, 100),
-    mode: route.mode,
-    text: describeWrites(route, now),
-    rows: byReason(route).flatMap((rows) => selectRows(rows, limit)).map((row) => describeRow(row, now)),
-  }))
+  const lines = routes
+    .filter((route) => shown.has(route))
+    .map((route) => ({
+      name: NAMES.get(route.route) ?? readable(route.route, 100),
+      mode: route.mode,
+      text: describeWrites(route, now),
+      rows: byReason(route)
+        .flatMap((rows) => selectRows(rows, limit))
+        .map((row) => describeRow(row, now)),
+    }))
   const others = routes.filter((route) => !shown.has(route))
   if (others.length === 0) return lines
-  const text = `${countOf(sumBy(others, ({ writes }) => writes), 'write')}; status --json has them`
+  const text = `${countOf(
+    sumBy(others, ({ writes }) => writes),
+    'write',
+  )}; status --json has them`
   return [...lines, { name: `(${countOf(others.length, 'more route')})`, mode: '', text, rows: [] }]
 }
 
@@ -70,7 +78,9 @@ function describeWrites({ writes, slowest, lastFailureAt }: RouteView, now: numb
  * first. So a rare writer is shown, whether it came before a flood or after it.
  */
 function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] {
-  const listed = rows.filter(({ isRest }) => !isRest).toSorted((a, b) => a.since.localeCompare(b.since))
+  const listed = rows
+    .filter(({ isRest }) => !isRest)
+    .toSorted((a, b) => a.since.localeCompare(b.since))
   const senders = groupBy(listed, ({ sender }) => sender)
   const shown = senders
     .flatMap((ofSender, i) => {

@@ -8,7 +8,7 @@ import { describeStatus } from '../status/status.ts'
 import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
-import { Problems, Remedies, RouteTable } from './status.tsx'
+import { Deployment, Statements } from './status.tsx'
 import { second } from './time.ts'
 
 /** The scope in the URL fragment, which makes scopes linkable. */
@@ -68,6 +68,9 @@ function Page() {
     document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
   }, [title])
   const name = chosen ?? responses?.name
+  const deployment = status && <Deployment status={status} />
+  // What the reader has asked for, or what the headline speaks of, comes first.
+  const isAboutScopes = chosen !== undefined || 'scopes' in (responses?.overview.findings[0] ?? {})
 
   return (
     <>
@@ -90,9 +93,9 @@ function Page() {
               : lost ||
                 'The proxy may have stopped, or the connection is lost. This page reconnects automatically.'}
           </p>
-          {lost === undefined && status && <Problems status={status} />}
+          {lost === undefined && status && <Statements statements={status.problems} />}
         </section>
-        {status && <Remedies status={status} />}
+        {!isAboutScopes && deployment}
         <svg class="defs" aria-hidden="true">
           <pattern
             id="hatch"
@@ -118,6 +121,7 @@ function Page() {
             />
           )}
         </article>
+        {isAboutScopes && deployment}
       </main>
     </>
   )

@@ -32,6 +32,7 @@ import { CommandError, RefusedError, AdminClient } from '../admin-client.ts'
 import { scopeTable, stuckTable } from '../output/scopes.ts'
 import { showDiagnosis } from '../output/show.ts'
 import { parseSpan } from '../output/time.ts'
+import { readStatus, STATUS_HELP } from './status.ts'
 import { userOf } from '../user.ts'
 
 export interface Host {
@@ -48,7 +49,7 @@ export interface Host {
   /** Prints a message to standard error. */
   note(text: string): void
   /** Reports a failure. `usage` means that the command line was invalid. */
-  fail(kind: 'usage' | 'failed', message: string): void
+  fail(kind: 'usage' | 'failed', message?: string): void
 }
 
 interface Flags extends DataDirFlags {
@@ -74,6 +75,9 @@ export function addConsoleCommands(program: Command, host: Host): void {
   const withJson = (command: Command) =>
     command.option('--json', "print the proxy's response as JSON")
 
+  withJson(add('status', STATUS, STATUS_HELP)).action((flags: Flags) =>
+    run(host, flags, (it) => status(it, flags)),
+  )
   withJson(
     add(
       'scopes',
@@ -160,6 +164,15 @@ async function run(
 /** Suggests the next command. */
 function suggest({ host, again }: Run, what: string, next: string): void {
   host.note(`${what}: ${again(next)}`)
+}
+
+const STATUS = 'say whether the proxy is healthy, what enforcing would refuse, and what to do'
+
+async function status({ host, proxy, again }: Run, { json }: Flags): Promise<void> {
+  const options = { json: json === true, screen: host.screen, again }
+  const { output, needsAction } = await readStatus(proxy, options)
+  await host.print(output)
+  if (needsAction) host.fail('failed')
 }
 
 interface ScopesFlags extends Flags {

@@ -25,17 +25,30 @@ export function showStatus(status: Status, complete: Complete, screen: Screen): 
   return sections.filter((section) => section !== '').join('\n')
 }
 
-export function showStatements(statements: readonly Statement[], screen: Screen, indent = ''): string {
+export function showStatements(
+  statements: readonly Statement[],
+  screen: Screen,
+  indent = '',
+): string {
   return statements
-    .map(({ title, text }) => paragraph([{ text: title, is: 'strong' }, ` ${text}`], screen, indent))
+    .map(({ title, text }) =>
+      paragraph([{ text: title, is: 'strong' }, ` ${text}`], screen, indent),
+    )
     .join('')
 }
 
-export function showAdvice(advice: readonly Advice[], complete: Complete, screen: Screen, indent = INDENT): string {
+export function showAdvice(
+  advice: readonly Advice[],
+  complete: Complete,
+  screen: Screen,
+  indent = INDENT,
+): string {
   const show = ({ what, why, command }: Advice) => {
     const item = showItem([{ text: what, is: 'strong' }, ` ${why}`], screen, indent)
     // Never wrapped, so that it can be copied.
-    return command === undefined ? item : `${item}${indent}${INDENT}${sanitize(complete(command))}\n`
+    return command === undefined
+      ? item
+      : `${item}${indent}${INDENT}${sanitize(complete(command))}\n`
   }
   return advice.map(show).join('')
 }

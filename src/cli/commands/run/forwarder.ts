@@ -3,6 +3,7 @@ import http from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import httpProxy from 'http-proxy'
+import { isReadOnly } from '../../../base/methods.ts'
 import { isOvertaken } from '../../../client/headers.ts'
 import { flushHead } from '../../../http/flush-head.ts'
 import { EXIT, RunError } from './exit.ts'
@@ -207,10 +208,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
           `${failure}. If the API checks the Host header, use --listen or --host.`,
         )
       } else if (result !== 'accepted') {
-        this.#sayOnce(
-          String(result),
-          `${failure}. ${adviseOn(response, problem, this.#ownership)}`.trim(),
-        )
+        const topic = `${String(result)} ${isReadOnly(req.method ?? '')}`
+        this.#sayOnce(topic, `${failure}. ${adviseOn(response, problem, this.#ownership)}`.trim())
       }
     })
   }

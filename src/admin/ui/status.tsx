@@ -1,0 +1,86 @@
+/** The findings, and the table of routes. */
+import type { RouteLines } from '../status/route-text.ts'
+import type { Statement, Status } from '../status/status.ts'
+import { AdviceList } from './advice.tsx'
+
+export function Statements({ statements }: { statements: readonly Statement[] }) {
+  return statements.map(({ title, text }) => (
+    <p key={title + text} class="finding">
+      <b>{title}</b> {text}
+    </p>
+  ))
+}
+
+export function Deployment({ status }: { status: Status }) {
+  const { routes, notes, advice } = status
+  return (
+    <div class="deployment">
+      {routes.length > 0 && (
+        <section class="routes">
+          <h2>Routes</h2>
+          {routes.map((route) => (
+            <Route key={route.mode + route.name} route={route} />
+          ))}
+        </section>
+      )}
+      {advice.length > 0 && (
+        <section class="todo">
+          <h2>What to do</h2>
+          <AdviceList advice={advice} />
+        </section>
+      )}
+      {notes.length > 0 && (
+        <section class="todo notes">
+          <h2>Notes</h2>
+          {notes.map((note) => (
+            <details key={note.title.replace(/^[\d,]+/, '')}>
+              <summary>{note.title}</summary>
+              <p>{note.text}</p>
+              {note.advice.length > 0 && <AdviceList advice={note.advice} />}
+            </details>
+          ))}
+        </section>
+      )}
+    </div>
+  )
+}
+
+function Route({ route: { name, mode, text, rows } }: { route: RouteLines }) {
+  return (
+    <div class="route">
+      <p>
+        <span class="name">{name}</span> {mode !== '' && <span class={`mode ${mode}`}>{mode}</span>}{' '}
+        <span class="say">{text}</span>
+      </p>
+      {rows.length > 0 && (
+        <div class="rows" tabIndex={0} role="group" aria-label={`Refusals of ${name}`}>
+          <table>
+            <thead>
+              <tr>
+                {COLUMNS.map((title) => (
+                  <th key={title} scope="col">
+                    {title}
+                  </th>
+                ))}
+              </tr>
+            </thead>
+            <tbody>
+              {rows.map(({ count, handling, isRefused, reason, request, sender, last }, i) => (
+                <tr key={i}>
+                  <td>{count}</td>
+                  <td class={isRefused ? 'refused' : undefined}>{handling}</td>
+                  <td>{reason}</td>
+                  <td class="name">{request}</td>
+                  <td class="name">{sender}</td>
+                  <td>{last}</td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+    </div>
+  )
+}
+
+const COLUMNS = ['Writes', 'Result', 'Reason', 'Request', 'Sender', 'Last']
