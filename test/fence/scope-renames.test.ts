@@ -136,12 +136,14 @@ describe('a write under a new name waits until the older one, under its old name
   test('has settled, if the upstream was silent for too long', async (t) => {
     const upstream = { responseTimeoutMs: 300 }
     const { hold, rename, port, begun } = await start(t, { upstream })
+    // The timeout may begin before the upstream has read the write.
+    const sentAt = performance.now()
     const old = await hold(41)
     await rename(RENAMED)
     const [newer, { status }] = await Promise.all([write(port, 42), old.response])
     assert.deepEqual([newer.status, status], [200, 504])
-    const [first, second] = begun
-    assert.ok(first && second && second.at - first.at >= 300 + SETTLE_MS)
+    const [, second] = begun
+    assert.ok(second !== undefined && second.at - sentAt >= 300 + SETTLE_MS)
   })
 
   test('has had its turn at the barrier, and has ended', async (t) => {
