@@ -6,6 +6,7 @@
  * call `import()` only while it starts.
  */
 import { execFileSync } from 'node:child_process'
+import { realpathSync } from 'node:fs'
 import { chmod, copyFile, readFile, readdir, rm, writeFile } from 'node:fs/promises'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
@@ -61,12 +62,6 @@ const quietYaml = {
   },
 }
 
-/** The compiler writes the client there, and its incremental build state. */
-const isKept = (name) => name === 'client' || name.endsWith('.tsbuildinfo')
-for (const name of await readdir(dist)) {
-  if (!isKept(name)) await rm(new URL(name, dist), { recursive: true })
-}
-
 const common = {
   absWorkingDir: fileURLToPath(root),
   bundle: true,
@@ -74,50 +69,71 @@ const common = {
   metafile: true,
   logLevel: 'warning',
 }
-const program = await build({
-  ...common,
-  outdir: 'dist',
-  platform: 'node',
-  target: 'node20.19',
-  // Errors name the lines of the sources if Node runs with --enable-source-maps.
-  sourcemap: 'linked',
-  sourcesContent: false,
-  // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
-  minifyWhitespace: true,
-  lineLimit: 200,
-  // Each thread and process has a file of its own.
-  entryPoints: [
-    'src/cli.ts',
-    'src/store/sqlite/worker.ts',
-    'src/telemetry/history/worker.ts',
-    'src/cli/commands/run/watchdog.ts',
-  ],
-  outbase: 'src',
-  splitting: true,
-  // One level below `dist`, as `src/base/paths.ts` expects.
-  chunkNames: 'chunks/[name]-[hash]',
-  external: ['better-sqlite3', 'pg-native'],
-  plugins: [wasmAsset, requireBuiltins, quietYaml],
-  banner: { js: REQUIRE },
-})
-const page = await build({
-  ...common,
-  entryPoints: ['src/admin/ui/page.tsx', 'src/admin/ui/page.css'],
-  outdir: 'dist/page',
-  tsconfig: 'src/admin/ui/tsconfig.json',
-  minify: true,
-  target: ['chrome120', 'firefox125', 'safari17.4'],
-  loader: { '.woff2': 'file' },
-  assetNames: '[name]',
-})
-for (const file of ['index.html', 'icon.svg']) {
-  await copyFile(new URL(`src/admin/ui/${file}`, root), new URL(`page/${file}`, dist))
+
+// The build of the tests imports this file for `bundlePage`.
+if (realpathSync(process.argv[1]) === import.meta.filename) await bundleAll()
+
+async function bundleAll() {
+  // The compiler writes the client there, and its incremental build state.
+  const isKept = (name) => name === 'client' || name.endsWith('.tsbuildinfo')
+  for (const name of await readdir(dist)) {
+    if (!isKept(name)) await rm(new URL(name, dist), { recursive: true })
+  }
+  const program = await bundleProgram()
+  const page = await bundlePage('dist/page')
+  await writeFile(new URL('licenses.txt', dist), await licencesOf(program))
+  await buildCommonJsClient()
+  await listPackages([program, page])
+  await chmod(new URL('cli.js', dist), 0o755)
 }
-await writeFile(new URL('licenses.txt', dist), await licencesOf(program))
-await writeFile(new URL('page/licenses.txt', dist), await licencesOf(page))
-await buildCommonJsClient()
-await listPackages()
-await chmod(new URL('cli.js', dist), 0o755)
+
+function bundleProgram() {
+  return build({
+    ...common,
+    outdir: 'dist',
+    platform: 'node',
+    target: 'node20.19',
+    // Errors name the lines of the sources if Node runs with --enable-source-maps.
+    sourcemap: 'linked',
+    sourcesContent: false,
+    // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
+    minifyWhitespace: true,
+    lineLimit: 200,
+    // Each thread and process has a file of its own.
+    entryPoints: [
+      'src/cli.ts',
+      'src/store/sqlite/worker.ts',
+      'src/telemetry/history/worker.ts',
+      'src/cli/commands/run/watchdog.ts',
+    ],
+    outbase: 'src',
+    splitting: true,
+    // One level below `dist`, as `src/base/paths.ts` expects.
+    chunkNames: 'chunks/[name]-[hash]',
+    external: ['better-sqlite3', 'pg-native'],
+    plugins: [wasmAsset, requireBuiltins, quietYaml],
+    banner: { js: REQUIRE },
+  })
+}
+
+/** Bundles the web UI into `outdir`, a path from the root of the checkout. */
+export async function bundlePage(outdir) {
+  const page = await build({
+    ...common,
+    entryPoints: ['src/admin/ui/page.tsx', 'src/admin/ui/page.css'],
+    outdir,
+    tsconfig: 'src/admin/ui/tsconfig.json',
+    minify: true,
+    target: ['chrome120', 'firefox125', 'safari17.4'],
+    loader: { '.woff2': 'file' },
+    assetNames: '[name]',
+  })
+  for (const file of ['index.html', 'icon.svg']) {
+    await copyFile(new URL(`src/admin/ui/${file}`, root), new URL(`${outdir}/${file}`, root))
+  }
+  await writeFile(new URL(`${outdir}/licenses.txt`, root), await licencesOf(page))
+  return page
+}
 
 /** The types are copied too, because TypeScript takes their module format from the nearest package.json. */
 async function buildCommonJsClient() {
@@ -138,12 +154,12 @@ async function buildCommonJsClient() {
 }
 
 /** Writes a CycloneDX SBOM, because vulnerability scanners cannot find packages in a bundle. */
-async function listPackages() {
+async function listPackages(builds) {
   const beside = ['better-sqlite3', 'bindings', 'file-uri-to-path'].map((name) => [
     `node_modules/${name}/package.json`,
     { bytesInOutput: 1 },
   ])
-  const all = [program, page].map(({ metafile }) => metafile)
+  const all = builds.map(({ metafile }) => metafile)
   const inputs = Object.assign({}, ...all.map(({ inputs }) => inputs))
   const outputs = Object.assign({}, ...all.map(({ outputs }) => outputs))
   outputs.node_modules = { imports: [], inputs: Object.fromEntries(beside) }

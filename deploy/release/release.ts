@@ -65,7 +65,7 @@ function make(): void {
 
 function testAll(): void {
   say(`The packages are in ${OUT}. Testing them takes several minutes …`)
-  const test = 'build/test/system/deploy/packages.test.js'
+  const test = 'build/test/system/deploy/packages.slow.test.js'
   run([process.execPath, '--test', '--test-reporter=spec', test], { PACKAGES: OUT })
   if (process.getuid?.() === 0) run(['npm', 'run', 'test:image'])
   else say('The image was not tested. That needs root.')

@@ -3,7 +3,7 @@ import { serve } from '../../src/server/serve.ts'
 import { configFor } from '../support/harness.ts'
 import { createKnownBad } from './known-bad.ts'
 
-/** The program that known-bad.test.ts starts for a case in which the proxy is expected to die. */
+/** The program that known-bad.slow.test.ts starts for a case in which the proxy is expected to die. */
 const [url = '', dataFolder = ''] = process.argv.slice(2)
 const running = await serve(configFor(url, dataFolder), {
   forwarder: createKnownBad,

@@ -1,4 +1,4 @@
-/** Certificates for tests (RFC 5280). Node cannot issue them, and `npm test` must not need OpenSSL's command. */
+/** Certificates for tests (RFC 5280). Node cannot issue them, and only system tests may need OpenSSL's command. */
 import assert from 'node:assert/strict'
 import {
   createHash,

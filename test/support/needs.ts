@@ -16,8 +16,8 @@ export function lacking(files: readonly string[], packages: string): string | fa
 /**
  * Returns the reason to skip a test that this machine cannot run.
  *
- * @throws under CI=true, unless `reason` is false. Always under `npm test`, so that a test in the wrong tier also
- * fails on a machine that has everything.
+ * @throws under CI=true, unless `reason` is false. Always outside the system tier, so that a test in the wrong tier
+ * also fails on a machine that has everything.
  */
 export function skipReason(reason: string | false): string | false {
   if (process.env['TEST_TIER'] === 'node')

@@ -1,4 +1,4 @@
-/** The long runs of the deterministic simulation. `npm test` has the seeds that have found a fault. */
+/** The long runs of the deterministic simulation. `npm run test:slow` has the seeds that have found a fault. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { simulate } from '../simulation/program/command.ts'

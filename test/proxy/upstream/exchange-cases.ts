@@ -19,7 +19,7 @@ import {
 
 /**
  * Cases that every forwarder has to get right. The barrier and HTTP tests run them with the real
- * one, and they pass. test/simulation/known-bad.test.ts runs some of them with http-proxy in its place, and there
+ * one, and they pass. test/simulation/known-bad.slow.test.ts runs some of them with http-proxy in its place, and there
  * the same assertions must fail.
  *
  * `timeoutMs` shortens the wait for an event that the caller expects never to happen.

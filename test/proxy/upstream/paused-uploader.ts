@@ -9,7 +9,7 @@ import { serve } from '../../../src/server/serve.ts'
 import { configFor, portOf, until } from '../../support/harness.ts'
 
 /**
- * The program that abort.test.ts pauses: a proxy, and a client that uploads through it. The upstream
+ * The program that abort.slow.test.ts pauses: a proxy, and a client that uploads through it. The upstream
  * reads nothing. So the body fills the buffers of the kernel, until a part of it has to wait in this
  * process. The body ends at that very moment, and the program says so. From then on, the proxy may
  * send for another half second.

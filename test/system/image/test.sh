@@ -10,7 +10,7 @@ fail() {
 }
 [ "$(uname -s)" = Linux ] || fail 'The image can only be tested on Linux.'
 [ "$(id -u)" = 0 ] || fail 'Making the base images needs root: sudo npm run test:image'
-bash .ci/packages debootstrap
+bash .ci/debian-packages debootstrap
 command -v debootstrap >/dev/null || fail 'debootstrap is missing. Most distributions have a package of this name.'
 
 folder=${XDG_CACHE_HOME:-$HOME/.cache}/fencing-proxy/image
@@ -22,7 +22,7 @@ if ! podman --version 2>/dev/null | grep -qE ' ([5-9]|[1-9][0-9])\.'; then
     micromamba create --yes --quiet --prefix "$folder/podman" --channel conda-forge --override-channels podman=5 >&2
   PATH=$folder/podman/bin:$PATH
 fi
-bash .ci/ready tests
+node .ci/build.js
 
 # Our own storage leaves the machine's alone.
 export CONTAINERS_STORAGE_CONF=$folder/storage.conf PODMAN_IGNORE_CGROUPSV1_WARNING=1

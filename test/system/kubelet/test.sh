@@ -10,11 +10,11 @@ fail() {
 }
 [ "$(uname -sm)" = 'Linux x86_64' ] || fail 'This test needs Linux on x86-64.'
 [ "$(id -u)" = 0 ] || fail "Making the guest's file system needs root: sudo npm run test:kubelet"
-bash .ci/packages qemu-system-x86 mmdebstrap socat e2fsprogs openssh-client
+bash .ci/debian-packages qemu-system-x86 mmdebstrap socat e2fsprogs openssh-client
 for program in qemu-system-x86_64 mmdebstrap socat mke2fs debugfs ssh jq etcd micromamba; do
   command -v "$program" >/dev/null || fail "$program is missing. See docs/contributing/testing.md."
 done
-bash .ci/ready tests
+node .ci/build.js
 
 # The guest's disk is large, so it must also go after an interrupt. PostgreSQL's user needs to enter the folder.
 TMPDIR=$(mktemp -d)

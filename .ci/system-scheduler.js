@@ -1,31 +1,47 @@
 /**
- * Runs commands side by side. `node --test` sorts its files by name and runs a fixed number of them. But some of our
- * tests compute and most only wait, so this keeps the given order and starts more while processors are idle.
+ * Runs the files of the system tier side by side. `node --test` sorts files by name, and runs a fixed number at a time.
+ * That does not suit this tier: some files compute for minutes, and most wait for servers that have timeouts. So this
+ * starts the long files first, and more than one file for each core only while a core is idle.
  */
 import { spawn } from 'node:child_process'
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs'
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, statSync } from 'node:fs'
 import { availableParallelism, cpus } from 'node:os'
 import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { stripVTControlCharacters } from 'node:util'
+import { isSlow } from './files.js'
 
 const LOGS = 'build/logs'
+/** A test starts several servers, which may all get busy at once. */
+const MAX_PER_CORE = 2
 const SAMPLE_MS = 500
 /** A job that takes longer hangs, even on a busy machine. */
 const TIMEOUT_MS = 30 * 60_000
 
 let cpuSecondsTaken = 0
 
-/**
- * Runs each `{ name, command }`, from one to `maxPerCore` for each core at a time. Calls `onResult` with
- * `{ name, error, output, seconds, cpuSeconds }` as each ends; `error` is undefined after a success.
- */
-export async function runJobs(jobs, maxPerCore, onResult) {
+/** Runs each `{ file, name, command }`, and prints its result and the totals. Returns whether all have passed. */
+export async function runJobs(jobs) {
+  const size = ({ file }) => statSync(file).size
+  const ordered = jobs.toSorted((a, b) => isSlow(b.file) - isSlow(a.file) || size(b) - size(a))
+  const totals = { tests: 0, pass: 0, fail: 0, cancelled: 0, skipped: 0 }
+  const failed = []
+  await schedule(ordered, (result) => {
+    report(result, totals)
+    if (result.error !== undefined) failed.push(result.name)
+  })
+  for (const [name, count] of Object.entries(totals)) console.log(`ℹ ${name} ${count}`)
+  for (const name of failed) console.log(`✖ ${name}`)
+  return failed.length === 0
+}
+
+async function schedule(jobs, onResult) {
   const cores = availableParallelism()
   const running = new Set()
   for (const job of jobs) {
     while (running.size >= cores) {
       const idle = await Promise.race([idleCores(), ...running])
-      if (idle > 0.4 && running.size < maxPerCore * cores) break
+      if (idle > 0.4 && running.size < MAX_PER_CORE * cores) break
     }
     const ended = run(job).then((result) => {
       running.delete(ended)
@@ -79,4 +95,19 @@ function takeCpuSeconds() {
   const before = cpuSecondsTaken
   cpuSecondsTaken = (Number(user) + Number(system)) / 100
   return cpuSecondsTaken - before
+}
+
+/** Prints all output of a failure, and of a success only what it skipped. Adds its counts to `totals`. */
+function report({ name, error, output, seconds, cpuSeconds }, totals) {
+  const times = `${seconds} s${cpuSeconds === undefined ? '' : `, CPU ${cpuSeconds.toFixed(1)} s`}`
+  const text = stripVTControlCharacters(output)
+  for (const [, total, count] of text.matchAll(/^ℹ (\w+) (\d+)$/gm)) {
+    if (total in totals) totals[total] += Number(count)
+  }
+  if (error === undefined) {
+    console.log(`✔ ${name} (${times})`)
+    for (const line of text.match(/^.*\dms\) # .*$/gm) ?? []) console.log(`    ${line.trim()}`)
+  } else {
+    console.log(`✖ ${name} (${times}): ${error}\n${output.replace(/^(?=.)/gm, '    ')}`)
+  }
 }

@@ -1,10 +1,15 @@
 /**
- * Checks the types, and runs the linter. The linter's rules need all types too, so both use the same compiler
- * programs, and each type is worked out once.
+ * `npm run lint`: checks the types, runs the linter, and checks the format. The linter's rules need all types too, so
+ * both use the same compiler programs, and each type is worked out once.
  */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import path from 'node:path'
 import { ESLint } from 'eslint'
 import ts from 'typescript'
+
+const PRETTIER = 'prettier --check . --log-level warn --cache --cache-location build/.prettier'
+const formatCheck = once(spawn('npx', PRETTIER.split(' '), { stdio: 'inherit' }), 'exit')
 
 /** The first has all of `src/` but the page, which runs in browsers. */
 const [program, page] = ['test/tsconfig.json', 'src/admin/ui/tsconfig.json'].map(createProgram)
@@ -26,7 +31,9 @@ const eslint = new ESLint({
 const results = await eslint.lintFiles('.')
 const formatter = await eslint.loadFormatter()
 process.stdout.write(await formatter.format(results))
-process.exitCode = errors.length > 0 || results.some(({ errorCount }) => errorCount > 0) ? 1 : 0
+const [formatStatus] = await formatCheck
+const hasLintErrors = results.some(({ errorCount }) => errorCount > 0)
+process.exitCode = errors.length > 0 || hasLintErrors || formatStatus !== 0 ? 1 : 0
 
 function createProgram(file) {
   const config = ts.getParsedCommandLineOfConfigFile(path.resolve(file), undefined, {

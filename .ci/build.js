@@ -1,0 +1,214 @@
+/**
+ * Installs the dependencies and builds, as far as something has changed.
+ *
+ *   node .ci/build.js           the program and the tests
+ *   node .ci/build.js program   only the program, into `dist/`
+ *   node .ci/build.js tests     only the tests and all that they import, into `build/`
+ *
+ * The tests start hundreds of processes and threads, and each would load hundreds of files. So the threads and the
+ * largest dependencies are bundled, as they are in `dist/`. All else is compiled file by file, without a type check.
+ */
+import { existsSync, readFileSync, statSync, utimesSync } from 'node:fs'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { createRequire } from 'node:module'
+import path from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { install, npm } from './install.js'
+import { changeTimes, compiledPath, isInProcess } from './files.js'
+
+/** `npm run build` touches this file. */
+const PROGRAM_STAMP = 'dist/.built'
+const PROGRAM_INPUTS = [
+  'src',
+  'deploy/release',
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+]
+
+/** What the last build of the tests has read. */
+const STATE = 'build/.state.json'
+const SOURCES = ['src', 'test', 'deploy/release']
+
+/** After a change to one of these, all tests are compiled again. */
+const SETTINGS = [
+  '.ci/build.js',
+  '.ci/files.js',
+  'deploy/release/bundle.js',
+  'node_modules/.package-lock.json',
+  'tsconfig.json',
+  'test/tsconfig.json',
+  'src/client/tsconfig.json',
+  'src/admin/ui/tsconfig.json',
+]
+
+const THREADS = ['src/store/sqlite/worker.ts', 'src/telemetry/history/worker.ts']
+
+/** The tests get this in place of fast-check, so that they try the same cases in each run. */
+const SEEDED_FAST_CHECK = `
+import fc from 'fast-check'
+fc.configureGlobal({ seed: Number(process.env.TEST_SEED ?? 1) })
+export * from 'fast-check'
+export default fc`
+
+/** The packages to bundle, each with all the paths in it that the sources or the tests import. */
+const PACKAGES = {
+  fastify: ['.'],
+  pino: ['.'],
+  'prom-client': ['.'],
+  yaml: ['.'],
+  zod: ['.', './v4/core'],
+}
+
+const COMMON = { platform: 'node', target: 'node20.19', logLevel: 'warning' }
+
+// Node looks for a package here before it looks in the checkout's `node_modules`.
+const MODULES = 'build/node_modules'
+
+process.chdir(fileURLToPath(new URL('..', import.meta.url)))
+const [, , target] = process.argv
+if (![undefined, 'program', 'tests'].includes(target)) {
+  console.error('Usage: node .ci/build.js [program|tests]')
+  process.exit(2)
+}
+
+install({ dev: target !== 'program' || isProgramStale() })
+if (target !== 'tests' && isProgramStale()) buildProgram()
+if (target !== 'program') {
+  await buildTests().catch((error) => {
+    // esbuild has printed its own errors.
+    if (error.errors === undefined) throw error
+    process.exitCode = 1
+  })
+}
+
+function isProgramStale() {
+  if (!existsSync(PROGRAM_STAMP)) return true
+  const builtAt = statSync(PROGRAM_STAMP).mtimeMs
+  // A folder changes when a file in it is deleted.
+  return Object.values(changeTimes(PROGRAM_INPUTS)).some((time) => time > builtAt)
+}
+
+function buildProgram() {
+  console.error('Compiling …')
+  const began = new Date()
+  npm('run', '--silent', 'build')
+  // A file that was saved during the build must count as newer.
+  utimesSync(PROGRAM_STAMP, began, began)
+}
+
+async function buildTests() {
+  const times = changeTimes([...SOURCES, ...SETTINGS])
+  const last = existsSync(STATE) ? JSON.parse(readFileSync(STATE, 'utf8')) : { times: {} }
+  const isChanged = (file) => times[file] !== last.times[file]
+  const files = Object.keys({ ...last.times, ...times })
+  if (!files.some(isChanged)) return
+
+  // After a build that fails or is interrupted, the next one begins anew.
+  await rm(STATE, { force: true })
+  const isAnew = SETTINGS.some(isChanged)
+  if (isAnew) {
+    for (const folder of [...SOURCES, 'node_modules']) await remove(`build/${folder}`)
+    await bundleFastCheck()
+    await Promise.all(Object.entries(PACKAGES).map(([name, paths]) => bundlePackage(name, paths)))
+  }
+
+  const modules = files.filter((file) => isModule(file) && (isAnew || isChanged(file)))
+  for (const file of modules) await remove(compiledPath(file))
+  await compileModules(modules.filter((file) => file in times))
+
+  const inputs = isAnew ? {} : last.inputs
+  for (const [name, bundle] of Object.entries({ threads: bundleThreads, page: bundlePage })) {
+    if (isAnew || inputs[name].some(isChanged)) inputs[name] = await bundle()
+  }
+  await write(STATE, JSON.stringify({ times, inputs }))
+}
+
+function isModule(file) {
+  return /(?<!\.d)\.ts$/.test(file) && !THREADS.includes(file) && !file.startsWith('src/admin/ui/')
+}
+
+async function compileModules(files) {
+  if (files.length === 0) return
+  const { outputFiles } = await build({
+    entryPoints: files,
+    outbase: '.',
+    outdir: 'build',
+    write: false,
+  })
+  const inProcess = new Set(
+    files.filter(isInProcess).map((file) => path.resolve(compiledPath(file))),
+  )
+  for (const { path: file, text } of outputFiles) {
+    const code = text.replace(/\b((?:from |import |import\()"\.[^"]*)\.ts"/g, '$1.js"')
+    await write(file, inProcess.has(file) ? importGuard(file) + code : code)
+  }
+}
+
+/** The import that fails a test if it starts a process. */
+function importGuard(file) {
+  return `import "./${path.relative(path.dirname(file), 'build/test/support/no-processes.js')}";\n`
+}
+
+/** Returns the files that it has read. */
+async function bundleThreads() {
+  const { metafile } = await build({
+    entryPoints: THREADS,
+    outbase: '.',
+    outdir: 'build',
+    bundle: true,
+    format: 'esm',
+    external: ['better-sqlite3'],
+    metafile: true,
+  })
+  return Object.keys(metafile.inputs)
+}
+
+/** The tests' proxies serve the web UI, too. Returns the files that it has read. */
+async function bundlePage() {
+  const release = await import('../deploy/release/bundle.js')
+  await remove('build/src/page')
+  const { metafile } = await release.bundlePage('build/src/page')
+  return [...Object.keys(metafile.inputs), ...Object.keys(changeTimes(['src/admin/ui']))]
+}
+
+async function bundleFastCheck() {
+  const folder = `${MODULES}/fast-check`
+  const stdin = { contents: SEEDED_FAST_CHECK, resolveDir: '.' }
+  await build({ stdin, outfile: `${folder}/index.js`, bundle: true, format: 'esm' })
+  await write(`${folder}/package.json`, JSON.stringify({ type: 'module', exports: './index.js' }))
+}
+
+/** Each path gets a small CommonJS file, in which Node finds the names of the exports without reading the bundle. */
+async function bundlePackage(name, paths) {
+  const folder = `${MODULES}/${name}`
+  const imports = paths.map((subpath) => `require('${path.join(name, subpath)}')`)
+  await build({
+    stdin: { contents: `module.exports = [${imports.join()}]`, resolveDir: '.' },
+    outfile: `${folder}/bundle.cjs`,
+    bundle: true,
+  })
+  const modules = createRequire(import.meta.url)(path.resolve(folder, 'bundle.cjs'))
+  for (const [i, module] of modules.entries()) {
+    const names = Object.keys(module).map((key) => `exports['${key}'] = 0`)
+    const text = `const all = require('./bundle.cjs')\nmodule.exports = all[${i}]\nif (false) { ${names.join('; ')} }\n`
+    await write(`${folder}/${i}.cjs`, text)
+  }
+  const exports = Object.fromEntries(paths.map((subpath, i) => [subpath, `./${i}.cjs`]))
+  await write(`${folder}/package.json`, JSON.stringify({ exports }))
+}
+
+/** esbuild is imported late, because it may not be installed when this script starts. */
+async function build(options) {
+  const esbuild = await import('esbuild')
+  return esbuild.build({ ...COMMON, ...options })
+}
+
+function remove(file) {
+  return rm(file, { recursive: true, force: true })
+}
+
+async function write(file, text) {
+  await mkdir(path.dirname(file), { recursive: true })
+  await writeFile(file, text)
+}
