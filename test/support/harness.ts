@@ -13,6 +13,7 @@ import type { TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import tls from 'node:tls'
 import type { Config, Route } from '../../src/config/config.ts'
+import { monotonicClock, type Clock } from '../../src/base/clock.ts'
 import { createLog } from '../../src/base/log.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { serve, type Running } from '../../src/server/serve.ts'
@@ -163,7 +164,9 @@ export async function startProxy(
   const config = configFor(url, dataFolder ?? (await temporaryFolder(t)), overrides)
   const log: Record<string, unknown>[] = []
   const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
+  const clock = stoppableClock()
   const running = await serve(config, {
+    clock,
     log: (level) => createLog(level, { write }),
     ...WITHOUT_THREADS,
     ...builders,
@@ -180,8 +183,31 @@ export async function startProxy(
     metric: (name, labels) => readMetric(adminPort, name, labels),
     close: () => running.close(),
   }
-  t.after(() => running.close())
+  t.after(() => running.close().finally(clock.stop))
   return proxy
+}
+
+/** A replica's session timer outlives its proxy, and would keep the test's process alive for the session's TTL. */
+function stoppableClock(): Clock & { stop: () => void } {
+  const pending = new Set<() => void>()
+  return {
+    ...monotonicClock,
+    after(ms, then) {
+      const clear = monotonicClock.after(ms, () => {
+        pending.delete(cancel)
+        then()
+      })
+      const cancel = () => {
+        pending.delete(cancel)
+        clear()
+      }
+      pending.add(cancel)
+      return cancel
+    },
+    stop() {
+      for (const cancel of pending) cancel()
+    },
+  }
 }
 
 /** The sum of a metric over the series that have these labels. */
