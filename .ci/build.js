@@ -8,7 +8,7 @@
  * The tests start hundreds of processes and threads, and each would load hundreds of files. So the threads and the
  * largest dependencies are bundled, as they are in `dist/`. All else is compiled file by file, without a type check.
  */
-import { existsSync, readFileSync, statSync, utimesSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync, statSync, utimesSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import path from 'node:path'
@@ -65,21 +65,27 @@ const COMMON = { platform: 'node', target: 'node20.19', logLevel: 'warning' }
 // Node looks for a package here before it looks in the checkout's `node_modules`.
 const MODULES = 'build/node_modules'
 
-process.chdir(fileURLToPath(new URL('..', import.meta.url)))
-const [, , target] = process.argv
-if (![undefined, 'program', 'tests'].includes(target)) {
-  console.error('Usage: node .ci/build.js [program|tests]')
-  process.exit(2)
+if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+  const [, , target] = process.argv
+  if (![undefined, 'program', 'tests'].includes(target)) {
+    console.error('Usage: node .ci/build.js [program|tests]')
+    process.exit(2)
+  }
+  process.chdir(fileURLToPath(new URL('..', import.meta.url)))
+  await buildChanges({ program: target !== 'tests', tests: target !== 'program' })
 }
 
-install({ dev: target !== 'program' || isProgramStale() })
-if (target !== 'tests' && isProgramStale()) buildProgram()
-if (target !== 'program') {
-  await buildTests().catch((error) => {
+/** Ends the process if the installation or the build fails. */
+export async function buildChanges({ program, tests }) {
+  install({ dev: tests || isProgramStale() })
+  if (program && isProgramStale()) buildProgram()
+  try {
+    if (tests) await buildTests()
+  } catch (error) {
     // esbuild has printed its own errors.
     if (error.errors === undefined) throw error
-    process.exitCode = 1
-  })
+    process.exit(1)
+  }
 }
 
 function isProgramStale() {

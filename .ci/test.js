@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os'
 import path from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { buildChanges } from './build.js'
 import {
   changeTimes,
   compiledPath,
@@ -59,11 +60,12 @@ function runTier() {
 /** Polls, because a recursive `fs.watch` on Linux loses a file that an editor replaces. */
 async function watch() {
   const snapshot = () => JSON.stringify(changeTimes(['src', 'test']))
+  const once = [fileURLToPath(import.meta.url), tier, ...options, ...filters]
   // Refuses a wrong path at once.
   selectFiles()
   for (;;) {
     const before = snapshot()
-    await runTier()
+    run(process.execPath, once, { INIT_CWD: shellFolder })
     console.log('\nWaiting for a change in src/ or test/. Ctrl-C ends this.')
     while (snapshot() === before) await delay(WATCH_INTERVAL_MS)
   }
@@ -91,18 +93,19 @@ function matchingFiles(all, filter) {
   return matches.filter(isInTier)
 }
 
-function runNodeTests(files) {
-  const targets = files.every(isInProcess) ? ['tests'] : []
-  if (!run(process.execPath, ['.ci/build.js', ...targets])) return false
-  const runner = [
-    '--test',
-    `--test-concurrency=${FILES_PER_CORE[tier] * availableParallelism()}`,
-    `--test-timeout=${TIMEOUT_MS}`,
-    ...(options.some((option) => option.startsWith('--test-reporter='))
-      ? []
-      : ['--test-reporter=spec']),
+async function runNodeTests(files) {
+  await buildChanges({ program: !files.every(isInProcess), tests: true })
+  const concurrency = FILES_PER_CORE[tier] * availableParallelism()
+  const runner = ['--test', `--test-concurrency=${concurrency}`, `--test-timeout=${TIMEOUT_MS}`]
+  const hasReporter = options.some((option) => option.startsWith('--test-reporter='))
+  const nodeArgs = [
+    // A single file runs itself, which saves a process.
+    ...(files.length === 1 ? [] : runner),
+    ...(hasReporter ? [] : ['--test-reporter=spec']),
+    ...options,
+    ...files.map(compiledPath),
   ]
-  return run(process.execPath, [...runner, ...options, ...files.map(compiledPath)], {
+  return run(process.execPath, nodeArgs, {
     TEST_TIER: 'node',
     // These tests reach no other machine. With this variable, each process would first parse all root certificates.
     NODE_EXTRA_CA_CERTS: undefined,
@@ -111,8 +114,8 @@ function runNodeTests(files) {
 
 async function runSystemTests(files) {
   console.log(SYSTEM_NOTICE)
-  if (!run('bash', ['.ci/debian-packages']) || !run(process.execPath, ['.ci/build.js']))
-    return false
+  if (!run('bash', ['.ci/debian-packages'])) return false
+  await buildChanges({ program: true, tests: true })
   const needsNewest = (file) => isAlsoOnNewestNode(file) || isOnlyOnNewestNode(file)
   const newest = files.some(needsNewest) ? newestNode() : undefined
   const job = (file, node, name) => ({
