@@ -103,6 +103,7 @@ async function runNodeTests(files) {
     ...(files.length === 1 ? [] : runner),
     ...(hasReporter ? [] : ['--test-reporter=spec']),
     ...options,
+    '--',
     ...files.map(compiledPath),
   ]
   return run(process.execPath, nodeArgs, {
@@ -121,7 +122,7 @@ async function runSystemTests(files) {
   const job = (file, node, name) => ({
     file,
     name,
-    command: [node, '--test-reporter=spec', ...options, compiledPath(file)],
+    command: [node, '--test-reporter=spec', ...options, '--', compiledPath(file)],
   })
   return runJobs(
     files.flatMap((file) => {
