@@ -1,53 +1,15 @@
 import assert from 'node:assert/strict'
 import { readFile, readdir, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { PassThrough } from 'node:stream'
-import { buffer } from 'node:stream/consumers'
 import { test, type TestContext } from 'node:test'
-import { Command, CommanderError } from 'commander'
+import { CommanderError } from 'commander'
 import type { ScopeRow } from '../../src/admin/views.ts'
-import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
 import { temporaryFolder } from '../support/harness.ts'
 import { BLOCKED, INCIDENT, LATE, NOW, SETTLING, SILENT } from '../admin/diagnosis/fixtures.ts'
 import { asOfNow, startAdminSocket, type Asked } from './admin-socket.ts'
+import { command } from './console.ts'
 
 /** Each command against a real socket that responds as the proxy does in an incident. */
-
-interface Outcome {
-  output: string
-  notes: string
-  failure?: { kind: 'usage' | 'failed'; message: string }
-}
-
-interface Circumstances {
-  readonly env?: NodeJS.ProcessEnv
-  readonly columns?: number
-}
-
-async function command(
-  args: readonly string[],
-  { env = {}, columns }: Circumstances = {},
-): Promise<Outcome> {
-  const program = new Command('fencing-proxy').exitOverride()
-  program.configureOutput({ writeErr: () => undefined, writeOut: () => undefined })
-  const outcome: Outcome = { output: '', notes: '' }
-  const output = new PassThrough()
-  addConsoleCommands(program, {
-    env,
-    screen: { columns, colours: false },
-    output,
-    begin: () => undefined,
-    onExit: () => undefined,
-    print: async (text) => void (outcome.output += text),
-    note: (text) => void (outcome.notes += `${text}\n`),
-    fail: (kind, message = '') => void (outcome.failure = { kind, message }),
-  })
-  const written = buffer(output)
-  await program.parseAsync(args, { from: 'user' })
-  output.end()
-  outcome.output += (await written).toString('latin1')
-  return outcome
-}
 
 const VIEWS = [BLOCKED, SETTLING, SILENT, LATE]
 const NO_SUCH = {

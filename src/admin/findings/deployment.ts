@@ -60,14 +60,9 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
     }
   }
   const hasFenced = records.some(({ mode, lastFencedAt }) => mode === 'enforce' && lastFencedAt > 0)
+  if (enforcing === 0 || hasFenced) return
   const writes = sumBy(records, countWrites)
-  if (enforcing > 0 ? !hasFenced : writes === 0)
-    yield {
-      kind: 'nothing_fenced_yet',
-      severity: 'warning',
-      since: isoTime(recordingSince),
-      writes,
-    }
+  yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(recordingSince), writes }
 }
 
 /** While no route enforces, even a `pass` route forwards writes that it would otherwise refuse as ambiguous. */

@@ -7,6 +7,7 @@ import { nameRequest, nameRoute, nameSenders } from './wording.ts'
 
 export function remedyRefusals(finding: Refusals, hasLeases: boolean): Advice[] {
   const { route, reason, senders, example, readingMethods } = finding
+  if (finding.handling === 'passed') return []
   const forWrites = remedyReason(reason, nameSenders(senders), hasLeases, nameRequest(example))
   if (readingMethods.length === 0 || !route.startsWith('/')) return [forWrites]
   const methods = readingMethods.join(', ')
@@ -75,9 +76,11 @@ export function remedyReason(
   }
 }
 
-export function remedyNoRoute({ suggestions, unroutable }: NoRoute): Advice[] {
+const ADD = { observed: 'Add', passed: 'To fence them, add', refused: 'If they are yours, add' }
+
+export function remedyNoRoute({ suggestions, unroutable, handling }: NoRoute): Advice[] {
   const advice = suggestions.map((suggestion) => ({
-    what: 'Add this route at the end of routes, and reload.',
+    what: `${ADD[handling]} this route at the end of routes, and reload.`,
     why: explain(suggestion),
     command: `- ${suggestion.route}`,
   }))

@@ -44,7 +44,7 @@ export function describeRoutes(routes: readonly RouteView[], now: number): Route
       text: describeWrites(route, now),
       rows: byReason(route)
         .flatMap((rows) => selectRows(rows, limit))
-        .map((row) => describeRow(row, now)),
+        .map((row) => describeRow(row, route, now)),
     }))
   const others = routes.filter((route) => !shown.has(route))
   if (others.length === 0) return lines
@@ -64,9 +64,13 @@ function byReason({ refusals }: RouteView) {
   return groupBy(refusals, ({ reason, handling }) => `${reason} ${handling}`)
 }
 
-function describeWrites({ writes, slowest, lastFailureAt }: RouteView, now: number): string {
+function describeWrites(route: RouteView, now: number): string {
+  const { mode, writes, results, slowest, lastFailureAt } = route
   if (writes === 0) return 'no write yet'
   const parts = [countOf(writes, 'write')]
+  const accepted = results.find(({ result }) => result === 'accepted')
+  if (mode === 'observe' && accepted !== undefined)
+    parts.push(`${thousands(accepted.count)} with a current token`)
   if (slowest !== undefined)
     parts.push(`the slowest ${exactDuration(slowest.durationMs)} (${nameRequest(slowest.example)})`)
   if (lastFailureAt !== undefined) parts.push(`the last failure ${ago(lastFailureAt, now)}`)
@@ -98,11 +102,11 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
   return [...shown, { ...last, count, isRest: count > 1 && (last.isRest || rest.length > 1) }]
 }
 
-function describeRow(row: RefusalView, now: number): RowLine {
+function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLine {
   const { count, reason, handling, isRest, sender, until } = row
   return {
     count: thousands(count),
-    handling: reason === 'overlapped' ? 'would be ordered' : HANDLING[handling],
+    handling: describeHandling(row, mode),
     isRefused: handling !== 'passed',
     reason: nameReason(reason),
     request: `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}`,
@@ -111,4 +115,8 @@ function describeRow(row: RefusalView, now: number): RowLine {
   }
 }
 
-const HANDLING = { refused: 'refused', observed: 'would be refused', passed: 'passed' } as const
+function describeHandling({ handling, reason }: RefusalView, mode: RouteView['mode']): string {
+  if (handling !== 'observed') return handling
+  if (mode === 'enforce') return 'let through earlier'
+  return reason === 'overlapped' ? 'let through' : 'would be refused'
+}

@@ -124,7 +124,7 @@ export class Table {
   /** The newest first. Throws a `HistoryError` if a search for text takes too long. */
   find(query: HistoryQuery): HistoryEntry[] {
     const { since, before = MAX_TIME, text } = query
-    const earliest = since === undefined ? 0 : (since - LONGEST_MS) * 1000
+    const earliest = Math.max(0, (since ?? 0) - LONGEST_MS) * 1000
     const deadline = performance.now() + SEARCH_WITHIN_MS
     const limit = Math.min(query.limit, MAX_FOUND)
     const ids: number[] = []

@@ -29,6 +29,7 @@ const types = new TypeSchemas(
   [
     'src/lease/schemas.ts',
     'src/admin/views.ts',
+    'src/admin/findings/finding.ts',
     'src/admin/prune.ts',
     'src/store/prune.ts',
     'src/telemetry/history/history.ts',

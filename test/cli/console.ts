@@ -1,0 +1,41 @@
+/** Runs an admin command in this process. */
+import { PassThrough } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { Command } from 'commander'
+import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
+
+interface Outcome {
+  output: string
+  notes: string
+  failure?: { kind: 'usage' | 'failed'; message: string }
+}
+
+interface Circumstances {
+  readonly env?: NodeJS.ProcessEnv
+  readonly columns?: number
+}
+
+export async function command(
+  args: readonly string[],
+  { env = {}, columns }: Circumstances = {},
+): Promise<Outcome> {
+  const program = new Command('fencing-proxy').exitOverride()
+  program.configureOutput({ writeErr: () => undefined, writeOut: () => undefined })
+  const outcome: Outcome = { output: '', notes: '' }
+  const output = new PassThrough()
+  addConsoleCommands(program, {
+    env,
+    screen: { columns, colours: false },
+    output,
+    begin: () => undefined,
+    onExit: () => undefined,
+    print: async (text) => void (outcome.output += text),
+    note: (text) => void (outcome.notes += `${text}\n`),
+    fail: (kind, message = '') => void (outcome.failure = { kind, message }),
+  })
+  const written = buffer(output)
+  await program.parseAsync(args, { from: 'user' })
+  output.end()
+  outcome.output += (await written).toString('latin1')
+  return outcome
+}
