@@ -47,6 +47,24 @@ async function secure(t: TestContext, options: TlsOptions & SecureContextOptions
 const certify = async (t: TestContext, ...names: string[]): Promise<Certificate> =>
   selfSigned(await temporaryFolder(t), ...names)
 
+/** A server that responds to a TLS ClientHello with these bytes. */
+async function greeting(t: TestContext, bytes: readonly number[]): Promise<Upstream> {
+  const server = net.createServer((socket) => {
+    socket.on('error', () => undefined).once('data', () => socket.end(Buffer.from(bytes)))
+  })
+  t.after(() => server.close())
+  return { url: `https://localhost:${await listenOn(server)}` }
+}
+
+/** RFC 5246, 7.2. */
+const alert = (description: number) => [21, 3, 3, 0, 2, 2, description]
+
+/** One without extensions (RFC 5246, 7.4.1.3). TLS 1.0 is version 3.1. */
+function serverHello(minor: number): number[] {
+  const body = [3, minor, ...Buffer.alloc(32), 0, 0, 0x2f, 0]
+  return [22, 3, minor, 0, body.length + 4, 2, 0, 0, body.length, ...body]
+}
+
 const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = {
   'a socket that does not exist': async (t) => {
     const socketPath = path.join(await temporaryFolder(t), 'api.sock')
@@ -86,6 +104,21 @@ const faults: Record<string, (t: TestContext) => Promise<[Upstream, RegExp]>> = 
       /does not speak TLS there: begin upstream.url with http:/,
     ]
   },
+  'only TLS 1.0': async (t) => {
+    const old = { minVersion: 'TLSv1', maxVersion: 'TLSv1', ciphers: 'ALL@SECLEVEL=0' } as const
+    const { url } = await secure(t, { ...(await certify(t, 'DNS:localhost')), ...old })
+    return [{ url }, /only TLS versions before 1.2.*: enable TLS 1.2 there/]
+  },
+  'an old TLS library': async (t) => [await greeting(t, serverHello(1)), /versions before 1.2/],
+  'no secure renegotiation': async (t) => [await greeting(t, serverHello(3)), /RFC 5746\): update/],
+  'no common cipher': async (t) => [await greeting(t, alert(40)), /outdated TLS versions or ciph/],
+  'an unexplained alert': async (t) => [await greeting(t, alert(80)), /handshake failed: look/],
+  'no such name': async (t) => [await greeting(t, alert(112)), /set upstream.tls.serverName/],
+  'only HTTP/2': async (t) => [await greeting(t, alert(120)), /enable HTTP\/1.1 there/],
+  'no response to TLS': async (t) => [
+    await greeting(t, []),
+    /closed the connection during the TLS/,
+  ],
   ...Object.fromEntries(
     (['TLSv1.2', 'TLSv1.3'] as const).map((version) => [
       `a wish for a client certificate (${version})`,
