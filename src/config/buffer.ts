@@ -1,9 +1,15 @@
 /** The setting `buffer`, and the disk space that follows from it. Pure. */
+import { bufferBytesOf, type WaitSettings } from './settle.ts'
 import { size } from './values.ts'
 
 export const buffer = size(0, 99_999e6, 'MB')
 
-/** How many bytes the files of all buffered bodies may have, when a write with this `buffer` needs one. */
-export function totalFileBytes(bufferBytes: number): number {
-  return Math.max(2 * 1024 ** 3, 4 * bufferBytes)
+/** The largest `buffer` of any route. 0 if none has one. */
+export function largestBufferBytes(settings: WaitSettings): number {
+  return settings.routes.reduce((most, route) => Math.max(most, bufferBytesOf(settings, route)), 0)
+}
+
+/** How many bytes the files of all buffered bodies may have together, on all routes. */
+export function totalFileBytes(largestBuffer: number): number {
+  return Math.max(2 * 1024 ** 3, 4 * largestBuffer)
 }

@@ -92,7 +92,7 @@ export async function handleWrite(
           write,
           result: 'accepted',
           mayContinue,
-          upload: withBuffer(request, rules.buffer, deps.spoolSpace),
+          upload: withBuffer(request, rules.buffer, deps.spoolSpace, settings.config),
         })
         admission.send(exchange, sentAt)
         facts = await exchange.ended

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { explainPaths, yamlOf } from '../../src/cli/output/check.ts'
+import { largestBufferBytes } from '../../src/config/buffer.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { formatConfigError } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
@@ -44,6 +45,14 @@ test('a write with two routes gets the larger buffer', () => {
   assert.ok(streams !== undefined && buffers !== undefined)
   assert.equal(combineRules(streams, buffers).buffer, 1e6)
   assert.equal(combineRules(buffers, streams).buffer, 1e6)
+})
+
+test('the largest buffer is one that a route uses', () => {
+  const largest = (...keys: object[]) =>
+    largestBufferBytes(valid({ fence: { buffer: '64MB' }, routes: routesWith(...keys) }).config)
+  assert.equal(largest({}, { buffer: '3000MB' }, { buffer: '1MB' }), 3e9)
+  assert.equal(largest({}, { buffer: '1MB' }), 64e6)
+  assert.equal(largest({ buffer: 0 }, { mode: 'pass' }), 0)
 })
 
 test('the default takeoverTimeout lets a buffered upload finish and then settle', () => {

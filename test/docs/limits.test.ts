@@ -102,6 +102,7 @@ test('every number in the table of limits is that of the code', async (t) => {
       spool.OWN_MEMORY_BYTES,
       spool.ALL_MEMORY_BYTES,
     ],
+    'Memory of all buffered bodies, with what waits for the disk': [spool.MAX_MEMORY_BYTES],
     'Files of buffered bodies': [totalFileBytes(1), totalFileBytes(1e10) / 1e10],
     'Disk space that these files leave free': [spool.RESERVED_BYTES],
     'Pipelined requests waiting on a connection': [MAX_PIPELINED],

@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream'
 import { asError } from '../../base/errors.ts'
-import { totalFileBytes } from '../../config/buffer.ts'
+import { largestBufferBytes, totalFileBytes } from '../../config/buffer.ts'
+import type { WaitSettings } from '../../config/settle.ts'
 import type { Framing } from '../../http/framing.ts'
 import { Spool, SpoolError, type SpoolSpace } from './spool.ts'
 import type { BodyCollectorEvents, Upload } from './upload.ts'
@@ -10,10 +11,12 @@ export function withBuffer(
   { upload, framing }: { readonly upload: Upload | undefined; readonly framing: Framing },
   limit: number,
   space: SpoolSpace,
+  config: WaitSettings,
 ): Upload | BufferedUpload | undefined {
   const length = framing.kind === 'length' ? framing.bytes : 0
   if (upload === undefined || limit === 0 || length > limit) return upload
-  return new BufferedUpload(upload, limit, new Spool(space, length, totalFileBytes(limit)))
+  const spool = new Spool(space, length, totalFileBytes(largestBufferBytes(config)))
+  return new BufferedUpload(upload, limit, spool)
 }
 
 /**
@@ -32,7 +35,8 @@ export class BufferedUpload extends Readable {
   #onReceived: ((chunk?: Buffer) => void) | undefined
 
   constructor(source: Upload, limit: number, spool: Spool) {
-    super()
+    // It reads at most one chunk ahead.
+    super({ highWaterMark: 1 })
     this.#source = source
     this.#limit = limit
     this.#spool = spool
@@ -44,7 +48,9 @@ export class BufferedUpload extends Readable {
     this.#source.waits = false
     this.#source.on('end', () => this.#onReceived?.())
     this.#source.on('data', (chunk: Buffer) => {
+      // While this chunk waits for the disk, the rest of the body waits in the kernel and at the client.
       this.#source.pause()
+      this.#source.isHeld = true
       this.#onReceived?.(chunk)
     })
     this.#fill(events).catch(this.#fail)
@@ -52,7 +58,9 @@ export class BufferedUpload extends Readable {
 
   /** See `Upload.waits`. */
   set waits(waits: boolean) {
-    if (!this.isWhole) this.#source.waits = waits
+    if (this.isWhole) return
+    this.#source.waits = waits
+    this.#source.isHeld = false
   }
 
   /** If the body has stalled: the cause, unless that is the client. */
@@ -79,6 +87,10 @@ export class BufferedUpload extends Readable {
       if (this.destroyed) return
       events.collecting()
     }
+    // The disk may be slow, so the first chunk is read back before the exchange takes a connection.
+    const first = await this.#spool.read()
+    if (this.destroyed) return
+    if (first !== undefined) this.push(first)
     events.collected()
   }
 
@@ -92,6 +104,7 @@ export class BufferedUpload extends Readable {
   /** The client's next chunk, or undefined at the end. An async iterator would copy chunks, which then are not freed. */
   #receive(): Promise<Buffer | undefined> {
     if (this.#source.readableEnded) return Promise.resolve(undefined)
+    this.#source.isHeld = false
     this.#source.resume()
     return new Promise((resolve) => (this.#onReceived = resolve))
   }
@@ -100,7 +113,7 @@ export class BufferedUpload extends Readable {
 }
 
 export interface BufferEvents extends Pick<BodyCollectorEvents, 'collecting'> {
-  /** Called once, when the body is complete or has outgrown the limit. */
+  /** Called once, when the body is complete or has outgrown the limit, and its first bytes are in memory. */
   collected(): void
   /** The body cannot be stored, or read back. The message is for the client. */
   bufferFailed(error: Error): void

@@ -11,12 +11,17 @@ export const ALL_MEMORY_BYTES = 32 * 1024 ** 2
 /** A body may always have this much memory, as each connection does. So short ones never depend on the disk. */
 export const OWN_MEMORY_BYTES = 64 * 1024
 
+/** Chunks stay in memory while they wait for the disk. Past this total, a body that needs the disk is refused. */
+export const MAX_MEMORY_BYTES = 128 * 1024 ** 2
+
 /** A chunk counts for at least this much. Otherwise one-byte chunks would need a hundred times the limit. */
 const LEAST_CHUNK_BYTES = 1024
 
 /** The files leave this much of the disk free for the store, or a quarter of a smaller disk. */
 export const RESERVED_BYTES = 256 * 1024 ** 2
 
+/** The first chunk is small, because it stays in memory while its write waits for a connection. */
+const FIRST_READ_BYTES = 4 * 1024
 const READ_BYTES = 128 * 1024
 
 /** A body cannot be held. Its client sees the message. */
@@ -31,6 +36,10 @@ export class SpoolSpace {
   readonly folder: string
   memoryBytes = 0
   fileBytes = 0
+  /** How much was written since the free space was last checked. */
+  uncheckedBytes = 0
+  /** The spools that have a file. */
+  readonly onDisk = new Set<Spool>()
   #last: Promise<unknown> = Promise.resolve()
 
   constructor(folder: string) {
@@ -78,15 +87,18 @@ export class Spool {
     this.#chunks.push(chunk)
     this.bytes += chunk.length
     this.#useMemory(this.#memoryBytes + Math.max(chunk.buffer.byteLength, LEAST_CHUNK_BYTES))
-    const limit = this.#space.memoryBytes > ALL_MEMORY_BYTES ? OWN_MEMORY_BYTES : MEMORY_BYTES
-    if (this.#memoryBytes > limit) await this.#onDisk(() => this.#store())
+    if (this.#memoryBytes <= this.#allowedMemoryBytes) return
+    if (this.#space.memoryBytes > MAX_MEMORY_BYTES)
+      throw new SpoolError('other uploads use all the memory for buffers')
+    await this.#onDisk(() => this.#storeOrDiscard())
   }
 
   /** The next chunk, which the caller then owns. Undefined at the end. Rejects with a `SpoolError`. */
   async read(): Promise<Buffer | undefined> {
     const file = this.#file
     if (file === undefined || this.#readBytes === this.#storedBytes) return this.#chunks.shift()
-    const chunk = Buffer.allocUnsafeSlow(Math.min(READ_BYTES, this.#storedBytes - this.#readBytes))
+    const most = this.#readBytes === 0 ? FIRST_READ_BYTES : READ_BYTES
+    const chunk = Buffer.allocUnsafeSlow(Math.min(most, this.#storedBytes - this.#readBytes))
     await this.#onDisk(async () => {
       const { bytesRead } = await file.read(chunk, 0, chunk.length, this.#readBytes)
       if (bytesRead < chunk.length) throw new SpoolError('its file is incomplete')
@@ -101,23 +113,33 @@ export class Spool {
     this.#isClosed = true
     for (const chunk of this.#chunks.splice(0)) free(chunk)
     this.#useMemory(0)
-    if (this.#fileBytes === 0) return
-    void this.#space.enqueue(async () => {
-      // The content is no longer needed, so a late write error does not matter.
-      await this.#file?.close().catch(() => undefined)
-      this.#useFile(0)
-    })
+    if (this.#fileBytes > 0) void this.#space.enqueue(() => this.#discardFile())
   }
 
-  /** Moves the chunks to the file. A body of known length fails at once if its rest will not fit. */
+  /** When memory is short, a body that is known to need the disk does not fill its own memory first. */
+  get #allowedMemoryBytes(): number {
+    if (this.#space.memoryBytes <= ALL_MEMORY_BYTES) return MEMORY_BYTES
+    return this.#expectedBytes > OWN_MEMORY_BYTES ? OWN_MEMORY_BYTES / 2 : OWN_MEMORY_BYTES
+  }
+
+  /** A body that fails makes room at once. Otherwise all that are queued behind it would fail too. */
+  async #storeOrDiscard(): Promise<void> {
+    try {
+      await this.#store()
+    } catch (error) {
+      await this.#discardFile()
+      throw error
+    }
+  }
+
+  /** Moves the chunks to the file. Only these count against the total: an announced length reserves nothing. */
   async #store(): Promise<void> {
     if (this.#isClosed) return
     const { folder, fileBytes } = this.#space
-    const needed = Math.max(this.bytes, this.#expectedBytes)
-    if (fileBytes - this.#fileBytes + needed > this.#allFileBytes)
+    if (!this.#allowsTotal(fileBytes - this.#fileBytes + this.bytes))
       throw new SpoolError('other uploads use all the space for buffers')
-    this.#useFile(needed)
-    if ((await spareBytesIn(folder)) < needed - this.#storedBytes) throw new SpoolError(DISK_FULL)
+    this.#useFile(this.bytes)
+    await this.#checkFreeSpace()
     if (this.#file === undefined) {
       const path = join(folder, `buffer-${randomUUID()}`)
       this.#file = await open(path, 'wx+', 0o600)
@@ -128,6 +150,28 @@ export class Spool {
     for (const chunk of chunks) free(chunk)
     this.#useMemory(0)
     if (this.#storedBytes < this.bytes) throw new SpoolError(DISK_FULL)
+  }
+
+  /** A body of known length fails at once if its rest will not fit. Small writes share a check, which is slow. */
+  async #checkFreeSpace(): Promise<void> {
+    const space = this.#space
+    space.uncheckedBytes += this.bytes - this.#storedBytes
+    if (this.#file !== undefined && space.uncheckedBytes < MEMORY_BYTES / 2) return
+    const rest = Math.max(this.bytes, this.#expectedBytes) - this.#storedBytes
+    if ((await spareBytesIn(space.folder)) < rest) throw new SpoolError(DISK_FULL)
+    space.uncheckedBytes = 0
+  }
+
+  /** After a reload, spools have different limits. The highest one applies to all, until its last file is closed. */
+  #allowsTotal(bytes: number): boolean {
+    if (bytes <= this.#allFileBytes) return true
+    return [...this.#space.onDisk].some((spool) => bytes <= spool.#allFileBytes)
+  }
+
+  async #discardFile(): Promise<void> {
+    // The content is no longer needed, so a late write error does not matter.
+    await this.#file?.close().catch(() => undefined)
+    this.#useFile(0)
   }
 
   async #onDisk(operation: () => Promise<void>): Promise<void> {
@@ -152,6 +196,8 @@ export class Spool {
   #useFile(bytes: number): void {
     this.#space.fileBytes += bytes - this.#fileBytes
     this.#fileBytes = bytes
+    if (bytes === 0) this.#space.onDisk.delete(this)
+    else this.#space.onDisk.add(this)
   }
 }
 

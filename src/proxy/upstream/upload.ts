@@ -10,7 +10,7 @@ import { free } from './free.ts'
  */
 const COLLECTED_BYTES = 16 * 1024
 
-/** Small chunks are coalesced up to this size. Copying them is faster than writing each one. */
+/** Chunks of up to half this size are coalesced to it. Copying them is faster than writing each one. */
 const JOINED_BYTES = 64 * 1024
 
 /** The read-ahead limits for waiting requests: for each body, and in total. */
@@ -42,6 +42,12 @@ export class Upload extends Readable {
   readonly #ahead: ReadAhead
   #isReading = false
   #waits = false
+  #isHeld = false
+  /** `_read` was called, and nothing was pushed since. */
+  #isAsked = false
+  /** The first bytes of the body have arrived, or its end. */
+  #isReady = false
+  #onReady: (() => void) | undefined
   /** What the client has sent in this turn of the event loop. */
   #arrived: Buffer[] = []
   #arrivedBytes = 0
@@ -62,17 +68,38 @@ export class Upload extends Readable {
    */
   set waits(waits: boolean) {
     this.#waits = waits
+    if (!waits || !this.#hasRoom(JOINED_BYTES)) return
     // If the body is fully read, another `read` would emit 'end' before a listener is attached.
-    if (waits && !this.#isReading) this.read(0)
+    if (this.#isReading) this.#req.resume()
+    else this.read(0)
+  }
+
+  /** While it is held, the stream takes nothing from the client, not even to fill its own buffer. */
+  set isHeld(isHeld: boolean) {
+    if (isHeld === this.#isHeld || this.destroyed) return
+    this.#isHeld = isHeld
+    if (isHeld) this.#req.pause()
+    else if (this.#isAsked) this.#req.resume()
+  }
+
+  /** Calls `then` as soon as the body has something to send: its first bytes, or its end. */
+  whenReady(then: () => void): void {
+    if (this.#isReady) {
+      then()
+      return
+    }
+    this.#onReady = then
+    if (!this.#isReading) this.read(0)
   }
 
   override _read(): void {
     this.#giveBack()
+    this.#isAsked = true
     if (!this.#isReading) {
       this.#isReading = true
       this.#req.on('data', this.#onData).on('end', this.#onEnd)
     }
-    this.#req.resume()
+    if (!this.#isHeld) this.#req.resume()
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
@@ -86,7 +113,8 @@ export class Upload extends Readable {
   readonly #onData = (chunk: Buffer): void => {
     this.#arrivedBytes += chunk.length
     if (this.#arrived.push(chunk) === 1) setImmediate(this.#pass)
-    if (this.#arrivedBytes >= JOINED_BYTES) this.#pass()
+    if (this.#arrivedBytes >= JOINED_BYTES || chunk.length > JOINED_BYTES / 2) this.#pass()
+    this.#becomeReady()
   }
 
   readonly #pass = (): void => {
@@ -94,6 +122,7 @@ export class Upload extends Readable {
     const chunk = join(this.#arrived)
     this.#arrived = []
     this.#arrivedBytes = 0
+    this.#isAsked = false
     if (this.push(chunk) || (this.#waits && this.#mayHold(chunk.length))) return
     this.#req.pause()
   }
@@ -101,11 +130,21 @@ export class Upload extends Readable {
   readonly #onEnd = (): void => {
     this.#pass()
     this.push(null)
+    this.#becomeReady()
+  }
+
+  #becomeReady(): void {
+    if (this.#isReady) return
+    this.#isReady = true
+    this.#onReady?.()
+  }
+
+  #hasRoom(bytes: number): boolean {
+    return this.#aheadBytes + bytes <= AHEAD_BYTES && this.#ahead.bytes + bytes <= ALL_AHEAD_BYTES
   }
 
   #mayHold(bytes: number): boolean {
-    if (this.#aheadBytes + bytes > AHEAD_BYTES) return false
-    if (this.#ahead.bytes + bytes > ALL_AHEAD_BYTES) return false
+    if (!this.#hasRoom(bytes)) return false
     this.#aheadBytes += bytes
     this.#ahead.bytes += bytes
     return true

@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
 import {
   ALL_MEMORY_BYTES,
+  MAX_MEMORY_BYTES,
   MEMORY_BYTES,
   Spool,
   SpoolSpace,
@@ -45,17 +46,42 @@ test('one-byte chunks count for the memory that they need, and keep their order'
   spool.close()
 })
 
-test('the files share a limit, and a known length counts from the first write', async (t) => {
+test('the files share a limit on what is written, and a body that fails makes room for the next', async (t) => {
   const space = new SpoolSpace(await temporaryFolder(t))
-  const create = (expected: number) => new Spool(space, expected * MEMORY_BYTES, 5 * MEMORY_BYTES)
-  const [first, second, chunked, later] = [create(3), create(3), create(0), create(3)]
-  await first.write(large())
-  await assert.rejects(second.write(large()), /other uploads use all the space/)
-  await chunked.write(large())
-  await assert.rejects(chunked.write(large()), /other uploads use all the space/)
-  for (const spool of [first, second, chunked]) spool.close()
-  await later.write(large())
-  later.close()
+  const create = () => new Spool(space, 3 * MEMORY_BYTES, 3.5 * MEMORY_BYTES)
+  const spools = [create(), create(), create()]
+  for (const spool of spools) await spool.write(large())
+  const [failed, next] = await Promise.allSettled(spools.slice(1).map((one) => one.write(large())))
+  assert.match(String(failed?.status === 'rejected' && failed.reason), /use all the space/)
+  assert.equal(next?.status, 'fulfilled')
+  for (const spool of spools) spool.close()
+  await until(() => space.fileBytes === 0)
+})
+
+test('after a reload, the higher limit applies to all files until its last one is closed', async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  const [high, low] = [new Spool(space, 0, Infinity), new Spool(space, 0, 1.5 * MEMORY_BYTES)]
+  await high.write(large())
+  await low.write(large())
+  high.close()
+  await assert.rejects(low.write(large()), /use all the space/)
+  low.close()
+})
+
+test('what waits for the disk has a limit, past which only short bodies pass', async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  const disk = gate()
+  void space.enqueue(() => disk.promise)
+  const create = () => new Spool(space, 0, Infinity)
+  const spools = Array.from({ length: 8 }, create)
+  const written = spools.map((spool) => spool.write(Buffer.alloc(MAX_MEMORY_BYTES / 8)))
+  const [refused, short] = [create(), create()]
+  await assert.rejects(refused.write(large()), /use all the memory/)
+  await short.write(Buffer.alloc(20_000))
+  for (const spool of [...spools, refused, short]) spool.close()
+  disk.open()
+  await Promise.all(written)
+  assert.equal(space.memoryBytes, 0)
 })
 
 test('a body that is closed while the disk hangs gives its memory back at once', async (t) => {

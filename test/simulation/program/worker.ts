@@ -118,14 +118,18 @@ function upload(simulation: Simulation, own: Ownership): WriteRequest {
   const { random, machine } = simulation
   const pauseMs = () => random.fraction() * random.pick([20, 2_000])
   const [firstMs, secondMs] = [pauseMs(), pauseMs()]
+  // Until its first chunk, an admitted upload has no upstream connection.
+  const startMs = random.chance(0.3) ? pauseMs() : 0
   const script = async (connection: Connection) => {
+    if (startMs > 0) await machine.sleep(startMs)
     connection.send('1\r\na\r\n')
     await machine.sleep(firstMs)
     connection.send('1\r\nb\r\n')
     await machine.sleep(secondMs)
     connection.send('0\r\n\r\n')
   }
-  const headers = { 'Transfer-Encoding': 'chunked', [ENDS_AT]: machine.now + firstMs + secondMs }
+  const endsAt = machine.now + startMs + firstMs + secondMs
+  const headers = { 'Transfer-Encoding': 'chunked', [ENDS_AT]: endsAt }
   return { ...put(own), body: '', headers, script }
 }
 

@@ -104,7 +104,10 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
     deadlines.add(this)
   }
 
-  /** Sends the request over a pinned or a shared connection, after collecting a short or buffered body. */
+  /**
+   * Sends the request over a pinned or a shared connection. It takes that only when the body is collected, or its first
+   * bytes are ready. The head leaves with those, and until then the upstream could close the connection as idle.
+   */
   begin(shared: Pool, pins: Pins): void {
     const { req, res, framing, upload } = this.#outgoing
     if (req.socket.destroyed) {
@@ -123,9 +126,10 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
       const collector = new BodyCollector(req, length, this)
       this.#stopWatching = () => collector.stop()
       this.#timeouts.await('client-body')
-    } else if (upload instanceof BufferedUpload) {
-      upload.collect(this)
+    } else if (upload !== undefined) {
       this.#timeouts.await('client-body')
+      if (upload instanceof BufferedUpload) upload.collect(this)
+      else upload.whenReady(() => this.#borrow())
     } else this.#borrow()
   }
 

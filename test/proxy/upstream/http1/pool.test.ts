@@ -129,14 +129,14 @@ test('a client that disconnects while a closed connection opens again: never sen
 })
 
 test('a response that comes before anything was sent is not the response', async (t) => {
-  const { url, sockets } = await startRawUpstream(t, () => undefined)
-  const proxy = await startProxy(t, url)
-  const client = await connect(t, proxy.port)
-  client.send(head(41, 'Transfer-Encoding: chunked'))
-  await until(() => sockets.length === 1)
-  sockets[0]?.end('HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n')
-  await until(() => client.received.includes('\r\n\r\n'))
-  assert.match(client.received, /^HTTP\/1\.1 502 [^]*Fencing-Result: unreachable\r\n/)
+  const { url, sockets } = await startRawUpstream(t, (socket) => {
+    socket.on('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n'))
+  })
+  const proxy = await startProxy(t, url, { upstream: { keepAliveMs: 600_000 } })
+  assert.equal((await write(proxy.port, 41)).status, 200)
+  sockets[0]?.write('HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n')
+  await until(() => sockets[0]?.readableEnded === true)
+  assert.equal((await write(proxy.port, 41)).status, 200)
 })
 
 test('a body that follows a 204 is not the response to the next write', async (t) => {

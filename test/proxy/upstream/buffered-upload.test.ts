@@ -1,0 +1,85 @@
+/** Buffered uploads and their disk. A stream stands in for the request. */
+import assert from 'node:assert/strict'
+import type { IncomingMessage } from 'node:http'
+import { PassThrough, type Readable } from 'node:stream'
+import { buffer as readAll } from 'node:stream/consumers'
+import { test } from 'node:test'
+import { BufferedUpload, withBuffer } from '../../../src/proxy/upstream/buffered-upload.ts'
+import { ALL_MEMORY_BYTES, MEMORY_BYTES, SpoolSpace } from '../../../src/proxy/upstream/spool.ts'
+import { ReadAhead, Upload } from '../../../src/proxy/upstream/upload.ts'
+import { ROUTE, configFor, gate, temporaryFolder, until } from '../../support/harness.ts'
+
+/** The size of Node's socket reads. */
+const READ_BYTES = 64 * 1024
+
+/** Begins to receive a body on a route with a buffer of 128 MB. Another route has `otherBuffer`. */
+function begin(space: SpoolSpace, bytes: number, otherBuffer = 0) {
+  const req = new PassThrough()
+  const source = new Upload(req as Readable as IncomingMessage, new ReadAhead())
+  const routes = [128e6, otherBuffer].map((buffer) => ({ ...ROUTE, buffer }))
+  const config = configFor('http://api', space.folder, { routes })
+  const request = { upload: source, framing: { kind: 'length', bytes } } as const
+  const upload = withBuffer(request, 128e6, space, config)
+  assert.ok(upload instanceof BufferedUpload)
+  /** Resolves to how many bytes are ready to send. */
+  const collected = new Promise<number>((resolve, reject) => {
+    upload.collect({
+      collecting: () => undefined,
+      collected: () => resolve(upload.readableLength),
+      bufferFailed: reject,
+    })
+  })
+  return { req, source, upload, collected }
+}
+
+test('a body in a file asks for a connection only when its first bytes are read back', async (t) => {
+  const { req, upload, collected } = begin(new SpoolSpace(await temporaryFolder(t)), 2e6)
+  req.end(Buffer.alloc(2e6, 'abc'))
+  assert.ok((await collected) > 0)
+  assert.ok((await readAll(upload)).equals(Buffer.alloc(2e6, 'abc')))
+})
+
+test("a large file on another route counts against the total of that route's buffer", async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  space.fileBytes = 2.2e9
+  const [allowed, refused] = [begin(space, 2e6, 3e9), begin(space, 2e6)]
+  refused.req.end(Buffer.alloc(2e6))
+  await assert.rejects(refused.collected, /use all the space/)
+  allowed.req.end(Buffer.alloc(2e6))
+  await allowed.collected
+  allowed.upload.destroy()
+})
+
+test('seventeen uploads that announce 128 MB count only with what they have sent', async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  const slow = Array.from({ length: 17 }, () => begin(space, 128e6))
+  for (const { req } of slow) req.write(Buffer.alloc(MEMORY_BYTES + 1))
+  await until(() => space.fileBytes === 17 * (MEMORY_BYTES + 1))
+  for (const { upload } of slow) upload.destroy()
+})
+
+test('while memory is short, a body that waits for the disk holds one read of its client', async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  space.memoryBytes = ALL_MEMORY_BYTES
+  const disk = gate()
+  void space.enqueue(() => disk.promise)
+  // The first read also has the head.
+  const reads = [READ_BYTES - 100, READ_BYTES, READ_BYTES, READ_BYTES]
+  const bytes = 4 * READ_BYTES - 100
+  const { req, source, upload, collected } = begin(space, bytes)
+  for (const length of reads) req.write(Buffer.alloc(length, 'a'))
+  req.end()
+  await until(() => upload.stall !== undefined)
+  assert.equal(space.memoryBytes - ALL_MEMORY_BYTES + source.readableLength, reads[0])
+  disk.open()
+  await collected
+  assert.ok((await readAll(upload)).equals(Buffer.alloc(bytes, 'a')))
+})
+
+test('a waiting upload reads nothing ahead once others have used up the total', () => {
+  const ahead = new ReadAhead()
+  ahead.bytes = Infinity
+  const req = new PassThrough()
+  new Upload(req as Readable as IncomingMessage, ahead).waits = true
+  assert.equal(req.readableFlowing, null)
+})
