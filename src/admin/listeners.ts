@@ -6,7 +6,7 @@ import { ListenError, listen } from '../http/net/sockets.ts'
 import { shortSocketPath } from './socket-path.ts'
 
 /** A hanging disk must not block startup. */
-const FOLDER_WITHIN_MS = 1_000
+export const FOLDER_WITHIN_MS = 1_000
 
 /**
  * The two listeners of the admin API: the admin port, and a Unix socket that only the proxy's user can open. Only

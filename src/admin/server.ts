@@ -1,9 +1,12 @@
+import { access, constants } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
+import { within, type Clock } from '../base/clock.ts'
 import { PAGE } from '../base/paths.ts'
+import { largestBufferBytes } from '../config/buffer.ts'
 import { withoutOrigin } from '../http/target.ts'
 import { removeStaleBackups } from './backup.ts'
 import type { AdminDependencies } from './dependencies.ts'
-import { AdminListeners } from './listeners.ts'
+import { AdminListeners, FOLDER_WITHIN_MS } from './listeners.ts'
 import { Marks } from './queries/marks.ts'
 import { PAGE_HEADERS, readPage } from './page.ts'
 import { createProbes, reportFailure, type ProbeResponse } from './probes.ts'
@@ -45,19 +48,38 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
   return {
     server: listeners.port,
     async openSocket() {
-      const { data } = dependencies.config()
+      const config = dependencies.config()
+      const { data } = config
       try {
         await listeners.openSocket(data, clock)
         await removeStaleBackups(data)
       } catch (error) {
+        const failsBuffers = largestBufferBytes(config) > 0 && !(await isWritable(data, clock))
         log.warn(
           { event: 'admin_socket_missing', err: error },
-          'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy; all else works',
+          failsBuffers
+            ? `${NO_COMMANDS}, and large uploads with buffer get 503, because the data directory cannot be written: make ${data} writable for this user, or set data to another directory`
+            : NO_COMMANDS,
         )
       }
     },
     close: () => listeners.close(),
   }
+}
+
+const NO_COMMANDS =
+  'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy'
+
+/** A disk that hangs counts as not writable. */
+async function isWritable(folder: string, clock: Clock): Promise<boolean> {
+  let isAllowed = false
+  // The slash makes it fail for a file.
+  const checked = access(`${folder}/`, constants.W_OK | constants.X_OK).then(
+    () => void (isAllowed = true),
+    () => undefined,
+  )
+  await within(clock, FOLDER_WITHIN_MS, checked)
+  return isAllowed
 }
 
 function send(res: ServerResponse, { status, type, body }: ProbeResponse): void {

@@ -136,6 +136,22 @@ describe('the socket in the data directory', () => {
     assert.equal(proxy.events('admin_socket_missing').length, 1)
     assert.equal((await write(proxy.port, 1)).status, 200)
   })
+
+  test('the warning names buffered uploads only if they fail too', async (t) => {
+    const warningOf = async (bufferBytes: number, data: string) =>
+      JSON.stringify(
+        (await start(t, { fence: { bufferBytes } }, data)).events('admin_socket_missing'),
+      )
+    for (const data of ['/proc/nothing', process.execPath]) {
+      assert.match(
+        await warningOf(1e7, data),
+        /uploads with buffer get 503.*writable for this user/,
+      )
+    }
+    const inUse = (await start(t)).config.data
+    assert.match(await warningOf(1e7, inUse), /cannot reach this proxy"/)
+    assert.match(await warningOf(0, '/proc/nothing'), /cannot reach this proxy"/)
+  })
 })
 
 test('nothing that comes over TCP can change anything, whatever it says of itself', async (t) => {
