@@ -94,6 +94,30 @@ groups:
             API was free, a body could not be buffered, too many writes waited, or a reload has renamed scopes. Do not
             restart the proxy: then others have to wait, too.
 
+      # A refused stale write is the fence at work, and scanners send writes without a route. Neither counts.
+      - alert: FencingProxyAllRefused
+        expr: fencing_findings{kind=~"writes_refused|leases_refused"} > 0
+        for: 8m
+        labels: { severity: critical }
+        annotations:
+          runbook_url: docs/runbook.md#fencingproxyallrefused
+          summary: The fencing proxy {{ $labels.instance }} refuses every write of a route, or every request for a lease
+          description: >-
+            The last ten were refused ({{ $labels.kind }}), for example because they had no token or no permission.
+            "fencing-proxy status" names the route, the reason and the clients.
+
+      # One such write is enough: it may have landed after a newer owner's.
+      - alert: FencingProxyResponseTimeoutTooShort
+        expr: max by (namespace, job) (fencing_findings{kind="response_timeout"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          runbook_url: docs/runbook.md#fencingproxyresponsetimeouttooshort
+          summary: A write has outlasted upstream.responseTimeout on a route without settle
+          description: >-
+            The API may have applied it after a newer owner's write. "fencing-proxy status" names the write. Raise
+            upstream.responseTimeout, or set settle above the longest write, and reload.
+
       # One in a thousand is more than deployments of the API and broken connections cause.
       - alert: FencingProxyOutcomesUnknown
         expr: >-

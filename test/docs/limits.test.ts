@@ -35,8 +35,11 @@ import * as spool from '../../src/proxy/upstream/spool.ts'
 import * as api from '../../src/routing/openapi/limits.ts'
 import { MAX_SCOPE_BYTES } from '../../src/routing/scope.ts'
 import { MAX_KEY_LENGTH } from '../../src/server/client-keys.ts'
+import { COMPARED_SCOPES } from '../../src/server/lost-marks.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
+import { MAX_ROUTE_RECORDS } from '../../src/telemetry/records/recorder.ts'
+import * as rows from '../../src/telemetry/records/rows.ts'
 import { QUIET } from '../store/session.ts'
 import { temporaryFolder } from '../support/harness.ts'
 import { read } from './pages.ts'
@@ -135,6 +138,10 @@ test('every number in the table of limits is that of the code', async (t) => {
     "A certificate's identity": [MAX_NAME],
     'Log output that nobody reads': [MAX_UNREAD],
     'History retention': [highest((n) => loads({ history: { keep: `${n}d` } }))],
+    'Senders of refused writes in `status`, for each reason': [rows.MAX_SENDERS],
+    'Paths of such a sender': [rows.MAX_PATHS_PER_SENDER, rows.FIRST_PATHS, rows.SHARED_PATHS],
+    'Routes with a record of their own': [MAX_ROUTE_RECORDS],
+    'Scopes that a start compares with the history': [COMPARED_SCOPES],
     'History size': [defaults.history.maxBytes],
     'Configuration, certificate or key file': [MAX_FILE_BYTES],
     'Routes, or items of another list': [MAX_ROUTES],

@@ -115,6 +115,6 @@ test("the tutorial's commands print what it shows", { skip }, async (t) => {
     }
   }
 
-  assert.equal(shell.backgroundJobs().length, 2)
+  assert.equal(shell.backgroundJobs().length, 3)
   await until(() => !shell.backgroundJobs().some(isRunning), 'the API and the proxy have stopped')
 })

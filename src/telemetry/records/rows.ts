@@ -5,8 +5,8 @@ export const MAX_SENDERS = 100
 export const MAX_PATHS_PER_SENDER = 20
 
 /** Each sender is certain to get this many rows. Further ones come from a share that all senders use. */
-const FIRST_PATHS = 2
-const SHARED_PATHS = 100
+export const FIRST_PATHS = 2
+export const SHARED_PATHS = 100
 
 interface Sender {
   readonly paths: Map<string, Row>

@@ -80,6 +80,10 @@ async function record(adminPort: number, happen: () => Promise<unknown>): Promis
   return { before, after: await scrape(adminPort) }
 }
 
+function tenTimes(send: () => Promise<unknown>): Promise<unknown> {
+  return Promise.all(Array.from({ length: 10 }, send))
+}
+
 /** What happens in each minute of a fault, and the alert that it must raise. */
 const FAULTS: Readonly<
   Record<string, { alert: string; minute: (t: TestContext) => Promise<Recording> }>
@@ -185,6 +189,23 @@ const FAULTS: Readonly<
       return record(adminPort, () => write(port, 1))
     },
   },
+  'no-tokens': {
+    alert: 'FencingProxyAllRefused',
+    async minute(t) {
+      const { port, adminPort } = await start(t, (await startUpstream(t)).url)
+      return record(adminPort, () =>
+        tenTimes(() => request(port, { method: 'PUT', path: '/jobs/17' })),
+      )
+    },
+  },
+  'no-keys': {
+    alert: 'FencingProxyAllRefused',
+    async minute(t) {
+      const { url } = await startUpstream(t)
+      const { port, adminPort } = await start(t, url, { leases: {}, clients: [] })
+      return record(adminPort, () => tenTimes(() => acquire(port, { scope: '/jobs/17' })))
+    },
+  },
   'deaf-worker': {
     alert: 'FencingProxyStaleWrites',
     async minute(t) {
@@ -223,6 +244,21 @@ async function slowWrite(t: TestContext): Promise<Recording> {
   const upstream = await startUpstream(t)
   const { port, adminPort } = await start(t, upstream.url, { fence: { settleMs: 0 } })
   return record(adminPort, () => write(port, 1))
+}
+
+/** A write on a route without `settle`, to which the API responds with `status`, or else not at all. */
+async function unsettledWrite(t: TestContext, status?: number): Promise<Recording> {
+  const upstream = await startUpstream(t, ({ res }) => status && res.writeHead(status).end())
+  const { port, adminPort } = await start(t, upstream.url, {
+    fence: { isSettleConfigured: false },
+    upstream: status === undefined ? { responseTimeoutMs: 50 } : {},
+  })
+  return record(adminPort, () => write(port, 1))
+}
+
+async function scan(t: TestContext): Promise<Recording> {
+  const { port, adminPort } = await start(t, (await startUpstream(t)).url)
+  return record(adminPort, () => tenTimes(() => request(port, { method: 'POST', path: '/login' })))
 }
 
 /** What a proxy with a certificate tells at rest. */
@@ -327,6 +363,10 @@ test('alerts and dashboard', async (t) => {
       ...hourOf(`short-${namespace}`, recorded, 2),
     ]),
     ...hourOf('one-slow-write', await slowWrite(t), 1),
+    ...hourOf('timeout', await unsettledWrite(t), 3),
+    ...hourOf('queued', await unsettledWrite(t, 202), HOUR),
+    ...hourOf('gateway-timeout', await unsettledWrite(t, 504), HOUR),
+    ...hourOf('scanner', await scan(t), HOUR),
     ...hourOf('nearly-full', await filled(t, 85), 0),
     ...hourOf('half-full', await filled(t, 50), 0),
     ...hourOf('down', up, HOUR),
@@ -341,6 +381,7 @@ test('alerts and dashboard', async (t) => {
   const expected = [
     ...faults,
     { alert: 'FencingProxySettleTooShort', namespace: 'one-slow-write' },
+    { alert: 'FencingProxyResponseTimeoutTooShort', namespace: 'timeout' },
     { alert: 'FencingProxyStoreNearQuota', namespace: 'nearly-full' },
     { alert: 'FencingProxyTakeoversBlocked', namespace: 'nobody-retries' },
     { alert: 'FencingProxyDown', namespace: 'down' },
