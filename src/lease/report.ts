@@ -3,6 +3,7 @@ import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import { formatToken } from '../base/token.ts'
+import { hasRetryTag } from './id.ts'
 import type { End } from './lease.ts'
 import type { LeaseEvents } from './leases.ts'
 
@@ -39,9 +40,11 @@ export function reportLeases(metrics: Metrics, log: Log, history: History): Leas
         'a lease was granted; older owners of the scope are stale from now on',
       )
     },
-    left(scope, { holder }, waitedFor) {
+    left(scope, { id, holder }, waitedFor) {
       if (waitedFor === 'older writes') metrics.abandonedWaits.inc()
-      else history.note({ event: 'lease_refused', scope, holder, result: 'left' })
+      // A client with a `retrySecret` may ask again. See `WaitingClients`.
+      else if (!hasRetryTag(id))
+        history.note({ event: 'lease_refused', scope, holder, result: 'left' })
     },
     ended(scope, { token, holder }, why, heldMs) {
       history.note({ event: `lease_${why}`, scope, token, holder })

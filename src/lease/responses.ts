@@ -8,6 +8,7 @@ import { logFailure } from '../telemetry/failure.ts'
 import type { LeaseEndpointDependencies } from './dependencies.ts'
 import { RELAYED } from './relay.ts'
 import type { AcquireBody } from './schemas.ts'
+import { mayAskAgain } from './waiting-clients.ts'
 
 export function refuse(
   { id }: FastifyRequest,
@@ -58,10 +59,11 @@ export function reportRefusal(
   const line = { event: 'lease_refused', ...about, method: request.method }
   // Contention is normal, so it is not logged as a warning.
   if (status === 409) {
-    const { scope, holder } = request.body as AcquireBody
+    const body = request.body as AcquireBody
+    const { scope, holder } = body
     const asking = clients.holder(request.raw, holder ?? undefined)
-    // A relayed request is recorded by the replica that knows the client.
-    if (request.headers[RELAYED] === undefined) {
+    // A relayed request is recorded by the replica that knows the client. `WaitingClients` records a wait.
+    if (request.headers[RELAYED] === undefined && !mayAskAgain(body)) {
       history.note({ event: 'lease_refused', scope: scopes.find(scope) ?? scope, holder: asking })
     }
     refusals.info(

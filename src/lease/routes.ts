@@ -12,6 +12,7 @@ import { RELAYED } from './relay.ts'
 import { fail, refuse, refuseForbidden, refuseLate, reportRefusal } from './responses.ts'
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW, scopeOf, type AcquireBody } from './schemas.ts'
 import { quoteDurations } from './terms.ts'
+import { WaitingClients } from './waiting-clients.ts'
 
 export const MAX_BODY = 32 * 1024
 
@@ -27,6 +28,7 @@ export async function createLeaseRoutes(
 ): Promise<LeaseRoutes> {
   const { log } = dependencies
   const { prefix } = settings()
+  const waiting = new WaitingClients(dependencies)
   const ids = new WeakMap<IncomingMessage, string>()
   let take: (req: IncomingMessage, res: ServerResponse) => void = () => undefined
   const app = fastify({
@@ -79,7 +81,10 @@ export async function createLeaseRoutes(
   })
 
   app.post<{ Body: AcquireBody }>(`${prefix}/leases`, { schema: ACQUIRE }, (request, reply) =>
-    atLeader(dependencies, request, reply, () => acquire(dependencies, settings(), request, reply)),
+    atLeader(dependencies, request, reply, async () => {
+      await waiting.watch(request, reply)
+      return acquire(dependencies, settings(), request, reply)
+    }),
   )
   app.post<ByLease>(`${prefix}/leases/:lease/renew`, { schema: RENEW }, (request, reply) =>
     atLeader(dependencies, request, reply, () => renew(dependencies, settings(), request, reply)),
@@ -105,6 +110,7 @@ export async function createLeaseRoutes(
     },
     async close() {
       await app.close()
+      waiting.close()
     },
   }
 }
