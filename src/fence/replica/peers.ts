@@ -173,9 +173,10 @@ export class Peers {
   }
 
   /** The time until all sessions that have already been silent for `silentMs` can be evicted. */
-  settlingMs(silentMs: number): number {
+  settlingMs(silentMs: number, counts: (peer: Peer) => boolean = () => true): number {
     const now = this.#clock.now()
-    return Math.max(0, ...this.silentFor(silentMs).map(([peer]) => evictionOf(peer) - now))
+    const silent = this.silentFor(silentMs).filter(([peer]) => counts(peer))
+    return Math.max(0, ...silent.map(([peer]) => evictionOf(peer) - now))
   }
 
   /**

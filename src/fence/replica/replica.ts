@@ -310,6 +310,18 @@ export class Replica {
     return this.#peers.settlingMs(this.#suspectMs)
   }
 
+  /** Like `settlingMs`, for one scope. 0 until a newer owner has met those writes at this replica. */
+  settlingMsIn(scope: string): number {
+    if (!this.#waits.has(scope)) return 0
+    return this.#peers.settlingMs(this.#suspectMs, (peer) => this.#waits.mayBlock(scope, peer))
+  }
+
+  /** The scopes in which `settlingMsIn` is above 0. */
+  *settlingScopes(): Iterable<string> {
+    if (this.settlingMs === 0) return
+    for (const scope of this.#waits.scopes) if (this.settlingMsIn(scope) > 0) yield scope
+  }
+
   /** Whether every other session in the store has stopped cleanly. */
   get haveOthersStopped(): boolean {
     return this.#peers.haveAllStopped

@@ -1,10 +1,12 @@
 import type { Committed, Raise } from '../../store/store.ts'
-import type { Peers } from './peers.ts'
+import type { Peer, Peers } from './peers.ts'
 
 interface Blocker {
   readonly session: string
   /** Its commit number before the raise that found it. */
   readonly number: bigint | undefined
+  /** Its commit number in the response to that raise. For diagnosis only. */
+  readonly numberAfter: bigint | undefined
 }
 
 /**
@@ -23,16 +25,17 @@ export class Waits {
   }
 
   /** Call it before `Peers.meet`: the numbers in a response may be newer than what its raises saw. */
-  record(raises: readonly Raise[], { raised, blockers }: Committed): void {
+  record(raises: readonly Raise[], { raised, blockers, sessions }: Committed): void {
     if (this.#justAsked.size > 0) this.#justAsked.clear()
+    const describe = (session: string): Blocker => ({
+      session,
+      number: this.#peers.find(session)?.number,
+      numberAfter: sessions.find((other) => other.session === session)?.number,
+    })
     for (const [i, { scope, to }] of raises.entries()) {
       if (raised[i]?.older === true) {
         this.#justAsked.add(scope)
-        const sessions = blockers?.get(scope) ?? []
-        this.#blockers.set(
-          scope,
-          sessions.map((session) => ({ session, number: this.#peers.find(session)?.number })),
-        )
+        this.#blockers.set(scope, (blockers?.get(scope) ?? []).map(describe))
       } else if (this.#blockers.size > 0 && raised[i]?.mark === to) this.#blockers.delete(scope)
     }
   }
@@ -41,8 +44,29 @@ export class Waits {
     return this.#blockers.has(scope)
   }
 
+  /**
+   * Nobody waits in the scope any more. It stays listed for diagnosis while a blocker may be dead. That delays no
+   * write: being listed only lets the fence ask the store again.
+   */
   delete(scope: string): void {
+    if (this.#blockers.get(scope)?.some((blocker) => this.#isUnchanged(blocker))) return
     this.#blockers.delete(scope)
+  }
+
+  get scopes(): Iterable<string> {
+    return this.#blockers.keys()
+  }
+
+  /** Whether `peer` has older writes in the scope, as far as is known. Any may, if the store names none. */
+  mayBlock(scope: string, { session }: Peer): boolean {
+    const blockers = this.#blockers.get(scope)
+    if (blockers === undefined) return false
+    if (blockers.length === 0) return true
+    return blockers.some((blocker) => blocker.session === session && this.#isUnchanged(blocker))
+  }
+
+  #isUnchanged({ session, numberAfter }: Blocker): boolean {
+    return numberAfter !== undefined && this.#peers.find(session)?.number === numberAfter
   }
 
   /** The scopes whose blockers have all committed or ended since. */
