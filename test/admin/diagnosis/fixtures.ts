@@ -31,10 +31,27 @@ export function entry(at: string, { until = at, count = 1, ...noted }: Noted): H
   return { at: iso(at), until: iso(until), count, ...noted }
 }
 
-/** One entry for each minute, as accepted writes are counted. */
-function writes(times: readonly string[], count: number, noted: Omit<Noted, 'event'>) {
-  return times.map((at) => entry(at, { event: 'write', count, ...noted }))
+/** One entry for each minute, as accepted writes are counted. Spaces separate the `times`. */
+function writes(times: string, count: number, noted: Omit<Noted, 'event'>) {
+  return times.split(' ').map((at) => entry(at, { event: 'write', count, ...noted }))
 }
+
+/** `mark` is the token before it, unless this is the scope's first. */
+function granted(at: string, scope: string, holder: string, token: string, mark?: string) {
+  return entry(at, {
+    event: 'lease_granted',
+    scope,
+    token,
+    ...(mark !== undefined && { mark }),
+    holder,
+  })
+}
+
+const expired = (at: string, scope: string, holder: string, token: string) =>
+  entry(at, { event: 'lease_expired', scope, token, holder })
+
+const released = (at: string, scope: string, holder: string, token: string) =>
+  entry(at, { event: 'lease_released', scope, token, holder })
 
 const newestFirst = (entries: readonly HistoryEntry[]) =>
   entries.toSorted((a, b) => b.at.localeCompare(a.at))
@@ -50,7 +67,19 @@ export const QUIET = {
   settling: [],
 }
 
-const RESULT = { route: 'jobs', method: 'PUT', path: '/jobs/17/result' }
+/** Who sends which request with which token. */
+function writer(method: string, path: string, token: string, remote: string) {
+  const scope = path.slice(0, path.lastIndexOf('/'))
+  return { route: 'jobs', scope, token, method, path, remote }
+}
+
+const WORKER_A = writer('PUT', '/jobs/17/result', '41', '10.1.4.22')
+const WORKER_B = writer('PUT', '/jobs/17/result', '42', '10.1.4.28')
+const WORKER_C = writer('PUT', '/jobs/17/result', '43', '10.1.4.31')
+const WORKER_K = writer('PUT', '/jobs/88/result', '41', '10.1.4.12')
+const WORKER_M = writer('PUT', '/jobs/88/result', '42', '10.1.4.13')
+const WORKER_P = writer('POST', '/jobs/202/rows', '12', '10.1.4.7')
+const WORKER_X = writer('PUT', '/jobs/204/progress', '7', '10.1.4.19')
 
 /** The API does not respond to a write of worker-b, and worker-c has to wait for its lease. */
 export const BLOCKED: ScopeView = {
@@ -74,50 +103,19 @@ export const BLOCKED: ScopeView = {
     },
   ],
   history: newestFirst([
-    entry('02:51:00', {
-      event: 'lease_granted',
-      scope: '/jobs/17',
-      token: '41',
-      holder: 'worker-a',
+    granted('02:51:00', '/jobs/17', 'worker-a', '41'),
+    ...writes('02:51:20 02:52:10 02:53:05 02:54:15 02:55:10 02:56:20 02:57:00', 2, {
+      ...WORKER_A,
+      requestId: '18c1a5a0',
     }),
-    ...writes(
-      ['02:51:20', '02:52:10', '02:53:05', '02:54:15', '02:55:10', '02:56:20', '02:57:00'],
-      2,
-      { ...RESULT, scope: '/jobs/17', token: '41', remote: '10.1.4.22', requestId: '18c1a5a0' },
-    ),
-    entry('02:58:30', {
-      event: 'lease_expired',
-      scope: '/jobs/17',
-      token: '41',
-      holder: 'worker-a',
+    expired('02:58:30', '/jobs/17', 'worker-a', '41'),
+    granted('02:58:31', '/jobs/17', 'worker-b', '42', '41'),
+    ...writes('02:58:50 02:59:55 03:01:05 03:02:10 03:03:20 03:04:30 03:05:45', 2, {
+      ...WORKER_B,
+      requestId: 'e4519fd3',
     }),
-    entry('02:58:31', {
-      event: 'lease_granted',
-      scope: '/jobs/17',
-      token: '42',
-      mark: '41',
-      holder: 'worker-b',
-    }),
-    ...writes(
-      ['02:58:50', '02:59:55', '03:01:05', '03:02:10', '03:03:20', '03:04:30', '03:05:45'],
-      2,
-      { ...RESULT, scope: '/jobs/17', token: '42', remote: '10.1.4.28', requestId: 'e4519fd3' },
-    ),
-    entry('03:02:12', {
-      ...RESULT,
-      event: 'stale_write',
-      scope: '/jobs/17',
-      token: '41',
-      mark: '42',
-      remote: '10.1.4.22',
-      requestId: '1b77e0d4',
-    }),
-    entry('03:08:05', {
-      event: 'lease_expired',
-      scope: '/jobs/17',
-      token: '42',
-      holder: 'worker-b',
-    }),
+    entry('03:02:12', { ...WORKER_A, event: 'stale_write', mark: '42', requestId: '1b77e0d4' }),
+    expired('03:08:05', '/jobs/17', 'worker-b', '42'),
   ]),
 }
 
@@ -147,43 +145,31 @@ export const BLOCKED_WITHOUT_LEASES: ScopeView = {
   ],
   history: newestFirst([
     entry('02:58:31', {
-      ...RESULT,
+      ...WORKER_B,
       event: 'takeover',
-      scope: '/jobs/17',
-      token: '42',
       mark: '41',
       client: 'worker-b',
-      remote: '10.1.4.28',
       requestId: 'd09f3b77',
     }),
-    ...writes(['02:58:50', '03:01:05', '03:04:30', '03:05:45'], 3, {
-      ...RESULT,
-      scope: '/jobs/17',
-      token: '42',
+    ...writes('02:58:50 03:01:05 03:04:30 03:05:45', 3, {
+      ...WORKER_B,
       client: 'worker-b',
-      remote: '10.1.4.28',
       requestId: 'e4519fd3',
     }),
     entry('03:08:06', {
-      ...RESULT,
+      ...WORKER_C,
       event: 'takeover',
-      scope: '/jobs/17',
-      token: '43',
       mark: '42',
       client: 'worker-c',
-      remote: '10.1.4.31',
       requestId: '0a53dd10',
     }),
     ...['03:08:36', '03:09:38', '03:10:40', '03:11:42'].map((at) =>
       entry(at, {
-        ...RESULT,
+        ...WORKER_C,
         event: 'barrier_timeout',
         count: 2,
         result: 'busy',
-        scope: '/jobs/17',
-        token: '43',
         client: 'worker-c',
-        remote: '10.1.4.31',
         requestId: '96ab4a21',
       }),
     ),
@@ -213,22 +199,8 @@ export const SILENT: ScopeView = {
     until: iso('01:10:04', 1),
   },
   history: newestFirst([
-    entry('01:10:04', {
-      event: 'lease_granted',
-      scope: '/jobs/204',
-      token: '7',
-      holder: 'worker-x',
-    }),
-    entry('01:12:30', {
-      event: 'write',
-      route: 'jobs',
-      scope: '/jobs/204',
-      token: '7',
-      method: 'PUT',
-      path: '/jobs/204/progress',
-      remote: '10.1.4.19',
-      requestId: '90be11a7',
-    }),
+    granted('01:10:04', '/jobs/204', 'worker-x', '7'),
+    entry('01:12:30', { ...WORKER_X, event: 'write', requestId: '90be11a7' }),
     ...MINUTES.map((at) =>
       entry(at, { event: 'lease_refused', scope: '/jobs/204', holder: 'worker-y' }),
     ),
@@ -247,42 +219,21 @@ export const SETTLING: ScopeView = {
   asking: [{ holder: 'worker-q', since: iso('03:12:38') }],
   settling: [{ token: '12', until: iso('03:12:42') }],
   history: newestFirst([
-    entry('03:11:40', {
-      event: 'lease_granted',
-      scope: '/jobs/202',
-      token: '12',
-      mark: '11',
-      holder: 'worker-p',
-    }),
+    granted('03:11:40', '/jobs/202', 'worker-p', '12', '11'),
     entry('03:11:45', {
+      ...WORKER_P,
       event: 'write',
       count: 40,
       until: '03:12:36',
-      route: 'jobs',
-      scope: '/jobs/202',
-      token: '12',
-      method: 'POST',
-      path: '/jobs/202/rows',
-      remote: '10.1.4.7',
       requestId: '0fd2b6aa',
     }),
     entry('03:12:37', {
+      ...WORKER_P,
       event: 'outcome_unknown',
       result: 'reset',
-      route: 'jobs',
-      scope: '/jobs/202',
-      token: '12',
-      method: 'POST',
-      path: '/jobs/202/rows',
-      remote: '10.1.4.7',
       requestId: '5ad01c3e',
     }),
-    entry('03:12:38', {
-      event: 'lease_released',
-      scope: '/jobs/202',
-      token: '12',
-      holder: 'worker-p',
-    }),
+    released('03:12:38', '/jobs/202', 'worker-p', '12'),
   ]),
 }
 
@@ -306,84 +257,30 @@ export const LATE: ScopeView = {
     until: iso('03:13:05'),
   },
   history: newestFirst([
-    entry('02:38:00', {
-      event: 'lease_granted',
-      scope: '/jobs/88',
-      token: '41',
-      holder: 'worker-k',
-    }),
-    ...writes(['02:38:30', '02:39:40', '02:41:15', '02:43:20', '02:45:20'], 2, {
-      route: 'jobs',
-      scope: '/jobs/88',
-      token: '41',
-      method: 'PUT',
-      path: '/jobs/88/result',
-      remote: '10.1.4.12',
+    granted('02:38:00', '/jobs/88', 'worker-k', '41'),
+    ...writes('02:38:30 02:39:40 02:41:15 02:43:20 02:45:20', 2, {
+      ...WORKER_K,
       requestId: '4dc9a1e0',
     }),
-    entry('02:51:59', {
-      event: 'lease_expired',
-      scope: '/jobs/88',
-      token: '41',
-      holder: 'worker-k',
+    expired('02:51:59', '/jobs/88', 'worker-k', '41'),
+    granted('02:52:00', '/jobs/88', 'worker-m', '42', '41'),
+    ...writes('02:52:20 02:55:00 02:58:10 03:01:30 03:04:45 03:08:00 03:10:30 03:12:15', 2, {
+      ...WORKER_M,
+      requestId: 'b30b1d56',
     }),
-    entry('02:52:00', {
-      event: 'lease_granted',
-      scope: '/jobs/88',
-      token: '42',
-      mark: '41',
-      holder: 'worker-m',
-    }),
-    ...writes(
-      [
-        '02:52:20',
-        '02:55:00',
-        '02:58:10',
-        '03:01:30',
-        '03:04:45',
-        '03:08:00',
-        '03:10:30',
-        '03:12:15',
-      ],
-      2,
-      {
-        route: 'jobs',
-        scope: '/jobs/88',
-        token: '42',
-        method: 'PUT',
-        path: '/jobs/88/result',
-        remote: '10.1.4.13',
-        requestId: 'b30b1d56',
-      },
-    ),
     ...LATE_WRITES.map((at) =>
-      entry(at, {
-        event: 'stale_write',
-        route: 'jobs',
-        scope: '/jobs/88',
-        token: '41',
-        mark: '42',
-        method: 'PUT',
-        path: '/jobs/88/result',
-        remote: '10.1.4.12',
-        requestId: 'c41f77aa',
-      }),
+      entry(at, { ...WORKER_K, event: 'stale_write', mark: '42', requestId: 'c41f77aa' }),
     ),
   ]),
 }
 
 const LATE_IN_SHORT = entry('03:01:10', {
+  ...WORKER_K,
   event: 'stale_write',
   until: '03:07:10',
   count: 4,
-  route: 'jobs',
-  scope: '/jobs/88',
-  token: '41',
   mark: '42',
   holder: 'worker-k',
-  method: 'PUT',
-  path: '/jobs/88/result',
-  remote: '10.1.4.12',
   requestId: 'c41f77aa',
 })
 
@@ -404,22 +301,13 @@ export const INCIDENT: Overview = {
   recent: [
     LATE_IN_SHORT,
     entry('03:02:12', {
-      ...RESULT,
+      ...WORKER_A,
       event: 'stale_write',
-      scope: '/jobs/17',
-      token: '41',
       mark: '42',
       holder: 'worker-a',
-      remote: '10.1.4.22',
       requestId: '1b77e0d4',
     }),
-    entry('02:52:00', {
-      event: 'lease_granted',
-      scope: '/jobs/88',
-      token: '42',
-      mark: '41',
-      holder: 'worker-m',
-    }),
+    granted('02:52:00', '/jobs/88', 'worker-m', '42', '41'),
   ],
 }
 
@@ -428,27 +316,9 @@ export const CALM: Overview = {
   ...INSTANCE,
   busy: [],
   recent: [
-    entry('03:10:20', {
-      event: 'lease_granted',
-      scope: '/jobs/1031',
-      token: '3',
-      mark: '2',
-      holder: 'worker-d',
-    }),
-    entry('03:08:06', {
-      event: 'lease_granted',
-      scope: '/jobs/17',
-      token: '43',
-      mark: '42',
-      holder: 'worker-c',
-    }),
+    granted('03:10:20', '/jobs/1031', 'worker-d', '3', '2'),
+    granted('03:08:06', '/jobs/17', 'worker-c', '43', '42'),
     LATE_IN_SHORT,
-    entry('02:59:12', {
-      event: 'lease_granted',
-      scope: '/jobs/5',
-      token: '9',
-      mark: '8',
-      holder: 'worker-m',
-    }),
+    granted('02:59:12', '/jobs/5', 'worker-m', '9', '8'),
   ],
 }
