@@ -618,6 +618,11 @@ paths:
                 type: array
                 items:
                   $ref: '#/components/schemas/HistoryEntry'
+          headers:
+            Fencing-Trouble:
+              description: Why the entries of some replicas are missing, percent-encoded.
+              schema:
+                type: string
         '400':
           description: Bad Request
           content:
@@ -1305,11 +1310,17 @@ components:
               until:
                 type: string
           description: Writes that the upstream may still apply. Newer owners wait until the given time.
+        settlingElsewhereUntil:
+          type: string
+          description: Older writes of an earlier run or a silent replica may still take effect. The newest owner waits until this time at the latest.
         history:
           type: array
           items:
             $ref: '#/components/schemas/HistoryEntry'
           description: The newest entries first.
+        trouble:
+          type: string
+          description: 'Why the view is incomplete: the store, a history or a replica does not respond.'
     RecentEntry:
       description: Merged history entries, with the sender of the newest.
       type: object
@@ -1501,7 +1512,7 @@ components:
           description: How long takeovers may still have to wait for writes of an earlier run or a dead replica.
         trouble:
           type: string
-          description: 'Why scopes are missing: the store does not respond, and these are only those in memory.'
+          description: 'Why the list is incomplete: a replica does not respond, or the store does not, and these are only the scopes in memory.'
     Raised:
       description: '`POST /release` and `POST /raise`, at the socket only.'
       type: object

@@ -10,16 +10,18 @@ import { LEGACY_HINTS } from '../base/legacy.ts'
 import { capitalized } from '../base/text.ts'
 import { formatToken, parseToken } from '../base/token.ts'
 import { acceptJson, schemaError } from '../http/json-api.ts'
-import { HistoryError } from '../telemetry/history/history.ts'
+import { HistoryError, type HistoryQuery } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import { NEEDS_LEASES, type PruneRequest } from '../store/prune.ts'
 import { StoreError } from '../store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { createBackup } from './backup.ts'
+import { describeUnowned } from './diagnosis/verdict.ts'
 import type { OverrideRequest } from './overrides.ts'
 import type { AdminListeners } from './listeners.ts'
 import { isLocalRequest } from './loopback.ts'
-import { rowOf } from './queries/compose.ts'
+import { joinTroubles, rowOf } from './queries/compose.ts'
+import { searchHistory, trySearchHistory } from './queries/history.ts'
 import type { Marks } from './queries/marks.ts'
 import { overviewOf } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
@@ -39,7 +41,7 @@ import {
   timeOf,
   type HistoryFilter,
 } from './schemas.ts'
-import type { Problem } from './views.ts'
+import { MOST_ENTRIES, TROUBLE_HEADER, type Problem, type ScopeRow } from './views.ts'
 
 /**
  * Routes that expose scopes, holders or clients serve only local requests. Routes that change state serve only the
@@ -101,6 +103,20 @@ export async function createRoutes(
     }
   }
 
+  /** Other hosts get no history and no client addresses. */
+  const findScope = async (named: string, isLocal: boolean): Promise<ScopeRow | Problem> => {
+    const rooted = `/${named}`
+    const { view, troubles } = await scopes.first([named, rooted])
+    if (!isLocal) return view === undefined ? noSuchScope(named, leasable) : rowOf(view)
+    const recall = (scope: string) => trySearchHistory(dependencies, { scope, limit: MOST_ENTRIES })
+    let found = await recall(view?.scope ?? named)
+    if (view === undefined && found.entries.length === 0) found = await recall(rooted)
+    const trouble = joinTroubles([...troubles, ...found.troubles])
+    const known = { history: found.entries, ...(trouble !== undefined && { trouble }) }
+    if (view !== undefined) return { ...view, ...known }
+    return noSuchScope(named, leasable, describeUnowned(known, Date.now()))
+  }
+
   // For this machine.
 
   app.get('/overview', { onRequest: onlyHere, schema: PLAIN_GET }, (request) =>
@@ -119,36 +135,22 @@ export async function createRoutes(
     { onRequest: hereOrLegacy, schema: PLAIN_GET },
     async (request, reply) => {
       const named = request.params['*']
-      const { views, trouble } = await withLimit(request, () =>
-        scopes.view([named, `/${named}`], SHOWN_ENTRIES),
-      )
-      // Other hosts get no history and no client addresses.
-      if (views[0] !== undefined) return isHere(request.raw) ? views[0] : rowOf(views[0])
-      if (trouble !== undefined) throw new StoreError(trouble)
-      const meant = leasable.meant(named)
-      const hint = meant === undefined || meant === named ? '' : ` Perhaps ${meant} is meant.`
-      return refuse(reply, {
-        title: 'No such scope',
-        status: 404,
-        detail: `No mark is recorded for this scope. It has had no owner, or was pruned; "fencing-proxy history" lists refusals and former owners.${hint}`,
-        scope: named,
-      })
+      const found = await withLimit(request, () => findScope(named, isHere(request.raw)))
+      return 'status' in found ? refuse(reply, found) : found
     },
   )
 
   app.get<{ Querystring: HistoryFilter }>(
     '/history',
     { onRequest: onlyHere, schema: HISTORY, preValidation: dropUnknownEvents },
-    (request) => {
-      const { event, since, before, ...query } = request.query
-      return withLimit(request, () =>
-        scopes.history({
-          ...query,
-          ...(event !== undefined && { events: event }),
-          ...(since !== undefined && { since: timeOf('since', since) }),
-          ...(before !== undefined && { before: timeOf('before', before) }),
-        }),
+    async (request, reply) => {
+      const query = toHistoryQuery(request.query)
+      const { entries, troubles } = await withLimit(request, () =>
+        searchHistory(dependencies, query),
       )
+      const trouble = joinTroubles(troubles)
+      if (trouble !== undefined) reply.header(TROUBLE_HEADER, encodeURIComponent(trouble))
+      return entries
     },
   )
 
@@ -252,9 +254,31 @@ const TITLES: Readonly<Record<number, string>> & { readonly 400: string } = {
   503: 'The store is unavailable',
 }
 
-const SHOWN_ENTRIES = 200
+function toHistoryQuery({ event, since, before, ...query }: HistoryFilter): HistoryQuery {
+  return {
+    ...query,
+    ...(event !== undefined && { events: event }),
+    ...(since !== undefined && { since: timeOf('since', since) }),
+    ...(before !== undefined && { before: timeOf('before', before) }),
+  }
+}
 
 // Refusals.
+
+const NO_MARK =
+  'No mark is recorded for this scope. It has had no owner, or was pruned; "fencing-proxy history" lists refusals and former owners.'
+
+/** `known` has sentences about the scope's history. */
+function noSuchScope(
+  named: string,
+  leasable: AdminDependencies['leasable'],
+  known: readonly string[] = [],
+): Problem {
+  const meant = leasable.meant(named)
+  const hint = meant === undefined || meant === named ? [] : [`Perhaps ${meant} is meant.`]
+  const detail = [NO_MARK, ...hint, ...known].join(' ')
+  return { title: 'No such scope', status: 404, detail, scope: named }
+}
 
 const ONLY_HERE: Problem = {
   title: 'Scopes are shown to this machine only',

@@ -13,7 +13,7 @@ export interface ScopeList {
   readonly total: number
   /** How long takeovers may still have to wait for writes of an earlier run or a dead replica. */
   readonly settlingMs: number
-  /** Why scopes are missing: the store does not respond, and these are only those in memory. */
+  /** Why the list is incomplete: a replica does not respond, or the store does not, and these are only the scopes in memory. */
   readonly trouble?: string
 }
 
@@ -44,9 +44,19 @@ export interface ScopeView extends ScopeRow {
   readonly waits: readonly WriteView[]
   /** Writes that the upstream may still apply. Newer owners wait until the given time. */
   readonly settling: readonly { readonly token: string; readonly until: string }[]
+  /** Older writes of an earlier run or a silent replica may still take effect. The newest owner waits until this time at the latest. */
+  readonly settlingElsewhereUntil?: string
   /** The newest entries first. */
   readonly history: readonly HistoryEntry[]
+  /** Why the view is incomplete: the store, a history or a replica does not respond. */
+  readonly trouble?: string
 }
+
+/** The view of a scope has no more history entries than this. */
+export const MOST_ENTRIES = 200
+
+/** The header of `GET /history` that says why entries are missing. Its value is percent-encoded. */
+export const TROUBLE_HEADER = 'fencing-trouble'
 
 /** Who raised a mark, as the mark itself has recorded it. */
 export interface Raiser {

@@ -26,10 +26,12 @@ export class NotRunningError extends CommandError {}
 /** The proxy has refused a request. */
 export class RefusedError extends CommandError {
   readonly status: number
+  readonly detail: string
 
   constructor({ title, detail, status }: Problem) {
     super(`${title}. ${detail}`, status === 400)
     this.status = status
+    this.detail = detail
   }
 }
 
@@ -56,13 +58,7 @@ export class AdminClient {
 
   /** Resolves to one of the types in src/admin/views.ts. Rejects with a `CommandError`. */
   async ask(options: AdminRequest): Promise<unknown> {
-    const response = await this.open(options)
-    const json = await text(response).catch((error: unknown) => {
-      throw new CommandError(
-        `the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`,
-      )
-    })
-    return JSON.parse(json)
+    return readJson(await this.open(options))
   }
 
   /** Resolves to the response stream. Rejects with a `CommandError`. */
@@ -117,6 +113,16 @@ export class AdminClient {
       .map(({ path, from }) => `${join(resolve(path), SOCKET)} (${from})`)
       .join(', and no ')
   }
+}
+
+/** Reads the body of a response from `open`. Rejects with a `CommandError`. */
+export async function readJson(response: IncomingMessage): Promise<unknown> {
+  const json = await text(response).catch((error: unknown) => {
+    throw new CommandError(
+      `the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`,
+    )
+  })
+  return JSON.parse(json)
 }
 
 async function send(folder: string, options: AdminRequest): Promise<IncomingMessage> {

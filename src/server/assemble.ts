@@ -220,7 +220,12 @@ function createAdminApi(
   const { metrics, log, history } = telemetry
   const { leases, pruner } = leasing ?? {}
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
-  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, clock)
+  const local = new Local(
+    new LiveScopes(barrier, replica, leases, clock),
+    history,
+    overrides,
+    clock,
+  )
   const peerClient = isShared ? new PeerClient(replica, seals) : undefined
   const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []
   const admin = createAdmin({

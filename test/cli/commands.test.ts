@@ -137,7 +137,7 @@ test('an empty list says so, and why that may be', async (t) => {
     replicas: [],
   })
   const none = await startResponding(t, empty(0))
-  assert.match((await none.run('scopes')).notes, /no write with a token has come through/)
+  assert.match((await none.run('scopes')).notes, /No scope has a mark yet/)
   assert.match((await none.run('scopes', '--waiting')).notes, /Nobody waits/)
   const others = await startResponding(t, empty(12))
   assert.match(

@@ -1,86 +1,145 @@
+/**
+ * What an operator can do about one scope. Nothing here is about the state of the deployment, such as a route's mode
+ * or an API that is down: a scope's history cannot tell whether that still holds.
+ */
 import { parseToken } from '../../base/token.ts'
-import { clientErrorsIn, type ClientError } from './client-errors.ts'
+import { MOST_ENTRIES } from '../views.ts'
+import { MAX_REASONS, remedyFor, type ClientErrors } from './client-errors.ts'
 import { isOutlier } from './high-mark.ts'
 import {
   lastAskOf,
   lateWriter,
   isUnowned,
+  sendersOf,
   settleMsOf,
   urgencyOf,
+  type Behind,
   type Blocker,
   type Late,
   type Situation,
   type Waiting,
 } from './situation.ts'
-import { HOUR, MINUTE, andOthers, command, duration, readable, timeLeft } from './words.ts'
+import {
+  HOUR,
+  MINUTE,
+  andOthers,
+  command,
+  duration,
+  readable,
+  timeLeft,
+  zonedTime,
+} from './words.ts'
 
 export interface Advice {
   readonly what: string
   readonly why: string
   /** What to type in a terminal. */
   readonly command?: string
+  /** It says that nothing needs to be done. Leave it out next to other advice that needs action. */
+  readonly isNothing?: true
 }
 
-/** What an operator can do about a scope. At least one piece of advice, even if it is "Nothing." */
+/**
+ * Advice on everything that applies to a scope. There is at least one piece. "Nothing." comes at most once, as the
+ * first, and only if no topic needs action.
+ */
 export function adviceOn(situation: Situation): Advice[] {
-  const { waiting, blocker, late, view } = situation
+  // A topic that needs no action begins with "Nothing.", and may go on with a choice.
+  const topics = [
+    onPresentState(situation),
+    situation.highMark === undefined ? [] : onHighMark(situation),
+    onUnorderedWrites(situation),
+    onLateWrites(situation),
+    ...situation.errors.slice(0, MAX_REASONS).map((errors) => [onErrors(errors)]),
+    onGaps(situation),
+  ].filter((topic) => topic.length > 0)
+  const [first = onCalm(situation)] = topics.flat()
+  const actions = topics.flat().filter(({ isNothing }) => isNothing !== true)
+  const distinct = actions.filter(
+    ({ what }, i) => actions.findIndex((other) => other.what === what) === i,
+  )
+  return topics.every(([advice]) => advice?.isNothing) ? [first, ...distinct] : distinct
+}
+
+function nothing(why: string): Advice {
+  return { what: 'Nothing.', why, isNothing: true }
+}
+
+function onCalm(situation: Situation): Advice {
+  const { mark } = situation.view
+  if (isUnowned(situation, mark))
+    return nothing(`The next owner needs the token ${readable(mark)} or a higher one.`)
+  return nothing(`Nobody waits, and the history has no refused write ${periodOf(situation)}.`)
+}
+
+/** The part of the last hour that the view's history covers. */
+function periodOf({ view: { history }, now }: Situation): string {
+  const oldest = history.at(-1)
+  if (oldest !== undefined && now - Date.parse(oldest.at) < HOUR) {
+    if (oldest.event === 'reset_by_hand') return 'since the reset'
+    if (history.length >= MOST_ENTRIES) return `since ${zonedTime(Date.parse(oldest.at), now)}`
+  }
+  return 'in the last hour'
+}
+
+function onGaps({ view, now }: Situation): Advice[] {
+  if (view.trouble !== undefined) {
+    return [
+      {
+        what: 'Do not rely on this view alone.',
+        why: 'Writes and refusals may be missing from it.',
+      },
+    ]
+  }
+  const isCut = view.history.some(
+    ({ event, until }) => event === 'left_out' && now - Date.parse(until) < HOUR,
+  )
+  if (!isCut) return []
+  return [
+    {
+      what: 'Check the proxy log.',
+      why: 'The history left out events of this scope, because there were too many.',
+    },
+  ]
+}
+
+function onPresentState(situation: Situation): Advice[] {
+  const { waiting, blocker, view } = situation
   const [first] = waiting
   if (first !== undefined) {
-    if (blocker === undefined) {
-      const when = first.queues ? 'in a moment' : 'when it asks again'
-      return [{ what: 'Nothing.', why: `${first.who} gets the scope ${when}.` }]
-    }
-    return onWaiting(situation, first, blocker)
+    if (blocker !== undefined) return onWaiting(situation, first, blocker)
+    const when = first.queues ? 'in a moment' : 'when it asks again'
+    return [nothing(`${first.who} gets the scope ${when}.`)]
   }
-  if (situation.highMark !== undefined) return onHighMark(situation)
   if (blocker?.is === 'lease' && blocker.isSilent) {
     const holder = readable(blocker.lease.holder, 40)
-    return [
-      ...(lastAskOf(view) === undefined
-        ? [{ what: 'Nothing.', why: 'Nobody else asks for the scope.' }]
-        : []),
-      {
-        what: `If ${holder} is dead and others need the scope, end its lease.`,
-        why: `If ${holder} wakes up, its writes are refused.`,
-        command: command('release', view.scope, blocker.lease.token),
-      },
-    ]
+    const end = {
+      what: `If ${holder} is dead and others need the scope, end its lease.`,
+      why: `If ${holder} wakes up, its writes are refused.`,
+      command: command('release', view.scope, blocker.lease.token),
+    }
+    return lastAskOf(view) === undefined ? [nothing('Nobody else asks for the scope.'), end] : [end]
   }
-  const latest = late.at(-1)
-  if (latest !== undefined) return onLateWrites(situation, latest)
-  const [error] = clientErrorsIn(situation)
-  if (error !== undefined) return [onError(error)]
-  if (urgencyOf(situation) === 'slow') {
-    return [{ what: 'Nothing, if the API needs this long.', why: 'If it hangs, restart it.' }]
-  }
-  if (isUnowned(situation, view.mark)) {
-    return [
-      {
-        what: 'Nothing.',
-        why: `The next owner needs the token ${readable(view.mark)} or a higher one.`,
-      },
-    ]
-  }
-  const wasReset = view.history.some(
-    ({ event, at }) => event === 'reset_by_hand' && situation.now - Date.parse(at) < HOUR,
-  )
-  const period = wasReset ? 'since the reset' : 'in the last hour'
-  return [{ what: 'Nothing.', why: `Nobody waits, and no write was refused ${period}.` }]
+  return urgencyOf(situation) === 'slow' ? [SLOW] : []
+}
+
+const SLOW: Advice = {
+  what: 'Nothing, if the API needs this long.',
+  why: 'If it hangs, restart it.',
+  isNothing: true,
+}
+
+const NO_RESTART: Advice = {
+  what: 'Do not restart this proxy.',
+  why: 'That does not shorten the wait, and interrupts all other writes.',
 }
 
 function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
-  const { settings, now, view } = situation
-  const { unblockedBy } = blocker
   switch (blocker.is) {
     case 'writes':
-      return onOpenWrites(situation, first, unblockedBy, settleMsOf(blocker.writes, settings))
+      return onOpenWrites(situation, first, blocker)
     case 'settling':
-      return [
-        {
-          what: 'Nothing.',
-          why: `The API gets another ${duration(blocker.unblockedBy - now)} to finish what it may have received. Then ${first.who} writes.`,
-        },
-      ]
+      return onSettling(situation, first, blocker)
     case 'other scope':
       return [
         {
@@ -89,67 +148,30 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
           command: command('show', blocker.scope),
         },
       ]
-    case 'unseen':
-      return [
-        {
-          what: 'Wait a minute.',
-          why: 'Older writes may be in flight at another replica, or from before a restart. They time out automatically.',
-        },
-        { what: 'Do not restart this proxy.', why: 'New owners would have to wait even longer.' },
-      ]
-    case 'lease': {
-      const holder = readable(blocker.lease.holder, 40)
-      const gets = first.queues ? 'gets the scope at once' : 'gets the scope when it asks again'
-      const release = command('release', view.scope, blocker.lease.token)
-      if (urgencyOf(situation) === 'soon') {
-        const left = duration(blocker.unblockedBy - now)
-        return [
-          {
-            what: 'Nothing.',
-            why: `If ${holder} stays silent, its lease expires in ${left}, and ${first.who} ${gets}.`,
-          },
-        ]
-      }
-      if (!blocker.isSilent) {
-        return [
-          { what: 'Nothing.', why: `${first.who} gets the scope when ${holder} is done.` },
-          {
-            what: `If ${first.who} cannot wait, end the lease of ${holder}.`,
-            why: `From then on, writes of ${holder} are refused.`,
-            command: release,
-          },
-        ]
-      }
-      return [
-        {
-          what: `If ${holder} is dead, end its lease.`,
-          why: `${first.who} ${gets}. If ${holder} wakes up, its writes are refused.`,
-          command: release,
-        },
-        {
-          what: 'If it is only busy, leave it.',
-          why: `Its lease runs for another ${timeLeft(blocker.unblockedBy, now)}.`,
-        },
-      ]
+    case 'unseen': {
+      const why =
+        'Older writes may be in flight at another replica, or from before a restart. The wait ends when they have ended or settled.'
+      return [{ what: 'Wait.', why }, NO_RESTART]
     }
+    case 'lease':
+      return onLease(situation, first, blocker)
     default:
       return blocker satisfies never
   }
 }
 
 function onOpenWrites(
-  { now }: Situation,
+  { now, settings }: Situation,
   { who }: Waiting,
-  unblockedBy: number | undefined,
-  settleMs: number,
+  { writes, unblockedBy }: Behind<'writes'>,
 ): Advice[] {
-  const givesUpAt = unblockedBy === undefined ? undefined : unblockedBy - settleMs
+  const settleMs = settleMsOf(writes, settings)
   const wait =
-    givesUpAt === undefined
+    unblockedBy === undefined
       ? { what: 'Wait.', why: `${who} writes as soon as the old write has ended.` }
       : {
-          what: `Wait ${timeLeft(givesUpAt, now)}.`,
-          why: `The proxy then gives up on the old write, and lets ${who} write ${duration(settleMs)} later.`,
+          what: `Wait ${timeLeft(unblockedBy - settleMs, now)}.`,
+          why: `The proxy then gives up on the old write, and lets ${who} write ${duration(settleMs)} later. The API may still apply the old write after that.`,
         }
   return [
     wait,
@@ -164,21 +186,90 @@ function onOpenWrites(
   ]
 }
 
-function onLateWrites(
+function onSettling(
   situation: Situation,
-  { owner, count, senders, until, passed }: Late,
+  { who, queues }: Waiting,
+  { unblockedBy }: Behind<'settling'>,
 ): Advice[] {
-  const { view, now } = situation
-  const first = lateWriter(situation, owner.token, senders[0])
-  const name = andOthers(first, senders.length)
-  if (passed) {
+  const { now } = situation
+  const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
+  if (urgencyOf(situation) === 'soon') {
+    const left = duration(unblockedBy - now)
+    return [nothing(`The API gets another ${left} to finish what it may have received. ${then}`)]
+  }
+  const why = `The setting settle gives the API that long to finish what it may have received. ${then}`
+  return [{ what: `Wait ${timeLeft(unblockedBy, now)}.`, why }, NO_RESTART]
+}
+
+function onLease(
+  situation: Situation,
+  { who, queues }: Waiting,
+  blocker: Behind<'lease'>,
+): Advice[] {
+  const { now, view } = situation
+  const holder = readable(blocker.lease.holder, 40)
+  const gets = `${who} gets the scope ${queues ? 'at once' : 'when it asks again'}`
+  const release = command('release', view.scope, blocker.lease.token)
+  if (urgencyOf(situation) === 'soon') {
+    const left = duration(blocker.unblockedBy - now)
+    return [nothing(`If ${holder} stays silent, its lease expires in ${left}, and ${gets}.`)]
+  }
+  if (!blocker.isSilent) {
     return [
+      nothing(`${who} gets the scope when ${holder} is done.`),
       {
-        what: 'Set the route to mode: enforce.',
-        why: `Until then, ${name} can overwrite what newer owners have written.`,
+        what: `If ${who} cannot wait, end the lease of ${holder}.`,
+        why: `From then on, writes of ${holder} are refused.`,
+        command: release,
       },
     ]
   }
+  return [
+    {
+      what: `If ${holder} is dead, end its lease.`,
+      why: `${gets}. If ${holder} wakes up, its writes are refused.`,
+      command: release,
+    },
+    {
+      what: 'If it is only busy, leave it.',
+      why: `Its lease runs for another ${timeLeft(blocker.unblockedBy, now)}.`,
+    },
+  ]
+}
+
+/** Writes that may have taken effect after those of a newer owner. */
+function onUnorderedWrites({ late, overlapped, timedOut }: Situation): Advice[] {
+  const advice: Advice[] = []
+  if (overlapped.length > 0 || late.some(({ passed }) => passed)) {
+    advice.push({
+      what: "Check this scope's data in the API.",
+      why: 'An old owner may have overwritten what a newer one had written.',
+    })
+  }
+  if (timedOut.length > 0) {
+    advice.push({
+      what: `Check what became of the unanswered writes of ${sendersOf(timedOut)}.`,
+      why: "The API may apply a write after its timeout, even after a newer owner's write.",
+    })
+  }
+  return advice
+}
+
+/** Advises on the latest owner whose refused writes need action, or else on the latest. */
+function onLateWrites(situation: Situation): Advice[] {
+  if (situation.highMark !== undefined) return []
+  const refused = situation.late.filter(({ passed }) => !passed)
+  const all = refused.map((late) => onLateOwner(situation, late))
+  return all.findLast(([first]) => first?.isNothing !== true) ?? all.at(-1) ?? []
+}
+
+/** This many refusals in an hour suggest a client that ignores them. */
+const MANY = 20
+
+function onLateOwner(situation: Situation, { owner, count, senders, until }: Late): Advice[] {
+  const { view, now } = situation
+  const first = lateWriter(situation, owner.token, senders[0])
+  const name = andOthers(first, senders.length)
   const hasLeases = view.raisedBy?.holder !== undefined
   if (!hasLeases && isOutlier(parseToken(view.mark), parseToken(owner.token))) {
     return onHighMark(situation)
@@ -202,14 +293,13 @@ function onLateWrites(
       },
     ]
   }
-  const nothing = {
-    what: 'Nothing.',
-    why: `The fence did its work. If it happens often, give ${name} a longer lease, or find out what pauses ${senders.length > 1 ? 'them' : 'it'}.`,
-  }
+  const fenced = nothing(
+    `The fence did its work. If it happens often, give ${name} a longer lease, or find out what pauses ${senders.length > 1 ? 'them' : 'it'}.`,
+  )
   const wasOwner = owner.entries.some(({ event }) => event !== 'stale_write')
-  if (wasOwner || hasLeases) return [nothing]
+  if (wasOwner || hasLeases) return [fenced]
   return [
-    nothing,
+    fenced,
     {
       what: `If ${first} is a new owner, raise the generation of the tokens.`,
       why: 'The counter of your lock service has gone back, for example after a restore.',
@@ -235,57 +325,13 @@ function onHighMark({ view }: Situation): Advice[] {
   ]
 }
 
-/** This many refusals in an hour suggest a client that ignores them. */
-const MANY = 20
-
-function onError({ who, result }: ClientError): Advice {
-  const again = 'Nothing was sent, and clients can try again.'
-  switch (result) {
-    case 'missing':
-      return {
-        what: `Make ${who} send its token.`,
-        why: 'Each write needs the number that came with the lease.',
-      }
-    case 'malformed':
-      return {
-        what: `Make ${who} send its token unchanged.`,
-        why: 'It is one decimal number, in one header.',
-      }
-    case 'above_max':
-      return {
-        what: `Make ${who} send the token of its lock.`,
-        why: 'It may be sending a timestamp. If your lock service does count this high, raise token.max.',
-      }
-    case 'forbidden':
-      return {
-        what: `If ${who} should write here, check its key or certificate.`,
-        why: 'It needs an entry in the setting clients that covers this scope. The log has the reason.',
-      }
-    case 'other_scope':
-      return {
-        what: 'Nothing in this scope.',
-        why: 'A write passes in all of its scopes or in none. The history names the one that refused it.',
-        command: 'fencing-proxy history --since 1h',
-      }
-    case 'unissued':
-      return {
-        what: `Make ${who} send the whole token of its lease.`,
-        why: 'The token includes the seal after the ~, and is valid for one scope only.',
-      }
-    case 'repeated':
-      return {
-        what: `Make ${who} use a new token for each write.`,
-        why: 'This route accepts each token once.',
-      }
-    case 'unavailable':
-      return { what: 'Check the proxy log.', why: `If the store fails, it says why. ${again}` }
-    case 'unreachable':
-      return { what: 'Start the API, if it is down.', why: again }
-    case 'busy':
-      return { what: 'If it recurs, check the proxy log.', why: `It names the cause. ${again}` }
-    case 'incomplete':
-      return { what: 'Nothing.', why: again }
-    default:
-      return { what: `Check the responses that ${who} gets.`, why: 'Each says what to do.' }
+function onErrors({ who, result, wouldBeRefused }: ClientErrors): Advice {
+  const remedy = remedyFor(result)
+  const why = wouldBeRefused === undefined ? remedy.why : (remedy.whyIfForwarded ?? remedy.why)
+  if (remedy.what === undefined) return nothing(why)
+  return {
+    what: remedy.what(who),
+    why,
+    ...(remedy.command !== undefined && { command: remedy.command }),
   }
 }

@@ -1,46 +1,159 @@
+/** Writes to which the proxy objected for a reason other than a stale token, and the remedy for each reason. */
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { wasLetThrough, wouldBeRefused } from './entries.ts'
 import { senderOf } from './owners.ts'
-import { OBSERVED, type Situation } from './situation.ts'
-import { HOUR, readable } from './words.ts'
+import { andOthers, readable } from './words.ts'
 
-/** A write that was refused for a reason other than a stale token. */
 export interface ClientError {
   readonly who: string
-  /** Completes the phrase "X writes …". */
+  /** Completes the phrase "X wrote …", in any tense. */
   readonly how: string
-  /** What became of the write. */
-  readonly end: string
   readonly result: string
+  /** Set if the writes were forwarded anyway. Completes the phrase "they …". */
+  readonly wouldBeRefused: string | undefined
 }
 
-/** The errors of the last hour, newest first. */
-export function clientErrorsIn({ view, now }: Situation): ClientError[] {
-  return view.history
-    .filter(({ until }) => now - Date.parse(until) < HOUR)
-    .flatMap((entry) => describeClientError(entry) ?? [])
+/** All errors of one reason and one fate. `who` covers all senders. */
+export interface ClientErrors extends ClientError {
+  readonly count: number
+  /** When the last one happened, in ms since 1970. */
+  readonly until: number
+}
+
+/** Limits how many reasons a diagnosis describes. */
+export const MAX_REASONS = 6
+
+/** Both `history` and the result have the newest first. */
+export function groupClientErrors(history: readonly HistoryEntry[]): ClientErrors[] {
+  const groups = new Map<string, { newest: ClientErrors; count: number; senders: Set<string> }>()
+  for (const entry of history) {
+    const error = describeClientError(entry)
+    if (error === undefined) continue
+    const key = JSON.stringify([error.result, error.wouldBeRefused])
+    const newest = { ...error, count: entry.count, until: Date.parse(entry.until) }
+    const group = groups.get(key) ?? { newest, count: 0, senders: new Set() }
+    group.count += entry.count
+    group.senders.add(error.who)
+    groups.set(key, group)
+  }
+  return [...groups.values()].map(({ newest, count, senders }) => ({
+    ...newest,
+    count,
+    who: andOthers(newest.who, senders.size),
+  }))
 }
 
 export function describeClientError(entry: HistoryEntry): ClientError | undefined {
-  const { event, result: reason = 'refused' } = entry
-  if (event !== 'unissued_write' && event !== 'write_refused') return undefined
-  // A token is recorded only if it could be parsed.
-  const isAboveMax = reason === 'malformed' && entry.token !== undefined
-  const result = event === 'unissued_write' ? 'unissued' : isAboveMax ? 'above_max' : reason
-  const end = reason === OBSERVED ? 'passes, because the route only observes' : 'is refused'
-  return { who: senderOf(entry), how: HOW.get(result) ?? `(${readable(result)})`, end, result }
+  const result = reasonOf(entry)
+  if (result === undefined) return undefined
+  return {
+    who: senderOf(entry),
+    how: REASONS.get(result)?.how ?? `(${readable(result)})`,
+    result,
+    wouldBeRefused: wasLetThrough(entry) ? wouldBeRefused(entry) : undefined,
+  }
 }
 
-const HOW: ReadonlyMap<string, string> = new Map([
-  ['missing', 'without a token'],
-  ['malformed', 'with a malformed token'],
-  ['above_max', 'with a token above token.max'],
-  ['forbidden', 'without permission for this scope'],
-  ['unissued', 'with a token that was not issued for this scope'],
-  ['unscoped', 'without a valid list of its scopes'],
-  ['other_scope', 'together with another scope that it does not own'],
-  ['repeated', 'with a token that had been used before'],
-  ['busy', 'while too many others wait, or there is no room to buffer it'],
-  ['unavailable', 'while the fence cannot record it'],
-  ['unreachable', 'while the API cannot be reached'],
-  ['incomplete', 'with an incomplete body'],
-])
+function reasonOf({ event, token, result = 'refused' }: HistoryEntry): string | undefined {
+  if (event === 'unissued_write') return 'unissued'
+  if (event !== 'write_refused' && event !== 'write_passed') return undefined
+  if (result !== 'malformed') return result
+  // A refused write has a token if that could be parsed. One that passed never has.
+  if (event === 'write_passed') return 'malformed_or_above_max'
+  return token === undefined ? result : 'above_max'
+}
+
+export interface Remedy {
+  /** Undefined if the clients have nothing to change. */
+  readonly what?: (who: string) => string
+  readonly why: string
+  /** Replaces `why` for writes that were forwarded. */
+  readonly whyIfForwarded?: string
+  readonly command?: string
+}
+
+export function remedyFor(result: string): Remedy {
+  return REASONS.get(result) ?? READ_THE_RESPONSE
+}
+
+const READ_THE_RESPONSE: Remedy = {
+  what: (who) => `Check the writes of ${who}.`,
+  why: 'Each response says what to do.',
+  whyIfForwarded: 'They were not fenced.',
+}
+
+const TRY_AGAIN = 'Nothing was sent, and clients can try again.'
+
+/** The state of the store, the API and the routes is not a matter of one scope, so no remedy is about it. */
+const REASONS: ReadonlyMap<string, Remedy & { readonly how: string }> = new Map(
+  Object.entries<Remedy & { readonly how: string }>({
+    missing: {
+      how: 'without a token',
+      what: (who) => `Make ${who} send its token.`,
+      why: 'Each write needs the number that came with the lease.',
+      whyIfForwarded:
+        'Writes without one were not fenced. That needs no action if missingToken: pass is meant for them.',
+    },
+    malformed: {
+      how: 'with a malformed token',
+      what: (who) => `Make ${who} send its token unchanged.`,
+      why: 'It is one decimal number, in one header.',
+    },
+    above_max: {
+      how: 'with a token above token.max',
+      what: (who) => `Make ${who} send the token of its lock.`,
+      why: 'It may be sending a timestamp. If your lock service does count this high, raise token.max.',
+    },
+    malformed_or_above_max: {
+      how: 'with a malformed token or one above token.max',
+      what: (who) => `Make ${who} send the token of its lock unchanged.`,
+      why: 'It is one decimal number, in one header.',
+    },
+    forbidden: {
+      how: 'without permission for this scope',
+      what: (who) => `If ${who} should write here, check its key or certificate.`,
+      why: 'It needs an entry in the setting clients that covers this scope. The log has the reason.',
+      whyIfForwarded: 'It needs an entry in the setting clients that covers this scope.',
+    },
+    unissued: {
+      how: 'with a token that was not issued for this scope',
+      what: (who) => `Make ${who} send the whole token of its lease.`,
+      why: 'The token includes the seal after the ~, and is valid for one scope only.',
+    },
+    ambiguous: {
+      how: 'with an ambiguous path or method',
+      what: (who) => `Check the requests of ${who}.`,
+      why: 'The command check says why a path does not fit its route.',
+    },
+    unscoped: {
+      how: 'without a valid list of its scopes',
+      what: (who) => `Make ${who} name the scopes of its writes.`,
+      why: 'The route takes them from a header.',
+      whyIfForwarded:
+        'Writes without them were not fenced. That needs no action if missingScope: pass is meant for them.',
+    },
+    other_scope: {
+      how: 'together with another scope that it does not own',
+      what: (who) => `Look at the other scopes of ${who}.`,
+      why: 'A write passes in all of its scopes or in none. The history names the one that refused it.',
+      command: 'fencing-proxy history --since 1h',
+    },
+    repeated: {
+      how: 'with a token that had been used before',
+      what: (who) => `Make ${who} use a new token for each write.`,
+      why: 'A route with repeat: once accepts each token once.',
+    },
+    busy: {
+      how: 'with no room to queue or buffer it',
+      what: () => 'If it recurs, check the proxy log.',
+      why: `It names the cause. ${TRY_AGAIN}`,
+    },
+    unavailable: {
+      how: 'with the fence unable to record it',
+      why: TRY_AGAIN,
+      whyIfForwarded: 'The clients made no mistake.',
+    },
+    unreachable: { how: 'with the API unreachable', why: TRY_AGAIN },
+    incomplete: { how: 'with an incomplete body', why: TRY_AGAIN },
+  }),
+)

@@ -1,7 +1,14 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { describeClientError } from './client-errors.ts'
+import {
+  hasVerifiedToken,
+  isOverlapped,
+  wasLetThrough,
+  withoutDoubles,
+  wouldBeRefused,
+} from './entries.ts'
 import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
-import { LONG, OBSERVED, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
+import { LONG, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
 import {
   HOUR,
   MINUTE,
@@ -27,7 +34,7 @@ const MAX_EVENTS = 100
 /** What happened in a scope, the newest first. */
 export function eventsOf(situation: Situation): DiagnosisEvent[] {
   const { view, now } = situation
-  const history = mergeRepeats(view.history)
+  const history = mergeRepeats(withoutDoubles(view.history))
   return [
     ...waits(situation),
     ...openWrites(situation),
@@ -47,8 +54,8 @@ function mergeRepeats(history: readonly HistoryEntry[]): HistoryEntry[] {
   const all: HistoryEntry[] = []
   const places = new Map<string, number>()
   for (const entry of history) {
-    const { event, token, holder, result, client, remote } = entry
-    const key = JSON.stringify([event, token, holder, result, client, remote])
+    const { event, token, holder, result, client, remote, by } = entry
+    const key = JSON.stringify([event, token, holder, result, client, remote, by])
     const place = places.get(key) ?? -1
     const later = all[place]
     if (later === undefined || Date.parse(later.at) - Date.parse(entry.until) > MERGE_WITHIN_MS) {
@@ -137,6 +144,8 @@ const HAD_ENDED: Readonly<Record<LeaseEnd, (name: string) => string>> = {
 function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEvent | undefined {
   const { event, token, count, result = '' } = entry
   const who = token === undefined ? strong(senderOf(entry)) : nameOf(situation, token)
+  const sender = strong(senderOf(entry))
+  const shownToken = readable(token ?? '')
   const holder = readable(entry.holder ?? 'somebody', 40)
   const by = strong(readable(entry.by ?? 'somebody', 40))
   const at = Date.parse(entry.at)
@@ -144,55 +153,40 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
   const tried = { at, detail: detailOf(entry, count) }
   const times =
     count === 1 ? '' : `, ${thousands(count)} times since ${zonedTime(at, situation.now)}`
+  const fate = wasLetThrough(entry) ? `is forwarded, but ${wouldBeRefused(entry)}` : 'is refused'
+  const refused = (...words: RichText): DiagnosisEvent => ({ ...last, tone: 'refused', words })
   switch (event) {
     case 'write':
-      return isLastSign(situation, entry)
-        ? { ...last, words: [who, ' writes, and is not heard from again'] }
-        : undefined
+      if (isOverlapped(entry)) return refused(who, `${OVERLAPS}${times}`)
+      if (!isLastSign(situation, entry)) return undefined
+      return { ...last, words: [who, ' writes, and is not heard from again'] }
     case 'stale_write': {
-      const what = result === OBSERVED ? 'passes, because the route only observes' : 'is refused'
       if (situation.highMark !== undefined) {
-        return {
-          ...last,
-          tone: 'refused',
-          words: [
-            strong(senderOf(entry)),
-            ` writes with ${readable(token ?? '')}, below the mark, and ${what}${times}`,
-          ],
-        }
+        return refused(sender, ` writes with ${shownToken}, below the mark, and ${fate}${times}`)
       }
-      const sender = strong(lateWriter(situation, token ?? '', senderOf(entry)))
-      return {
-        ...last,
-        tone: 'refused',
-        words: [sender, ` writes late and ${what}${times}`, since(situation, entry)],
-      }
+      const writer = strong(lateWriter(situation, token ?? '', senderOf(entry)))
+      return refused(writer, ` writes late and ${fate}${times}`, since(situation, entry))
     }
     case 'unissued_write':
-    case 'write_refused': {
-      const { who, how, end } = describeClientError(entry) ?? { who: '', how: '', end: '' }
-      return {
-        ...last,
-        tone: 'refused',
-        words: [strong(who), ` writes ${how}, and ${end}${times}`],
-      }
+    case 'write_refused':
+    case 'write_passed':
+      return refused(
+        sender,
+        ` writes ${describeClientError(entry)?.how ?? ''}, and ${fate}${times}`,
+      )
+    case 'outcome_unknown': {
+      const what = UNKNOWN_OUTCOMES.get(result) ?? ' writes; the proxy aborts the request'
+      return { ...last, tone: 'wait', words: [who, `${what}${times}`] }
     }
-    case 'outcome_unknown':
-      return {
-        ...last,
-        tone: 'wait',
-        words: [who, UNKNOWN_OUTCOMES.get(result) ?? ' writes; the proxy aborts the request'],
-      }
     case 'superseded':
-      return { ...last, words: [who, OVERTAKEN] }
-    case 'barrier_timeout':
-      // `waits` covers the newest owner while it waits.
-      if (token === situation.view.mark && situation.waiting[0]?.owns === true) return undefined
-      return {
-        ...tried,
-        tone: 'wait',
-        words: [who, ` waits for older writes to end${result === 'left' ? ', and gives up' : ''}`],
-      }
+      return { ...last, words: [who, `${OVERTAKEN}${times}`] }
+    case 'barrier_timeout': {
+      // `waits` covers the newest owner while it waits, except behind a settle.
+      const isCovered = situation.waiting[0]?.owns === true && situation.blocker?.is !== 'settling'
+      if (token === situation.view.mark && isCovered) return undefined
+      const what = ` waits for older writes to end${result === 'left' ? ', and gives up' : ''}`
+      return { ...tried, tone: 'wait', words: [hasVerifiedToken(entry) ? who : sender, what] }
+    }
     case 'lease_refused':
       return { ...tried, tone: 'wait', words: [strong(holder), ' asks for the lease'] }
     case 'lease_abandoned':
@@ -211,14 +205,11 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
     case 'released_by_hand':
       return { at, words: [by, ' ends the lease of ', strong(holder)] }
     case 'raised_by_hand':
-      return { at, words: [by, ` raises the mark to ${readable(token ?? '')}`] }
+      return { at, words: [by, ` raises the mark to ${shownToken}`] }
     case 'reset_by_hand':
       return {
         at,
-        words: [
-          by,
-          ` lowers the mark from ${readable(entry.mark ?? '')} to ${readable(token ?? '')}`,
-        ],
+        words: [by, ` lowers the mark from ${readable(entry.mark ?? '')} to ${shownToken}`],
       }
     case 'takeover':
     case 'lease_granted':
@@ -230,13 +221,23 @@ function describeEntry(situation: Situation, entry: HistoryEntry): DiagnosisEven
     case 'stopped':
     case 'reloaded':
     case 'settle_too_short':
-    case 'write_passed':
       // These have no scope.
       return undefined
     default:
-      return event satisfies never
+      event satisfies never
+      return { ...last, words: [`${describeUnknownEvent(entry)}${times}`] }
   }
 }
+
+/** A later release may record events that this one does not know. */
+function describeUnknownEvent({ event, token, holder, result }: HistoryEntry): string {
+  const fields = Object.entries({ token, holder, result }).flatMap(([name, value]) =>
+    value === undefined ? [] : [`${name} ${readable(value)}`],
+  )
+  return [`Event ${readable(event)}`, ...fields].join(', ')
+}
+
+const OVERLAPS = ' writes; the request is still open when a newer owner begins to write'
 
 const OVERTAKEN = ' writes; a takeover aborts the request'
 
@@ -245,7 +246,7 @@ const UNKNOWN_OUTCOMES: ReadonlyMap<string, string> = new Map([
   ['timeout', ' writes; the API does not respond, and the proxy gives up'],
   ['left', ' disconnects during a write'],
   ['client-timeout', ' stalls during a write'],
-  ['overtaken', OVERTAKEN],
+  ['overtaken', `${OVERTAKEN}, which may have taken effect`],
 ])
 
 /** Whether a silent holder was never heard from after these writes. */
@@ -279,12 +280,12 @@ function nameOf(situation: Situation, token: string): RichText[number] {
 }
 
 type RequestInfo = Partial<
-  Pick<HistoryEntry, 'method' | 'path' | 'remote' | 'requestId' | 'replica'>
+  Pick<HistoryEntry, 'method' | 'path' | 'remote' | 'requestId' | 'replica' | 'count'>
 >
 
-/** `PUT /jobs/17/result, from 10.1.4.28, request 7f3a90c2` */
+/** `PUT /jobs/17/result, from 10.1.4.28, request 7f3a90c2`. Of several requests, only one is known. */
 function detailOf(request: RequestInfo | undefined, tries = 1): string | undefined {
-  const { method, path, remote, requestId, replica } = request ?? {}
+  const { method, path, remote, requestId, replica, count = 1 } = request ?? {}
   const parts = [
     method && path && `${readable(method, 20)} ${readable(path, 100)}`,
     remote && `from ${readable(remote, 40)}`,
@@ -293,5 +294,7 @@ function detailOf(request: RequestInfo | undefined, tries = 1): string | undefin
       : requestId && `request ${readable(requestId, 40)}`,
     replica && `at ${readable(replica, 40)}`,
   ].filter((part) => part !== undefined && part !== '')
-  return parts.length === 0 ? undefined : parts.join(', ')
+  if (parts.length === 0) return undefined
+  const isExample = Math.max(count, tries) > 1 && (path ?? remote ?? requestId) !== undefined
+  return `${isExample ? 'e.g. ' : ''}${parts.join(', ')}`
 }

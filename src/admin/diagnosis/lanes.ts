@@ -1,6 +1,7 @@
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
+import { OBSERVED } from './entries.ts'
 import { isOlder, type Owner } from './owners.ts'
-import { LONG, OBSERVED, isUnowned, urgencyOf, type Situation } from './situation.ts'
+import { LONG, isUnowned, urgencyOf, type Situation } from './situation.ts'
 import { MINUTE, clockTime, duration, readable, thousands, type Tone } from './words.ts'
 
 export interface Lane {
@@ -100,10 +101,8 @@ function waitsSince({ waiting, owner }: Situation, { token }: Owner): number | u
 }
 
 function spansOf(situation: Situation, owner: Owner): Span[] {
-  const { now, view, blocker } = situation
-  const sentAt = view.writes
-    .filter(({ token }) => token === owner.token)
-    .map(({ since }) => Date.parse(since))
+  const { now, blocker } = situation
+  const sentAt = sendTimesOf(situation, owner)
   const signs = owner.entries.filter(({ event }) => !NO_SIGNS.has(event))
   const start = owner.tookOver ?? Math.min(...signs.map(({ at }) => Date.parse(at)), ...sentAt)
   const until = Math.min(now, ownedUntil(situation, owner) ?? now)
@@ -141,7 +140,7 @@ const NO_SIGNS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
 ])
 
 function marksOf({ event, at, until, count, result }: HistoryEntry): Mark[] {
-  const is = MARKS[event]
+  const is = MARKS.get(event)
   if (is === undefined) return []
   const last = { is: result === OBSERVED ? 'write' : is, at: Date.parse(until) }
   if (count === 1 || at === until) return [{ ...last, count }]
@@ -152,21 +151,21 @@ function marksOf({ event, at, until, count, result }: HistoryEntry): Mark[] {
   ]
 }
 
-const MARKS: Partial<Record<HistoryEvent, Mark['is']>> = {
-  write: 'write',
-  stale_write: 'refused',
-  outcome_unknown: 'unknown',
+const MARKS: ReadonlyMap<HistoryEvent, Mark['is']> = new Map([
+  ['write', 'write'],
+  ['stale_write', 'refused'],
+  ['outcome_unknown', 'unknown'],
+])
+
+/** When the open writes of this owner were sent. */
+function sendTimesOf({ view }: Situation, owner: Owner): number[] {
+  const own = view.writes.filter(({ token }) => token === owner.token)
+  return own.map(({ since }) => Date.parse(since))
 }
 
 function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const { now, view, waiting, blocker, late } = situation
-  const openFor =
-    now -
-    Math.min(
-      ...view.writes
-        .filter(({ token }) => token === owner.token)
-        .map(({ since }) => Date.parse(since)),
-    )
+  const openFor = now - Math.min(...sendTimesOf(situation, owner))
   if (openFor > LONG) return { text: `no response for ${duration(openFor)}`, tone: 'wait' }
   if (blocker?.is === 'settling' && blocker.token === owner.token) {
     const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')

@@ -1,6 +1,7 @@
 import type { AskView, ScopeView } from '../views.ts'
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
 import { parseToken } from '../../base/token.ts'
+import { hasVerifiedToken } from './entries.ts'
 import { readable } from './words.ts'
 
 /** A current or former owner of the scope. */
@@ -18,12 +19,12 @@ export interface Owner {
 
 export type LeaseEnd = 'expired' | 'released' | 'abandoned' | 'manual'
 
-const ENDS: Partial<Record<HistoryEvent, LeaseEnd>> = {
-  lease_expired: 'expired',
-  lease_released: 'released',
-  lease_abandoned: 'abandoned',
-  released_by_hand: 'manual',
-}
+const ENDS: ReadonlyMap<HistoryEvent, LeaseEnd> = new Map([
+  ['lease_expired', 'expired'],
+  ['lease_released', 'released'],
+  ['lease_abandoned', 'abandoned'],
+  ['released_by_hand', 'manual'],
+])
 
 /** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
 const OF_OWNERS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
@@ -60,7 +61,7 @@ export function ownersOf(view: ScopeView): Owner[] {
   know(view.mark)
   for (const { token } of [...view.writes, ...view.waits, ...view.settling]) know(token)
   for (const entry of view.history.toReversed()) {
-    const token = ownersTokenOf(entry)
+    const token = ownersTokenOf(view, entry)
     if (token !== undefined) know(token).push(entry)
   }
   return [...entries]
@@ -70,9 +71,13 @@ export function ownersOf(view: ScopeView): Owner[] {
 }
 
 /** The token of the owner that an entry is about. */
-function ownersTokenOf({ event, token, mark }: HistoryEntry): string | undefined {
+function ownersTokenOf(view: ScopeView, entry: HistoryEntry): string | undefined {
+  const { event, token, mark } = entry
   // The mark has risen past the holder's token then.
   if (event === 'released_by_hand') return mark
+  // A client that gave up early may have invented a token above the mark.
+  if (event === 'barrier_timeout' && !hasVerifiedToken(entry) && isOlder(view.mark, token ?? ''))
+    return undefined
   return OF_OWNERS.has(event) ? token : undefined
 }
 
@@ -85,8 +90,8 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
   // A manual release is also recorded as `lease_released`.
   const end =
     entries.find(({ event }) => event === 'released_by_hand') ??
-    entries.findLast(({ event }) => event in ENDS)
-  const how = end && ENDS[end.event]
+    entries.findLast(({ event }) => ENDS.has(event))
+  const how = end && ENDS.get(end.event)
   return {
     token,
     name: nameOf(view, token, entries),

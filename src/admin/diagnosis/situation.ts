@@ -1,8 +1,10 @@
 import type { AskView, LeaseView, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { groupClientErrors, type ClientErrors } from './client-errors.ts'
+import { OBSERVED, isOverlapped } from './entries.ts'
 import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
 import { SOMEBODY, grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
-import { HOUR, MINUTE, readable } from './words.ts'
+import { HOUR, MINUTE, andOthers, readable } from './words.ts'
 
 /** Facts derived from the view of a scope. All times are ms since 1970. */
 export interface Situation {
@@ -19,6 +21,12 @@ export interface Situation {
   readonly blocker: Blocker | undefined
   /** Owners whose writes came too late in the last hour. The latest comes last. */
   readonly late: readonly Late[]
+  /** The other objections to writes in the last hour, by reason. The latest comes first. */
+  readonly errors: readonly ClientErrors[]
+  /** Observed writes of the last hour that were still open when a newer owner began to write, newest first. */
+  readonly overlapped: readonly HistoryEntry[]
+  /** Writes of the last hour to which the API did not respond in time, newest first. */
+  readonly timedOut: readonly HistoryEntry[]
   /** Set if the mark seems to be wrong. */
   readonly highMark: HighMark | undefined
 }
@@ -28,7 +36,7 @@ export interface Waiting {
   readonly since: number
   /** It has the newest token already. */
   readonly owns: boolean
-  /** True if it is queued, false if it polls. */
+  /** True if its request is pending, false if it has to ask again. */
   readonly queues: boolean
 }
 
@@ -41,8 +49,8 @@ export type Blocker =
       readonly since: number
       readonly unblockedBy: number | undefined
     }
-  /** The upstream may still apply an older write. */
-  | { readonly is: 'settling'; readonly token: string; readonly unblockedBy: number }
+  /** The upstream may still apply an older write. It has no `token` if an earlier run or a silent replica sent it. */
+  | { readonly is: 'settling'; readonly token: string | undefined; readonly unblockedBy: number }
   /** Older writes may be in flight at another replica, or from before a restart. */
   | { readonly is: 'unseen'; readonly unblockedBy: undefined }
   /** The waiting writes have several scopes, and `scope` is not free yet. */
@@ -56,6 +64,8 @@ export type Blocker =
       readonly unblockedBy: number
     }
 
+export type Behind<Kind extends Blocker['is']> = Extract<Blocker, { is: Kind }>
+
 export interface Late {
   readonly owner: Owner
   readonly count: number
@@ -67,8 +77,7 @@ export interface Late {
   readonly passed: boolean
 }
 
-/** The `result` of late writes on a route that only observes. */
-export const OBSERVED = 'observed'
+export { OBSERVED } from './entries.ts'
 
 /** A client that retries within this time counts as waiting. */
 const ASKS_AGAIN = 5 * MINUTE
@@ -102,13 +111,24 @@ export function situationOf(whole: ScopeView, settings: Settings, now: number): 
     (a, b) => Number(b.owns) - Number(a.owns) || a.since - b.since,
   )
   const isOwnerWaiting = waiting.some(({ owns }) => owns)
+  const lastHour = view.history.filter(({ until }) => now - Date.parse(until) < HOUR)
   return {
-    ...{ view, settings, now, owners, owner, waiting },
+    view,
+    settings,
+    now,
+    owners,
+    owner,
+    waiting,
     blocker: blockerOf(view, settings, owner, isOwnerWaiting, now),
     highMark: highMarkOf(view, now),
     late: owners
       .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
       .toSorted((a, b) => a.until - b.until),
+    errors: groupClientErrors(lastHour),
+    overlapped: lastHour.filter(isOverlapped),
+    timedOut: lastHour.filter(
+      ({ event, result }) => event === 'outcome_unknown' && result === 'timeout',
+    ),
   }
 }
 
@@ -143,9 +163,11 @@ export function urgencyOf(situation: Situation): Urgency {
     return view.writes.some(({ since }) => now - Date.parse(since) > SOON) ? 'slow' : 'none'
   }
   if (blocker.is === 'lease' && !blocker.isSilent) return 'queued'
+  // Nothing ends a settle early, so a long one is stuck from its start.
+  if (blocker.is === 'settling')
+    return blocker.unblockedBy - now <= ROUTINE_SETTLE ? 'soon' : 'stuck'
   const isNew = blocker.is !== 'lease' && now - first.since < LONG
-  const limit = blocker.is === 'settling' ? ROUTINE_SETTLE : SOON
-  const isSoonOver = blocker.unblockedBy !== undefined && blocker.unblockedBy - now <= limit
+  const isSoonOver = blocker.unblockedBy !== undefined && blocker.unblockedBy - now <= SOON
   return isNew || isSoonOver ? 'soon' : 'stuck'
 }
 
@@ -164,24 +186,38 @@ export function lateWriter(situation: Situation, token: string, sender = SOMEBOD
   return `${sender} (token ${readable(token)})`
 }
 
+/** Names the senders of these writes. A holder is known only for a verified token. */
+export function sendersOf(entries: readonly HistoryEntry[]): string {
+  const senders = new Set(entries.map(senderOf))
+  const [first = SOMEBODY] = senders
+  return andOthers(first, senders.size)
+}
+
 /** The newest owner, if it waits for older writes to end. */
 function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   const ask = grantingTo(view)
-  if (view.waits.length === 0 && ask === undefined && !triesAgain(view, owner, now)) return []
+  const queues = view.waits.length > 0 || ask !== undefined
+  if (!queues && !isStillBlocked(view, owner, now)) return []
   const times = [ask, ...view.waits].flatMap((one) =>
     one === undefined ? [] : [Date.parse(one.since)],
   )
   // A new owner waits from its first write on, however often it was told to try again.
   const tookOver = otherScopeOf(view) === undefined ? owner.tookOver : undefined
-  const since = Math.min(now, tookOver ?? now, ...times, ...abandonedAt(view, owner))
-  return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues: true }]
+  const since = Math.min(now, tookOver ?? now, ...times, ...abandonedAt(view, owner, now))
+  return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues }]
 }
 
 /** When this owner gave up earlier lease requests behind the same writes. Each had a token of its own. */
-function abandonedAt({ history, writes }: ScopeView, { name }: Owner): number[] {
+function abandonedAt(view: ScopeView, { name }: Owner, now: number): number[] {
+  const { history, writes } = view
+  // A lease is granted only when all older writes have settled.
+  const grantedAt = history.find(({ event }) => event === 'lease_granted')?.at ?? ''
+  const isSettling = settlingOf(view, now) !== undefined
+  const wasBlocked = ({ token = '', at }: HistoryEntry) =>
+    (isSettling && at > grantedAt) || writes.some((write) => isOlder(write.token, token))
   return history
     .filter((entry) => entry.event === 'lease_abandoned' && senderOf(entry) === name)
-    .filter(({ token = '' }) => writes.some((write) => isOlder(write.token, token)))
+    .filter(wasBlocked)
     .map(({ at }) => Date.parse(at))
 }
 
@@ -190,15 +226,16 @@ function otherScopeOf({ waits }: ScopeView): string | undefined {
   return waits.every(({ waitsIn }) => waitsIn !== undefined) ? waits[0]?.waitsIn : undefined
 }
 
-/** Whether the newest owner has recently timed out or given up, and is still blocked. */
-function triesAgain(view: ScopeView, { entries }: Owner, now: number): boolean {
-  const isBlocked = [...view.settling, ...view.writes].some(({ token }) =>
-    isOlder(token, view.mark),
-  )
+/** Whether the newest owner has timed out or given up, and would have to wait again. */
+function isStillBlocked(view: ScopeView, { entries }: Owner, now: number): boolean {
   const timeout = entries.findLast(
     ({ event }) => event === 'barrier_timeout' || event === 'lease_abandoned',
   )
-  return isBlocked && timeout !== undefined && now - Date.parse(timeout.until) < ASKS_AGAIN
+  if (timeout === undefined) return false
+  // A settle may last much longer than any client retries.
+  if (settlingOf(view, now) !== undefined) return true
+  const isBlocked = view.writes.some(({ token }) => isOlder(token, view.mark))
+  return isBlocked && now - Date.parse(timeout.until) < ASKS_AGAIN
 }
 
 /** The clients that request the lease, one for each holder name. */
@@ -255,27 +292,13 @@ function blockerOf(
   isOwnerWaiting: boolean,
   now: number,
 ): Blocker | undefined {
-  const older = view.writes.filter(({ token }) => isOlder(token, view.mark))
-  const [oldest, ...others] = older.toSorted((a, b) => Date.parse(a.since) - Date.parse(b.since))
-  if (oldest !== undefined) {
-    const ends = older.map(({ endsBy }) => (endsBy === undefined ? NaN : Date.parse(endsBy)))
-    const last = Math.max(...ends)
-    const settleMs = settleMsOf(older, settings)
-    const unblockedBy = Number.isNaN(last) ? undefined : Math.max(now, last) + settleMs
-    return {
-      is: 'writes',
-      writes: [oldest, ...others],
-      since: Date.parse(oldest.since),
-      unblockedBy,
-    }
-  }
-  const settling = view.settling
-    .filter(({ token }) => isOlder(token, view.mark))
-    .map(({ token, until }) => ({ token, until: Date.parse(until) }))
-    .toSorted((a, b) => b.until - a.until)[0]
-  if (settling !== undefined && settling.until > now) {
-    return { is: 'settling', token: settling.token, unblockedBy: settling.until }
-  }
+  const open = openWritesOf(view, settings, now)
+  const settling = settlingOf(view, now)
+  // Of the two, the one that ends later counts.
+  const settlesLast =
+    settling !== undefined && settling.unblockedBy > (open?.unblockedBy ?? Infinity)
+  const older = settlesLast ? settling : (open ?? settling)
+  if (older !== undefined) return older
   const scope = otherScopeOf(view)
   if (scope !== undefined) return { is: 'other scope', scope, unblockedBy: undefined }
   if (isOwnerWaiting) return { is: 'unseen', unblockedBy: undefined }
@@ -286,6 +309,31 @@ function blockerOf(
   const renews = Date.parse(lease.heardAt) - Date.parse(lease.since) > 1_000
   const isSilent = silentMs > (renews || lease.ttlMs <= LONG_LEASE ? lease.ttlMs / 2 : SILENT)
   return { is: 'lease', lease, heardAt, isSilent, unblockedBy: Date.parse(lease.until) }
+}
+
+function openWritesOf(view: ScopeView, settings: Settings, now: number): Blocker | undefined {
+  const older = view.writes.filter(({ token }) => isOlder(token, view.mark))
+  const [oldest, ...others] = older.toSorted((a, b) => Date.parse(a.since) - Date.parse(b.since))
+  if (oldest === undefined) return undefined
+  const ends = older.map(({ endsBy }) => (endsBy === undefined ? NaN : Date.parse(endsBy)))
+  const last = Math.max(...ends)
+  return {
+    is: 'writes',
+    writes: [oldest, ...others],
+    since: Date.parse(oldest.since),
+    unblockedBy: Number.isNaN(last) ? undefined : Math.max(now, last) + settleMsOf(older, settings),
+  }
+}
+
+/** The older write that settles last, at any replica. */
+function settlingOf(view: ScopeView, now: number): Behind<'settling'> | undefined {
+  const { settling, mark, settlingElsewhereUntil: until } = view
+  const older = settling.filter(({ token }) => isOlder(token, mark))
+  const elsewhere = until === undefined ? [] : [{ token: undefined, until }]
+  return [...older, ...elsewhere]
+    .map(({ token, until }) => ({ is: 'settling' as const, token, unblockedBy: Date.parse(until) }))
+    .filter(({ unblockedBy }) => unblockedBy > now)
+    .toSorted((a, b) => b.unblockedBy - a.unblockedBy)[0]
 }
 
 function heardFrom({ writes }: ScopeView, { entries }: Owner, lease: LeaseView): number {

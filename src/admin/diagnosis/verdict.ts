@@ -1,16 +1,17 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { formatToken } from '../../base/token.ts'
-import { clientErrorsIn } from './client-errors.ts'
+import type { ScopeView } from '../views.ts'
+import { MAX_REASONS, groupClientErrors, remedyFor } from './client-errors.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
 import { senderOf, type LeaseEnd } from './owners.ts'
+import { describeErrors, describePastWrites } from './past-writes.ts'
 import {
   LONG,
   ownerName,
   isUnowned,
   lastAskOf,
-  lateWriter,
+  type Behind,
   type Blocker,
-  type Late,
   type Situation,
   type Waiting,
 } from './situation.ts'
@@ -21,18 +22,47 @@ import {
   duration,
   readable,
   strong,
-  andOthers,
+  plainText,
   timeLeft,
   type RichText,
 } from './words.ts'
 
-/** Says briefly who owns a scope, and whether it is blocked. */
+/** Says briefly who owns a scope, whether it is blocked, and what went wrong there in the last hour. */
 export function verdictOf(situation: Situation): RichText {
+  const sentences = [
+    ...presentState(situation),
+    ...describePastWrites(situation),
+    ...gaps(situation.view),
+  ]
+  return sentences.flatMap((sentence, i) => (i === 0 ? sentence : [' ', ...sentence]))
+}
+
+/** Says in plain sentences who has tried to write to a scope that has no mark, and what they should change. */
+export function describeUnowned(
+  known: Pick<ScopeView, 'history' | 'trouble'>,
+  now: number,
+): string[] {
+  const errors = groupClientErrors(known.history)
+  const remedies = errors.slice(0, MAX_REASONS).flatMap(({ who, result, wouldBeRefused }) => {
+    // A write that passed may be meant to, and this text has no room to say so.
+    return wouldBeRefused === undefined ? (remedyFor(result).what?.(who) ?? []) : []
+  })
+  const facts = describeErrors(errors, now).map(plainText)
+  return [...facts, ...remedies, ...gaps(known).map(plainText)]
+}
+
+function presentState(situation: Situation): RichText[] {
   const { waiting, blocker, highMark } = situation
   const [first] = waiting
-  if (first !== undefined && blocker !== undefined) return blocked(situation, first, blocker)
-  if (highMark !== undefined) return tooHigh(situation, highMark)
-  return [...ownership(situation), ...aside(situation), ...pendingSettle(situation)]
+  const wrongMark = highMark === undefined ? [] : [tooHigh(situation, highMark)]
+  if (first !== undefined && blocker !== undefined)
+    return [blocked(situation, first, blocker), ...wrongMark]
+  const headline = highMark === undefined ? [ownership(situation)] : wrongMark
+  return [...headline, ...slowWrite(situation), ...pendingSettle(situation)]
+}
+
+function gaps({ trouble }: Pick<ScopeView, 'trouble'>): RichText[] {
+  return trouble === undefined ? [] : [[`This may be incomplete: ${readable(trouble, 2_000)}.`]]
 }
 
 function tooHigh({ view, owner, now }: Situation, { count, first, last }: HighMark): RichText {
@@ -44,107 +74,117 @@ function tooHigh({ view, owner, now }: Situation, { count, first, last }: HighMa
   ]
 }
 
+/** Mentions a slow write that blocks nobody. */
+function slowWrite({ view, now }: Situation): RichText[] {
+  const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
+  if (openFor <= LONG) return []
+  const noResponse = waits(`has had no response for ${duration(openFor)}`)
+  return [['One write ', noResponse, ', but nobody has to wait for that.']]
+}
+
 /** Mentions a settling write that blocks nobody yet. */
-function pendingSettle({ view, now }: Situation): RichText {
-  const leftMs = Math.max(now, ...view.settling.map(({ until }) => Date.parse(until))) - now
-  if (leftMs === 0) return []
+function pendingSettle({ view, now }: Situation): RichText[] {
+  const leftOf = (until: string | undefined) => (until === undefined ? 0 : Date.parse(until) - now)
+  const hereMs = Math.max(0, ...view.settling.map(({ until }) => leftOf(until)))
+  const elsewhereMs = leftOf(view.settlingElsewhereUntil)
+  if (elsewhereMs > hereMs) {
+    return [[`Older ${SILENT_WRITES} may still take effect, for ${duration(elsewhereMs)}.`]]
+  }
+  if (hereMs === 0) return []
   return [
-    ` The API may still be working on a write, so a new owner would wait ${duration(leftMs)}.`,
+    [`The API may still be working on a write, so a new owner would wait ${duration(hereMs)}.`],
   ]
 }
 
+const SILENT_WRITES = 'writes of an earlier run or a silent replica'
+
+function waits(text: string): RichText[number] {
+  return { text, is: 'wait' }
+}
+
 function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichText {
-  const { now, owner, owners, waiting } = situation
-  const name = strong(ownerName(situation, owner.token))
+  const name = strong(ownerName(situation, situation.owner.token))
+  const waited = waits(`has waited ${duration(situation.now - first.since)}`)
   switch (blocker.is) {
     case 'writes': {
-      const [oldest, ...others] = blocker.writes
-      const before = strong(ownerName(situation, oldest.token))
-      const time = duration(now - blocker.since)
-      const waits = first.owns
-        ? [name, ' owns it, but has to wait: ']
-        : [strong(first.who), ' has to wait: ']
-      return others.length === 0
-        ? [
-            ...waits,
-            'a write of ',
-            before,
-            ', the previous owner, went to the API and ',
-            { text: `has had no response for ${time}`, is: 'wait' },
-            '.',
-          ]
-        : [
-            ...waits,
-            `${counted(others.length + 1, 'older write')}, the first of `,
-            before,
-            ', went to the API and ',
-            { text: `have had no response for up to ${time}`, is: 'wait' },
-            '.',
-          ]
+      const who = first.owns ? [name, ' owns it, but'] : [strong(first.who)]
+      return [...who, ' has to wait: ', ...behindWrites(situation, blocker), '.']
     }
-    case 'settling': {
-      const { token, unblockedBy } = blocker
-      const entries = owners.find((each) => each.token === token)?.entries ?? []
-      const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
-      const who = strong(ownerName(situation, token))
-      const goesOn = { text: `continues in ${duration(unblockedBy - now)}`, is: 'wait' } as const
-      return [
-        ...(unknown === undefined
-          ? [
-              'The API may still be working on a write of ',
-              who,
-              ', for example after a 202, 502 or 504. ',
-            ]
-          : [
-              ...describeUnknownOutcome(who, unknown),
-              ', so nobody knows whether it took effect. ',
-            ]),
-        ...[name, ' owns the scope now and ', goesOn, '.'],
-      ]
-    }
+    case 'settling':
+      return behindSettle(situation, first, blocker)
     case 'other scope': {
-      const waited = { text: `has waited ${duration(now - first.since)}`, is: 'wait' } as const
-      return [
-        name,
-        ' owns it. Its write has several scopes, and ',
-        waited,
-        ' for older writes in ',
-        strong(readable(blocker.scope)),
-        '.',
-      ]
+      const where = [' for older writes in ', strong(readable(blocker.scope)), '.']
+      return [name, ' owns it. Its write has several scopes, and ', waited, ...where]
     }
-    case 'unseen': {
-      const time = duration(now - first.since)
-      return [
-        name,
-        ' owns it, but ',
-        { text: `has waited ${time}`, is: 'wait' },
-        ' for older writes to end.',
-      ]
-    }
-    case 'lease': {
-      const asks = [
-        strong(first.who),
-        waiting.length === 1
-          ? ' asks for it.'
-          : ` and ${counted(waiting.length - 1, 'other')} ask for it.`,
-      ]
-      const holder = strong(readable(blocker.lease.holder, 40))
-      const silentFor = duration(now - blocker.heardAt)
-      if (!blocker.isSilent)
-        return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks]
-      const silence = { text: `has not been heard from for ${silentFor}`, is: 'wait' } as const
-      return [
-        holder,
-        ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but `,
-        silence,
-        '. ',
-        ...asks,
-      ]
-    }
+    case 'unseen':
+      return [name, ' owns it, but ', waited, ' for older writes to end.']
+    case 'lease':
+      return behindLease(situation, first, blocker)
     default:
       return blocker satisfies never
   }
+}
+
+function behindWrites(situation: Situation, { writes, since }: Behind<'writes'>): RichText {
+  const before = strong(ownerName(situation, writes[0].token))
+  const time = duration(situation.now - since)
+  if (writes.length === 1) {
+    const noResponse = waits(`has had no response for ${time}`)
+    return ['a write of ', before, ', the previous owner, went to the API and ', noResponse]
+  }
+  const several = `${counted(writes.length, 'older write')}, the first of `
+  return [
+    several,
+    before,
+    ', went to the API and ',
+    waits(`have had no response for up to ${time}`),
+  ]
+}
+
+function behindSettle(
+  situation: Situation,
+  first: Waiting,
+  { token, unblockedBy }: Behind<'settling'>,
+): RichText {
+  const { now, owner, owners } = situation
+  if (token === undefined) {
+    const wait = waits(`has to wait for up to ${timeLeft(unblockedBy, now)}`)
+    const why = `: older ${SILENT_WRITES} may still take effect.`
+    return [strong(first.who), ' ', wait, why]
+  }
+  const entries = owners.find((each) => each.token === token)?.entries ?? []
+  const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
+  const who = strong(ownerName(situation, token))
+  const cause =
+    unknown === undefined
+      ? [
+          'The API may still be working on a write of ',
+          who,
+          ', for example after a 202, 502 or 504. ',
+        ]
+      : [...describeUnknownOutcome(who, unknown), ', so nobody knows whether it took effect. ']
+  const goesOn = waits(`continues in ${duration(unblockedBy - now)}`)
+  return [
+    ...cause,
+    strong(ownerName(situation, owner.token)),
+    ' owns the scope now and ',
+    goesOn,
+    '.',
+  ]
+}
+
+function behindLease(
+  { now, waiting }: Situation,
+  first: Waiting,
+  blocker: Behind<'lease'>,
+): RichText {
+  const others = waiting.length === 1 ? ' asks' : ` and ${counted(waiting.length - 1, 'other')} ask`
+  const asks = [strong(first.who), `${others} for it.`]
+  const holder = strong(readable(blocker.lease.holder, 40))
+  const silentFor = duration(now - blocker.heardAt)
+  if (!blocker.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks]
+  const holds = ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but `
+  return [holder, holds, waits(`has not been heard from for ${silentFor}`), '. ', ...asks]
 }
 
 function describeUnknownOutcome(who: RichText[number], unknown: HistoryEntry): RichText {
@@ -208,38 +248,4 @@ function raisedManually({ view, now }: Situation): RichText {
       ? ` ended the lease of ${readable(lately.holder, 40)}`
       : ` raised its mark to ${readable(view.mark)}`
   return [strong(readable(by, 40)), `${did} at ${at}. Nobody has taken the scope over since.`]
-}
-
-/** Adds a slow write, or a refusal of the last hour. */
-function aside(situation: Situation): RichText {
-  const { view, now } = situation
-  const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
-  if (openFor > LONG) {
-    const noResponse = { text: `has had no response for ${duration(openFor)}`, is: 'wait' } as const
-    return [' One write ', noResponse, ', but nobody has to wait for that.']
-  }
-  const late = situation.late.at(-1)
-  if (late !== undefined) return tooLate(situation, late)
-  const [error] = clientErrorsIn(situation)
-  return error === undefined
-    ? []
-    : [' ', strong(error.who), ` writes ${error.how}, and ${error.end}.`]
-}
-
-function tooLate(situation: Situation, { owner, count, senders, passed }: Late): RichText {
-  const writes = count === 1 ? 'its late write was' : `its ${counted(count, 'late write')} were`
-  const what = passed ? 'let through, because the route only observes' : 'refused'
-  if (senders.length > 1) {
-    const who = strong(andOthers(senders[0] ?? '', senders.length))
-    return [
-      ' ',
-      who,
-      ` wrote with the old token ${readable(owner.token)}; their ${counted(count, 'late write')} were ${what}.`,
-    ]
-  }
-  return [
-    ' ',
-    strong(lateWriter(situation, owner.token, senders[0])),
-    ` did not notice that it had lost the scope; ${writes} ${what}.`,
-  ]
 }

@@ -10,6 +10,10 @@ export function strong(text: string): RichText[number] {
   return { text, is: 'strong' }
 }
 
+export function plainText(words: RichText): string {
+  return words.map((part) => (typeof part === 'string' ? part : part.text)).join('')
+}
+
 /** Characters that are invisible, or that affect the surrounding text. */
 const HIDDEN = /[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu
 
@@ -103,19 +107,7 @@ function daysBetween(from: Date, to: Date): number {
   return Math.round(((b ?? 0) - (a ?? 0)) / DAY)
 }
 
-const NUMBERS = [
-  'no',
-  'one',
-  'two',
-  'three',
-  'four',
-  'five',
-  'six',
-  'seven',
-  'eight',
-  'nine',
-  'ten',
-]
+const NUMBERS = 'no one two three four five six seven eight nine ten'.split(' ')
 
 /** `two scopes`, `1,202 scopes`. The plural has an s. */
 export function counted(count: number, thing: string): string {

@@ -1,6 +1,8 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Barrier } from '../../fence/barrier.ts'
+import type { Replica } from '../../fence/replica/replica.ts'
 import type { Write } from '../../fence/write.ts'
+import type { Lease } from '../../lease/lease.ts'
 import type { Leases } from '../../lease/leases.ts'
 import { formatToken, highest, type Token } from '../../base/token.ts'
 import type { LeaseView, ScopeView, WriteView } from '../views.ts'
@@ -8,7 +10,7 @@ import type { LeaseView, ScopeView, WriteView } from '../views.ts'
 /** One replica's in-memory state of an active or leased scope. */
 export interface Live extends Pick<
   ScopeView,
-  'scope' | 'asking' | 'writes' | 'waits' | 'settling'
+  'scope' | 'asking' | 'writes' | 'waits' | 'settling' | 'settlingElsewhereUntil'
 > {
   /** The highest token among them. The mark may be higher. */
   readonly newest: string | undefined
@@ -36,14 +38,18 @@ const LONG_MS = 5_000
  */
 const MAX_PATH = 300
 
-/** A read-only view of the barrier and the leases. */
+type SilentSessions = Pick<Replica, 'settlingMsIn' | 'settlingScopes'>
+
+/** A read-only view of the barrier, the waits for silent sessions, and the leases. */
 export class LiveScopes {
   readonly #barrier: Barrier
+  readonly #replica: SilentSessions
   readonly #leases: Leases | undefined
   readonly #clock: Clock
 
-  constructor(barrier: Barrier, leases: Leases | undefined, clock: Clock) {
+  constructor(barrier: Barrier, replica: SilentSessions, leases: Leases | undefined, clock: Clock) {
     this.#barrier = barrier
+    this.#replica = replica
     this.#leases = leases
     this.#clock = clock
   }
@@ -73,6 +79,7 @@ export class LiveScopes {
     if (which === 'held') yield* this.#leases?.heldScopes() ?? []
     else {
       yield* this.#leases?.wantedScopes() ?? []
+      if (which === 'busy') yield* this.#replica.settlingScopes()
       const sentBefore = which === 'busy' ? this.#clock.now() - LONG_MS : -Infinity
       for (const scope of this.#barrier.busyScopes(sentBefore)) {
         if (which === 'busy' || this.#barrier.state(scope).waits.length > 0) yield scope
@@ -95,22 +102,18 @@ export class LiveScopes {
     const lease = this.#leases?.find(scope)
     const asking = this.#leases?.asking(scope) ?? []
     const all = [...writes, ...waits.map(({ write }) => write), ...settling]
-    if (all.length === 0 && lease === undefined && asking.length === 0) return undefined
+    const elsewhereMs = this.#replica.settlingMsIn(scope)
+    const isIdle = all.length === 0 && lease === undefined && asking.length === 0
+    if (isIdle && elsewhereMs === 0) return undefined
     const tokens = [...all, ...(lease === undefined ? [] : [lease])].map(({ token }) => token)
     // There may be more writes than a call can have arguments.
     const newest = tokens.reduce<Token | undefined>((a, b) => highest(a, b), undefined)
     return {
       scope,
       newest: newest === undefined ? undefined : formatToken(newest),
-      ...(lease !== undefined && {
-        lease: {
-          holder: lease.holder,
-          token: formatToken(lease.token),
-          ttlMs: lease.ttlMs,
-          since: this.#timeOf(lease.grantedAt),
-          heardAt: this.#timeOf(Math.max(lease.grantedAt, lease.until - lease.ttlMs)),
-          until: this.#timeOf(lease.until),
-        },
+      ...(lease !== undefined && { lease: this.#describeLease(lease) }),
+      ...(elsewhereMs > 0 && {
+        settlingElsewhereUntil: this.#timeOf(this.#clock.now() + elsewhereMs),
       }),
       asking: asking.map(({ holder, askedAt }) => ({ holder, since: this.#timeOf(askedAt) })),
       writes: writes.flatMap((write) => this.#describe(write, write.sentAt)),
@@ -119,6 +122,17 @@ export class LiveScopes {
         token: formatToken(token),
         until: this.#timeOf(until),
       })),
+    }
+  }
+
+  #describeLease({ holder, token, ttlMs, grantedAt, until }: Lease): LeaseView {
+    return {
+      holder,
+      token: formatToken(token),
+      ttlMs,
+      since: this.#timeOf(grantedAt),
+      heardAt: this.#timeOf(Math.max(grantedAt, until - ttlMs)),
+      until: this.#timeOf(until),
     }
   }
 
@@ -133,7 +147,10 @@ export class LiveScopes {
     return [
       {
         token: formatToken(token),
-        ...{ method, path: path.slice(0, MAX_PATH), requestId, remote },
+        method,
+        path: path.slice(0, MAX_PATH),
+        requestId,
+        remote,
         ...(client !== undefined && { client }),
         ...(traceId !== undefined && { traceId }),
         since: this.#timeOf(Math.min(since, this.#clock.now())),

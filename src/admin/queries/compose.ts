@@ -3,9 +3,11 @@ import { parseRaiser } from '../../store/metadata.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import type { MarkRow } from '../../store/store.ts'
 import { formatToken, highest, parseToken } from '../../base/token.ts'
+import { hasVerifiedToken, namesHolder } from '../diagnosis/entries.ts'
+import { readable } from '../diagnosis/words.ts'
 import type { Live } from '../peers/live.ts'
 import type { Reply } from '../peers/client.ts'
-import type { ScopeRow, ScopeView, WriteView } from '../views.ts'
+import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../views.ts'
 
 /**
  * One view for each scope of which anything is known. `rows` is undefined if the store does not respond. Then the
@@ -59,6 +61,7 @@ function viewOf(
   const seenAt = [...writes, ...waits, ...asking, ...(lease === undefined ? [] : [lease])]
   const raisedAt =
     row?.raisedAt ?? Math.min(Date.now(), ...seenAt.map(({ since }) => Date.parse(since)))
+  const settlingElsewhereUntil = latest(live.flatMap((one) => one.settlingElsewhereUntil ?? []))
   const raisedBy = parseRaiser(row?.raisedBy)
   return {
     scope,
@@ -66,18 +69,31 @@ function viewOf(
     raisedAt: new Date(raisedAt).toISOString(),
     inFlight: writes.length,
     waiting: waits.length + asking.length,
-    settlingUntil: settling.map(({ until }) => until).reduce((a, b) => (a > b ? a : b), '') || null,
+    settlingUntil: latest(settling.map(({ until }) => until)) ?? null,
     ...(lease !== undefined && { holder: lease.holder, leasedUntil: lease.until, lease }),
     ...(raisedBy !== undefined && { raisedBy }),
-    ...{ asking, writes, waits, settling },
+    asking,
+    writes,
+    waits,
+    settling,
+    ...(settlingElsewhereUntil !== undefined && { settlingElsewhereUntil }),
   }
+}
+
+function latest(times: readonly string[]): string | undefined {
+  return times.toSorted().at(-1)
 }
 
 /** Reduces a view to a list row. */
 export function rowOf(view: ScopeView): ScopeRow {
   const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil } = view
   return {
-    ...{ scope, mark, raisedAt, inFlight, waiting, settlingUntil },
+    scope,
+    mark,
+    raisedAt,
+    inFlight,
+    waiting,
+    settlingUntil,
     ...(holder !== undefined && { holder }),
     ...(leasedUntil !== undefined && { leasedUntil }),
   }
@@ -99,21 +115,51 @@ export function historyOf(replies: readonly Reply<readonly HistoryEntry[]>[]): H
   )
 }
 
-/** Adds holder names to writes, from the lease events with the same token. */
-export function withHolders(entries: readonly HistoryEntry[]): HistoryEntry[] {
-  const ownerOf = ({ scope, token }: HistoryEntry) => JSON.stringify([scope, token])
-  const holders = new Map<string, string>()
-  for (const entry of entries) {
-    if (entry.holder !== undefined && entry.token !== undefined) {
-      holders.set(ownerOf(entry), entry.holder)
-    }
-  }
+/** Adds holder names to writes with a verified token, from the lease events of that token among `known`. */
+export function withHolders(
+  entries: readonly HistoryEntry[],
+  known: readonly HistoryEntry[] = entries,
+): HistoryEntry[] {
+  const keyOf = ({ scope, token }: HistoryEntry) => JSON.stringify([scope, token])
+  const leases = new Map<string, HistoryEntry[]>()
+  const oldestFirst = known.filter(namesHolder).sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
+  for (const entry of oldestFirst) add(leases, keyOf(entry), entry)
   return entries.map((entry) => {
-    // Anybody can send the number of a holder's token.
-    if (entry.result === 'forbidden') return entry
-    const holder = entry.holder ?? holders.get(ownerOf(entry))
+    if (!lacksHolder(entry)) return entry
+    // After a reset, a token may have been granted twice.
+    const events = leases.get(keyOf(entry)) ?? []
+    const holder = (events.findLast(({ at }) => at <= entry.until) ?? events[0])?.holder
     return holder === undefined ? entry : { ...entry, holder }
   })
+}
+
+/** Whether a lease event could name the holder of this entry. */
+export function lacksHolder(entry: HistoryEntry): boolean {
+  return entry.holder === undefined && hasVerifiedToken(entry)
+}
+
+/** Limits the length of `joinTroubles`, which has to fit in a header. */
+const MAX_TROUBLES = 4
+
+/** Why these replicas gave no reply. */
+export function troublesOf(replicas: readonly ReplicaView[]): string[] {
+  return replicas.flatMap(({ address, trouble }) =>
+    trouble === undefined ? [] : [`the replica ${readable(address)} ${asPredicate(trouble)}`],
+  )
+}
+
+/** A replica's own error is a whole clause. */
+function asPredicate(trouble: string): string {
+  return /^(the|there) /.test(trouble) ? `reports that ${trouble}` : trouble
+}
+
+/** One text for all reasons why a response is incomplete. Undefined if it is complete. */
+export function joinTroubles(troubles: readonly (string | undefined)[]): string | undefined {
+  const all = [...new Set(troubles)].filter((trouble) => trouble !== undefined)
+  if (all.length === 0) return undefined
+  const shown = all.slice(0, MAX_TROUBLES).map((trouble) => readable(trouble, 400))
+  const more = all.length - shown.length
+  return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ')
 }
 
 function inOrder<T extends { readonly since: string }>(all: readonly T[]): T[] {

@@ -1,6 +1,6 @@
 import type { HistoryEntry, HistoryQuery } from '../../telemetry/history/history.ts'
-import type { MarkRow } from '../../store/store.ts'
-import { historyOf, rowOf, viewsOf } from './compose.ts'
+import { StoreError, type MarkRow } from '../../store/store.ts'
+import { historyOf, joinTroubles, rowOf, troublesOf, viewsOf } from './compose.ts'
 import { compareScopes } from '../peers/live.ts'
 import type { Replies } from '../peers/local.ts'
 import type { Marks, StoreResult } from './marks.ts'
@@ -56,8 +56,8 @@ export class Scopes {
     const startsInMemory = query.waiting || query.held
     const stored = startsInMemory ? undefined : await this.#inStore(query)
     const page = stored?.response ?? (await this.#inMemory(query))
-    const trouble = stored?.trouble ?? page.trouble
-    const { replies } = await this.#ask('read', page.scopes)
+    const { replies, others } = await this.#ask('read', page.scopes)
+    const trouble = joinTroubles([stored?.trouble ?? page.trouble, ...troublesOf(others)])
     const text = query.q?.toLowerCase() ?? ''
     const isWanted = ({ scope, holder }: ScopeRow) =>
       (!query.held || holder !== undefined) &&
@@ -132,6 +132,23 @@ export class Scopes {
       history: view.history.slice(0, entries),
     }))
     return { views, trouble: marks.trouble }
+  }
+
+  /**
+   * The first of these scopes of which anything is known, without its history, and why it may be incomplete. Rejects
+   * with a `StoreError` if it is unknown whether there is one.
+   */
+  async first(scopes: readonly string[]): Promise<{
+    readonly view: ScopeView | undefined
+    readonly troubles: readonly (string | undefined)[]
+  }> {
+    const [marks, live] = await Promise.all([
+      this.#dependencies.marks.read(scopes),
+      this.#ask('read', scopes),
+    ])
+    const [view] = viewsOf(scopes, marks.response, live.replies, [])
+    if (view === undefined && marks.trouble !== undefined) throw new StoreError(marks.trouble)
+    return { view, troubles: [marks.trouble, ...troublesOf(live.others)] }
   }
 
   /** The newest entries first. Rejects with a `HistoryError`. */

@@ -7,6 +7,7 @@ import type { Writable } from 'node:stream'
 import type { Command } from 'commander'
 import {
   MOST_BUSY,
+  TROUBLE_HEADER,
   type Overview,
   type Raised,
   type Reloaded,
@@ -28,7 +29,7 @@ import { EVENTS, historyTable } from '../output/history.ts'
 import { paragraph, type Screen } from '../output/layout.ts'
 import { addManualCommand } from './manual.ts'
 import { sanitize, sanitizedJson } from '../output/sanitize.ts'
-import { CommandError, RefusedError, AdminClient } from '../admin-client.ts'
+import { CommandError, RefusedError, AdminClient, readJson } from '../admin-client.ts'
 import { scopeTable, stuckTable } from '../output/scopes.ts'
 import { showDiagnosis } from '../output/show.ts'
 import { parseSpan } from '../output/time.ts'
@@ -175,6 +176,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
   const layOut = scopeTable(host.screen)
   let listed = 0
   let list: ScopeList
+  const troubles = new Set<string | undefined>()
   do {
     list = (await proxy.ask({ path: `/scopes?${query.toString()}` })) as ScopeList
     const { scopes, next, ...others } = list
@@ -186,19 +188,24 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
       await host.print(head + jsonItems(scopes, listed))
     } else if (scopes.length > 0) await host.print(layOut(scopes, Date.now()))
     listed += scopes.length
+    troubles.add(list.trouble)
     query.set('after', next ?? '')
   } while (list.next !== null)
-  if (json) return host.print('\n]}\n')
-  if (list.trouble !== undefined) host.note(sanitize(list.trouble))
+  if (json) await host.print('\n]}\n')
+  const isComplete = noteTroubles(host, troubles)
+  if (json) return
   if (list.settlingMs > 0) {
     host.note(
-      `Writes of an earlier run may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`,
+      `Writes of an earlier run or a silent replica may still take effect, so newer owners wait for up to ${duration(list.settlingMs)}.`,
     )
   }
   if (listed > 0) suggest(it, 'To see who waits, and for what', 'fencing-proxy scopes --waiting')
+  else if (!isComplete) host.note('No scope was found.')
   else if (list.total === 0) {
-    host.note('There are no scopes yet: no write with a token has come through this proxy.')
-    suggest(it, 'If there should have been one, see what was refused', 'fencing-proxy history')
+    host.note(
+      'No scope has a mark yet. Refused writes set none, nor do writes on routes with mode: pass.',
+    )
+    suggest(it, 'To see what became of the writes so far', 'fencing-proxy status')
   } else {
     const what = [held && 'are leased', prefix !== '' && `begin with ${sanitize(prefix)}`]
     host.note(
@@ -206,6 +213,13 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
     )
     suggest(it, 'To see all', 'fencing-proxy scopes')
   }
+}
+
+/** Says why the output is incomplete. Returns true if nothing is missing. */
+function noteTroubles(host: Host, troubles: Iterable<string | undefined>): boolean {
+  const all = [...new Set(troubles)].filter((trouble) => trouble !== undefined)
+  for (const trouble of all) host.note(`This may be incomplete: ${sanitize(trouble)}.`)
+  return all.length === 0
 }
 
 /** The next items of a streamed JSON array. */
@@ -224,17 +238,46 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
     .map((view) => situationOf(view, settings, Date.parse(overview.now)))
     .filter(({ waiting, blocker }) => waiting.length > 0 && blocker !== undefined)
   const scopes = stuck.map(({ view }) => view)
+  // Only the history knows the clients that poll, or have given up. Its trouble also covers silent replicas.
+  const hasHistory = noteTroubles(host, [await historyTrouble(proxy)])
+  if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
+  const isComplete = hasHistory && overview.replicas.every((other) => other.trouble === undefined)
   if (json) return host.print(`${sanitizedJson({ total, next: null, trouble, scopes })}\n`)
-  warn(host, overview)
+  const isCut = busy.length >= MOST_BUSY
   const [first] = scopes
   if (first !== undefined) {
     await host.print(stuckTable(stuck, host.screen))
-    if (busy.length >= MOST_BUSY) host.note('There may be more. These have waited the longest.')
+    if (isCut) host.note('There may be more. These have waited the longest.')
     suggest(it, 'To see what blocks the first, and what to do', command('show', first.scope))
   } else {
-    host.note('Nobody waits.')
+    if (isCut) host.note(`Only ${MOST_BUSY} busy scopes were examined.`)
+    host.note(isComplete && !isCut ? 'Nobody waits.' : 'No waiting client was found.')
     suggest(it, 'If writes fail, see what was refused', 'fencing-proxy history --since 1h')
   }
+}
+
+/** Why the history of any replica cannot be read. */
+async function historyTrouble(proxy: AdminClient): Promise<string | undefined> {
+  try {
+    return (await askHistory(proxy, new URLSearchParams({ event: 'started', limit: '1' }))).trouble
+  } catch (error) {
+    if (!(error instanceof RefusedError)) throw error
+    return `the history cannot be read (${error.detail})`
+  }
+}
+
+async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
+  const { host, proxy } = it
+  const view = (await proxy.ask({ path: pathOf(scope) })) as ScopeView
+  if (json) {
+    noteTroubles(host, [view.trouble])
+    return host.print(`${sanitizedJson(view)}\n`)
+  }
+  const overview = (await proxy.ask({ path: '/overview' })) as Overview
+  const now = Date.now()
+  const diagnosis = diagnosisOf(view, overview.settings, now)
+  warn(host, overview)
+  await host.print(showDiagnosis(view, diagnosis, it.again, host.screen, now))
 }
 
 /** Reports store and replica errors, which make the output incomplete. */
@@ -246,17 +289,6 @@ function warn(host: Host, { trouble, replicas }: Overview): void {
         `The replica ${sanitize(address)} ${sanitize(trouble)}. Its writes in flight are not shown.`,
       )
   }
-}
-
-async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
-  const { host, proxy } = it
-  const view = (await proxy.ask({ path: pathOf(scope) })) as ScopeView
-  if (json) return host.print(`${sanitizedJson(view)}\n`)
-  const overview = (await proxy.ask({ path: '/overview' })) as Overview
-  const now = Date.now()
-  const diagnosis = diagnosisOf(view, overview.settings, now)
-  warn(host, overview)
-  await host.print(showDiagnosis(view, diagnosis, it.again, host.screen, now))
 }
 
 const pathOf = (scope: string) => `/scopes/${encodeURIComponent(scope)}`
@@ -272,14 +304,23 @@ async function listHistory(it: Run, scope: string | undefined, flags: HistoryFla
   const layOut = historyTable(host.screen, scope === undefined)
   let begins = '['
   let listed = 0
-  for await (const entries of historyPages(it.proxy, query, flags.since !== undefined)) {
+  const troubles = new Set<string | undefined>()
+  for await (const { entries, trouble } of historyPages(
+    it.proxy,
+    query,
+    flags.since !== undefined,
+  )) {
+    troubles.add(trouble)
     if (flags.json) await host.print(begins + jsonItems(entries, listed))
     else if (entries.length > 0) await host.print(layOut(entries, Date.now()))
     begins = ''
     listed += entries.length
   }
-  if (flags.json) return host.print('\n]\n')
-  if (listed === 0) {
+  if (flags.json) await host.print('\n]\n')
+  const isComplete = noteTroubles(host, troubles)
+  if (flags.json) return
+  if (listed === 0 && !isComplete) host.note('No matching entry was found.')
+  else if (listed === 0) {
     host.note(
       'The history has no matching entries. It begins with the first start of a version that records it, and old entries are deleted (history.keep).',
     )
@@ -312,15 +353,23 @@ async function* historyPages(proxy: AdminClient, query: URLSearchParams, all: bo
   query.set('limit', String(all ? PAGE : NEWEST))
   let earlier = new Set<string>()
   for (;;) {
-    const value = (await proxy.ask({ path: `/history?${query.toString()}` })) as HistoryEntry[]
+    const { entries, trouble } = await askHistory(proxy, query)
     // Pages overlap, because an entry spans a period, and several can share a timestamp.
-    const fresh = value.filter((entry) => !earlier.has(JSON.stringify(entry)))
-    yield fresh
+    const fresh = entries.filter((entry) => !earlier.has(JSON.stringify(entry)))
+    yield { entries: fresh, trouble }
     const last = fresh.at(-1)
-    if (!all || value.length < PAGE || last === undefined) return
-    earlier = new Set(value.map((entry) => JSON.stringify(entry)))
+    if (!all || entries.length < PAGE || last === undefined) return
+    earlier = new Set(entries.map((entry) => JSON.stringify(entry)))
     query.set('before', new Date(Date.parse(last.until) + 1).toISOString())
   }
+}
+
+/** One page of entries, and why some may be missing. */
+async function askHistory(proxy: AdminClient, query: URLSearchParams) {
+  const response = await proxy.open({ path: `/history?${query.toString()}` })
+  const header = response.headers[TROUBLE_HEADER]
+  const trouble = typeof header === 'string' ? decodeURIComponent(header) : undefined
+  return { entries: (await readJson(response)) as HistoryEntry[], trouble }
 }
 
 function unknownEvent(event: string): string {

@@ -1,6 +1,7 @@
 /** `fencing-proxy history`. Pure. */
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
 import { table, type Piece, type Screen, type Tone } from './layout.ts'
+import { wasLetThrough, withoutDoubles, wouldBeRefused } from '../../admin/diagnosis/entries.ts'
 import { duration } from '../../admin/diagnosis/words.ts'
 
 /** Every event, with its colour if it has one. */
@@ -53,16 +54,15 @@ export function historyTable(
   )
   return (entries, now) =>
     layOut(
-      folded(entries).map((entry) => [
+      folded(withoutDoubles(entries)).map((entry) => [
         duration(now - Date.parse(entry.until)),
         entry.until.replace(/\.\d+Z$/, 'Z'),
         ...(hasScopes ? [entry.scope ?? ''] : []),
         eventOf(entry),
         entry.token ?? '',
         entry.mark ?? '',
-        whoOf(entry),
-        entry.remote === whoOf(entry) ? '' : (entry.remote ?? ''),
-        [entry.method, entry.path, entry.result].filter((part) => part !== undefined).join(' '),
+        ...senderCells(entry),
+        whatOf(entry),
       ]),
     )
 }
@@ -73,32 +73,34 @@ const REPEATED: readonly HistoryEvent[] = [
   'stale_write',
   'unissued_write',
   'write_refused',
+  'write_passed',
   'barrier_timeout',
   'lease_refused',
 ]
 
+interface Line extends HistoryEntry {
+  /** The history has merged several requests, and kept just one of them. */
+  readonly isExample: boolean
+}
+
 /** Merges equal entries while their scope keeps the same owner. */
-function folded(entries: readonly HistoryEntry[]): HistoryEntry[] {
-  const lines: HistoryEntry[] = []
+function folded(entries: readonly HistoryEntry[]): Line[] {
+  const lines: Line[] = []
   const newest = new Map<string | undefined, Map<string, number>>()
   for (const entry of entries) {
-    const { event, scope, token, mark, result, method, path } = entry
+    const { event, scope, token, mark, result, method, path, remote } = entry
     const ofScope = newest.get(scope) ?? new Map<string, number>()
     newest.set(scope, ofScope)
     if (!REPEATED.includes(event)) ofScope.clear()
-    const key = JSON.stringify([
-      event,
-      token,
-      mark,
-      result,
-      method,
-      path,
-      whoOf(entry),
-      entry.remote,
-    ])
+    const key = JSON.stringify([event, token, mark, result, method, path, whoOf(entry), remote])
     const index = ofScope.get(key) ?? lines.length
     const line = lines[index]
-    lines[index] = line === undefined ? entry : { ...line, count: line.count + entry.count }
+    const count = entry.count + (line?.count ?? 0)
+    lines[index] = {
+      ...(line ?? entry),
+      count,
+      isExample: entry.count > 1 || line?.isExample === true,
+    }
     ofScope.set(key, index)
   }
   return lines
@@ -108,8 +110,26 @@ function whoOf({ by, holder, client, remote }: HistoryEntry): string {
   return by ?? holder ?? client ?? remote ?? ''
 }
 
+const example = (text: string) => (text === '' ? '' : `e.g. ${text}`)
+
+/** The cells WHO and ADDRESS. Only accepted writes are merged across senders, and their holder is certain. */
+function senderCells(line: Line): [string, string] {
+  const who = whoOf(line)
+  const address = line.remote === who ? '' : (line.remote ?? '')
+  if (!line.isExample || line.event !== 'write') return [who, address]
+  return [line.holder ?? example(who), example(address)]
+}
+
+function whatOf(line: Line): string {
+  const { method, path, result = '', isExample } = line
+  const request = [method, path].filter((part) => part !== undefined).join(' ')
+  const fate = wasLetThrough(line) ? `${result}, ${wouldBeRefused(line)}` : result
+  return `${isExample ? example(request) : request} ${fate}`.trim()
+}
+
 function eventOf({ event, count }: HistoryEntry): Piece {
   const text = count === 1 ? event : `${event} ×${count}`
-  const is = TONES[event]
+  // A later release may record events that this one does not know.
+  const is = Object.hasOwn(TONES, event) ? TONES[event] : undefined
   return is === undefined ? text : { text, is }
 }

@@ -74,10 +74,9 @@ function obstacleOf(situation: Situation): [string, string] {
     }
     case 'settling': {
       const { token, unblockedBy } = blocker
-      return [
-        ownerName(situation, token),
-        `may still take effect, for ${duration(unblockedBy - now)}`,
-      ]
+      const reason = `may still take effect, for ${duration(unblockedBy - now)}`
+      if (token !== undefined) return [ownerName(situation, token), reason]
+      return [NOBODY, `writes of an earlier run or a silent replica ${reason}`]
     }
     case 'other scope':
       return [NOBODY, `older writes in ${blocker.scope}`]

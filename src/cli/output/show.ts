@@ -1,6 +1,7 @@
 /** `fencing-proxy show`: the diagnosis of a scope. Pure. */
 import type { Raiser, ScopeView, WriteView } from '../../admin/views.ts'
 import type { Diagnosis } from '../../admin/diagnosis/diagnosis.ts'
+import { namesHolder } from '../../admin/diagnosis/entries.ts'
 import { resetOf } from '../../admin/diagnosis/high-mark.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { ago, ahead } from './time.ts'
@@ -17,66 +18,70 @@ export function showDiagnosis(
   screen: Screen,
   now: number,
 ): string {
-  const title = (text: string) => '\n' + paragraph([{ text, is: 'strong' }], screen)
-  const parts = [
-    paragraph(
-      [
-        { text: view.scope, is: 'strong' },
-        `  mark ${view.mark}, ${resetOf(view) === undefined ? 'raised' : 'lowered'} ${ago(view.raisedAt, now)}${raiserOf(view)}`,
-      ],
-      screen,
-    ),
+  const section = (title: string, body: string) =>
+    body === '' ? '' : `\n${paragraph([{ text: title, is: 'strong' }], screen)}${body}`
+  return [
+    paragraph([{ text: view.scope, is: 'strong' }, `  ${describeMark(view, now)}`], screen),
     '\n',
     paragraph(diagnosis.verdict, screen),
-  ]
-  const { lease, writes, waits, asking, settling } = view
-  if (lease !== undefined) {
-    parts.push(
-      title('Lease'),
-      paragraph(
-        [
-          `${lease.holder}, token ${lease.token}, for ${duration(now - Date.parse(lease.since))}. Renewed ${ago(lease.heardAt, now)}, ends ${ahead(lease.until, now)}.`,
-        ],
-        screen,
-        INDENT,
-      ),
-    )
-  }
-  if (writes.length > 0) parts.push(title('In flight'), writeTable(view, writes, screen, now))
-  if (waits.length > 0)
-    parts.push(title('Waits for older writes'), writeTable(view, waits, screen, now))
-  if (asking.length > 0) {
-    const lines = asking.map(({ holder, since }) => [holder, duration(now - Date.parse(since))])
-    parts.push(
-      title('Waits for the lease'),
-      table([{ title: 'HOLDER', atLeast: 12 }, { title: 'FOR' }], screen, INDENT)(lines),
-    )
-  }
-  if (settling.length > 0) {
-    const lines = settling.map(({ token, until }) => [token, ahead(until, now)])
-    parts.push(
-      title('May still take effect'),
-      table([{ title: 'TOKEN' }, { title: 'SETTLES' }], screen, INDENT)(lines),
-    )
-  }
-  if (diagnosis.events.length > 0) {
-    parts.push(title('What happened'))
-    const recent = diagnosis.events.slice(0, RECENT)
-    const times = recent.map(({ at }) => `${duration(now - at)} ago`)
-    const widest = Math.max(...times.map(({ length }) => length))
-    for (const [i, { words, detail }] of recent.entries()) {
-      const when = `${times[i] ?? ''}  `.padEnd(widest + 2)
-      parts.push(item(when, words, screen))
-      if (detail !== undefined) parts.push(item(' '.repeat(when.length), [faint(detail)], screen))
-    }
-  }
-  parts.push(title('What to do'))
-  for (const { what, why, command } of diagnosis.advice) {
-    parts.push(item('- ', [{ text: what, is: 'strong' }, ` ${why}`], screen))
-    // Never wrapped, so that it can be copied.
-    if (command !== undefined) parts.push(`${INDENT}${INDENT}${commandOf(command)}\n`)
-  }
-  return parts.join('')
+    section('Lease', leaseText(view, screen, now)),
+    section('In flight', writeTable(view, view.writes, screen, now)),
+    section('Waits for older writes', writeTable(view, view.waits, screen, now)),
+    section('Waits for the lease', askingTable(view, screen, now)),
+    section('May still take effect', settlingTable(view, screen, now)),
+    section('What happened', eventList(diagnosis, screen, now)),
+    section('What to do', adviceList(diagnosis, commandOf, screen)),
+  ].join('')
+}
+
+function describeMark(view: ScopeView, now: number): string {
+  const changed = resetOf(view) === undefined ? 'raised' : 'lowered'
+  return `mark ${view.mark}, ${changed} ${ago(view.raisedAt, now)}${raiserOf(view)}`
+}
+
+function leaseText({ lease }: ScopeView, screen: Screen, now: number): string {
+  if (lease === undefined) return ''
+  const held = `${lease.holder}, token ${lease.token}, for ${duration(now - Date.parse(lease.since))}.`
+  const times = `Renewed ${ago(lease.heardAt, now)}, ends ${ahead(lease.until, now)}.`
+  return paragraph([`${held} ${times}`], screen, INDENT)
+}
+
+function askingTable({ asking }: ScopeView, screen: Screen, now: number): string {
+  if (asking.length === 0) return ''
+  const lines = asking.map(({ holder, since }) => [holder, duration(now - Date.parse(since))])
+  return table([{ title: 'HOLDER', atLeast: 12 }, { title: 'FOR' }], screen, INDENT)(lines)
+}
+
+function settlingTable({ settling }: ScopeView, screen: Screen, now: number): string {
+  if (settling.length === 0) return ''
+  const lines = settling.map(({ token, until }) => [token, ahead(until, now)])
+  return table([{ title: 'TOKEN' }, { title: 'SETTLES' }], screen, INDENT)(lines)
+}
+
+function eventList({ events }: Diagnosis, screen: Screen, now: number): string {
+  const recent = events.slice(0, RECENT)
+  const timeOf = (at: number) => `${duration(now - at)} ago  `
+  const width = Math.max(...recent.map(({ at }) => timeOf(at).length))
+  return recent
+    .map(({ at, words, detail }) => {
+      const below = detail === undefined ? '' : item(' '.repeat(width), [faint(detail)], screen)
+      return item(timeOf(at).padEnd(width), words, screen) + below
+    })
+    .join('')
+}
+
+function adviceList(
+  { advice }: Diagnosis,
+  commandOf: (command: string) => string,
+  screen: Screen,
+): string {
+  return advice
+    .map(({ what, why, command }) => {
+      // Never wrapped, so that it can be copied.
+      const below = command === undefined ? '' : `${INDENT}${INDENT}${commandOf(command)}\n`
+      return item('- ', [{ text: what, is: 'strong' }, ` ${why}`], screen) + below
+    })
+    .join('')
 }
 
 const faint = (text: string): Piece => ({ text, is: 'faint' })
@@ -93,9 +98,7 @@ function raiserOf({ raisedBy }: ScopeView): string {
 
 /** Names the sender of a write. If the write has no holder, the history may have one for its token. */
 function writerOf({ history }: ScopeView, write: WriteView): string {
-  const holder = history.find(
-    ({ token, holder }) => token === write.token && holder !== undefined,
-  )?.holder
+  const holder = history.find((entry) => entry.token === write.token && namesHolder(entry))?.holder
   return nameOf({ ...(holder !== undefined && { holder }), ...write })
 }
 
@@ -110,6 +113,7 @@ function writeTable(
   screen: Screen,
   now: number,
 ): string {
+  if (writes.length === 0) return ''
   const layOut = table(
     [
       { title: 'TOKEN', align: 'right' },

@@ -3,7 +3,11 @@ import { test } from 'node:test'
 import fc, { type Arbitrary } from 'fast-check'
 import type { Overview, ScopeView, WriteView } from '../../../src/admin/views.ts'
 import { version } from '../../../src/base/version.ts'
-import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
+import {
+  HISTORY_EVENTS,
+  type HistoryEntry,
+  type HistoryEvent,
+} from '../../../src/telemetry/history/history.ts'
 import { diagnosisOf, summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
 import { NOW, SETTINGS } from './fixtures.ts'
 
@@ -26,36 +30,37 @@ const AT = fc
   .map((ms) => new Date(NOW + ms).toISOString())
 const COUNT = fc.integer({ min: 1, max: 1e6 })
 
-const EVENTS: readonly HistoryEvent[] = [
-  ...(['write', 'takeover', 'lease_granted', 'lease_expired', 'lease_released'] as const),
-  ...(['lease_abandoned', 'lease_refused', 'stale_write', 'unissued_write'] as const),
-  ...(['write_refused', 'barrier_timeout', 'superseded', 'outcome_unknown'] as const),
-  ...([
-    'released_by_hand',
-    'raised_by_hand',
-    'left_out',
-    'started',
-    'stopped',
-    'reloaded',
-  ] as const),
-]
+/** A later release may record other events. */
+const EVENT = fc.oneof(
+  { arbitrary: fc.constantFrom(...HISTORY_EVENTS), weight: 10 },
+  { arbitrary: TEXT.map((name) => name as HistoryEvent), weight: 1 },
+)
+const RESULT = fc.oneof(
+  TEXT,
+  fc.constantFrom('observed', 'overlapped', 'overtaken', 'timeout', 'missing', 'left'),
+)
 
 /** Some of the fields, or none. */
 const some = <T>(model: { [K in keyof T]: Arbitrary<T[K]> }) =>
   fc.record<T, never>(model, { requiredKeys: [] })
 
 const RAISER = some({
-  ...{ holder: TEXT, by: TEXT, requestId: TEXT, remote: TEXT, client: TEXT, traceId: TEXT },
+  holder: TEXT,
+  by: TEXT,
+  requestId: TEXT,
+  remote: TEXT,
+  client: TEXT,
+  traceId: TEXT,
 })
 
 const ENTRY: Arbitrary<HistoryEntry> = fc
   .tuple(
-    fc.record({ event: fc.constantFrom(...EVENTS), at: AT, until: AT, count: COUNT }),
+    fc.record({ event: EVENT, at: AT, until: AT, count: COUNT }),
     RAISER,
     some({
       token: TOKEN,
       mark: TOKEN,
-      result: TEXT,
+      result: RESULT,
       method: TEXT,
       path: TEXT,
       replica: TEXT,
@@ -98,9 +103,11 @@ const VIEW: Arbitrary<ScopeView> = fc
       settling: few(fc.record({ token: TOKEN, until: AT })),
       history: fc.array(ENTRY, { maxLength: 12 }),
     }),
-    some({ raisedBy: RAISER, lease: LEASE }),
+    some({ raisedBy: RAISER, lease: LEASE, settlingElsewhereUntil: AT, trouble: TEXT }),
   )
   .map(([view, more]) => ({ ...view, ...more }))
+
+const REPLICA = fc.record({ address: TEXT, trouble: TEXT }, { requiredKeys: ['address'] })
 
 const OVERVIEW: Arbitrary<Overview> = fc
   .tuple(
@@ -113,11 +120,7 @@ const OVERVIEW: Arbitrary<Overview> = fc
       settings: fc.constant(SETTINGS),
       busy: few(VIEW),
       recent: few(ENTRY),
-      replicas: few(
-        fc
-          .record({ address: TEXT })
-          .chain((one) => some({ trouble: TEXT }).map((more) => ({ ...one, ...more }))),
-      ),
+      replicas: few(REPLICA),
     }),
     some({ trouble: TEXT }),
   )

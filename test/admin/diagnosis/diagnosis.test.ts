@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it, test } from 'node:test'
 import type { ScopeView } from '../../../src/admin/views.ts'
-import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
-import {
-  diagnosisOf,
-  type Diagnosis,
-  type RichText,
-} from '../../../src/admin/diagnosis/diagnosis.ts'
+import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
+import { diagnosisOf, type Diagnosis } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { plainText } from '../../../src/admin/diagnosis/words.ts'
 import {
   BLOCKED,
   BLOCKED_WITHOUT_LEASES,
@@ -20,24 +17,34 @@ import {
   iso,
 } from './fixtures.ts'
 
-const plain = (words: RichText) =>
-  words.map((part) => (typeof part === 'string' ? part : part.text)).join('')
-
 const diagnose = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
-const verdict = (view: ScopeView) => plain(diagnose(view).verdict)
+const verdict = (view: ScopeView) => plainText(diagnose(view).verdict)
 const advice = (view: ScopeView) => diagnose(view).advice.map(({ what, why }) => `${what} ${why}`)
 const events = ({ events }: Diagnosis) =>
-  events.map(({ at, words }) => `${time(at)} ${plain(words)}`)
+  events.map(({ at, words }) => `${time(at)} ${plainText(words)}`)
 const notes = ({ lanes }: Diagnosis) =>
   lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`)
 const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
 
+/** Only BLOCKED has this late write in its history. */
+const LATE_WRITE =
+  ' worker-a did not notice that it had lost the scope; its late write was refused.'
+
+const WAITS_FOR_WRITE =
+  'worker-c owns it, but has to wait: a write of worker-b, the previous owner, went to the API and has had no response for 6 min 20 s.'
+
+/** A scope whose tokens come from a lock service, and in which nothing is in flight. */
+const IDLE = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [] }
+
+const leaseEvent = (at: string, event: HistoryEvent, token: string, holder: string) =>
+  entry(at, { event, token, holder })
+
+const staleWrite = (at: string, token: string, mark: string) =>
+  entry(at, { event: 'stale_write', token, mark, remote: '10.1.4.9' })
+
 describe('a write that gets no response', () => {
   it('is named, with its owner and with who waits for it', () => {
-    assert.equal(
-      verdict(BLOCKED),
-      'worker-c owns it, but has to wait: a write of worker-b, the previous owner, went to the API and has had no response for 6 min 20 s.',
-    )
+    assert.equal(verdict(BLOCKED), WAITS_FOR_WRITE + LATE_WRITE)
     assert.deepEqual(notes(diagnose(BLOCKED)), [
       'worker-a 41: late write refused',
       'worker-b 42: no response for 6 min 20 s',
@@ -55,7 +62,7 @@ describe('a write that gets no response', () => {
 
   it('ends by itself, or with the API, but not with the proxy', () => {
     assert.deepEqual(advice(BLOCKED), [
-      'Wait 3 min 40 s, until 03:16 UTC. The proxy then gives up on the old write, and lets worker-c write 5 s later.',
+      'Wait 3 min 40 s, until 03:16 UTC. The proxy then gives up on the old write, and lets worker-c write 5 s later. The API may still apply the old write after that.',
       'Or restart the API, if it hangs. That ends the old write, and worker-c writes once it has settled.',
       'Do not restart this proxy. That interrupts all other writes, and the API could still be working on the old one.',
     ])
@@ -63,20 +70,15 @@ describe('a write that gets no response', () => {
 
   it('holds up a client that tries again and again, also between two attempts', () => {
     const { events } = diagnose(BLOCKED_WITHOUT_LEASES)
-    assert.equal(verdict(BLOCKED_WITHOUT_LEASES), verdict(BLOCKED))
-    assert.equal(events[0]?.detail, 'PUT /jobs/17/result, from 10.1.4.31, tried 9 times')
+    assert.equal(verdict(BLOCKED_WITHOUT_LEASES), WAITS_FOR_WRITE)
+    assert.equal(events[0]?.detail, 'e.g. PUT /jobs/17/result, from 10.1.4.31, tried 9 times')
     const between = { ...BLOCKED_WITHOUT_LEASES, waiting: 0, waits: [] }
-    assert.equal(verdict(between), verdict(BLOCKED))
+    assert.equal(verdict(between), WAITS_FOR_WRITE)
   })
 
   it('is one wait, however many leases the client was refused meanwhile', () => {
     const attempts = ['44', '45', '46'].map((token, i) =>
-      entry(`03:${9 + i}:00`, {
-        event: 'lease_abandoned',
-        scope: '/jobs/17',
-        token,
-        holder: 'worker-c',
-      }),
+      leaseEvent(`03:${9 + i}:00`, 'lease_abandoned', token, 'worker-c'),
     )
     const view = { ...BLOCKED, mark: '47', history: [...attempts.toReversed(), ...BLOCKED.history] }
     assert.deepEqual(
@@ -95,7 +97,7 @@ describe('a write that gets no response', () => {
     }
     assert.match(
       verdict(view),
-      / One write has had no response for 6 min 20 s, but nobody has to wait for that\.$/,
+      / One write has had no response for 6 min 20 s, but nobody has to wait for that\./,
     )
   })
 })
@@ -143,6 +145,7 @@ describe('a lease', () => {
   it('of an active holder makes others queue', () => {
     const view = {
       ...LATE,
+      history: [],
       asking: ['n', 'o', 'p'].map((name) => ({ holder: `worker-${name}`, since: iso('03:10') })),
     }
     assert.equal(
@@ -152,30 +155,14 @@ describe('a lease', () => {
   })
 
   it('is no longer wanted by those who have had it since they were refused', () => {
-    const refused = entry('03:10:00', {
-      event: 'lease_refused',
-      scope: '/jobs/88',
-      holder: 'worker-n',
-    })
-    const granted = entry('03:11:00', {
-      event: 'lease_granted',
-      scope: '/jobs/88',
-      token: '41',
-      holder: 'worker-n',
-    })
+    const refused = entry('03:10:00', { event: 'lease_refused', holder: 'worker-n' })
+    const granted = leaseEvent('03:11:00', 'lease_granted', '41', 'worker-n')
     assert.match(verdict({ ...LATE, history: [refused] }), /worker-n asks for it\.$/)
     assert.equal(verdict({ ...LATE, history: [granted, refused] }), 'worker-m owns it.')
   })
 
   it('that is over leaves the scope to the next who asks', () => {
-    const history = [
-      entry('03:05:00', {
-        event: 'lease_released',
-        scope: '/jobs/88',
-        token: '42',
-        holder: 'worker-m',
-      }),
-    ]
+    const history = [leaseEvent('03:05:00', 'lease_released', '42', 'worker-m')]
     const { lease, ...free } = { ...LATE, history }
     assert.equal(lease?.holder, 'worker-m')
     assert.equal(
@@ -217,9 +204,9 @@ describe('refused writes', () => {
     )
     assert.match(
       verdict({ ...LATE, history }),
-      /its four late writes were let through, because the route only observes\.$/,
+      /its four late writes were forwarded, but would be refused in enforce mode\.$/,
     )
-    assert.match(advice({ ...LATE, history }).join(), /^Set the route to mode: enforce\./)
+    assert.match(advice({ ...LATE, history }).join(), /^Check this scope's data in the API\./)
   })
 
   it('for another reason come with the remedy', () => {
@@ -230,7 +217,7 @@ describe('refused writes', () => {
       return [verdict({ ...LATE, history }), ...advice({ ...LATE, history })]
     }
     assert.deepEqual(told({ result: 'missing' }), [
-      'worker-m owns it. 10.1.4.9 writes without a token, and is refused.',
+      'worker-m owns it. 10.1.4.9 wrote without a token, 2 min 40 s ago; that was refused.',
       'Make 10.1.4.9 send its token. Each write needs the number that came with the lease.',
     ])
     assert.match(
@@ -239,11 +226,11 @@ describe('refused writes', () => {
     )
     assert.match(
       told({ event: 'unissued_write', result: 'observed' }).join(),
-      /not issued for this scope, and passes, because the route only observes/,
+      /not issued for this scope, .* forwarded, but would be refused in enforce mode/,
     )
     assert.match(
       told({ result: 'constructor' }).join(),
-      /10\.1\.4\.9 writes \(constructor\), and is refused/,
+      /10\.1\.4\.9 wrote \(constructor\), .* was refused/,
     )
   })
 
@@ -263,13 +250,7 @@ describe('refused writes', () => {
       remote: '10.1.4.9',
     })
     const owned = entry('01:00:00', { event: 'takeover', token: '42', remote: '10.1.4.9' })
-    const view = {
-      ...QUIET,
-      scope: '/jobs/5',
-      mark: '9999',
-      raisedAt: iso('03:10'),
-      history: [late, invented, owned],
-    }
+    const view = { ...IDLE, mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] }
     assert.deepEqual(advice(view), [
       'If 10.1.4.9 is an old owner, stop it. It keeps writing, although each response says that the scope has a newer owner.',
       'If it is the right one, give it a token above 9999. A client has written with that token, perhaps by accident. Only the command reset lowers a mark.',
@@ -281,13 +262,8 @@ describe('refused writes', () => {
   })
 
   it('of an owner that is new point to a lock service that counts from lower numbers again', () => {
-    const late = entry('03:10:00', {
-      event: 'stale_write',
-      token: '3',
-      mark: '42',
-      remote: '10.1.4.9',
-    })
-    const view = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [late] }
+    const late = staleWrite('03:10:00', '3', '42')
+    const view = { ...IDLE, history: [late] }
     assert.match(
       advice(view).join(),
       /If 10\.1\.4\.9 is a new owner, raise the generation of the tokens\./,
@@ -310,13 +286,7 @@ test('an invented token makes nobody an owner', () => {
 })
 
 describe('a manual override', () => {
-  const overrides = {
-    ...QUIET,
-    scope: '/jobs/5',
-    mark: '8',
-    raisedAt: iso('03:10'),
-    raisedBy: { by: 'alice' },
-  }
+  const overrides = { ...IDLE, mark: '8', raisedAt: iso('03:10'), raisedBy: { by: 'alice' } }
 
   it('names the operator', () => {
     const raised = entry('03:10:00', {
@@ -331,12 +301,7 @@ describe('a manual override', () => {
       'alice raised its mark to 8 at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.',
     )
     assert.deepEqual(events(diagnose(view)), ['03:10:00 alice raises the mark to 8'])
-    const late = entry('03:11:00', {
-      event: 'stale_write',
-      token: '7',
-      mark: '8',
-      remote: '10.1.4.9',
-    })
+    const late = staleWrite('03:11:00', '7', '8')
     assert.match(
       events(diagnose({ ...view, history: [late, raised] }))[0] ?? '',
       /is refused; the mark had been set to 8$/,
@@ -352,8 +317,8 @@ describe('a manual override', () => {
         holder: 'worker-x',
         by: 'alice',
       }),
-      entry('03:10:00', { event: 'lease_released', token: '7', holder: 'worker-x' }),
-      entry('01:10:04', { event: 'lease_granted', token: '7', holder: 'worker-x' }),
+      leaseEvent('03:10:00', 'lease_released', '7', 'worker-x'),
+      leaseEvent('01:10:04', 'lease_granted', '7', 'worker-x'),
     ]
     const view = { ...overrides, history }
     assert.equal(
@@ -370,9 +335,8 @@ describe('a manual override', () => {
 
 describe('a scope', () => {
   it('without a history has an owner all the same', () => {
-    assert.equal(verdict({ ...BLOCKED_WITHOUT_LEASES, history: [] }), verdict(BLOCKED))
-    const view = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [] }
-    assert.equal(verdict(view), 'token 42 owns it.')
+    assert.equal(verdict({ ...BLOCKED_WITHOUT_LEASES, history: [] }), WAITS_FOR_WRITE)
+    assert.equal(verdict(IDLE), 'token 42 owns it.')
   })
 
   it('tells workers of one name apart by their tokens', () => {
@@ -391,10 +355,10 @@ describe('a scope', () => {
 
   it('may have to wait for writes that nobody can see', () => {
     const view = { ...BLOCKED, inFlight: 0, writes: [] }
-    assert.equal(
+    assert.match(
       verdict(view),
-      'worker-c owns it, but has waited 4 min 34 s for older writes to end.',
+      /^worker-c owns it, but has waited 4 min 34 s for older writes to end\./,
     )
-    assert.match(advice(view).join(), /^Wait a minute\./)
+    assert.match(advice(view).join(), /^Wait\. /)
   })
 })

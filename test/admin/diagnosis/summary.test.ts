@@ -117,7 +117,7 @@ describe('the first thing to read', () => {
       'The API could not be reached.',
       'The last write failed 2 s ago. If the API is down, start it. Then clients can try again.',
       'Other writes refused',
-      '  /jobs/5: 10.1.4.9, while the API cannot be reached',
+      '  /jobs/5: 10.1.4.9, with the API unreachable',
     ])
     assert.equal(lines({ ...CALM, recent: [refused('03:10:00')] })[0], 'All is well.')
     assert.match(

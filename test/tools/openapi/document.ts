@@ -154,7 +154,15 @@ const QUERIES: Record<string, Operation> = {
     summary: 'History entries, newest first',
     schema: admin.HISTORY,
     responses: {
-      ...ok({ type: 'array', items: types.ref('HistoryEntry') }),
+      200: {
+        ...response('OK', { type: 'array', items: types.ref('HistoryEntry') }),
+        headers: {
+          'Fencing-Trouble': {
+            description: 'Why the entries of some replicas are missing, percent-encoded.',
+            schema: TEXT,
+          },
+        },
+      },
       ...adminErrors(429, 503),
     },
   },

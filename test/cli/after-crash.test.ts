@@ -1,0 +1,95 @@
+/** What the commands say while a new owner waits for the writes of a proxy that is gone. */
+import assert from 'node:assert/strict'
+import { test, type TestContext } from 'node:test'
+import { situationOf, urgencyOf } from '../../src/admin/diagnosis/situation.ts'
+import type { Overview, ScopeView } from '../../src/admin/views.ts'
+import { getJson } from '../admin/ask.ts'
+import { giveUp } from '../admin/give-up.ts'
+import { acquireBytes, leased, lookUp, release } from '../lease/asks.ts'
+import {
+  head,
+  startProxy,
+  startUpstream,
+  until,
+  write,
+  type Overrides,
+  type TestProxy,
+} from '../support/harness.ts'
+import { replicasOf } from '../support/replicas.ts'
+import { runCommand } from './console.ts'
+
+const MINUTE = 60_000
+const SETTINGS = {
+  shutdownTimeoutMs: 50,
+  fence: { settleMs: 30 * MINUTE, takeoverTimeoutMs: MINUTE },
+}
+
+/** Starts a proxy, and returns how to start its successor. */
+const STORES = {
+  SQLite: async (t: TestContext, url: string, settings: Overrides) => {
+    const first = await startProxy(t, url, settings)
+    return { first, next: () => startProxy(t, url, settings, {}, first.config.data) }
+  },
+  'a shared store': async (t: TestContext, url: string, settings: Overrides) => {
+    const store = { type: 'postgres', schema: 'fencing', sessionTtlMs: 5_000 } as const
+    const { join } = replicasOf(t, url, { ...settings, store })
+    return { first: await join(), next: () => join() }
+  },
+}
+
+async function untilLeading({ port }: TestProxy): Promise<void> {
+  await until(async () => (await lookUp(port, '/jobs/17')).status === 404)
+}
+
+for (const [store, start] of Object.entries(STORES)) {
+  for (const hasLeases of [false, true]) {
+    const what = hasLeases ? 'a lease request' : 'a write'
+    test(`${what} that gave up after a crash is stuck for the whole settle time, on ${store}`, async (t) => {
+      const upstream = await startUpstream(t, () => undefined)
+      const settings = { ...SETTINGS, ...(hasLeases && { leases: {} }) }
+      const { first, next } = await start(t, upstream.url, settings)
+      if (hasLeases) await untilLeading(first)
+      const old = hasLeases ? await leased(first.port, { scope: '/jobs/17' }) : undefined
+      void write(first.port, old?.token ?? 1).catch(() => undefined)
+      await until(() => upstream.seen.length === 1)
+      if (old !== undefined) await release(first.port, old.lease)
+      // An unclean stop leaves the session in the store, as a crash does.
+      assert.equal((await first.close()).clean, false)
+
+      const proxy = await next()
+      if (hasLeases) await untilLeading(proxy)
+      const asking = acquireBytes({ scope: '/jobs/17', holder: 'worker-b' })
+      await giveUp(t, proxy, hasLeases ? asking : head(2), '2')
+      const who = hasLeases ? 'worker-b' : '127.0.0.1'
+      const waiting = async () => (await runCommand(proxy, 'scopes --waiting')).output
+      await until(async () => (await waiting()).includes('/jobs/17'), 'it is listed', 20_000)
+      assert.match(await waiting(), new RegExp(`/jobs/17 +${who} .* for (29|30) min`))
+
+      const { output } = await runCommand(proxy, 'show /jobs/17')
+      assert.match(output, new RegExp(`${who} has to wait for up to (29|30) min, until `))
+      assert.match(output, /- Wait (29|30) min, until /)
+      assert.doesNotMatch(output, /Wait a minute|Nothing\./)
+
+      const { settings: times } = await getJson<Overview>(proxy, '/overview')
+      const view = await getJson<ScopeView>(proxy, '/scopes/jobs/17')
+      const urgencyIn = (ms: number) => urgencyOf(situationOf(view, times, Date.now() + ms))
+      assert.deepEqual([0, 20 * MINUTE, 31 * MINUTE].map(urgencyIn), ['stuck', 'stuck', 'none'])
+    })
+  }
+}
+
+test('a scope is no longer listed once the writes of the crashed run have settled', async (t) => {
+  const upstream = await startUpstream(t, () => undefined)
+  const fence = { settleMs: 1_500, takeoverTimeoutMs: 50 }
+  const { first, next } = await STORES.SQLite(t, upstream.url, { ...SETTINGS, fence })
+  void write(first.port, 1).catch(() => undefined)
+  await until(() => upstream.seen.length === 1)
+  await first.close()
+  const proxy = await next()
+  await write(proxy.port, 2)
+  await until(
+    async () =>
+      (await getJson<Overview>(proxy, '/overview')).busy[0]?.settlingElsewhereUntil === undefined,
+  )
+  assert.match((await runCommand(proxy, 'scopes --waiting')).notes, /Nobody waits/)
+})
