@@ -586,6 +586,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     blockingWriteAgeMs: () => 0,
     settlingScopes: () => 0,
     scopes: () => store.count(),
+    findings: () => ({}),
   }
   const log = createLog('silent', { write: ignore })
   const routes = new Routes({ routes: [ROUTE], tokenHeader: 'fencing-token' })
@@ -603,6 +604,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
       metrics,
       log,
       refusals: new ThrottledLog(log),
+      recorder: { recordValidLeaseRequest: ignore, recordRefusedLeaseRequest: ignore },
       history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
     },
     () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined, legacy: [] }),
@@ -804,15 +806,15 @@ describe('what is told of leases', () => {
     assert.match(String(borrowed?.['reason']), /belongs to another scope/)
     const route = '/jobs/{job}/**'
     assert.deepEqual(about, {
-      ...{
-        event: 'unissued_write',
-        mode: 'enforce',
-        route,
-        scope: SCOPE,
-        token: '7',
-        highest: '2',
-      },
-      ...{ method: 'PUT', path: '/jobs/17/state', remote: '127.0.0.1' },
+      event: 'unissued_write',
+      mode: 'enforce',
+      route,
+      scope: SCOPE,
+      token: '7',
+      highest: '2',
+      method: 'PUT',
+      path: '/jobs/17/state',
+      remote: '127.0.0.1',
     })
     const { scope, token, path } = borrowed ?? {}
     assert.deepEqual([scope, token, path], ['/jobs/18', '2', '/jobs/18/state'])
