@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import type { HistoryEntry, HistoryEvent } from '../../src/telemetry/history/history.ts'
-import { getJson, requestSocket, told } from '../admin/ask.ts'
+import { getJson } from '../admin/ask.ts'
 import { leased, release } from '../lease/asks.ts'
 import {
   ROUTE,
@@ -45,7 +45,7 @@ for (const mode of ['enforce', 'observe'] as const) {
 test('a write with a mark that an operator has set is not attributed to the holder before it', async (t) => {
   const proxy = await start(t, { leases: {}, legacy: ['bare-tokens'] })
   await leased(proxy.port, { scope, holder: 'innocent' })
-  told(await requestSocket(proxy, '/release', { scope, by: 'alice' }))
+  assert.equal((await runCommand(proxy, `release ${scope}`)).failure, undefined)
   assert.equal((await write(proxy.port, 2)).status, 200)
   const [entry] = await getJson<HistoryEntry[]>(proxy, '/history')
   assert.deepEqual([entry?.event, entry?.holder], ['write', undefined])

@@ -1,8 +1,10 @@
 /** Runs the admin commands in this process, against a real proxy. */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
 import { PassThrough } from 'node:stream'
 import { Command } from 'commander'
 import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
-import type { TestProxy } from '../support/harness.ts'
+import { until, type TestProxy } from '../support/harness.ts'
 
 export interface Printed {
   output: string
@@ -12,6 +14,8 @@ export interface Printed {
 }
 
 export async function runCommand(proxy: Pick<TestProxy, 'config'>, line: string): Promise<Printed> {
+  // The socket opens a moment after the ports.
+  await until(() => existsSync(path.join(proxy.config.data, 'admin.sock')))
   const program = new Command('fencing-proxy').exitOverride()
   const printed: Printed = { output: '', notes: '' }
   addConsoleCommands(program, {

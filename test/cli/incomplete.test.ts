@@ -99,3 +99,24 @@ test('the advice for a scope is not about a state that has ended', async (t) => 
   assert.doesNotMatch(output, /mode: enforce|Start the API|only observes/)
   assert.match(output, /late write was forwarded, but would be refused/)
 })
+
+test('show lists all that an observed route has let through', async (t) => {
+  const upstream = await startUpstream(t, ({ url, res }) => {
+    if (!url.endsWith('/held')) res.end()
+  })
+  const proxy = await startProxy(t, upstream.url, { routes: [{ ...ROUTE, mode: 'observe' }] })
+  await write(proxy.port, 1)
+  const old = write(proxy.port, 1, { path: '/jobs/17/held' })
+  await until(() => upstream.seen.length === 2)
+  await write(proxy.port, 2)
+  upstream.seen[1]?.res.end()
+  await old
+  await request(proxy.port, WITHOUT_TOKEN)
+  await write(proxy.port, 1)
+  const { output } = await runCommand(proxy, 'show /jobs/17')
+  assert.match(
+    output,
+    /late write was forwarded.*was still open.*without a token.*would be refused/,
+  )
+  assert.doesNotMatch(output, /(was|were|is) refused|Nothing\./)
+})

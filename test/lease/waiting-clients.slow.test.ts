@@ -48,7 +48,7 @@ for (const role of ['leader', 'follower'] as const) {
     const waiting = clientOf(proxy).acquire({ scope, holder: 'patient', wait: '1m', onWait })
     await untilQueued(proxy)
     await release(proxy.port, replicas.lease)
-    await using _lease = await waiting
+    await (await waiting).release()
     assert.deepEqual(await refusedUntilNow(proxy), ['last'])
   })
 }
