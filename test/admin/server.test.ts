@@ -169,11 +169,20 @@ test('a scope shows what is in flight, what waits, and until when it settles', a
 })
 
 const NAMES = [
-  ...['fencing_requests_total', 'fencing_stale_writes_total', 'fencing_takeovers_total'],
-  ...['fencing_in_flight', 'fencing_waiting', 'fencing_barrier_wait_seconds_count'],
-  ...['fencing_settling_scopes', 'fencing_unknown_outcomes_total', 'fencing_commit_seconds_count'],
-  ...['fencing_commit_batch_size_count', 'fencing_store_errors_total', 'fencing_scopes'],
-  ...['fencing_upstream_seconds_count', 'process_resident_memory_bytes'],
+  'fencing_requests_total',
+  'fencing_stale_writes_total',
+  'fencing_takeovers_total',
+  'fencing_in_flight',
+  'fencing_waiting',
+  'fencing_barrier_wait_seconds_count',
+  'fencing_settling_scopes',
+  'fencing_unknown_outcomes_total',
+  'fencing_commit_seconds_count',
+  'fencing_commit_batch_size_count',
+  'fencing_store_errors_total',
+  'fencing_scopes',
+  'fencing_upstream_seconds_count',
+  'process_resident_memory_bytes',
 ]
 
 test('every metric exists after one request of each kind, and none shows a scope, a token or a path', async (t) => {

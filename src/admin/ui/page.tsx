@@ -113,12 +113,7 @@ function Page() {
             {name !== undefined && readable(name, 200)}
           </h2>
           {responses?.scope !== undefined && responses.name === name && now !== undefined && (
-            <Scope
-              key={name}
-              found={responses.scope}
-              settings={responses.overview.settings}
-              now={now}
-            />
+            <Scope key={name} found={responses.scope} overview={responses.overview} now={now} />
           )}
         </article>
         {isAboutScopes && deployment}

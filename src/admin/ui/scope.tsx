@@ -1,7 +1,9 @@
 import { useState } from 'preact/hooks'
-import type { Problem, ScopeView, Settings } from '../views.ts'
+import type { Overview, Problem, ScopeView } from '../views.ts'
 import { diagnosisOf, type DiagnosisEvent, type RichText } from '../diagnosis/diagnosis.ts'
 import { command } from '../diagnosis/words.ts'
+import { describeScopeStatus } from '../status/of-scope.ts'
+import { AdviceList, Command } from './advice.tsx'
 import { day, second } from './time.ts'
 import { Timeline } from './timeline.tsx'
 
@@ -10,14 +12,14 @@ const NEWEST = 12
 interface ScopeProps {
   /** The scope's view, or the error. */
   readonly found: ScopeView | Problem
-  readonly settings: Settings
+  readonly overview: Overview
   readonly now: number
 }
 
 /** The diagnosis of one scope. */
-export function Scope({ found, settings, now }: ScopeProps) {
+export function Scope({ found, overview, now }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
-  const { verdict, lanes, advice, events } = diagnosisOf(found, settings, now)
+  const { verdict, lanes, advice, events } = diagnosisOf(found, overview.settings, now)
   return (
     <>
       <p class="verdict">
@@ -26,14 +28,7 @@ export function Scope({ found, settings, now }: ScopeProps) {
       <Timeline lanes={lanes} now={now} />
       <section class="todo">
         <h3>What to do</h3>
-        <ol>
-          {advice.map(({ what, why, command: typed }) => (
-            <li key={what}>
-              <strong>{what}</strong> <span>{why}</span>
-              {typed !== undefined && <Command text={typed} />}
-            </li>
-          ))}
-        </ol>
+        <AdviceList advice={describeScopeStatus(found, advice, overview).advice} />
         <div class="terminal">
           In a terminal <Command text={command('show', found.scope)} />
         </div>
@@ -83,28 +78,5 @@ function Text({ words }: { words: RichText }) {
     ) : (
       <em class={part.is}>{part.text}</em>
     ),
-  )
-}
-
-function Command({ text }: { text: string }) {
-  const [copied, setCopied] = useState(false)
-  const copy = async () => {
-    try {
-      await navigator.clipboard.writeText(text)
-    } catch {
-      // The browser does not allow it. The text can still be selected.
-      return
-    }
-    setCopied(true)
-    setTimeout(() => setCopied(false), 2_000)
-  }
-  const label = copied ? 'Copied' : 'Copy'
-  return (
-    <div class="command">
-      <code tabIndex={0}>{text}</code>
-      <button type="button" onClick={() => void copy()} aria-label={`${label} ${text}`}>
-        {label}
-      </button>
-    </div>
   )
 }

@@ -18,7 +18,9 @@ const DAY_MS = 86_400_000
 function open(t: TestContext, folder: string, settings: Partial<HistorySettings> = {}) {
   const warnings: string[] = []
   const history = openHistory({
-    ...{ folder, keepMs: DAY_MS, maxBytes: 8_000_000 },
+    folder,
+    keepMs: DAY_MS,
+    maxBytes: 8_000_000,
     warned: (message) => warnings.push(message),
     ...settings,
   })
@@ -27,7 +29,9 @@ function open(t: TestContext, folder: string, settings: Partial<HistorySettings>
 }
 
 const write = (scope: string, token = 41n): NewEvent => ({
-  ...{ event: 'write', route: '/jobs/{job}/**', scope },
+  event: 'write',
+  route: '/jobs/{job}/**',
+  scope,
   token: token as Token,
 })
 
@@ -38,8 +42,12 @@ const scopesOf = async (history: History, query?: Partial<HistoryQuery>) =>
   (await find(history, query)).map(({ scope }) => scope)
 
 const sender = (requestId: string, others: Partial<Sender> = {}) => ({
-  ...{ requestId, remote: '192.0.2.7', client: undefined, traceId: undefined },
-  ...{ method: 'PUT', path: '/jobs/17/state' },
+  requestId,
+  remote: '192.0.2.7',
+  client: undefined,
+  traceId: undefined,
+  method: 'PUT',
+  path: '/jobs/17/state',
   ...others,
 })
 
@@ -58,10 +66,21 @@ test('what was noted a moment ago is found, with who sent it', async (t) => {
   assert.deepEqual(others, [])
   assert.ok(Math.abs(Date.parse(entry?.at ?? '') - Date.now()) < 60_000)
   assert.deepEqual(entry, {
-    ...{ event: 'takeover', at: entry?.at, until: entry?.at, count: 1 },
-    ...{ route: '/jobs/{job}/**', scope: '/jobs/17', token: '1.5', mark: '41', holder: 'b' },
-    ...{ requestId: 'r1', remote: '192.0.2.7', client: 'spiffe://x/b', traceId: 'f00d' },
-    ...{ method: 'PUT', path: '/jobs/17/state' },
+    event: 'takeover',
+    at: entry?.at,
+    until: entry?.at,
+    count: 1,
+    route: '/jobs/{job}/**',
+    scope: '/jobs/17',
+    token: '1.5',
+    mark: '41',
+    holder: 'b',
+    requestId: 'r1',
+    remote: '192.0.2.7',
+    client: 'spiffe://x/b',
+    traceId: 'f00d',
+    method: 'PUT',
+    path: '/jobs/17/state',
   })
 })
 

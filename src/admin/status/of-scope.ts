@@ -1,0 +1,62 @@
+/** The findings that concern one scope, for `show` and the page. */
+import type { Advice } from '../diagnosis/advice.ts'
+import type { Finding } from '../findings/finding.ts'
+import type { Overview, ScopeView } from '../views.ts'
+import { adviceOn, describeAll, type Statement } from './status.ts'
+
+export interface ScopeStatus {
+  readonly statements: readonly Statement[]
+  /** The scope's own advice, and that of the findings. */
+  readonly advice: readonly Advice[]
+}
+
+const OF_EVERY_SCOPE: ReadonlySet<Finding['kind']> = new Set([
+  'store_failing',
+  'marks_lost',
+  'api_unreachable',
+  'writes_failing',
+  'leases_refused',
+  'modes_differ',
+])
+
+/** The scope's own advice covers these for its clients. */
+const OF_CLIENTS: ReadonlySet<Finding['kind']> = new Set([
+  'writes_refused',
+  'refusals',
+  'stale_forwarded',
+  'writes_overlapped',
+])
+
+const SEE_STATUS: Advice = {
+  what: 'See all writes of this route.',
+  why: 'Those in other scopes may have the same problem.',
+  command: 'fencing-proxy status',
+}
+
+/** `history` is empty for a scope without a mark. */
+export function describeScopeStatus(
+  { history }: Pick<ScopeView, 'history'>,
+  own: readonly Advice[],
+  overview: Overview,
+): ScopeStatus {
+  // An older release has no findings.
+  if (!Object.hasOwn(overview, 'findings')) return { statements: [], advice: own }
+  const routes = new Set(history.map(({ route }) => route))
+  const isObserved = overview.routes.some(
+    ({ route, mode }) => mode === 'observe' && routes.has(route),
+  )
+  const findings = overview.findings.filter((finding) => {
+    if (finding.kind === 'not_enforcing') return isObserved
+    if (finding.severity === 'note' && OF_CLIENTS.has(finding.kind)) return false
+    return OF_EVERY_SCOPE.has(finding.kind) || ('route' in finding && routes.has(finding.route))
+  })
+  const others = findings.filter(({ kind }) => !OF_CLIENTS.has(kind))
+  const advice = [
+    ...(others.length < findings.length ? [SEE_STATUS] : []),
+    ...adviceOn(others, overview),
+  ]
+  return {
+    statements: describeAll(findings, overview),
+    advice: [...own.filter(({ isNothing }) => !isNothing || advice.length === 0), ...advice],
+  }
+}
