@@ -1,11 +1,10 @@
 /** Runs an admin command in this process. */
-import { existsSync } from 'node:fs'
-import path from 'node:path'
+import assert from 'node:assert/strict'
 import { PassThrough } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { Command } from 'commander'
 import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
-import { until, type TestProxy } from '../support/harness.ts'
+import type { TestProxy } from '../support/harness.ts'
 
 interface Outcome {
   output: string
@@ -44,10 +43,9 @@ export async function command(
 }
 
 /** Runs a command against a real proxy. `failure` is its message. */
-export async function runCommand(proxy: Pick<TestProxy, 'config'>, line: string) {
+export async function runCommand(proxy: Pick<TestProxy, 'config' | 'events'>, line: string) {
   const { data } = proxy.config
-  // The socket opens a moment after the ports.
-  await until(() => existsSync(path.join(data, 'admin.sock')))
+  assert.deepEqual(proxy.events('admin_socket_missing'), [])
   const { output, notes, failure } = await command([...line.split(' '), '--data', data])
   return { output, notes, failure: failure?.message }
 }

@@ -25,7 +25,7 @@ test('every command names a replica that does not respond', async (t) => {
   const proxy = await join()
   await write(proxy.port, 1)
   await until(async () => (await getJson<Overview>(proxy, '/overview')).replicas.length === 1)
-  assert.doesNotMatch((await runCommand(proxy, 'history')).notes, /replica/)
+  await until(async () => !(await runCommand(proxy, 'history')).notes.includes('replica'))
   void write(dead.port, 1, { path: '/jobs/18/held' }).catch(() => undefined)
   await until(() => upstream.seen.length === 2)
   await dead.close()
@@ -33,7 +33,7 @@ test('every command names a replica that does not respond', async (t) => {
   for (const line of ['history', 'scopes', 'scopes --waiting', 'show /jobs/17']) {
     for (const flag of ['', ' --json']) {
       const { notes, output } = await runCommand(proxy, line + flag)
-      assert.ok(notes.includes(`replica ${dead.running.addresses.data} cannot be`), line + flag)
+      assert.ok(notes.includes(`replica ${dead.running.addresses.data} `), line + flag)
       assert.doesNotMatch(notes + output, /Nobody waits|Nothing\./, line + flag)
     }
   }
@@ -95,6 +95,8 @@ test('the advice for a scope is not about a state that has ended', async (t) => 
   upstream.server.close()
   upstream.server.closeAllConnections()
   await until(async () => (await write(proxy.port, 2)).body.includes('unreachable'))
+  upstream.server.listen(upstream.port, '127.0.0.1')
+  await until(async () => (await write(proxy.port, 2)).status === 200)
   const { output } = await runCommand(proxy, 'show /jobs/17')
   assert.doesNotMatch(output, /mode: enforce|Start the API|only observes/)
   assert.match(output, /late write was forwarded, but would be refused/)

@@ -48,8 +48,9 @@ for (const role of ['leader', 'follower'] as const) {
     const waiting = clientOf(proxy).acquire({ scope, holder: 'patient', wait: '1m', onWait })
     await untilQueued(proxy)
     await release(proxy.port, replicas.lease)
-    await (await waiting).release()
+    const lease = await waiting
     assert.deepEqual(await refusedUntilNow(proxy), ['last'])
+    await lease.release()
   })
 }
 
