@@ -1384,6 +1384,574 @@ components:
         trouble:
           type: string
           description: Why the query failed. The replica's data is then missing.
+    Severity:
+      description: '`action`: somebody has to do something, and `fencing-proxy status` exits with 1. `warning`: nothing needs to be done now, but the proxy is not healthy. `note`: it is, and this is still worth knowing.'
+      anyOf:
+        - const: action
+        - const: warning
+        - const: note
+    StoreFailing:
+      description: The proxy refuses some requests, because its store fails or it is stopping.
+      type: object
+      required:
+        - severity
+        - kind
+        - trouble
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: store_failing
+        replica:
+          type: string
+          description: Absent for the responding replica.
+        trouble:
+          type: string
+    MarksLost:
+      description: At a start, the history knew higher tokens than the store.
+      type: object
+      required:
+        - severity
+        - kind
+        - at
+        - count
+        - scope
+        - token
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: marks_lost
+        at:
+          type: string
+        count:
+          type: number
+          description: In at least this many scopes.
+        scope:
+          type: string
+          description: One of them, and the token that it had.
+        token:
+          type: string
+    SourceUnreadable:
+      description: The history or another replica cannot be read, so other findings may be missing.
+      type: object
+      required:
+        - severity
+        - kind
+        - trouble
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          anyOf:
+            - const: history_unreadable
+            - const: replica_unreadable
+        replica:
+          type: string
+        trouble:
+          type: string
+    ModesDiffer:
+      description: These replicas do not enforce the same routes as the responding one.
+      type: object
+      required:
+        - severity
+        - kind
+        - replicas
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: modes_differ
+        replicas:
+          type: array
+          items:
+            type: string
+    ApiFailing:
+      description: No connection to the API since its last response, or three or more failed writes since the last success.
+      type: object
+      required:
+        - severity
+        - count
+        - since
+        - until
+        - reason
+        - kind
+        - routes
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        count:
+          type: number
+        since:
+          type: string
+        until:
+          type: string
+        reason:
+          type: string
+          description: 'That of the last: a result, a status or an error.'
+        kind:
+          anyOf:
+            - const: api_unreachable
+            - const: writes_failing
+        replica:
+          type: string
+        routes:
+          type: array
+          items:
+            type: string
+          description: Those of the failed writes.
+    WritesRefused:
+      description: The last ten or more writes of a route were refused, and not as stale.
+      type: object
+      required:
+        - severity
+        - count
+        - since
+        - until
+        - reason
+        - kind
+        - route
+        - senders
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        count:
+          type: number
+        since:
+          type: string
+        until:
+          type: string
+        reason:
+          type: string
+          description: 'That of the last: a result, a status or an error.'
+        kind:
+          const: writes_refused
+        route:
+          type: string
+        senders:
+          type: array
+          items:
+            type: string
+          description: The first few.
+    LeasesRefused:
+      description: The last ten or more requests for a lease were invalid or forbidden.
+      type: object
+      required:
+        - severity
+        - count
+        - since
+        - until
+        - reason
+        - kind
+        - senders
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        count:
+          type: number
+        since:
+          type: string
+        until:
+          type: string
+        reason:
+          type: string
+          description: 'That of the last: a result, a status or an error.'
+        kind:
+          const: leases_refused
+        senders:
+          type: array
+          items:
+            type: string
+    WriteExample:
+      description: A write as an example.
+      type: object
+      required:
+        - method
+        - path
+        - sender
+      properties:
+        method:
+          type: string
+        path:
+          type: string
+          description: Without its query.
+        sender:
+          type: string
+    TimeLimit:
+      description: Within a day, a write has outlasted `responseTimeout` on a route without `settle`, or has outlasted `settle`.
+      type: object
+      required:
+        - severity
+        - kind
+        - route
+        - example
+        - at
+        - durationMs
+        - limitMs
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          anyOf:
+            - const: response_timeout
+            - const: settle_too_short
+        route:
+          type: string
+        example:
+          $ref: '#/components/schemas/WriteExample'
+        at:
+          type: string
+        durationMs:
+          type: number
+          description: After a timeout, the API may have needed longer.
+        limitMs:
+          type: number
+          description: The current value of the setting.
+    SettleNotConfigured:
+      description: Within a day, a route without `settle` got a response after which the API may still be working.
+      type: object
+      required:
+        - severity
+        - kind
+        - route
+        - status
+        - at
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: settle_not_configured
+        route:
+          type: string
+        status:
+          type: number
+        at:
+          type: string
+    Refusals:
+      description: Those of one route and one reason. The first two kinds were forwarded, and may have landed out of order.
+      type: object
+      required:
+        - severity
+        - handling
+        - count
+        - until
+        - senders
+        - example
+        - kind
+        - route
+        - reason
+        - readingMethods
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        handling:
+          anyOf:
+            - const: refused
+            - const: observed
+            - const: passed
+          description: '`observed`: forwarded, because nothing was enforced. `passed`: forwarded, because a setting asks for it.'
+        count:
+          type: number
+        until:
+          type: string
+        senders:
+          type: array
+          items:
+            type: string
+        example:
+          $ref: '#/components/schemas/WriteExample'
+        kind:
+          anyOf:
+            - const: stale_forwarded
+            - const: writes_overlapped
+            - const: refusals
+        route:
+          type: string
+        reason:
+          type: string
+        readingMethods:
+          type: array
+          items:
+            type: string
+          description: Their methods that only read, such as PROPFIND.
+    Suggestion:
+      type: object
+      required:
+        - kind
+        - route
+      properties:
+        kind:
+          anyOf:
+            - const: narrow
+            - const: wide
+            - const: pass
+          description: '`narrow`: a scope for each id. `wide`: one scope, which can be split. `pass`: for methods that only read.'
+        route:
+          type: string
+          description: As YAML.
+        scope:
+          type: string
+          description: The scope of one of its writes.
+    NoRoute:
+      description: Those that match no route.
+      type: object
+      required:
+        - severity
+        - handling
+        - count
+        - until
+        - senders
+        - example
+        - kind
+        - suggestions
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        handling:
+          anyOf:
+            - const: refused
+            - const: observed
+            - const: passed
+          description: '`observed`: forwarded, because nothing was enforced. `passed`: forwarded, because a setting asks for it.'
+        count:
+          type: number
+        until:
+          type: string
+        senders:
+          type: array
+          items:
+            type: string
+        example:
+          $ref: '#/components/schemas/WriteExample'
+        kind:
+          const: no_route
+        suggestions:
+          type: array
+          items:
+            $ref: '#/components/schemas/Suggestion'
+          description: With these routes at the end of `routes`, the writes are accepted.
+        unroutable:
+          type: object
+          required:
+            - method
+            - path
+            - detail
+          properties:
+            method:
+              type: string
+            path:
+              type: string
+            detail:
+              type: string
+          description: A write for which there is no suggestion, and why.
+    ScopesAffected:
+      description: Scopes that need attention. `busy` has their details.
+      type: object
+      required:
+        - severity
+        - kind
+        - scopes
+        - isCut
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          anyOf:
+            - const: scopes_stuck
+            - const: mark_too_high
+            - const: locked_out
+            - const: no_response_yet
+        scopes:
+          type: array
+          items:
+            type: string
+        isCut:
+          type: boolean
+          description: Whether more scopes may be affected than were examined.
+    SettlingAfterCrash:
+      description: New owners wait for writes that an earlier run or a dead replica may have left in flight.
+      type: object
+      required:
+        - severity
+        - kind
+        - until
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: settling_after_restart
+        until:
+          type: string
+    NotEnforcing:
+      description: Some routes only observe, or none fences.
+      type: object
+      required:
+        - severity
+        - kind
+        - enforcing
+        - observing
+        - byFlag
+        - since
+        - writes
+        - wouldRefuse
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: not_enforcing
+        enforcing:
+          type: number
+          description: How many routes have each mode.
+        observing:
+          type: number
+        byFlag:
+          type: boolean
+          description: The proxy was started with `--observe`.
+        since:
+          type: string
+          description: The writes that were observed since that time, and how many of them enforcing would have refused.
+        writes:
+          type: number
+        wouldRefuse:
+          type: number
+        until:
+          type: string
+          description: The last of those.
+    NothingFencedYet:
+      description: No write has passed the fence and succeeded under the current modes and upstream.
+      type: object
+      required:
+        - severity
+        - kind
+        - since
+        - writes
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: nothing_fenced_yet
+        since:
+          type: string
+        writes:
+          type: number
+          description: All writes since then.
+    Finding:
+      description: A conclusion, with the facts that it rests on. Later versions may add kinds.
+      anyOf:
+        - $ref: '#/components/schemas/StoreFailing'
+        - $ref: '#/components/schemas/MarksLost'
+        - $ref: '#/components/schemas/SourceUnreadable'
+        - $ref: '#/components/schemas/ModesDiffer'
+        - $ref: '#/components/schemas/ApiFailing'
+        - $ref: '#/components/schemas/WritesRefused'
+        - $ref: '#/components/schemas/LeasesRefused'
+        - $ref: '#/components/schemas/TimeLimit'
+        - $ref: '#/components/schemas/SettleNotConfigured'
+        - $ref: '#/components/schemas/Refusals'
+        - $ref: '#/components/schemas/NoRoute'
+        - $ref: '#/components/schemas/ScopesAffected'
+        - $ref: '#/components/schemas/SettlingAfterCrash'
+        - $ref: '#/components/schemas/NotEnforcing'
+        - $ref: '#/components/schemas/NothingFencedYet'
+    RefusalView:
+      description: Writes that were refused, or would be.
+      type: object
+      required:
+        - reason
+        - handling
+        - method
+        - path
+        - sender
+        - isRest
+        - count
+        - since
+        - until
+      properties:
+        reason:
+          type: string
+          description: A result, or `overlapped` for an observed write that was still open when a newer one began.
+        handling:
+          anyOf:
+            - const: refused
+            - const: observed
+            - const: passed
+        method:
+          type: string
+          description: In `path`, ids are replaced with `{n}`, `{uuid}` or `{hex}`.
+        path:
+          type: string
+        sender:
+          type: string
+        isRest:
+          type: boolean
+          description: There was no room to list these writes. The fields above describe only the last of them.
+        count:
+          type: number
+        since:
+          type: string
+        until:
+          type: string
+    RouteView:
+      description: A route, and the writes that all replicas have recorded for it.
+      type: object
+      required:
+        - route
+        - mode
+        - writes
+        - fenced
+        - results
+        - refusals
+      properties:
+        route:
+          type: string
+          description: Its path. `none` stands for writes without a route, and `others` for routes beyond the limit of the records.
+        mode:
+          anyOf:
+            - const: enforce
+            - const: observe
+            - const: pass
+        writes:
+          type: number
+        fenced:
+          type: number
+          description: How many passed the fence and succeeded.
+        results:
+          type: array
+          items:
+            type: object
+            required:
+              - result
+              - count
+            properties:
+              result:
+                type: string
+              count:
+                type: number
+          description: What the fence has decided, or would have.
+        since:
+          type: string
+          description: The first write.
+        lastSuccessAt:
+          type: string
+        lastFailureAt:
+          type: string
+          description: The last write that got a 5xx or no response.
+        slowest:
+          type: object
+          required:
+            - durationMs
+            - example
+          properties:
+            durationMs:
+              type: number
+            example:
+              $ref: '#/components/schemas/WriteExample'
+          description: From its last byte to the end of the response.
+        refusals:
+          type: array
+          items:
+            $ref: '#/components/schemas/RefusalView'
+          description: Of the last eight days.
     Overview:
       description: '`GET /overview`: the overall status, and the scopes that need attention.'
       type: object
@@ -1397,6 +1965,8 @@ components:
         - busy
         - recent
         - replicas
+        - findings
+        - routes
       properties:
         now:
           type: string
@@ -1424,7 +1994,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/RecentEntry'
-          description: Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result. Writes that still match no route have one for each suggested route.
+          description: Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result, or without a scope for each route. Writes that still match no route have one for each path without its ids.
         settleTooShort:
           type: array
           items:
@@ -1435,6 +2005,16 @@ components:
           items:
             $ref: '#/components/schemas/ReplicaView'
           description: The other replicas that were asked.
+        findings:
+          type: array
+          items:
+            $ref: '#/components/schemas/Finding'
+          description: All conclusions, the most urgent first. The proxy is healthy only if all are notes.
+        routes:
+          type: array
+          items:
+            $ref: '#/components/schemas/RouteView'
+          description: The routes with writes, and the first of those without.
     Problem:
       description: Every refusal (RFC 9457). `detail` says what to do.
       type: object

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import { summaryOf } from '../../src/admin/diagnosis/summary.ts'
 import { compareScopes } from '../../src/admin/peers/live.ts'
 import type { Overview, ScopeList, ScopeView } from '../../src/admin/views.ts'
 import type { HistoryEntry } from '../../src/telemetry/history/history.ts'
@@ -248,19 +247,15 @@ test('the overview shows writes that match no route, until they have one', async
   const { proxy } = await start(t)
   for (const path of ['/api/v1/tasks/17/state?secret=1', '/api/v1/tasks/18/state', '/files/a.txt'])
     assert.equal((await write(proxy.port, 1, { path })).status, 403)
-  const summary = summaryOf(await getJson<Overview>(proxy, '/overview'))
-  assert.equal(summary.title, 'Writes match no route.')
+  const { findings, routes: table } = await getJson<Overview>(proxy, '/overview')
   assert.deepEqual(
-    summary.groups
-      .flatMap(({ scopes }) =>
-        scopes.map(({ name, text }) => `${name.replace(/1[78]/, 'N')}: ${text}`),
-      )
-      .sort(),
+    table.at(-1)?.refusals.map(({ path, count }) => [path, count]),
     [
-      'PUT /api/v1/tasks/N/state: 127.0.0.1, 2 times. Try the route /api/v1/tasks/{id:int}/**',
-      'PUT /files/a.txt: 127.0.0.1, once. Try the route /files/{id}/**',
+      ['/api/v1/tasks/{n}/state', 2],
+      ['/files/a.txt', 1],
     ],
   )
+  assert.ok(findings.some(({ kind }) => kind === 'no_route'))
 
   const routes = [{ ...ROUTE, path: '/files/{job}/**' }]
   await proxy.running.reload({ ...proxy.config, routes })
@@ -269,25 +264,4 @@ test('the overview shows writes that match no route, until they have one', async
     recent.map(({ count }) => count),
     [2],
   )
-})
-
-test('the overview shows writes that pass without a route, and warns until one has a route', async (t) => {
-  const { proxy } = await start(t, { unmatchedWrites: 'pass' })
-  const summary = async () => summaryOf(await getJson<Overview>(proxy, '/overview'))
-  assert.equal((await write(proxy.port, 1, { path: '/tasks/17' })).status, 200)
-  assert.match((await summary()).text, /^They reach the API unfenced.*\/tasks\/{id:int}/)
-
-  await write(proxy.port, 1)
-  const { title, groups } = await summary()
-  assert.deepEqual([title, groups[0]?.scopes[0]?.name], ['All is well.', 'PUT /tasks/17'])
-  await proxy.running.reload({ ...proxy.config, unmatchedWrites: 'reject' })
-  assert.notEqual((await summary()).groups[0]?.title, 'Writes without a route')
-})
-
-test('the overview shows writes that do not fit their route', async (t) => {
-  const { proxy } = await start(t, { routes: [{ ...ROUTE, path: '/jobs/{job:int}/**' }] })
-  assert.equal((await write(proxy.port, 1, { path: '/jobs/alpha' })).status, 400)
-  const { title, groups } = summaryOf(await getJson<Overview>(proxy, '/overview'))
-  assert.equal(title, 'Writes do not fit their routes.')
-  assert.match(groups[0]?.scopes[0]?.text ?? '', /Ambiguous on the route \/jobs\/{job:int}/)
 })

@@ -95,7 +95,7 @@ test('an event of a later release is shown by its name', async (t) => {
     history(settings) {
       const history = WITHOUT_THREADS.history(settings)
       for (const event of ['scope_moved', 'constructor']) {
-        history.note({ event: event as HistoryEvent, scope, token: 1n, result: 'far' })
+        history.note({ event: event as HistoryEvent, scope, token: parseToken('1'), result: 'far' })
       }
       return history
     },

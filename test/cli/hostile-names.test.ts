@@ -53,11 +53,19 @@ function named(view: ScopeView, text: string): ScopeView {
 /** All that the commands print of a view. */
 function printed(view: ScopeView, screen: Screen): string[] {
   const situation = situationOf(view, SETTINGS, NOW)
+  const diagnosis = diagnosisOf(view, SETTINGS, NOW)
   return [
     scopeTable(screen)([view, view], NOW),
     stuckTable([situation], screen),
     historyTable(screen, true)(view.history, NOW),
-    showDiagnosis(view, diagnosisOf(view, SETTINGS, NOW), (command) => command, screen, NOW),
+    showDiagnosis(
+      view,
+      diagnosis,
+      { statements: [], advice: diagnosis.advice },
+      (command) => command,
+      screen,
+      NOW,
+    ),
   ]
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import type { Overview, ScopeView } from '../../src/admin/views.ts'
-import { summaryOf } from '../../src/admin/diagnosis/summary.ts'
+import { summaryOf } from '../admin/diagnosis/concluded.ts'
 import {
   ROUTE,
   connect,
@@ -258,5 +258,5 @@ test('writes that take longer than settle show in the log, the metric and the pa
   assert.equal(lines[0]?.['route'], '/slow/{job}')
   assert.ok(lines.length < 20)
   await until(async () => (await summary()).title === 'The settle time is too short.')
-  assert.match((await summary()).text, /a write to \/slow\/\{job\} took \d+m?s, but settle is 0s/)
+  assert.match((await summary()).text, /PUT \/slow\/1 .* took [\d.]+ m?s, .* but settle is 0s/)
 })

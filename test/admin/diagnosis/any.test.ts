@@ -8,7 +8,8 @@ import {
   type HistoryEntry,
   type HistoryEvent,
 } from '../../../src/telemetry/history/history.ts'
-import { diagnosisOf, summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { diagnosisOf } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { concluded, summaryOf } from './concluded.ts'
 import { NOW, SETTINGS } from './fixtures.ts'
 
 /** Clients choose names, paths and more. The clocks of replicas differ. */
@@ -124,7 +125,7 @@ const OVERVIEW: Arbitrary<Overview> = fc
     }),
     some({ trouble: TEXT }),
   )
-  .map(([overview, more]) => ({ ...overview, ...more }))
+  .map(([overview, more]) => concluded({ ...overview, ...more }))
 
 /** Every text in a value, but not the scopes, which are as the admin port takes them. */
 function textsIn(value: unknown): string[] {
@@ -167,8 +168,8 @@ test('whatever a view has, its diagnosis is readable, and its timeline is in ord
 test('whatever an overview has, its summary is readable', () => {
   fc.assert(
     fc.property(OVERVIEW, (overview) => {
-      const { title, text, groups } = summaryOf(overview)
-      assertReadable({ title, text, groups })
+      const { title, text, problems, groups } = summaryOf(overview)
+      assertReadable({ title, text, problems, groups })
       assert.ok(title.length > 0 && text.length > 0)
       assert.ok(groups.every(({ scopes }) => scopes.length > 0))
     }),

@@ -1,6 +1,7 @@
 import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
 import type { Overview, ScopeView, Settings } from '../../../src/admin/views.ts'
 import { version } from '../../../src/base/version.ts'
+import { concluded } from './concluded.ts'
 
 /**
  * Responses of the admin port during an incident.
@@ -295,7 +296,7 @@ const INSTANCE = {
 }
 
 /** Two scopes are stuck, and one goes on by itself. */
-export const INCIDENT: Overview = {
+export const INCIDENT: Overview = concluded({
   ...INSTANCE,
   busy: [SILENT, BLOCKED, SETTLING],
   recent: [
@@ -309,10 +310,10 @@ export const INCIDENT: Overview = {
     }),
     granted('02:52:00', '/jobs/88', 'worker-m', '42', '41'),
   ],
-}
+})
 
 /** Nobody waits. */
-export const CALM: Overview = {
+export const CALM: Overview = concluded({
   ...INSTANCE,
   busy: [],
   recent: [
@@ -321,4 +322,4 @@ export const CALM: Overview = {
     LATE_IN_SHORT,
     granted('02:59:12', '/jobs/5', 'worker-m', '9', '8'),
   ],
-}
+})

@@ -1,7 +1,7 @@
 /** Diagnoses of what a real proxy has recorded. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { diagnosisOf, summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { diagnosisOf } from '../../../src/admin/diagnosis/diagnosis.ts'
 import { situationOf } from '../../../src/admin/diagnosis/situation.ts'
 import type { Overview, ScopeView } from '../../../src/admin/views.ts'
 import { assertCommand, stop } from '../../cli/operator.ts'
@@ -18,6 +18,7 @@ import {
 import { startProgram } from '../../support/program.ts'
 import { getJson } from '../ask.ts'
 import { giveUp } from '../give-up.ts'
+import { summaryOf } from './concluded.ts'
 
 const FENCE = { settleMs: 60_000, takeoverTimeoutMs: 60_000 }
 const MINUTE = 60_000

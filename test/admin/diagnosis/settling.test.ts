@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { diagnosisOf, summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { diagnosisOf } from '../../../src/admin/diagnosis/diagnosis.ts'
 import type { ScopeView } from '../../../src/admin/views.ts'
-import { CALM, INCIDENT, NOW, SETTINGS, SETTLING, entry, iso } from './fixtures.ts'
+import { concluded, summaryOf } from './concluded.ts'
+import { CALM, NOW, SETTINGS, SETTLING, iso } from './fixtures.ts'
 
 /** A write of worker-p got a 504. worker-q has waited for 15 s, and has 45 s to go. */
 const AFTER_504: ScopeView = {
@@ -23,7 +24,7 @@ test('a settle of a minute counts down, and only a much longer one is stuck', ()
   assert.equal(group?.title, 'Continues automatically')
   assert.equal(group.scopes[0]?.text, 'worker-q, in 45 s')
   const long = { ...AFTER_504, settling: [{ token: '12', until: iso('03:30:00') }] }
-  assert.equal(summaryOf({ ...CALM, busy: [long] }).title, 'One scope is stuck.')
+  assert.equal(summaryOf(concluded({ ...CALM, busy: [long] })).title, 'One scope is stuck.')
 })
 
 test('the verdict explains how a write with a response can still be settling', () => {
@@ -35,12 +36,4 @@ test('a settling write is shown before any newer owner waits for it', () => {
   assert.match(verdictOf(view), /so a new owner would wait 45 s\.$/)
   const settled = { ...view, settling: [{ token: '12', until: iso('03:12:30') }] }
   assert.equal(verdictOf(settled), 'worker-p owns it.')
-})
-
-test('the settle warning is named under another headline too', () => {
-  const result = 'took 9s, but settle is 3s'
-  const settleTooShort = [entry('03:10:00', { event: 'settle_too_short', route: 'jobs', result })]
-  const { title, text } = summaryOf({ ...INCIDENT, settleTooShort })
-  assert.equal(title, 'Two scopes are stuck.')
-  assert.match(text, /Also, the settle time is too short\. At 03:10, a write to jobs took 9s/)
 })

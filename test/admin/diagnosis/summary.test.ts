@@ -1,23 +1,26 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { zonedTime } from '../../../src/admin/diagnosis/words.ts'
 import type { Overview } from '../../../src/admin/views.ts'
-import { summaryOf } from '../../../src/admin/diagnosis/diagnosis.ts'
-import { BLOCKED, CALM, INCIDENT, LATE, QUIET, SILENT, entry, iso } from './fixtures.ts'
+import { concluded, summaryOf } from './concluded.ts'
+import { BLOCKED, CALM, INCIDENT, LATE, NOW, QUIET, SILENT, entry, iso } from './fixtures.ts'
 
 const lines = (overview: Overview) => {
-  const { title, text, groups } = summaryOf(overview)
+  const { title, text, problems, groups } = summaryOf(concluded(overview))
   const scopes = groups.flatMap(({ title, scopes }) => [
     title,
     ...scopes.map(({ name, text }) => `  ${name}: ${text}`),
   ])
-  return [title, text, ...scopes]
+  return [title, text, ...problems.map((problem) => problem.title), ...scopes]
 }
+
+const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}. 1,204 scopes have a mark.`
 
 describe('the first thing to read', () => {
   it('is what is stuck, and then what is not', () => {
     assert.deepEqual(lines(INCIDENT), [
       'Two scopes are stuck.',
-      'The fence holds. The other 1,202 scopes are not stuck.',
+      'New owners wait in /jobs/204 and /jobs/17.',
       'Stuck',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
       '  /jobs/204: worker-x has been silent for 2 h',
@@ -28,13 +31,13 @@ describe('the first thing to read', () => {
     ])
     const [title, text] = lines({ ...INCIDENT, busy: [BLOCKED], total: 2 })
     assert.equal(title, 'One scope is stuck.')
-    assert.equal(text, 'The fence holds. The other scope is not stuck.')
+    assert.equal(text, 'New owners wait in /jobs/17.')
   })
 
   it('is that all is well, if it is', () => {
     assert.deepEqual(lines(CALM), [
       'All is well.',
-      'The fence holds. 1,204 scopes, none is stuck.',
+      HEALTHY,
       'Late writes refused',
       '  /jobs/88: worker-k, 4 times since 03:01',
       'New owners',
@@ -46,14 +49,15 @@ describe('the first thing to read', () => {
 
   it('is a failure of the fence itself, if there is one', () => {
     const trouble = 'the store cannot commit: the disk is full'
-    assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 2), [
+    assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 3), [
       'Something is wrong with the fence.',
-      'The store cannot commit: the disk is full. Two scopes are stuck.',
+      'The store cannot commit: the disk is full.',
+      'Two scopes are stuck.',
     ])
-    const replicas = [{ address: '10.0.0.8:8080', trouble: 'no response within 2 s' }]
+    const replicas = [{ address: '10.0.0.8:8080', trouble: 'does not respond' }]
     assert.deepEqual(lines({ ...CALM, replicas }).slice(0, 2), [
-      'One replica does not respond.',
-      '10.0.0.8:8080: no response within 2 s. Writes in flight there are not shown.',
+      'A replica has not reported.',
+      'The replica 10.0.0.8:8080 does not respond. Its writes are missing here.',
     ])
   })
 
@@ -63,7 +67,7 @@ describe('the first thing to read', () => {
     const fresh = { ...BLOCKED, raisedAt: since, asking: [{ holder: 'worker-c', since }] }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [inLine, fresh] }), [
       'All is well.',
-      'The fence holds. 1,204 scopes, none is stuck.',
+      HEALTHY,
       'Continues automatically',
       '  /jobs/17: worker-c has waited for 4 s',
       'Queued for a lease',
@@ -80,50 +84,29 @@ describe('the first thing to read', () => {
       raisedBy: { holder: 'worker-b' },
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
-      'One write has no response yet.',
-      'The API has worked on it for 6 min 20 s. Nobody has to wait for that.',
+      'Writes in one scope have no response yet.',
+      'The API has worked for over 30 s in /jobs/17. Nobody has to wait for that.',
       'No response yet',
       '  /jobs/17: worker-b, for 6 min 20 s',
     ])
   })
 
-  it('does not call it a success if late writes went on because a route only observes', () => {
+  it('lists a scope under each kind of write that it had', () => {
+    const write = { scope: '/jobs/88', remote: '10.1.4.9' }
     const recent = [
-      entry('03:01:10', {
-        event: 'stale_write',
-        scope: '/jobs/88',
-        result: 'observed',
-        remote: '10.1.4.9',
-      }),
+      entry('03:01:10', { ...write, event: 'stale_write', result: 'observed' }),
+      entry('03:01:09', { ...write, event: 'write_refused', result: 'missing' }),
+      entry('03:01:08', { ...write, event: 'write_refused', result: 'malformed' }),
+      entry('03:01:07', { ...write, event: 'unissued_write', result: 'observed' }),
     ]
-    assert.deepEqual(lines({ ...CALM, recent }), [
-      'Late writes are let through.',
-      'Their route only observes, so old owners can overwrite what newer ones have written.',
+    assert.deepEqual(lines({ ...CALM, recent }).slice(2), [
       'Late writes let through',
       '  /jobs/88: 10.1.4.9, at 03:01',
-    ])
-  })
-
-  it('is an API that takes no connections, as long as it refuses them', () => {
-    const refused = (until: string) =>
-      entry('03:01:10', {
-        event: 'write_refused',
-        until,
-        result: 'unreachable',
-        scope: '/jobs/5',
-        remote: '10.1.4.9',
-      })
-    assert.deepEqual(lines({ ...CALM, recent: [refused('03:12:38')] }), [
-      'The API could not be reached.',
-      'The last write failed 2 s ago. If the API is down, start it. Then clients can try again.',
       'Other writes refused',
-      '  /jobs/5: 10.1.4.9, with the API unreachable',
+      '  /jobs/88: 10.1.4.9, without a token; 10.1.4.9, with a malformed token',
+      'Other writes that would be refused',
+      '  /jobs/88: 10.1.4.9, with a token that was not issued for this scope',
     ])
-    assert.equal(lines({ ...CALM, recent: [refused('03:10:00')] })[0], 'All is well.')
-    assert.match(
-      lines({ ...INCIDENT, recent: [refused('03:12:38')] })[1] ?? '',
-      /Two scopes are stuck\.$/,
-    )
   })
 
   it('is a scope that an operator has closed to its only owner', () => {
@@ -145,7 +128,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [closed] }), [
       'Nobody can write to one scope.',
-      'An operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
+      'In /jobs/5, an operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
       'Locked out manually',
       '  /jobs/5: 10.1.4.9 still uses an old token',
     ])
@@ -158,7 +141,7 @@ describe('the first thing to read', () => {
     const busy = Array.from({ length: 100 }, (_, i) => ({ ...SILENT, scope: `/jobs/${i}` }))
     assert.deepEqual(lines({ ...INCIDENT, busy }).slice(0, 2), [
       '100 or more scopes are stuck.',
-      'The fence holds.',
+      'New owners wait in /jobs/0, /jobs/1, /jobs/2 and others.',
     ])
   })
 })
