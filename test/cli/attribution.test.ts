@@ -1,6 +1,7 @@
 /** Whom `history` and `show` name for a write, and how often they list it. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
+import { parseToken } from '../../src/base/token.ts'
 import type { HistoryEntry, HistoryEvent } from '../../src/telemetry/history/history.ts'
 import { getJson } from '../admin/ask.ts'
 import { leased, release } from '../lease/asks.ts'

@@ -74,13 +74,14 @@ type SharedStore = Exclude<Config['store'], { type: 'sqlite' }>
 
 export type Overrides = {
   [
-    K in Exclude<keyof Config, 'store' | 'listen' | 'tls' | 'clients' | 'cors'>
+    K in Exclude<keyof Config, 'store' | 'listen' | 'tls' | 'clients' | 'cors' | 'observe'>
   ]?: Config[K] extends readonly unknown[] ? Config[K] : Partial<NonNullable<Config[K]>>
 } & {
   listen?: Config['listen']
   tls?: Config['tls']
   clients?: Config['clients']
   cors?: Config['cors']
+  observe?: Config['observe']
   store?: Partial<Exclude<Config['store'], SharedStore>> | SharedStore
 }
 
@@ -115,6 +116,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
     clients: overrides.clients,
     cors: overrides.cors,
     legacy: overrides.legacy ?? [],
+    ...(overrides.observe && { observe: overrides.observe }),
     store:
       overrides.store?.type === 'postgres' || overrides.store?.type === 'etcd'
         ? overrides.store

@@ -172,7 +172,7 @@ function unreachable(finding: ApiFailing, upstream: string, now: number): Descri
   const api = replica === undefined ? readable(upstream, 100) : 'the API'
   return {
     title: 'The API cannot be reached.',
-    text: `${atReplica(finding)}${countOf(count, 'request')} found no connection to ${api}, the last ${ago(until, now)} (${readable(reason, 200)}). No response has come since.`,
+    text: `${atReplica(finding)}${countOf(count, 'request')} found no connection to ${api}, the last ${ago(until, now)}, and no response has come since. ${sentence(readable(reason, 300))}`,
     advice: [
       {
         what: 'Start the API, or correct upstream.url.',

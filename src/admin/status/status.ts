@@ -31,15 +31,18 @@ export const ALL_IS_WELL = 'All is well.'
 /** Further findings of one kind are only counted. */
 const MAX_OF_KIND = 6
 
-export function describeStatus(overview: Overview): Status {
-  const statements = describeAll(overview.findings, overview)
+/** `linksScopes`: the reader has links to the scopes, and so needs no advice to look at one. */
+export function describeStatus(overview: Overview, linksScopes = false): Status {
+  const findings = overview.findings.filter((one) => !isRepetition(one, overview.findings))
+  const advised = findings.filter((one) => isProblem(one) && !(linksScopes && 'scopes' in one))
+  const statements = describeAll(findings, overview)
   const [headline = describeHealth(overview), ...problems] = statements.filter(isProblem)
   return {
     headline,
     problems,
     routes: describeRoutes(overview.routes, Date.parse(overview.now)),
     notes: statements.filter((statement) => !isProblem(statement)),
-    advice: adviceOn(overview.findings.filter(isProblem), overview),
+    advice: adviceOn(advised, overview),
   }
 }
 
@@ -60,6 +63,19 @@ export function adviceOn(findings: readonly Finding[], overview: Overview): Advi
   const ordered = findings.toSorted((a, b) => isLast(a) - isLast(b))
   const advice = describeAll(ordered, overview).flatMap((statement) => statement.advice)
   return groupBy(advice, ({ what, command }) => `${what} ${command}`).map(([first]) => first)
+}
+
+/** Whether a finding that all writes of a route are refused says the same already. */
+function isRepetition(finding: Finding, all: readonly Finding[]): boolean {
+  if (finding.kind !== 'refusals' || finding.handling !== 'refused') return false
+  // Only the note has the remedy for these.
+  if (finding.readingMethods.length > 0) return false
+  return all.some(
+    (other) =>
+      other.kind === 'writes_refused' &&
+      other.route === finding.route &&
+      other.reason === finding.reason,
+  )
 }
 
 function isProblem({ severity }: { readonly severity: Severity }): boolean {

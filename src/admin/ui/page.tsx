@@ -61,7 +61,7 @@ function Page() {
     isOpen.current = true
   }, [chosen])
 
-  const status = responses && describeStatus(responses.overview)
+  const status = responses && describeStatus(responses.overview, true)
   const now = responses && Date.parse(responses.overview.now)
   const title = lost === undefined ? status?.headline.title : noResponse(now)
   useEffect(() => {

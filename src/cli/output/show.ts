@@ -33,7 +33,7 @@ export function showDiagnosis(
     section('Waits for the lease', askingTable(view, screen, now)),
     section('May still take effect', settlingTable(view, screen, now)),
     section('What happened', eventList(diagnosis, screen, now)),
-    section('Beyond this scope', showStatements(statements, screen, INDENT)),
+    section('Status of the proxy', showStatements(statements, screen, INDENT)),
     section('What to do', showAdvice(advice, commandOf, screen)),
   ].join('')
 }

@@ -28,6 +28,7 @@ describe('the first thing to read', () => {
       '  /jobs/202: worker-q, in 2 s',
       'Late writes refused',
       '  /jobs/88: worker-k, 4 times since 03:01',
+      '  /jobs/17: worker-a, at 03:02',
     ])
     const [title, text] = lines({ ...INCIDENT, busy: [BLOCKED], total: 2 })
     assert.equal(title, 'One scope is stuck.')

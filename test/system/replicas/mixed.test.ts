@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Overview } from '../../../src/admin/views.ts'
+import { getJson } from '../../admin/ask.ts'
 import { leased, release } from '../../lease/asks.ts'
 import { request, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
@@ -28,6 +29,8 @@ for (const { commit, released } of releases)
           return replicas.length === 1 && replicas[0]?.trouble === undefined
         })
       }
+      const { findings } = await getJson<Overview>(current, '/overview')
+      assert.match(JSON.stringify(findings), /replica_unreadable.*keeps no records/)
       const first = await leased(current.port, { scope: '/jobs/17' })
       assert.equal((await write(current.port, first.token)).status, 200)
       await release(current.port, first.lease)

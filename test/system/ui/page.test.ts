@@ -7,7 +7,8 @@ import fc from 'fast-check'
 import type { Browser, Page } from 'playwright-core'
 import type { ScopeView } from '../../../src/admin/views.ts'
 import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
-import { until } from '../../support/harness.ts'
+import { concluded } from '../../admin/diagnosis/concluded.ts'
+import { ROUTE, request, startProxy, startUpstream, until } from '../../support/harness.ts'
 import {
   BLOCKED,
   BLOCKED_WITHOUT_LEASES,
@@ -62,24 +63,25 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     await until(async () => (await heading.textContent()) === LATE.scope)
   })
 
-  test('shows a write that matches no route, and suggests one', async (t) => {
-    const at = CALM.now
-    const write = {
-      event: 'write_refused',
-      result: 'unmatched',
-      at,
-      until: at,
-      count: 3,
-      method: 'PUT',
-      path: '/tasks/17/state',
-      remote: '10.0.0.7',
-    } as const
-    const overview = { ...CALM, total: 0, recent: [write] }
-    const { page } = await open(t, {}, { overview, scopes: [] })
-    await page.getByRole('heading', { name: 'Writes match no route.' }).waitFor()
-    const item = await page.locator('nav li').textContent()
-    assert.match(item ?? '', /PUT \/tasks\/17\/state.*3 times.*\/tasks\/{id:int}\/\*\*/)
-    assert.equal(await page.locator('nav').getByRole('link').count(), 0)
+  test('shows the routes and their findings before any scope has an owner, and paths as text', async (t) => {
+    const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url, {
+      unmatchedWrites: 'pass',
+      observe: { unmatchedWrites: 'reject' },
+      routes: [{ ...ROUTE, mode: 'observe' }],
+    })
+    for (const path of ['/tasks/17/state', '/jobs/<img/src=x/onerror=alert(1)>'])
+      await request(port, { method: 'PUT', path })
+    const { page, end } = await visit(browser, `http://127.0.0.1:${adminPort}`)
+    await page.getByRole('heading', { name: 'Not enforcing yet.' }).waitFor()
+    const rows = (await page.locator('.rows tbody tr').allTextContents()).join('\n')
+    assert.match(rows, /would be refused.*PUT \/jobs\/<img\/src=x.*127\.0\.0\.1/)
+    assert.match(rows, /no route.*PUT \/tasks\/\{n\}\/state/)
+    assert.equal(await page.locator('img').count(), 0)
+    assert.match((await page.locator('.todo code').first().textContent()) ?? '', /^- \{ path: /)
+    assert.deepEqual(await barriers(page), [])
+    await page.setViewportSize(PHONE)
+    assert.deepEqual(await barriers(page), [])
+    await end()
   })
 
   test('works without a mouse', async (t) => {
@@ -109,7 +111,11 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
   })
 
   test('says what is wrong with the fence, even if nothing is known of a scope then', async (t) => {
-    const { page } = await open(t, {}, { overview: { ...CALM, trouble: 'it hangs' }, scopes: [] })
+    const { page } = await open(
+      t,
+      {},
+      { overview: concluded({ ...CALM, trouble: 'it hangs' }), scopes: [] },
+    )
     await page.getByRole('heading', { name: 'Something is wrong with the fence.' }).waitFor()
     await page.getByText('The store does not respond.').waitFor()
   })
@@ -166,7 +172,11 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     const scope = '/jobs/<img src=x onerror=alert(1)>%2F#&\u202Egpj\u0007'
     const holder = '<b onclick=alert(1)>worker</b>'
     const view = { ...BLOCKED, scope, raisedBy: { holder }, holder }
-    const { page } = await open(t, {}, { overview: { ...INCIDENT, busy: [view] }, scopes: [view] })
+    const { page } = await open(
+      t,
+      {},
+      { overview: concluded({ ...INCIDENT, busy: [view] }), scopes: [view] },
+    )
     await page.getByRole('link').first().click()
     await page.getByRole('heading', { name: 'What to do' }).waitFor()
     assert.match((await page.locator('article h2').textContent()) ?? '', /<img src=x onerror/)
