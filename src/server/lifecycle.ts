@@ -55,10 +55,10 @@ export async function start(components: Components): Promise<Addresses> {
     await Promise.all([replica.abandon(), history.close(), sendLastSpans(components)])
     throw startErrorOf(error)
   }
-  components.recording.start(isStoreDeferred ? sessionOpened : undefined)
   // The admin socket is on the store's disk. If that disk fails, the start must not wait for it.
   const socketOpened = sessionOpened.then(() => admin.openSocket())
   if (!isStoreDeferred) await socketOpened
+  components.recording.start(isStoreDeferred ? sessionOpened : undefined)
   const data = listeners.map(({ server }) => addressOf(server)).join(', ')
   // A shared session opens last, because it announces the address of the data port.
   if (isShared) {

@@ -77,8 +77,6 @@ export interface Late {
   readonly passed: boolean
 }
 
-export { OBSERVED } from './entries.ts'
-
 /** A client that retries within this time counts as waiting. */
 const ASKS_AGAIN = 5 * MINUTE
 

@@ -108,7 +108,7 @@ function Page() {
           </pattern>
         </svg>
         {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
-        <article aria-labelledby="scope">
+        <article aria-labelledby="scope" hidden={name === undefined}>
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
           </h2>
