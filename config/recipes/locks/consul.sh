@@ -10,6 +10,13 @@
 # https://github.com/hashicorp/consul/blob/main/agent/consul/state/kvs.go
 
 set -eu
+
+# Read the generation before the lock. Later, it may be that of a restored service.
+if [ -n "${GENERATION_FILE-}" ]; then
+  GENERATION=$(cat "$GENERATION_FILE")
+  export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
+fi
+
 session=$(curl -fsS -X PUT "$CONSUL_HTTP_ADDR/v1/session/create" -d '{"TTL": "10s", "LockDelay": "0s"}')
 lock=$(printf %s "$session" | jq '[{KV: {Verb: "lock", Key: "jobs/17", Value: "", Session: .ID}}]')
 locked=$(curl -fsS -X PUT "$CONSUL_HTTP_ADDR/v1/txn" -d "$lock") # 409 if another worker holds it

@@ -10,6 +10,12 @@
 #
 # https://pkg.go.dev/go.etcd.io/etcd/client/v3/concurrency
 
+# Read the generation before the lock. Later, it may be that of a restored service.
+if [ -n "${GENERATION_FILE-}" ]; then
+  GENERATION=$(cat "$GENERATION_FILE")
+  export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
+fi
+
 # etcdctl keeps the lock, and renews its lease, while the command runs.
 etcdctl lock --ttl=5 jobs/17 -- sh -ec '
   key=$(etcdctl get "$ETCD_LOCK_KEY" -w fields)

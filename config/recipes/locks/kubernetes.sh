@@ -14,6 +14,13 @@
 # https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions
 
 set -eu
+
+# Read the generation before the lock. Later, it may be that of a restored service.
+if [ -n "${GENERATION_FILE-}" ]; then
+  GENERATION=$(cat "$GENERATION_FILE")
+  export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
+fi
+
 verb=replace
 lease=$(kubectl get lease job-17 --ignore-not-found -o json)
 if [ -z "$lease" ]; then

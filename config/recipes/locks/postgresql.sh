@@ -8,6 +8,13 @@
 # https://www.postgresql.org/docs/current/logical-replication-restrictions.html
 
 set -eu
+
+# Read the generation before the lock. Later, it may be that of a restored service.
+if [ -n "${GENERATION_FILE-}" ]; then
+  GENERATION=$(cat "$GENERATION_FILE")
+  export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
+fi
+
 token=$(psql -qAtX -v ON_ERROR_STOP=1 -v holder="$(uname -n):$$" <<'SQL'
   UPDATE lease
   SET holder = :'holder', expires = now() + interval '5s', token = nextval('fencing_token')

@@ -8,6 +8,13 @@
 # https://redis.io/docs/latest/commands/wait/
 
 set -eu
+
+# Read the generation before the lock. Later, it may be that of a restored service.
+if [ -n "${GENERATION_FILE-}" ]; then
+  GENERATION=$(cat "$GENERATION_FILE")
+  export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
+fi
+
 token=$(redis-cli -e -u "$REDIS_URL" EVAL "
   if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
     return redis.call('INCR', KEYS[2])

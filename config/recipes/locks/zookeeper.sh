@@ -8,6 +8,12 @@
 # https://github.com/apache/zookeeper/pull/421
 # https://github.com/python-zk/kazoo/issues/606
 
+# Read the generation before the lock. Later, it may be that of a restored service.
+if [ -n "${GENERATION_FILE-}" ]; then
+  GENERATION=$(cat "$GENERATION_FILE")
+  export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
+fi
+
 # zkCli.sh keeps the session alive until this script ends.
 coproc zkCli.sh -server "${ZOOKEEPER:?}" -timeout 5000 2>&1
 printf 'create -e /job-17 %s\nstat /job-17\n' "$HOSTNAME" >&"${COPROC[1]}"

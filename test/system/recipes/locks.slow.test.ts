@@ -1,8 +1,8 @@
 /** How the scripts in config/recipes/locks fail, each in the shell that its first line names. */
 import assert from 'node:assert/strict'
-import { symlink, writeFile } from 'node:fs/promises'
+import { readdirSync } from 'node:fs'
 import path from 'node:path'
-import { describe, test, type TestContext } from 'node:test'
+import { describe, test } from 'node:test'
 import { lackingTools, provide } from '../../deploy/tools.ts'
 import { freePort } from '../../support/free-port.ts'
 import { startProxy, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
@@ -10,52 +10,9 @@ import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { processesIn } from '../../support/stopped.ts'
 import { startControlPlane } from '../cluster/control-plane.ts'
+import { generationFile, getsNoLock, PAGE, start, WAIT } from './lock-script.ts'
 import { lackingService, serviceOf, startService } from './lock-service.ts'
-import {
-  fails,
-  recipeFile,
-  recipeOn,
-  startScript,
-  succeeds,
-  type Change,
-  type Script,
-} from './script.ts'
-
-const PAGE = 'docs/workers/token-sources.md'
-
-/** Waits for `go`, so that a test can act at this point of a script. */
-const WAIT = 'echo waiting; until [ -e go ]; do /bin/sleep 0.1; done'
-
-/** Runs a recipe in a new folder. `programs` are shell scripts that come first on its PATH. */
-async function start(
-  t: TestContext,
-  recipe: string,
-  env: NodeJS.ProcessEnv,
-  programs: Readonly<Record<string, string>> = {},
-  changes: readonly Change[] = [],
-) {
-  const folder = await temporaryFolder(t)
-  for (const [name, text] of Object.entries({ work: 'echo "token $1"', ...programs }))
-    await writeFile(path.join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
-  if (recipe === 'kubernetes') await symlink(provide('kubectl'), path.join(folder, 'kubectl'))
-  await writeFile(path.join(folder, 'result'), 'done')
-  const text = recipeFile(`locks/${recipe}.sh`, changes)
-  const shell = text.slice('#!'.length, text.indexOf('\n'))
-  const script = startScript(t, [shell, '-c', text], folder, env)
-  return Object.assign(script, {
-    waits: () =>
-      until(() => {
-        assert.equal(script.child.exitCode, null, script.output)
-        return script.output.includes('waiting')
-      }),
-    go: () => writeFile(path.join(folder, 'go'), ''),
-  })
-}
-
-async function getsNoLock(script: Script, message: RegExp): Promise<void> {
-  await fails(script, message)
-  assert.doesNotMatch(script.output, /^token /m)
-}
+import { fails, recipeOn, succeeds, type Change, type Script } from './script.ts'
 
 /** Each lock is made to outlast the test. `broken` makes the service fail. */
 const LOCKS: readonly {
@@ -102,18 +59,41 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
       `${recipe}: fails with the service, a held lock or its work, and leaves no process`,
       { skip: lackingService(service) },
       async (t) => {
-        const env = await startService(t, service)
+        const env = {
+          ...(await startService(t, service)),
+          GENERATION_FILE: await generationFile(t, '3'),
+        }
         const refused = await start(t, recipe, env, {}, [broken])
         await getsNoLock(refused, error)
         assert.doesNotMatch(refused.output, held)
-        const owner = await start(t, recipe, env, { work: `${WAIT}; exit 7` }, [longer])
+        const owner = await start(
+          t,
+          recipe,
+          env,
+          { work: `echo "generation $GENERATION"; ${WAIT}; exit 7` },
+          [longer],
+        )
         await owner.waits()
+        assert.match(owner.output, /^generation 3$/m)
         await getsNoLock(await start(t, recipe, env), held)
         await owner.go()
         assert.equal(await owner.exitCode, 7)
         await until(() => processesIn(Number(owner.child.pid)).every(({ state }) => state === 'Z'))
       },
     )
+  }
+
+  for (const name of readdirSync('config/recipes/locks').filter((name) => name.endsWith('.sh'))) {
+    test(`${name} does not ask for the lock before it has the generation`, async (t) => {
+      const clients = ['curl', 'etcdctl', 'kubectl', 'psql', 'redis-cli', 'zkCli.sh']
+      const programs = Object.fromEntries(clients.map((client) => [client, 'echo asked >&2']))
+      const empty = await generationFile(t, '')
+      for (const file of [empty, `${empty}.missing`]) {
+        const script = await start(t, path.parse(name).name, { GENERATION_FILE: file }, programs)
+        await getsNoLock(script, /no number in|No such file/)
+        assert.doesNotMatch(script.output, /asked/)
+      }
+    })
   }
 
   test('etcd', { skip: lackingService(serviceOf('etcd')) }, async (t) => {
