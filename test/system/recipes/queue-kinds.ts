@@ -62,6 +62,25 @@ export const BULLMQ: Queue = {
     const remove = () => until(() => queue.remove(${ID}))`,
 }
 
+export const BULLMQ_ON_POSTGRESQL: Queue = {
+  ...BULLMQ,
+  name: 'bullmq on PostgreSQL',
+  lacking: () => lackingService(serviceOf('postgresql')),
+  start: (t) => startService(t, serviceOf('postgresql')),
+  producer: [
+    ...BULLMQ.producer,
+    [`await connection.incr('reports:generation')`, '1'],
+    ['await connection.quit()', ''],
+  ],
+  adapt: (program) =>
+    program
+      .replace(
+        `import { Redis } from 'ioredis'`,
+        `import * as bullmq from 'bullmq'; bullmq.setDefaultBackendFactory(bullmq.createPostgresBackend)`,
+      )
+      .replace(/new Redis\(.*?\)/, '{ connectionString: process.env.DATABASE_URL, migrate: true }'),
+}
+
 export const PG_BOSS: Queue = {
   name: 'pg-boss',
   recipe: 'pg-boss',

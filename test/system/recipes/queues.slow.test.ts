@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { skipReason } from '../../support/needs.ts'
-import { BULLMQ, NATS, OLDER_PG_BOSS, PG_BOSS, TEMPORAL, type Queue } from './queue-kinds.ts'
+import {
+  BULLMQ,
+  BULLMQ_ON_POSTGRESQL,
+  NATS,
+  OLDER_PG_BOSS,
+  PG_BOSS,
+  TEMPORAL,
+  type Queue,
+} from './queue-kinds.ts'
 import { startQueue } from './queues.ts'
 import { isInstalled } from './recipe.ts'
 import type { Change } from './script.ts'
@@ -19,6 +27,15 @@ const WITH_LEASE: readonly Change[] = [
     "await new FencingClient('http://127.0.0.1:8080').withLease({ scope: '/reports/17' }, async ({ token }) => { const response =",
   ],
   ['${text}`)', '${text}`) })'],
+]
+
+/** The worker's first attempt fails the job before it writes. */
+const FAILS_ONCE: readonly Change[] = [
+  ['{ Worker }', '{ UnrecoverableError, Worker }'],
+  [
+    'async function handle(job) {',
+    'let calls = 0; async function handle(job) { if (calls++ === 0) throw new UnrecoverableError()',
+  ],
 ]
 
 describe('job queue recipes', { concurrency: 2, timeout: 900_000 }, () => {
@@ -93,4 +110,21 @@ describe('job queue recipes', { concurrency: 2, timeout: 900_000 }, () => {
     )
     assert.deepEqual(queue.writes(), ['1.1 next', '1.1 next'])
   })
+
+  for (const [kind, call, result, writes] of [
+    [BULLMQ, 'queue.retryJobs()', '409 stale', ['1.3 next']],
+    [BULLMQ_ON_POSTGRESQL, 'retry()', '409 stale', ['1.3 next']],
+    // The page warns of this.
+    [BULLMQ_ON_POSTGRESQL, 'queue.retryJobs()', '200 accepted', ['1.1 next', '1.1 paused']],
+  ] as const) {
+    test(`${kind.name}: after ${call}, a paused worker gets ${result}`, needs(kind), async (t) => {
+      const queue = await startQueue(t, kind)
+      await queue.enqueue()
+      const paused = await queue.startPausedWorker()
+      await queue.startWorker('next', FAILS_ONCE)
+      await queue.operate('reaches("failed")', call, 'reaches("completed")')
+      assert.equal(await paused.wake(), result)
+      assert.deepEqual(queue.writes(), writes)
+    })
+  }
 })
