@@ -63,9 +63,15 @@ export function makePackages(out: string): void {
 
 /** The docs and the files that they link to. An operator on call may have only the installed copy. */
 const DOCUMENTS = [
-  ...['README.md', 'CHANGELOG.md', 'LICENSE', 'config', 'deploy', 'docs'],
+  'README.md',
+  'CHANGELOG.md',
+  'LICENSE',
+  'config',
+  'deploy',
+  'docs',
   'src/client/README.md',
-  ...['.github/CONTRIBUTING.md', '.github/SECURITY.md'],
+  '.github/CONTRIBUTING.md',
+  '.github/SECURITY.md',
 ]
 
 export function layOutProgram(folder: string): void {

@@ -1,8 +1,10 @@
 /** Runs an admin command in this process. */
+import assert from 'node:assert/strict'
 import { PassThrough } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { Command } from 'commander'
 import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
+import type { TestProxy } from '../support/harness.ts'
 
 interface Outcome {
   output: string
@@ -38,4 +40,12 @@ export async function command(
   output.end()
   outcome.output += (await written).toString('latin1')
   return outcome
+}
+
+/** Runs a command against a real proxy. `failure` is its message. */
+export async function runCommand(proxy: Pick<TestProxy, 'config' | 'events'>, line: string) {
+  const { data } = proxy.config
+  assert.deepEqual(proxy.events('admin_socket_missing'), [])
+  const { output, notes, failure } = await command([...line.split(' '), '--data', data])
+  return { output, notes, failure: failure?.message }
 }

@@ -1,11 +1,10 @@
 /** The lists of scopes on the page. The overall status is in `../status/`. */
 import { groupBy } from '../../base/lists.ts'
-import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import type { Overview, RecentEntry } from '../views.ts'
 import { describeClientError } from './client-errors.ts'
+import { wasLetThrough } from './entries.ts'
 import { senderOf } from './owners.ts'
 import {
-  OBSERVED,
   SOON,
   ownerName,
   situationOf,
@@ -114,7 +113,7 @@ function stateOf(situation: Situation): string {
 
 function late(recent: readonly RecentEntry[], isForwarded: boolean, now: number): Line[] {
   const stale = recent.filter(
-    (entry) => entry.event === 'stale_write' && wasForwarded(entry) === isForwarded,
+    (entry) => entry.event === 'stale_write' && wasLetThrough(entry) === isForwarded,
   )
   return linesOf(stale, (entry) => {
     const { count, at, senders } = entry
@@ -124,14 +123,10 @@ function late(recent: readonly RecentEntry[], isForwarded: boolean, now: number)
   })
 }
 
-function wasForwarded({ result }: HistoryEntry): boolean {
-  return result === OBSERVED
-}
-
 /** Writes that were refused, or would be, for a reason other than a stale token. */
 function errors(recent: readonly RecentEntry[], isForwarded: boolean): Line[] {
   const refused = recent.filter(
-    (entry) => describeClientError(entry) !== undefined && wasForwarded(entry) === isForwarded,
+    (entry) => describeClientError(entry) !== undefined && wasLetThrough(entry) === isForwarded,
   )
   const describe = (entry: RecentEntry) =>
     `${andOthers(senderOf(entry), entry.senders)}, ${describeClientError(entry)?.how}`

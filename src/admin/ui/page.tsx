@@ -61,7 +61,7 @@ function Page() {
     isOpen.current = true
   }, [chosen])
 
-  const status = responses && describeStatus(responses.overview)
+  const status = responses && describeStatus(responses.overview, true)
   const now = responses && Date.parse(responses.overview.now)
   const title = lost === undefined ? status?.headline.title : noResponse(now)
   useEffect(() => {
@@ -108,17 +108,12 @@ function Page() {
           </pattern>
         </svg>
         {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
-        <article aria-labelledby="scope">
+        <article aria-labelledby="scope" hidden={name === undefined}>
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
           </h2>
           {responses?.scope !== undefined && responses.name === name && now !== undefined && (
-            <Scope
-              key={name}
-              found={responses.scope}
-              settings={responses.overview.settings}
-              now={now}
-            />
+            <Scope key={name} found={responses.scope} overview={responses.overview} now={now} />
           )}
         </article>
         {isAboutScopes && deployment}

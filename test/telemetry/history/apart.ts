@@ -42,7 +42,8 @@ export function historyApart(
   { maxBytes = 8_000_000, env = process.env } = {},
 ): HistoryApart {
   const child = fork(new URL('./child.js', import.meta.url), [folder, String(maxBytes)], {
-    ...{ serialization: 'advanced', env },
+    serialization: 'advanced',
+    env,
   })
   const exited = once(child, 'exit')
   const warnings: string[] = []
@@ -67,7 +68,8 @@ export function historyApart(
   }
   t.after(kill)
   return {
-    ...{ warnings, kill },
+    warnings,
+    kill,
     note: async (...happened) => {
       await ask(['note', happened])
     },

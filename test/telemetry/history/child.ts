@@ -15,7 +15,9 @@ export type Ask =
 const [folder = '', maxBytes] = process.argv.slice(2)
 const tell = (message: object) => process.send?.(message)
 const history = openHistory({
-  ...{ folder, keepMs: 86_400_000, maxBytes: Number(maxBytes) },
+  folder,
+  keepMs: 86_400_000,
+  maxBytes: Number(maxBytes),
   warned: (warning) => tell({ warning }),
 })
 

@@ -15,12 +15,18 @@ import type { Token } from '../../../src/base/token.ts'
 const START = 1_700_000_040_000 // A minute begins.
 
 const write = (scope: string, token = 41): NewEvent => ({
-  ...{ event: 'write', scope, token: BigInt(token) as Token },
+  event: 'write',
+  scope,
+  token: BigInt(token) as Token,
 })
 
 const requester = (requestId: string): Sender => ({
-  ...{ requestId, remote: '192.0.2.7', client: undefined, traceId: undefined },
-  ...{ method: 'PUT', path: '/jobs/17' },
+  requestId,
+  remote: '192.0.2.7',
+  client: undefined,
+  traceId: undefined,
+  method: 'PUT',
+  path: '/jobs/17',
 })
 
 /** The disk, which may refuse. It keeps what an entry was when it was written. */
