@@ -1,7 +1,7 @@
-/** Buffered uploads and their disk. A stream stands in for the request. */
+/** Buffered uploads and their disk. The tests push each body into its request. */
 import assert from 'node:assert/strict'
-import type { IncomingMessage } from 'node:http'
-import { PassThrough, type Readable } from 'node:stream'
+import { IncomingMessage } from 'node:http'
+import { Socket } from 'node:net'
 import { buffer as readAll } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { BufferedUpload, withBuffer } from '../../../src/proxy/upstream/buffered-upload.ts'
@@ -14,8 +14,8 @@ const READ_BYTES = 64 * 1024
 
 /** Begins to receive a body on a route with a buffer of 128 MB. Another route has `otherBuffer`. */
 function begin(space: SpoolSpace, bytes: number, otherBuffer = 0) {
-  const req = new PassThrough()
-  const source = new Upload(req as Readable as IncomingMessage, new ReadAhead())
+  const req = new IncomingMessage(new Socket())
+  const source = new Upload(req, new ReadAhead())
   const routes = [128e6, otherBuffer].map((buffer) => ({ ...ROUTE, buffer }))
   const config = configFor('http://api', space.folder, { routes })
   const request = { upload: source, framing: { kind: 'length', bytes } } as const
@@ -34,7 +34,7 @@ function begin(space: SpoolSpace, bytes: number, otherBuffer = 0) {
 
 test('a body in a file asks for a connection only when its first bytes are read back', async (t) => {
   const { req, upload, collected } = begin(new SpoolSpace(await temporaryFolder(t)), 2e6)
-  req.end(Buffer.alloc(2e6, 'abc'))
+  for (const part of [Buffer.alloc(2e6, 'abc'), null]) req.push(part)
   assert.ok((await collected) > 0)
   assert.ok((await readAll(upload)).equals(Buffer.alloc(2e6, 'abc')))
 })
@@ -43,9 +43,9 @@ test("a large file on another route counts against the total of that route's buf
   const space = new SpoolSpace(await temporaryFolder(t))
   space.fileBytes = 2.2e9
   const [allowed, refused] = [begin(space, 2e6, 3e9), begin(space, 2e6)]
-  refused.req.end(Buffer.alloc(2e6))
+  for (const part of [Buffer.alloc(2e6), null]) refused.req.push(part)
   await assert.rejects(refused.collected, /use all the space/)
-  allowed.req.end(Buffer.alloc(2e6))
+  for (const part of [Buffer.alloc(2e6), null]) allowed.req.push(part)
   await allowed.collected
   allowed.upload.destroy()
 })
@@ -53,7 +53,7 @@ test("a large file on another route counts against the total of that route's buf
 test('seventeen uploads that announce 128 MB count only with what they have sent', async (t) => {
   const space = new SpoolSpace(await temporaryFolder(t))
   const slow = Array.from({ length: 17 }, () => begin(space, 128e6))
-  for (const { req } of slow) req.write(Buffer.alloc(MEMORY_BYTES + 1))
+  for (const { req } of slow) req.push(Buffer.alloc(MEMORY_BYTES + 1))
   await until(() => space.fileBytes === 17 * (MEMORY_BYTES + 1))
   for (const { upload } of slow) upload.destroy()
 })
@@ -67,8 +67,8 @@ test('while memory is short, a body that waits for the disk holds one read of it
   const reads = [READ_BYTES - 100, READ_BYTES, READ_BYTES, READ_BYTES]
   const bytes = 4 * READ_BYTES - 100
   const { req, source, upload, collected } = begin(space, bytes)
-  for (const length of reads) req.write(Buffer.alloc(length, 'a'))
-  req.end()
+  for (const length of reads) req.push(Buffer.alloc(length, 'a'))
+  req.push(null)
   await until(() => upload.stall !== undefined)
   assert.equal(space.memoryBytes - ALL_MEMORY_BYTES + source.readableLength, reads[0])
   disk.open()
@@ -79,7 +79,7 @@ test('while memory is short, a body that waits for the disk holds one read of it
 test('a waiting upload reads nothing ahead once others have used up the total', () => {
   const ahead = new ReadAhead()
   ahead.bytes = Infinity
-  const req = new PassThrough()
-  new Upload(req as Readable as IncomingMessage, ahead).waits = true
+  const req = new IncomingMessage(new Socket())
+  new Upload(req, ahead).waits = true
   assert.equal(req.readableFlowing, null)
 })
