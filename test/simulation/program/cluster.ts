@@ -2,6 +2,7 @@
 import { createLog } from '../../../src/base/log.ts'
 import { loadConfig, type Config } from '../../../src/config/config.ts'
 import { serve, type Running } from '../../../src/server/serve.ts'
+import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { MemoryStore } from '../../store/memory.ts'
 import type { Defect } from './defects.ts'
 import { Process, type Machine } from './machine.ts'
@@ -30,6 +31,8 @@ export class Cluster {
   readonly versions: Version[]
   store = new MemoryStore()
   isStoreSlow = false
+  /** Without it, a restart forgets the records. */
+  records: RecordFile | undefined
   /** Called with the `event` of each log line. */
   onEvent: (event: string) => void = () => undefined
   /** The configuration file of a replica. */
@@ -41,6 +44,7 @@ export class Cluster {
 
   constructor(machine: Machine, trace: Trace, fixed: Fixed, first: Version, defect: Defect) {
     this.#defect = defect
+    this.records = defect.records
     this.#machine = machine
     this.#trace = trace
     this.#fixed = fixed
@@ -79,7 +83,7 @@ export class Cluster {
       serve(config, {
         ...this.#defect.builders,
         store: () => Promise.resolve({ store, created: false }),
-        history: () => NO_HISTORY,
+        history: () => (this.records ? { ...NO_HISTORY, records: this.records } : NO_HISTORY),
         log: (level) => createLog(level, { write: (line) => this.#onLog(slot, line) }),
       }),
     )

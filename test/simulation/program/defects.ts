@@ -5,6 +5,7 @@ import { createForwarder } from '../../../src/proxy/upstream/http1/forward.ts'
 import { ReadAhead, Upload } from '../../../src/proxy/upstream/upload.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import type { Store } from '../../../src/store/store.ts'
+import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import * as stores from '../torture/broken/stores.ts'
 import { BROKEN, withFacts } from '../torture/broken/variants.ts'
 
@@ -12,6 +13,9 @@ export interface Defect {
   readonly builders?: Partial<Builders>
   /** Wraps the store of each replica. */
   readonly store?: (store: Store) => Store
+  readonly records?: RecordFile
+  /** Only the history of `findings.ts` is run. */
+  readonly isInFindings?: true
 }
 
 const withoutBuffer: Builders['forwarder'] = (settings) => {
@@ -39,4 +43,20 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'spent-forgotten': { store: stores.forgettingSpent },
   'spent-kept': { store: stores.keepingSpent },
   'no-buffer': { builders: { forwarder: withoutBuffer } },
+  'slow-writes-unseen': {
+    isInFindings: true,
+    builders: withFacts((facts) => ({ ...facts, lastSentAt: performance.now() })),
+  },
+  'failures-unseen': {
+    isInFindings: true,
+    builders: withFacts((facts) => ({ ...facts, status: facts.status && 204 })),
+  },
+  'all-writes-slow': {
+    isInFindings: true,
+    builders: withFacts((facts) => ({ ...facts, lastSentAt: 0 })),
+  },
+  'records-forgotten': {
+    isInFindings: true,
+    records: { load: () => Promise.resolve(undefined), save: () => Promise.resolve() },
+  },
 }

@@ -2,6 +2,7 @@
 import { startApi } from './api.ts'
 import { inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
+import { NOT_IN_FINDINGS, playFindings } from './findings.ts'
 import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
 import { Simulation, type Options } from './simulation.ts'
@@ -22,13 +23,31 @@ const FAULTS_MS = 15_000
 /** A history that lasts longer is stuck. */
 const MAX_MS = 1_000_000
 
+/** One seed in this many also has a history for the findings. */
+const FINDINGS_EVERY = 3
+
 export async function runHistory(seed: number, options: Options): Promise<History> {
-  const simulation = new Simulation(seed, options)
+  const runFindings = () =>
+    run(new Simulation(seed, { ...options, without: NOT_IN_FINDINGS }), playFindings)
+  if (options.findingsOnly === true || options.defect?.isInFindings === true) return runFindings()
+  const first = await run(new Simulation(seed, options), play)
+  if (first.violation !== undefined || options.defect !== undefined) return first
+  if (seed % FINDINGS_EVERY !== 0) return first
+  const { violation, checks, digest } = await runFindings()
+  return {
+    ...first,
+    violation,
+    checks: new Map([...checks, ...first.checks]),
+    digest: `${first.digest}${digest}`,
+  }
+}
+
+async function run(simulation: Simulation, script: typeof play): Promise<History> {
   const { machine, trace, checker, exercised } = simulation
   let isOver = false
   const main = () => {
     machine.after(MAX_MS, () => trace.check(6, false, 'the history does not end'))
-    void play(simulation).then(() => (isOver = true))
+    void script(simulation).then(() => (isOver = true))
   }
   await machine.run(
     main,

@@ -16,6 +16,7 @@ const USAGE = `Usage: npm run simulate -- [options]
   --seconds N      how long to run (default: 60)
   --histories N    how many histories to run, instead of --seconds
   --seeds LIST     run only these seeds, with commas between
+  --findings       run only the history that checks the findings, for every seed
   --keep-going     do not stop at the first violation
   --trace          print every event, and the logs of the replicas
   --digests        print a digest of each history
@@ -41,6 +42,7 @@ function readOptions() {
       seeds: string,
       defect: string,
       'keep-going': boolean,
+      findings: boolean,
       trace: boolean,
       digests: boolean,
       help: boolean,
@@ -67,11 +69,11 @@ function readOptions() {
   }
 }
 
-function printViolation(seed: number, { rule, message, events }: Violation, defect?: string): void {
+function printViolation(seed: number, { rule, message, events }: Violation, flags: string): void {
   print(`\nSeed ${seed} breaks rule ${rule} (${RULES[rule]}):\n${message}\n`)
   for (const event of events) print(event)
   print(
-    `\nTo repeat it: npm run simulate -- --seeds ${seed}${defect === undefined ? '' : ` --defect ${defect}`} --trace\n`,
+    `\nTo repeat it: npm run simulate -- --seeds ${seed}${flags} --trace\n`,
   )
 }
 
@@ -89,12 +91,14 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     const history = await runHistory(seed, {
       print: options.trace === true ? print : undefined,
       defect: DEFECTS[options.defect ?? ''],
+      findingsOnly: options.findings,
     })
     coverage.add(history)
     if (options.digests === true) print(`seed ${seed}: ${history.digest}`)
     if (history.violation !== undefined) {
       violations++
-      printViolation(seed, history.violation, options.defect)
+      const defect = options.defect === undefined ? '' : ` --defect ${options.defect}`
+      printViolation(seed, history.violation, options.findings === true ? `${defect} --findings` : defect)
       if (options['keep-going'] !== true) break
     }
     if (elapsed() < progressAt) continue
@@ -102,7 +106,7 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     print(totals())
   }
   if (violations === 0 && coverage.histories > 1) print(`\n${coverage.report().join('\n')}\n`)
-  const gaps = coverage.histories < LONG_RUN ? [] : coverage.gaps
+  const gaps = coverage.histories < LONG_RUN || options.findings === true ? [] : coverage.gaps
   if (gaps.length > 0) print(`Never exercised: ${gaps.join(', ')}`)
   print(totals())
   return violations === 0 && gaps.length === 0

@@ -12,6 +12,10 @@ export interface Options {
   /** Gets every event, and the logs of the replicas. */
   readonly print?: ((line: string) => void) | undefined
   readonly defect?: Defect | undefined
+  /** Skips the main history. */
+  readonly findingsOnly?: boolean | undefined
+  /** Features that the history must not have. */
+  readonly without?: readonly Feature[]
 }
 
 export class Simulation {
@@ -31,11 +35,11 @@ export class Simulation {
   isCalm = false
   #names = 0
 
-  constructor(seed: number, { print, defect = {} }: Options) {
+  constructor(seed: number, { print, defect = {}, without = [] }: Options) {
     // Neighbouring seeds would otherwise begin with similar numbers.
     const random = (this.random = new Random(Math.imul(seed, 0x9e3779b1)))
     const machine = (this.machine = new Machine(random))
-    const features = drawFeatures(random)
+    const features = new Set([...drawFeatures(random)].filter((one) => !without.includes(one)))
     this.trace = new Trace(() => machine.now, print)
     this.fixed = drawFixed(random, features)
     this.checker = new Checker(this.trace, () => machine.now)

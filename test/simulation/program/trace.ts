@@ -9,6 +9,9 @@ export const RULES = {
   12: 'unfenced requests are not refused, and do not delay fenced writes or a stop',
   13: 'nothing ends the process, or fails with an unexpected error',
   14: 'no byte of a buffered upload is sent before its end, and an interrupted one delays nobody',
+  15: 'evidence of an unordered write is a finding that needs action',
+  16: 'while no write gets through, a finding needs action',
+  17: 'no finding needs action without a fault, or after its cause has ended',
 } as const
 
 export type Rule = keyof typeof RULES
