@@ -250,7 +250,8 @@ function createAdminApi(
     ...(await recording.report()),
     storeTrouble: storeTroubleOf(replica),
   })
-  const local = new Local(new LiveScopes(barrier, leases, clock), history, overrides, report, clock)
+  const live = new LiveScopes(barrier, replica, leases, clock)
+  const local = new Local(live, history, overrides, report, clock)
   const peerClient = isShared ? new PeerClient(replica, seals) : undefined
   const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []
   const admin = createAdmin({

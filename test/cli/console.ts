@@ -1,8 +1,11 @@
 /** Runs an admin command in this process. */
+import { existsSync } from 'node:fs'
+import path from 'node:path'
 import { PassThrough } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { Command } from 'commander'
 import { addConsoleCommands } from '../../src/cli/commands/admin.ts'
+import { until, type TestProxy } from '../support/harness.ts'
 
 interface Outcome {
   output: string
@@ -38,4 +41,13 @@ export async function command(
   output.end()
   outcome.output += (await written).toString('latin1')
   return outcome
+}
+
+/** Runs a command against a real proxy. `failure` is its message. */
+export async function runCommand(proxy: Pick<TestProxy, 'config'>, line: string) {
+  const { data } = proxy.config
+  // The socket opens a moment after the ports.
+  await until(() => existsSync(path.join(data, 'admin.sock')))
+  const { output, notes, failure } = await command([...line.split(' '), '--data', data])
+  return { output, notes, failure: failure?.message }
 }
