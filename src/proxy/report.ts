@@ -81,6 +81,7 @@ export class Report {
   readonly #clients: Clients
   readonly #tracing: Tracing | undefined
   readonly #legacy: () => readonly Legacy[]
+  readonly #overlapped = new WeakSet<Request>()
 
   constructor(
     { metrics, log, refusals, accessLog, history, recorder, clients, tracing }: ReportDependencies,
@@ -272,6 +273,9 @@ export class Report {
   overlapped(request: Request, { recording }: ProxySettings, write: Write): void {
     const { route, scope, token, sender } = write
     this.#history.note({ event: 'write', route, scope, token, result: OVERLAPPED }, sender)
+    // The history has an entry for each scope, and the records count writes.
+    if (this.#overlapped.has(request)) return
+    this.#overlapped.add(request)
     this.#recorder.recordOverlap(request, route, recording)
   }
 
@@ -405,13 +409,19 @@ export class Report {
   }
 
   /** Records a finished upstream exchange. `began` is a `performance.now()` time. */
-  exchanged(request: Request, route: string, began: number, facts: Facts): Outcome {
+  exchanged(
+    request: Request,
+    { recording }: ProxySettings,
+    route: string,
+    began: number,
+    facts: Facts,
+  ): Outcome {
     const { req, id } = request
     const now = performance.now()
     const outcome = (request.outcome = outcomeOf(facts))
     // A WebSocket is open for as long as its client likes.
     if (!request.isUpgrade) request.upstreamMs = upstreamMs(facts, now)
-    this.#recorder.recordExchange(outcome)
+    this.#recorder.recordExchange(outcome, recording)
     if (outcome.kind === 'unsent' && outcome.why === 'unreachable') {
       this.#refusals.warn(
         { event: 'backend_unreachable', route, requestId: id, err: outcome.cause },

@@ -29,20 +29,20 @@ export class Unfenced {
     const began = performance.now()
     const exchange = settings.upstream.send(request, path, plan)
     const facts = await (plan.info === undefined ? exchange.ended : this.#track(request, exchange))
-    const outcome = this.#report.exchanged(request, info.route, began, facts)
+    const outcome = this.#report.exchanged(request, settings, info.route, began, facts)
     this.#report.readEnded(request, info.route, outcome)
   }
 
   /** Forwards a write. If the upstream responds, the caller has to count the request. */
   async write(
     request: Request,
-    { upstream }: ProxySettings,
+    settings: ProxySettings,
     path: string,
     options: SendOptions & { readonly write: WriteInfo },
   ): Promise<Outcome> {
     const began = performance.now()
-    const facts = await this.#track(request, upstream.send(request, path, options))
-    const outcome = this.#report.exchanged(request, options.write.route, began, facts)
+    const facts = await this.#track(request, settings.upstream.send(request, path, options))
+    const outcome = this.#report.exchanged(request, settings, options.write.route, began, facts)
     if (outcome.kind !== 'responded') this.#report.unfencedFailed(request, options.write, outcome)
     return outcome
   }

@@ -104,7 +104,9 @@ export async function handleWrite(
       report.inFlight(write, -1)
     }
     const outcome =
-      facts === OVERTAKEN ? outcomeOf(facts) : report.exchanged(request, write.route, sentAt, facts)
+      facts === OVERTAKEN
+        ? outcomeOf(facts)
+        : report.exchanged(request, settings, write.route, sentAt, facts)
     report.settle.observe(write.route, admission.settle, facts.status, request.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
     report.writeEnded(request, write, outcome)

@@ -16,7 +16,8 @@ const KINDS: readonly Finding['kind'][] = [
 /** How many findings there are of each kind. */
 export function countFindings(recorded: Recorded): Record<string, number> {
   const findings = [...judgeStreaks(recorded), ...judgeTimes(recorded), ...judgeLostMarks(recorded)]
+  const urgent = findings.filter(({ severity }) => severity === 'action')
   return Object.fromEntries(
-    KINDS.map((kind) => [kind, findings.filter((finding) => finding.kind === kind).length]),
+    KINDS.map((kind) => [kind, urgent.filter((finding) => finding.kind === kind).length]),
   )
 }

@@ -7,6 +7,7 @@ import {
   NIGHTLY_MS,
   OVERLAPPED,
   STALE,
+  TRANSIENT,
   type Mode,
   type Row,
 } from '../../telemetry/records/types.ts'
@@ -35,7 +36,7 @@ export function* judgeRows(evidence: Evidence): Iterable<Finding> {
 
 /** A write needs action while it is let through that enforcing would stop. `streaks.ts` judges real refusals. */
 function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Severity {
-  if (row.handling !== 'observed') return 'note'
+  if (row.handling !== 'observed' || TRANSIENT.has(row.reason)) return 'note'
   // An ambiguous write is forwarded on any route, as long as none enforces.
   const isStillForwarded = mode === 'observe' || (onlyObserves && row.reason !== 'unmatched')
   return isStillForwarded ? 'action' : 'note'

@@ -1,12 +1,22 @@
 /** Findings about requests that fail, or are refused, one after the other. Pure. */
 import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
+import { longestWaitMs } from '../../config/settle.ts'
 import { routeKey } from '../../telemetry/records/rows.ts'
-import { DAY_MS, NO_ROUTE, type RouteRecord, type Streak } from '../../telemetry/records/types.ts'
+import {
+  DAY_MS,
+  NO_ROUTE,
+  TRANSIENT,
+  type RouteRecord,
+  type Streak,
+} from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, type Recorded } from './evidence.ts'
-import type { Finding } from './finding.ts'
+import type { Finding, Severity } from './finding.ts'
 
 export const REFUSALS_IN_A_ROW = 10
 export const FAILURES_IN_A_ROW = 3
+
+/** Clients that are told to try again do so within this time. */
+const RETRY_WITHIN_MS = 5 * 60_000
 
 /** How many senders a finding names. */
 export const NAMED_SENDERS = 5
@@ -21,7 +31,7 @@ export function* judgeStreaks(evidence: Recorded): Iterable<Finding> {
   yield* judgeFailures(records, evidence.now)
   // Scanners send writes without a route.
   const routed = records.filter(({ route }) => route !== NO_ROUTE)
-  for (const ofRoute of groupBy(routed, routeKey)) yield* judgeRefusals(ofRoute)
+  for (const ofRoute of groupBy(routed, routeKey)) yield* judgeRefusals(ofRoute, evidence)
   yield* judgeLeaseRefusals(evidence)
 }
 
@@ -40,9 +50,15 @@ function* judgeFailures(records: readonly RouteRecord[], now: number): Iterable<
 }
 
 /** `records` are those of one route, from all replicas. */
-function* judgeRefusals(records: readonly [RouteRecord, ...RouteRecord[]]): Iterable<Finding> {
-  const streaks = records.flatMap(({ refusals }) => refusals ?? [])
+function* judgeRefusals(
+  records: readonly [RouteRecord, ...RouteRecord[]],
+  evidence: Recorded,
+): Iterable<Finding> {
   const lastForwardedAt = latest(records.map((record) => record.lastForwardedAt))
+  // A replica that no longer gets the route's writes cannot end its streak.
+  const streaks = records
+    .flatMap(({ refusals }) => refusals ?? [])
+    .filter(({ until }) => until >= lastForwardedAt || evidence.now - until < DAY_MS)
   const unbroken = findUnbroken(streaks, lastForwardedAt, REFUSALS_IN_A_ROW)
   if (unbroken === undefined) return
   const facts = factsOf(unbroken)
@@ -53,11 +69,22 @@ function* judgeRefusals(records: readonly [RouteRecord, ...RouteRecord[]]): Iter
     .map(({ example }) => example.sender)
   yield {
     kind: 'writes_refused',
-    severity: 'action',
+    severity: severityOfRefusals(facts, evidence),
     route: records[0].route,
     senders: unique(senders).slice(0, NAMED_SENDERS),
     ...facts,
   }
+}
+
+/** A 503 needs action only while it goes on. A new owner also gets `busy` during the waits that the settings allow. */
+function severityOfRefusals(
+  facts: ReturnType<typeof factsOf>,
+  { config, now }: Recorded,
+): Severity {
+  if (!TRANSIENT.has(facts.reason)) return 'action'
+  const [since, until] = [Date.parse(facts.since), Date.parse(facts.until)]
+  const mayBeWaiting = facts.reason === 'busy' && until - since <= longestWaitMs(config)
+  return mayBeWaiting || now - until > RETRY_WITHIN_MS ? 'warning' : 'action'
 }
 
 function* judgeLeaseRefusals({ reports, config, now }: Recorded): Iterable<Finding> {

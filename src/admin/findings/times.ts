@@ -5,11 +5,19 @@
  * or enforced, and ends when the limit is raised above it.
  */
 import { groupBy, maxBy } from '../../base/lists.ts'
-import type { SettleRule } from '../../base/settle.ts'
+import { combineSettleRules, type SettleRule } from '../../base/settle.ts'
+import type { Config, Route } from '../../config/config.ts'
 import { settleRuleOf } from '../../config/settle.ts'
 import { resolveExample } from '../../routing/example.ts'
 import { unmatchedMode } from '../../routing/modes.ts'
-import { DAY_MS, NO_ROUTE, type Example, type SlowWrite } from '../../telemetry/records/types.ts'
+import type { Resolution } from '../../routing/route.ts'
+import {
+  DAY_MS,
+  NO_ROUTE,
+  type Example,
+  type RouteRecord,
+  type SlowWrite,
+} from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { Finding, TimeLimit } from './finding.ts'
 
@@ -19,12 +27,10 @@ interface Limits {
 }
 
 export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
-  const records = routeRecords(evidence)
   const { responseTimeoutMs } = evidence.config.upstream
 
-  const timeouts = withLimits(
-    evidence,
-    records.flatMap(({ timeout }) => timeout ?? []),
+  const timeouts = withLimits(evidence, ({ timeout }) =>
+    timeout === undefined ? [] : [timeout],
   ).filter(({ settle, limitMs }) => !settle.isConfigured && limitMs >= responseTimeoutMs)
   for (const writes of groupBy(timeouts, ({ route }) => route))
     yield timeLimit(
@@ -33,19 +39,17 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
       responseTimeoutMs,
     )
 
-  const slow = withLimits(
-    evidence,
-    records.flatMap(({ slowest }) => slowest),
-  ).filter(({ settle, durationMs }) => settle.isConfigured && durationMs > settle.afterEndMs)
+  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue]).filter(
+    ({ settle, durationMs }) => settle.isConfigured && durationMs > settle.afterEndMs,
+  )
   for (const writes of groupBy(slow, ({ route }) => route)) {
     const slowest = maxBy(writes, ({ durationMs }) => durationMs)
     yield timeLimit('settle_too_short', slowest, slowest.settle.afterEndMs)
   }
 
-  const unfinished = withLimits(
-    evidence,
-    records.flatMap((record) => record.unfinished),
-  ).filter(({ settle, status }) => !settle.isConfigured && settle.statuses.includes(status))
+  const unfinished = withLimits(evidence, (record) => record.unfinished).filter(
+    ({ settle, status }) => !settle.isConfigured && settle.statuses.includes(status),
+  )
   for (const writes of groupBy(unfinished, ({ route, status }) => `${status} ${route}`)) {
     const { route, status, at } = maxBy(writes, (write) => write.at)
     yield { kind: 'settle_not_configured', severity: 'note', route, status, at: isoTime(at) }
@@ -68,24 +72,40 @@ function timeLimit(kind: TimeLimit['kind'], write: SlowWrite & Limits, limitMs: 
 /** The writes of the last day that are fenced, or will be once the proxy enforces. */
 function withLimits<T extends { readonly example: Example; readonly at: number }>(
   evidence: Recorded,
-  writes: readonly T[],
+  writesOf: (record: RouteRecord) => readonly T[],
 ): (T & Limits)[] {
-  return writes
-    .filter(({ at }) => evidence.now - at < DAY_MS)
-    .flatMap((write) => {
-      const limits = findLimits(evidence, write.example)
-      return limits === undefined ? [] : { ...write, ...limits }
-    })
+  return routeRecords(evidence).flatMap((record) =>
+    writesOf(record)
+      .filter(({ at }) => evidence.now - at < DAY_MS)
+      .flatMap((write) => {
+        const limits = findLimits(evidence, write.example, record)
+        return limits === undefined ? [] : { ...write, ...limits }
+      }),
+  )
 }
 
-function findLimits({ config, routes }: Recorded, example: Example): Limits | undefined {
+function findLimits(evidence: Recorded, example: Example, record: RouteRecord): Limits | undefined {
+  const { config, routes } = evidence
   const resolution = resolveExample(routes, example)
-  if (resolution.kind === 'read') return undefined
-  if (resolution.kind === 'unmatched') {
-    const isObserved = unmatchedMode(config) === 'observe'
-    return isObserved ? { route: NO_ROUTE, settle: settleRuleOf(config) } : undefined
-  }
-  const { route } = resolution
-  if (route === undefined || route.config.mode === 'pass') return undefined
-  return { route: route.label, settle: settleRuleOf(config, route.config) }
+  if (resolution.kind === 'unmatched' && unmatchedMode(config) === 'observe')
+    return { route: NO_ROUTE, settle: settleRuleOf(config) }
+  const route = routeOf(resolution) ?? recordedRoute(config, record)
+  if (route === undefined || route.mode === 'pass') return undefined
+  const settle = settleRuleOf(config, route)
+  const { destination: path } = example
+  const other =
+    path === undefined ? undefined : routeOf(resolveExample(routes, { ...example, path }))
+  if (other === undefined || other.mode === 'pass') return { route: route.path, settle }
+  return { route: route.path, settle: combineSettleRules(settle, settleRuleOf(config, other)) }
+}
+
+function routeOf(resolution: Resolution): Route | undefined {
+  return resolution.kind === 'read' || resolution.kind === 'unmatched'
+    ? undefined
+    : resolution.route?.config
+}
+
+/** An example may have no route only because its path was cut, or its method was overridden. */
+function recordedRoute({ routes }: Config, { route, isPass }: RouteRecord): Route | undefined {
+  return isPass ? undefined : routes.find(({ path, mode }) => path === route && mode !== 'pass')
 }

@@ -1,7 +1,10 @@
+import { codeOf } from '../../base/errors.ts'
 import type { Outcome } from '../../base/outcome.ts'
 import type { Client, Sender } from '../../base/sender.ts'
+import type { SettleRule } from '../../base/settle.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
 import { REFUSALS } from '../../http/problems.ts'
+import { readablePath } from '../../http/target.ts'
 import { carryOver, placementText, type RecordSettings } from './placement.ts'
 import {
   addEarlier,
@@ -14,6 +17,7 @@ import {
 } from './route-record.ts'
 import { routeKey, Rows } from './rows.ts'
 import {
+  DAY_MS,
   LISTED_MS,
   NIGHTLY_MS,
   NO_ROUTE,
@@ -35,7 +39,7 @@ export interface RecordedWrite {
   readonly headers: RequestHeaders
   readonly isUpgrade: boolean
   /** Undefined without a route. */
-  readonly rules: { readonly mode: string } | undefined
+  readonly rules: { readonly mode: string; readonly settle: SettleRule } | undefined
   /** Undefined if there was no exchange with the upstream. */
   readonly outcome: Outcome | undefined
   /** From its last byte to the end of the response. Undefined if it did not wait for the upstream. */
@@ -106,7 +110,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     countResult(record, result, 1)
     if (handling === 'observed') record.observed++
     if (handling !== 'fenced' && result in REFUSALS && !FAILED.has(result)) {
-      this.#addRow(record, result, handling, this.#exampleOf(write), settings)
+      this.#addRow(record, result, handling, write, settings)
       if (handling === 'refused' && !STALE.has(result))
         record.refusals = extendStreak(record.refusals, result, now)
     }
@@ -114,7 +118,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     if (outcome === undefined || outcome.kind === 'unsent') return
     record.lastForwardedAt = now
     record.refusals = undefined
-    recordOutcome(record, outcome, handling, now)
+    if (this.#isCurrentUpstream(settings)) recordOutcome(record, outcome, handling, now)
     // The time limits of a fenced route do not apply to the writes that it lets pass.
     if (handling !== 'passed' || record.mode === 'pass')
       this.#recordTimes(record, write, outcome, settings, now)
@@ -124,19 +128,19 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   recordOverlap(write: Write, route: string, settings: RecordSettings): void {
     const record = this.#recordOf(route, false, this.#now())
     this.hasChanged = true
-    this.#addRow(record, OVERLAPPED, 'observed', this.#exampleOf(write), settings)
+    this.#addRow(record, OVERLAPPED, 'observed', write, settings)
   }
 
   /** Call it after each exchange with the upstream, also for reads. */
-  recordExchange(outcome: Outcome): void {
+  recordExchange(outcome: Outcome, settings: RecordSettings): void {
+    if (!this.#isCurrentUpstream(settings)) return
     if (outcome.kind === 'responded') {
       this.#hasResponded = true
       if (this.#unreachable === undefined) return
       this.#unreachable = undefined
       this.hasChanged = true
     } else if (outcome.why === 'unreachable') {
-      const cause = outcome.cause?.message.slice(0, MAX_PATH) ?? 'no connection in time'
-      this.#unreachable = extendStreak(this.#unreachable, cause, this.#now())
+      this.#unreachable = extendStreak(this.#unreachable, describeCause(outcome.cause), this.#now())
       this.hasChanged = true
     }
   }
@@ -196,12 +200,16 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       }
     }
     // The earlier rows come first, because a full table keeps its oldest rows.
-    const rows = [...earlier.routes.flatMap((one) => one.rows), ...this.#rows.take()]
+    const later = this.#rows.take()
     for (const one of earlier.routes) {
       this.#followMode(one)
-      addEarlier(this.#recordOf(one.route, one.isPass, one.until), one)
+      const record = this.#recordOf(one.route, one.isPass, one.until)
+      addEarlier(record, one)
+      // The route may have found no room in this run.
+      for (const row of one.rows)
+        this.#rows.add({ ...row, route: record.route, isPass: record.isPass })
     }
-    for (const row of rows) this.#rows.add(row)
+    for (const row of later) this.#rows.add(row)
     this.follow()
   }
 
@@ -243,7 +251,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     const record = this.#recordOf(row.route, row.isPass, row.until)
     if (row.reason === OVERLAPPED) return record
     countResult(record, row.reason, count)
-    if (row.handling === 'observed') record.observed += count
+    if (row.handling === 'observed') record.observed = Math.max(0, record.observed + count)
     record.since = Math.min(record.since, row.since)
     record.until = Math.max(record.until, row.until)
     return record
@@ -255,6 +263,11 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     record.mode = mode
     record.refusals = undefined
     if (mode !== 'enforce') record.lastFencedAt = 0
+  }
+
+  /** A request can outlast the reload that has replaced its upstream. */
+  #isCurrentUpstream({ upstream }: RecordSettings): boolean {
+    return upstream === this.#upstream
   }
 
   #modeOf(key: RouteKey): RouteRecord['mode'] {
@@ -286,10 +299,11 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     { route, isPass }: RouteKey,
     reason: string,
     handling: Row['handling'],
-    example: Example,
+    write: Write,
     settings: RecordSettings,
   ): void {
     const now = this.#now()
+    const example = this.#exampleOf(write, settings)
     this.#rows.add({
       route,
       isPass,
@@ -308,42 +322,73 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     record: RouteRecord,
     write: Write,
     outcome: Outcome,
-    { responseTimeoutMs }: RecordSettings,
+    settings: RecordSettings,
     at: number,
   ): void {
     const durationMs = write.upstreamMs
     if (durationMs === undefined) return
-    if (isSlowest(record, durationMs, at)) {
-      const example = this.#exampleOf(write)
+    const settle = write.rules?.settle
+    const hasSettle = settle?.isConfigured === true
+    if (isSlowest(record.slowest, durationMs, at)) {
+      const example = this.#timedExampleOf(write, settings)
       record.slowest = addSlowWrite(record.slowest, { example, at, durationMs })
+    }
+    if (hasSettle && durationMs > settle.afterEndMs && isSlowest(record.overdue, durationMs, at)) {
+      const example = this.#timedExampleOf(write, settings)
+      record.overdue = addSlowWrite(record.overdue, { example, at, durationMs })
     }
     if (outcome.kind !== 'responded') {
       if (outcome.why !== 'timeout') return
-      const example = this.#exampleOf(write)
-      record.timeout = { example, at, durationMs, limitMs: responseTimeoutMs }
+      if (hasSettle && record.timeout !== undefined && at - record.timeout.at < DAY_MS) return
+      const example = this.#timedExampleOf(write, settings)
+      record.timeout = { example, at, durationMs, limitMs: settings.responseTimeoutMs }
     } else if (outcome.status === 202 || outcome.status === 504) {
-      this.#recordUnfinished(record, write, outcome.status, at)
+      this.#recordUnfinished(record, write, outcome.status, settings, at)
     }
   }
 
-  #recordUnfinished({ unfinished }: RouteRecord, write: Write, status: number, at: number): void {
+  #recordUnfinished(
+    { unfinished }: RouteRecord,
+    write: Write,
+    status: number,
+    settings: RecordSettings,
+    at: number,
+  ): void {
     const known = unfinished.find((one) => one.status === status)
     // Some APIs respond to every write with 202, and describing each would cost too much.
-    if (known === undefined) unfinished.push({ example: this.#exampleOf(write), at, status })
+    if (known === undefined)
+      unfinished.push({ example: this.#timedExampleOf(write, settings), at, status })
     else known.at = at
   }
 
-  #exampleOf(write: Write): Example {
+  #timedExampleOf(write: Write, settings: RecordSettings): Example {
+    const example = this.#exampleOf(write, settings)
+    const [destination] = write.headers.all('destination')
+    if (destination === undefined) return example
+    return { ...example, destination: shorten(readablePath(destination)) }
+  }
+
+  #exampleOf(write: Write, { tokenHeader }: RecordSettings): Example {
     const { method, path, client, remote } = this.#describe(write)
     return {
       method,
-      // In V8, a slice keeps its whole parent string alive, including the query.
-      path: Buffer.from(path.slice(0, MAX_PATH)).toString(),
+      path: shorten(path),
       isUpgrade: write.isUpgrade,
-      hasToken: write.headers.has(this.#settings().tokenHeader),
+      hasToken: write.headers.has(tokenHeader),
       sender: client ?? remote,
     }
   }
+}
+
+/** Copies the text. In V8, a slice keeps its whole parent string alive, including a query. */
+function shorten(text: string): string {
+  return Buffer.from(text.slice(0, MAX_PATH)).toString()
+}
+
+function describeCause(cause: Error | undefined): string {
+  if (cause === undefined) return 'no connection in time'
+  // If a name has several addresses, Node's error has only a code.
+  return cause.message === '' ? (codeOf(cause) ?? cause.name) : shorten(cause.message)
 }
 
 /** A write that its client or a takeover has interrupted is neither a success nor a failure. */

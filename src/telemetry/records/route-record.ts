@@ -30,14 +30,16 @@ export function createRouteRecord(
     refusals: undefined,
     failures: undefined,
     slowest: [],
+    overdue: [],
     timeout: undefined,
     unfinished: [],
     rows: [],
   }
 }
 
+/** Damaged records may have rows that their counts do not cover, so the result is at least 0. */
 export function countResult({ results }: RouteRecord, result: string, count: number): void {
-  results[result] = (results[result] ?? 0) + count
+  results[result] = Math.max(0, (results[result] ?? 0) + count)
 }
 
 export function extendStreak(streak: Streak | undefined, reason: string, now: number): Streak {
@@ -45,7 +47,7 @@ export function extendStreak(streak: Streak | undefined, reason: string, now: nu
 }
 
 /** Whether a write that ends `now` is the slowest of its hour so far. */
-export function isSlowest({ slowest }: RouteRecord, durationMs: number, now: number): boolean {
+export function isSlowest(slowest: readonly SlowWrite[], durationMs: number, now: number): boolean {
   const last = slowest.at(-1)
   return last === undefined || durationMs > last.durationMs || now - last.at >= HOUR_MS
 }
@@ -66,6 +68,7 @@ export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.observed += earlier.observed
   record.fenced += earlier.fenced
   record.slowest = record.slowest.reduce(addSlowWrite, earlier.slowest)
+  record.overdue = record.overdue.reduce(addSlowWrite, earlier.overdue)
   record.timeout ??= earlier.timeout
   const isKnown = (status: number) => record.unfinished.some((one) => one.status === status)
   record.unfinished.push(...earlier.unfinished.filter(({ status }) => !isKnown(status)))

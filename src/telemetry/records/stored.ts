@@ -21,7 +21,7 @@ export function parseRecords(text: string): Records | undefined {
 function schema(): z.ZodType<Records> {
   /** JSON has no `undefined`, so the key is missing. */
   const maybe = <T extends z.ZodType>(type: T) => type.optional().transform((value) => value)
-  const count = z.int()
+  const count = z.int().min(0)
   // The highest time that a `Date` can hold.
   const time = z.number().min(0).max(8.64e15)
   const period = { count, since: time, until: time }
@@ -33,6 +33,7 @@ function schema(): z.ZodType<Records> {
     isUpgrade: z.boolean(),
     hasToken: z.boolean(),
     sender: z.string(),
+    destination: z.string().optional(),
   })
   const slow = z.object({ example, at: time, durationMs: z.number() })
   const row = z.object({
@@ -59,6 +60,7 @@ function schema(): z.ZodType<Records> {
     refusals: streak,
     failures: streak,
     slowest: z.array(slow),
+    overdue: z.array(slow).default([]),
     timeout: maybe(slow.extend({ limitMs: z.number() })),
     unfinished: z.array(z.object({ example, at: time, status: z.int() })),
     rows: z.array(row),

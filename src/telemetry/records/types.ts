@@ -47,7 +47,9 @@ export interface RouteRecord extends RouteKey {
   failures: Streak | undefined
   /** The slowest write of each hour, oldest first. A write is left out if a later one was slower. */
   slowest: SlowWrite[]
-  /** The last write that the upstream did not respond to in time. */
+  /** The same among those that outlasted their `settle`. Another method or a MOVE may be allowed more time. */
+  overdue: SlowWrite[]
+  /** The last write that the upstream did not respond to in time. One without `settle` has priority for a day. */
   timeout: TimedOutWrite | undefined
   /** The last 202 and the last 504, after which the upstream may still be working. */
   unfinished: UnfinishedWrite[]
@@ -71,6 +73,8 @@ export interface Example {
   readonly hasToken: boolean
   /** The identity in its certificate, or else its address. */
   readonly sender: string
+  /** The path of its `Destination`. Only kept with a time, because that route's `settle` counts too. */
+  readonly destination?: string | undefined
 }
 
 export interface SlowWrite {
@@ -118,6 +122,9 @@ export interface Row extends RouteKey {
 
 /** These refusals are the fence at work. */
 export const STALE: ReadonlySet<string> = new Set(['stale', 'superseded', 'repeated'])
+
+/** These refusals tell the client to try again. They say nothing against the write. */
+export const TRANSIENT: ReadonlySet<string> = new Set(['busy', 'unavailable'])
 
 /** An observed write was still open when a newer owner's write began. */
 export const OVERLAPPED = 'overlapped'

@@ -1,0 +1,108 @@
+/** A recorder with real settings, and a clock that the test moves. Writes are direct calls. */
+import assert from 'node:assert/strict'
+import { conclude } from '../../../src/admin/findings/conclude.ts'
+import { countWrites } from '../../../src/admin/findings/route-table.ts'
+import { sumBy } from '../../../src/base/lists.ts'
+import type { Outcome } from '../../../src/base/outcome.ts'
+import { loadConfig } from '../../../src/config/config.ts'
+import { settleRuleOf } from '../../../src/config/settle.ts'
+import { RequestHeaders } from '../../../src/http/headers.ts'
+import { resolveExample } from '../../../src/routing/example.ts'
+import { Routes } from '../../../src/routing/route.ts'
+import { createRecordSettings } from '../../../src/server/record-settings.ts'
+import { Recorder, type RecordedWrite } from '../../../src/telemetry/records/recorder.ts'
+import { NO_ROUTE, type Handling, type Records } from '../../../src/telemetry/records/types.ts'
+
+export const JOBS = '/jobs/{job}/**'
+export const OK: Outcome = { kind: 'responded', status: 200 }
+
+interface Write extends RecordedWrite {
+  readonly method: string
+  readonly path: string
+  readonly sender: string
+}
+
+interface Details {
+  readonly sender?: string
+  readonly outcome?: Outcome
+  readonly upstreamMs?: number
+  /** Default: a token, unless the result is `missing`. */
+  readonly headers?: RequestHeaders
+  /** The settings that the write began with. Default: the current ones. */
+  readonly settings?: ReturnType<typeof compile>
+}
+
+export const NO_TOKEN = new RequestHeaders([])
+const TOKEN = new RequestHeaders(['Fencing-Token', '1'])
+
+const compiled = new Map<string, ReturnType<typeof load>>()
+
+function compile(file: object) {
+  const text = JSON.stringify({ upstream: 'http://127.0.0.1:1', routes: [{ path: JOBS }], ...file })
+  const settings = compiled.get(text) ?? load(text)
+  compiled.set(text, settings)
+  return settings
+}
+
+function load(text: string) {
+  const loaded = loadConfig({ env: {}, flags: {}, file: 'fencing.json', text })
+  assert.ok(loaded.ok, JSON.stringify(loaded))
+  const { config } = loaded
+  const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' })
+  return { config, routes, recording: createRecordSettings(config, routes) }
+}
+
+export class Recorded {
+  now = Date.parse('2026-03-03T09:14:00Z')
+  settings: ReturnType<typeof compile>
+  readonly recorder: Recorder<Write>
+
+  /** `file` are the settings of a file. Without `routes`, it has the route `JOBS`. */
+  constructor(file: object = {}) {
+    this.settings = compile(file)
+    this.recorder = new Recorder<Write>(
+      () => this.settings.recording,
+      ({ method, path, sender }) => ({ requestId: '', method, path, remote: sender }),
+      () => this.now,
+    )
+  }
+
+  reload(file: object): void {
+    this.settings = compile(file)
+    this.recorder.follow()
+  }
+
+  /** `line` is a request such as `PUT /jobs/17`. */
+  record(line: string, result: string, handling: Handling, details: Details = {}): void {
+    const { sender = '10.0.0.1', upstreamMs, settings = this.settings } = details
+    const { headers = result === 'missing' ? NO_TOKEN : TOKEN } = details
+    const { outcome = handling === 'refused' ? undefined : OK } = details
+    const [method = '', path = ''] = line.split(' ')
+    const request = { method, path, isUpgrade: false }
+    const route = settings.routes.routeOf(resolveExample(settings.routes, request))
+    const rules = route && {
+      mode: route.config.mode,
+      settle: settleRuleOf(settings.config, route.config),
+    }
+    const write = { method, path, isUpgrade: false, sender, headers, rules, outcome, upstreamMs }
+    this.now++
+    this.recorder.record(write, route?.label ?? NO_ROUTE, result, handling, settings.recording)
+  }
+
+  /** Each as `severity kind`. `others` are the records of further replicas. */
+  findings(...others: Records[]): string[] {
+    const { config, routes } = this.settings
+    const reports = [this.recorder.read(), ...others].map((records) => ({ records, modes: '' }))
+    const settings = { settleMs: 0, takeoverTimeoutMs: 0, responseTimeoutMs: 0 }
+    const live = { replicas: [], busy: [], settings, settlingMs: 0 }
+    return conclude({ now: this.now, config, routes, reports, ...live }).map(
+      ({ severity, kind }) => `${severity} ${kind}`,
+    )
+  }
+}
+
+/** All writes, and those that the rows stand for. */
+export function countAll({ routes }: Records): { writes: number; listed: number } {
+  const rows = routes.flatMap((route) => route.rows)
+  return { writes: sumBy(routes, countWrites), listed: sumBy(rows, ({ count }) => count) }
+}

@@ -1,0 +1,73 @@
+/** The findings of two real replicas. */
+import assert from 'node:assert/strict'
+import { test, type TestContext } from 'node:test'
+import type { Overview } from '../../../src/admin/views.ts'
+import { getJson } from '../../admin/ask.ts'
+import {
+  request,
+  ROUTE,
+  startRawUpstream,
+  startUpstream,
+  until,
+  write,
+  type Overrides,
+  type TestProxy,
+} from '../../support/harness.ts'
+import { replicasOf } from '../../support/replicas.ts'
+
+const overviewOf = (proxy: TestProxy) => getJson<Overview>(proxy, '/overview')
+
+/** Waits for these findings, because a busy machine can make a replica late. */
+async function expect(proxy: TestProxy, ...expected: string[]): Promise<Overview> {
+  let overview = await overviewOf(proxy)
+  const found = () => overview.findings.map(({ severity, kind }) => `${severity} ${kind}`)
+  await until(async () => {
+    overview = await overviewOf(proxy)
+    return overview.replicas.length === 1 && found().join() === expected.join()
+  }, `the findings ${expected.join()}, and not ${found().join()}`)
+  return overview
+}
+
+async function startTwo(t: TestContext, second: Overrides = {}) {
+  const api = await startUpstream(t)
+  const { join } = replicasOf(t, api.url, { fence: { settleMs: 60_000 } })
+  return [await join(), await join(second)] as const
+}
+
+const withoutToken = ({ port }: TestProxy) => request(port, { method: 'PUT', path: '/jobs/17/x' })
+
+test('counts and rows are merged, and refusals add up until a write passes anywhere', async (t) => {
+  const both = await startTwo(t)
+  const [one, other] = both
+  for (const { port } of both) assert.equal((await write(port, 1)).status, 200)
+  await expect(one)
+  for (let i = 0; i < 9; i++) await withoutToken(i % 2 === 0 ? one : other)
+  await expect(one, 'note refusals')
+  await withoutToken(other)
+  for (const proxy of both) {
+    const { routes } = await expect(proxy, 'action writes_refused', 'note refusals')
+    assert.deepEqual(
+      routes.map(({ writes, fenced, refusals }) => [writes, fenced, refusals.map((r) => r.count)]),
+      [[12, 2, [10]]],
+    )
+  }
+  await write(one.port, 1)
+  await expect(other, 'note refusals')
+})
+
+test('a replica that observes is reported by both, with its stale write', async (t) => {
+  const [enforcing, observing] = await startTwo(t, { routes: [{ ...ROUTE, mode: 'observe' }] })
+  await write(enforcing.port, 2)
+  await write(observing.port, 1)
+  const findings = ['action modes_differ', 'action stale_forwarded']
+  await expect(enforcing, ...findings)
+  await expect(observing, ...findings, 'warning not_enforcing')
+})
+
+test('a replica that does not respond is a finding', async (t) => {
+  const silent = await startRawUpstream(t, () => undefined)
+  const [one] = await startTwo(t, { advertise: { port: silent.port } })
+  await write(one.port, 1)
+  const { findings } = await expect(one, 'action replica_unreadable')
+  assert.match(JSON.stringify(findings), new RegExp(`127.0.0.1:${silent.port}`))
+})
