@@ -87,10 +87,8 @@ async function runWithoutFaults(simulation: Simulation): Promise<void> {
   for (let left = 2; left > 0; left--) {
     await machine.sleep(2_500)
     const { findings, name } = await ask(simulation)
-    // The workers make mistakes, and impatient ones are told to try again.
-    const refused = [...checker.writes.values()].filter(
-      ({ arrivals, response }) => arrivals === 0 && response?.result !== 'stale',
-    )
+    // The workers make mistakes.
+    const refused = [...checker.writes.values()].filter(({ kind }) => kind === 'invalid')
     const isEarned = ({ kind }: Finding) =>
       kind === 'writes_refused' && refused.length >= REFUSALS_IN_A_ROW
     const alarms = findings.filter((one) => one.severity === 'action' && !isEarned(one))
@@ -121,7 +119,9 @@ async function outlastLimit(stage: Stage): Promise<void> {
 
   await machine.sleep(workMs)
   const routeSettleMs = { ...limits.routeSettleMs, jobs: settleMs && workMs + 100 }
-  cluster.edit({ limits: { ...limits, routeSettleMs, responseTimeoutMs: workMs + 100 + responseTimeoutMs } })
+  cluster.edit({
+    limits: { ...limits, routeSettleMs, responseTimeoutMs: workMs + 100 + responseTimeoutMs },
+  })
   await stage.reload()
 }
 
@@ -206,12 +206,16 @@ async function expectFinding(
 async function expectHealth(stage: Stage): Promise<void> {
   await writeEverywhere(stage)
   const { findings, name } = await ask(stage.simulation)
-  // These waits end by themselves.
-  const problems = findings.filter(
-    ({ severity, kind }) => severity !== 'note' && kind !== 'settling_after_restart',
-  )
+  const problems = findings.filter((one) => one.severity !== 'note' && !isAboutWaits(one))
   const message = `although all is well: ${JSON.stringify(problems)}`
   stage.simulation.trace.check(17, problems.length === 0, message, name)
+}
+
+/** Waits after a crash end by themselves. No scene writes to a route that only the first workers have waited for. */
+function isAboutWaits(finding: Finding): boolean {
+  if (finding.severity === 'action') return false
+  if (finding.kind === 'writes_refused') return finding.reason === 'busy'
+  return finding.kind === 'settling_after_restart'
 }
 
 async function ask(simulation: Simulation) {

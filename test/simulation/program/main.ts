@@ -72,9 +72,7 @@ function readOptions() {
 function printViolation(seed: number, { rule, message, events }: Violation, flags: string): void {
   print(`\nSeed ${seed} breaks rule ${rule} (${RULES[rule]}):\n${message}\n`)
   for (const event of events) print(event)
-  print(
-    `\nTo repeat it: npm run simulate -- --seeds ${seed}${flags} --trace\n`,
-  )
+  print(`\nTo repeat it: npm run simulate -- --seeds ${seed}${flags} --trace\n`)
 }
 
 /** Resolves to whether all is well. */
@@ -98,7 +96,11 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     if (history.violation !== undefined) {
       violations++
       const defect = options.defect === undefined ? '' : ` --defect ${options.defect}`
-      printViolation(seed, history.violation, options.findings === true ? `${defect} --findings` : defect)
+      printViolation(
+        seed,
+        history.violation,
+        options.findings === true ? `${defect} --findings` : defect,
+      )
       if (options['keep-going'] !== true) break
     }
     if (elapsed() < progressAt) continue

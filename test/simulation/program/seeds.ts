@@ -13,6 +13,8 @@ export const FOUND_FAULTS: Readonly<Record<string, number>> = {
   'a new route blocks the leases of unchanged routes': 4,
   'subscribers use the connections of fenced writes': 2,
   'observed writes queue without a limit': 6,
+  'a MOVE is judged by the settle of its source alone': 78,
+  'an ordinary wait with ten 503s needs action': 33,
 }
 
 /** Where the search for each of `DEFECTS` begins. */
