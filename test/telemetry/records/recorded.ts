@@ -62,7 +62,14 @@ export class Recorded {
     this.settings = compile(file)
     this.recorder = new Recorder<Write>(
       () => this.settings.recording,
-      ({ method, path, sender }) => ({ requestId: '', method, path, remote: sender }),
+      ({ method, path, sender }) => ({
+        requestId: '',
+        method,
+        path,
+        remote: sender,
+        client: undefined,
+        traceId: undefined,
+      }),
       () => this.now,
     )
   }
