@@ -1,7 +1,7 @@
 /** Findings about the writes that were refused, or would be if their route enforced. Pure. */
 import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
 import { isReadOnly } from '../../base/methods.ts'
-import { suggestRoutes } from '../../routing/suggest.ts'
+import { suggestRoutes } from '../../routing/suggest/suggest.ts'
 import { routeKey } from '../../telemetry/records/rows.ts'
 import {
   NIGHTLY_MS,

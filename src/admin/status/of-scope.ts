@@ -28,8 +28,8 @@ const OF_CLIENTS: ReadonlySet<Finding['kind']> = new Set([
 ])
 
 const SEE_STATUS: Advice = {
-  what: 'See all writes of this route.',
-  why: 'Those in other scopes may have the same problem.',
+  what: 'See which writes of this route need attention.',
+  why: 'They may be in other scopes, too.',
   command: 'fencing-proxy status',
 }
 

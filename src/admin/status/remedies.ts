@@ -2,13 +2,13 @@
 import { isReadOnly } from '../../base/methods.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { readable } from '../diagnosis/words.ts'
-import type { NoRoute, Refusals, Suggestion } from '../findings/finding.ts'
+import type { NoRoute, Refusals, Suggestion, WriteExample } from '../findings/finding.ts'
 import { nameRequest, nameRoute, nameSenders } from './wording.ts'
 
 export function remedyRefusals(finding: Refusals, hasLeases: boolean): Advice[] {
   const { route, reason, senders, example, readingMethods } = finding
   if (finding.handling === 'passed') return []
-  const forWrites = remedyReason(reason, nameSenders(senders), hasLeases, nameRequest(example))
+  const forWrites = remedyReason(reason, nameSenders(senders), hasLeases, example)
   if (readingMethods.length === 0 || !route.startsWith('/')) return [forWrites]
   const methods = readingMethods.join(', ')
   const forReads = {
@@ -18,21 +18,25 @@ export function remedyRefusals(finding: Refusals, hasLeases: boolean): Advice[] 
   return isReadOnly(example.method) ? [forReads] : [forWrites, forReads]
 }
 
-/** `request` is an example, if one is known. */
 export function remedyReason(
   reason: string,
   who: string,
   hasLeases: boolean,
-  request = 'the request',
+  example?: WriteExample,
 ): Advice {
-  const ifRead = `If ${request} only reads, give it an earlier route with mode: pass.`
+  const request = example === undefined ? 'such a request' : nameRequest(example)
+  // Searches and queries often use POST.
+  const ifRead =
+    example?.method === 'POST'
+      ? ` If ${request} only reads, give it an earlier route with mode: pass.`
+      : ''
   switch (reason) {
     case 'missing':
       return {
         what: `Make ${who} send a token.`,
         why: hasLeases
-          ? `Start the program with fencing-proxy run, or acquire a lease in it. ${ifRead}`
-          : `Take it from your lock service. Or start the proxy with --leases, and the program with fencing-proxy run. ${ifRead}`,
+          ? `Start the program with fencing-proxy run, or acquire a lease in it.${ifRead}`
+          : `Take it from your lock service. Or start the proxy with --leases, and the program with fencing-proxy run.${ifRead}`,
       }
     case 'malformed':
       return {
@@ -53,7 +57,7 @@ export function remedyReason(
     case 'unscoped':
       return {
         what: `Make the routes fit ${request}, or correct ${who}.`,
-        why: `fencing-proxy check with that path tells what does not fit. ${ifRead}`,
+        why: `fencing-proxy check with that path tells what does not fit.${ifRead}`,
       }
     case 'repeated':
       return {
@@ -80,7 +84,7 @@ const ADD = { observed: 'Add', passed: 'To fence them, add', refused: 'If they a
 
 export function remedyNoRoute({ suggestions, unroutable, handling }: NoRoute): Advice[] {
   const advice = suggestions.map((suggestion) => ({
-    what: `${ADD[handling]} this route at the end of routes, and reload.`,
+    what: `${ADD[handling]} this at the end of routes in the configuration file, and reload.`,
     why: explain(suggestion),
     command: `- ${suggestion.route}`,
   }))
