@@ -21,6 +21,9 @@ spec:
   template:
     metadata:
       labels: { app: jobs-api }
+      annotations:
+        # Otherwise the emptyDir keeps the Cluster Autoscaler from moving the Pod.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: data
     spec:
       # The API must finish its writes within this time. The proxy stops after it, and needs under 2 seconds.
       terminationGracePeriodSeconds: 45

@@ -11,6 +11,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { parseBoolean } from '../../base/boolean.ts'
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
+import { allowEviction } from './eviction.ts'
 import { Draft, type Operation } from '../model/jsonpatch.ts'
 import { findNativePlace, keepOutOfMesh, keepProbes, keepResources } from './mesh.ts'
 import type { Move } from './move.ts'
@@ -105,6 +106,7 @@ export function decide(
     draft.append(['spec', 'securityContext', 'sysctls'], sysctl)
   }
   markFenced(draft, plan.app.container.name, injector.prefix)
+  allowEviction(draft, asked.wanted, plan.sidecar)
   keepOutOfMesh(draft, asked.wanted['admin-port'])
   const { unsteered, risks, warning } = plan
   return { kind: 'injected', pod: draft.pod, patch: draft.operations, unsteered, risks, warning }

@@ -6,7 +6,7 @@ import { findForeign, keepMirror } from './images.ts'
 import { warnOfDapr } from './mesh.ts'
 import { planMove, type Move } from './move.ts'
 import { findContainer, type Container, type Pod, type Volume } from '../model/pod.ts'
-import { fitResources, warnOfResources } from './resources.ts'
+import { fitResources, warnOfClass, warnOfResources } from './resources.ts'
 import { LOWEST_PORT, type Injector, type PodSettings } from './settings.ts'
 import { OWN_PORT_NAME, REDIRECT, SIDECAR, redirectContainer, sidecar } from './sidecar.ts'
 import { listSteerings, steeringWarning } from './steering-messages.ts'
@@ -114,6 +114,7 @@ export function planFence(
       redirectsInside ? '' : warnOfDapr(pod, upstream.url, app.proxyPort),
       store.warning,
       warnOfResources(ours, fitted),
+      warnOfClass(pod, fitted),
     ]
       .filter((part) => part !== '')
       .join('; '),

@@ -46,6 +46,28 @@ export function warnOfResources(wanted: Container, fitted: Container): string {
   return `the sidecar shares the Pod's spec.resources: leave it ${needs.join(' and ')}`
 }
 
+/** Says so if `sidecar` costs the Pod its QoS class Guaranteed. The Pod may already have our containers. */
+export function warnOfClass(pod: Pod, sidecar: Container): string {
+  // The class follows from the Pod's own resources, if it has any.
+  const { requests, limits } = pod.spec.resources ?? {}
+  const hasOwn = RESOURCES.some((one) => (requests?.[one] ?? limits?.[one]) !== undefined)
+  const wasGuaranteed = containersOf(pod).every(
+    ({ container }) => [SIDECAR, REDIRECT].includes(container.name) || isGuaranteed(container),
+  )
+  if (hasOwn || !wasGuaranteed || isGuaranteed(sidecar)) return ''
+  const equal = RESOURCES.map(
+    (one) => `${one}-request: "${String(sidecar.resources?.limits?.[one])}"`,
+  )
+  return `the sidecar requests less than its limits, which changes the Pod's QoS class from Guaranteed to Burstable: to keep the class, set ${equal.join(' and ')}`
+}
+
+function isGuaranteed(container: Container): boolean {
+  return RESOURCES.every((resource) => {
+    const limit = amountOf(container.resources?.limits, resource) ?? 0
+    return limit > 0 && requestOf(container, resource) === limit
+  })
+}
+
 /** Native sidecars run all the time. Other init containers run one at a time, before the app. */
 function requestedByOthers(pod: Pod, resource: Resource): number {
   let [sidecars, main, init] = [0, 0, 0]

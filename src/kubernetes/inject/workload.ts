@@ -5,7 +5,9 @@ import { decide, refusalOf, risksOf, type Decision } from './patch.ts'
 import { Metadata, fits, errorIn, readPod, type Pod } from '../model/pod.ts'
 import { isMapping } from '../model/values.ts'
 import { patternWarnings } from './patterns.ts'
+import { warnOfClass } from './resources.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
+import { findSidecar } from './sidecar.ts'
 import { readFence, takesOverName } from './pod-fence.ts'
 
 const ManifestSchema = z.looseObject({
@@ -132,6 +134,10 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
     ...patternWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
   ]
   if (decision.kind !== 'injected' || refusalOf(decision, injector) !== undefined) return messages
+  // The warnings for a Pod reach only its controller.
+  const sidecar = findSidecar(decision.pod)?.container
+  const lostClass = sidecar === undefined ? '' : warnOfClass(decision.pod, sidecar)
+  if (lostClass !== '') messages.push(lostClass)
   const fence = readFence(decision.pod)
   if (fence === undefined || !takesOverName(fence)) return messages
   const [now, before] = [fence.entryPort, fence.appPort ?? 0]

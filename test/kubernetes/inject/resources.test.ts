@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { APP, containerOf, inject, podOf } from './samples.ts'
+import { findWarnings } from '../../../src/kubernetes/inject/workload.ts'
+import { injectManifests } from '../texts.ts'
+import { APP, INJECTOR, containerOf, inject, podOf, type Parts } from './samples.ts'
 
 function fit(resources: object, own: object = {}, initContainers: object[] = []) {
   const { pod, warning } = inject(
@@ -33,4 +35,51 @@ test('an init container runs beside the sidecar, but not beside the app', () => 
 test('a Pod whose request defaults to its limit keeps that default', () => {
   const { requests, limits } = fit({ limits: { memory: '1Gi' } })
   assert.deepEqual([requests, limits], [{ cpu: '100m' }, { cpu: '1' }])
+})
+
+const LIMITS = { cpu: '500m', memory: '1Gi' }
+const withResources = (resources: object) => ({ containers: [{ ...APP, resources }] })
+const GUARANTEED = withResources({ limits: LIMITS })
+
+/** Whether a strict injector warns of the class. Asserts that a Pod, its workload and its manifest agree. */
+function warnsOfClass({ annotations, ...parts }: Parts): boolean {
+  const template = podOf({ ...parts, annotations: { 'port-variable': 'PORT', ...annotations } })
+  const workload = { apiVersion: 'apps/v1', kind: 'StatefulSet', spec: { template } }
+  const { pod, warning } = inject(template)
+  assert.deepEqual(containerOf(pod, 'app').resources, containerOf(template, 'app').resources)
+  const manifest = injectManifests(JSON.stringify(workload), INJECTOR)
+  assert.ok(manifest.kind === 'injected')
+  const [first = false, ...others] = [
+    [warning],
+    [inject(pod).warning],
+    findWarnings(workload, INJECTOR),
+    manifest.warnings,
+  ].map((lines) => lines.some((line) => line.includes('from Guaranteed to Burstable')))
+  assert.deepEqual(others, [first, first, first])
+  return first
+}
+
+test('a Pod that loses the class Guaranteed gets a warning, whose remedy works', () => {
+  assert.ok(warnsOfClass(GUARANTEED))
+  assert.ok(warnsOfClass(withResources({ limits: LIMITS, requests: { cpu: 0.5 } })))
+  assert.ok(warnsOfClass({ ...GUARANTEED, annotations: { 'cpu-request': '1' } }))
+  assert.match(
+    inject(podOf(GUARANTEED)).warning,
+    /set cpu-request: "1" and memory-request: "512Mi"/,
+  )
+  const annotations = { 'cpu-request': '1', 'memory-request': '512Mi' }
+  assert.ok(!warnsOfClass({ ...GUARANTEED, annotations }))
+})
+
+test('a Pod that was not Guaranteed, or whose own resources decide its class, gets no such warning', () => {
+  for (const parts of [
+    {},
+    withResources({ limits: { memory: '1Gi' } }),
+    withResources({ limits: { ...LIMITS, cpu: 0 } }),
+    withResources({ limits: LIMITS, requests: { cpu: '100m' } }),
+    { ...GUARANTEED, spec: { initContainers: [{ name: 'init' }] } },
+    { ...GUARANTEED, spec: { resources: { limits: { cpu: 2, memory: '2Gi' } } } },
+  ]) {
+    assert.ok(!warnsOfClass(parts), JSON.stringify(parts))
+  }
 })
