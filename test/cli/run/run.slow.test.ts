@@ -7,6 +7,7 @@ import { describe, test } from 'node:test'
 import { FencingClient } from '../../../src/client/client.ts'
 import { startRelay } from '../../client/relay.ts'
 import { leased, release } from '../../lease/asks.ts'
+import { CLI } from '../../support/built.ts'
 import { freePort } from '../../support/free-port.ts'
 import { startProxy, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
@@ -62,7 +63,6 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
     const { url } = await startFence(t)
     const lease = await new FencingClient(url).acquire({ scope: SCOPE, holder: 'worker-a' })
     await startRun(t, url, [], 'exit 1').exits(75)
-    await startRun(t, url, ['--wait', '0.1s', '--conflict-exit-code', '0'], 'exit 1').exits(0)
     const leaving = startRun(t, url, ['--wait', '1h'], 'echo ran')
     const staying = startRun(t, url, ['--wait', '1h'], 'echo ran')
     await until(() => leaving.stderr !== '' && staying.stderr !== '')
@@ -75,6 +75,32 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
       staying.stderr,
       /^fencing-proxy: waiting for \/jobs\/17. Held by worker-a.\n.*sent no request to \{url\}.*\n$/,
     )
+  })
+
+  test('with --conflict-exit-code 0, a run that loses prints nothing, but one that fails says why', async (t) => {
+    const { url, proxy } = await startFence(t)
+    const lease = await new FencingClient(url).acquire({ scope: SCOPE })
+    const stderrOf = async (code: number, ...flags: string[]) => {
+      const run = startRun(t, url, ['--conflict-exit-code', ...flags], 'exit 1')
+      await run.exits(code)
+      return run.stderr
+    }
+    assert.equal(await stderrOf(0, '0'), '')
+    assert.equal(await stderrOf(0, '0', '--wait', '1s'), '')
+    assert.match(await stderrOf(9, '9'), /Held/)
+    await lease.release()
+    await proxy.close()
+    assert.match(await stderrOf(69, '0'), /ECONNREFUSED/)
+  })
+
+  test('both runs say that {url} in a nested run leads to the outer one', async (t) => {
+    const [outer, inner] = [await startFence(t), await startFence(t)]
+    const nested = [process.execPath, CLI, 'run', '--url', inner.url, '--scope', '/jobs/18', '--']
+    const script = `fetch('{url}/jobs/18', { method: 'PUT' }).then((response) => response.text())`
+    const run = startRun(t, outer.url, [], [...nested, process.execPath, '-e', script])
+    await run.exits(0)
+    assert.match(run.stderr, /failed with 403 .* meant for the nested run, .*\$FENCING_URL/)
+    assert.match(run.stderr, /sent no request .* An outer run has replaced \{url\}/)
   })
 
   test('a signal while the grant is on its way back releases the lease, even if the first try fails', async (t) => {

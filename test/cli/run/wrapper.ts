@@ -18,17 +18,19 @@ export interface Wrapper {
   exits(code: number | NodeJS.Signals): Promise<void>
 }
 
-/** Runs `command` for SCOPE. Text is a shell script. */
+/** Runs `command` for SCOPE. Text is a shell script. `launcher` is a command that executes its arguments. */
 export function startRun(
   t: TestContext,
   url: string,
   flags: readonly string[],
   command: string | readonly string[],
   env: NodeJS.ProcessEnv = {},
+  launcher: readonly string[] = [],
 ): Wrapper {
   const words = typeof command === 'string' ? ['bash', '--norc', '-c', command] : command
   const args = [CLI, 'run', '--url', url, '--scope', SCOPE, ...flags, '--', ...words]
-  const child = spawn(process.execPath, args, { env: { PATH: process.env['PATH'], ...env } })
+  const [program = '', ...rest] = [...launcher, process.execPath, ...args]
+  const child = spawn(program, rest, { env: { PATH: process.env['PATH'], ...env } })
   t.after(() => child.kill('SIGKILL'))
   const closed = once(child, 'close')
   const wrapper: Wrapper = {

@@ -1,20 +1,23 @@
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { test } from 'node:test'
+import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { CronJob } from 'kubernetes-models/batch/v1'
 import { parse } from 'yaml'
 import { SCOPE, startFence, startRun } from '../../cli/run/wrapper.ts'
 import { captures, read } from '../../docs/pages.ts'
 import { CLI } from '../../support/built.ts'
-import { temporaryFolder } from '../../support/harness.ts'
+import { freePort } from '../../support/free-port.ts'
+import { startProxy, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 
 /** `run` as its page describes it. */
 
 const skip = lacking(['/usr/bin/curl', '/usr/bin/python3'], 'curl python3')
+const GUNICORN = '/usr/bin/gunicorn'
+const DJANGO = '/usr/lib/python3/dist-packages/django'
 const execute = promisify(execFile)
 
 function sample(name: string, page = 'docs/workers/run.md'): string {
@@ -22,6 +25,14 @@ function sample(name: string, page = 'docs/workers/run.md'): string {
     captures(read(page), new RegExp(`^\`\`\`\\w+ sample=${name}\\n(.*?)^\`\`\`$`, 'gms'))[0] ??
     assert.fail(name)
   )
+}
+
+/** A folder with the program and the file `result`, as options for `execute`. */
+async function prepareJob(t: TestContext) {
+  const cwd = await temporaryFolder(t)
+  await symlink(CLI, path.join(cwd, 'fencing-proxy'))
+  await writeFile(path.join(cwd, 'result'), 'done')
+  return { cwd, env: { PATH: `${cwd}:${path.dirname(process.execPath)}:/usr/bin:/bin` } }
 }
 
 const COMMANDS = {
@@ -53,20 +64,52 @@ const COMMANDS = {
 for (const [name, command] of Object.entries(COMMANDS)) {
   test(`the ${name} sample writes under a lease`, { skip }, async (t) => {
     const { url, upstream } = await startFence(t)
-    const cwd = await temporaryFolder(t)
-    await symlink(CLI, path.join(cwd, 'fencing-proxy'))
-    await writeFile(path.join(cwd, 'result'), 'done')
     const [program = '', ...args] = command().map((word) => word.replace(/http:\/\/[\w.:-]+/, url))
-    await execute(program, args, {
-      cwd,
-      env: { PATH: `${cwd}:${path.dirname(process.execPath)}:/usr/bin:/bin` },
-    })
+    await execute(program, args, await prepareJob(t))
     assert.deepEqual(
       upstream.seen.map(({ body, headers }) => [body, headers['fencing-token']]),
       [['done', '1']],
     )
   })
 }
+
+test('the sample with two APIs writes to each under its own lease', { skip }, async (t) => {
+  const [jobs, files] = [await startFence(t), await startFence(t)]
+  const script = sample('two-apis')
+    .replace('http://jobs-api', jobs.url)
+    .replace('http://files-api', files.url)
+  const { stderr } = await execute('sh', ['-c', script], await prepareJob(t))
+  assert.equal(stderr, '')
+  assert.deepEqual(
+    [jobs, files].map(({ upstream }) =>
+      upstream.seen.map(({ headers }) => headers['fencing-scope']),
+    ),
+    [[SCOPE], ['/jobs/18']],
+  )
+})
+
+test(
+  'Django on gunicorn reads the body of the wait sample, but not that of curl -T -',
+  { skip: skip || lacking([GUNICORN, DJANGO], 'gunicorn python3-django') },
+  async (t) => {
+    const port = await freePort()
+    const flags = ['--bind', `127.0.0.1:${port}`, '--chdir', 'test/system/run']
+    const gunicorn = spawn(GUNICORN, [...flags, 'django_length:application'], {
+      env: { PYTHONDONTWRITEBYTECODE: '1' },
+    })
+    t.after(() => gunicorn.kill())
+    let log = ''
+    gunicorn.stderr.on('data', (chunk: Buffer) => (log += chunk.toString()))
+    await until(() => log.includes('Listening at'))
+    const proxy = await startProxy(t, `http://127.0.0.1:${port}`, { leases: {} })
+    const script = `${COMMANDS.wait().at(-1) ?? ''}
+      cat result | curl -fsST - "$FENCING_URL${SCOPE}"`
+    const url = `--url=http://127.0.0.1:${proxy.port}`
+    const args = ['run', url, `--scope=${SCOPE}`, 'bash', '-c', script]
+    const { stdout } = await execute('fencing-proxy', args, await prepareJob(t))
+    assert.equal(stdout, '4 bytes\n0 bytes\n')
+  },
+)
 
 test(
   '--http-proxy fences a script that has the proxy’s URL, in several scopes',

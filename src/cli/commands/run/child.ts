@@ -27,7 +27,7 @@ export interface Child {
 interface ChildOptions {
   readonly env: NodeJS.ProcessEnv
   readonly watchdog: Watchdog
-  /** The command gets these under the same numbers, beside the standard streams. */
+  /** The command gets these under the same numbers. A standard stream that is not listed becomes /dev/null. */
   readonly descriptors: readonly number[]
   readonly isSingleChild: boolean
 }
@@ -69,7 +69,7 @@ export async function startChild(
     const child = spawn(program, args, {
       env: { ...env, FENCING_RUN_ID: runIds },
       stdio: Array.from({ length: Math.max(2, ...descriptors) + 1 }, (_, fd) =>
-        fd <= 2 || descriptors.includes(fd) ? fd : 'ignore',
+        descriptors.includes(fd) ? fd : 'ignore',
       ),
       detached: !sharesTerminal,
     })

@@ -9,8 +9,8 @@ import { flushHead } from '../../../http/flush-head.ts'
 import { EXIT, RunError } from './exit.ts'
 import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
 import type { Ownership } from './ownership.ts'
-import { findPeer, hasProc } from './proc.ts'
-import { adviseOn, describeFailure, readProblem } from './refusals.ts'
+import { findPeer, hasSocketTables } from './proc.ts'
+import { addNestingAdvice, adviseOn, describeFailure, readProblem } from './refusals.ts'
 import type { RunSettings } from './settings.ts'
 import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
 
@@ -25,17 +25,24 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   readonly #settings: RunSettings
   readonly #ownership: Ownership
   readonly #say: (message: string) => void
+  readonly #hasNestedUrl: boolean
   readonly #proxy
   /** One for each connection of the command, because NTLM and Negotiate authenticate connections. */
   readonly #agents = new Map<Socket, http.Agent>()
   readonly #reported = new Set<string>()
   #isStopped = false
 
-  constructor(settings: RunSettings, ownership: Ownership, say: (message: string) => void) {
+  constructor(
+    settings: RunSettings,
+    ownership: Ownership,
+    say: (message: string) => void,
+    hasNestedUrl: boolean,
+  ) {
     super()
     this.#settings = settings
     this.#ownership = ownership
     this.#say = say
+    this.#hasNestedUrl = hasNestedUrl
     const { protocol, hostname } = settings.url
     const target = { protocol, hostname, host: hostname, port: portOf(settings.url) }
     this.#proxy = httpProxy.createProxyServer({
@@ -106,7 +113,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     clearTimeout(timer)
     client.off('close', giveUp)
     // Node does not notice a disconnect behind a body that it has not read.
-    if (failures > 0 && hasProc() && findPeer(client) === undefined) client.destroy()
+    if (failures > 0 && findPeer(client) === undefined && hasSocketTables()) client.destroy()
     if (!client.destroyed) return socket
     socket?.destroy()
     return undefined
@@ -209,7 +216,9 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         )
       } else if (result !== 'accepted') {
         const topic = `${String(result)} ${isReadOnly(req.method ?? '')}`
-        this.#sayOnce(topic, `${failure}. ${adviseOn(response, problem, this.#ownership)}`.trim())
+        const advice = adviseOn(response, problem, this.#ownership)
+        const full = this.#hasNestedUrl ? addNestingAdvice(response, advice) : advice
+        this.#sayOnce(topic, `${failure}. ${full}`.trim())
       }
     })
   }

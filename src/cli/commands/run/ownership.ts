@@ -51,18 +51,18 @@ export async function own(
     if (news !== said) say(message)
     said = news
   }
+  // With this code, a run that loses prints nothing, and any wait for other workers may end that way.
+  const isQuiet = settings.conflictExitCode === 0
+  const send = awaitingCancel(createFetch(settings), signal)
   // A lease is released only after the command has ended.
   const client = new FencingClient(url, {
     ...options,
-    fetch: explainingWaits(awaitingCancel(createFetch(settings), signal), sayWait),
+    fetch: isQuiet ? send : explainingWaits(send, sayWait),
     releaseOnExpiry: false,
   })
   const onWait = (reason: LeaseError) => {
-    const why =
-      reason instanceof LeaseHeldError
-        ? reason.detail.replace(/ for another \d+ s, .*/, '.')
-        : describe(reason)
-    sayWait(reason.scope, why)
+    if (!(reason instanceof LeaseHeldError)) sayWait(reason.scope, describe(reason))
+    else if (!isQuiet) sayWait(reason.scope, reason.detail.replace(/ for another \d+ s, .*/, '.'))
   }
   try {
     return await client.acquireLeases({ ...terms, signal, onWait })

@@ -1,6 +1,9 @@
 import type { Socket } from 'node:net'
-import { findPeer } from './proc.ts'
+import { findPeer, hidesProcesses } from './proc.ts'
 import type { Processes } from './processes.ts'
+
+const UNREADABLE =
+  'a process that has changed its user or has file capabilities. Start "run" as that user, use a program without capabilities, or omit --listen.'
 
 /**
  * Keeps other processes from a fixed local URL. An orphan of the last run knows that URL, and would write with this
@@ -22,11 +25,18 @@ export class PeerGuard {
   admits(socket: Socket): boolean {
     const peer = findPeer(socket)
     if (peer !== undefined && this.#processes?.haveOpen(peer) === true) return true
-    if (!this.#hasRefused)
-      this.#say(
-        '--listen refused a connection, because no process of the command was found at its other end',
-      )
+    if (!this.#hasRefused) this.#say(`--listen refused a connection. ${this.#explain()}`)
     this.#hasRefused = true
     return false
+  }
+
+  #explain(): string {
+    const hidden = this.#processes?.describeHidden()
+    if (hidden !== undefined)
+      return `"run" cannot tell who connected, because it may not read the descriptors of ${hidden}. That applies to ${UNREADABLE}`
+    const none = 'No process of the command was found at its other end.'
+    return hidesProcesses()
+      ? `${none} /proc is mounted with hidepid, which hides ${UNREADABLE}`
+      : none
   }
 }

@@ -1,7 +1,12 @@
 /** Reads Linux's /proc: processes, their descriptors, and TCP sockets. */
-import { lstatSync, readFileSync, readdirSync, readlinkSync } from 'node:fs'
+import { lstatSync, readFileSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { endianness } from 'node:os'
+import { basename, dirname, resolve } from 'node:path'
+import { codeOf } from '../../../base/errors.ts'
+
+/** /proc/net is a link to this directory. systemd's `ProcSubset=pid` hides that link. */
+const NET = 'self/net'
 
 export interface Status {
   readonly pid: number
@@ -17,6 +22,16 @@ export interface Status {
 
 export function hasProc(): boolean {
   return ownStatus() !== undefined
+}
+
+/** Without them, `findPeer` finds nothing. */
+export function hasSocketTables(): boolean {
+  return hasProc() && readProc(`${NET}/tcp`) !== undefined
+}
+
+/** Whether /proc omits the processes that this one may not inspect, as with systemd's `ProtectProc`. */
+export function hidesProcesses(): boolean {
+  return /^\S+ \/proc proc \S*hidepid=/m.test(readProc('self/mounts') ?? '')
 }
 
 export function listProcesses(): Status[] {
@@ -69,10 +84,33 @@ export function readDescriptors(pid: number): Map<number, string> {
   return targets
 }
 
+/** Whether the kernel denies a look at the descriptors of a process. It may allow listing their numbers. */
+export function hidesDescriptors(pid: number): boolean {
+  try {
+    const [first] = readdirSync(`/proc/${pid}/fd`)
+    if (first !== undefined) readlinkSync(`/proc/${pid}/fd/${first}`)
+    return false
+  } catch (error) {
+    return codeOf(error) === 'EACCES' || codeOf(error) === 'EPERM'
+  }
+}
+
+/** The descriptor of this process that `path` names, such as 0 for /dev/stdin. The path must be one that can be opened. */
+export function findDescriptor(path: string): number | undefined {
+  const target = attempt(() => readlinkSync(path))
+  const folder = attempt(() => realpathSync.native(dirname(path)))
+  if (target === undefined || folder === undefined) return undefined
+  if (!/^\/proc\/\d+(\/task\/\d+)?\/fd$/.test(folder))
+    return findDescriptor(resolve(folder, target))
+  // The folder may be that of the calling shell.
+  const fd = Number(basename(path))
+  return readDescriptors(process.pid).get(fd) === target ? fd : undefined
+}
+
 /**
  * The descriptors that this process has inherited. Call it before any file or socket is opened.
  *
- * Node marks them close-on-exec like its own, so only their kind tells them apart. Its own are anonymous inodes, and
+ * Node marks the low ones close-on-exec like its own, so only their kind tells them apart. Its own are anonymous inodes, and
  * pipes of which it has both ends. The jobserver of make is such a pipe too, but the parent also has that one.
  * Node's spare descriptor for /dev/null is listed too, which does no harm.
  */
@@ -98,7 +136,7 @@ export function findPeer(socket: Socket): string | undefined {
     const ends = `: ${encodeEnd(table, remoteAddress, remotePort)} ${encodeEnd(table, localAddress, localPort)} `
     // Rows move while the table is read, so one reading can miss a socket.
     const findRow = () =>
-      readProc(`net/${table}`)
+      readProc(`${NET}/${table}`)
         ?.split('\n')
         .find((row) => row.includes(ends))
     const inode = (findRow() ?? findRow())?.trim().split(/ +/)[9]

@@ -6,7 +6,15 @@
  * session, parent and an inherited variable. Other systems use the group alone.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { listProcesses, ownStatus, readDescriptors, readProc, type Status } from './proc.ts'
+import {
+  hidesDescriptors,
+  hidesProcesses,
+  listProcesses,
+  ownStatus,
+  readDescriptors,
+  readProc,
+  type Status,
+} from './proc.ts'
 
 const POLL_MS = 25
 
@@ -51,7 +59,7 @@ export class Processes {
   /** Names the processes for a message. Their arguments are left out, because they can hold credentials. */
   describe(): string[] {
     return (
-      this.#members()?.map(({ name, pid }) => `${name} (pid ${pid})`) ??
+      this.#members()?.map(describeProcess) ??
       this.#targets().map((group) => `process group ${-group}`)
     )
   }
@@ -63,12 +71,20 @@ export class Processes {
     return members.reverse().some(({ pid }) => [...readDescriptors(pid).values()].includes(target))
   }
 
+  /** Names the youngest process for which `haveOpen` cannot tell. */
+  describeHidden(): string | undefined {
+    const hidden = this.#members()?.findLast(({ pid }) => hidesDescriptors(pid))
+    return hidden && describeProcess(hidden)
+  }
+
   /** Arguments for kill(2). The group is signalled as a whole, so that no fork in it is missed. */
   #targets(): number[] {
     const root = this.#pid
     const members = this.#members()
     if (members === undefined) return root !== undefined && kill(-root, 0) ? [-root] : []
-    return [...new Set(members.map(({ pid, group }) => (group === root ? -group : pid)))]
+    const targets = new Set(members.map(({ pid, group }) => (group === root ? -group : pid)))
+    if (root !== undefined && !targets.has(-root) && isHiddenGroup(root)) targets.add(-root)
+    return [...targets]
   }
 
   /** Undefined without /proc. */
@@ -92,6 +108,15 @@ export class Processes {
       return true
     return readProc(`${pid}/environ`)?.includes(this.#runId) ?? false
   }
+}
+
+/** Whether a process group exists, although /proc shows none of its processes, not even a zombie. */
+function isHiddenGroup(id: number): boolean {
+  return hidesProcesses() && kill(-id, 0) && !listProcesses().some(({ group }) => group === id)
+}
+
+function describeProcess({ name, pid }: Status): string {
+  return `${name} (pid ${pid})`
 }
 
 /** False if the target has ended, or belongs to another user. */

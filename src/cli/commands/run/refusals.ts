@@ -69,3 +69,10 @@ export function adviseOn(
     return "The proxy expects the token in another header. Name the proxy's token.header with --token-header."
   return problem?.detail ?? ''
 }
+
+/** For a command with `{url}` in a nested run. A request for another scope or route was probably meant for that run. */
+export function addNestingAdvice({ headers }: http.IncomingMessage, advice: string): string {
+  if (!['unissued', 'unscoped', 'unmatched'].includes(String(headers['fencing-result'])))
+    return advice
+  return `{url} is the outer run's URL, also inside a nested run. If the request was meant for the nested run, use $FENCING_URL there. Otherwise: ${advice}`
+}

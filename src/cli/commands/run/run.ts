@@ -5,19 +5,16 @@ import { formatDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
 import type { Host } from '../../host.ts'
 import { STOP_SIGNALS, startChild, startWatchdog, type Watchdog } from './child.ts'
+import { withholdKeys } from './descriptors.ts'
 import { environmentOf } from './environment.ts'
 import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
 import { Forwarder } from './forwarder.ts'
 import { listen } from './listener.ts'
 import { CANCEL_WITHIN_MS, describe, own, type Ownership } from './ownership.ts'
 import { PeerGuard } from './peer-guard.ts'
+import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
 import { isInForeground, listInherited } from './proc.ts'
 import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
-
-/** The shell's `${url}` and curl's `%{url}` are not ours. */
-const URL_PLACEHOLDER = /(?<![$%])\{url\}/g
-
-const DESCRIPTOR_PATH = /^\/(?:dev|proc\/(?:self|\d+))\/fd\/(\d+)$/
 
 const MAX_NAMED_PROCESSES = 10
 
@@ -49,9 +46,7 @@ async function runCommand(
   command: readonly string[],
   flags: RunFlags,
 ): Promise<Status> {
-  // The command does not get a key that was given as a descriptor.
-  const keys = [flags.keyFile, flags.tlsKey].map((file) => DESCRIPTOR_PATH.exec(file ?? '')?.[1])
-  const descriptors = listInherited().filter((fd) => !keys.includes(String(fd)))
+  const inherited = listInherited()
   // Messages quote the proxy's responses, which must not control the terminal.
   const say = (message: string) => host.say(message.replace(/\p{Cc}+/gu, ' '))
   // A closed pipe must not end the run. Also, Node makes a pipe non-blocking when it first opens the stream,
@@ -60,12 +55,14 @@ async function runCommand(
   let watchdog: Watchdog | undefined
   try {
     const settings = await readSettings(flags, process.env)
+    const descriptors = withholdKeys(inherited, flags, settings)
     const interrupted = takeSignals(host)
     watchdog = await startWatchdog(settings.graceMs)
     return await runAsOwner({ command, settings, watchdog, descriptors, interrupted, say })
   } catch (error) {
     if (!(error instanceof RunError)) throw error
-    say(error.message)
+    // Only --conflict-exit-code makes an error exit with 0. cron would mail the message.
+    if (error.exitCode !== 0) say(error.message)
     if (error instanceof Interrupted) {
       // The client releases a grant that was on its way in the background. Nothing else keeps the process alive.
       await watchdog?.close()
@@ -116,7 +113,7 @@ async function supervise(
   { command, settings, watchdog, descriptors, interrupted, say }: Run,
   ownership: Ownership,
 ): Promise<Status> {
-  const forwarder = new Forwarder(settings, ownership, say)
+  const forwarder = new Forwarder(settings, ownership, say, hasNestedUrl(command))
   const guard = settings.listen && new PeerGuard(say)
   const local = await listen(
     forwarder,
@@ -126,7 +123,7 @@ async function supervise(
   )
   interrupted.throwIfAborted()
   if (ownership.signal.aborted) throw lossOf(ownership)
-  const args = command.map((argument) => argument.replace(URL_PLACEHOLDER, local.origin))
+  const args = replaceUrl(command, local)
   const env = environmentOf(process.env, local, ownership, settings)
   const failure = firstFailure(settings, ownership, forwarder)
   const child = await startChild(args, {
@@ -145,7 +142,8 @@ async function supervise(
   // The signals go first, because a full pipe blocks a message.
   const ended = child.processes.end(settings.graceMs)
   if (result instanceof RunError) say(result.message)
-  else if (!forwarder.hasRequests && !interrupted.aborted && result !== 'SIGINT') say(NO_REQUESTS)
+  else if (!forwarder.hasRequests && !interrupted.aborted && result !== 'SIGINT')
+    say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
   if (leftovers.length > 0) say(describeLeftovers(leftovers))
   if (await ended) await child.status
   else say('a process of the command could not be killed; its requests are no longer forwarded')
@@ -160,6 +158,9 @@ function resultOf(status: Status, ownership: Ownership, { outage }: Forwarder): 
 
 const NO_REQUESTS =
   'the command sent no request to {url} or $FENCING_URL. Requests to other URLs get no token from this run.'
+
+const NO_NESTED_REQUESTS =
+  "the command sent no request to this nested run. An outer run has replaced {url} with its own URL. Use $FENCING_URL instead, as in sh -c 'curl $FENCING_URL/path'."
 
 function describeLeftovers(names: readonly string[]): string {
   const more = names.length - MAX_NAMED_PROCESSES

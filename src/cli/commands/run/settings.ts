@@ -8,7 +8,7 @@ import { MAX_SCOPES, isKey, type ScopedToken } from '../../../client/headers.ts'
 import type { ClientOptions, LeaseGroupTerms } from '../../../client/types.ts'
 import { CertificateError, readPem, type Pem } from '../../../http/net/certificate.ts'
 import { EXIT, RunError } from './exit.ts'
-import { hasProc } from './proc.ts'
+import { hasSocketTables } from './proc.ts'
 
 export interface RunFlags {
   readonly url: string
@@ -106,7 +106,8 @@ function parseListen(address: string): URL {
   const url = `http://${address}`
   if (!/^(127(\.(0|[1-9]\d*)){3}|\[::1\]|localhost):\d+$/.test(address) || !URL.canParse(url))
     refuse('listen', 'must be a loopback address and a port, such as 127.0.0.1:8081')
-  if (!hasProc()) refuse('listen', "needs Linux's /proc, to tell which process has connected")
+  if (!hasSocketTables())
+    refuse('listen', "needs Linux's /proc and /proc/self/net, to tell which process has connected")
   return new URL(url)
 }
 

@@ -1,0 +1,77 @@
+/** `run` where it may read only a part of /proc. */
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { test } from 'node:test'
+import { SCOPE, startFence, startRun } from '../../cli/run/wrapper.ts'
+import { freePort } from '../../support/free-port.ts'
+import { startProxy, startUpstream, until } from '../../support/harness.ts'
+import { lacking, skipReason } from '../../support/needs.ts'
+
+const after = (mount: string) => ['unshare', '-m', 'sh', '-c', `${mount} && exec "$@"`, 'sh']
+
+/** What systemd does for `ProcSubset=pid` and `ProtectProc=invisible`. */
+const PID_SUBSET = after('mount -t proc -o subset=pid,hidepid=invisible proc /proc')
+const NO_SOCKET_TABLES = after('mount -t tmpfs tmpfs /proc/$$/net')
+/** Docker's default. */
+const NO_PTRACE = ['setpriv', '--bounding-set=-sys_ptrace']
+/** Group 0 would be exempt from `hidepid`. */
+const HIDING = [...PID_SUBSET, ...NO_PTRACE, '--regid=1', '--clear-groups']
+
+const works = ([program = '', ...args]: string[]) =>
+  spawnSync(program, [...args, 'true']).status === 0
+const skip =
+  lacking(['/usr/bin/curl'], 'curl') ||
+  skipReason(![PID_SUBSET, NO_PTRACE].every(works) && 'needs root, unshare and setpriv')
+
+const WRITE = `curl -sS -o /dev/null -w '%{http_code}' -X PUT {url}${SCOPE}`
+const LISTEN = ['--listen', '127.0.0.1:0']
+
+test('--listen serves the command under ProcSubset=pid', { skip }, async (t) => {
+  const { url } = await startFence(t)
+  const run = startRun(t, url, LISTEN, WRITE, {}, PID_SUBSET)
+  await run.exits(0)
+  assert.deepEqual([run.stdout, run.stderr], ['200', ''])
+})
+
+test('--listen does not start without the tables of sockets', { skip }, async (t) => {
+  const { url } = await startFence(t)
+  const run = startRun(t, url, LISTEN, WRITE, {}, NO_SOCKET_TABLES)
+  await run.exits(2)
+  assert.match(run.stderr, /--listen needs .*\/proc\/self\/net/)
+})
+
+for (const [name, launcher] of [
+  ['under ProcSubset=pid', PID_SUBSET],
+  ['without the tables of sockets', NO_SOCKET_TABLES],
+] as const) {
+  test(`a write waits for the proxy ${name}`, { skip }, async (t) => {
+    const [upstream, port] = [await startUpstream(t), await freePort()]
+    const run = startRun(t, `http://127.0.0.1:${port}`, ['--token', '1'], WRITE, {}, launcher)
+    await until(() => run.stderr.includes('waiting for the proxy'))
+    await startProxy(t, upstream.url, { listen: { host: '127.0.0.1', port } })
+    await run.exits(0)
+    assert.equal(run.stdout, '200')
+  })
+}
+
+test('--listen names a process whose descriptors it may not read', { skip }, async (t) => {
+  const { url } = await startFence(t)
+  const run = startRun(t, url, LISTEN, `exec setpriv --reuid=65534 ${WRITE}`, {}, NO_PTRACE)
+  await run.exits(0)
+  assert.equal(run.stdout, '403')
+  assert.match(run.stderr, /may not read the descriptors of curl \(pid \d+\)/)
+})
+
+test(
+  'a command that /proc hides is told why --listen refuses it, and is still ended',
+  { skip, timeout: 60_000 },
+  async (t) => {
+    const { url } = await startFence(t)
+    const command = ['setpriv', '--reuid=65534', 'sh', '-c', `${WRITE}; echo; exec cat`]
+    const run = startRun(t, url, LISTEN, command, {}, HIDING)
+    assert.equal(await run.firstLine(), '403')
+    run.child.kill('SIGTERM')
+    await run.exits(143)
+    assert.match(run.stderr, /mounted with hidepid/)
+  },
+)
