@@ -26,20 +26,21 @@ export class Upstream {
   readonly #tunnel: Forwarder
   readonly #tokenHeader: TokenHeader
   readonly #host: string | undefined
-  readonly #locations: Locations | undefined
+  readonly #locations: Locations
 
-  /** `tunnel` carries upgraded connections. `host` replaces the client's Host header. */
+  /** `tunnel` carries upgraded connections. `warn` logs a sign of a wrong setting. */
   constructor(
     http: Forwarder,
     tunnel: Forwarder,
     tokenHeader: TokenHeader,
-    { host, url, socketPath }: Config['upstream'],
+    settings: Config['upstream'],
+    warn: (message: string) => void,
   ) {
     this.#http = http
     this.#tunnel = tunnel
     this.#tokenHeader = tokenHeader
-    this.#host = host
-    this.#locations = host === undefined ? undefined : new Locations(host, { url, socketPath })
+    this.#host = settings.host
+    this.#locations = new Locations(settings, warn)
   }
 
   /** Sends a request. A write is sent only once. */
@@ -65,7 +66,7 @@ export class Upstream {
         scope: typeof scopes === 'string' ? encodeScope(scopes) : scopes && encodeScopes(scopes),
       }),
       responseHeaders: ['X-Request-Id', id, ...fencing],
-      mapLocations: this.#locations?.mapperFor(req, headers),
+      locations: this.#locations,
       traffic,
       isSafe: options.isSafe,
       upgrade,

@@ -47,6 +47,7 @@ export async function startDav(t: TestContext): Promise<DavServer> {
         root ${root};
         dav_methods PUT DELETE MKCOL COPY MOVE;
         dav_ext_methods PROPFIND OPTIONS;
+        location ~ ^(.*)/moved$ { return 308 $1/target; }
       }
     }`,
   )

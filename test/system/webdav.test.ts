@@ -9,7 +9,8 @@ import { test } from 'node:test'
 import { promisify } from 'node:util'
 import { parse } from 'yaml'
 import type { FileSettings } from '../../src/config/config.ts'
-import { readMetric, temporaryFolder, until } from '../support/harness.ts'
+import { SCOPE, startRun } from '../cli/run/wrapper.ts'
+import { readMetric, startProxy, temporaryFolder, until } from '../support/harness.ts'
 import { lacking } from '../support/needs.ts'
 import { NGINX_FILES, NGINX_PACKAGES, startDav } from '../support/nginx.ts'
 import { pause } from '../support/pause.ts'
@@ -90,6 +91,26 @@ test(
         assert.deepEqual(await readdir(onDisk('alice')), ['sub'])
       },
     )
+
+    await t.test('a Location, which has the port of nginx, leads to the proxy', async () => {
+      const url = `${base.replace('127.0.0.1', 'localhost')}/carol/a.txt`
+      await mkdir(onDisk('carol'))
+      const { heads } = await curl(...token(41), '-X', 'PUT', '-d', 'of 41', url)
+      const [, location = ''] = /^< Location: (.*?)\r?$/im.exec(heads) ?? []
+      await curl(...token(42), '-X', 'PUT', '-d', 'of 42', url)
+      assert.equal((await curl(...token(41), '-X', 'PUT', '-d', 'late', location)).status, 409)
+      assert.equal(contentOf('carol/a.txt'), 'of 42')
+    })
+
+    await t.test('curl -L under run follows a 308 through the fence', async (t) => {
+      const { port } = await startProxy(t, nginx.url, { leases: {} })
+      await mkdir(path.join(nginx.root, SCOPE), { recursive: true })
+      const script = `curl -fsSL -X PUT -d done -w '%{http_code} %header{fencing-result}' {url}${SCOPE}/moved`
+      const run = startRun(t, `http://127.0.0.1:${port}`, [], script)
+      await run.exits(0)
+      assert.equal(run.stdout, '201 accepted')
+      assert.equal(readFileSync(path.join(nginx.root, SCOPE, 'target'), 'utf8'), 'done')
+    })
 
     await t.test('a MOVE or a COPY into the files of another owner is refused', async () => {
       for (const method of ['MOVE', 'COPY']) {

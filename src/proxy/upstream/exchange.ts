@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import type { Facts } from '../../base/outcome.ts'
 import type { Framing } from '../../http/framing.ts'
 import type { BufferedUpload } from './buffered-upload.ts'
+import type { ResponseHead } from './http1/parser.ts'
 import type { Traffic } from './traffic.ts'
 import type { Upload } from './upload.ts'
 
@@ -27,8 +28,7 @@ export interface Outgoing {
   readonly headers: string[]
   /** The headers that the proxy adds to the response, alternating names and values. */
   readonly responseHeaders: readonly string[]
-  /** Changes the URLs in the upstream's response headers, in place. Undefined without `upstream.host`. */
-  readonly mapLocations?: ((headers: string[]) => void) | undefined
+  readonly locations?: LocationMapper | undefined
   readonly traffic: Traffic
   /** The request only reads, so the upstream may get it twice. */
   readonly isSafe?: boolean | undefined
@@ -46,6 +46,11 @@ export interface Outgoing {
    * as a whole always finishes, and tunnels always abort.
    */
   readonly onTakeover?: 'abort' | 'finish' | undefined
+}
+
+export interface LocationMapper {
+  /** Changes the URLs that name the upstream, in place. `passed` has the headers of `head` that the client gets. */
+  map(outgoing: Outgoing, head: ResponseHead, passed: string[]): void
 }
 
 export interface Exchange {

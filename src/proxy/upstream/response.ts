@@ -10,14 +10,11 @@ import type { Outgoing } from './exchange.ts'
  */
 
 /** Begins the response. `bytes` is the length of the body, if all of it has arrived. */
-export function passHead(
-  { res, responseHeaders, mapLocations }: Outgoing,
-  head: ResponseHead,
-  bytes = 0,
-): void {
+export function passHead(outgoing: Outgoing, head: ResponseHead, bytes = 0): void {
+  const { res, responseHeaders, locations } = outgoing
   const { status, phrase, names } = head
   const passed = responseHeaders.concat(forwardedHeaders(res, head))
-  mapLocations?.(passed)
+  locations?.map(outgoing, head, passed)
   if (names.includes('content-length')) {
     // Node decodes a Content-Disposition that follows the length.
     if (names.includes('content-disposition')) moveLengthToEnd(passed)
@@ -81,13 +78,14 @@ function forwardedHeaders(res: ServerResponse, head: ResponseHead): string[] {
  * Forwards an interim response (RFC 9110, 15.2), such as 103 Early Hints. Drops it if the client
  * reads too slowly to benefit.
  */
-export function passInterim(
-  res: ServerResponse,
-  { status, phrase, headers, names }: ResponseHead,
-): void {
+export function passInterim(outgoing: Outgoing, interim: ResponseHead): void {
+  const { res, locations } = outgoing
+  const { status, phrase, headers, names } = interim
   const { socket } = res
   if (socket === null || res.headersSent || socket.writableNeedDrain) return
   const passed = endToEnd(headers, names, isOursOrLength)
+  // A 104 has the URL of a resumable upload.
+  locations?.map(outgoing, interim, passed)
   let head = `HTTP/1.1 ${status} ${plainPhrase(status, phrase)}\r\n`
   for (let i = 0; i + 1 < passed.length; i += 2) head += `${passed[i]}: ${passed[i + 1]}\r\n`
   socket.write(`${head}\r\n`, 'latin1')

@@ -117,7 +117,57 @@ test('a client that names no host gets a path', async (t) => {
   assert.match(client.received, /\r\nLocation: \/a\r\n/)
 })
 
-test('without upstream.host, nothing is mapped', async (t) => {
+test('without upstream.host, the API is mapped by its address, or by the host of the client with its port', async (t) => {
   const { mapped } = await start(t, undefined)
-  assert.match(String(await mapped('http://127.0.0.1:PORT/a')), /^http:\/\/127\.0\.0\.1:\d+\/a$/)
+  for (const host of ['127.0.0.1', 'localhost', '[::1]', 'front', 'FRONT'])
+    assert.equal(await mapped(`http://${host}:PORT/a`), 'http://front:8080/a')
+  for (const Host of ['front', '[fd00::1]', '[fd00::1]:8080']) {
+    const url = `http://${Host.replace(':8080', '')}:PORT/a`
+    assert.equal(await mapped(url, 'location', { headers: { Host } }), `http://${Host}/a`)
+  }
+  for (const url of ['http://front/a', 'http://front:1/a', 'https://front:8080/a', '/a'])
+    assert.equal(await mapped(url), url)
+  assert.match(String(await mapped('http://other:PORT/a')), /^http:\/\/other:/)
+})
+
+test('only the redirect of a read to its own URL is kept, and that is logged once', async (t) => {
+  const api = await startUpstream(t, ({ req, res, url }, { port }) => {
+    const location = `http://127.0.0.1:${port}${decodeURI(url)}#top`
+    res.writeHead(Number(req.headers['status'] ?? 308), { location, 'content-location': location })
+    res.end()
+  })
+  const { port, events } = await startProxy(t, api.url)
+  const logged = () =>
+    events('config_warning')
+      .map(({ msg }) => String(msg))
+      .filter((msg) => msg.includes('redirect'))
+  const own = (path: string) => `http://127.0.0.1:${port}${path}#top`
+  for (const ask of [
+    { method: 'PUT', token: 1 },
+    { headers: { Status: '200' } },
+    { token: 1, headers: { 'X-HTTP-Method-Override': 'PUT' } },
+  ]) {
+    const { headers } = await request(port, { path: '/jobs/17', ...ask })
+    assert.equal(headers.location, own('/jobs/17'))
+  }
+  assert.deepEqual(logged(), [])
+
+  for (const path of ['/jobs/17?secret', '/jobs/a%20b']) {
+    const { headers } = await request(port, { path })
+    assert.equal(headers.location, `${api.url}${decodeURI(path)}#top`)
+    assert.equal(headers['content-location'], own(decodeURI(path)))
+  }
+  assert.match(logged().join('\n'), /^the API redirects a read .* Set upstream\.host.*$/)
+  assert.doesNotMatch(logged().join(), /secret/)
+})
+
+test('an interim response is mapped', async (t) => {
+  const api = await startUpstream(t, ({ res }, { port }) => {
+    res.socket?.write(`HTTP/1.1 104 Resumable\r\nLocation: http://front:${port}/a\r\n\r\n`)
+    res.end()
+  })
+  const client = await connect(t, (await startProxy(t, api.url)).port)
+  client.send('GET / HTTP/1.1\r\nHost: front\r\nConnection: close\r\n\r\n')
+  await until(() => client.ended)
+  assert.match(client.received, /\r\nLocation: http:\/\/front\/a\r\n/)
 })

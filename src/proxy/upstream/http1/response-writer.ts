@@ -38,7 +38,7 @@ export class ResponseWriter {
     const text = isAtOnce ? body.map((chunk) => chunk.toString('latin1')).join('') : undefined
     for (const head of heads) {
       if (head.status >= 200) this.#writeHead(head, text?.length ?? 0, endsUpload)
-      else if (!this.isDiscarding && req.httpVersion === '1.1') passInterim(res, head)
+      else if (!this.isDiscarding && req.httpVersion === '1.1') passInterim(this.#outgoing, head)
     }
     if (this.head === undefined || this.isDiscarding || res.destroyed) return true
     if (trailers !== undefined) passTrailers(res, trailers)

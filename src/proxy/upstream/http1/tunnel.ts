@@ -139,7 +139,7 @@ class Tunnel implements Exchange {
     proxyReq.setHeader('Upgrade', 'websocket')
     // http-proxy has no option for this. Node reads it when the request gets its socket.
     Object.assign(proxyReq, { maxHeaderSize: MAX_HEAD_BYTES })
-    proxyReq.on('information', (interim) => passInterim(res, headOf(interim)))
+    proxyReq.on('information', (interim) => passInterim(this.#outgoing, headOf(interim)))
     proxyReq.on('upgrade', (proxyRes: IncomingMessage, upstream: Socket) => {
       clearTimeout(this.#deadline)
       this.#upstream = upstream
