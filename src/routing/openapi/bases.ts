@@ -1,5 +1,6 @@
 /** Finds the base paths under which a description's servers offer its operations. Pure. */
 import { unescape } from 'node:querystring'
+import { READS } from '../../config/config.ts'
 import { MAX_BASES } from './limits.ts'
 import type { Operation } from './operation.ts'
 import { child, entriesOf, errorAt, itemsOf, optionalText, textOf, type Node } from './source.ts'
@@ -50,17 +51,26 @@ function pathsOfServer(server: Node): string[] {
   return paths
 }
 
-/** Says if the base paths of the description look wrong. All writes would then be refused. */
+/** Says if the base paths of the description look wrong. Writes would then be refused. */
 export function baseWarnings(root: Node, operations: readonly Operation[]): string[] {
   const remedy = 'Use --base-path if the API is served elsewhere.'
   const url = optionalText(child(child(root, 'servers'), '0'), 'url')?.trim() ?? ''
   if (/^\w/.test(url) && !ORIGIN.test(url))
     return [`the server URL "${url}" is relative, and is taken for a base path. ${remedy}`]
-  const repeats = ({ bases: [base = []], segments }: Operation) =>
-    base.length > 0 && base.every((text, i) => segments[i] === text)
-  return operations.length > 0 && operations.every(repeats)
-    ? [`every path repeats the base path, so the routes have it twice. ${remedy}`]
-    : []
+  const writes = operations.filter(({ method }) => !READS.has(method))
+  const doubled = writes.flatMap(({ method, path, bases, segments }) => {
+    const base = bases.find((one) => repeatsEnd(one, segments))
+    return base === undefined ? [] : `${method} /${base.join('/')}${path}`
+  })
+  const [first, ...others] = new Set(doubled)
+  if (first === undefined) return []
+  const more = others.length === 0 ? '' : ` (and ${others.length} more)`
+  return [`a path repeats the base path, so its route has it twice: ${first}${more}. ${remedy}`]
+}
+
+/** `/v1/jobs` repeats the end of `/v1`, and of `/api/v1`. */
+function repeatsEnd(base: readonly string[], segments: Operation['segments']): boolean {
+  return base.some((_, start) => base.slice(start).every((text, i) => segments[i] === text))
 }
 
 export function baseOf(path: string): string[] {

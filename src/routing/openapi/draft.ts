@@ -22,7 +22,15 @@ import {
   withoutSuffix,
   type Resource,
 } from './resources.ts'
-import { familyOf, isBulk, mayOnlyRead, nounsOf, subjectOf, wordsOf } from './words.ts'
+import {
+  familyOf,
+  isBulk,
+  mayOnlyRead,
+  namesOtherThing,
+  nounsOf,
+  subjectOf,
+  wordsOf,
+} from './words.ts'
 
 /** A comment. It quotes the description. */
 export interface Note {
@@ -174,6 +182,10 @@ function scopeOf(segments: readonly PathSegment[]): string {
   return patternOf(segments.map((one) => (isLiteral(one) ? one : { ...one, type: undefined })))
 }
 
+/** It still declares, because `/jobs/current` may be another name of `/jobs/17`. */
+const NO_MEMBER =
+  'if this writes a setting or a resource of its own, and none of the declared ones, remove declare.'
+
 /** A longer list of unrelated resources is not worth repeating for every POST. */
 const MAX_GUESSES = 100
 
@@ -195,16 +207,19 @@ function literalRoutes(writes: readonly Operation[], resources: readonly Resourc
       ? 'use mode: pass instead'
       : 'pass only that: other calls to this path write'
     const reads = readNotes(operations, remedy)
+    const ask = (question: string) =>
+      operations.every(mayOnlyRead) ? reads : [...reads, { question }]
 
     const members = membersOf(canonical, ofAll)
-    if (members.length > 0) {
+    if (members[0] !== undefined) {
       const deletes = methods.includes('DELETE')
         ? [{ question: 'DELETE is fenced only for the scopes that the client names.' }]
         : []
-      return { ...route, declare: declared(members), notes: [...reads, ...deletes] }
+      const { collection } = members[0]
+      const isUnclear = namesOtherThing(collection, canonical.slice(collection.length))
+      const notes = isUnclear ? ask(NO_MEMBER) : reads
+      return { ...route, declare: declared(members), notes: [...notes, ...deletes] }
     }
-    const ask = (question: string) =>
-      operations.every(mayOnlyRead) ? reads : [...reads, { question }]
     // POST /user/repos creates a /repos/{repo}, and PATCH /user changes a /users/{user}.
     const near = nearest(canonical, byNoun.get(subjectOf(canonical.at(-1) ?? '')) ?? ofWritten)
     // The calls of a family may write one resource, so they all declare, or they all have one scope.

@@ -122,3 +122,9 @@ const BULK = /^(?:bulk|batch|import|graphql|(?:json|xml)?rpc|soap|transactions?|
 export function isBulk({ path, takesList }: Operation): boolean {
   return takesList || wordsOf(path).some((word) => BULK.test(word))
 }
+
+/** Whether the segments after a collection may name something else than its members: `schedule`, but not `bulk-delete`. */
+export function namesOtherThing(collection: readonly string[], after: readonly string[]): boolean {
+  const own = nounsOf(...collection)
+  return nounsOf(...after).some((noun) => !own.includes(noun) && !BULK.test(noun) && noun !== 'all')
+}

@@ -210,8 +210,12 @@ test('a base path may be in the host', async (t) => {
 
 test('a base path that looks wrong gets a warning', async (t) => {
   const warningsFor = async (url: string) =>
-    (await described(t, ['PUT /api/a'], { servers: [{ url }] })).warnings.join()
+    (
+      await described(t, ['PUT /api/a', 'GET /healthz', 'POST /login'], { servers: [{ url }] })
+    ).warnings.join()
   assert.match(await warningsFor('xxx'), /"xxx" is relative/)
   assert.match(await warningsFor('https://a.example/api'), /repeats the base path/)
+  assert.match(await warningsFor('/team/api'), /twice: PUT \/team\/api\/api\/a\. /)
   assert.equal(await warningsFor('https://a.example/v1'), '')
+  assert.equal(await warningsFor('/healthz'), '')
 })

@@ -367,3 +367,14 @@ test('check warns of routes that split a resource, and still exits with 0', asyn
     '{id} in /issues/{id}.json is a number, but its route takes any text.',
   ])
 })
+
+test('a fixed path beside an id gets a question, unless it acts on the members', async (t) => {
+  const asks = async (call: string) => {
+    const { comments } = await drafted(t, ['PUT /system/gc/{id}', call])
+    return comments.includes('REVIEW: if this writes a setting')
+  }
+  for (const call of ['PUT /system/gc/schedule', '/system/gc/schedule', '/system/gc/setLimits'])
+    assert.ok(await asks(call), call)
+  for (const end of ['', '/bulk-delete', '/stopAll', '/search', ':import'])
+    assert.ok(!(await asks(`/system/gc${end}`)), end)
+})
