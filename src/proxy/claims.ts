@@ -3,6 +3,7 @@ import type { PresentedToken } from '../fence/seal.ts'
 import type { RequestHeaders } from '../http/headers.ts'
 import { REFUSALS } from '../http/problems.ts'
 import { declaredScope, resemblesDeclared } from '../routing/declared.ts'
+import { explainDot } from '../routing/final-dots.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import type { Covered } from '../routing/route.ts'
 import type { Rules } from '../routing/rules.ts'
@@ -98,7 +99,10 @@ function fromPairs(
   const hasFit = claims.length > 0 || declared.some((claim) => claim !== undefined)
   for (const [i, pair] of listed.entries()) {
     const claim = declared[i] ?? (hasFit ? foreignClaim(declaring, pair, scopes) : undefined)
-    if (Buffer.byteLength((claim ?? pair).scope) > MAX_SCOPE_BYTES) return TOO_LONG
+    const { scope } = claim ?? pair
+    if (Buffer.byteLength(scope) > MAX_SCOPE_BYTES) return TOO_LONG
+    const undotted = scopes.undotted(scope)
+    if (undotted !== undefined) return unscoped(explainDot(scope, undotted))
     if (claim === undefined)
       return unscoped(`The scope ${pair.scope} fits no pattern of this route. ${accepted(target)}`)
     claims.push(claim)

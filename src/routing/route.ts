@@ -9,6 +9,7 @@ import { READS, type Route } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
 import type { RequestHeaders } from '../http/headers.ts'
 import { TOKEN_SCOPE } from '../http/scope-header.ts'
+import { explainDot, FinalDots } from './final-dots.ts'
 import { hiddenHeader, methodOverride, pathOverride } from './overrides.ts'
 import { compileRoute, scopeIn, type CompiledRoute } from './scope.ts'
 import { ShapeIndex } from './shape-index.ts'
@@ -82,6 +83,7 @@ export class Routes {
   /** In configuration order. The first match wins. */
   readonly all: readonly CompiledRoute[]
   readonly index: ShapeIndex<CompiledRoute>
+  readonly finalDots: FinalDots
   /** The routes for which GET and HEAD are writes. */
   readonly #fencingReads: readonly CompiledRoute[]
   readonly #tokenHeader: string
@@ -102,6 +104,7 @@ export class Routes {
   }) {
     this.all = routes.map(compileRoute)
     this.index = new ShapeIndex(this.all)
+    this.finalDots = new FinalDots(this.all)
     this.#unreported = new Set(this.all.filter(hasLooseName))
     this.#onLooseName = onLooseName
     this.#fencingReads = this.all.filter(({ methods }) => methods?.has('GET'))
@@ -204,7 +207,7 @@ export class Routes {
       return this.#locateUnusual(method, target, headers)
     for (const route of this.index.matching(path.segments)) {
       if (!coversMethod(route, method)) continue
-      return resolveIn(route, spanIn(route.shape, path.segments), path, target, headers)
+      return this.#resolveIn(route, path, target, headers)
     }
     return unmatched(method, target)
   }
@@ -221,7 +224,31 @@ export class Routes {
       return refused(match.error, target.path, strictest(match.routes))
     }
     const { route, path } = match
-    return resolveIn(route, spanIn(route.shape, path.segments), path, target, headers)
+    return this.#resolveIn(route, path, target, headers)
+  }
+
+  /** Resolves a write on a matching route. */
+  #resolveIn(
+    route: CompiledRoute,
+    path: Path,
+    target: Target,
+    headers: RequestHeaders,
+  ): WriteResolution {
+    const span = spanIn(route.shape, path.segments)
+    if (span === 'unclear') return refused(TWO_CUTS, target.path, route)
+    for (const name of route.others) {
+      const value = valueIn(route.shape, name, path.segments, span)
+      if (typeof value === 'object') return refused(value, target.path, route)
+    }
+    if (route.config.mode === 'pass') return { kind: 'pass', path: target.path, route }
+    const scope = route.scope.length === 0 ? undefined : scopeIn(route, span, path, target, headers)
+    if (typeof scope === 'object') return refused(scope, target.path, route)
+    if (scope !== undefined) {
+      const undotted = this.finalDots.undotted(scope, route)
+      if (undotted !== undefined)
+        return refused(ambiguous(explainDot(scope, undotted)), target.path, route)
+    }
+    return { kind: 'write', path: target.path, route, scope }
   }
 
   /** MOVE and COPY write to their Destination (RFC 4918, 9.8 and 9.9), so they need its scope and its rules, too. */
@@ -272,25 +299,6 @@ export function coversMethod(
   if (method === undefined) return methods === undefined || config.mode !== 'pass'
   // GET and HEAD are the only reads that get here.
   return methods?.has(method) ?? (method !== 'GET' && method !== 'HEAD')
-}
-
-/** Resolves a write on a matching route. `span` is what `spanIn` returned for the path. */
-function resolveIn(
-  route: CompiledRoute,
-  span: number | 'unclear',
-  path: Path,
-  target: Target,
-  headers: RequestHeaders,
-): WriteResolution {
-  if (span === 'unclear') return refused(TWO_CUTS, target.path, route)
-  for (const name of route.others) {
-    const value = valueIn(route.shape, name, path.segments, span)
-    if (typeof value === 'object') return refused(value, target.path, route)
-  }
-  if (route.config.mode === 'pass') return { kind: 'pass', path: target.path, route }
-  const scope = route.scope.length === 0 ? undefined : scopeIn(route, span, path, target, headers)
-  if (typeof scope === 'object') return refused(scope, target.path, route)
-  return { kind: 'write', path: target.path, route, scope }
 }
 
 /** An error that prevents a write from having a scope on any route. */

@@ -1,11 +1,12 @@
-import type { Config } from '../config/config.ts'
 import { configWarnings } from '../config/warnings.ts'
 import type { FenceEvents } from '../fence/fence.ts'
+import { spellingWarnings } from '../routing/spellings.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import type { ReplicaEvents } from '../fence/replica/replica.ts'
+import type { Snapshot } from './settings.ts'
 import { formatToken } from '../base/token.ts'
 
 /** Reports takeovers to the log, the metrics and the history. */
@@ -68,8 +69,9 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
   }
 }
 
-export function logWarnings(log: Log, config: Config): void {
-  for (const warning of configWarnings(config)) log.warn({ event: 'config_warning' }, warning)
+export function logWarnings(log: Log, { config, routes }: Snapshot): void {
+  for (const warning of [...configWarnings(config), ...spellingWarnings(routes)])
+    log.warn({ event: 'config_warning' }, warning)
 }
 
 export function logReload(

@@ -178,6 +178,6 @@ function logStart({ settings, log, history }: Components, addresses: Addresses):
     },
     config.observe === undefined ? 'fencing' : 'observing; nothing is fenced',
   )
-  logWarnings(log, config)
+  logWarnings(log, settings.current)
   history.note({ event: 'started' })
 }

@@ -56,7 +56,7 @@ export class Reloader {
     this.#stopWatching = this.#watch()
     const needRestart = needingRestart(wanted, config)
     logReload(log, renamed, needRestart)
-    logWarnings(log, config)
+    logWarnings(log, settings.current)
     history.note({ event: 'reloaded' })
     return { needRestart, renamed: this.#hadScopes ? renamed : [] }
   }

@@ -11,6 +11,7 @@ import { Planner, type Plan } from '../../proxy/plan.ts'
 import { tokenHeaderOf } from '../../proxy/token-header.ts'
 import { Routes, type Resolution } from '../../routing/route.ts'
 import type { CompiledRoute } from '../../routing/scope.ts'
+import { spellingWarnings } from '../../routing/spellings.ts'
 import { hiddenRoutes, nestedScopes } from '../../routing/warnings.ts'
 import { keyFileWarnings } from '../../server/client-keys.ts'
 
@@ -24,6 +25,7 @@ export async function checkWarnings(config: Config): Promise<string[]> {
   const routes = routesOf(config)
   return [
     ...configWarnings(config),
+    ...spellingWarnings(routes),
     ...hiddenRoutes(routes),
     ...nestedScopes(routes),
     ...(await unusableFiles(config)),
