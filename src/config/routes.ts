@@ -196,7 +196,7 @@ export function hasOwnScope({ mode, scope, declare }: RouteSettings): boolean {
 }
 
 /** The scope of a route. The default is its path without the types of names and without a final `/**`. */
-export function scopeOf({ path, scope }: RouteSettings): string {
+export function scopeOf({ path, scope }: Pick<RouteSettings, 'path' | 'scope'>): string {
   return scope ?? (path.replace(/\/\*\*$/, '').replace(/\{([^}:*]*)[^}]*\}/g, '{$1}') || '/')
 }
 

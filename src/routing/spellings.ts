@@ -31,7 +31,7 @@ function sourcesOf(route: CompiledRoute, position: number): Source[] {
   const { config } = route
   const label = (text = '') => `the scope ${text} of routes[${position}]`
   const declared = (config.declare ?? []).map((pattern) => {
-    const scope = scopeOf({ ...config, path: pattern, scope: undefined })
+    const scope = scopeOf({ path: pattern })
     const asRoute = compileRoute({ ...config, path: asPath(pattern), scope, declare: undefined })
     return { route: asRoute, label: label(pattern), isDeclared: true }
   })
