@@ -25,15 +25,22 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
   const listed = new Set(records.map(routeKey))
   for (const { path: route, mode } of config.routes) {
     if (table.length >= MAX_IDLE_ROUTES) break
-    const key = routeKey({ route, isPass: mode === 'pass' })
+    const key = keyOf(route, mode)
     if (!listed.has(key))
       table.push({ route, mode, writes: 0, fenced: 0, results: [], refusals: [] })
     listed.add(key)
   }
-  const places = new Map(config.routes.map(({ path }, i) => [path, i]))
-  const placeOf = ({ route }: RouteView) =>
-    places.get(route) ?? config.routes.length + Number(route === NO_ROUTE)
+  // Reversed, so that the first of several routes with one path counts.
+  const places = new Map(
+    config.routes.map(({ path, mode }, i) => [keyOf(path, mode), i] as const).reverse(),
+  )
+  const placeOf = ({ route, mode }: RouteView) =>
+    places.get(keyOf(route, mode)) ?? config.routes.length + Number(route === NO_ROUTE)
   return table.sort((a, b) => placeOf(a) - placeOf(b))
+}
+
+function keyOf(route: string, mode: Mode): string {
+  return routeKey({ route, isPass: mode === 'pass' })
 }
 
 export function countWrites({ results }: RouteRecord): number {

@@ -201,9 +201,12 @@ function failing({ count, routes, until, reason }: ApiFailing, now: number): Des
 }
 
 function writesRefused(finding: WritesRefused, hasLeases: boolean, now: number): Described {
-  const { route, count, until, reason, senders } = finding
+  const { severity, route, count, until, reason, senders } = finding
   return {
-    title: 'Every write of a route is refused.',
+    title:
+      severity === 'action'
+        ? 'Every write of a route is refused.'
+        : 'Writes were told to try again.',
     text: `The last ${thousands(count)} writes to ${nameRoute(route)} were refused, the last ${ago(until, now)}: ${nameReason(reason)}.`,
     advice: [remedyReason(reason, nameSenders(senders), hasLeases)],
   }
@@ -298,7 +301,7 @@ function unordered(finding: Refusals, now: number): Described {
       title: isPast
         ? 'Late writes were let through before the route enforced.'
         : 'Late writes are let through.',
-      text: `${countOf(count, 'stale write')} ${from} reached the API, ${last}.`,
+      text: `${countOf(count, 'stale write')} ${from} ${count === 1 ? 'was' : 'were'} forwarded, ${last}.`,
       advice,
     }
   }

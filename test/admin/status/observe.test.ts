@@ -161,3 +161,14 @@ test('a proxy with enforced and observed routes is not called healthy', async (t
   assert.equal((await it.run('status')).code, 0)
   it.assertOutput('partly-observed')
 })
+
+test('routes with one path are listed in the order of the settings', async (t) => {
+  const routes = [{ path: JOBS, methods: ['POST'], mode: 'pass' }, { path: JOBS }]
+  const it = await stage(t, { routes }, OBSERVE)
+  await it.send('PUT /jobs/17/state', 5)
+  const overview = await it.overview()
+  assert.deepEqual(
+    overview.routes.map(({ mode }) => mode),
+    ['pass', 'observe'],
+  )
+})
