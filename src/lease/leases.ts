@@ -80,7 +80,7 @@ export class NotLeader extends StoreError {
 /** How many leases are read from the store at a time. For each page, etcd visits all later keys. */
 const PAGE_SIZE = 10_000
 
-/** The delay before a grant that the barrier rejected is retried. */
+/** The delay before a grant that could not begin is checked again. */
 const RETRY_MS = 100
 
 /** A scope that is held, or about to be. */
@@ -93,7 +93,8 @@ interface Entry {
 
 /**
  * The leader's in-memory table of leases. A client gets its lease only after the grant is durable and
- * all older writes of the scope have ended. A release or a new TTL is durable before it is confirmed.
+ * all older writes of the scope have ended, also those under another name. A release or a new TTL is durable
+ * before it is confirmed.
  *
  * No response waits for any other change to be stored:
  * - Renewals of short leases are stored only if they end a `retrySecret`. The next leader restarts the TTL.
@@ -108,6 +109,8 @@ export class Leases implements Leader {
   readonly #limits: () => Limits
   readonly #clock: Clock
   readonly #events: LeaseEvents
+  /** See `names.ts`. */
+  readonly #isNamed: (scope: string) => boolean
   readonly #scopes = new Map<string, Entry>()
   /** The scopes that are held, by the id of their lease. */
   readonly #byId = new Map<string, string>()
@@ -130,6 +133,7 @@ export class Leases implements Leader {
     limits: () => Limits,
     clock: Clock,
     events: LeaseEvents,
+    isNamed: (scope: string) => boolean,
   ) {
     this.#fence = fence
     this.#barrier = barrier
@@ -137,6 +141,7 @@ export class Leases implements Leader {
     this.#limits = limits
     this.#clock = clock
     this.#events = events
+    this.#isNamed = isNamed
   }
 
   /** Reloads the leases. Until now, another replica could have changed them. */
@@ -565,7 +570,10 @@ export class Leases implements Leader {
     return { scope, id, token, holder, ttlMs, grantedAt: renewedAt - ageMs, renewedAt, sealed }
   }
 
-  /** Waits at the barrier as the first write of the new owner would, but sends nothing. */
+  /**
+   * Waits as the first write of the new owner would, but sends nothing. Every grant and every replay ends here. A
+   * reload can happen during any earlier wait, so the names are checked in the turn in which the lease begins.
+   */
   async #clear(scope: string, { id, token }: Lease): Promise<void> {
     let write: Write
     let turn: WaitResult
@@ -576,10 +584,13 @@ export class Leases implements Leader {
       if (this.#stopped) this.#barrier.leave(write)
       if (verdict === 'admitted') turn = await this.#barrier.turn(write)
       else turn = verdict === 'stale' || verdict === 'left' ? verdict : 'busy'
+      if (turn === 'go') {
+        this.#barrier.end(write, 0)
+        if (!this.#isNamed(scope)) turn = 'busy'
+      }
       // A wait at the barrier ends after `takeoverTimeout`, but the client's `wait` may be longer.
       if (turn === 'busy') await this.#pause(RETRY_MS)
     } while (turn === 'busy' && !write.left)
-    if (turn === 'go') this.#barrier.end(write, 0)
     this.#clearing.delete(id)
     // Another replica may have become the leader while this process was paused.
     const isCleared = turn === 'go' && this.#replica.isLeading

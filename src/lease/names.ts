@@ -11,13 +11,24 @@ interface Naming {
   readonly keepsNames: (route: string, digest: string) => boolean
 }
 
-/** Resolves to true when no write to the scope's resources can be in flight under another name, or else to false. */
-export async function whenNamed(naming: Naming, scope: string): Promise<boolean> {
-  const { renames, replica } = naming
-  while (mayDiffer(naming, scope, (route) => renames.holdsAny([route]), renames.formerNames)) {
-    if (!(await renames.released())) return false
-  }
+/** Whether no write to the scope's resources can be in flight under another name. No lease begins otherwise. */
+export function isNamed(naming: Naming, scope: string): boolean {
+  const { replica } = naming
+  if (isBeingRenamed(naming, scope)) return false
   return !mayDiffer(naming, scope, (route) => replica.disputes(route), replica.disputedNames)
+}
+
+/** Resolves to `isNamed`, after the writes from before a reload of this replica have had their time to end. */
+export async function whenNamed(naming: Naming, scope: string): Promise<boolean> {
+  while (isBeingRenamed(naming, scope)) {
+    if (!(await naming.renames.released())) break
+  }
+  return isNamed(naming, scope)
+}
+
+function isBeingRenamed(naming: Naming, scope: string): boolean {
+  const { renames } = naming
+  return mayDiffer(naming, scope, (route) => renames.holdsAny([route]), renames.formerNames)
 }
 
 /**

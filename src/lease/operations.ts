@@ -36,15 +36,17 @@ export async function acquire(
     metrics.leaseTimeouts.inc()
     return refuse(request, reply, 'lease-busy', { scope })
   }
-  if (!(await whenNamed(terms.scope))) return refuseBusy(terms.scope)
-  const { legacy } = settings
-  const scope =
-    scopes.find(terms.scope) ?? (legacy.includes('any-lease-name') ? terms.scope : undefined)
-  if (scope === undefined) {
+  const refuseName = () => {
     const detail = scopes.explain(terms.scope)
     const hint = LEGACY_HINTS['any-lease-name']
     return refuse(request, reply, 'lease-request', { scope: terms.scope, detail, hint })
   }
+  // `Leases` enforces this. Asking first keeps a request from raising a mark that other replicas still use.
+  if (!(await whenNamed(terms.scope))) return refuseBusy(terms.scope)
+  const { legacy } = settings
+  const takesAnyName = legacy.includes('any-lease-name')
+  const scope = scopes.find(terms.scope) ?? (takesAnyName ? terms.scope : undefined)
+  if (scope === undefined) return refuseName()
   // The client may have disconnected during the waits above.
   if (raw.socket.destroyed) return reply.hijack()
   const sealed = !legacy.includes('bare-tokens')
@@ -55,6 +57,11 @@ export async function acquire(
   switch (response.is) {
     case 'granted': {
       const { lease } = response
+      // A reload may have removed the scope while the request waited.
+      if (!takesAnyName && !scopes.someRouteOf(scope, () => true)) {
+        leases.abandon(lease.id)
+        return refuseName()
+      }
       ifUndelivered(request, reply, () => leases.abandon(lease.id))
       // The key may have been replaced while the request waited.
       const seal = await seals.sealer()

@@ -6,7 +6,7 @@ import { sendContinue } from '../http/endpoint.ts'
 import { encodeScope, encodeScopes, fencingHeaders, type Result } from '../http/problems.ts'
 import type { Request } from './request.ts'
 import type { TokenHeader } from './token-header.ts'
-import type { Exchange, Forwarder, OpenRead, Outgoing } from './upstream/exchange.ts'
+import type { Exchange, Forwarder, OpenExchange, Outgoing } from './upstream/exchange.ts'
 import { upstreamHeaders } from './upstream/headers.ts'
 import { Locations } from './upstream/location.ts'
 
@@ -74,8 +74,8 @@ export class Upstream {
     })
   }
 
-  openReads(): readonly OpenRead[] {
-    return this.#http.openReads?.() ?? []
+  openExchanges(): readonly OpenExchange[] {
+    return this.#http.openExchanges?.() ?? []
   }
 
   get isInUse(): boolean {

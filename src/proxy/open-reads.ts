@@ -24,13 +24,20 @@ export async function endOpenReads(upstreams: readonly Upstream[]): Promise<void
   for (;;) {
     const requests = upstreams.reduce((sum, upstream) => sum + upstream.requests.count, 0)
     if (requests === 0) return
-    const reads = upstreams.flatMap((upstream) => upstream.openReads())
+    const reads = upstreams
+      .flatMap((upstream) => upstream.openExchanges())
+      .flatMap((exchange) => exchange.asOpenRead() ?? [])
     const now = performance.now()
     if (requests > reads.length) lastWriteAt = now
-    for (const read of reads) {
-      const since = read.kind === 'unknown' ? Math.max(lastWriteAt, read.progressAt) : lastWriteAt
-      if (now - since >= GRACE_MS[read.kind]) read.stop()
-    }
+    endOverdue(reads, lastWriteAt, now)
     await sleep(POLL_MS, undefined, { ref: false })
+  }
+}
+
+/** Aborts the reads that have had their time. */
+export function endOverdue(reads: readonly OpenRead[], lastWriteAt: number, now: number): void {
+  for (const read of reads) {
+    const since = read.kind === 'unknown' ? Math.max(lastWriteAt, read.progressAt) : lastWriteAt
+    if (now - since >= GRACE_MS[read.kind]) read.stop()
   }
 }

@@ -12,6 +12,7 @@ import { UNROUTED, type Plan } from './plan.ts'
 import type { Report } from './report.ts'
 import { isOptionsForProxy, readRequest, type Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
+import { Transfers } from './transfers.ts'
 import { Unfenced } from './unfenced.ts'
 import { SpoolSpace } from './upstream/spool.ts'
 import { ReadAhead } from './upstream/upload.ts'
@@ -85,6 +86,11 @@ export class Proxy {
     await upstream.requests.whenIdle()
     await upstream.close()
     this.#retired.delete(upstream)
+  }
+
+  /** The transfers that are in progress now. */
+  transfers(): Transfers {
+    return new Transfers(this.#upstreams.flatMap((upstream) => upstream.openExchanges()))
   }
 
   /** Refuses every new request. Resolves when those in progress have ended. */

@@ -23,7 +23,7 @@ import { isListening, type InheritedSocket } from '../http/net/sockets.ts'
 import type { LeaseEndpointSettings } from '../lease/dependencies.ts'
 import { createLeaseEndpoint, LEASES_OFF } from '../lease/endpoint.ts'
 import { Leases } from '../lease/leases.ts'
-import { whenNamed } from '../lease/names.ts'
+import { isNamed, whenNamed } from '../lease/names.ts'
 import { Pruner } from '../lease/pruner.ts'
 import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
@@ -204,6 +204,11 @@ function createCore(settings: Settings, store: Store, build: Builders, telemetry
 function createLeasing(core: Core, atStart: LeaseEndpointSettings, telemetry: Telemetry) {
   const { settings, clock, replica, barrier, fence, seals, scopes } = core
   const events = reportLeases(telemetry.metrics, telemetry.log, telemetry.history)
+  const keepsNames = (route: string, digest: string) => {
+    const { announced, equivalentNames } = settings.current
+    return digest === announced.names[route] || digest === equivalentNames[route]
+  }
+  const naming = { ...core, keepsNames }
   const leases = new Leases(
     fence,
     barrier,
@@ -211,13 +216,9 @@ function createLeasing(core: Core, atStart: LeaseEndpointSettings, telemetry: Te
     () => settings.current.leaseLimits,
     clock,
     events,
+    (scope) => isNamed(naming, scope),
   )
   const relay = core.isShared ? new Relay(replica, telemetry.refusals, seals) : undefined
-  const keepsNames = (route: string, digest: string) => {
-    const { announced, equivalentNames } = settings.current
-    return digest === announced.names[route] || digest === equivalentNames[route]
-  }
-  const naming = { ...core, keepsNames }
   const endpoint = createLeaseEndpoint(
     { ...telemetry, leases, scopes, whenNamed: (scope) => whenNamed(naming, scope), seals, relay },
     () => settings.current.leaseEndpoint ?? atStart,

@@ -4,11 +4,15 @@
  * Requests that the upstream works on get `shutdownTimeout`. All other waits share one grace period. If an app has
  * used its Pod's whole grace period, the kubelet kills the sidecar two seconds after its SIGTERM, and the stop has to
  * be recorded by then.
+ *
+ * With SQLite, no other process can renew leases. Holders would lose theirs if the port were closed for as long as a
+ * slow transfer takes, so that time is spent with the port open.
  */
 import { within } from '../base/clock.ts'
 import { codeOf } from '../base/errors.ts'
 import { LeaderSearch } from '../lease/leader-search.ts'
 import type { Leases } from '../lease/leases.ts'
+import type { Transfers } from '../proxy/transfers.ts'
 import { connectorTo } from '../proxy/upstream/connect.ts'
 import type { Components } from './assemble.ts'
 
@@ -24,9 +28,37 @@ const LEAST_STEP_MS = 200
 /** How often a stop checks whether the upstream has gone. */
 const POLL_MS = 100
 
-export async function drain(components: Components): Promise<void> {
-  const { settings, replica, listeners, leasing, proxy, barrier, clock } = components
-  const deadline = clock.now() + settings.current.config.shutdownTimeoutMs
+/** The port closes at least this long before `shutdownTimeout`, so that the last requests have time to end. */
+export const LEAST_DRAIN_MS = 5_000
+
+/** The transfers for which a stop that begins now keeps serving. Undefined if it closes the port at once. */
+export function transfersToAwait({
+  isShared,
+  leasing,
+  settings,
+  proxy,
+}: Components): Transfers | undefined {
+  if (isShared || leasing === undefined) return undefined
+  if (settings.current.config.shutdownTimeoutMs <= LEAST_DRAIN_MS) return undefined
+  const transfers = proxy.transfers()
+  return transfers.poll() ? transfers : undefined
+}
+
+/** Resolves when the port has to close. Later requests do not delay that, because steady writes never end. */
+export async function serveDuring(
+  components: Components,
+  transfers: Transfers,
+  deadline: number,
+): Promise<void> {
+  const { clock } = components
+  const leftMs = () => deadline - LEAST_DRAIN_MS - clock.now()
+  while (transfers.poll() && leftMs() > 0 && !(await hasUpstreamGone(components)))
+    await within(clock, Math.min(POLL_MS, leftMs()), transfers.ended)
+}
+
+/** Closes the port, and waits for the requests in progress until `deadline` at most. */
+export async function drain(components: Components, deadline: number): Promise<void> {
+  const { replica, listeners, leasing, proxy, barrier, clock } = components
   const graceEnd = clock.now() + GRACE_MS
   const stepMs = () => Math.max(graceEnd - clock.now(), LEAST_STEP_MS)
   const inTime = (done: Promise<void>, ms = Infinity) =>

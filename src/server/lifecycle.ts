@@ -6,7 +6,7 @@ import { reportLeader } from '../lease/report.ts'
 import { StoreError } from '../store/store.ts'
 import { advertised, listenAt } from './addresses.ts'
 import type { Components } from './assemble.ts'
-import { drain } from './drain.ts'
+import { drain, serveDuring, transfersToAwait } from './drain.ts'
 import { startErrorOf } from './errors.ts'
 import { logWarnings } from './events.ts'
 import { LEAST_COMMIT_MS } from './settings.ts'
@@ -89,15 +89,19 @@ async function closeAll(components: Components): Promise<void> {
   await Promise.all(closing)
 }
 
-/** Lets requests finish, closes everything, and records in the store what may still take effect. */
-export async function stop(components: Components): Promise<Stopped> {
-  const { proxy, barrier, history, refusals, clock, log } = components
-  log.info(
-    { event: 'stopping' },
-    'stopping: accepting no new connections, and finishing the requests in progress',
-  )
+/**
+ * Lets requests finish, closes everything, and records in the store what may still take effect. `onClosing` is called
+ * when the proxy no longer wants new requests.
+ */
+export async function stop(components: Components, onClosing: () => void): Promise<Stopped> {
+  const { settings, proxy, barrier, history, refusals, clock, log } = components
   const killedAt = clock.now() + KILLED_AFTER_MS
-  await drain(components)
+  const deadline = clock.now() + settings.current.config.shutdownTimeoutMs
+  const transfers = transfersToAwait(components)
+  log.info({ event: 'stopping' }, transfers === undefined ? CLOSING : STILL_SERVING)
+  if (transfers !== undefined) await serveDuring(components, transfers, deadline)
+  onClosing()
+  await drain(components, deadline)
   const { settlesBegun } = barrier
   await closeAll(components)
   // Writes that were aborted before they were sent return their tokens while the store is open.
@@ -113,6 +117,11 @@ export async function stop(components: Components): Promise<Stopped> {
   await Promise.all([history.close(), sendLastSpans(components, leftMs)])
   return stopped
 }
+
+const CLOSING = 'stopping: accepting no new connections, and finishing the requests in progress'
+
+const STILL_SERVING =
+  'stopping: the port stays open while the requests in progress last, so that holders can renew their leases'
 
 async function sendLastSpans({ tracing, clock }: Components, leftMs = Infinity): Promise<void> {
   if (tracing !== undefined) await within(clock, Math.min(leftMs, LAST_SPANS_MS), tracing.stop())

@@ -13,9 +13,9 @@ export interface Running {
   /** Resolves on a fatal error. */
   readonly died: Promise<Error>
   /**
-   * Refuses new requests, and waits for those in progress, for `shutdownTimeout` at most. Then
-   * records in the store whether all had ended and what still settles, and closes. A second call
-   * returns the same promise.
+   * Waits for the requests in progress, for `shutdownTimeout` at most. `drain.ts` says from when on it
+   * refuses new ones. Then records in the store whether all had ended and what still settles, and
+   * closes. A second call returns the same promise.
    */
   close(): Promise<Stopped>
   /**
@@ -46,7 +46,9 @@ export async function serve(
   let die: (error: Error) => void = () => undefined
   const died = new Promise<Error>((resolve) => (die = resolve))
   let stopped: Promise<Stopped> | undefined
-  const isStopping = () => stopped !== undefined
+  // A stop stays ready until it closes the port, or a load balancer would keep holders from renewing their leases.
+  let isClosing = false
+  const isStopping = () => isClosing
 
   const components = await assemble(config, build, {
     inheritedSockets,
@@ -66,7 +68,7 @@ export async function serve(
     reload: (next) => reloader.reload(next),
     close() {
       reloader.stop()
-      return (stopped ??= stop(components))
+      return (stopped ??= stop(components, () => (isClosing = true)))
     },
     halt() {
       reloader.stop()

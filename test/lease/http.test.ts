@@ -576,11 +576,16 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     takeover: ignore,
   })
   const ignored = { granted: ignore, ended: ignore }
-  const leases = new Leases(fence, writeBarrier, replica, () => limits, monotonicClock, {
-    left: () => undefined,
-    ...ignored,
-    ...events,
-  })
+  const reports = { left: ignore, ...ignored, ...events }
+  const leases = new Leases(
+    fence,
+    writeBarrier,
+    replica,
+    () => limits,
+    monotonicClock,
+    reports,
+    () => true,
+  )
   const gauges = {
     ready: () => true,
     blockingWriteAgeMs: () => 0,

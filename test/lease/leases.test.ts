@@ -5,7 +5,7 @@ import { Fence } from '../../src/fence/fence.ts'
 import { Barrier } from '../../src/fence/barrier.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { LeaseResult, End, Lease } from '../../src/lease/lease.ts'
-import { Leases, type Acquiring } from '../../src/lease/leases.ts'
+import { Leases, type Acquiring, type LeaseEvents } from '../../src/lease/leases.ts'
 import { Replica } from '../../src/fence/replica/replica.ts'
 import { StoreError, type Store } from '../../src/store/store.ts'
 import { MemoryStore } from '../store/memory.ts'
@@ -30,6 +30,8 @@ class Service {
   readonly granted: { scope: string; lease: Lease; from: Token | undefined; clearedMs: number }[] =
     []
   readonly ended: { scope: string; lease: Lease; why: End; heldMs: number }[] = []
+  /** False while writes may be in flight under another scope name. */
+  isNamed = true
 
   constructor(store: Store, limits = LIMITS, clock = new ManualClock(), fence = FENCE) {
     this.clock = clock
@@ -44,12 +46,22 @@ class Service {
       clock,
       { takeover },
     )
-    this.leases = new Leases(this.fence, this.barrier, this.replica, () => limits, clock, {
+    const events: LeaseEvents = {
       left: () => undefined,
       granted: (scope, lease, _request, from, clearedMs) =>
         this.granted.push({ scope, lease, from, clearedMs }),
       ended: (scope, lease, why, heldMs) => this.ended.push({ scope, lease, why, heldMs }),
-    })
+    }
+    const isNamed = () => this.isNamed
+    this.leases = new Leases(
+      this.fence,
+      this.barrier,
+      this.replica,
+      () => limits,
+      clock,
+      events,
+      isNamed,
+    )
   }
 
   async start(): Promise<this> {
@@ -631,6 +643,29 @@ describe('leases while the disk is slow or fails', () => {
     assert.deepEqual(service.ended, [])
     service.clock.advance(1_000)
     assert.equal(service.ended.length, 1)
+  })
+
+  test('a replay waits while writes may be in flight under another name, until its deadline', async () => {
+    const { service, work } = await slow()
+    service.retry()
+    await work()
+    service.isNamed = false
+    const refused = service.retry()
+    await work()
+    service.clock.advance(LIMITS.takeoverTimeoutMs)
+    assert.equal((await refused.response).is, 'busy')
+  })
+
+  test('a grant waits for a rename that begins during its commit', async () => {
+    const { service, work } = await slow()
+    const { response } = service.ask('/a')
+    service.isNamed = false
+    await work()
+    assert.equal(await soon(response), undefined)
+    service.isNamed = true
+    service.clock.advance(100)
+    await work()
+    assert.equal(tokenOf(await response), '1')
   })
 
   test('a new TTL counts only when it is stored, and does not revive a released lease', async () => {

@@ -81,11 +81,18 @@ export interface OpenRead {
   stop(): void
 }
 
+/** An exchange, as a stop sees it. */
+export interface OpenExchange extends Pick<Exchange, 'ended'> {
+  readonly isOver: boolean
+  /** Undefined if a stop has to wait for it. */
+  asOpenRead(): OpenRead | undefined
+}
+
 /** Runs exchanges with the upstream. Tests substitute broken variants. */
 export interface Forwarder {
   send(outgoing: Outgoing): Exchange
   /** Tunnels have none, because a stop closes them at once. */
-  openReads?(): readonly OpenRead[]
+  openExchanges?(): readonly OpenExchange[]
   /** Whether any exchange has a connection. */
   isInUse?(): boolean
   /** Aborts every exchange and closes every connection. */

@@ -19,6 +19,9 @@ export const ENDS_AT = 'x-ends-at'
 /** An upload with this header gets an early 401 with a challenge. */
 export const ANONYMOUS = 'x-anonymous'
 
+/** A write with this header gets a 202 and is applied late, even when the faults are over. */
+export const QUEUED = 'x-queued'
+
 /** Each is complete only for a careless parser. The API sends it, closes, and works on. */
 const AMBIGUOUS: [string, ...string[]] = [
   'Transfer-Encoding: chunked\t\r\n\r\n7\r\nworking\r\n',
@@ -62,7 +65,8 @@ function begin(simulation: Simulation, req: IncomingMessage) {
     async apply(what: string, isQueued = false): Promise<void> {
       const applied = checker.received(write, owned)
       const allowedMs = allowedWorkMs(version.limits, routes, isQueued) - 2 * MAX_LATENCY_MS
-      const share = simulation.isCalm ? 0 : random.pick([0.01, 0.01, 0.5, 1])
+      const calmShare = QUEUED in req.headers ? 1 : 0
+      const share = simulation.isCalm ? calmShare : random.pick([0.01, 0.01, 0.5, 1])
       await machine.sleep(allowedMs * share * (0.5 + random.fraction() / 2))
       trace.note(name, `the API has applied ${what}`)
       applied()
@@ -113,8 +117,9 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
   })
   req.on('end', () => {
     if (res.writableEnded) return
-    effects.push(apply('it', isQueued))
-    if (isOpen) end(status)
+    effects.push(apply('it', isQueued || QUEUED in req.headers))
+    if (QUEUED in req.headers) end(202)
+    else if (isOpen) end(status)
     else if (plan === 'grpc' && openStatuses.includes(504)) {
       const grpcStatus = { 'grpc-status': random.pick([4, 14]) }
       if (random.chance(0.5)) res.writeHead(200, grpcStatus)

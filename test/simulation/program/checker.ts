@@ -192,6 +192,13 @@ export class Checker {
     this.#takeOver(8, scope, token, name)
   }
 
+  /** The lease was granted after a reload had moved the route `current` into its scope. */
+  grantedAfterMerge({ name }: Ownership): void {
+    const open = [...this.#effects].find(({ write }) => write.routes.includes('current'))?.write
+    const message = `${name} was granted before the API had applied ${open?.name}, in the other scope`
+    this.#trace.check(8, open === undefined, message, name, open?.name ?? name)
+  }
+
   renewalRefused(lease: Ownership): void {
     this.#trace.check(7, !this.#isValid(lease), `${lease.name} ended early`, lease.name)
   }

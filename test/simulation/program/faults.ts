@@ -130,9 +130,12 @@ async function reloadAll(
 }
 
 /** `fencing-proxy release`, or `raise` without leases. */
-async function override(simulation: Simulation, { index }: Slot): Promise<void> {
-  const { machine, random, checker, trace } = simulation
-  const scope = random.pick(SCOPES)
+export async function override(
+  simulation: Simulation,
+  { index }: Slot,
+  scope = simulation.random.pick(SCOPES),
+): Promise<void> {
+  const { machine, checker, trace } = simulation
   const token = simulation.has('external') && formatToken(nextExternal(simulation, scope).token)
   const request = token
     ? json('POST /raise', { scope, token, by: 'operator' })

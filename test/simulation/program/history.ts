@@ -2,9 +2,11 @@
 import { startApi } from './api.ts'
 import { inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
+import { checkMerge } from './merge.ts'
 import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
 import { Simulation, type Options } from './simulation.ts'
+import { checkSlowStop } from './slow-stop.ts'
 import { FAULT, type Rule, type Violation } from './trace.ts'
 import { work } from './worker.ts'
 
@@ -65,5 +67,18 @@ async function play(simulation: Simulation): Promise<void> {
   await Promise.all([checkRecovery(simulation), ...workers])
   await machine.sleep(documentedWaitMs(simulation) + simulation.longestTtlMs)
   await checkPromptness(simulation)
+  if (simulation.has('leases')) await checkHolders(simulation)
   checker.checkRepetitions()
+}
+
+/** Restarts and reloads at moments that chance would seldom draw. */
+async function checkHolders(simulation: Simulation): Promise<void> {
+  const { cluster } = simulation
+  for (const slot of cluster.slots) {
+    if (slot.running === undefined) await cluster.start(slot)
+    else cluster.reload(slot)
+  }
+  await simulation.machine.sleep(documentedWaitMs(simulation))
+  if (simulation.has('single') && simulation.uses('stop')) await checkSlowStop(simulation)
+  if (simulation.uses('rename')) await checkMerge(simulation)
 }

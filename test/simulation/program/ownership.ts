@@ -50,6 +50,19 @@ export async function acquire(
   return lease
 }
 
+/** Tries until it has the lease. */
+export async function acquireSurely(
+  simulation: Simulation,
+  scope: Scope,
+  ttl: string,
+): Promise<Ownership> {
+  for (;;) {
+    const lease = await acquire(simulation, scope, { ttl, wait: '2s' })
+    if ('token' in lease) return lease
+    await simulation.machine.sleep(250)
+  }
+}
+
 export async function renew(simulation: Simulation, lease: Ownership, ttl?: string): Promise<void> {
   const sentAt = simulation.machine.now
   // The TTL may become shorter, even if no response arrives. A later renewal can then shorten the lease.

@@ -13,6 +13,8 @@ export const FOUND_FAULTS: Readonly<Record<string, number>> = {
   'a new route blocks the leases of unchanged routes': 4,
   'subscribers use the connections of fenced writes': 2,
   'observed writes queue without a limit': 6,
+  'a queued lease request ignores a reload that merges scopes': 4,
+  'a stop closes the port of the only proxy with leases during a slow upload': 102,
 }
 
 /** Where the search for each of `DEFECTS` begins. */

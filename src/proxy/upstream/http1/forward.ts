@@ -55,7 +55,7 @@ export function createForwarder(
       exchange.begin(pools[outgoing.traffic], pins)
       return exchange
     },
-    openReads: () => deadlines.all.flatMap((exchange) => exchange.asOpenRead() ?? []),
+    openExchanges: () => deadlines.all,
     isInUse: () => deadlines.all.some((exchange) => exchange.isConnected),
     close() {
       for (const exchange of deadlines.all) exchange.stop()
