@@ -22,7 +22,7 @@ test('/readyz is 200 only while the data socket accepts connections', async (t) 
     die: assert.ifError,
   }
   const components = await assemble(config, BUILDERS, host)
-  t.after(() => stop(components))
+  t.after(() => stop(components, () => undefined))
   const { replica, fence, admin, listeners } = components
   const probe = async (name: string) =>
     (await request(portOf(addressOf(admin.server)), { path: name })).status

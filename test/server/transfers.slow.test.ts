@@ -143,7 +143,7 @@ describe('the port closes at once', () => {
   }
 
   test('without leases', async (t) => {
-    const { proxy } = await start(t, { leases: undefined })
+    const proxy = await startProxy(t, (await startUpstream(t)).url, PATIENT)
     await assertClosesDespiteUpload(t, proxy, '1')
   })
 
