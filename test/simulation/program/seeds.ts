@@ -15,6 +15,8 @@ export const FOUND_FAULTS: Readonly<Record<string, number>> = {
   'observed writes queue without a limit': 6,
   'a MOVE is judged by the settle of its source alone': 78,
   'an ordinary wait with ten 503s needs action': 33,
+  'a queued lease request ignores a reload that merges scopes': 4,
+  'a stop closes the port of the only proxy with leases during a slow upload': 102,
 }
 
 /** Where the search for each of `DEFECTS` begins. */
