@@ -29,7 +29,7 @@ const TABLES = {
   'src/proxy/upstream/traffic.ts': 1,
   'test/cli/hostile-names.test.ts': 1,
   'test/http/target.test.ts': 1,
-  'test/routing/route.test.ts': 1,
+  'test/routing/route.slow.test.ts': 1,
   'test/system/frameworks/frameworks.test.ts': 1,
 }
 
