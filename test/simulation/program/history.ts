@@ -2,9 +2,12 @@
 import { startApi } from './api.ts'
 import { inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
+import { NOT_IN_FINDINGS, playFindings } from './findings.ts'
+import { checkMerge } from './merge.ts'
 import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
 import { Simulation, type Options } from './simulation.ts'
+import { checkSlowStop } from './slow-stop.ts'
 import { FAULT, type Rule, type Violation } from './trace.ts'
 import { work } from './worker.ts'
 
@@ -22,13 +25,31 @@ const FAULTS_MS = 15_000
 /** A history that lasts longer is stuck. */
 const MAX_MS = 1_000_000
 
+/** One seed in this many also has a history for the findings. */
+const FINDINGS_EVERY = 3
+
 export async function runHistory(seed: number, options: Options): Promise<History> {
-  const simulation = new Simulation(seed, options)
+  const runFindings = () =>
+    run(new Simulation(seed, { ...options, without: NOT_IN_FINDINGS }), playFindings)
+  if (options.findingsOnly === true || options.defect?.isInFindings === true) return runFindings()
+  const first = await run(new Simulation(seed, options), play)
+  if (first.violation !== undefined || options.defect !== undefined) return first
+  if (seed % FINDINGS_EVERY !== 0) return first
+  const { violation, checks, digest } = await runFindings()
+  return {
+    ...first,
+    violation,
+    checks: new Map([...checks, ...first.checks]),
+    digest: `${first.digest}${digest}`,
+  }
+}
+
+async function run(simulation: Simulation, script: typeof play): Promise<History> {
   const { machine, trace, checker, exercised } = simulation
   let isOver = false
   const main = () => {
     machine.after(MAX_MS, () => trace.check(6, false, 'the history does not end'))
-    void play(simulation).then(() => (isOver = true))
+    void script(simulation).then(() => (isOver = true))
   }
   await machine.run(
     main,
@@ -65,5 +86,18 @@ async function play(simulation: Simulation): Promise<void> {
   await Promise.all([checkRecovery(simulation), ...workers])
   await machine.sleep(documentedWaitMs(simulation) + simulation.longestTtlMs)
   await checkPromptness(simulation)
+  if (simulation.has('leases')) await checkHolders(simulation)
   checker.checkRepetitions()
+}
+
+/** Restarts and reloads at moments that chance would seldom draw. */
+async function checkHolders(simulation: Simulation): Promise<void> {
+  const { cluster } = simulation
+  for (const slot of cluster.slots) {
+    if (slot.running === undefined) await cluster.start(slot)
+    else cluster.reload(slot)
+  }
+  await simulation.machine.sleep(documentedWaitMs(simulation))
+  if (simulation.has('single') && simulation.uses('stop')) await checkSlowStop(simulation)
+  if (simulation.uses('rename')) await checkMerge(simulation)
 }
