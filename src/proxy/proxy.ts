@@ -93,12 +93,12 @@ export class Proxy {
     return new Transfers(this.#upstreams.flatMap((upstream) => upstream.openExchanges()))
   }
 
-  /** Refuses every new request. Resolves when those in progress have ended. */
-  stop(): Promise<void> {
+  /** Refuses every new request. Resolves when those in progress have ended. For `spentMs`, see `endOpenReads`. */
+  stop(spentMs = 0): Promise<void> {
     this.#isStopping = true
     // Upgraded connections would not end by themselves.
     for (const upstream of this.#upstreams) void upstream.closeTunnels()
-    void endOpenReads(this.#upstreams)
+    void endOpenReads(this.#upstreams, spentMs)
     return this.whenIdle()
   }
 

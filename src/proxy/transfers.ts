@@ -16,6 +16,11 @@ export class Transfers {
     this.ended = Promise.all(this.#open.map(({ ended }) => ended)).then(() => undefined)
   }
 
+  /** The time since the last of the writes ended, or since the beginning if there was none. */
+  get sinceLastWriteMs(): number {
+    return performance.now() - this.#lastWriteAt
+  }
+
   /** Aborts the reads of unknown kind that have had their time. Returns whether any transfer is left. */
   poll(): boolean {
     const open = this.#open.filter(isTransfer)

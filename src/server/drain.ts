@@ -56,8 +56,11 @@ export async function serveDuring(
     await within(clock, Math.min(POLL_MS, leftMs()), transfers.ended)
 }
 
-/** Closes the port, and waits for the requests in progress until `deadline` at most. */
-export async function drain(components: Components, deadline: number): Promise<void> {
+/**
+ * Closes the port, and waits for the requests in progress until `deadline` at most. `spentMs` is how long the stop has
+ * already waited for reads. Clients renew long polls while the port is open, so a second full wait would double it.
+ */
+export async function drain(components: Components, deadline: number, spentMs = 0): Promise<void> {
   const { replica, listeners, leasing, proxy, barrier, clock } = components
   const graceEnd = clock.now() + GRACE_MS
   const stepMs = () => Math.max(graceEnd - clock.now(), LEAST_STEP_MS)
@@ -69,7 +72,7 @@ export async function drain(components: Components, deadline: number): Promise<v
   replica.resign()
   await inTime(Promise.all(listeners.map(({ drain }) => drain(stepMs()))).then(() => undefined))
   leasing?.endpoint.stop()
-  const ended = proxy.stop()
+  const ended = proxy.stop(spentMs)
   await inTime(ended, stepMs())
   barrier.refuseLongWaits()
   void leasing?.relay?.close()

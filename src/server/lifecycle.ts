@@ -101,7 +101,7 @@ export async function stop(components: Components, onClosing: () => void): Promi
   log.info({ event: 'stopping' }, transfers === undefined ? CLOSING : STILL_SERVING)
   if (transfers !== undefined) await serveDuring(components, transfers, deadline)
   onClosing()
-  await drain(components, deadline)
+  await drain(components, deadline, transfers?.sinceLastWriteMs)
   const { settlesBegun } = barrier
   await closeAll(components)
   // Writes that were aborted before they were sent return their tokens while the store is open.

@@ -125,6 +125,21 @@ test('a later upload does not keep the port open, and may still finish', async (
   assert.equal((await stopped).clean, true)
 })
 
+test('reads do not get their time again after the port has closed', async (t) => {
+  const { proxy, get } = await start(t)
+  await get('/poll')
+  const stopped = proxy.close()
+  const poll = await get('/later')
+  const stream = await get('/events')
+  stream.res.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(':\n\n')
+  // With their full times, the long poll would outlast the event stream.
+  await until(() => stream.res.closed)
+  poll.res.end('done')
+  await until(() => poll.client.received !== '')
+  assert.match(poll.client.received, /^HTTP\/1.1 503/)
+  assert.equal((await stopped).clean, true)
+})
+
 test('the port closes before shutdownTimeout, which still ends the stop', async (t) => {
   const { proxy } = await start(t, { shutdownTimeoutMs: 5_500 })
   const { client } = await beginUpload(t, proxy, await tokenFor(proxy))
