@@ -20,7 +20,7 @@ export interface Running {
   close(): Promise<Stopped>
   /**
    * Applies another configuration without refusing a request, and logs what needs a restart. After a
-   * `StartError`, everything stays as it was. A proxy that is stopping ignores it.
+   * `StartError`, everything stays as it was. A proxy that has closed its port ignores it.
    */
   reload(config: Config): Promise<Applied>
   /**
@@ -61,15 +61,16 @@ export async function serve(
     reloader.stop()
     throw error
   })
+  const onClosing = () => {
+    isClosing = true
+    reloader.stop()
+  }
   return {
     log: components.log,
     addresses,
     died,
     reload: (next) => reloader.reload(next),
-    close() {
-      reloader.stop()
-      return (stopped ??= stop(components, () => (isClosing = true)))
-    },
+    close: () => (stopped ??= stop(components, onClosing)),
     halt() {
       reloader.stop()
       halt(components)

@@ -7,6 +7,7 @@ import {
   connect,
   head,
   request,
+  ROUTE,
   startProxy,
   startUpstream,
   until,
@@ -137,6 +138,17 @@ test('reads do not get their time again after the port has closed', async (t) =>
   poll.res.end('done')
   await until(() => poll.client.received !== '')
   assert.match(poll.client.received, /^HTTP\/1.1 503/)
+  assert.equal((await stopped).clean, true)
+})
+
+test('a reload applies while the port is open', async (t) => {
+  const { proxy } = await start(t)
+  const upload = await beginUpload(t, proxy, await tokenFor(proxy))
+  const stopped = proxy.close()
+  const other = { ...ROUTE, path: '/other/{id}', scope: '/other/{id}' }
+  await proxy.running.reload({ ...proxy.config, routes: [...proxy.config.routes, other] })
+  const { status } = await acquire(proxy.port, { scope: '/other/1' }).finally(upload.finish)
+  assert.equal(status, 201)
   assert.equal((await stopped).clean, true)
 })
 
