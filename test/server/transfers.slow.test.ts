@@ -7,6 +7,7 @@ import {
   connect,
   head,
   request,
+  ROUTE,
   startProxy,
   startUpstream,
   until,
@@ -122,6 +123,32 @@ test('a later upload does not keep the port open, and may still finish', async (
   await until(async () => (await readiness(proxy)) === 503)
   await until(async () => !(await isOpen(proxy)))
   await later.finish()
+  assert.equal((await stopped).clean, true)
+})
+
+test('reads do not get their time again after the port has closed', async (t) => {
+  const { proxy, get } = await start(t)
+  await get('/poll')
+  const stopped = proxy.close()
+  const poll = await get('/later')
+  const stream = await get('/events')
+  stream.res.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(':\n\n')
+  // With their full times, the long poll would outlast the event stream.
+  await until(() => stream.res.closed)
+  poll.res.end('done')
+  await until(() => poll.client.received !== '')
+  assert.match(poll.client.received, /^HTTP\/1.1 503/)
+  assert.equal((await stopped).clean, true)
+})
+
+test('a reload applies while the port is open', async (t) => {
+  const { proxy } = await start(t)
+  const upload = await beginUpload(t, proxy, await tokenFor(proxy))
+  const stopped = proxy.close()
+  const other = { ...ROUTE, path: '/other/{id}', scope: '/other/{id}' }
+  await proxy.running.reload({ ...proxy.config, routes: [...proxy.config.routes, other] })
+  const { status } = await acquire(proxy.port, { scope: '/other/1' }).finally(upload.finish)
+  assert.equal(status, 201)
   assert.equal((await stopped).clean, true)
 })
 
