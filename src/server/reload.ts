@@ -4,6 +4,7 @@ import { expiryOf } from '../http/net/certificate.ts'
 import type { Components } from './assemble.ts'
 import type { Builders } from './builders.ts'
 import { readCertificates, watchCertificates, type Certificates } from './certificates.ts'
+import { StartError } from './errors.ts'
 import { logReload, logWarnings } from './events.ts'
 import { needingRestart, withFixed } from './fixed-settings.ts'
 import type { Snapshot } from './settings.ts'
@@ -35,7 +36,7 @@ export class Reloader {
     return reloading
   }
 
-  /** Later reloads and renewals do nothing. */
+  /** Later reloads fail, and renewals do nothing. */
   stop(): void {
     this.#isStopped = true
     this.#stopWatching()
@@ -45,7 +46,7 @@ export class Reloader {
     const { settings, renames, settleTime, replica, log, history, recorder } = this.#components
     const config = withFixed(wanted, settings.current.config)
     const certificates = await readCertificates(config)
-    if (this.#isStopped) return { needRestart: [], renamed: [] }
+    if (this.#isStopped) throw new StartError('the proxy is stopping')
     this.#hadScopes ||= settings.current.config.routes.some(({ mode }) => mode !== 'pass')
     this.#replace(config, certificates)
     recorder.follow()

@@ -20,7 +20,7 @@ export interface Running {
   close(): Promise<Stopped>
   /**
    * Applies another configuration without refusing a request, and logs what needs a restart. After a
-   * `StartError`, everything stays as it was. A proxy that has closed its port ignores it.
+   * `StartError`, everything stays as it was. A proxy that has closed its port refuses it.
    */
   reload(config: Config): Promise<Applied>
   /**

@@ -318,7 +318,7 @@ describe('SIGHUP', { concurrency: 2 }, () => {
     assert.deepEqual(await once(child, 'exit'), [0, null])
   })
 
-  test('while it stops changes nothing', async (t) => {
+  test('while it stops changes nothing, and says so', async (t) => {
     const held: http.ServerResponse[] = []
     const upstream = await startUpstream(t, ({ res }) => void held.push(res))
     const program = await startProgram(t, upstream.url)
@@ -331,6 +331,8 @@ describe('SIGHUP', { concurrency: 2 }, () => {
     child.kill('SIGHUP')
     child.kill('SIGHUP')
     await until(() => idle.ended, 'it still closes idle connections')
+    await until(() => program.events('reload_failed').length > 0)
+    assert.deepEqual(program.events('reload_failed')[0]?.['mistakes'], ['the proxy is stopping'])
     child.kill('SIGHUP')
     held[0]?.end()
     assert.equal((await last).status, 200)
