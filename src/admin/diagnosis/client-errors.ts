@@ -144,7 +144,7 @@ const REASONS: ReadonlyMap<string, Remedy & { readonly how: string }> = new Map(
       why: 'A route with repeat: once accepts each token once.',
     },
     busy: {
-      how: 'with no room to queue or buffer it',
+      how: 'while the proxy was busy',
       what: () => 'If it recurs, check the proxy log.',
       why: `It names the cause. ${TRY_AGAIN}`,
     },

@@ -54,7 +54,7 @@ const REASONS: ReadonlyMap<string, string> = new Map([
   ['ambiguous', 'does not fit the route'],
   ['unscoped', 'no valid scope'],
   ['unmatched', 'no route'],
-  ['busy', 'waited too long'],
+  ['busy', 'proxy busy'],
   ['unavailable', 'token not recorded'],
   ['incomplete', 'incomplete body'],
   ['overlapped', 'open beside a newer write'],

@@ -37,14 +37,14 @@ test('routes that all pass fence nothing', async (t) => {
 })
 
 test('a write that outlasts responseTimeout is a finding until the limit is raised', async (t) => {
-  const upstream = { responseTimeout: '50ms' }
+  const upstream = { responseTimeout: '300ms' }
   const it = await stage(t, { upstream })
   const response = await it.send('PUT /jobs/17/hang', 1)
   assert.equal(response.status, 504)
   const logged = it.log.find(({ event }) => event === 'outcome_unknown')
   for (const text of [problem(response)['detail'], logged?.['msg']])
     assert.match(String(text), /responseTimeout.*may still land.*settle/)
-  await it.reload({ upstream: { responseTimeout: '40ms' } })
+  await it.reload({ upstream: { responseTimeout: '200ms' } })
   await it.expect('action response_timeout', 'warning nothing_fenced_yet')
 
   await it.reload({ upstream })

@@ -103,11 +103,12 @@ test('a write that is still open when a newer one begins is reported', async (t)
 })
 
 test('an observed write that times out is reported, also after it has got a route', async (t) => {
-  const upstream = { responseTimeout: '50ms' }
+  const upstream = { responseTimeout: '300ms' }
   const it = await stage(t, { upstream, routes: undefined }, OBSERVE)
   assert.equal((await it.send('PUT /jobs/17/hang', 1)).status, 504)
   await it.expect('action response_timeout', 'warning not_enforcing', 'action no_route')
-  await it.reload({ upstream })
+  // The next write waits for the new route, and by default only for about responseTimeout.
+  await it.reload({ upstream, fence: { takeoverTimeout: '1m' } })
   await it.expect('action response_timeout', 'warning not_enforcing')
 
   await it.send('PUT /jobs/17/hang', 1)
