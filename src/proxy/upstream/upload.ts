@@ -17,6 +17,9 @@ const JOINED_BYTES = 64 * 1024
 const AHEAD_BYTES = 1024 * 1024
 const ALL_AHEAD_BYTES = 32 * AHEAD_BYTES
 
+/** A body up to this size is read ahead even past the total, so that its client's disconnect is noticed. */
+const SHORT_BYTES = 128 * 1024
+
 /** The total bytes that the requests of a proxy have read ahead. */
 export class ReadAhead {
   bytes = 0
@@ -28,8 +31,9 @@ export function uploadOf(
   framing: Framing,
   ahead: ReadAhead,
 ): Upload | undefined {
+  if (framing.kind === 'chunked') return new Upload(req, ahead)
   const isLong = framing.kind === 'length' && framing.bytes > COLLECTED_BYTES
-  return isLong || framing.kind === 'chunked' ? new Upload(req, ahead) : undefined
+  return isLong ? new Upload(req, ahead, framing.bytes) : undefined
 }
 
 /**
@@ -40,6 +44,7 @@ export function uploadOf(
 export class Upload extends Readable {
   readonly #req: IncomingMessage
   readonly #ahead: ReadAhead
+  readonly #isShort: boolean
   #isReading = false
   #waits = false
   #isHeld = false
@@ -54,10 +59,12 @@ export class Upload extends Readable {
   /** How much of `#ahead` belongs to this body. */
   #aheadBytes = 0
 
-  constructor(req: IncomingMessage, ahead: ReadAhead) {
+  /** `bytes` is the body's length, if that is known. */
+  constructor(req: IncomingMessage, ahead: ReadAhead, bytes = Infinity) {
     super()
     this.#req = req
     this.#ahead = ahead
+    this.#isShort = bytes <= SHORT_BYTES
     // The caller of `destroy(error)` already knows the error.
     this.on('error', () => undefined)
   }
@@ -140,6 +147,7 @@ export class Upload extends Readable {
   }
 
   #hasRoom(bytes: number): boolean {
+    if (this.#isShort) return true
     return this.#aheadBytes + bytes <= AHEAD_BYTES && this.#ahead.bytes + bytes <= ALL_AHEAD_BYTES
   }
 

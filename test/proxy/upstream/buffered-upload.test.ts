@@ -1,13 +1,22 @@
 /** Buffered uploads and their disk. The tests push each body into its request. */
 import assert from 'node:assert/strict'
-import { IncomingMessage } from 'node:http'
-import { Socket } from 'node:net'
+import { once } from 'node:events'
+import { createServer, IncomingMessage } from 'node:http'
+import { Socket, type AddressInfo } from 'node:net'
 import { buffer as readAll } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { BufferedUpload, withBuffer } from '../../../src/proxy/upstream/buffered-upload.ts'
 import { ALL_MEMORY_BYTES, MEMORY_BYTES, SpoolSpace } from '../../../src/proxy/upstream/spool.ts'
-import { ReadAhead, Upload } from '../../../src/proxy/upstream/upload.ts'
-import { ROUTE, configFor, gate, temporaryFolder, until } from '../../support/harness.ts'
+import { ReadAhead, Upload, uploadOf } from '../../../src/proxy/upstream/upload.ts'
+import {
+  ROUTE,
+  configFor,
+  connect,
+  gate,
+  head,
+  temporaryFolder,
+  until,
+} from '../../support/harness.ts'
 
 /** The size of Node's socket reads. */
 const READ_BYTES = 64 * 1024
@@ -82,4 +91,21 @@ test('a waiting upload reads nothing ahead once others have used up the total', 
   const req = new IncomingMessage(new Socket())
   new Upload(req, ahead).waits = true
   assert.equal(req.readableFlowing, null)
+})
+
+test('a short waiting upload is still read then, so that its disconnect is noticed', async (t) => {
+  const ahead = new ReadAhead()
+  ahead.bytes = Infinity
+  const server = createServer().listen(0, '127.0.0.1')
+  t.after(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  const client = await connect(t, (server.address() as AddressInfo).port)
+  client.send(head(41, 'Content-Length: 100000') + 'x'.repeat(17_000))
+  const [req] = (await once(server, 'request')) as [IncomingMessage]
+  const upload = uploadOf(req, { kind: 'length', bytes: 100_000 }, ahead)
+  assert.ok(upload !== undefined)
+  upload.waits = true
+  await until(() => upload.readableLength > 0, 'the first bytes', 10_000)
+  client.socket.end('x'.repeat(83_000))
+  await until(() => req.socket.readableEnded, 'the disconnect', 10_000)
 })
