@@ -1,8 +1,14 @@
 /** An upload takes its upstream connection only when the first bytes of its body are ready. */
 import assert from 'node:assert/strict'
+import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
+import { connectorTo } from '../../../src/proxy/upstream/connect.ts'
+import { createForwarder } from '../../../src/proxy/upstream/http1/forward.ts'
+import type { Builders } from '../../../src/server/builders.ts'
 import {
+  afterHalfClose,
   connect,
+  gate,
   head,
   startProxy,
   startUpstream,
@@ -74,6 +80,57 @@ test('a late body that waits for a connection is read ahead, so its disconnect i
   other.send('0\r\n\r\n')
   assert.equal((await write(proxy.port, 41)).status, 200)
   assert.equal(await proxy.metric('fencing_requests_total', { result: 'left' }), 1)
+})
+
+describe('a client that ends its side while its connection opens', () => {
+  /** The body arrives `lateMs` after its head. The FIN follows after 2 seconds, and only then the connection opens. */
+  async function endWhileOpening(t: TestContext, lateMs: number) {
+    const opened = gate()
+    const state = { isOpening: false, socket: undefined as Socket | undefined }
+    const forwarder: Builders['forwarder'] = (settings) => {
+      const connectTo = connectorTo(settings)
+      const real = createForwarder(settings, (done) => {
+        state.isOpening = true
+        return connectTo((...outcome) => void opened.promise.then(() => done(...outcome)))
+      })
+      return {
+        close: () => real.close(),
+        send(outgoing) {
+          state.socket = outgoing.req.socket
+          return real.send(outgoing)
+        },
+      }
+    }
+    const api = await startUpstream(t)
+    const overrides = { clientTimeoutMs: 60_000, upstream: { responseTimeoutMs: 60_000 } }
+    const proxy = await startProxy(t, api.url, overrides, { forwarder })
+    const client = await connect(t, proxy.port)
+    const body = '4\r\ndata\r\n0\r\n\r\n'
+    client.send(head(41, CHUNKED) + (lateMs === 0 ? body : ''))
+    await until(() => state.socket !== undefined)
+    const now = performance.now.bind(performance)
+    let skippedMs = lateMs
+    t.mock.method(performance, 'now', () => now() + skippedMs)
+    if (lateMs > 0) client.send(body)
+    await until(() => state.isOpening)
+    skippedMs += 2_000
+    await afterHalfClose()
+    client.socket.end()
+    await until(() => state.socket?.readableEnded === true)
+    opened.open()
+    await until(() => client.ended || client.closed)
+    return { api, client }
+  }
+
+  test('gets its response if its body was late', async (t) => {
+    const { client } = await endWhileOpening(t, 20_000)
+    assert.match(client.received, /^HTTP\/1.1 200/)
+  })
+
+  test('has disconnected otherwise, and nothing is sent', async (t) => {
+    const { api, client } = await endWhileOpening(t, 0)
+    assert.deepEqual([client.received, api.seen.length], ['', 0])
+  })
 })
 
 describe('an upload whose body has not begun', () => {

@@ -86,6 +86,8 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
   #connection: Connection | undefined
   /** Stops collecting the body, or watching for a client disconnect. */
   #stopWatching: (() => void) | undefined
+  /** See `#borrowLate`. By `performance.now()`. */
+  #mayHalfCloseUntil = 0
   /**
    * What becomes of the connection. `challenged`: a 401 has begun during an upload on a pinned connection. The
    * handshake needs both connections, so the upload continues. `uploading`: the client has that complete response.
@@ -129,7 +131,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
     } else if (upload !== undefined) {
       this.#timeouts.await('client-body')
       if (upload instanceof BufferedUpload) upload.collect(this)
-      else upload.whenReady(() => this.#borrow())
+      else upload.whenReady(() => this.#borrowLate())
     } else this.#borrow()
   }
 
@@ -208,6 +210,16 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
     this.#pool?.request(this)
   }
 
+  /**
+   * A connection could have opened while the body was awaited. So for as long again, a FIN during the opening counts
+   * as a half-close, as it does once a request has its connection.
+   */
+  #borrowLate(): void {
+    const now = performance.now()
+    this.#mayHalfCloseUntil = now + (now - this.#timeouts.lastActivityAt)
+    this.#borrow()
+  }
+
   // Called by the pool, the RequestWriter and the connection, in this order.
 
   /** If the client disconnects before a connection is free, nothing must be sent. */
@@ -216,6 +228,7 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
     const { req, upload } = this.#outgoing
     if (upload !== undefined) upload.waits = true
     this.#stopWatching = onDisconnect(req.socket, () => {
+      if (this.#pool?.isOpening === true && performance.now() < this.#mayHalfCloseUntil) return
       if (this.#request.sent === 'nothing') this.#abort('left')
     })
   }
