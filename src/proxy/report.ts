@@ -569,10 +569,13 @@ const READ_PROBLEMS = {
   unavailable: 'read-failed',
 } as const
 
-export function describeSender(clients: Clients, { req, id }: Request): Sender {
-  const { method = '', url = '' } = req
+/** Kept with the request, because the history and the records both ask. */
+export function describeSender(clients: Clients, request: Request): Sender {
+  if (request.sender !== undefined) return request.sender
+  const { req, id, method, target } = request
   const { remote, client, traceId } = clients.of(req)
-  return { requestId: id, method, path: readablePath(url), remote, client, traceId }
+  request.sender = { requestId: id, method, path: readablePath(target), remote, client, traceId }
+  return request.sender
 }
 
 function partsOf(write: Write): readonly Write[] {

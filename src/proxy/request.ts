@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Outcome } from '../base/outcome.ts'
+import type { Sender } from '../base/sender.ts'
 import { checkHead, type Framing } from '../http/framing.ts'
 import { RequestHeaders } from '../http/headers.ts'
 import type { Problem, Refusal, ResponseDetails } from '../http/problems.ts'
@@ -26,6 +27,8 @@ export interface Request extends RequestHead {
   isNew: boolean
   /** Those of its plan, once it has one. */
   rules: Rules | undefined
+  /** Set by `describeSender`. */
+  sender: Sender | undefined
 
   // What has become of a write, for `recording.ts`.
 
@@ -82,6 +85,7 @@ export function readRequest(
     upgrade,
     isNew: true,
     rules: undefined,
+    sender: undefined,
     result: undefined,
     verdict: undefined,
     outcome: undefined,
