@@ -77,6 +77,7 @@ paths:
           headers:
             Location:
               description: The path of the lease.
+              required: true
               schema:
                 type: string
         '400':
@@ -100,6 +101,7 @@ paths:
           headers:
             Retry-After:
               description: In seconds.
+              required: true
               schema:
                 type: integer
         '503':
@@ -111,6 +113,7 @@ paths:
           headers:
             Retry-After:
               description: In seconds.
+              required: true
               schema:
                 type: integer
         default:
@@ -171,6 +174,7 @@ paths:
           headers:
             Retry-After:
               description: In seconds.
+              required: true
               schema:
                 type: integer
         default:
@@ -233,6 +237,7 @@ paths:
           headers:
             Retry-After:
               description: In seconds.
+              required: true
               schema:
                 type: integer
         default:
@@ -294,6 +299,7 @@ paths:
           headers:
             Retry-After:
               description: In seconds.
+              required: true
               schema:
                 type: integer
         default:

@@ -21,7 +21,10 @@ interface Operation {
   readonly operationId?: string
   readonly responses: Record<
     string,
-    { headers?: object; content?: Record<string, { schema: object }> }
+    {
+      headers?: Record<string, { required?: boolean }>
+      content?: Record<string, { schema: object }>
+    }
   >
 }
 
@@ -75,8 +78,8 @@ test('real responses of every operation match it', async (t) => {
     assert.equal(actual, status, `${id}: ${body}`)
     const described = OPERATIONS.find(({ operationId }) => operationId === id)?.responses[status]
     assert.ok(described, `${id} lacks ${status}`)
-    for (const name of Object.keys(described.headers ?? {}))
-      assert.ok(name.toLowerCase() in headers, name)
+    for (const [name, { required = false }] of Object.entries(described.headers ?? {}))
+      assert.equal(name.toLowerCase() in headers, required, name)
     const [type = '', content] = Object.entries(described.content ?? {})[0] ?? []
     assert.equal(headers['content-type']?.split(';')[0] ?? '', type)
     if (type.endsWith('json')) {

@@ -65,7 +65,13 @@ function leaseErrors(...problems: Problem[]) {
     responses[status] = {
       ...problem(titles.join(' '), 'LeaseProblem'),
       ...(headers.includes('Retry-After') && {
-        headers: { 'Retry-After': { description: 'In seconds.', schema: { type: 'integer' } } },
+        headers: {
+          'Retry-After': {
+            description: 'In seconds.',
+            required: true,
+            schema: { type: 'integer' },
+          },
+        },
       }),
     }
   }
@@ -91,7 +97,9 @@ const LEASES: Record<string, Operation> = {
     responses: {
       201: {
         ...response('Granted', types.ref('Grant')),
-        headers: { Location: { description: 'The path of the lease.', schema: TEXT } },
+        headers: {
+          Location: { description: 'The path of the lease.', required: true, schema: TEXT },
+        },
       },
       ...leaseErrors('forbidden', 'lease-held', 'lease-full', 'lease-busy'),
     },
