@@ -20,7 +20,11 @@ const runbook = readFileSync('docs/runbook.md', 'utf8')
 const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
   ['/jobs/17', /^worker-c owns it, but has to wait: a write of worker-b,/, /restart the API/],
   ['/jobs/204', /^worker-x .*worker-y asks for it\.$/, /fencing-proxy release \/jobs\/204/],
-  ['/jobs/202', /^The API aborted a write of worker-p.*worker-q owns the scope now/, /^Nothing\./],
+  [
+    '/jobs/202',
+    /^The API aborted a write of worker-p.*worker-q owns the scope now/,
+    /^Wait \d+ min.* Then worker-q writes\./,
+  ],
   [
     '/jobs/88',
     /^worker-m owns it and writes\. worker-k .* four late writes were refused\.$/,

@@ -17,6 +17,9 @@ const CHART = 'deploy/helm/fencing-proxy'
 const NEEDED = ['--set', 'image.repository=x,api.selector.app=a,api.port=80,scope={/a}']
 const PARALLEL = ['--set', 'podManagementPolicy=Parallel']
 
+/** Helm has installed the charts of these releases with OrderedReady. Both have the version 0.1.0. */
+const ORDERED: readonly Release[] = ['70fe8ff', '9f8180e']
+
 const skip =
   lacking(['/usr/bin/etcd'], 'etcd-server') ||
   lackingTools(() => [provide('helm'), provide('kubectl'), provide('kube-apiserver')])
@@ -107,6 +110,18 @@ test('in a real control plane', { skip, concurrency: 2 }, async (t) => {
       await upgrade(...NEEDED, '--set', 'image.tag=next')
       await it.whenPodHas('x:next')
     }
+    const staysParallel = async () => {
+      const it = await createNamespace('gateway')
+      const upgrade = (...flags: string[]) => it.helm('upgrade', 'gateway', CHART, ...flags)
+      const chart = await fileIn(release, CHART)
+      await it.helm('install', 'gateway', chart, ...NEEDED, '--set', 'image.tag=old')
+      await it.whenPodHas('x:old')
+      assert.doesNotMatch(await upgrade('--reuse-values', '--set', 'image.tag=next'), /orphan/)
+      assert.equal(await it.policy(), 'Parallel')
+      await it.whenPodHas('x:next')
+      await it.helm('rollback', 'gateway', '1')
+      await it.whenPodHas('x:old')
+    }
     const templates = async () => {
       const it = await createNamespace('gateway')
       const render = (chart: string, ...flags: string[]) =>
@@ -127,13 +142,13 @@ test('in a real control plane', { skip, concurrency: 2 }, async (t) => {
       assert.equal(await it.policy(), 'Parallel')
     }
     const cases = {
-      helm: upgrades,
+      helm: ORDERED.includes(release) ? upgrades : staysParallel,
       'helm template': templates,
       'gateway.yaml': applies('deploy/kubernetes/gateway.yaml', 'jobs-api-gateway'),
       'statefulset.yaml': applies('deploy/kubernetes/statefulset.yaml', 'jobs-api'),
     }
     for (const [how, run] of Object.entries(cases))
-      tests.push(t.test(`${how} upgrades ${release}, and the remedy works`, run))
+      tests.push(t.test(`${how} upgrades ${release}, and gets to Parallel`, run))
   }
   await Promise.all(tests)
 })

@@ -91,7 +91,7 @@ export interface Fleet {
   /** Starts a replica, and waits until it is ready. */
   join(settings?: Partial<FileSettings>, cli?: string): Promise<Started>
   /** Starts a replica while the server may be unavailable. */
-  start(settings?: Partial<FileSettings>): Promise<Started>
+  start(settings?: Partial<FileSettings>, cli?: string): Promise<Started>
 }
 
 let fleets = 0

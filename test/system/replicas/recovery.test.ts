@@ -21,6 +21,10 @@ import { isReady, overEach, startFleet, TTL_MS, type SharedStore } from './fleet
 
 const releases = await Promise.all(REPLICA_RELEASES.map(releasedCli))
 
+/** These do not know an unfinished migration, and are ready. Later ones are not. */
+const unaware = await Promise.all([releasedCli('70fe8ff'), releasedCli('9f8180e')])
+const aware = [CLI, ...releases.filter((cli) => !unaware.includes(cli))]
+
 const resume = (t: TestContext, store: SharedStore) =>
   run(t, { ...store, sessionTtl: `${TTL_MS}ms` }, 'resume', '--generation', '1')
 
@@ -95,15 +99,13 @@ overEach(3, (server) => {
     await ended
     assert.equal(await target.read('/jobs/999'), undefined, 'the last scope is missing')
 
-    const current = await fleet.start()
-    const earlier = await Promise.all(releases.map((cli) => fleet.join({}, cli)))
-    const readiness = async () => (await request(current.adminPort, { path: '/readyz' })).body
-    await until(
-      async () => (await readiness()).includes('store migrate --from'),
-      'a remedy',
-      10_000,
-    )
-    for (const { port } of [current, ...earlier]) {
+    const later = await Promise.all(aware.map((cli) => fleet.start({}, cli)))
+    const earlier = await Promise.all(unaware.map((cli) => fleet.join({}, cli)))
+    for (const { adminPort } of later) {
+      const readiness = async () => (await request(adminPort, { path: '/readyz' })).body
+      await until(async () => (await readiness()).includes('store migrate --from'), 'a remedy')
+    }
+    for (const { port } of [...later, ...earlier]) {
       assert.equal((await write(port, 41, { path: '/jobs/999/state' })).status, 503)
     }
     // A release evicts a session after the silence that it declares.
@@ -112,8 +114,8 @@ overEach(3, (server) => {
     }
 
     await promisify(execFile)(process.execPath, args)
-    await until(() => isReady(current))
-    for (const replica of [current, ...earlier]) {
+    for (const replica of later) await until(() => isReady(replica))
+    for (const replica of [...later, ...earlier]) {
       assert.equal(await verdict(replica, '41', 999), 409)
       assert.equal(await verdict(replica, '42', 999), 200)
     }
