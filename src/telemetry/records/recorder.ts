@@ -303,18 +303,21 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     settings: RecordSettings,
   ): void {
     const now = this.#now()
-    const example = this.#exampleOf(write, settings)
-    this.#rows.add({
+    const row = {
       route,
       isPass,
       reason,
       handling,
       rest: undefined,
-      example,
-      placement: placementText(settings, example),
+      example: this.#exampleOf(write, settings),
+      placement: '',
       count: 1,
       since: now,
       until: now,
+    }
+    this.#rows.add(row, () => {
+      const example = withOwnPath(row.example)
+      return { ...row, example, placement: placementText(settings, example) }
     })
   }
 
@@ -362,7 +365,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   }
 
   #timedExampleOf(write: Write, settings: RecordSettings): Example {
-    const example = this.#exampleOf(write, settings)
+    const example = withOwnPath(this.#exampleOf(write, settings))
     const [destination] = write.headers.all('destination')
     if (destination === undefined) return example
     return { ...example, destination: shorten(readablePath(destination)) }
@@ -372,12 +375,16 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     const { method, path, client, remote } = this.#describe(write)
     return {
       method,
-      path: shorten(path),
+      path: path.slice(0, MAX_PATH),
       isUpgrade: write.isUpgrade,
       hasToken: write.headers.has(tokenHeader),
       sender: client ?? remote,
     }
   }
+}
+
+function withOwnPath(example: Example): Example {
+  return { ...example, path: shorten(example.path) }
 }
 
 /** Copies the text. In V8, a slice keeps its whole parent string alive, including a query. */

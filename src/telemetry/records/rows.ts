@@ -8,6 +8,9 @@ export const MAX_PATHS_PER_SENDER = 20
 export const FIRST_PATHS = 2
 export const SHARED_PATHS = 100
 
+/** Finishes a row that is kept, and not only counted. In a flood, few are. */
+type Keep = (row: Row) => Row
+
 interface Sender {
   readonly paths: Map<string, Row>
   rest: Row | undefined
@@ -29,14 +32,14 @@ export class Rows {
   readonly #reasons = new Map<string, Reason>()
 
   /** Takes ownership of `row`. */
-  add(row: Row): void {
+  add(row: Row, keep: Keep = (same) => same): void {
     const reason = this.#reasonOf(row)
     const sender = row.rest === 'senders' ? undefined : findSender(reason, row)
     if (sender === undefined) {
       const key = routeKey(row)
-      reason.rests.set(key, addToRest(reason.rests.get(key), row, 'senders'))
-    } else if (row.rest !== undefined || !addToPaths(reason, sender, row)) {
-      sender.rest = addToRest(sender.rest, row, 'paths')
+      reason.rests.set(key, addToRest(reason.rests.get(key), row, 'senders', keep))
+    } else if (row.rest !== undefined || !addToPaths(reason, sender, row, keep)) {
+      sender.rest = addToRest(sender.rest, row, 'paths', keep)
     }
   }
 
@@ -80,17 +83,18 @@ export function routeKey({ route, isPass }: RouteKey): string {
 
 /** Undefined if the sender is new, and there is no room for it. */
 function findSender({ senders }: Reason, row: Row): Sender | undefined {
-  const key = JSON.stringify([routeKey(row), row.example.sender])
-  if (!senders.has(key) && senders.size < MAX_SENDERS)
-    senders.set(key, { paths: new Map(), rest: undefined })
-  return senders.get(key)
+  // A sender's name has no control characters.
+  const key = `${row.example.sender}\n${routeKey(row)}`
+  const known = senders.get(key)
+  if (known !== undefined || senders.size >= MAX_SENDERS) return known
+  const sender = { paths: new Map<string, Row>(), rest: undefined }
+  senders.set(key, sender)
+  return sender
 }
 
 /** Returns false if the path is new, and there is no room for it. */
-function addToPaths(reason: Reason, { paths }: Sender, row: Row): boolean {
-  const { method, path, isUpgrade, hasToken } = row.example
-  const key = JSON.stringify([method, shapeOf(path), isUpgrade, hasToken])
-  const known = paths.get(key)
+function addToPaths(reason: Reason, { paths }: Sender, row: Row, keep: Keep): boolean {
+  const known = paths.get(pathKey(row))
   if (known !== undefined) {
     addCounts(known, row)
     return true
@@ -99,15 +103,21 @@ function addToPaths(reason: Reason, { paths }: Sender, row: Row): boolean {
     if (paths.size >= MAX_PATHS_PER_SENDER || reason.sharedPaths >= SHARED_PATHS) return false
     reason.sharedPaths++
   }
-  paths.set(key, row)
+  const kept = keep(row)
+  paths.set(pathKey(kept), kept)
   return true
 }
 
-function addToRest(known: Row | undefined, row: Row, rest: Row['rest']): Row {
-  if (known === undefined) return { ...row, rest }
-  if (row.until >= known.until) {
-    known.example = row.example
-    known.placement = row.placement
+function pathKey({ example: { method, path, isUpgrade, hasToken } }: Row): string {
+  return `${method} ${isUpgrade} ${hasToken} ${shapeOf(path)}`
+}
+
+function addToRest(known: Row | undefined, row: Row, rest: Row['rest'], keep: Keep): Row {
+  if (known === undefined) return { ...keep(row), rest }
+  if (row.until > known.until) {
+    const { example, placement } = keep(row)
+    known.example = example
+    known.placement = placement
   }
   addCounts(known, row)
   return known
