@@ -1,6 +1,7 @@
 /** The replicas of a history. Each is the unchanged `serve()` in a simulated process. */
 import { createLog } from '../../../src/base/log.ts'
 import { loadConfig, type Config } from '../../../src/config/config.ts'
+import { StartError } from '../../../src/server/errors.ts'
 import { serve, type Running } from '../../../src/server/serve.ts'
 import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { MemoryStore } from '../../store/memory.ts'
@@ -111,7 +112,7 @@ export class Cluster {
     if (running === undefined) return
     const config = this.#configOf(slot)
     this.#trace.note(FAULT, `replica ${index} reloads version ${this.version.number}`)
-    void this.#machine.within(process, () => running.reload(config))
+    void this.#machine.within(process, () => running.reload(config).catch(unlessStopping))
   }
 
   #end(slot: Slot): void {
@@ -134,4 +135,9 @@ export class Cluster {
     const fields = line.replace(/"(time|msg|requestId|remote|level)":"(\\.|[^"])*",?/g, '')
     this.#trace.aside(`log of ${index}`, fields.trim())
   }
+}
+
+/** A replica that has closed its port refuses a reload. The program logs that, and goes on with its stop. */
+function unlessStopping(error: unknown): void {
+  if (!(error instanceof StartError && error.message === 'the proxy is stopping')) throw error
 }
