@@ -127,8 +127,8 @@ export class Admission implements Indexed {
   }
 
   /** The client has disconnected. */
-  leave(): void {
-    for (const part of this.parts) this.#barrier.leave(part)
+  abandon(): void {
+    for (const part of this.parts) this.#barrier.abandon(part)
   }
 
   /** Aborts the request if it is being sent. */

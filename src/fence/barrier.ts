@@ -216,8 +216,8 @@ export class Barrier {
     if (part.place.at !== 'outside') this.#refuse(part, 'left')
   }
 
-  /** Handles a client disconnect. A waiting write is dropped; one that is being sent continues. */
-  leave(write: Write): void {
+  /** Nobody wants the write any more. A waiting write is dropped; one that is being sent continues. */
+  abandon(write: Write): void {
     write.left = true
     if (write.place.at === 'waiting') this.#refuse(write, 'left')
   }

@@ -249,7 +249,7 @@ export class Fence implements PeerHooks {
   #deletePresence(scope: string, isWanted: boolean): void {
     this.#overlapped.delete(scope)
     this.#endedLeases?.delete(scope)
-    this.#replica.leave(scope, isWanted)
+    this.#replica.deletePresence(scope, isWanted)
   }
 
   /** Records where the older writes have ended. Otherwise the owner would wait for them after a restart. */

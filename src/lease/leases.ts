@@ -60,7 +60,7 @@ export interface Acquiring {
   /** Never rejects. */
   readonly response: Promise<LeaseResult>
   /** Call when the client disconnects. It loses its place in the queue, or its pending grant. */
-  leave(): void
+  abandon(): void
 }
 
 /** The result of a manual override. */
@@ -161,7 +161,7 @@ export class Leases implements Leader {
     }
     this.#scopes.clear()
     this.#byId.clear()
-    for (const write of this.#clearing.values()) this.#barrier.leave(write)
+    for (const write of this.#clearing.values()) this.#barrier.abandon(write)
     for (const to of [...this.#responses.keys()]) this.#respond(to, { is: 'unavailable' })
   }
 
@@ -250,7 +250,7 @@ export class Leases implements Leader {
     else if (clients.size === 1) this.#apply(scope, { is: 'asked', request }, now)
     return {
       response,
-      leave: () => {
+      abandon: () => {
         if (!this.#responses.has(request) || !clients.delete(respond) || clients.size > 0) return
         this.#reportLeft(scope, request)
         this.#apply(scope, { is: 'left', request })
@@ -468,7 +468,7 @@ export class Leases implements Leader {
       entry.state = { ...entry.state, queue: [] }
       for (const request of waiting) this.#respond(request, { is: 'unavailable' })
     }
-    for (const write of this.#clearing.values()) this.#barrier.leave(write)
+    for (const write of this.#clearing.values()) this.#barrier.abandon(write)
   }
 
   /**
@@ -519,7 +519,7 @@ export class Leases implements Leader {
         const { lease, why } = effect
         this.#byId.delete(lease.id)
         const write = this.#clearing.get(lease.id)
-        if (write !== undefined) this.#barrier.leave(write)
+        if (write !== undefined) this.#barrier.abandon(write)
         this.#events.ended(scope, lease, why, this.#clock.now() - lease.grantedAt)
         // The store reports a failure itself. The next grant of the scope replaces the lease.
         if (why !== 'released') this.#inBackground(this.#replica.forget(scope, lease.token))
@@ -581,7 +581,7 @@ export class Leases implements Leader {
       write = new Write(scope, token, 'lease', false)
       this.#clearing.set(id, write)
       const { verdict } = await this.#fence.decide(write)
-      if (this.#stopped) this.#barrier.leave(write)
+      if (this.#stopped) this.#barrier.abandon(write)
       if (verdict === 'admitted') turn = await this.#barrier.turn(write)
       else turn = verdict === 'stale' || verdict === 'left' ? verdict : 'busy'
       if (turn === 'go') {

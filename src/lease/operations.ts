@@ -52,7 +52,7 @@ export async function acquire(
   const sealed = !legacy.includes('bare-tokens')
   const about = { requestId: request.id, traceId: traceIdOf(raw) }
   const acquiring = leases.acquire(scope, { ...terms, ...about, sealed })
-  reply.raw.once('close', () => acquiring.leave())
+  reply.raw.once('close', () => acquiring.abandon())
   const response = await acquiring.response
   switch (response.is) {
     case 'granted': {

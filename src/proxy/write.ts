@@ -141,9 +141,9 @@ async function wait<T>(
   step: Promise<T>,
 ): Promise<T> {
   const { req, res, upload } = request
-  const leave = () => admission.leave()
-  res.once('close', leave)
-  const stopWatching = onDisconnect(req.socket, leave, request.isNew)
+  const abandon = () => admission.abandon()
+  res.once('close', abandon)
+  const stopWatching = onDisconnect(req.socket, abandon, request.isNew)
   request.isNew = false
   if (upload !== undefined) upload.waits = true
   const endWait = report.waiting(req, admission.parts[0], where)
@@ -151,7 +151,7 @@ async function wait<T>(
     return await step
   } finally {
     endWait()
-    res.off('close', leave)
+    res.off('close', abandon)
     stopWatching()
   }
 }

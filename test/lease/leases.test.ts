@@ -213,7 +213,7 @@ for (const [store, open] of Object.entries(STORES)) {
         if (round % 2 === 0) await service.leases.release(lease.id)
         else service.clock.advance(100)
         const acquiring = service.ask('/a')
-        acquiring.leave()
+        acquiring.abandon()
         await until(() => service.ended.length === 2 * (round + 1))
       }
       assert.deepEqual(tokens, ['1', '3', '5', '7'])
@@ -594,8 +594,8 @@ describe('leases while the disk is slow or fails', () => {
     const { service, decide, work, tokens } = await slow()
     const first = service.ask('/a')
     const second = service.ask('/a', { waitMs: 500 })
-    first.leave()
-    first.leave()
+    first.abandon()
+    first.abandon()
     await decide('acknowledged')
     assert.equal(await soon(second.response), undefined)
     await work()
@@ -610,7 +610,7 @@ describe('leases while the disk is slow or fails', () => {
 
   test('a replay takes over the commit that its first attempt has left', async () => {
     const { service, work } = await slow()
-    service.retry().leave()
+    service.retry().abandon()
     const replay = service.retry()
     await work()
     assert.equal(tokenOf(await replay.response), '1')
@@ -623,7 +623,7 @@ describe('leases while the disk is slow or fails', () => {
     const first = service.retry(500)
     service.ask('/a', { waitMs: 500 })
     const replays = [service.retry(500), service.retry(500)]
-    first.leave()
+    first.abandon()
     service.clock.advance(100)
     await work()
     for (const { response } of replays) assert.equal(tokenOf(await response), '2')
@@ -633,7 +633,7 @@ describe('leases while the disk is slow or fails', () => {
     const { service, work } = await slow()
     service.retry()
     await work()
-    service.retry().leave()
+    service.retry().abandon()
     const replay = service.retry()
     service.clock.advance(5_000)
     await work()

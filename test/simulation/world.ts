@@ -494,7 +494,7 @@ export class World {
     const write = writes[index % Math.max(1, writes.length)]
     if (write === undefined || process.state !== 'running') return
     if (sending.includes(write)) this.#parts.onLeave?.(barrier, write)
-    else barrier.leave(write)
+    else barrier.abandon(write)
   }
 
   /** SIGSTOP. What is under way goes no further. */

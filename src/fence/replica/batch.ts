@@ -74,7 +74,7 @@ export class Changes {
     this.#returns.push(token)
   }
 
-  leave(scope: string, isWanted: boolean): void {
+  deletePresence(scope: string, isWanted: boolean): void {
     if (isWanted) {
       this.#leaves.delete(scope)
       this.#wantedLeaves.add(scope)
@@ -138,7 +138,7 @@ export class Changes {
     this.#haveLeavesFailed = true
     const raises = [...changes, ...this.#queue].filter((change) => change.do === 'raise')
     const raised = new Set(raises.map(({ raise }) => raise.scope))
-    for (const scope of leaves) if (!raised.has(scope)) this.leave(scope, false)
+    for (const scope of leaves) if (!raised.has(scope)) this.deletePresence(scope, false)
   }
 
   /**

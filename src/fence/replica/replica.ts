@@ -343,8 +343,8 @@ export class Replica {
    * Deletes the presence in a scope, ahead of others if it `isWanted`. If that fails twice, other replicas ask
    * when they need the scope.
    */
-  leave(scope: string, isWanted = false): void {
-    this.#changes.leave(scope, isWanted)
+  deletePresence(scope: string, isWanted = false): void {
+    this.#changes.deletePresence(scope, isWanted)
     this.#schedule()
   }
 

@@ -31,7 +31,7 @@ test('a notification that arrives while a commit is acknowledged is not lost', a
     abortAll: ignore,
     evicted: ignore,
   })
-  replica.leave('/a')
+  replica.deletePresence('/a')
   const settled = () => new Promise((resolve) => setImmediate(resolve))
   await settled()
   assert.ok(respond !== undefined)

@@ -71,7 +71,7 @@ describe('commits', () => {
       replica.forget('a', token('1')),
       replica.giveBack('b', 'x'),
     )
-    replica.leave('d')
+    replica.deletePresence('d')
     for (let i = 0; i < 2; i++) {
       await calm()
       assert.equal(link.pending, 1, 'one commit is in flight at a time')
@@ -167,7 +167,7 @@ describe('commits', () => {
 
   test('a scope that is used again before it was left is not left', async () => {
     const { replica, commits } = await start(embeddedMemory())
-    replica.leave('a')
+    replica.deletePresence('a')
     await replica.raise(raise('a', token('1')))
     assert.deepEqual(
       commits.map(({ leaves }) => leaves),

@@ -101,7 +101,7 @@ test('after a long sleep, the session still ends in time when the store becomes 
 test('a replica that is stopping reports neither a lapse nor a recovery', async () => {
   const { replica, seen, pass, sleep } = await awake()
   await pass(110)
-  replica.leave('/jobs/1')
+  replica.deletePresence('/jobs/1')
   sleep(60_000)
   await Promise.all([replica.stop(true), pass(100)])
   assert.deepEqual(seen, [])

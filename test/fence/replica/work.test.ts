@@ -77,7 +77,7 @@ test('raises and leaves share a full batch, and wanted leaves go first', () => {
       resolve: () => undefined,
       reject: () => undefined,
     })
-    changes.leave(scope.toUpperCase(), scope === 'f')
+    changes.deletePresence(scope.toUpperCase(), scope === 'f')
   }
   const batch = changes.take()
   assert.deepEqual([batch.changes.length, batch.leaves], [2, ['F', 'A']])
@@ -168,7 +168,7 @@ test('the leaves of a failed commit are sent once more, except where a raise has
   const ignore = () => undefined
   const add = (scope: string) =>
     changes.add({ do: 'raise', raise: raise(scope, token('1')), resolve: ignore, reject: ignore })
-  for (const scope of ['/idle', '/raised', '/raised-later']) changes.leave(scope, false)
+  for (const scope of ['/idle', '/raised', '/raised-later']) changes.deletePresence(scope, false)
   const failed = changes.take()
   add('/raised')
   changes.keepLeaves(failed)
