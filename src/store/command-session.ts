@@ -4,10 +4,17 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { formatCommandInfo, type Marker } from './metadata.ts'
 import { StoreError, type Commit, type Committed, type Refused, type Store } from './store.ts'
 
-const EMPTY = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+const EMPTY = {
+  evicts: [],
+  presenceDeletes: [],
+  returns: [],
+  raises: [],
+  leasePuts: [],
+  leaseDeletes: [],
+}
 
 const REFUSALS: Readonly<Record<Refused['refused'], string>> = {
-  buried: 'the same command has begun elsewhere, or this one stalled; run it again',
+  evicted: 'the same command has begun elsewhere, or this one stalled; run it again',
   lost: 'the shared store has lost data that it had acknowledged; check its servers, then run "fencing-proxy store resume"',
   halted:
     'the shared store has lost marks, and refuses commits until you run "fencing-proxy store resume"',

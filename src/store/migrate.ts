@@ -102,14 +102,14 @@ export async function migrate(
   await session.commit({ evicts })
   const { leader } = await session.commit({ leads: { over: undefined } })
   const isTaken = leader !== session.name
-  const { leases, sealed } = await carryLeases(from, to, ahead, async (keeps) => {
+  const { leases, sealed } = await carryLeases(from, to, ahead, async (leasePuts) => {
     if (isTaken) return
-    const imported = keeps.flatMap(({ scope, token }) => {
+    const imported = leasePuts.flatMap(({ scope, token }) => {
       const key = from.importedKey?.(scope, token)
       return key === undefined ? [] : { scope, token, key }
     })
     if (imported.length > 0) await retry(() => to.importKeys(imported))
-    await session.commit({ keeps })
+    await session.commit({ leasePuts })
   })
   await session.end()
   // The end may have failed, or the migration of another store may be unfinished.
@@ -124,20 +124,20 @@ function raiseOf(scope: string, to: Token, by: string | undefined): Raise {
   return { scope, to, oldest: undefined, rises: true, spentBy: COMMAND, by }
 }
 
-/** Returns the scopes that have a higher mark. Each commit raises one batch, and leaves the batch before. */
+/** Returns the scopes that have a higher mark. Each commit raises a batch, and deletes the presences of the last. */
 async function raiseAll(
   session: CommandSession,
   to: Store,
   all: readonly Raise[],
 ): Promise<string[]> {
   const ahead: string[] = []
-  let leaves: string[] = []
+  let presenceDeletes: string[] = []
   for (const raises of batches(all, Math.floor(to.maxRaises / 2))) {
-    const { raised } = await session.commit({ leaves, raises })
-    leaves = raises.map(({ scope }) => scope)
-    ahead.push(...leaves.filter((_, i) => raised[i]?.mark !== raises[i]?.to))
+    const { raised } = await session.commit({ presenceDeletes, raises })
+    presenceDeletes = raises.map(({ scope }) => scope)
+    ahead.push(...presenceDeletes.filter((_, i) => raised[i]?.mark !== raises[i]?.to))
   }
-  if (leaves.length > 0) await session.commit({ leaves })
+  if (presenceDeletes.length > 0) await session.commit({ presenceDeletes })
   return ahead
 }
 
@@ -187,9 +187,9 @@ async function carryLeases(
   let sealed = 0
   for await (const rows of pages((after) => from.leases(after, to.maxRaises))) {
     const current = rows.filter(({ scope }) => !ahead.has(scope))
-    const keeps = current.filter(({ scope }) => !there.has(scope))
-    if (keeps.length > 0) await keep(keeps)
-    leases += keeps.length
+    const leasePuts = current.filter(({ scope }) => !there.has(scope))
+    if (leasePuts.length > 0) await keep(leasePuts)
+    leases += leasePuts.length
     sealed += current.filter(
       (lease) => lease.sealed && !from.importedKey?.(lease.scope, lease.token),
     ).length

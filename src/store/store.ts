@@ -112,15 +112,15 @@ export interface Commit {
    */
   readonly opens?: string | undefined
   /** Replaces the session's metadata. Every later commit of any session sees the new text. */
-  readonly tells?: string | undefined
+  readonly metadata?: string | undefined
   /** For an `EmbeddedStore`, whose other sessions are dead: replaces their metadata. Only a last commit has it. */
-  readonly retells?: readonly Omit<Session, 'number'>[] | undefined
+  readonly peerMetadata?: readonly Omit<Session, 'number'>[] | undefined
   /**
    * Deletes these sessions and their presences, each only if its commit number is still `number`. The
    * store remembers an eviction for 30 days.
    *
    * A session closes by evicting itself, with the number of this commit. The commit must be its last,
-   * and have no other operation but `retells`.
+   * and have no other operation but `peerMetadata`.
    */
   readonly evicts: readonly { readonly session: string; readonly number: bigint }[]
   /**
@@ -130,15 +130,15 @@ export interface Commit {
   readonly leads?:
     { readonly over: { readonly session: string; readonly number: bigint } | undefined } | undefined
   /** Deletes the session's presences in these scopes, where all its writes have ended. */
-  readonly leaves: readonly string[]
+  readonly presenceDeletes: readonly string[]
   /** Makes tokens that `by` has spent usable again. */
   readonly returns: readonly { readonly scope: string; readonly by: string }[]
   /** At most one for each scope. */
   readonly raises: readonly Raise[]
   /** Stores each lease whose token is the mark of its scope. The last one for a scope wins. */
-  readonly keeps: readonly LeaseRow[]
+  readonly leasePuts: readonly LeaseRow[]
   /** Deletes each scope's lease, if it still has this token. The marks stay. */
-  readonly forgets: readonly { readonly scope: string; readonly token: Token }[]
+  readonly leaseDeletes: readonly { readonly scope: string; readonly token: Token }[]
 }
 
 /**
@@ -202,19 +202,19 @@ export interface Session {
   readonly session: string
   /** The number of its last commit. */
   readonly number: bigint
-  /** Its metadata, from `Commit.opens` or the latest `Commit.tells`. */
+  /** Its metadata, from `Commit.opens` or the latest `Commit.metadata`. */
   readonly about: string
 }
 
 /**
  * Why a commit was refused.
- * - `buried`: the session was evicted.
+ * - `evicted`: the session was evicted.
  * - `lost`: the store was rolled back, so marks are missing. Either it has no record of the session or
  *   its eviction, or it lacks commits that it acknowledged.
  * - `halted`: a replica has detected missing marks. All commits are refused until `resume`.
  */
 export interface Refused {
-  readonly refused: 'buried' | 'lost' | 'halted'
+  readonly refused: 'evicted' | 'lost' | 'halted'
 }
 
 /** A store that only one process can use. */

@@ -114,7 +114,14 @@ test('a replica that does not respond is named, and the rest is shown', async (t
   })
   const address = `127.0.0.1:${port}`
   const opens = JSON.stringify({ sessionTtlMs: 60_000, silenceMs: 60_000, names: {}, address })
-  const nothing = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+  const nothing = {
+    evicts: [],
+    presenceDeletes: [],
+    returns: [],
+    raises: [],
+    leasePuts: [],
+    leaseDeletes: [],
+  }
   await store.commit({ ...nothing, session: 'silent', number: 1n, acknowledged: 0n, opens })
   const problems = async () => {
     const { replicas } = await getJson<Overview>(first, '/overview')

@@ -179,7 +179,7 @@ describe('a bare number', () => {
     await replica.raise('/a', terms('old'))
     const lease = await store.lease('/a')
     assert.ok(lease !== undefined)
-    await replica.commit({ keeps: [{ ...lease, sealed: false }] })
+    await replica.commit({ leasePuts: [{ ...lease, sealed: false }] })
     return { store, replica, seals: sealsOver(store) }
   }
 
@@ -189,7 +189,7 @@ describe('a bare number', () => {
     assert.equal(await verifyToken(seals, '/a', '1'), 'none')
     assert.equal(await verifyToken(seals, '/a', '2'), 'unissued')
     assert.equal(await verifyToken(seals, '/b', '1'), 'unissued')
-    await replica.commit({ forgets: [{ scope: '/a', token: token('1') }] })
+    await replica.commit({ leaseDeletes: [{ scope: '/a', token: token('1') }] })
     assert.equal(await verifyToken(seals, '/a', '1'), 'unissued')
     await replica.raise('/a', terms('new'))
     assert.equal(await verifyToken(seals, '/a', '2'), 'unissued')
@@ -225,7 +225,7 @@ describe('a bare number', () => {
     const seals = sealsOver(slow)
     const early = verifyToken(seals, '/a', '1')
     await read.promise
-    await replica.commit({ forgets: [{ scope: '/a', token: token('1') }] })
+    await replica.commit({ leaseDeletes: [{ scope: '/a', token: token('1') }] })
     const late = verifyToken(seals, '/a', '1')
     delivered.open()
     assert.deepEqual(await Promise.all([early, late]), ['none', 'unissued'])

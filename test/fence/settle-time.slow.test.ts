@@ -65,9 +65,13 @@ describe('a write in flight keeps the longest settle time', { concurrency: 2 }, 
 test('a lower settle time is announced when the earlier writes have ended', async (t) => {
   const api = await startUpstream(t, () => undefined)
   const announced: unknown[] = []
-  const proxy = await replicasOf(t, api.url).join({ fence: { settleMs: 50_000 } }, ({ tells }) => {
-    if (tells !== undefined) announced.push((JSON.parse(tells) as { silenceMs: number }).silenceMs)
-  })
+  const proxy = await replicasOf(t, api.url).join(
+    { fence: { settleMs: 50_000 } },
+    ({ metadata }) => {
+      if (metadata !== undefined)
+        announced.push((JSON.parse(metadata) as { silenceMs: number }).silenceMs)
+    },
+  )
   const older = write(proxy.port, 41)
   await until(() => api.seen.length === 1)
   await proxy.running.reload({ ...proxy.config, fence: { ...proxy.config.fence, settleMs: 1_000 } })
@@ -81,8 +85,8 @@ test('a lower settle time is announced when the earlier writes have ended', asyn
 test('a write with a higher settle time begins only when the store has that time', async (t) => {
   const api = await startUpstream(t)
   const stored = gate()
-  const proxy = await replicasOf(t, api.url).join({}, ({ tells }) =>
-    tells === undefined ? undefined : stored.promise,
+  const proxy = await replicasOf(t, api.url).join({}, ({ metadata }) =>
+    metadata === undefined ? undefined : stored.promise,
   )
   assert.equal((await write(proxy.port, 41)).status, 200)
   await proxy.running.reload({

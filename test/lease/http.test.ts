@@ -650,8 +650,8 @@ describe('a disk that is slow or fails', () => {
     const forgetting = gate()
     const { port } = await startOver(
       t,
-      ({ forgets }) => {
-        if (forgets.length === 0) return undefined
+      ({ leaseDeletes }) => {
+        if (leaseDeletes.length === 0) return undefined
         forgetting.open()
         return promise
       },

@@ -61,7 +61,9 @@ test('no lease is granted under a new name while that name is on its way to the 
     routes: [ROUTE, { ...DRAFTS, scope: '/drafts/{job}' }],
   })
   const stored = gate()
-  const leader = await join({}, ({ tells }) => (tells === undefined ? undefined : stored.promise))
+  const leader = await join({}, ({ metadata }) =>
+    metadata === undefined ? undefined : stored.promise,
+  )
   await until(() => leader.events('leads').length === 1)
   await join()
   await leased(leader.port, { scope: '/drafts/17' })

@@ -225,7 +225,14 @@ async function leadFrom(store: MemoryStore, port: number, sessionTtlMs: number) 
     names: namingOf([ROUTE], true),
     address,
   })
-  const nothing = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+  const nothing = {
+    evicts: [],
+    presenceDeletes: [],
+    returns: [],
+    raises: [],
+    leasePuts: [],
+    leaseDeletes: [],
+  }
   const session = { ...nothing, session: 'silent', acknowledged: 0n }
   await store.commit({ ...session, number: 1n, opens })
   await store.commit({ ...session, number: 2n, leads: { over: undefined } })

@@ -162,7 +162,7 @@ describe('a lease from before there were seals', () => {
     await replica.raise(SCOPE, { ...terms('old'), ttlMs: 3_600_000 })
     const lease = await store.lease(SCOPE)
     assert.ok(lease !== undefined)
-    await replica.commit({ keeps: [{ ...lease, sealed: false }] })
+    await replica.commit({ leasePuts: [{ ...lease, sealed: false }] })
     await replica.end()
     await store.close()
     return folder

@@ -72,7 +72,7 @@ const anyStep = fc.record({
     nil: undefined,
     freq: 2,
   }),
-  leaves: few(anyName),
+  presenceDeletes: few(anyName),
   raises: fc.uniqueArray(
     fc.record({
       scope: anyName,
@@ -84,10 +84,10 @@ const anyStep = fc.record({
     }),
     { selector: ({ scope }) => scope, maxLength: 3 },
   ),
-  keeps: few(fc.record({ scope: anyName, back: fc.nat(1), id: anyBy, sealed: fc.boolean() })),
-  forgets: few(fc.record({ scope: anyName, back: fc.nat(1) })),
+  leasePuts: few(fc.record({ scope: anyName, back: fc.nat(1), id: anyBy, sealed: fc.boolean() })),
+  leaseDeletes: few(fc.record({ scope: anyName, back: fc.nat(1) })),
   returns: few(fc.record({ scope: anyName, by: anyBy })),
-  tells: fc.option(anyBy, { nil: undefined, freq: 1 }),
+  metadata: fc.option(anyBy, { nil: undefined, freq: 1 }),
 })
 const anySteps = fc.array(anyStep, { minLength: 1, maxLength: 30, size: 'max' })
 type Step = typeof anyStep extends fc.Arbitrary<infer T> ? T : never
@@ -118,7 +118,7 @@ class Comparison {
     const response = await this.#both(session.store, commit)
     if (response === 'rejected') return
     if (response.refused === undefined) session.acknowledged = commit.number
-    if (response.refused === 'buried') this.#sessions[at] = undefined
+    if (response.refused === 'evicted') this.#sessions[at] = undefined
   }
 
   /** Compares what is kept in the end. */
@@ -186,7 +186,7 @@ class Comparison {
     }
     const commit = session.draft({
       evicts: step.evicts.flatMap(sessionOf),
-      leaves: step.leaves.map((scope) => this.#prefix + scope),
+      presenceDeletes: step.presenceDeletes.map((scope) => this.#prefix + scope),
       raises: named(step.raises).map(({ scope, to, oldest, ...rest }) => {
         const isLease = typeof to === 'string'
         const token = near(scope, isLease ? 0 : to)
@@ -201,7 +201,7 @@ class Comparison {
           rises: isLease || rest.rises,
         }
       }),
-      keeps: named(step.keeps).map(({ scope, back, id, sealed }) => ({
+      leasePuts: named(step.leasePuts).map(({ scope, back, id, sealed }) => ({
         ...terms(id),
         scope,
         token: near(scope, -back),
@@ -209,10 +209,13 @@ class Comparison {
         renewedAt: 2,
         sealed,
       })),
-      forgets: named(step.forgets).map(({ scope, back }) => ({ scope, token: near(scope, -back) })),
+      leaseDeletes: named(step.leaseDeletes).map(({ scope, back }) => ({
+        scope,
+        token: near(scope, -back),
+      })),
       returns: named(step.returns),
       ...(leads && { leads: { over: leads.over && sessionOf(leads.over)[0] } }),
-      ...(step.tells !== undefined && { tells: step.tells }),
+      ...(step.metadata !== undefined && { metadata: step.metadata }),
     })
     if (kind === 'next') return commit
     session.number--

@@ -179,7 +179,7 @@ export function storeContract(
       )
       const second = await a.commit({ raises: raises(1).reverse() })
       assert.deepEqual(second.raised, scopes.map((_, i) => raised(`${i + 1}`, `${i}`)).reverse())
-      await a.commit({ leaves: scopes })
+      await a.commit({ presenceDeletes: scopes })
       assert.equal((await a.store.list(`${scope}/`, undefined, 1000)).length, scopes.length)
     })
 
@@ -232,7 +232,7 @@ export function storeContract(
       assert.deepEqual(await a.raise(scope, terms('one')), raised('3', '2'))
       await a.raise(scope, token('7'))
       assert.deepEqual(await a.raise(scope, terms('one')), raised('8', '7'))
-      await a.commit({ forgets: [{ scope, token: token('8') }] })
+      await a.commit({ leaseDeletes: [{ scope, token: token('8') }] })
       assert.deepEqual(await a.raise(scope, terms('one')), raised('9', '8'))
     })
 
@@ -271,7 +271,7 @@ export function storeContract(
         )
       }
       await a.raise(scope, token('2'))
-      await a.commit({ forgets: [{ scope: `${scope}/2`, token: token('1') }] })
+      await a.commit({ leaseDeletes: [{ scope: `${scope}/2`, token: token('1') }] })
       assert.equal(await a.store.lease(scope), undefined)
       assert.equal(await a.store.lease(`${scope}/2`), undefined)
     })
@@ -283,7 +283,7 @@ export function storeContract(
       assert.equal(await isSealed(), true)
       const lease = await a.store.lease(scope)
       assert.ok(lease !== undefined)
-      await a.commit({ keeps: [{ ...lease, sealed: false }] })
+      await a.commit({ leasePuts: [{ ...lease, sealed: false }] })
       assert.equal(await isSealed(), false)
       assert.deepEqual(
         (await allLeases(a.store)).find((row) => row.scope === scope),
@@ -312,8 +312,8 @@ export function storeContract(
       const { scope, join } = await begin(t)
       const a = await join()
       await a.raise(scope, token('5'))
-      await a.commit({ tells: 'first' })
-      await a.commit({ tells: "second '\u{1f512}", leaves: [`${scope}/2`] })
+      await a.commit({ metadata: 'first' })
+      await a.commit({ metadata: "second '\u{1f512}", presenceDeletes: [`${scope}/2`] })
       await a.commit()
       if (embedded) await a.store.close()
       const b = await join()
@@ -325,10 +325,10 @@ export function storeContract(
       const { scope, a } = await lead(t)
       await a.raise(scope, terms('one'))
       await a.raise(scope, terms('two'))
-      const forget = (text: string) => a.commit({ forgets: [{ scope, token: token(text) }] })
+      const forget = (text: string) => a.commit({ leaseDeletes: [{ scope, token: token(text) }] })
       await forget('1')
       await forget('3')
-      await a.commit({ forgets: [{ scope: `${scope}/2`, token: token('2') }] })
+      await a.commit({ leaseDeletes: [{ scope: `${scope}/2`, token: token('2') }] })
       assert.deepEqual(await leasesOf(a, scope), [['two', '2']])
       assert.deepEqual(await a.store.leased?.([`${scope}/2`, scope]), [scope])
       await forget('2')
@@ -348,16 +348,19 @@ export function storeContract(
         renewedAt,
         sealed: true,
       })
-      await a.commit({ keeps: [lease('1', 2_000)] })
+      await a.commit({ leasePuts: [lease('1', 2_000)] })
       assert.equal(await a.store.read(scope), undefined, 'it makes no mark')
-      await a.commit({ raises: [raise(scope, token('5'))], keeps: [lease('5', 2_000)] })
+      await a.commit({ raises: [raise(scope, token('5'))], leasePuts: [lease('5', 2_000)] })
       const kept = async () => (await allLeases(a.store)).filter((row) => row.scope === scope)
       assert.deepEqual(await kept(), [lease('5', 2_000)])
-      await a.commit({ keeps: [lease('4', 3_000), lease('6', 3_000)] })
+      await a.commit({ leasePuts: [lease('4', 3_000), lease('6', 3_000)] })
       assert.deepEqual(await kept(), [lease('5', 2_000)])
-      await a.commit({ keeps: [lease('5', 3_000), lease('5', 4_000)] })
+      await a.commit({ leasePuts: [lease('5', 3_000), lease('5', 4_000)] })
       assert.deepEqual(await kept(), [lease('5', 4_000)], 'the last one counts')
-      await a.commit({ keeps: [lease('5', 5_000)], forgets: [{ scope, token: token('5') }] })
+      await a.commit({
+        leasePuts: [lease('5', 5_000)],
+        leaseDeletes: [{ scope, token: token('5') }],
+      })
       assert.deepEqual(await kept(), [], 'renewed, and then released')
     })
 
@@ -425,7 +428,10 @@ export function storeContract(
           const times = { grantedAt, renewedAt }
           assert.deepEqual(row, { ...lease, scope: odd, token: token('1'), ...times, sealed: true })
           assert.deepEqual(await a.store.lease(odd), row)
-          await a.commit({ leaves: [odd, other], forgets: [{ scope: odd, token: token('1') }] })
+          await a.commit({
+            presenceDeletes: [odd, other],
+            leaseDeletes: [{ scope: odd, token: token('1') }],
+          })
           assert.deepEqual(await leasesOf(a, odd), [])
         }),
         { ...LIMITS, numRuns: 50 },
@@ -554,7 +560,7 @@ export function storeContract(
       await a.store.commit(next)
       await assert.rejects(a.store.commit(late), StoreError)
       await assert.rejects(
-        a.store.commit({ ...late, number: next.number, leaves: [scope] }),
+        a.store.commit({ ...late, number: next.number, presenceDeletes: [scope] }),
         StoreError,
       )
       assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5'))
@@ -586,7 +592,7 @@ export function storeContract(
       await a.raise(scope, token('5'))
       assert.equal((await a.end()).refused, undefined)
       const raises = [raise(scope, token('6'))]
-      assert.deepEqual(await a.ask({ raises }), { refused: 'buried' })
+      assert.deepEqual(await a.ask({ raises }), { refused: 'evicted' })
       assert.equal((await a.store.read(scope))?.mark, token('5'))
     })
 
@@ -606,16 +612,16 @@ export function storeContract(
       const [a, b] = [await join(), await join()]
       const abouts = async () => (await b.commit()).sessions.map(({ about }) => about)
       assert.deepEqual(await abouts(), ['about'])
-      await a.commit({ tells: 'news', raises: [raise(scope, token('5'))] })
+      await a.commit({ metadata: 'news', raises: [raise(scope, token('5'))] })
       assert.deepEqual(await abouts(), ['news'])
       assert.equal((await b.store.read(scope))?.mark, token('5'))
       await a.commit()
       assert.deepEqual(await abouts(), ['news'])
-      const late = a.draft({ tells: 'too late' })
+      const late = a.draft({ metadata: 'too late' })
       await a.commit()
       await assert.rejects(a.store.commit(late), StoreError)
       assert.deepEqual(await abouts(), ['news'])
-      await a.commit({ tells: '' })
+      await a.commit({ metadata: '' })
       assert.deepEqual(await abouts(), [''])
     })
 
@@ -627,7 +633,7 @@ export function storeContract(
       assert.deepEqual(await c.raise(scope, token('4')), raised('5', '5'), 'stale')
       assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5', { older: true }))
       assert.deepEqual(await c.raise(scope, token('6')), raised('6', '6', { older: true }))
-      await b.commit({ leaves: [scope] })
+      await b.commit({ presenceDeletes: [scope] })
       assert.deepEqual(await c.raise(scope, token('6')), raised('6', '6'))
     })
 
@@ -689,7 +695,7 @@ export function storeContract(
       assert.deepEqual(await b.raise(scope, token('8')), raised('8', '8'))
       await b.raise(scope, token('9'))
       assert.deepEqual(await wanted(a), [[scope, '9']])
-      assert.deepEqual(await wanted(a, { leaves: [scope] }), [])
+      assert.deepEqual(await wanted(a, { presenceDeletes: [scope] }), [])
       assert.deepEqual(await b.raise(scope, token('9')), raised('9', '9'))
       assert.deepEqual(await wanted(a, { raises: [raise(scope, token('9'))] }), [], 'come back')
     })
@@ -698,7 +704,7 @@ export function storeContract(
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       const both = (text: string) =>
-        a.commit({ leaves: [scope], raises: [raise(scope, token(text))] })
+        a.commit({ presenceDeletes: [scope], raises: [raise(scope, token(text))] })
       await a.raise(scope, token('5'))
       await both('6')
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '6', { older: true }), 'there')
@@ -724,8 +730,8 @@ export function storeContract(
       const response = await b.commit({ evicts: [a, a], raises })
       assert.deepEqual([response.raised, response.sessions], [[raised('6', '6')], []])
       assert.deepEqual(await b.raise(`${scope}/2`, token('6')), raised('6', '5'))
-      assert.deepEqual(await a.ask({ raises: [raise(scope, token('7'))] }), { refused: 'buried' })
-      assert.deepEqual(await a.ask({}), { refused: 'buried' }, 'from then on')
+      assert.deepEqual(await a.ask({ raises: [raise(scope, token('7'))] }), { refused: 'evicted' })
+      assert.deepEqual(await a.ask({}), { refused: 'evicted' }, 'from then on')
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '6'))
     })
 
@@ -751,7 +757,7 @@ export function storeContract(
       }, 'a notification for a')
       const letGo = [
         () => a.raise(scope, joinToken(0n, mark)),
-        () => a.commit({ leaves: [scope] }),
+        () => a.commit({ presenceDeletes: [scope] }),
         () => c.commit({ evicts: [a] }),
       ]
       for (const end of letGo) {
@@ -771,8 +777,8 @@ export function storeContract(
       assert.ok(lease !== undefined)
       const response = await b.commit({
         raises: [raise(scope, terms('two')), raise(`${scope}/2`, terms('three'))],
-        keeps: [{ ...lease, id: 'four' }],
-        forgets: [lease],
+        leasePuts: [{ ...lease, id: 'four' }],
+        leaseDeletes: [lease],
       })
       assert.deepEqual(response.raised, [
         raised(undefined, undefined),
@@ -850,7 +856,7 @@ export function storeContract(
       assert.deepEqual(await store.inspect(), { isHalted: false, sessions: [] })
       assert.notDeepEqual(await store.sealingKey(key), key)
       assert.equal(store.importedKey?.(risen, token('9.5')), undefined)
-      assert.deepEqual(await a.ask({}), { refused: 'buried' })
+      assert.deepEqual(await a.ask({}), { refused: 'evicted' })
       ;[a, b] = [await join(), await join()]
       await a.commit({ leads: { over: undefined } })
       assert.equal(await raisedBy(), undefined, 'nobody has raised it to this mark')
@@ -864,7 +870,7 @@ export function storeContract(
       assert.deepEqual(await b.raise(risen, token('9.6')), raised('9.6', '9.5'))
       assert.equal((await a.store.read(scope))?.mark, token('7.0'))
       assert.deepEqual((await a.store.list(scope, undefined, 1)).map(markOf), ['7.0'])
-      await a.commit({ keeps: [lease] })
+      await a.commit({ leasePuts: [lease] })
       assert.deepEqual(await leasesOf(a, scope), [], 'its lease is over')
       assert.deepEqual(await a.raise(scope, terms('one')), raised('7.1', '7.0'))
       assert.deepEqual(await a.raise(fresh, terms('two')), raised('7.1', '7.0'))

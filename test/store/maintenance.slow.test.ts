@@ -45,7 +45,7 @@ describe('in SQLite', () => {
     await finish(leader, '/done', 4)
     await finish(leader, '/living')
     await leader.raise('/living', token('4'), EXTERNAL)
-    await leader.commit({ leaves: ['/living'] })
+    await leader.commit({ presenceDeletes: ['/living'] })
     await pruneAll(store)
     await store.backup(after)
   }

@@ -34,7 +34,7 @@ export async function finish(leader: Replica, scope: string, times = 1): Promise
   for (let i = 0; i < times; i++) {
     const { mark } = await leader.raise(scope, terms(`${leader.number}`), GRANTED)
     assert.ok(mark !== undefined)
-    await leader.commit({ leaves: [scope], forgets: [{ scope, token: mark }] })
+    await leader.commit({ presenceDeletes: [scope], leaseDeletes: [{ scope, token: mark }] })
   }
 }
 
@@ -79,7 +79,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
       raise('/a/vast', token(`${MAX_PART}.${MAX_PART - 9n}`), GRANTED),
     ]
     await leader.commit({ raises })
-    await leader.commit({ leaves: raises.map(({ scope }) => scope) })
+    await leader.commit({ presenceDeletes: raises.map(({ scope }) => scope) })
 
     assert.equal((await pruneAll(store, { unusedForMs: 3_600_000 })).kept.recent, 5)
     const expected = {
@@ -132,7 +132,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     await finish(leader, '/risen')
     await leader.raise('/present', token('1'))
     const lease = { ...terms('id'), grantedAt: 0, renewedAt: 0, sealed: true }
-    await leader.commit({ keeps: [{ ...lease, scope: '/leased', token: token('1') }] })
+    await leader.commit({ leasePuts: [{ ...lease, scope: '/leased', token: token('1') }] })
     assert.equal(await store.maintenance.prune(marks, token('1')), 0)
   })
 
@@ -141,9 +141,11 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     const leader = await join(store)
     const names = ['/j/', '/j/é', '/j/😀/', '/j/\0%_', `/j/${'long'.repeat(500)}`]
     const scopes = Array.from({ length: 2 * SCAN_PAGE + 50 }, (_, i) => `${names[i % 5]}${i}`)
-    for (const leaves of batches([...scopes, '/j', '/j0'], 25)) {
-      await leader.commit({ raises: leaves.map((scope) => raise(scope, token('1'), GRANTED)) })
-      await leader.commit({ leaves })
+    for (const presenceDeletes of batches([...scopes, '/j', '/j0'], 25)) {
+      await leader.commit({
+        raises: presenceDeletes.map((scope) => raise(scope, token('1'), GRANTED)),
+      })
+      await leader.commit({ presenceDeletes })
     }
     const scanned = []
     for await (const page of store.maintenance.scan('/j/'))
@@ -246,7 +248,7 @@ export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore)
     const began = performance.now()
     assert.equal(await resetTo(store, '/a', '1'), 99n)
     assert.ok(performance.now() - began >= 300)
-    assert.deepEqual(await other.ask({}), { refused: 'buried' })
+    assert.deepEqual(await other.ask({}), { refused: 'evicted' })
   })
 
   test('a reset revives no token that was pruned between two migrations', async (t) => {

@@ -80,15 +80,16 @@ export class MemoryStore implements SharedStore {
     await this.#open()
     const refused = this.#begin(commit)
     if (refused !== undefined) return { refused }
-    const { session, evicts, leads, leaves, returns, raises, keeps, forgets } = commit
-    for (const { session: other, about } of commit.retells ?? []) {
+    const { session, evicts, leads, presenceDeletes, returns, raises, leasePuts, leaseDeletes } =
+      commit
+    for (const { session: other, about } of commit.peerMetadata ?? []) {
       const known = this.#sessions.get(other)
       if (known !== undefined) known.about = about
     }
     for (const each of evicts) if (this.#evict(each)) this.#notify()
     if (leads !== undefined && this.#isVacant(leads.over)) this.#leader = session
     const isLeader = this.#leader === session
-    for (const scope of leaves)
+    for (const scope of presenceDeletes)
       if (this.#leave(scope, session)) this.#notify({ kind: 'released', scope })
     for (const { scope, by } of returns) {
       const found = this.#scopes.get(scope)
@@ -100,11 +101,11 @@ export class MemoryStore implements SharedStore {
       if (response.older) blockers.set(raise.scope, older)
       return response
     })
-    for (const lease of isLeader ? keeps : []) {
+    for (const lease of isLeader ? leasePuts : []) {
       const found = this.#scopes.get(lease.scope)
       if (found?.mark === lease.token) found.lease = lease
     }
-    for (const { scope, token } of isLeader ? forgets : []) {
+    for (const { scope, token } of isLeader ? leaseDeletes : []) {
       const found = this.#scopes.get(scope)
       if (found?.lease?.token === token) found.lease = undefined
     }
@@ -217,18 +218,24 @@ export class MemoryStore implements SharedStore {
   }
 
   /** Validates the commit and records its number. Returns the reason if it is refused. */
-  #begin({ session, number, acknowledged, opens, tells }: Commit): Refused['refused'] | undefined {
+  #begin({
+    session,
+    number,
+    acknowledged,
+    opens,
+    metadata,
+  }: Commit): Refused['refused'] | undefined {
     if (this.#isHalted) return 'halted'
     if (opens !== undefined) {
       this.#sessions.set(session, { number, about: opens })
       return undefined
     }
     const known = this.#sessions.get(session)
-    if (known === undefined) return this.#evicted.has(session) ? 'buried' : 'lost'
+    if (known === undefined) return this.#evicted.has(session) ? 'evicted' : 'lost'
     if (known.number < acknowledged) return 'lost'
     if (known.number >= number) throw new StoreError('a later commit of the session came first')
     known.number = number
-    known.about = tells ?? known.about
+    known.about = metadata ?? known.about
     return undefined
   }
 

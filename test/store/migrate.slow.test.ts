@@ -13,9 +13,9 @@ describe('a migration between stores', () => {
     const marks = Object.fromEntries(Array.from({ length: 250 }, (_, i) => [`/jobs/${i}`, `${i}`]))
     await fill(from, { ...marks, '/é%\0/x': '3.7' })
     const limited = withCommit(to, (commit) => {
-      const { leaves, raises, keeps } = commit
+      const { presenceDeletes, raises, leasePuts } = commit
       assert.ok(
-        leaves.length + raises.length + keeps.length <= to.maxRaises,
+        presenceDeletes.length + raises.length + leasePuts.length <= to.maxRaises,
         'a commit is too large',
       )
       return to.commit(commit)
@@ -63,7 +63,7 @@ describe('a migration between stores', () => {
     await before.raise('/old', token('3'))
     await before.commit({ leads: { over: undefined } })
     const lease = { id: 'old', holder: '', ttlMs: 1, token: token('3'), grantedAt: 1, renewedAt: 1 }
-    await before.commit({ keeps: [{ ...lease, scope: '/old', sealed: false }] })
+    await before.commit({ leasePuts: [{ ...lease, scope: '/old', sealed: false }] })
     await before.end()
     await fill(from, {})
     await from.sealingKey(randomBytes(32))
@@ -80,7 +80,7 @@ describe('a migration between stores', () => {
     await fill(from, { '/a': '5' })
     let isCut = true
     const cut = withCommit(to, (commit) => {
-      if (isCut && commit.keeps.length > 0) throw new Error('killed')
+      if (isCut && commit.leasePuts.length > 0) throw new Error('killed')
       return to.commit(commit)
     })
     await assert.rejects(migrate(from, cut, 0, ignore), /killed/)
@@ -140,7 +140,7 @@ describe('a migration between stores', () => {
     }
     assert.ok((await takes(300)) >= 299)
     assert.match(said.join(), /did not stop cleanly, so its writes get 300ms/)
-    await crashed.commit({ tells: '{"silenceMs":500}' })
+    await crashed.commit({ metadata: '{"silenceMs":500}' })
     assert.ok((await takes(300)) >= 499, 'the settle of the old proxy was longer')
   })
 })

@@ -9,7 +9,14 @@ import { formatToken, parseToken, type Token } from '../../src/base/token.ts'
 import { temporaryFolder } from '../support/harness.ts'
 import { CLI } from '../support/built.ts'
 
-const EMPTY = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+const EMPTY = {
+  evicts: [],
+  presenceDeletes: [],
+  returns: [],
+  raises: [],
+  leasePuts: [],
+  leaseDeletes: [],
+}
 
 export const token = (text: string) => parseToken(text) as Token
 

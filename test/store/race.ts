@@ -45,7 +45,7 @@ export function holdsInRaces(stores: readonly Store[], numRuns = 20): Promise<vo
 /** What the next commit of a session is to be. Tokens are relative to the highest that is known. */
 const anyTurn = fc.record({
   evicts: fc.oneof({ weight: 9, arbitrary: fc.constant(false) }, fc.constant(true)),
-  leaves: fc.uniqueArray(fc.nat(5), { maxLength: 2 }),
+  presenceDeletes: fc.uniqueArray(fc.nat(5), { maxLength: 2 }),
   raises: fc.uniqueArray(
     fc.record({
       scope: fc.nat(5),
@@ -158,7 +158,7 @@ class Racer {
 
   /** Leaves all scopes. */
   leave(): Promise<void> {
-    return this.#commit({ leaves: [...this.#race.highest.keys()] })
+    return this.#commit({ presenceDeletes: [...this.#race.highest.keys()] })
   }
 
   /** When all have left, a newer owner waits for nobody. */
@@ -168,20 +168,20 @@ class Racer {
     )
     const { raised } = await this.#session.commit({ raises })
     assert.ok(!raised.some(({ older }) => older), 'somebody has left, and is still in the way')
-    await this.#session.commit({ leaves: raises.map(({ scope }) => scope) })
+    await this.#session.commit({ presenceDeletes: raises.map(({ scope }) => scope) })
   }
 
   async end(): Promise<void> {
     await this.#session.end()
   }
 
-  async #take({ evicts, leaves, raises }: Turn): Promise<void> {
+  async #take({ evicts, presenceDeletes, raises }: Turn): Promise<void> {
     const { prefix, highest } = this.#race
     const name = (scope: number) => `${prefix}/${scope}`
-    const left = leaves.map(name)
+    const left = presenceDeletes.map(name)
     await this.#commit({
       evicts: evicts ? this.#others.slice(0, 1) : [],
-      leaves: left,
+      presenceDeletes: left,
       raises: raises.map(({ scope: place, distance, keepsOldest }) => {
         const scope = name(place)
         const known = (highest.get(scope) ?? 1n) + BigInt(distance)
@@ -199,12 +199,12 @@ class Racer {
     const { response, sentAt } = await this.#ask(changes)
     const respondedAt = race.tick()
     if (response.refused !== undefined) {
-      assert.equal(response.refused, 'buried')
+      assert.equal(response.refused, 'evicted')
       await this.#wasEvicted()
       return
     }
     this.#others = response.sessions.filter(({ about }) => about === race.prefix)
-    for (const scope of changes.leaves ?? []) this.#end(scope, sentAt)
+    for (const scope of changes.presenceDeletes ?? []) this.#end(scope, sentAt)
     for (const [i, { scope, to, oldest }] of (changes.raises ?? []).entries()) {
       const raised = response.raised[i]
       const { mark } = raised ?? {}
@@ -226,7 +226,7 @@ class Racer {
   /** Commits, and tries again if nobody knows what became of it. */
   async #ask(changes: Partial<Commit>): Promise<{ response: Committed | Refused; sentAt: number }> {
     const race = this.#race
-    const { evicts = [], leaves = [], raises = [] } = changes
+    const { evicts = [], presenceDeletes = [], raises = [] } = changes
     for (let tries = 1; ; tries++) {
       const sentAt = race.tick()
       race.commits++
@@ -237,7 +237,7 @@ class Racer {
         if (!(error instanceof StoreError) || tries === 3) throw error
         race.failures++
         // It may have taken effect.
-        for (const scope of leaves) this.#end(scope, sentAt)
+        for (const scope of presenceDeletes) this.#end(scope, sentAt)
         for (const each of raises) {
           race.inDoubt.add(each.scope)
           if (!this.#keeps(each)) this.#end(each.scope, sentAt)

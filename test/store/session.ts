@@ -100,4 +100,11 @@ export const QUIET: StoreEvents = {
   died: () => undefined,
 }
 
-const NOTHING = { evicts: [], leaves: [], returns: [], raises: [], keeps: [], forgets: [] }
+const NOTHING = {
+  evicts: [],
+  presenceDeletes: [],
+  returns: [],
+  raises: [],
+  leasePuts: [],
+  leaseDeletes: [],
+}

@@ -17,7 +17,7 @@ async function interruptMigration(to: MemoryStore): Promise<MemoryStore> {
   const from = new MemoryStore()
   await fill(from, { '/a': '42' })
   const killed = withCalls(to, {
-    commit: (commit) => (commit.keeps.length > 0 ? assert.fail('killed') : to.commit(commit)),
+    commit: (commit) => (commit.leasePuts.length > 0 ? assert.fail('killed') : to.commit(commit)),
   })
   await assert.rejects(migrate(from, killed, 0, ignore), /killed/)
   return from

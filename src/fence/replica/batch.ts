@@ -4,7 +4,7 @@ import type { Token } from '../../base/token.ts'
 /** A change to commit, with its caller's callbacks. */
 export type Change =
   | {
-      readonly do: 'raise'
+      readonly kind: 'raise'
       readonly raise: Raise
       readonly resolve: (raised: Raised) => void
       readonly reject: (error: StoreError) => void
@@ -12,8 +12,8 @@ export type Change =
   | (SimpleChange & { readonly resolve: () => void; readonly reject: (error: StoreError) => void })
 
 export type SimpleChange =
-  | { readonly do: 'forget'; readonly scope: string; readonly token: Token }
-  | { readonly do: 'keep'; readonly lease: LeaseRow }
+  | { readonly kind: 'deleteLease'; readonly scope: string; readonly token: Token }
+  | { readonly kind: 'putLease'; readonly lease: LeaseRow }
 
 /** Makes a token that `by` has spent usable again. */
 export interface Return {
@@ -26,11 +26,11 @@ export interface Return {
 /** A batch of changes, written in one transaction. */
 export interface Batch {
   readonly changes: readonly Change[]
-  readonly leaves: readonly string[]
+  readonly presenceDeletes: readonly string[]
   readonly returns: readonly Return[]
 }
 
-export const NO_CHANGES: Batch = { changes: [], leaves: [], returns: [] }
+export const NO_CHANGES: Batch = { changes: [], presenceDeletes: [], returns: [] }
 
 /** The queue of uncommitted changes. `replica.ts` decides when to take a batch. */
 export class Changes {
@@ -39,16 +39,16 @@ export class Changes {
   /** They stay until they are stored, and precede all other changes, which may spend the same tokens again. */
   readonly #returns: Return[] = []
   /** Presences to delete that another replica waits for. */
-  readonly #wantedLeaves = new Set<string>()
+  readonly #wantedDeletes = new Set<string>()
   /** Other presences to delete. */
-  readonly #leaves = new Set<string>()
+  readonly #otherDeletes = new Set<string>()
   readonly #maxSize: number
   /** The size limit of the next batch. It shrinks after a failure, and grows after a success. */
   #limit: number
   /** A change that failed alone in its batch. It is rejected if it fails again. */
   #suspect: Change | undefined
-  /** The last batch with leaves has failed. */
-  #haveLeavesFailed = false
+  /** The last batch with presence deletes has failed. */
+  #haveDeletesFailed = false
 
   constructor(maxSize: number) {
     this.#maxSize = maxSize
@@ -56,17 +56,17 @@ export class Changes {
   }
 
   get isEmpty(): boolean {
-    const leaves = this.#wantedLeaves.size + this.#leaves.size
-    return this.#queue.length + this.#returns.length + leaves === 0
+    const presenceDeletes = this.#wantedDeletes.size + this.#otherDeletes.size
+    return this.#queue.length + this.#returns.length + presenceDeletes === 0
   }
 
-  /** Whether a caller is waiting for a change. None waits for `leave`. */
+  /** Whether a caller is waiting for a change. None waits for `deletePresence`. */
   get isAwaited(): boolean {
     return this.#queue.length > 0
   }
 
   add(change: Change): void {
-    if (change.do === 'raise') this.#cancelLeave(change.raise.scope)
+    if (change.kind === 'raise') this.#cancelPresenceDelete(change.raise.scope)
     this.#queue.push(change)
   }
 
@@ -76,69 +76,74 @@ export class Changes {
 
   deletePresence(scope: string, isWanted: boolean): void {
     if (isWanted) {
-      this.#leaves.delete(scope)
-      this.#wantedLeaves.add(scope)
-    } else if (!this.#wantedLeaves.has(scope)) this.#leaves.add(scope)
+      this.#otherDeletes.delete(scope)
+      this.#wantedDeletes.add(scope)
+    } else if (!this.#wantedDeletes.has(scope)) this.#otherDeletes.add(scope)
   }
 
   /** The session is about to end, which deletes all its presences. */
-  dropLeaves(): void {
-    this.#wantedLeaves.clear()
-    this.#leaves.clear()
+  dropPresenceDeletes(): void {
+    this.#wantedDeletes.clear()
+    this.#otherDeletes.clear()
   }
 
-  #cancelLeave(scope: string): void {
-    if (this.#wantedLeaves.size > 0) this.#wantedLeaves.delete(scope)
-    if (this.#leaves.size > 0) this.#leaves.delete(scope)
+  #cancelPresenceDelete(scope: string): void {
+    if (this.#wantedDeletes.size > 0) this.#wantedDeletes.delete(scope)
+    if (this.#otherDeletes.size > 0) this.#otherDeletes.delete(scope)
   }
 
   /**
-   * Dequeues the next batch. Call `succeeded` or `failed` with it. Leaves and other changes may each claim half
-   * of it, so neither starves. A raise causes at most one leave, so leaves cannot pile up.
+   * Dequeues the next batch. Call `succeeded` or `failed` with it. Presence deletes and other changes may each
+   * claim half of it, so neither starves. A raise causes at most one delete, so deletes cannot pile up.
    */
   take(): Batch {
     const returns = this.#returns.splice(0, this.#limit)
     const limit = this.#limit - returns.length
     const room = Math.max(limit - this.#queue.length, Math.floor(limit / 2))
-    const leaves: string[] = []
-    for (const scopes of [this.#wantedLeaves, this.#leaves]) {
+    const presenceDeletes: string[] = []
+    for (const scopes of [this.#wantedDeletes, this.#otherDeletes]) {
       for (const scope of scopes) {
-        if (leaves.length === room) break
-        leaves.push(scope)
+        if (presenceDeletes.length === room) break
+        presenceDeletes.push(scope)
         scopes.delete(scope)
       }
     }
-    return { changes: this.#queue.splice(0, limit - leaves.length), leaves, returns }
+    return {
+      changes: this.#queue.splice(0, limit - presenceDeletes.length),
+      presenceDeletes,
+      returns,
+    }
   }
 
   /** `raised` has the results of the batch's raises, in order. */
-  succeeded({ changes, leaves, returns }: Batch, raised: readonly Raised[]): void {
-    if (changes.length + leaves.length + returns.length === 0) return
-    if (leaves.length > 0) this.#haveLeavesFailed = false
+  succeeded({ changes, presenceDeletes, returns }: Batch, raised: readonly Raised[]): void {
+    if (changes.length + presenceDeletes.length + returns.length === 0) return
+    if (presenceDeletes.length > 0) this.#haveDeletesFailed = false
     for (const { done } of returns) done()
     this.#limit = Math.min(2 * this.#limit, this.#maxSize)
     let next = 0
     for (const change of changes) {
-      if (change.do === 'raise') change.resolve(raised[next++] as Raised)
+      if (change.kind === 'raise') change.resolve(raised[next++] as Raised)
       else change.resolve()
     }
   }
 
   /** The commit has failed or was refused, so its returns have to be sent again. */
-  keepReturns({ returns }: Batch): void {
+  requeueReturns({ returns }: Batch): void {
     this.#returns.unshift(...returns)
   }
 
   /**
-   * The commit has failed, so its leaves get one more try. Otherwise the death of this replica would block those
-   * scopes for as long as it runs. A leave must not follow a raise in its scope, whose writes need the presence.
+   * The commit has failed, so its presence deletes get one more try. Otherwise the death of this replica would
+   * block those scopes for as long as it runs. A delete must not follow a raise in its scope, whose writes need the
+   * presence.
    */
-  keepLeaves({ changes, leaves }: Batch): void {
-    if (leaves.length === 0 || this.#haveLeavesFailed) return
-    this.#haveLeavesFailed = true
-    const raises = [...changes, ...this.#queue].filter((change) => change.do === 'raise')
+  requeuePresenceDeletes({ changes, presenceDeletes }: Batch): void {
+    if (presenceDeletes.length === 0 || this.#haveDeletesFailed) return
+    this.#haveDeletesFailed = true
+    const raises = [...changes, ...this.#queue].filter((change) => change.kind === 'raise')
     const raised = new Set(raises.map(({ raise }) => raise.scope))
-    for (const scope of leaves) if (!raised.has(scope)) this.deletePresence(scope, false)
+    for (const scope of presenceDeletes) if (!raised.has(scope)) this.deletePresence(scope, false)
   }
 
   /**
@@ -160,30 +165,30 @@ export class Changes {
   }
 }
 
-export function toCommit({ changes, leaves, returns }: Batch) {
+export function toCommit({ changes, presenceDeletes, returns }: Batch) {
   const raises: Raise[] = []
-  const forgets: Commit['forgets'][number][] = []
-  const keeps: LeaseRow[] = []
+  const leaseDeletes: Commit['leaseDeletes'][number][] = []
+  const leasePuts: LeaseRow[] = []
   for (const change of changes) {
-    switch (change.do) {
+    switch (change.kind) {
       case 'raise':
         raises.push(change.raise)
         break
-      case 'forget':
-        forgets.push({ scope: change.scope, token: change.token })
+      case 'deleteLease':
+        leaseDeletes.push({ scope: change.scope, token: change.token })
         break
-      case 'keep':
-        keeps.push(change.lease)
+      case 'putLease':
+        leasePuts.push(change.lease)
         break
       default:
         change satisfies never
     }
   }
   return {
-    leaves,
+    presenceDeletes,
     raises,
-    forgets,
-    keeps,
+    leaseDeletes,
+    leasePuts,
     returns: returns.map(({ scope, by }) => ({ scope, by })),
   }
 }

@@ -21,11 +21,11 @@ export interface Remains {
  * another replica has read its observations and evicts it.
  */
 export function lastCommit(draft: Commit, { isShared, info, settlingMs, silent }: Remains): Commit {
-  const retell = ([{ session, about }, waitedMs]: Remains['silent'][number]) => ({
+  const withWait = ([{ session, about }, waitedMs]: Remains['silent'][number]) => ({
     session,
     about: formatSessionInfo({ ...about, waitedMs }),
   })
-  const commit = isShared ? draft : { ...draft, retells: silent.map(retell) }
+  const commit = isShared ? draft : { ...draft, peerMetadata: silent.map(withWait) }
   const observed = isShared
     ? silent.map(([{ session, number }, ms]) => [session, String(number), ms] as const)
     : []
@@ -38,5 +38,5 @@ export function lastCommit(draft: Commit, { isShared, info, settlingMs, silent }
     stopped: true,
     ...(observed.length > 0 && { observed }),
   }
-  return { ...commit, tells: formatSessionInfo(stopped) }
+  return { ...commit, metadata: formatSessionInfo(stopped) }
 }

@@ -188,7 +188,7 @@ export class Replica {
     this.#isStopping = true
     // It was never started, so there is no session to end.
     if (this.#hooks === undefined) return this.#store.close()
-    if (clean && settlingMs === 0 && this.#isShared) this.#changes.dropLeaves()
+    if (clean && settlingMs === 0 && this.#isShared) this.#changes.dropPresenceDeletes()
     if (this.#loop instanceof Promise) await this.#loop
     await this.#run()
     this.#changes.rejectAll(new StoreError('the store is closed'))
@@ -331,7 +331,7 @@ export class Replica {
 
   /** At most one raise may be pending for a scope. After a rejection, the mark may still have risen. */
   raise(raise: Raise): Promise<Raised> {
-    return new Promise((resolve, reject) => this.#add({ do: 'raise', raise, resolve, reject }))
+    return new Promise((resolve, reject) => this.#add({ kind: 'raise', raise, resolve, reject }))
   }
 
   /** No write waits for other replicas in this scope any more. */
@@ -362,12 +362,12 @@ export class Replica {
 
   /** Deletes the lease of `token`. */
   forget(scope: string, token: Token): Promise<void> {
-    return this.#change({ do: 'forget', scope, token })
+    return this.#change({ kind: 'deleteLease', scope, token })
   }
 
   /** Records a lease as it is now. */
   keep(lease: LeaseRow): Promise<void> {
-    return this.#change({ do: 'keep', lease })
+    return this.#change({ kind: 'putLease', lease })
   }
 
   /** Reads a page of the stored leases. */
@@ -513,7 +513,7 @@ export class Replica {
   #draft(batch: Batch, silent: readonly Peer[]): Commit {
     const { id, isOpen, acknowledged } = this.#session
     const { wanted, isPending } = this.#announcement
-    const { leaves, raises, forgets, keeps, returns } = toCommit(batch)
+    const { presenceDeletes, raises, leaseDeletes, leasePuts, returns } = toCommit(batch)
     // Bids and announcements go with other changes, or a busy replica would never send them.
     const isRunning = isOpen && !this.#isStopping
     return {
@@ -521,14 +521,14 @@ export class Replica {
       number: this.#session.nextNumber(),
       acknowledged,
       opens: isOpen ? undefined : formatSessionInfo(wanted),
-      tells: isRunning && isPending ? formatSessionInfo(wanted) : undefined,
+      metadata: isRunning && isPending ? formatSessionInfo(wanted) : undefined,
       evicts: silent.map(({ session, number }) => ({ session, number })),
       leads: this.#bid(),
-      leaves,
+      presenceDeletes,
       returns,
       raises,
-      keeps,
-      forgets,
+      leasePuts,
+      leaseDeletes,
     }
   }
 
@@ -581,8 +581,8 @@ export class Replica {
     if (this.#changes.isAwaited || !this.#failures.has(error.message)) this.#events.failed(error)
     this.#failures.add(error.message)
     this.#lastError = error
-    this.#changes.keepReturns(batch)
-    this.#changes.keepLeaves(batch)
+    this.#changes.requeueReturns(batch)
+    this.#changes.requeuePresenceDeletes(batch)
     if (!this.#session.isOpen) this.#session.abandonId()
     if (batch.changes.length === 0) {
       this.#renewAt = this.#clock.now() + Math.min(this.#renewalMs / RETRIES, MAX_RETRY_MS)
@@ -596,10 +596,10 @@ export class Replica {
 
   /** The session and its presences are gone: it was evicted, or the store has lost data. */
   #onRefused(why: Refused['refused'], batch: Batch): void {
-    const isEvicted = why === 'buried'
+    const isEvicted = why === 'evicted'
     const wasHalted = this.#session.state.is === 'halted'
     this.#lastError = new StoreError(isEvicted ? WAS_EVICTED : MARKS_MISSING)
-    this.#changes.keepReturns(batch)
+    this.#changes.requeueReturns(batch)
     for (const { reject } of batch.changes) reject(this.#lastError)
     this.#session.end(
       isEvicted ? { is: 'evicted' } : { is: 'halted', isRecorded: why === 'halted' },

@@ -29,7 +29,7 @@ import type { KeyValue, TxnResponse } from './etcd_pb.ts'
 import {
   buildIssue,
   buildRaise,
-  leave,
+  deletePresence,
   refuseIssue,
   wantLater,
   type RaiseOp,
@@ -170,7 +170,7 @@ class EtcdStore implements SharedStore {
   }
 
   async commit(commit: Commit): Promise<Committed | Refused> {
-    const { session, number, acknowledged, opens, tells, raises } = commit
+    const { session, number, acknowledged, opens, metadata, raises } = commit
     const steps = stepsOf(commit)
     const raised = new Map<Raise, Raised>()
     const blockers = new Map<string, readonly string[]>()
@@ -181,7 +181,7 @@ class EtcdStore implements SharedStore {
         stamp: `${digits(number)}.${String(index).padStart(6, '0')}`,
         since: index === 0 ? acknowledged : number,
         opens: opens !== undefined,
-        about: opens ?? tells,
+        about: opens ?? metadata,
         steps: takePart(steps),
       }
       const done = await this.#commitPart(part)
@@ -388,13 +388,13 @@ class EtcdStore implements SharedStore {
         return [txn([], end(keys, session))]
       case 'lead':
         return this.#lead(session, step.over)
-      case 'leave':
-        return [txn([], leave(keys, step.scope, session))]
-      case 'forget': {
+      case 'deletePresence':
+        return [txn([], deletePresence(keys, step.scope, session))]
+      case 'deleteLease': {
         const lease = keys.leases + step.scope
         return isLeader ? [txn(is(lease, step.token), [remove(lease)])] : []
       }
-      case 'keep': {
+      case 'putLease': {
         const { scope, lease } = step
         if (!isLeader || (this.#view.state.floor ?? 0n) > lease.token) return []
         const putLease = put(keys.leases + scope, writeLease(lease))
@@ -467,7 +467,7 @@ class EtcdStore implements SharedStore {
         }
       }
     }
-    for (const { scope } of steps.filter((step) => step.kind === 'leave')) {
+    for (const { scope } of steps.filter((step) => step.kind === 'deletePresence')) {
       this.#wanted.waiting.delete(scope)
       present?.delete(scope)
     }
@@ -511,7 +511,7 @@ class EtcdStore implements SharedStore {
     if (opens) {
       if (last !== undefined) throw new StoreError('the session is open already')
     } else {
-      if (last === undefined) return evicted === undefined ? 'lost' : 'buried'
+      if (last === undefined) return evicted === undefined ? 'lost' : 'evicted'
       const { floor, issueFloor } = this.#view.state
       const hasLostFloors = state === undefined && (floor ?? issueFloor) !== undefined
       if (numberIn(last) < since || hasLostFloors) return 'lost'

@@ -68,7 +68,7 @@ export function buildRaise(step: RaiseStep, token: Token, context: RaiseContext)
   // Whoever raised the mark has notified the older sessions.
   if (!rises) context = { ...context, others: [] }
   const isPresent = present(step, token, context, rises)
-  const isNot = [get(mark), ...leaveIfAsked(step, context)]
+  const isNot = [get(mark), ...deletePresenceIfAsked(step, context)]
   // A comparison is false if there is no mark. So only the first form can create one.
   const creates = rises && !mayBePruned(token, context)
   return {
@@ -123,7 +123,7 @@ export function buildIssue(
 /** Reports that no lease was issued. */
 export function refuseIssue(step: RaiseStep, context: RaiseContext): RaiseOp {
   return {
-    op: txn([], leaveIfAsked(step, context)),
+    op: txn([], deletePresenceIfAsked(step, context)),
     read: () => ({ mark: undefined, from: undefined, older: [], notified: [], spent: false }),
   }
 }
@@ -131,22 +131,25 @@ export function refuseIssue(step: RaiseStep, context: RaiseContext): RaiseOp {
 /** Reads the mark without raising it. */
 function buildMarkRead(step: RaiseStep, token: Token, context: RaiseContext): RaiseOp {
   return {
-    op: txn([], [get(context.keys.marks + step.scope), ...leaveIfAsked(step, context)]),
+    op: txn([], [get(context.keys.marks + step.scope), ...deletePresenceIfAsked(step, context)]),
     read: ({ responses }) => readMarkOnly(responses, token, context),
   }
 }
 
-function leaveIfAsked({ scope, leaves }: RaiseStep, { keys, session }: RaiseContext): Op[] {
-  return leaves ? leave(keys, scope, session) : []
+function deletePresenceIfAsked(
+  { scope, deletesPresence }: RaiseStep,
+  { keys, session }: RaiseContext,
+): Op[] {
+  return deletesPresence ? deletePresence(keys, scope, session) : []
 }
 
-export function leave(keys: Keys, scope: string, session: string): Op[] {
+export function deletePresence(keys: Keys, scope: string, session: string): Op[] {
   return [remove(keys.presencesIn(scope) + session), remove(keys.wantedOf(session) + scope)]
 }
 
 /** The operations for a `token` that equals the mark or raises it. */
 function present(
-  { raise, leaves }: RaiseStep,
+  { raise, deletesPresence }: RaiseStep,
   token: Token,
   context: RaiseContext,
   mayRise = true,
@@ -174,7 +177,7 @@ function present(
     getAll(there),
     ...others.map((other) => want(keys, scope, other, current)),
     // A session that still has older writes keeps its `wanted` key, updated to the new mark.
-    oldest < token && !leaves
+    oldest < token && !deletesPresence
       ? txn([isBelow(wanted, current)], [put(wanted, current)])
       : remove(wanted),
   ]

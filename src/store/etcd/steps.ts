@@ -16,10 +16,10 @@ export type Step =
   | { readonly kind: 'evict'; readonly session: string; readonly number: bigint }
   /** Becomes the leader if there is none, or if the leader still has the commit number in `over`. */
   | { readonly kind: 'lead'; readonly over: Commit['evicts'] }
-  | { readonly kind: 'leave'; readonly scope: string }
+  | { readonly kind: 'deletePresence'; readonly scope: string }
   | RaiseStep
-  | { readonly kind: 'forget'; readonly scope: string; readonly token: Token }
-  | { readonly kind: 'keep'; readonly scope: string; readonly lease: LeaseRow }
+  | { readonly kind: 'deleteLease'; readonly scope: string; readonly token: Token }
+  | { readonly kind: 'putLease'; readonly scope: string; readonly lease: LeaseRow }
   | { readonly kind: 'return'; readonly scope: string; readonly by: string }
   /** The session evicts itself. */
   | { readonly kind: 'end' }
@@ -28,31 +28,41 @@ export interface RaiseStep {
   readonly kind: 'raise'
   readonly scope: string
   readonly raise: Raise
-  /** The session leaves the scope before it raises there. */
-  readonly leaves: boolean
+  /** The session's presence in the scope is deleted before the raise. */
+  readonly deletesPresence: boolean
 }
 
 /** The changes of a commit, in their order. */
 export function stepsOf(commit: Commit): Step[] {
-  const { session, number, evicts, leads, leaves, returns, raises, keeps, forgets } = commit
+  const {
+    session,
+    number,
+    evicts,
+    leads,
+    presenceDeletes,
+    returns,
+    raises,
+    leasePuts,
+    leaseDeletes,
+  } = commit
   const others = evicts.filter((each) => each.session !== session)
   const ends = evicts.some((each) => each.session === session && each.number === number)
   const raised = new Set(raises.map(({ scope }) => scope))
-  const left = new Set(leaves)
+  const deleted = new Set(presenceDeletes)
   const over = [...(leads?.over === undefined ? [] : [leads.over]), ...others]
   return [
     ...others.map((each) => ({ kind: 'evict' as const, ...each })),
     ...(leads === undefined ? [] : [{ kind: 'lead' as const, over }]),
-    ...[...left]
+    ...[...deleted]
       .filter((scope) => !raised.has(scope))
-      .map((scope) => ({ kind: 'leave' as const, scope })),
+      .map((scope) => ({ kind: 'deletePresence' as const, scope })),
     ...returns.map((each) => ({ kind: 'return' as const, ...each })),
     ...raises.map((raise) => {
       const { scope } = raise
-      return { kind: 'raise' as const, scope, raise, leaves: left.has(scope) }
+      return { kind: 'raise' as const, scope, raise, deletesPresence: deleted.has(scope) }
     }),
-    ...keeps.map((lease) => ({ kind: 'keep' as const, scope: lease.scope, lease })),
-    ...forgets.map((each) => ({ kind: 'forget' as const, ...each })),
+    ...leasePuts.map((lease) => ({ kind: 'putLease' as const, scope: lease.scope, lease })),
+    ...leaseDeletes.map((each) => ({ kind: 'deleteLease' as const, ...each })),
     ...(ends ? [{ kind: 'end' as const }] : []),
   ]
 }
@@ -88,5 +98,5 @@ function sizeOf(step: Step): number {
 /** Whether the step depends on which session is the leader. */
 export function needsLeader(step: Step): boolean {
   if (step.kind === 'raise') return typeof step.raise.to !== 'bigint'
-  return step.kind === 'lead' || step.kind === 'forget' || step.kind === 'keep'
+  return step.kind === 'lead' || step.kind === 'deleteLease' || step.kind === 'putLease'
 }

@@ -1,11 +1,11 @@
-/** The argument and the result of the stored function `commit`. */
+/** The argument and the result of the stored function `commit`. Older versions share it, so its names are fixed. */
 import type { Token } from '../../base/token.ts'
 import type { Commit, Committed, LeaseRow, Raise, Refused } from '../store.ts'
 import { decode, encode } from './text.ts'
 
 /** Empty lists are null. Revision 0 has neither `revision` nor `blockers`. */
 export type CommitResponse =
-  | { readonly refused: Refused['refused'] }
+  | RefusedResponse
   | {
       readonly refused?: undefined
       readonly raised: readonly RaisedRow[] | null
@@ -14,6 +14,10 @@ export type CommitResponse =
       readonly revision?: number
       readonly master: string | null
     }
+
+interface RefusedResponse {
+  readonly refused: 'buried' | 'lost' | 'halted'
+}
 
 type RaisedRow = readonly [
   mark: string | null,
@@ -24,6 +28,10 @@ type RaisedRow = readonly [
 ]
 type WantedRow = readonly [scope: string, mark: string]
 type SessionRow = readonly [session: string, number: string, about: string]
+
+export function readRefusal({ refused }: RefusedResponse): Refused {
+  return { refused: refused === 'buried' ? 'evicted' : refused }
+}
 
 export function readResponse(
   { raises }: Commit,
@@ -61,9 +69,9 @@ export function readToken(text: string | null): Token | undefined {
 
 /** Empty lists are omitted. */
 export function writeCommit(commit: Commit, assumeDurable: boolean): string {
-  const { opens, tells, leads } = commit
+  const { opens, metadata, leads } = commit
   const steps = [
-    ...commit.leaves.map(writeLeave),
+    ...commit.presenceDeletes.map(writePresenceDelete),
     ...commit.raises.map(writeRaise),
     ...commit.returns.map(writeReturn),
   ]
@@ -73,12 +81,12 @@ export function writeCommit(commit: Commit, assumeDurable: boolean): string {
     answered: String(commit.acknowledged),
     assumeDurable: assumeDurable || undefined,
     opens: opens === undefined ? undefined : encode(opens),
-    tells: tells === undefined ? undefined : encode(tells),
+    tells: metadata === undefined ? undefined : encode(metadata),
     buries: filled(commit.evicts.map(writeSession)),
     leads: leads === undefined ? undefined : writeLead(leads),
     steps: filled(steps),
-    forgets: filled(commit.forgets.map(writeForget)),
-    keeps: filled(commit.keeps.map(writeLease)),
+    forgets: filled(commit.leaseDeletes.map(writeLeaseDelete)),
+    keeps: filled(commit.leasePuts.map(writeLease)),
   })
 }
 
@@ -94,7 +102,7 @@ function writeLead({ over }: NonNullable<Commit['leads']>) {
   return over === undefined ? {} : writeSession(over)
 }
 
-function writeLeave(scope: string) {
+function writePresenceDelete(scope: string) {
   return { does: 'leave', scope: encode(scope) }
 }
 
@@ -102,7 +110,7 @@ function writeReturn({ scope, by }: Commit['returns'][number]) {
   return { does: 'return', scope: encode(scope), spender: encode(by) }
 }
 
-function writeForget({ scope, token }: Commit['forgets'][number]) {
+function writeLeaseDelete({ scope, token }: Commit['leaseDeletes'][number]) {
   return { scope: encode(scope), token: String(token) }
 }
 

@@ -17,7 +17,7 @@ import {
 } from '../store.ts'
 import { cachedCount } from '../cached-count.ts'
 import { Channels } from './channels.ts'
-import { readResponse, writeCommit, type CommitResponse } from './commit-json.ts'
+import { readRefusal, readResponse, writeCommit, type CommitResponse } from './commit-json.ts'
 import { Connection } from './connection.ts'
 import { PostgresMaintenance } from './maintenance.ts'
 import { MERGED } from './merge.ts'
@@ -102,7 +102,7 @@ class PostgresStore implements SharedStore {
     const session = encode(commit.session)
     if (response.refused !== undefined) {
       this.#channels.ended(session)
-      return { refused: response.refused }
+      return readRefusal(response)
     }
     const { revision = 0 } = response
     if (revision < SCHEMA_REVISION) this.#warn(OLD_REVISION)

@@ -116,18 +116,18 @@ export class SqliteStore implements EmbeddedStore {
     }
     const isEvicted = (name: string) => commit.evicts.some((each) => each.session === name)
     const evicted = this.#earlier.filter((runs) => isEvicted(nameOf(runs)))
-    const { leaves, returns, forgets, keeps, raises } = commit
-    const retells = commit.retells?.flatMap(({ session: name, about }) =>
+    const { presenceDeletes, returns, leaseDeletes, leasePuts, raises } = commit
+    const peerMetadata = commit.peerMetadata?.flatMap(({ session: name, about }) =>
       this.#earlier.filter((runs) => nameOf(runs) === name).map(({ id }) => ({ id, about })),
     )
     const raised = await this.#call('commit', {
-      leaves,
+      presenceDeletes,
       returns,
-      forgets,
-      keeps,
+      leaseDeletes,
+      leasePuts,
       raises: raises.map(tupleOf),
-      about: commit.tells ?? (this.#isAboutPending ? this.#about : undefined),
-      retells,
+      about: commit.metadata ?? (this.#isAboutPending ? this.#about : undefined),
+      peerMetadata,
       evicts: evicted.map(({ id }) => id),
       evictsSelf: isEvicted(session),
     })

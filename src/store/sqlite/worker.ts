@@ -53,11 +53,14 @@ export type RaisedTuple = readonly [
   spent: boolean,
 ]
 
-interface Changes extends Pick<Commit, 'leaves' | 'returns' | 'forgets' | 'keeps'> {
+interface Changes extends Pick<
+  Commit,
+  'presenceDeletes' | 'returns' | 'leaseDeletes' | 'leasePuts'
+> {
   readonly raises: readonly RaiseTuple[]
   /** The session's metadata, if it has changed. */
   readonly about: string | undefined
-  readonly retells: readonly EarlierRuns[] | undefined
+  readonly peerMetadata: readonly EarlierRuns[] | undefined
   /** The ids of earlier runs. */
   readonly evicts: readonly number[]
   readonly evictsSelf: boolean
@@ -239,20 +242,26 @@ class Marks {
   }
 
   #change(changes: Changes): readonly RaisedTuple[] {
-    const { about, evicts, evictsSelf, leaves, returns, raises, forgets, keeps } = changes
-    const rows = leaves.length + returns.length + raises.length + forgets.length + keeps.length
+    const { about, evicts, evictsSelf, presenceDeletes, returns, raises, leaseDeletes, leasePuts } =
+      changes
+    const rows =
+      presenceDeletes.length +
+      returns.length +
+      raises.length +
+      leaseDeletes.length +
+      leasePuts.length
     this.#rowsSinceCheckpoint += rows + 1
     if (about !== undefined) this.#sql.setAbout.run(about)
-    for (const runs of changes.retells ?? []) this.#sql.retell.run(runs)
+    for (const runs of changes.peerMetadata ?? []) this.#sql.setEarlierAbout.run(runs)
     for (const id of evicts) this.#sql.evict.run(id)
     if (evicts.length > 0) this.#sql.clearLeftBehind.run()
-    for (const scope of leaves) this.#sql.leave.run(scope)
+    for (const scope of presenceDeletes) this.#sql.deletePresence.run(scope)
     for (const { scope, by } of returns) this.#sql.giveBack.run(scope, by)
     const raised = raises.map((raise) => this.#raise(raise))
-    for (const lease of keeps) this.#keep(lease)
-    for (const { scope, token } of forgets) this.#sql.forget.run(scope, ...partsOf(token))
+    for (const lease of leasePuts) this.#putLease(lease)
+    for (const { scope, token } of leaseDeletes) this.#sql.deleteLease.run(scope, ...partsOf(token))
     if (evictsSelf) {
-      this.#sql.leaveAll.run()
+      this.#sql.deleteAllPresences.run()
       this.#sql.recordStop.run()
     } else if (rows === 0) this.#sql.renew.run()
     return raised
@@ -291,7 +300,7 @@ class Marks {
     }
     if (lease !== undefined) {
       const now = Date.now()
-      this.#keep({ ...lease, scope, token, grantedAt: now, renewedAt: now, sealed: true })
+      this.#putLease({ ...lease, scope, token, grantedAt: now, renewedAt: now, sealed: true })
     }
     return [token, from, this.#hasLeftBehind && this.#isLeftBehind(scope, token), spent]
   }
@@ -303,8 +312,8 @@ class Marks {
     return isIssued ? mark : nextToken(mark)
   }
 
-  #keep(lease: LeaseRow): void {
-    this.#sql.keep.run({ ...lease, ...splitToken(lease.token), sealed: lease.sealed ? 1 : 0 })
+  #putLease(lease: LeaseRow): void {
+    this.#sql.putLease.run({ ...lease, ...splitToken(lease.token), sealed: lease.sealed ? 1 : 0 })
   }
 
   /** Whether an earlier run may have left writes behind that are older than `token`. */
@@ -362,8 +371,8 @@ function prepare(db: Database) {
     join: db.prepare<[bigint, string | null, string]>(
       'UPDATE marks SET presence = ?, spent_by = ? WHERE scope = ?',
     ),
-    leave: db.prepare<[string]>(`UPDATE marks SET presence = ${NONE} WHERE scope = ?`),
-    leaveAll: db.prepare(`UPDATE marks SET presence = ${NONE} WHERE presence <> ${NONE}`),
+    deletePresence: db.prepare<[string]>(`UPDATE marks SET presence = ${NONE} WHERE scope = ?`),
+    deleteAllPresences: db.prepare(`UPDATE marks SET presence = ${NONE} WHERE presence <> ${NONE}`),
     giveBack: db.prepare<[string, string]>(
       'UPDATE marks SET spent_by = NULL WHERE scope = ? AND spent_by = ?',
     ),
@@ -374,7 +383,9 @@ function prepare(db: Database) {
       .raw()
       .safeIntegers(),
     setAbout: db.prepare<[string]>('UPDATE run SET about = ?'),
-    retell: db.prepare<[EarlierRuns]>('UPDATE earlier_runs SET about = $about WHERE id = $id'),
+    setEarlierAbout: db.prepare<[EarlierRuns]>(
+      'UPDATE earlier_runs SET about = $about WHERE id = $id',
+    ),
     evict: db.prepare<[number]>('DELETE FROM earlier_runs WHERE id = ?'),
     // The rows do not record which run left them, so all stay until the last run is evicted.
     clearLeftBehind: db.prepare(
@@ -400,7 +411,7 @@ function prepare(db: Database) {
       .raw()
       .safeIntegers(),
     // Does nothing if the token is not the mark.
-    keep: db.prepare<
+    putLease: db.prepare<
       [Omit<LeaseRow, 'sealed'> & { generation: bigint; number: bigint; sealed: 0 | 1 }]
     >(
       `INSERT OR REPLACE INTO leases
@@ -412,7 +423,7 @@ function prepare(db: Database) {
     findLease: db.prepare<[string, string, bigint, bigint]>(
       'SELECT 1 FROM leases WHERE scope = ? AND id = ? AND generation = ? AND number = ?',
     ),
-    forget: db.prepare<[string, bigint, bigint]>(
+    deleteLease: db.prepare<[string, bigint, bigint]>(
       'DELETE FROM leases WHERE scope = ? AND generation = ? AND number = ?',
     ),
     leases: db

@@ -39,10 +39,10 @@ async function start(
 }
 
 /** What a commit changes. */
-const changesOf = ({ raises, leaves, returns, keeps, forgets }: Commit) => [
+const changesOf = ({ raises, presenceDeletes, returns, leasePuts, leaseDeletes }: Commit) => [
   ...raises.map(({ scope }) => scope),
-  ...leaves,
-  ...[returns, keeps, forgets].flat().map(({ scope }) => scope),
+  ...presenceDeletes,
+  ...[returns, leasePuts, leaseDeletes].flat().map(({ scope }) => scope),
 ]
 
 /** Lets everything happen that does not need the disk. */
@@ -148,7 +148,7 @@ describe('commits', () => {
     const { replica, commits } = await start(embeddedMemory())
     await replica.announce({ settleMs: 70, names: { route: 'digest' } })
     await replica.raise(raise('a', token('1')))
-    const told = commits.map(({ tells }) => tells && (JSON.parse(tells) as unknown))
+    const told = commits.map(({ metadata }) => metadata && (JSON.parse(metadata) as unknown))
     assert.deepEqual(told, [
       { sessionTtlMs: 0, silenceMs: 70, knowsIssueFloor: true, names: { route: 'digest' } },
       undefined,
@@ -170,7 +170,7 @@ describe('commits', () => {
     replica.deletePresence('a')
     await replica.raise(raise('a', token('1')))
     assert.deepEqual(
-      commits.map(({ leaves }) => leaves),
+      commits.map(({ presenceDeletes }) => presenceDeletes),
       [[]],
     )
   })

@@ -52,7 +52,7 @@ async function start(settings: Partial<FenceSettings> = {}, calls: Partial<Store
         .flat()
         .flatMap(({ raises }) => raises)
         .filter((each) => each.scope === scope).length,
-    left: () => commits.flat().flatMap(({ leaves }) => leaves),
+    left: () => commits.flat().flatMap(({ presenceDeletes }) => presenceDeletes),
   }
 }
 
@@ -65,14 +65,14 @@ test('a busy replica releases a wanted scope in its next commit', async () => {
   await world.calm()
   await world.node(1).link.decide('acknowledged')
   await world.pass(0)
-  assert.deepEqual(commits[0]?.[1]?.leaves, ['/wanted'])
+  assert.deepEqual(commits[0]?.[1]?.presenceDeletes, ['/wanted'])
 })
 
 test('raises and leaves share a full batch, and wanted leaves go first', () => {
   const changes = new Changes(4)
   for (const scope of 'abcdef') {
     changes.add({
-      do: 'raise',
+      kind: 'raise',
       raise: raise(scope, token('1')),
       resolve: () => undefined,
       reject: () => undefined,
@@ -80,7 +80,7 @@ test('raises and leaves share a full batch, and wanted leaves go first', () => {
     changes.deletePresence(scope.toUpperCase(), scope === 'f')
   }
   const batch = changes.take()
-  assert.deepEqual([batch.changes.length, batch.leaves], [2, ['F', 'A']])
+  assert.deepEqual([batch.changes.length, batch.presenceDeletes], [2, ['F', 'A']])
 })
 
 test('a takeover from an idle replica takes three commits, and none of a third replica', async () => {
@@ -167,14 +167,14 @@ test('the leaves of a failed commit are sent once more, except where a raise has
   const changes = new Changes(10)
   const ignore = () => undefined
   const add = (scope: string) =>
-    changes.add({ do: 'raise', raise: raise(scope, token('1')), resolve: ignore, reject: ignore })
+    changes.add({ kind: 'raise', raise: raise(scope, token('1')), resolve: ignore, reject: ignore })
   for (const scope of ['/idle', '/raised', '/raised-later']) changes.deletePresence(scope, false)
   const failed = changes.take()
   add('/raised')
-  changes.keepLeaves(failed)
+  changes.requeuePresenceDeletes(failed)
   add('/raised-later')
   const again = changes.take()
-  assert.deepEqual(again.leaves, ['/idle'])
-  changes.keepLeaves(again)
-  assert.deepEqual(changes.take().leaves, [])
+  assert.deepEqual(again.presenceDeletes, ['/idle'])
+  changes.requeuePresenceDeletes(again)
+  assert.deepEqual(changes.take().presenceDeletes, [])
 })

@@ -179,7 +179,7 @@ describe('an SQLite store over several runs', () => {
       found.push(store.leftBehind)
       await store.evictEarlier()
       if (ending !== 'unused') await store.raise('a', token('1'))
-      if (ending === 'left') await store.commit({ leaves: ['a'] })
+      if (ending === 'left') await store.commit({ presenceDeletes: ['a'] })
       await store.close(ending === 'evicted')
     }
     assert.deepEqual(found, [false, false, true, false, false])
@@ -212,7 +212,7 @@ describe('an SQLite store over several runs', () => {
     const raises = [raise('a', token('1'))]
     await crash('1', { raises })
     await crash('2', {})
-    await crash('3', { raises, tells: '3, changed' })
+    await crash('3', { raises, metadata: '3, changed' })
     await crash('1', { raises })
     await crash('4', {})
     assert.deepEqual(found, [[], ['1'], ['1'], ['1', '3, changed'], ['1', '3, changed']])

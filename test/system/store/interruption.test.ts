@@ -142,7 +142,7 @@ async function fill(store: Store) {
   await pruneAll(store)
   for (const raises of [GRANT_OF_42.slice(0, 100), GRANT_OF_42.slice(100)]) {
     await leader.commit({ raises })
-    await leader.commit({ leaves: raises.map(({ scope }) => scope) })
+    await leader.commit({ presenceDeletes: raises.map(({ scope }) => scope) })
   }
   await leader.raise('/leased', terms('id'), GRANTED)
   await leader.end()

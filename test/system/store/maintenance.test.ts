@@ -41,7 +41,7 @@ async function assertTokensRise(store: SharedStore, other: SharedStore): Promise
       const { mark } = await leader.raise(scope, terms(`${i}`), { by: '{"holder":"w"}' })
       assert.ok(mark !== undefined && mark > (last.get(scope) ?? 0n))
       last.set(scope, mark)
-      await leader.commit({ leaves: [scope], forgets: [{ scope, token: mark }] })
+      await leader.commit({ presenceDeletes: [scope], leaseDeletes: [{ scope, token: mark }] })
     }
   }
   await Promise.all([pruning(), granting()])

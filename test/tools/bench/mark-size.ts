@@ -65,14 +65,17 @@ async function etcd(): Promise<Measured> {
 
 async function runJobs(leader: Replica, first: number): Promise<void> {
   const scopes = Array.from({ length: JOBS }, (_, i) => `/jobs/${first + i}`)
-  for (const leaves of batches(scopes, 50)) {
+  for (const presenceDeletes of batches(scopes, 50)) {
     const by = JSON.stringify({ holder: 'worker-7d9f8b6c5-x2k4q', requestId: randomUUID() })
     const { raised } = await leader.commit({
-      raises: leaves.map((scope) => raise(scope, terms('id'), { by })),
+      raises: presenceDeletes.map((scope) => raise(scope, terms('id'), { by })),
     })
     await leader.commit({
-      leaves,
-      forgets: leaves.map((scope, i) => ({ scope, token: raised[i]?.mark ?? token('0') })),
+      presenceDeletes,
+      leaseDeletes: presenceDeletes.map((scope, i) => ({
+        scope,
+        token: raised[i]?.mark ?? token('0'),
+      })),
     })
   }
 }

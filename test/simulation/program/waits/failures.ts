@@ -76,7 +76,7 @@ const finishesBeforeOutage: Case = async (it) => {
   const commit = store.commit.bind(store)
   let failures = 0
   store.commit = (next) =>
-    next.leaves.length > 0 && failures++ === 0
+    next.presenceDeletes.length > 0 && failures++ === 0
       ? Promise.reject(new StoreError('the store has failed'))
       : commit(next)
   await it.machine.sleep(4_000)

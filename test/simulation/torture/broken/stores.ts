@@ -83,8 +83,8 @@ export function landingLate(store: Store): Store {
         last = 0n
         late = undefined
       }
-      if (commit.leaves.length > 0) isSecond = !isSecond
-      if (commit.leaves.length > 0 && isSecond) {
+      if (commit.presenceDeletes.length > 0) isSecond = !isSecond
+      if (commit.presenceDeletes.length > 0 && isSecond) {
         late = commit
         throw new StoreError('no response')
       }
@@ -98,7 +98,10 @@ export function landingLate(store: Store): Store {
       }
       const response = await next(commit)
       const given = late
-      if (given !== undefined && commit.raises.some(({ scope }) => given.leaves.includes(scope))) {
+      if (
+        given !== undefined &&
+        commit.raises.some(({ scope }) => given.presenceDeletes.includes(scope))
+      ) {
         late = undefined
         await next({ ...given, raises: [] })
       }
@@ -109,9 +112,9 @@ export function landingLate(store: Store): Store {
 
 /** Ends its session at a clean stop, even if writes still settle. */
 export const forgettingSettleAtStop = withCommits((commit) => {
-  const { session, number, tells } = commit
-  const isStop = tells !== undefined && (JSON.parse(tells) as SessionInfo).stopped === true
-  return isStop ? { ...commit, tells: undefined, evicts: [{ session, number }] } : commit
+  const { session, number, metadata } = commit
+  const isStop = metadata !== undefined && (JSON.parse(metadata) as SessionInfo).stopped === true
+  return isStop ? { ...commit, metadata: undefined, evicts: [{ session, number }] } : commit
 })
 
 /** Tells others that they may evict this session before its last writes have settled. */

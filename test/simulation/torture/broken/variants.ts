@@ -160,7 +160,13 @@ function grantingBeforeCommit(store: Store): Store {
         early.set(raise, { mark, from, older: false, spent: false })
       }
       if (late.length === 0) return store.commit(commit)
-      const nothing = { evicts: [], leaves: [], returns: [], keeps: [], forgets: [] }
+      const nothing = {
+        evicts: [],
+        presenceDeletes: [],
+        returns: [],
+        leasePuts: [],
+        leaseDeletes: [],
+      }
       const later = { ...commit, ...nothing, raises: late }
       setTimeout(() => void store.commit(later).catch(() => undefined), BEHIND_MS)
       const raises = commit.raises.filter((raise) => !early.has(raise))

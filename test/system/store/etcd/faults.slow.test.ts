@@ -162,7 +162,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       const { wanted } = await other.commit({})
       assert.deepEqual(wanted, [{ scope: '/jobs/7', mark: token('1') }], 'each was told')
     }
-    await a.commit({ leaves: scopes })
+    await a.commit({ presenceDeletes: scopes })
   })
 
   test('a commit as large as it may be is one transaction; a contested takeover is three', async (t) => {
@@ -179,11 +179,11 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `/jobs/${i}`)
     await a.commit({ raises: scopes.map((scope) => raise(scope, token('1'))) })
     assert.equal(await writes(), 1)
-    await a.commit({ leaves: scopes.slice(1) })
+    await a.commit({ presenceDeletes: scopes.slice(1) })
     assert.equal(await writes(), 1)
 
     assert.equal((await b.raise('/jobs/0', token('2'))).older, true)
-    assert.equal((await a.commit({ leaves: ['/jobs/0'] })).wanted.length, 0)
+    assert.equal((await a.commit({ presenceDeletes: ['/jobs/0'] })).wanted.length, 0)
     assert.equal((await b.raise('/jobs/0', token('2'))).older, false)
     assert.equal(await writes(), 3)
   })
@@ -198,7 +198,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const more = await a.commit({ raises: long.map((scope) => raise(scope, token('2'))) })
     assert.equal(more.raised.length, 100)
     assert.equal(await a.store.count(), 1100)
-    await a.commit({ leaves: [...scopes, ...long] })
+    await a.commit({ presenceDeletes: [...scopes, ...long] })
     const b = connect(t, { endpoints: (await startEtcd(t)).endpoints })
     assert.deepEqual(await b.ask({}), { refused: 'lost' }, 'another etcd knows nothing of it')
   })
@@ -248,7 +248,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     assert.deepEqual(await keys('presences'), [`/fences/jobs/presences/7//jobs/3/${a.session}`])
     assert.deepEqual(await keys('wanted'), [])
     assert.ok((await keys('buried')).includes('/fences/jobs/buried/29'))
-    assert.deepEqual(await b.ask({}), { refused: 'buried' })
+    assert.deepEqual(await b.ask({}), { refused: 'evicted' })
   })
 
   testFault(

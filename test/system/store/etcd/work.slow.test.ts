@@ -51,7 +51,7 @@ if (NO_ETCD === false) {
       const scopes = Array.from({ length: 25 }, (_, i) => `/${round}/${i}`)
       await a.commit({ raises: scopes.map((scope) => raise(scope, token('1'))) })
       await b.commit({ raises: scopes.map((scope) => raise(scope, token('2'))) })
-      await a.commit({ leaves: scopes })
+      await a.commit({ presenceDeletes: scopes })
     }
     await a.raise('/last', token('1'))
     const { blockers } = await b.commit({ raises: [raise('/last', token('2'))] })
@@ -61,7 +61,7 @@ if (NO_ETCD === false) {
     reset()
     for (let i = 0; i < 3; i++)
       assert.deepEqual((await a.commit()).wanted, [{ scope: '/last', mark: 2n }])
-    assert.deepEqual((await a.commit({ leaves: ['/last'] })).wanted, [])
+    assert.deepEqual((await a.commit({ presenceDeletes: ['/last'] })).wanted, [])
     assert.equal(ranges(/wanted/), 0)
   })
 

@@ -78,7 +78,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     reader.on('notification', () => notifications++)
     await reader.query(`LISTEN ${schema}`)
     for (let i = 1n; i < 20n; i++) await a.raise('/jobs/1', joinToken(0n, i))
-    await a.commit({ leaves: ['/jobs/1'] })
+    await a.commit({ presenceDeletes: ['/jobs/1'] })
     await b.raise('/jobs/1', token('20'))
     await b.raise('/jobs/1', token('21'))
     await reader.query('SELECT 1')
@@ -87,7 +87,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await a.raise('/jobs/1', token('23'))
     await reader.query('SELECT 1')
     assert.equal(notifications, 1)
-    await b.commit({ leaves: ['/jobs/1'] })
+    await b.commit({ presenceDeletes: ['/jobs/1'] })
     await reader.query('SELECT 1')
     assert.equal(notifications, 2)
   })
@@ -107,7 +107,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     await until(async () => {
       await b.raise('/jobs/1', joinToken(0n, ++mark))
       await a.raise('/jobs/1', joinToken(0n, ++mark)).catch(() => undefined)
-      await b.commit({ leaves: ['/jobs/1'] })
+      await b.commit({ presenceDeletes: ['/jobs/1'] })
       return notifications > before + 1
     }, 'it hears again')
   })
@@ -505,7 +505,7 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
       `UPDATE ${schema}.sessions SET buried_at = now() - interval '29 days' WHERE session = '${a.session}'`,
     )
     await join(t, settings)
-    assert.deepEqual(await a.ask({}), { refused: 'buried' })
+    assert.deepEqual(await a.ask({}), { refused: 'evicted' })
     await server.sql(
       `UPDATE ${schema}.sessions SET buried_at = now() - interval '31 days' WHERE session = '${a.session}'`,
     )

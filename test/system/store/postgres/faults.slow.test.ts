@@ -66,7 +66,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
           const [raised, left] = [some(), some()]
           await replica.commit({
             raises: raised.map((scope) => raise(scope, joinToken(0n, ++next))),
-            leaves: left.filter((scope) => !raised.includes(scope)),
+            presenceDeletes: left.filter((scope) => !raised.includes(scope)),
             returns: some()
               .slice(20)
               .map((scope) => ({ scope, by: 'x' })),
@@ -80,7 +80,7 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     const settings = newSettings()
     const [a, b] = [await join(t, settings), await join(t, settings)]
     await b.raise('/jobs/1', token('41'))
-    await b.commit({ leaves: ['/jobs/1'] })
+    await b.commit({ presenceDeletes: ['/jobs/1'] })
     const slow = new pg.Client(server.url)
     await slow.connect()
     t.after(() => slow.end())
@@ -109,7 +109,9 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await a.raise('/jobs/1', token('5'))
     wire.hold()
     assert.match(
-      await refusal(a.commit({ leaves: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] })),
+      await refusal(
+        a.commit({ presenceDeletes: ['/jobs/1'], raises: [raise('/jobs/2', token('9'))] }),
+      ),
       /no response within/,
     )
     await a.commit()

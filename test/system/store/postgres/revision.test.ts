@@ -33,7 +33,7 @@ if (WITHOUT_POSTGRES === false) {
     await a.raise(scope, token('1'))
     const { blockers } = await b.commit({ raises: [raise(scope, token('2'))] })
     assert.deepEqual(blockers, new Map([[scope, [a.session]]]))
-    await a.commit({ leaves: [scope] })
+    await a.commit({ presenceDeletes: [scope] })
     // Notifications arrive in order, so this one shows that no earlier one is on its way.
     await c.raise('/c', token('1'))
     await b.raise('/c', token('2'))
