@@ -41,8 +41,8 @@ export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<strin
         if (!listening()) return json(503, { status: 'not listening' })
         // A wrong address or password of a shared store has to stop a rollout while older replicas still work.
         // While an SQLite store is locked, its clients belong to the proxy that has it.
-        if (!replica.hasBegun && (!isEmbedded(store) || store.isLocked === true)) {
-          return json(503, { status: 'waiting for the store', reason: replica.lastError })
+        if (!replica.status.hasBegun && (!isEmbedded(store) || store.isLocked === true)) {
+          return json(503, { status: 'waiting for the store', reason: replica.status.lastError })
         }
         return json(200, { status: 'ready', trouble: problemOf(dependencies) })
       },
@@ -77,10 +77,11 @@ export function problemOf({
 
 /** `readTrouble`: why the last query of the admin API has failed, if it has. */
 export function storeTroubleOf(replica: Replica, readTrouble?: string): string | undefined {
-  if (!replica.hasBegun) {
-    return `the proxy waits for the store, and refuses writes until it responds: ${replica.lastError}`
+  if (!replica.status.hasBegun) {
+    return `the proxy waits for the store, and refuses writes until it responds: ${replica.status.lastError}`
   }
-  if (!replica.isValid) return `writes are refused until the store responds: ${replica.lastError}`
+  if (!replica.isValid)
+    return `writes are refused until the store responds: ${replica.status.lastError}`
   const why = replica.failure ?? readTrouble
   return why === undefined
     ? undefined

@@ -67,7 +67,7 @@ export async function createRoutes(
       return createServer()
     },
   })
-  const scopes = new Scopes({ marks, local, others, settlingMs: () => replica.settlingMs })
+  const scopes = new Scopes({ marks, local, others, settlingMs: () => replica.status.settlingMs })
   setErrorHandler(app, log)
   acceptJson(app, log)
   app.addHook('preValidation', ({ body }, _reply, done) => done(inexactNumberIn(body)))

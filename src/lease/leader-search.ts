@@ -36,10 +36,10 @@ export class LeaderSearch {
     if (this.#failing === undefined || this.#failing.session !== tried?.session || wasQueued)
       this.#failing = { session: tried?.session, since: wasQueued ? performance.now() : sentAt }
     const handedOverAt = this.#failing.since + HAND_OVER_MS
-    while (this.#isWanted() && this.#replica.mayFindLeader) {
+    while (this.#isWanted() && this.#replica.status.mayFindLeader) {
       this.#replica.lookForLeader()
       await sleep(POLL_MS)
-      const { leader } = this.#replica.election
+      const { leader } = this.#replica.status
       if (leader !== undefined && leader.session === tried?.session) {
         if (isOutOfReach(leader, handedOverAt)) return false
         // A new commit number shows that it is worth asking again.

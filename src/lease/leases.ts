@@ -223,12 +223,7 @@ export class Leases implements Leader {
     }
     if (!isWanted()) throw new NotLeader()
     for (const row of rows) {
-      const state = restored(
-        row,
-        this.#clock.now(),
-        Date.now(),
-        this.#replica.election.renewalsEndedAt,
-      )
+      const state = restored(row, this.#clock.now(), Date.now(), this.#replica.renewalsEndedAt)
       const entry: Entry = { state, wakesAt: Infinity, cancelWake: undefined }
       this.#byId.set(row.id, row.scope)
       this.#scopes.set(row.scope, entry)
@@ -422,7 +417,7 @@ export class Leases implements Leader {
     if (write?.place.at !== 'waiting') return undefined
     const { writes, settling } = this.#barrier.state(scope)
     const isOlder = ({ token }: { readonly token: Token }) => token < write.token
-    const elsewhereMs = this.#barrier.waitsElsewhere(scope) ? this.#replica.settlingMs : 0
+    const elsewhereMs = this.#barrier.waitsElsewhere(scope) ? this.#replica.status.settlingMs : 0
     const hereMs = settling.filter(isOlder).map(({ until }) => until - this.#clock.now())
     const ms = Math.max(elsewhereMs, ...hereMs)
     const isKnown = ms > 0 && !writes.some(isOlder)

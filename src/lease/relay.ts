@@ -91,7 +91,7 @@ export class Relay {
 
   /** Where `pass` would send a request now. */
   get leader(): Peer | undefined {
-    return this.#replica.election.leader
+    return this.#replica.status.leader
   }
 
   /** The search ends if `client` disconnects. */
@@ -109,7 +109,7 @@ export class Relay {
     const relayed = holder === undefined ? 'yes' : await this.#sign(request, holder, 'relay')
     const json = JSON.stringify(credentials ?? {})
     const signed = json === '{}' ? undefined : await this.#sign(request, json, 'credentials')
-    const address = this.#replica.leaderAddress
+    const address = this.#replica.status.leaderAddress
     // If the client has left during the waits so far, nothing would abort the request.
     if (address === undefined || request.raw.socket.destroyed) return 'not sent'
     const exchange = this.#agent.exchange(address, {
@@ -128,7 +128,7 @@ export class Relay {
     })
     let lateChecks = 0
     const leaderCheck = setInterval(() => {
-      if (this.#replica.leaderAddress === address) return
+      if (this.#replica.status.leaderAddress === address) return
       if (!exchange.isSent() || ++lateChecks > LATE_CHECKS) exchange.abort()
     }, LEADER_CHECK_MS)
     const onClose = () => {
@@ -158,7 +158,7 @@ export class Relay {
 
   /** Releases the lease at `location`, because its response did not reach the client. */
   async release(location: string): Promise<void> {
-    const address = this.#replica.leaderAddress
+    const address = this.#replica.status.leaderAddress
     if (address === undefined) return
     try {
       const target = { path: location, headers: { [RELAYED]: 'yes' } }

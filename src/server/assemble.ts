@@ -71,7 +71,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const settings = new Settings(config, certificates, build, log)
   const refusals = new ThrottledLog(log)
   const metrics = createMetrics({
-    ready: (): boolean => core.replica.hasBegun,
+    ready: (): boolean => core.replica.status.hasBegun,
     scopes: countScopes(() => store, build.clock),
     findings: (): Record<string, number> => {
       const { config, routes } = settings.current
@@ -251,10 +251,10 @@ function createAdminApi(
     ...(await recording.report()),
     storeTrouble: storeTroubleOf(replica),
   })
-  const live = new LiveScopes(barrier, replica, leases, clock)
+  const live = new LiveScopes(barrier, replica.status, leases, clock)
   const local = new Local(live, history, overrides, report, clock)
-  const peerClient = isShared ? new PeerClient(replica, seals) : undefined
-  const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []
+  const peerClient = isShared ? new PeerClient(replica.status, seals) : undefined
+  const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica.status, local, clock)] : []
   const admin = createAdmin({
     store,
     replica,

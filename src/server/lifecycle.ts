@@ -160,9 +160,9 @@ const STOPPED_UNCLEANLY =
   'stopped uncleanly: after the next start, takeovers wait until what is in flight has settled'
 
 function logSettling({ replica, log }: Components): void {
-  const settleMs = Math.ceil(replica.settlingMs)
+  const settleMs = Math.ceil(replica.status.settlingMs)
   if (settleMs === 0) return
-  if (replica.haveOthersStopped) {
+  if (replica.status.haveOthersStopped) {
     log.info(
       { event: 'settle_resumed', settleMs },
       'writes were settling when the previous run stopped: takeovers of their scopes wait for the remaining time',

@@ -100,7 +100,7 @@ try {
       (error: unknown) => tell({ say: 'rejected', id, why: String(error) }),
     )
   })
-  const [leftBehind, scopes] = [replica.settlingMs > 0, await store.count()]
+  const [leftBehind, scopes] = [replica.status.settlingMs > 0, await store.count()]
   tell({ say: 'opened', created: store.created, leftBehind, scopes })
 } catch (error) {
   tell({ say: 'refused', why: String(error) })

@@ -1,6 +1,6 @@
 import type { ServerTls } from '../../http/net/certificate.ts'
 import { ReplicaAgent } from '../../http/net/replica-agent.ts'
-import type { Replica } from '../../fence/replica/replica.ts'
+import type { ReplicaStatus } from '../../fence/replica/status.ts'
 import type { Seals } from '../../fence/seal.ts'
 import { StoreError } from '../../store/store.ts'
 import type { Replies } from './local.ts'
@@ -27,7 +27,7 @@ export interface Asked<T> {
   readonly others: readonly ReplicaView[]
 }
 
-type Addresses = Pick<Replica, 'otherAddresses' | 'leaderAddress'>
+type Addresses = Pick<ReplicaStatus, 'otherAddresses' | 'leaderAddress'>
 type Args<Q extends keyof Replies> = Parameters<Replies[Q]>[0]
 type PeerResponse<Q extends keyof Replies> = Awaited<ReturnType<Replies[Q]>>
 

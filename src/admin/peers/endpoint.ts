@@ -4,7 +4,7 @@ import { within, type Clock } from '../../base/clock.ts'
 import { HistoryError } from '../../telemetry/history/history.ts'
 import type { Endpoint, EndpointReport, EndpointRequest } from '../../http/endpoint.ts'
 import { drop } from '../../http/net/drop.ts'
-import type { Replica } from '../../fence/replica/replica.ts'
+import type { ReplicaStatus } from '../../fence/replica/status.ts'
 import type { Seals } from '../../fence/seal.ts'
 import { ignoreStoreError } from '../../store/store.ts'
 import type { Replies } from './local.ts'
@@ -38,12 +38,17 @@ export const REPORT_AS_RECALL = { scopes: [], limit: 0, report: true }
 
 export class PeerEndpoint implements Endpoint {
   readonly #seals: Seals
-  readonly #replica: Pick<Replica, 'address'>
+  readonly #replica: Pick<ReplicaStatus, 'address'>
   readonly #replies: Replies
   readonly #clock: Clock
   readonly #seen: SeenIds
 
-  constructor(seals: Seals, replica: Pick<Replica, 'address'>, replies: Replies, clock: Clock) {
+  constructor(
+    seals: Seals,
+    replica: Pick<ReplicaStatus, 'address'>,
+    replies: Replies,
+    clock: Clock,
+  ) {
     this.#seals = seals
     this.#replica = replica
     this.#replies = replies

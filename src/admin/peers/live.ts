@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Barrier } from '../../fence/barrier.ts'
-import type { Replica } from '../../fence/replica/replica.ts'
+import type { ReplicaStatus } from '../../fence/replica/status.ts'
 import type { Write } from '../../fence/write.ts'
 import type { Lease } from '../../lease/lease.ts'
 import type { Leases } from '../../lease/leases.ts'
@@ -38,7 +38,7 @@ const LONG_MS = 5_000
  */
 const MAX_PATH = 300
 
-type SilentSessions = Pick<Replica, 'settlingMsIn' | 'settlingScopes'>
+type SilentSessions = Pick<ReplicaStatus, 'settlingMsIn' | 'settlingScopes'>
 
 /** A read-only view of the barrier, the waits for silent sessions, and the leases. */
 export class LiveScopes {

@@ -80,7 +80,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     replicas: reported.others,
     busy,
     settings,
-    settlingMs: replica.settlingMs,
+    settlingMs: replica.status.settlingMs,
   }
   const { stale, refused, manual, owners, passed, slow } = lately
   // The ends of leases are not shown, but they name the owners of late writes.

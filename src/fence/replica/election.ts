@@ -40,11 +40,6 @@ export class Election {
     return this.#role === 'resigned'
   }
 
-  /** Undefined if there is no leader, or if this replica is the leader. */
-  get leaderAddress(): string | undefined {
-    return this.leader?.about.address
-  }
-
   /**
    * For a leader: no lease was renewed between this time and its election, because the previous leader's
    * session had expired. Infinity if that is unknown.

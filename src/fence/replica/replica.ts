@@ -24,18 +24,19 @@ import {
   type SimpleChange,
 } from './batch.ts'
 import { Election, type Leader } from './election.ts'
+import { Health } from './health.ts'
 import { lastCommit } from './last-commit.ts'
+import { isDue, nextAction, type Action, type Due } from './next-action.ts'
 import { Peers, type Peer } from './peers.ts'
 import { Session, type SessionSettings } from './session.ts'
+import { ReplicaStatus } from './status.ts'
 import { Waits } from './waits.ts'
 
 /**
  * The commit loop of one replica. It sends the fence's changes to the store, one commit at a time. Each
  * commit also renews the session, evicts silent replicas and takes part in the leader election.
- * docs/contributing/replica-protocol.md has the protocol and its safety argument.
- *
- * A commit that failed may still apply. So the next one only renews: its higher number invalidates the
- * failed one. Then the changes are sent again.
+ * `next-action.ts` decides when to commit. docs/contributing/replica-protocol.md has the protocol and its safety
+ * argument.
  *
  * With a store that is not shared, the session never expires, and the only peers are earlier runs.
  */
@@ -91,9 +92,6 @@ const MAX_RETRY_MS = 1_000
 /** How often a replica commits while lease requests wait for a leader. */
 const LOOK_MS = 50
 
-/** A commit that takes longer is reported as a failure of the store. */
-const SLOW_MS = 2_000
-
 /**
  * After a commit with several changes, more are likely to come. The next commit waits for this many turns of
  * the event loop, because a few large commits cost less CPU than many small ones. Idle turns take no time.
@@ -101,6 +99,7 @@ const SLOW_MS = 2_000
 const BUSY_TURNS = 4
 
 export class Replica {
+  readonly status: ReplicaStatus
   readonly #store: Store | SharedStore
   readonly #settings: ReplicaSettings
   readonly #clock: Clock
@@ -111,23 +110,18 @@ export class Replica {
   readonly #announcement: Announcement
   readonly #changes: Changes
   readonly #waits: Waits
+  readonly #health: Health
   readonly #onOpened: (() => void)[] = []
-  /** The messages of the failures since the last success. If there are any, a commit may still apply. */
-  readonly #failures = new Set<string>()
-  /** Why changes are rejected while the session is not valid. */
-  #lastError = new StoreError('the store has not responded yet')
   #hooks: PeerHooks | undefined
-  #hasBegun = false
   #isStopping = false
 
   #loop: 'idle' | 'scheduled' | Promise<void> = 'idle'
   /** They are handled between commits, because one may arrive before the response that it outdates. */
   readonly #notices: (Notice | undefined)[] = []
   /** When all waits are checked next, in case a notification was lost. */
-  #checkWaitsAt = -Infinity
-  /** When the pending commit was sent. */
-  #sentAt = Infinity
-  #renewAt = -Infinity
+  #checkWaitsAt: Due = 'now'
+  /** When a commit is due even without changes. */
+  #renewAt: Due = 'now'
   #cancelWake: (() => void) | undefined
 
   constructor(
@@ -155,6 +149,16 @@ export class Replica {
     this.#election = new Election(this.#session, this.#peers)
     this.#changes = new Changes(store.maxRaises)
     this.#waits = new Waits(this.#peers)
+    this.#health = new Health(clock)
+    this.status = new ReplicaStatus({
+      session: this.#session,
+      health: this.#health,
+      announcement: this.#announcement,
+      election: this.#election,
+      peers: this.#peers,
+      waits: this.#waits,
+      suspectMs: this.#suspectMs,
+    })
     store.listen((notice) => {
       this.#notices.push(notice)
       this.#schedule()
@@ -224,7 +228,7 @@ export class Replica {
     this.#onOpened.push(listener)
   }
 
-  // Status
+  // What writes and leases depend on
 
   /** Whether this replica may act. Check it before a write is admitted, and before each chunk is sent. */
   get isValid(): boolean {
@@ -236,40 +240,17 @@ export class Replica {
     return this.#election.isLeader && this.isValid
   }
 
-  /** The address of the leader, if that is another replica. */
-  get leaderAddress(): string | undefined {
-    const { leaderAddress } = this.#election
-    // That would be an earlier run of this replica.
-    return leaderAddress === this.address ? undefined : leaderAddress
-  }
-
-  get election(): Pick<Election, 'leader' | 'renewalsEndedAt'> {
-    return this.#election
-  }
-
-  /** Whether this replica hears of elections, and some replica could win one. */
-  get mayFindLeader(): boolean {
-    return this.isValid && (!this.#election.hasResigned || this.otherAddresses.length > 0)
+  /** See `Election.renewalsEndedAt`. */
+  get renewalsEndedAt(): number {
+    return this.#election.renewalsEndedAt
   }
 
   /** Commits soon, to learn who leads and to bid if nobody does. */
   lookForLeader(): void {
     const soon = this.#clock.now() + LOOK_MS
-    if (this.#renewAt <= soon || this.#failures.size > 0) return
+    if (isDue(this.#renewAt, soon) || this.#health.hasFailed) return
     this.#renewAt = soon
     this.#schedule()
-  }
-
-  /** Where the other replicas reach this one. */
-  get address(): string | undefined {
-    return this.#announcement.wanted.address
-  }
-
-  /** The addresses of the other replicas, dead ones included. Undefined for those that advertise none. */
-  get otherAddresses(): readonly (string | undefined)[] {
-    // An earlier run at the same address may not be evicted yet.
-    const isOther = (address?: string) => address === undefined || address !== this.address
-    return [...new Set(this.#peers.addresses.filter(isOther))]
   }
 
   /** Whether older replicas name the scopes of this route differently. Its writes are refused then. */
@@ -287,44 +268,9 @@ export class Replica {
     return this.#store.maxRaises
   }
 
-  /** Whether any commit has succeeded. */
-  get hasBegun(): boolean {
-    return this.#hasBegun
-  }
-
-  /** Why the session is not valid, for operators. */
-  get lastError(): string {
-    return this.#lastError.message
-  }
-
   /** The current store error. Undefined if the store is healthy. */
   get failure(): string | undefined {
-    if (this.#failures.size > 0) return this.lastError
-    const silentMs = this.#clock.now() - this.#sentAt
-    if (silentMs <= SLOW_MS) return undefined
-    return `the store has not responded for ${Math.floor(silentMs / 1000)} s`
-  }
-
-  /** How long newer owners may still have to wait for the writes of silent sessions. */
-  get settlingMs(): number {
-    return this.#peers.settlingMs(this.#suspectMs)
-  }
-
-  /** Like `settlingMs`, for one scope. 0 until a newer owner has met those writes at this replica. */
-  settlingMsIn(scope: string): number {
-    if (!this.#waits.has(scope)) return 0
-    return this.#peers.settlingMs(this.#suspectMs, (peer) => this.#waits.mayBlock(scope, peer))
-  }
-
-  /** The scopes in which `settlingMsIn` is above 0. */
-  *settlingScopes(): Iterable<string> {
-    if (this.settlingMs === 0) return
-    for (const scope of this.#waits.scopes) if (this.settlingMsIn(scope) > 0) yield scope
-  }
-
-  /** Whether every other session in the store has stopped cleanly. */
-  get haveOthersStopped(): boolean {
-    return this.#peers.haveAllStopped
+    return this.#health.failure
   }
 
   // Changes. Each resolves when it is on disk, or rejects with a `StoreError`.
@@ -386,7 +332,7 @@ export class Replica {
 
   #add(change: Change): void {
     if (this.#isStopping || !this.isValid) {
-      change.reject(this.#lastError)
+      change.reject(this.#health.lastError)
       return
     }
     this.#changes.add(change)
@@ -394,7 +340,7 @@ export class Replica {
   }
 
   #scheduleChange(): void {
-    if (this.#failures.size > 0 && !this.#isShared) this.#renewAt = -Infinity
+    if (this.#health.hasFailed && !this.#isShared) this.#renewAt = 'now'
     this.#schedule()
   }
 
@@ -422,21 +368,26 @@ export class Replica {
       // The session's timer stands still while the machine is suspended.
       this.#session.expireIfDue()
       const wasNotified = this.#notices.length > 0 && this.#handleNotices()
-      const onlyRenews = this.#mustOnlyRenew
-      const announces = !onlyRenews && this.#announcement.isPending
-      const silent = onlyRenews ? [] : this.#peers.silentAt(now)
-      const isDue = wasNotified || announces || silent.length > 0 || now >= this.#renewAt
-      if (!isDue && (onlyRenews || this.#changes.isEmpty)) break
-      this.#sentAt = now
-      const batch = onlyRenews ? NO_CHANGES : this.#changes.take()
-      await this.#commit(batch, silent)
+      const action = this.#nextAction(wasNotified, now)
+      if (action.kind === 'wait') return this.#idleUntil(action.until)
+      const batch = action.kind === 'commit' ? this.#changes.take() : NO_CHANGES
+      await this.#commit(batch, action.kind === 'commit' ? action.evicts : [], now)
       for (let turns = batch.changes.length > 1 ? BUSY_TURNS : 1; turns > 0; turns--) {
         await new Promise<void>((resolve) => this.#clock.afterReading(resolve))
       }
     }
-    this.#sentAt = Infinity
-    this.#loop = 'idle'
-    this.#wakeWhenDue()
+  }
+
+  #nextAction(wasNotified: boolean, now: number): Action {
+    const state = {
+      isOpen: this.#session.isOpen,
+      hasFailed: this.#health.hasFailed,
+      hasChanges: this.#announcement.isPending || !this.#changes.isEmpty,
+      wasNotified,
+      renewAt: this.#renewAt,
+      peers: this.#peers,
+    }
+    return nextAction(state, now)
   }
 
   /** Returns whether a commit is needed to learn more. */
@@ -445,7 +396,7 @@ export class Replica {
     const released = new Set<string>()
     for (const notice of this.#notices.splice(0)) {
       if (notice === undefined) {
-        this.#checkWaitsAt = -Infinity
+        this.#checkWaitsAt = 'now'
         needsCommit = true
       } else if (notice.kind === 'released') {
         if (this.#waits.has(notice.scope)) released.add(notice.scope)
@@ -458,15 +409,17 @@ export class Replica {
     return needsCommit
   }
 
-  #wakeWhenDue(): void {
+  #idleUntil(until: number): void {
+    this.#health.idle()
+    this.#loop = 'idle'
     this.#cancelWake?.()
     this.#cancelWake = undefined
-    const next = Math.min(this.#renewAt, this.#mustOnlyRenew ? Infinity : this.#peers.nextEviction)
-    if (next === Infinity || this.#isStopping) return
-    this.#cancelWake = this.#clock.after(next - this.#clock.now(), () => this.#schedule())
+    if (until === Infinity || this.#isStopping) return
+    this.#cancelWake = this.#clock.after(until - this.#clock.now(), () => this.#schedule())
   }
 
-  async #commit(batch: Batch, silent: readonly Peer[]): Promise<void> {
+  async #commit(batch: Batch, silent: readonly Peer[], sentAt: number): Promise<void> {
+    this.#health.sent(sentAt)
     const commit = this.#draft(batch, silent)
     const info = this.#announcement.wanted
     try {
@@ -479,16 +432,16 @@ export class Replica {
       }
       if (info !== this.#announcement.stored) this.#peers.told(info)
       this.#waits.record(commit.raises, response)
-      if (this.#peers.anyHasEnded(response.sessions)) this.#checkWaitsAt = -Infinity
+      if (this.#peers.anyHasEnded(response.sessions)) this.#checkWaitsAt = 'now'
       if (!this.#peers.meet(response.sessions)) {
         this.#onRefused('lost', batch)
         return
       }
       this.#reportEvicted(silent)
       if (this.#peers.hasStalledMigration) throw new StoreError(UNFINISHED_MIGRATION)
-      this.#onCommitted(commit, batch, response, validUntil)
+      this.#onCommitted(commit, batch, response, { sentAt, validUntil })
       this.#announcement.confirm(info)
-      if (this.#sentAt < this.#checkWaitsAt) return
+      if (!isDue(this.#checkWaitsAt, sentAt)) return
       this.#checkWaitsAt = this.#renewAt
       this.#hooks?.notified(this.#waits.mayHaveCleared())
     } catch (error) {
@@ -558,29 +511,27 @@ export class Replica {
     { number, leads }: Commit,
     batch: Batch,
     response: Committed,
-    validUntil: number,
+    { sentAt, validUntil }: { sentAt: number; validUntil: number },
   ): void {
     this.#election.follow(response.leader)
-    if (this.#failures.size > 0) this.#failures.clear()
-    this.#renewAt = this.#sentAt + this.#renewalMs
+    this.#health.succeeded()
+    this.#renewAt = sentAt + this.#renewalMs
     // The fence must know of newer owners before the session is valid again.
     for (const { scope, mark } of response.wanted) this.#hooks?.wanted(scope, mark)
     if (!this.#session.isOpen) for (const listener of this.#onOpened) listener()
-    this.#hasBegun = true
     this.#session.renew(number, validUntil)
     // Lease requests wait for a leader, so the bid must not wait for the next renewal.
     const isVacant = this.#isShared && response.leader === undefined && leads === undefined
-    if (isVacant && this.#bid() !== undefined) this.#renewAt = -Infinity
+    if (isVacant && this.#bid() !== undefined) this.#renewAt = 'now'
     const length = batch.changes.length + batch.returns.length
-    if (length > 0) this.#events.committed((this.#clock.now() - this.#sentAt) / 1000, length)
+    if (length > 0) this.#events.committed((this.#clock.now() - sentAt) / 1000, length)
     this.#changes.succeeded(batch, response.raised)
   }
 
   /** The outcome of the commit is unknown. */
   #onFailed(batch: Batch, error: StoreError): void {
-    if (this.#changes.isAwaited || !this.#failures.has(error.message)) this.#events.failed(error)
-    this.#failures.add(error.message)
-    this.#lastError = error
+    if (this.#changes.isAwaited || !this.#health.isRepeated(error)) this.#events.failed(error)
+    this.#health.failed(error)
     this.#changes.requeueReturns(batch)
     this.#changes.requeuePresenceDeletes(batch)
     if (!this.#session.isOpen) this.#session.abandonId()
@@ -589,7 +540,7 @@ export class Replica {
       if (!this.#isShared || !this.isValid) this.#changes.rejectAll(error)
       return
     }
-    this.#renewAt = -Infinity
+    this.#renewAt = 'now'
     // After a lapse, a repeated lease request could supersede a lease that another leader has issued.
     this.#changes.failed(batch, error, this.isValid)
   }
@@ -598,16 +549,16 @@ export class Replica {
   #onRefused(why: Refused['refused'], batch: Batch): void {
     const isEvicted = why === 'evicted'
     const wasHalted = this.#session.state.is === 'halted'
-    this.#lastError = new StoreError(isEvicted ? WAS_EVICTED : MARKS_MISSING)
+    const error = new StoreError(isEvicted ? WAS_EVICTED : MARKS_MISSING)
+    this.#health.refused(error)
     this.#changes.requeueReturns(batch)
-    for (const { reject } of batch.changes) reject(this.#lastError)
+    for (const { reject } of batch.changes) reject(error)
     this.#session.end(
       isEvicted ? { is: 'evicted' } : { is: 'halted', isRecorded: why === 'halted' },
     )
     this.#hooks?.evicted()
     this.#announcement.confirm(undefined)
-    this.#failures.clear()
-    this.#renewAt = why === 'halted' ? this.#clock.now() + this.#renewalMs : -Infinity
+    this.#renewAt = why === 'halted' ? this.#clock.now() + this.#renewalMs : 'now'
     if (isEvicted) this.#peers.forget()
     else {
       this.#peers.forgetAll()
@@ -620,11 +571,7 @@ export class Replica {
     this.#events.lapsed()
     this.#hooks?.abortAll()
     this.#election.lapse(this.#clock.now())
-    this.#changes.rejectAll(this.#lastError)
-  }
-
-  get #mustOnlyRenew(): boolean {
-    return !this.#session.isOpen || this.#failures.size > 0
+    this.#changes.rejectAll(this.#health.lastError)
   }
 
   get #isShared(): boolean {

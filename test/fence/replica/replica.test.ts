@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { monotonicClock, type Clock } from '../../../src/base/clock.ts'
+import { nextAction, type LoopState } from '../../../src/fence/replica/next-action.ts'
+import { Peers } from '../../../src/fence/replica/peers.ts'
 import { Replica, type PeerHooks, type ReplicaEvents } from '../../../src/fence/replica/replica.ts'
 import { StoreError, type Commit, type Store } from '../../../src/store/store.ts'
 import { MemoryStore } from '../../store/memory.ts'
@@ -54,6 +56,45 @@ async function calm(): Promise<void> {
 async function turns(count: number): Promise<void> {
   for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve))
 }
+
+describe('the next action', () => {
+  /** The renewal is due at 100, and a silent session may be evicted at 200. */
+  function decide(now: number, changes: Partial<LoopState> = {}) {
+    const info = { sessionTtlMs: 100, silenceMs: 200, names: {} }
+    const peers = new Peers(info, { ...monotonicClock, now: () => 0 })
+    peers.meet([{ session: 'silent', number: 1n, about: '{}' }])
+    const idle = { isOpen: true, hasFailed: false, hasChanges: false, wasNotified: false }
+    const action = nextAction({ ...idle, renewAt: 100, peers, ...changes }, now)
+    if (action.kind !== 'commit') return action
+    return { ...action, evicts: action.evicts.map(({ session }) => session) }
+  }
+  const COMMIT = { kind: 'commit', evicts: [] }
+
+  test('an idle replica waits for its renewal or the next eviction, whichever is first', () => {
+    assert.deepEqual(decide(99), { kind: 'wait', until: 100 })
+    assert.deepEqual(decide(100), COMMIT)
+    assert.deepEqual(decide(199, { renewAt: Infinity }), { kind: 'wait', until: 200 })
+    assert.deepEqual(decide(200, { renewAt: Infinity }), { kind: 'commit', evicts: ['silent'] })
+  })
+
+  test('changes, a notification and a request to commit now do not wait for the renewal', () => {
+    for (const cause of [{ hasChanges: true }, { wasNotified: true }, { renewAt: 'now' }] as const)
+      assert.deepEqual(decide(0, cause), COMMIT)
+  })
+
+  for (const [when, state] of [
+    ['without a session', { isOpen: false }],
+    ['after a failed commit', { hasFailed: true }],
+  ] as const) {
+    test(`${when}, changes and evictions wait for a renewal`, () => {
+      const busy = { ...state, hasChanges: true, renewAt: 300 }
+      assert.deepEqual(decide(299, busy), { kind: 'wait', until: 300 })
+      assert.deepEqual(decide(300, busy), { kind: 'renew' })
+      assert.deepEqual(decide(0, { ...busy, renewAt: 'now' }), { kind: 'renew' })
+      assert.deepEqual(decide(0, { ...busy, wasNotified: true }), { kind: 'renew' })
+    })
+  }
+})
 
 describe('commits', () => {
   test('changes that come together share a commit, those that come meanwhile the next one, and each is counted', async () => {
@@ -289,19 +330,19 @@ describe('a run and the next one', () => {
 
     const second = await open()
     const { replica, notifications } = second
-    assert.equal(replica.settlingMs, SETTLE_MS)
+    assert.equal(replica.status.settlingMs, SETTLE_MS)
     assert.equal((await replica.raise(raise('a', token('2')))).older, true)
     clock.advance(SETTLE_MS - 1)
     assert.equal((await replica.raise(raise('a', token('2')))).older, true)
     const before = notifications()
     clock.advance(1)
     await until(() => notifications() > before)
-    assert.equal(replica.settlingMs, 0)
+    assert.equal(replica.status.settlingMs, 0)
     assert.equal((await replica.raise(raise('a', token('2')))).older, false)
     await replica.stop(true)
 
     const third = await open()
-    assert.equal(third.replica.settlingMs, 0)
+    assert.equal(third.replica.status.settlingMs, 0)
     assert.equal((await third.replica.raise(raise('a', token('3')))).older, false)
   })
 

@@ -68,7 +68,7 @@ test('a busy replica releases a wanted scope in its next commit', async () => {
   assert.deepEqual(commits[0]?.[1]?.presenceDeletes, ['/wanted'])
 })
 
-test('raises and leaves share a full batch, and wanted leaves go first', () => {
+test('raises and presence deletes share a full batch, and wanted deletes go first', () => {
   const changes = new Changes(4)
   for (const scope of 'abcdef') {
     changes.add({
@@ -163,7 +163,7 @@ test('a scope stays warm only while it has a lease', async () => {
   assert.deepEqual(left(), ['/released', '/released'])
 })
 
-test('the leaves of a failed commit are sent once more, except where a raise has followed', () => {
+test('the presence deletes of a failed commit are sent once more, except where a raise has followed', () => {
   const changes = new Changes(10)
   const ignore = () => undefined
   const add = (scope: string) =>
