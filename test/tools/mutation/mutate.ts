@@ -1,0 +1,87 @@
+/** `npm run mutate`. Exit codes: 0 the run is complete, 1 it has failed, 2 a wrong argument. */
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { availableParallelism, tmpdir } from 'node:os'
+import path from 'node:path'
+import { parseArgs } from 'node:util'
+import { NEAREST_TESTS } from './nearest.ts'
+import { isKilled, resultsFile } from './results.ts'
+import { runStryker, type Job, type Mutant } from './stryker.ts'
+
+const USAGE = `Usage: npm run mutate -- [--jobs N] [FILE…]
+
+  FILE      a source file in test/tools/mutation/nearest.ts (default: all of them)
+  --jobs N  how many mutants to test at a time (default: one for each core)
+
+A run continues where the last one has ended. Delete build/mutation to start anew.`
+
+const EXCERPT_LENGTH = 70
+
+/** @throws Error if an argument is wrong */
+function readArguments(): { jobs: Job[]; concurrency: number } {
+  const { values, positionals } = parseArgs({
+    options: { jobs: { type: 'string' }, help: { type: 'boolean' } },
+    allowPositionals: true,
+  })
+  if (values.help === true) throw new Error('Tests the tests of the core with small faults.')
+  if (!/^[1-9]\d*$/.test(values.jobs ?? '1')) throw new Error('--jobs must be a number above 0.')
+  // npm runs its scripts in the root of the checkout, but the user's paths are relative to the shell's folder.
+  const shellFolder = process.env['INIT_CWD'] ?? '.'
+  const named = positionals.map((file) => path.relative('.', path.resolve(shellFolder, file)))
+  return {
+    jobs: (named.length > 0 ? named : Object.keys(NEAREST_TESTS)).map(createJob),
+    concurrency: Number(values.jobs ?? availableParallelism()),
+  }
+}
+
+function createJob(source: string): Job {
+  const tests = NEAREST_TESTS[source]?.map((name) => `build/test/${name}.test.js`)
+  if (tests === undefined) throw new Error(`${source} has no row in nearest.ts. Add one.`)
+  const missing = [source, ...tests].find((file) => !existsSync(file))
+  if (missing !== undefined) throw new Error(`${missing} does not exist. Correct nearest.ts.`)
+  return { source, tests, results: resultsFile(source) }
+}
+
+function printSurvivors(source: string, mutants: readonly Mutant[]): void {
+  const lines = readFileSync(source, 'utf8').split('\n')
+  const survivors = mutants.filter((mutant) => !isKilled(mutant))
+  survivors.sort((one, other) => Number(one.id) - Number(other.id))
+  for (const { location, replacement, status } of survivors) {
+    const { start, end } = location
+    const spanned = lines.slice(start.line - 1, end.line).join('\n')
+    const rest = (lines[end.line - 1] ?? '').length - (end.column - 1)
+    const original = spanned.slice(start.column - 1, spanned.length - rest)
+    const note = status === 'NoCoverage' ? '  (no test reaches it)' : ''
+    console.log(`${source}:${start.line}  ${excerpt(original)}  →  ${excerpt(replacement)}${note}`)
+  }
+  const killed = mutants.length - survivors.length
+  console.log(
+    `${source}: ${mutants.length} mutants, ${killed} killed, ${survivors.length} survived`,
+  )
+}
+
+function excerpt(code: string): string {
+  const line = code.replace(/\s+/g, ' ')
+  return line.length > EXCERPT_LENGTH ? `${line.slice(0, EXCERPT_LENGTH)}…` : line
+}
+
+async function mutate({ jobs, concurrency }: ReturnType<typeof readArguments>): Promise<void> {
+  // Tests that are killed leave their temporary files behind.
+  const scratch = mkdtempSync(path.join(tmpdir(), 'mutate-'))
+  process.once('exit', () => rmSync(scratch, { recursive: true, force: true, maxRetries: 3 }))
+  // As in .ci/test.js.
+  Object.assign(process.env, { TMPDIR: scratch, TEST_TIER: 'node' })
+  delete process.env['NODE_EXTRA_CA_CERTS']
+  for (const job of jobs) {
+    console.log(`\nMutating ${job.source}`)
+    printSurvivors(job.source, await runStryker(job, path.join(scratch, 'stryker'), concurrency))
+  }
+}
+
+let options
+try {
+  options = readArguments()
+} catch (error) {
+  console.error(`${(error as Error).message}\n\n${USAGE}`)
+  process.exit(2)
+}
+await mutate(options)

@@ -1,0 +1,33 @@
+/**
+ * The files of the core, most important first, each with its nearest tests. The tests run in this order until one
+ * fails, and a surviving mutant runs them all. So list few, and the cheapest first. `x` stands for `test/x.test.ts`.
+ */
+export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
+  'src/fence/fence.ts': ['fence/replica/work', 'fence/reset', 'fence/once', 'fence/admission'],
+
+  'src/fence/barrier.ts': ['fence/barrier', 'fence/admission'],
+  'src/fence/admission.ts': ['fence/admission'],
+
+  'src/fence/replica/replica.ts': [
+    'fence/replica/stop',
+    'fence/replica/halt',
+    'fence/replica/notification',
+    'fence/replica/suspended-replica',
+    'fence/replica/evicted',
+    'fence/replica/work',
+    'fence/replica/replica',
+  ],
+
+  'src/base/settle.ts': ['config/settle', 'proxy/settle'],
+  'src/proxy/plan.ts': ['proxy/modes', 'proxy/destination'],
+  'src/proxy/write.ts': ['fence/once', 'proxy/barrier'],
+  'src/proxy/verify.ts': ['lease/seals'],
+  'src/routing/rules.ts': ['config/buffer', 'config/settle', 'proxy/destination'],
+
+  'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
+  'src/lease/leases.ts': ['lease/leases'],
+  'src/lease/leader.ts': ['lease/relay'],
+
+  'src/fence/seal.ts': ['fence/seal'],
+  'src/fence/scope-renames.ts': ['fence/scope-renames'],
+}

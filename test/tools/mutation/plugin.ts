@@ -1,0 +1,58 @@
+/**
+ * Makes Stryker resumable: a reporter stores each result, and a test runner skips what is known. Stryker's own
+ * incremental mode would test every mutant again that a changed test file has killed.
+ */
+import { importStryker, type Job, type Mutant } from './stryker.ts'
+import { appendResult, digestFile, isKilled, readResults } from './results.ts'
+
+interface MutantRun {
+  readonly activeMutant: { readonly id: string }
+  /** The test files that reach the mutant. */
+  readonly testFilter?: readonly string[]
+}
+
+interface TapRunner {
+  mutantRun(options: MutantRun): Promise<object>
+}
+
+interface Tap {
+  readonly TapTestRunner: new (options: object, log: object, namespace: string) => TapRunner
+  readonly strykerValidationSchema: object
+}
+
+const tap = await importStryker<Tap>('tap-runner')
+
+function createRunner(options: { job: Job }, log: object): TapRunner {
+  const { tests, results } = options.job
+  const known = readResults(results)
+  const runner = new tap.TapTestRunner(options, log, '__stryker__')
+  const run = runner.mutantRun.bind(runner)
+  runner.mutantRun = async (mutant) => {
+    const before = known.get(mutant.activeMutant.id)
+    if (before !== undefined && isKilled(before)) {
+      return { status: 'killed', killedBy: [], nrOfTests: 0, failureMessage: 'in an earlier run' }
+    }
+    const reaching = tests.filter((test) => mutant.testFilter?.includes(test) ?? true)
+    const untried = reaching.filter((test) => !before?.passed.includes(digestFile(test)))
+    return run({ ...mutant, testFilter: untried })
+  }
+  return runner
+}
+createRunner.inject = ['options', 'logger']
+
+function createReporter({ job }: { job: Job }) {
+  const passed = job.tests.map(digestFile)
+  return {
+    onMutantTested({ id, status }: Mutant) {
+      appendResult(job.results, { id, status, passed: status === 'Survived' ? passed : [] })
+    },
+  }
+}
+createReporter.inject = ['options']
+
+export const strykerPlugins = [
+  { kind: 'TestRunner', name: 'resumable', factory: createRunner },
+  { kind: 'Reporter', name: 'resumable', factory: createReporter },
+]
+
+export const { strykerValidationSchema } = tap
