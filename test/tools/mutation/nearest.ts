@@ -5,8 +5,9 @@
 export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/fence.ts': ['fence/replica/work', 'fence/reset', 'fence/once', 'fence/admission'],
 
-  'src/fence/barrier.ts': ['fence/barrier', 'fence/admission'],
-  'src/fence/admission.ts': ['fence/admission'],
+  'src/fence/barrier.ts': ['fence/barrier', 'fence/several-scopes', 'fence/admission'],
+  'src/fence/admission.ts': ['fence/several-scopes', 'fence/admission'],
+  'src/fence/open-writes.ts': ['fence/several-scopes'],
 
   'src/fence/replica/replica.ts': [
     'fence/replica/stop',
@@ -18,11 +19,11 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'fence/replica/replica',
   ],
 
-  'src/base/settle.ts': ['config/settle', 'proxy/settle'],
-  'src/proxy/plan.ts': ['proxy/modes', 'proxy/destination'],
+  'src/base/settle.ts': ['base/settle', 'proxy/settle'],
+  'src/proxy/plan.ts': ['proxy/plan', 'proxy/modes', 'proxy/destination'],
   'src/proxy/write.ts': ['fence/once', 'proxy/barrier'],
-  'src/proxy/verify.ts': ['lease/seals'],
-  'src/routing/rules.ts': ['config/buffer', 'config/settle', 'proxy/destination'],
+  'src/proxy/verify.ts': ['proxy/verify', 'lease/seals'],
+  'src/routing/rules.ts': ['config/buffer', 'proxy/plan', 'proxy/destination'],
 
   'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
   'src/lease/leases.ts': ['lease/leases'],
