@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { syncBuiltinESMExports } from 'node:module'
+import os from 'node:os'
 import { test } from 'node:test'
 import { SuspendMeter } from '../../../src/fence/replica/suspend.ts'
 import { until } from '../../support/harness.ts'
@@ -59,6 +61,20 @@ test('a pause of the process while it reads the clocks is not sleep', () => {
   }
   const meter = new SuspendMeter(pausing)
   for (let i = 0; i < 5; i++) assert.equal(meter.sleptMs(), 0)
+})
+
+test("a jump of the operating system's uptime is sleep, however long the process has run", (t) => {
+  let uptimeSeconds = 100
+  const uptime = t.mock.method(os, 'uptime', () => uptimeSeconds)
+  t.mock.method(performance, 'now', () => 30_000)
+  syncBuiltinESMExports()
+  t.after(() => {
+    uptime.mock.restore()
+    syncBuiltinESMExports()
+  })
+  const meter = new SuspendMeter()
+  uptimeSeconds += 60
+  assert.equal(meter.sleptMs(), 60_000)
 })
 
 test('this machine is awake', async () => {
