@@ -89,7 +89,7 @@ describe('its own session', () => {
     await replica.raise(raise('/a', ONE))
     const before = await session()
     store.usually = FAIL
-    await pass(VALID_MS)
+    await pass(TTL_MS)
     await (await join('rival')).commit({ raises: [raise('/a', TWO)] })
     store.usually = APPLY
     await pass(RENEWAL_MS / 5)
@@ -137,6 +137,17 @@ describe('a store that lacks marks', () => {
     assert.deepEqual([replica.isValid, (await store.inspect()).isHalted], [false, true])
     await resumeNow(store, 1n)
     await join('other')
+    await pass(RENEWAL_MS)
+    assert.ok(replica.isValid)
+  })
+
+  test('a replica that finds its session lost halts the store at once, and only once', async () => {
+    const { replica, store, pass } = await startReplica()
+    store.fates.push(() => Promise.resolve({ refused: 'lost' }), FAIL)
+    await assert.rejects(replica.raise(raise('/a', ONE)), StoreError)
+    await turn()
+    assert.ok((await store.inspect()).isHalted)
+    await resumeNow(store, 1n)
     await pass(RENEWAL_MS)
     assert.ok(replica.isValid)
   })
@@ -325,6 +336,17 @@ describe('a newer owner that waits', () => {
     assert.deepEqual(seen, [])
   })
 
+  test('on a file, which neither notifies nor renews, it is notified when a crashed run is evicted', async () => {
+    const { replica, store, start, seen, pass, join } = createReplica(UNSHARED)
+    store.notifies = false
+    await (await join('crashed')).commit({ raises: [raise('/a', ONE)] })
+    await start()
+    replica.stopWaiting('/never-blocked')
+    assert.ok((await replica.raise(raise('/a', TWO))).older)
+    await pass(SILENCE_MS)
+    assert.deepEqual(seen, ['evicted crashed', 'notified /a'])
+  })
+
   test('a raise with an older token does not end its wait', async () => {
     const { replica, other, seen, pass } = await startWaiting()
     await replica.raise(raise('/a', ONE))
@@ -397,6 +419,19 @@ describe('changes', () => {
     ])
   })
 
+  test('a raise gets its result together with a presence delete or a returned token', async () => {
+    const { replica } = await startReplica(UNSHARED)
+    replica.deletePresence('/idle')
+    const first = watch(replica.raise(raise('/a', ONE)))
+    await turn()
+    assert.equal(first(), 'resolved')
+    const second = watch(
+      Promise.all([replica.giveBack('/a', 'id'), replica.raise(raise('/a', ONE))]),
+    )
+    await turn()
+    assert.equal(second(), 'resolved')
+  })
+
   test('no commit exceeds the limit of the store, and each raise gets its own result', async () => {
     const { replica, store } = await startReplica()
     const tokens = Array.from({ length: store.maxRaises }, (_, i) => token(String(i + 1)))
@@ -418,6 +453,18 @@ describe('changes', () => {
 })
 
 describe('changes while the store fails', () => {
+  test('a commit that takes over two seconds counts as a failure, and an idle store does not', async () => {
+    const { replica, store, pass } = await startReplica(UNSHARED)
+    await pass(5_000)
+    assert.equal(replica.failure, undefined)
+    store.hold()
+    replica.deletePresence('/a')
+    await pass(2_000)
+    assert.equal(replica.failure, undefined)
+    await pass(1)
+    assert.equal(replica.failure, 'the store has not responded for 2 s')
+  })
+
   test('a change waits for the store while the session is valid, and no longer', async () => {
     const { replica, store, pass } = await startReplica()
     store.usually = FAIL
@@ -496,8 +543,11 @@ describe('the leader', () => {
     const leader = await join('leader', { sessionTtlMs: 3 * RENEWAL_MS })
     await leader.commit(BID)
     await start()
+    const isSeenAlive = () => replica.status.leader?.hasAdvanced
+    assert.equal(isSeenAlive(), false)
     await leader.commit()
     await pass(4 * RENEWAL_MS - 1)
+    assert.equal(isSeenAlive(), true)
     assert.deepEqual([replica.isLeading, replica.status.leaderAddress], [false, 'leader'])
     await pass(1)
     assert.deepEqual([replica.isLeading, seen], [true, ['lead']])
@@ -524,13 +574,13 @@ describe('the leader', () => {
   })
 
   test('a replica that looks for a leader does not wait for its renewal', async () => {
-    const { replica, start, pass, join } = createReplica({ leads: true })
+    const { replica, store, start, pass, join } = createReplica({ leads: true })
+    store.notifies = false
     const leader = await join('leader')
     await leader.commit(BID)
     await start()
-    const ending = leader.end()
+    await leader.end()
     replica.lookForLeader()
-    await ending
     await pass(RENEWAL_MS / 2)
     assert.ok(replica.isLeading)
   })
@@ -554,12 +604,17 @@ describe('the leader', () => {
     assert.equal(replica.renewalsEndedAt, expiredAt)
   })
 
-  for (const role of ['leader', 'follower']) {
-    test(`a ${role} whose session has expired does not know when an unseen leader last renewed`, async () => {
+  for (const [role, commits] of [
+    ['leader', 'failed'],
+    ['leader', 'hung'],
+    ['follower', 'failed'],
+  ]) {
+    test(`a ${role} whose commits have ${commits} does not know when an unseen leader last renewed`, async () => {
       const { replica, store, start, pass, join } = createReplica({ leads: true })
       const first = await join('first')
       if (role === 'follower') await first.commit(BID)
       await start()
+      const hanging = commits === 'hung' ? store.hold() : undefined
       store.usually = FAIL
       await pass(VALID_MS)
       const unseen = await join('unseen')
@@ -567,6 +622,7 @@ describe('the leader', () => {
       await unseen.commit({ leads: { over: sessions.find(({ session }) => session === leader) } })
       await unseen.end()
       store.usually = APPLY
+      await hanging?.()
       await pass(RENEWAL_MS)
       assert.deepEqual([replica.isLeading, replica.renewalsEndedAt], [true, Infinity])
     })

@@ -2,7 +2,13 @@
 import assert from 'node:assert/strict'
 import { Replica, type ReplicaSettings } from '../../../src/fence/replica/replica.ts'
 import { formatSessionInfo, type SessionInfo } from '../../../src/store/metadata.ts'
-import { StoreError, type Commit, type Committed, type Refused } from '../../../src/store/store.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type Notice,
+  type Refused,
+} from '../../../src/store/store.ts'
 import { ManualClock, SILENT } from '../../simulation/world.ts'
 import { MemoryStore } from '../../store/memory.ts'
 
@@ -26,7 +32,14 @@ class DisturbedStore extends MemoryStore {
   readonly fates: Fate[] = []
   /** For all commits after those. */
   usually = APPLY
+  notifies = true
   isClosed = false
+
+  override listen(notify: (notice?: Notice) => void): void {
+    super.listen((notice) => {
+      if (this.notifies) notify(notice)
+    })
+  }
 
   override commit(commit: Commit): Response {
     this.commits.push(commit)
