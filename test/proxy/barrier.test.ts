@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
 import type { Builders } from '../../src/server/builders.ts'
+import { StoreError } from '../../src/store/store.ts'
 import {
   LARGE,
   SETTLE_MS,
@@ -14,6 +15,7 @@ import {
   settlesBefore42,
   waiting,
 } from './upstream/exchange-cases.ts'
+import { replicasOf } from '../support/replicas.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
   ROUTE,
@@ -527,6 +529,20 @@ test('if too many wait for the disk, the next is unavailable: its token is not r
   open()
   assert.equal((await first).status, 200)
   assert.equal((await write(proxy.port, 41)).headers['fencing-result'], 'accepted')
+})
+
+test('after a raise whose responses were lost, the old token is stale: the raise may have applied', async (t) => {
+  const { store, join } = replicasOf(t, (await startUpstream(t)).url)
+  const here = await join({}, async (commit) => {
+    if (!commit.raises.some(({ to }) => to === 42n)) return
+    await store.commit(commit)
+    throw new StoreError('the response was lost')
+  })
+  const elsewhere = await join()
+  assert.equal((await write(here.port, 41)).status, 200)
+  assert.equal((await write(here.port, 42)).headers['fencing-result'], 'unavailable')
+  assert.equal((await write(elsewhere.port, 42)).status, 200)
+  assert.equal((await write(here.port, 41)).headers['fencing-result'], 'stale')
 })
 
 test('a write that waits and is overtaken: 409 stale, never sent', async (t) => {

@@ -92,6 +92,25 @@ test('a MOVE settles as its Destination does', async (t) => {
   assert.equal((await write(proxy.port, 43)).headers['fencing-result'], 'busy')
 })
 
+test("a reload that renames the scopes of a Destination's route waits for the MOVE", async (t) => {
+  const { proxy, move } = await start(t, { settle: 3_600_000 })
+  assert.equal(await move({ token: 42 }), '202 accepted')
+  const routes = [DRAFTS, { ...ROUTE, scope: '/tasks/{job}' }]
+  await proxy.running.reload({ ...proxy.config, routes })
+  assert.equal((await write(proxy.port, 43)).headers['fencing-result'], 'busy')
+})
+
+test("a MOVE waits for the writes under the old scope names of its Destination's route", async (t) => {
+  const { proxy, move } = await start(
+    t,
+    {},
+    { scope: '/tasks/{job}', settleAfter: [200], settle: 3_600_000 },
+  )
+  assert.equal((await write(proxy.port, 41)).status, 200)
+  await proxy.running.reload({ ...proxy.config, routes: [DRAFTS, ROUTE] })
+  assert.equal(await move({ token: 42 }), '503 busy')
+})
+
 test('a MOVE names its scopes if its Destination declares them', async (t) => {
   const { proxy, move } = await start(t, {}, { declare: ['/jobs/{job}'] })
   assert.equal(await move({ token: 42 }), '400 unscoped')

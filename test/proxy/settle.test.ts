@@ -220,6 +220,19 @@ describe('a clean stop during a long settle', () => {
     assert.ok(performance.now() - sentAt >= 1_000)
   })
 
+  test('leaves the longest remaining time, not that of the last write', async (t) => {
+    const folder = await temporaryFolder(t)
+    const overrides = {
+      fence: LONG,
+      routes: [ROUTE, { ...ROUTE, path: '/quick/{job}/**', settle: 1 }],
+    }
+    const first = await start(t, overrides, folder)
+    await resultOf(first, 41, '/jobs/17/202')
+    await resultOf(first, 41, '/quick/18/202')
+    assert.deepEqual(await first.close(), { clean: true })
+    assert.equal(await resultOf(await start(t, overrides, folder), 42), 'busy')
+  })
+
   test('does not make the owner wait for a predecessor whose write has ended', async (t) => {
     const folder = await temporaryFolder(t)
     const first = await start(t, { fence: LONG }, folder)
