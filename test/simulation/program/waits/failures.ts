@@ -4,7 +4,7 @@ import { resume } from '../../../../src/store/resume.ts'
 import { StoreError } from '../../../../src/store/store.ts'
 import { TEXT_FRAME } from '../api.ts'
 import type { Connection } from '../client.ts'
-import type { Behaviour, Deployment, Setup } from './deployment.ts'
+import type { Behaviour, Deployment, Setup } from '../deployment.ts'
 
 /** Resolves at the moment from which the wait counts. */
 export type Case = (deployment: Deployment, setup: Setup) => unknown

@@ -3,7 +3,7 @@
 import '../machine.ts'
 import 'undici'
 import '../../../../src/lease/routes.ts'
-import { Deployment, SHORTER, type Setup } from './deployment.ts'
+import { Deployment, SHORTER, type Setup } from '../deployment.ts'
 import { FAILURES, type Case } from './failures.ts'
 
 export interface Measured {

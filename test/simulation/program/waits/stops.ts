@@ -4,7 +4,7 @@ import '../machine.ts'
 import 'undici'
 import '../../../../src/lease/routes.ts'
 import { json } from '../ownership.ts'
-import { Deployment, type Setup } from './deployment.ts'
+import { Deployment, type Setup } from '../deployment.ts'
 
 export interface Stop {
   readonly ms: number

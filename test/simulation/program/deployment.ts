@@ -1,14 +1,16 @@
-/** The program with default settings, one scope, and an API that is as slow as those settings allow. */
+/** The program for scripts: default settings, one scope, and an API that is as slow as the settings allow. */
 import http, { type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
-import type { Grant } from '../../../../src/lease/schemas.ts'
-import { Random } from '../../random.ts'
-import { call, type Call, type Response } from '../client.ts'
-import { Cluster, type Slot } from '../cluster.ts'
-import { Machine, MAX_LATENCY_MS } from '../machine.ts'
-import { json } from '../ownership.ts'
-import { API_PORT, dataFolderOf, drawFixed, drawLimits, portOf } from '../settings.ts'
-import { Trace } from '../trace.ts'
+import type { Finding } from '../../../src/admin/findings/finding.ts'
+import type { Overview } from '../../../src/admin/views.ts'
+import type { Grant } from '../../../src/lease/schemas.ts'
+import { Random } from '../random.ts'
+import { call, type Call, type Response } from './client.ts'
+import { Cluster, type Slot } from './cluster.ts'
+import { Machine, MAX_LATENCY_MS } from './machine.ts'
+import { json } from './ownership.ts'
+import { API_PORT, dataFolderOf, drawFixed, drawLimits, portOf } from './settings.ts'
+import { Trace } from './trace.ts'
 
 /** Smaller values of the settings that shorten a wait. */
 export const SHORTER = {
@@ -27,7 +29,11 @@ export interface Setup {
   readonly responseTimeout?: number
   readonly settle?: number
   readonly sessionTtl?: number
+  readonly takeoverTimeout?: number
   readonly buffer?: string
+  readonly maxConnections?: number
+  /** They come before the route of the jobs. */
+  readonly routes?: readonly object[]
 }
 
 /** What the API does with a write. By default it applies it and responds. */
@@ -39,6 +45,7 @@ export interface Behaviour {
 
 const SCOPE = '/jobs/1'
 const PATIENCE_MS = 600_000
+const CLOSE_FRAME = 0x88
 
 export class Deployment {
   readonly machine: Machine
@@ -46,7 +53,7 @@ export class Deployment {
   readonly trace: Trace
   /** The last external token. */
   readonly tokens = { generation: 0n, number: 0 }
-  readonly #setup: Setup
+  #setup: Setup
   /** Until when the API may apply each write that it has not finished. */
   readonly #unfinished = new Map<IncomingMessage, number>()
   #api: http.Server | undefined
@@ -92,12 +99,29 @@ export class Deployment {
     }
   }
 
+  /** Changes the configuration file, and gives the replicas time to reload it. */
+  async reload(change: Setup, slots: readonly Slot[] = this.cluster.slots): Promise<void> {
+    this.#setup = { ...this.#setup, ...change }
+    for (const slot of slots) this.cluster.reload(slot)
+    await this.machine.sleep(100)
+  }
+
+  /** From now on, the store needs `ms` for each commit that raises a mark. */
+  slowRaises(ms: number): void {
+    const { store } = this.cluster
+    const commit = store.commit.bind(store)
+    store.commit = async (next) => {
+      if (next.raises.length > 0) await this.machine.sleep(ms)
+      return commit(next)
+    }
+  }
+
   /** Becomes the owner. Returns the token, and the lease if there are leases. */
-  async own(slot = this.carrier): Promise<Pick<Grant, 'token' | 'lease'>> {
+  async own(slot = this.carrier, scope = SCOPE): Promise<Pick<Grant, 'token' | 'lease'>> {
     const { tokens } = this
     if (this.#setup.hasLeases !== true)
       return { token: `${tokens.generation}.${++tokens.number}`, lease: '' }
-    const request = json('POST /_fencing/leases', { scope: SCOPE, wait: '5m' })
+    const request = json('POST /_fencing/leases', { scope, wait: '5m' })
     const { status, body } = await this.send(request, slot)
     if (status !== 201) throw new Error(`an acquire got ${status}: ${body}`)
     return JSON.parse(body) as Grant
@@ -107,7 +131,12 @@ export class Deployment {
     return call(this.machine, { patienceMs: PATIENCE_MS, ...request, to: portOf(slot.index) })
   }
 
-  write(token: string, behaviour: Behaviour = {}, more: Partial<Call> = {}, slot = this.carrier) {
+  write(
+    token: string | undefined,
+    behaviour: Behaviour = {},
+    more: Partial<Call> = {},
+    slot = this.carrier,
+  ) {
     const headers = {
       'Fencing-Token': token,
       Behaviour: JSON.stringify(behaviour),
@@ -121,8 +150,23 @@ export class Deployment {
     const { token } = await this.own(this.survivor)
     while ((await this.write(token, {}, {}, this.survivor)).status !== 200)
       await this.machine.sleep(100)
+    this.assertSettled()
+  }
+
+  /** Throws if the API could still apply a write. */
+  assertSettled(): void {
     const earlyMs = Math.max(...this.#unfinished.values()) - this.machine.now
-    if (earlyMs > 0) throw new Error(`the new owner wrote ${Math.round(earlyMs)} ms too early`)
+    if (earlyMs > 0) throw new Error(`the new owner began ${Math.round(earlyMs)} ms too early`)
+  }
+
+  async findings(): Promise<readonly Finding[]> {
+    const to = `${dataFolderOf(this.carrier.index)}/admin.sock`
+    const { body } = await call(this.machine, {
+      to,
+      line: 'GET /overview',
+      patienceMs: PATIENCE_MS,
+    })
+    return (JSON.parse(body) as Overview).findings
   }
 
   startApi(): void {
@@ -161,7 +205,10 @@ export class Deployment {
 
   #upgrade(req: IncomingMessage, socket: Duplex): void {
     socket.on('error', () => undefined).on('end', () => socket.end())
-    socket.on('data', () => this.#received(req, false))
+    socket.on('data', (frame: Buffer) => {
+      if (frame[0] === CLOSE_FRAME) socket.end()
+      else this.#received(req, false)
+    })
     socket.write('HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n')
   }
 
@@ -173,17 +220,22 @@ export class Deployment {
 
   #settingsOf(replica: number): object {
     const { isShared, hasLeases, ttl, responseTimeout, settle, sessionTtl, buffer } = this.#setup
+    const { takeoverTimeout, maxConnections, routes = [] } = this.#setup
     const text = (seconds: number | undefined) => seconds && `${seconds}s`
     const etcd = { type: 'etcd', endpoints: ['http://127.0.0.1:1'], sessionTtl: text(sessionTtl) }
     return {
       listen: `127.0.0.1:${portOf(replica)}`,
       admin: `127.0.0.1:${portOf(replica) + 100}`,
       data: dataFolderOf(replica),
-      upstream: { url: `http://127.0.0.1:${API_PORT}`, responseTimeout: text(responseTimeout) },
+      upstream: {
+        url: `http://127.0.0.1:${API_PORT}`,
+        responseTimeout: text(responseTimeout),
+        maxConnections,
+      },
       store: isShared === true ? etcd : undefined,
-      fence: { settle: text(settle), buffer },
+      fence: { settle: text(settle), takeoverTimeout: text(takeoverTimeout), buffer },
       leases: hasLeases && { defaultTtl: text(ttl) },
-      routes: [{ path: '/jobs/{job:int}/**' }],
+      routes: [...routes, { path: '/jobs/{job:int}/**' }],
     }
   }
 }

@@ -1,0 +1,35 @@
+/** No finding needs action while the proxy works as configured. */
+import assert from 'node:assert/strict'
+import type { Deployment } from '../deployment.ts'
+import type { Scenarios } from './scenario.ts'
+
+async function severitiesOf(it: Deployment, kind: string): Promise<string[]> {
+  return (await it.findings()).filter((one) => one.kind === kind).map((one) => one.severity)
+}
+
+export const FINDINGS: Scenarios = {
+  'a MOVE may take as long as the settle time of its Destination': {
+    setup: {
+      settle: 10,
+      routes: [{ path: '/drafts/{job:int}/**', scope: '/jobs/{job}', settle: '100ms' }],
+    },
+    async play(it) {
+      const { token } = await it.own()
+      const move = { line: 'MOVE /drafts/1/x', headers: { Destination: '/jobs/1/state' } }
+      assert.equal((await it.write(token, { afterMs: 1_000 }, move)).status, 200)
+      assert.deepEqual(await severitiesOf(it, 'settle_too_short'), [])
+      await it.write(token, { afterMs: 500 }, { line: 'PUT /drafts/1/x' })
+      assert.deepEqual(await severitiesOf(it, 'settle_too_short'), ['action'])
+    },
+  },
+
+  'ten 503s during an ordinary wait are only a warning': {
+    setup: { settle: 30, takeoverTimeout: 1 },
+    async play(it) {
+      await it.write((await it.own()).token, { status: 202 })
+      const { token } = await it.own()
+      for (let i = 0; i < 10; i++) assert.equal((await it.write(token)).result, 'busy')
+      assert.deepEqual(await severitiesOf(it, 'writes_refused'), ['warning'])
+    },
+  },
+}
