@@ -1,17 +1,23 @@
 import type { Token } from '../base/token.ts'
 
-/** The cached state of a scope. */
+/** Whether this replica has a presence in the scope, and what that allows. */
+export type MarkState =
+  /** It has no presence. A write needs a commit. */
+  | 'absent'
+  /**
+   * It has a presence, but a write still needs a commit: the presence names an older token, other replicas
+   * may have older writes, or a failed commit may have raised the mark.
+   */
+  | 'present'
+  /** It is present with the mark, and no other replica has older writes. The owner's writes need no commit. */
+  | 'clear'
+
+/** What this replica knows about a scope. */
 export interface KnownMark {
   /** The mark, or a lower one if another replica has raised it since. */
   readonly token: Token
-  /** The store has this replica's presence in the scope. */
-  present: boolean
-  /**
-   * This replica is present with `token`, and no other replica has older writes. So writes with `token`
-   * are admitted without a commit.
-   */
-  isClear: boolean
-  /** If this replica has admitted a write with `token` on a `repeat: once` route: the id of that write. */
+  state: MarkState
+  /** If this replica has admitted a write with `token` on a `repeat: once` route: the id of its `Spending`. */
   spentBy: string | undefined
 }
 
@@ -76,7 +82,7 @@ export class MarkCache {
     this.#young = new Map()
     for (const [scope, mark] of dropped) {
       if (young.has(scope)) continue
-      if (mark.isClear && this.#maxWarm > 0) this.#warm.set(scope, { mark, ticks: 0 })
+      if (mark.state === 'clear' && this.#maxWarm > 0) this.#warm.set(scope, { mark, ticks: 0 })
       else this.#dropUnlessBusy(scope, mark)
     }
     for (const scope of this.#warm.keys()) {

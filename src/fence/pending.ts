@@ -6,10 +6,12 @@ import type { LeaseTerms, StoreError } from '../store/store.ts'
 import type { Decision } from './decision.ts'
 import type { Write } from './write.ts'
 
+/** Only in `enforce` mode does an admitted write enter the barrier. */
+export type Mode = 'enforce' | 'observe'
+
 export interface PendingWrite {
   readonly write: Write
-  /** Whether it enters the barrier once it is admitted. False in observe mode. */
-  readonly enters: boolean
+  readonly mode: Mode
   readonly resolve: (decision: Decision) => void
   /** Its deadline. */
   readonly until: number
@@ -39,7 +41,7 @@ export interface Pending {
   /** In arrival order. Grants are processed before writes. */
   readonly grants: PendingGrant[]
   /** Commit the cached mark again, even if no write is waiting. */
-  again: boolean
+  needsRefresh: boolean
 }
 
 export class PendingScopes {
@@ -65,7 +67,7 @@ export class PendingScopes {
   }
 
   open(scope: string): Pending {
-    const pending = { writes: [], grants: [], again: false }
+    const pending = { writes: [], grants: [], needsRefresh: false }
     this.#scopes.set(scope, pending)
     return pending
   }
@@ -78,10 +80,10 @@ export class PendingScopes {
   }
 
   /** Queues a write. After `timeoutMs`, it is refused as `unavailable`. */
-  wait({ writes }: Pending, write: Write, enters: boolean, timeoutMs: number): Promise<Decision> {
+  wait({ writes }: Pending, write: Write, mode: Mode, timeoutMs: number): Promise<Decision> {
     return new Promise((resolve) => {
       const until = this.#clock.now() + timeoutMs
-      writes.push({ write, enters, resolve, until, predatesCommit: false })
+      writes.push({ write, mode, resolve, until, predatesCommit: false })
       this.#checkBy(until)
     })
   }
