@@ -4,6 +4,7 @@ import { combineSettleRules, type SettleRule } from '../base/settle.ts'
 import type { Barrier } from './barrier.ts'
 import type { Decision } from './decision.ts'
 import type { Fence } from './fence.ts'
+import { findOutOfOrder } from './last-check.ts'
 import type { WaitResult, Write, WriteExchange } from './write.ts'
 
 /**
@@ -47,6 +48,8 @@ export interface Terms {
 export class Admission implements Indexed {
   readonly parts: Parts
   index = 0
+  /** The part that has failed the last check, if any. */
+  outOfOrder: Write | undefined
   readonly #fence: Fence
   readonly #barrier: Barrier
   readonly #terms: Terms
@@ -116,6 +119,12 @@ export class Admission implements Indexed {
       part.exchange = shared
       part.sentAt = sentAt
     }
+  }
+
+  /** The last check. The exchange calls it just before its first byte. */
+  mayBegin(): boolean {
+    this.outOfOrder = findOutOfOrder(this.#barrier, this.parts)
+    return this.outOfOrder === undefined
   }
 
   /** Like `Barrier.end`. The request settles in all of its scopes. */

@@ -64,6 +64,14 @@ export interface BarrierState {
   readonly settling: readonly Settling[]
 }
 
+/** A scope's own data, not a copy. */
+export interface ScopeData {
+  readonly newest: Token
+  readonly sending: readonly Write[]
+  readonly older: readonly Write[]
+  readonly settling: readonly Settling[]
+}
+
 export class Barrier {
   readonly #scopes = new YoungMap<string, Scope>()
   readonly #settings: () => BarrierSettings
@@ -289,6 +297,11 @@ export class Barrier {
       if (oldest === undefined || token < oldest) oldest = token
     }
     return oldest
+  }
+
+  /** For `last-check.ts`. */
+  peek(write: Write): ScopeData | undefined {
+    return this.#scopes.get(write.scope)
   }
 
   state(name: string): BarrierState {

@@ -11,7 +11,9 @@ import { upstreamHeaders } from './upstream/headers.ts'
 import { Locations } from './upstream/location.ts'
 
 export interface SendOptions
-  extends Pick<Outgoing, 'traffic' | 'isSafe'>, Partial<Pick<Outgoing, 'mayContinue' | 'upload'>> {
+  extends
+    Pick<Outgoing, 'traffic' | 'isSafe' | 'lastCheck'>,
+    Partial<Pick<Outgoing, 'mayContinue' | 'upload'>> {
   /** Undefined for a read. */
   readonly write?: WriteInfo
   /** For `Fencing-Result`. Undefined if the fence has not decided yet. */
@@ -71,6 +73,7 @@ export class Upstream {
       isSafe: options.isSafe,
       upgrade,
       mayContinue,
+      lastCheck: options.lastCheck,
       onTakeover: rules?.onTakeover,
     })
   }

@@ -6,7 +6,9 @@
  */
 import { outcomeOf, type Facts } from '../base/outcome.ts'
 import { settleMsAfter } from '../base/settle.ts'
+import { formatToken } from '../base/token.ts'
 import { Admission } from '../fence/admission.ts'
+import type { Write } from '../fence/write.ts'
 import { onDisconnect } from '../http/disconnect.ts'
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
@@ -81,7 +83,8 @@ export async function handleWrite(
     }
 
     // 5. Forward once, unless a mark has risen since the barrier opened. With `buffer`, the exchange first
-    //    receives the body. Until it has sent a byte, a takeover ends it at once.
+    //    receives the body. Until it has sent a byte, a takeover ends it at once. Just before that byte, the
+    //    last check confirms that the write is in order.
     let facts = admission.isOvertaken ? OVERTAKEN : FAILED
     const sentAt = performance.now()
     report.inFlight(write, 1)
@@ -92,6 +95,7 @@ export async function handleWrite(
           write,
           result: 'accepted',
           mayContinue,
+          lastCheck: admission,
           upload: withBuffer(request, rules.buffer, deps.spoolSpace, settings.config),
         })
         admission.send(exchange, sentAt)
@@ -109,7 +113,8 @@ export async function handleWrite(
         : report.exchanged(request, settings, write.route, sentAt, facts)
     report.settle.observe(write.route, admission.settle, facts.status, request.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
-    report.writeEnded(request, write, outcome)
+    if (admission.outOfOrder === undefined) report.writeEnded(request, write, outcome)
+    else refuseOutOfOrder(deps, request, admission.outOfOrder)
     return
   } finally {
     openWrites.end(admission, settleMs)
@@ -155,6 +160,26 @@ async function wait<T>(
     stopWatching()
   }
 }
+
+function refuseOutOfOrder(deps: WriteDependencies, request: Request, part: Write): void {
+  const { clients, log, report } = deps
+  const { route, scope, token } = part
+  log.error(
+    {
+      event: 'guarantee_check_failed',
+      route,
+      scope,
+      token: formatToken(token),
+      requestId: request.id,
+      ...clients.of(request.req),
+    },
+    'a write has passed the barrier, but failed the last check of its order, and was not sent; this is a bug in fencing-proxy, please report it',
+  )
+  report.refuse(request, 'unavailable', part, { detail: OUT_OF_ORDER })
+}
+
+const OUT_OF_ORDER =
+  'The proxy could not confirm that this write is in order, because of a bug that its operator should report. Nothing was forwarded. Try again.'
 
 const RENAMED =
   'The scopes of this route have new names, and writes under the old ones have not ended yet. Nothing was forwarded. Try again.'

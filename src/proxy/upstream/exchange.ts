@@ -40,6 +40,8 @@ export interface Outgoing {
    * if no other replica shares the store.
    */
   readonly mayContinue: (() => boolean) | undefined
+  /** For a fenced write. Asked right before the first byte, unless the exchange is over; false aborts it. */
+  readonly lastCheck?: { mayBegin(): boolean } | undefined
   /**
    * What a takeover does to an upload that has begun. `abort`, the default, ends it at once. With
    * `finish`, the upload and its response have `responseTimeout` from then on. A body that is buffered

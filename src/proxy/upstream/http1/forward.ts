@@ -256,7 +256,10 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
 
   /** Checks whether the request may still be sent, and aborts it if not. */
   maySend(): boolean {
-    if (this.#outgoing.mayContinue?.() === false) this.abort()
+    const { mayContinue, lastCheck } = this.#outgoing
+    if (mayContinue?.() === false) this.abort()
+    if (this.isOver) return false
+    if (this.#request.sent === 'nothing' && lastCheck?.mayBegin() === false) this.abort()
     return !this.isOver
   }
 

@@ -87,6 +87,7 @@ class Tunnel implements Exchange {
   #sent: Facts['sent'] = 'nothing'
   #lastSentAt: number | undefined
   #deadline: NodeJS.Timeout
+  #isOver = false
 
   constructor(outgoing: Outgoing, settings: ForwardSettings) {
     this.#outgoing = outgoing
@@ -198,7 +199,9 @@ class Tunnel implements Exchange {
   }
 
   #beforeSend(sent: Facts['sent'] | undefined): void {
-    if (this.#outgoing.mayContinue?.() === false) this.abort()
+    const { mayContinue, lastCheck } = this.#outgoing
+    const isFirst = this.#sent === 'nothing' && !this.#isOver
+    if (mayContinue?.() === false || (isFirst && lastCheck?.mayBegin() === false)) this.abort()
     else if (sent !== undefined) {
       this.#sent = sent
       this.#lastSentAt = performance.now()
@@ -288,6 +291,7 @@ class Tunnel implements Exchange {
   }
 
   #finish(endedBy: EndedBy, more: Pick<Facts, 'status' | 'cause' | 'detail'>): void {
+    this.#isOver = true
     clearTimeout(this.#deadline)
     this.#outgoing.req.socket
       .off('close', this.onClientClose)

@@ -3,7 +3,7 @@ import type { Facts } from '../../../../src/base/outcome.ts'
 import type { Write } from '../../../../src/fence/write.ts'
 import type { Exchange, Forwarder, Outgoing } from '../../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/proxy/upstream/http1/forward.ts'
-import { Barrier, type BarrierSettings } from '../../../../src/fence/barrier.ts'
+import { Barrier, type BarrierSettings, type ScopeData } from '../../../../src/fence/barrier.ts'
 import type { Builders } from '../../../../src/server/builders.ts'
 import type { Store, Raise, Raised } from '../../../../src/store/store.ts'
 import type { Token } from '../../../../src/base/token.ts'
@@ -22,8 +22,15 @@ import {
  * find these bugs. Otherwise it would prove nothing that they find none in the real sidecar.
  */
 
+/** Shows the last check a free scope. Otherwise that check would refuse the writes that the checker has to find. */
+class WithoutLastCheck extends Barrier {
+  override peek(write: Write): ScopeData {
+    return { newest: write.token, sending: [write], older: [], settling: [] }
+  }
+}
+
 /** Sends every write at once. */
-export class WithoutBarrier extends Barrier {
+export class WithoutBarrier extends WithoutLastCheck {
   override enter(write: Write): boolean {
     write.place = { at: 'sending' }
     return true
@@ -37,21 +44,21 @@ export class WithoutBarrier extends Barrier {
 }
 
 /** Treats an unknown outcome as a known one. */
-export class WithoutSettling extends Barrier {
+export class WithoutSettling extends WithoutLastCheck {
   override end(write: Write): void {
     super.end(write, 0)
   }
 }
 
 /** Lets writes go on when the session is over. */
-export class WithoutCut extends Barrier {
+export class WithoutCut extends WithoutLastCheck {
   override abortAll(): void {
     // Does nothing.
   }
 }
 
 /** Never tells other replicas that older writes have ended here. */
-export class WithoutYielding extends Barrier {
+export class WithoutYielding extends WithoutLastCheck {
   override whenYielded(): Promise<void> {
     return new Promise(() => undefined)
   }
@@ -61,7 +68,7 @@ export class WithoutYielding extends Barrier {
 }
 
 /** Grants a lease at once. Writes still wait for older ones. */
-class WithoutClearing extends Barrier {
+class WithoutClearing extends WithoutLastCheck {
   override enter(write: Write, elsewhere?: boolean): boolean {
     if (write.route !== 'lease') return super.enter(write, elsewhere)
     write.place = { at: 'sending' }
@@ -76,7 +83,7 @@ class WithoutClearing extends Barrier {
 }
 
 /** A write in several scopes enters each as soon as it is free, and blocks it while it waits for the rest. */
-class ScopeByScope extends Barrier {
+class ScopeByScope extends WithoutLastCheck {
   override check(part: Write): ReturnType<Barrier['check']> {
     if (part.place.at === 'sending') return 'go'
     const state = super.check(part)
@@ -89,7 +96,7 @@ class ScopeByScope extends Barrier {
 }
 
 /** A write in several scopes never looks again at one that it has found free. */
-class WithoutSecondComparison extends Barrier {
+class WithoutSecondComparison extends WithoutLastCheck {
   readonly #passed = new WeakSet<Write>()
   override check(part: Write): ReturnType<Barrier['check']> {
     if (this.#passed.has(part)) return 'go'
@@ -105,7 +112,7 @@ class WithoutSecondComparison extends Barrier {
   }
 }
 
-class SettlingInFirstScope extends Barrier {
+class SettlingInFirstScope extends WithoutLastCheck {
   override end(write: Write, settleMs: number): void {
     super.end(write, (write.parts?.[0] ?? write) === write ? settleMs : 0)
   }
