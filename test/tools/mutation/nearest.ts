@@ -5,8 +5,8 @@
 export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/fence.ts': ['fence/replica/work', 'fence/reset', 'fence/once', 'fence/admission'],
 
-  'src/fence/barrier.ts': ['fence/barrier', 'fence/several-scopes', 'fence/admission'],
-  'src/fence/admission.ts': ['fence/several-scopes', 'fence/admission'],
+  'src/fence/barrier.ts': ['fence/barrier', 'fence/several-scopes'],
+  'src/fence/admission.ts': ['fence/several-scopes'],
   'src/fence/open-writes.ts': ['fence/several-scopes'],
 
   'src/fence/replica/replica.ts': [
@@ -19,16 +19,18 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'fence/replica/replica',
   ],
 
-  'src/base/settle.ts': ['base/settle', 'proxy/settle'],
-  'src/proxy/plan.ts': ['proxy/plan', 'proxy/modes', 'proxy/destination'],
+  'src/base/settle.ts': ['base/settle'],
+  'src/proxy/plan.ts': ['proxy/plan'],
   'src/proxy/write.ts': ['fence/once', 'proxy/barrier'],
-  'src/proxy/verify.ts': ['proxy/verify', 'lease/seals'],
-  'src/routing/rules.ts': ['config/buffer', 'proxy/plan', 'proxy/destination'],
+  'src/proxy/verify.ts': ['proxy/verify'],
+  'src/routing/rules.ts': ['proxy/plan'],
 
   'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
   'src/lease/leases.ts': ['lease/leases'],
   'src/lease/leader.ts': ['lease/relay'],
 
   'src/fence/seal.ts': ['fence/seal'],
-  'src/fence/scope-renames.ts': ['fence/scope-renames'],
+  'src/fence/scope-renames.ts': ['fence/reloads'],
+  'src/fence/settle-time.ts': ['fence/reloads'],
+  'src/fence/unsealed.ts': ['fence/seal'],
 }
