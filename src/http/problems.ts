@@ -28,6 +28,16 @@ interface Entry {
   readonly closes?: true
 }
 
+/** A refusal's response, and its events in each scope that caused it. `src/proxy/report/refusal.ts` applies this. */
+export interface RefusalEntry extends Entry {
+  readonly history: RefusalEvent | undefined
+  readonly log: RefusalEvent | undefined
+  /** The causes among a write's scopes: those with a newer owner, or that of one token. Default: all. */
+  readonly causedBy?: 'takeover' | 'token'
+}
+
+export type RefusalEvent = 'write_refused' | 'stale_write' | 'unissued_write' | 'superseded'
+
 const ALLOW = 'GET, HEAD, OPTIONS, POST, PUT, PATCH, DELETE'
 
 export const REFUSALS = {
@@ -36,59 +46,85 @@ export const REFUSALS = {
     title: 'A newer owner has taken this scope over',
     detail:
       'The token is lower than the highest one recorded for this scope. Nothing was forwarded. Stop working on this scope; it has a newer owner.',
+    history: 'stale_write',
+    log: 'stale_write',
+    causedBy: 'takeover',
   },
   repeated: {
     status: 409,
     title: 'This token has already been used',
     detail: 'This route takes each token once, and a write with this one was already admitted.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   superseded: {
     status: 409,
     title: 'A newer owner took over before this write was fully sent',
     detail: 'The write was aborted. Stop working on this scope; it has a newer owner.',
+    history: 'superseded',
+    log: 'superseded',
+    causedBy: 'takeover',
   },
   missing: {
     status: 428,
     title: 'A fencing token is required',
     detail: 'Writes to this route need a fencing token. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   malformed: {
     status: 400,
     title: 'Not a fencing token',
     detail:
       'A token is N or G.N: decimal, each part from 0 to 9223372036854775807, without sign, space or leading zero, in exactly one header. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   ambiguous: {
     status: 400,
     title: 'Two servers could read this request differently',
     detail: 'Spell the request so that it can be read in one way only. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unissued: {
     status: 403,
     title: 'This token was never issued',
     detail:
       'The token is higher than any that was issued for this scope. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token.',
+    history: 'unissued_write',
+    log: 'unissued_write',
+    causedBy: 'token',
   },
   forbidden: {
     status: 403,
     title: 'This client may not own this scope',
     detail: 'Send the key of a client whose scopes cover this one. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
+    causedBy: 'token',
   },
   incomplete: {
     status: 408,
     title: 'The request body did not arrive in time',
     detail: 'Nothing was forwarded. Send the request again, without long pauses.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unscoped: {
     status: 400,
     title: 'The request does not name its scope',
     detail:
       'The request lacks a value that its scope is made of, or has it twice. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unmatched: {
     status: 403,
     title: 'No route covers this write',
     detail: 'No configured route covers this write. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   busy: {
     status: 503,
@@ -96,6 +132,8 @@ export const REFUSALS = {
     detail:
       'An older write of this scope has not ended yet, or too many writes are waiting. Nothing was forwarded. Try again.',
     retryAfter: 1,
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unavailable: {
     status: 503,
@@ -103,20 +141,28 @@ export const REFUSALS = {
     detail:
       'The token could not be recorded durably, or the proxy is stopping. Nothing was forwarded. Try again.',
     retryAfter: 1,
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unreachable: {
     status: 502,
     title: 'The upstream could not be reached',
     detail: 'No connection to the upstream. Nothing was sent. Try again.',
     closes: true,
+    history: 'write_refused',
+    // `backend_unreachable` is an event of the exchange, as it is for a read.
+    log: undefined,
   },
   unknown: {
     status: 502,
     title: 'It is unknown whether the upstream applied this write',
     detail:
       'The write was sent at least in part, and no complete response arrived. It may or may not have been applied. You may try again at once with the same token.',
+    // `outcome_unknown` is an event of the exchange: a write that is superseded, or whose client left, can have it too.
+    history: undefined,
+    log: undefined,
   },
-} as const satisfies Record<string, Entry>
+} as const satisfies Record<string, RefusalEntry>
 
 /** The detail of `unknown` on a `repeat: once` route, where the token cannot be used again. */
 export const UNKNOWN_ONCE =

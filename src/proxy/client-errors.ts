@@ -7,7 +7,7 @@ import { isTls, transportOf } from '../http/net/drop.ts'
 import { HTTP2, explainParseError, type ParseError, type Unparsed } from '../http/parse-error.ts'
 import { problemOf, rawFailure } from '../http/problems.ts'
 import type { ClientConnection } from './connection.ts'
-import type { ReportDependencies } from './report.ts'
+import type { ReportDependencies } from './report/dependencies.ts'
 
 export type ListenerTelemetry = Pick<
   ReportDependencies,

@@ -52,7 +52,7 @@ export async function observeWrite(
   if (verdict !== 'accepted') {
     if (outcome.kind === 'responded') report.count(request.req, info, verdict)
   } else if (outcome.kind === 'unsent') await fence.giveBack(write)
-  else report.observedEnded(request, write, outcome, open)
+  else report.unfenced.observedEnded(request, write, outcome, open)
 }
 
 /** What enforcing would do with the write. Returns a promise only if it needs the store. */
@@ -68,8 +68,15 @@ function decide(
     if (decided === 'skipped') return (request.verdict = decided)
     if (decided === undefined || decided.reason.verdict === 'left') return 'accepted'
     const { write, reason } = decided
-    report.badTokens(request, 'observe', write, reason)
-    report.letThrough(request, settings, write, decided.reason.verdict, 'observed')
+    const details = 'highest' in reason ? reason : {}
+    report.unfenced.letThrough(
+      request,
+      settings,
+      write,
+      decided.reason.verdict,
+      'observed',
+      details,
+    )
     return decided.reason.verdict
   }
   const decided = verifyThen(deps, settings.config, claims, parts, () => observe(fence, parts))
@@ -89,6 +96,6 @@ async function reportOverlaps(
   for (const observed of older) {
     if (!(await observed.isAccepted) || observed.isOverlapped) continue
     observed.isOverlapped = true
-    report.overlapped(observed.request, settings, observed.write)
+    report.unfenced.overlapped(observed.request, settings, observed.write)
   }
 }

@@ -21,7 +21,7 @@ export class Unfenced {
     const { path, traffic, info = UNROUTED, result } = plan
     if (result !== undefined) {
       const handling = plan.isExempt === true ? 'passed' : 'observed'
-      this.#report.letThrough(request, settings, info, result, handling)
+      this.#report.unfenced.letThrough(request, settings, info, result, handling)
       const outcome = await this.write(request, settings, path, { traffic, write: info, result })
       if (outcome.kind === 'responded') this.#report.count(request.req, info, result)
       return
@@ -30,7 +30,7 @@ export class Unfenced {
     const exchange = settings.upstream.send(request, path, plan)
     const facts = await (plan.info === undefined ? exchange.ended : this.#track(request, exchange))
     const outcome = this.#report.exchanged(request, settings, info.route, began, facts)
-    this.#report.readEnded(request, info.route, outcome)
+    this.#report.unfenced.readEnded(request, info.route, outcome)
   }
 
   /** Forwards a write. If the upstream responds, the caller has to count the request. */
@@ -43,7 +43,7 @@ export class Unfenced {
     const began = performance.now()
     const facts = await this.#track(request, settings.upstream.send(request, path, options))
     const outcome = this.#report.exchanged(request, settings, options.write.route, began, facts)
-    if (outcome.kind !== 'responded') this.#report.unfencedFailed(request, options.write, outcome)
+    if (outcome.kind !== 'responded') this.#report.unfenced.failed(request, options.write, outcome)
     return outcome
   }
 

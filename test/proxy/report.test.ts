@@ -4,7 +4,8 @@ import type { Legacy } from '../../src/base/legacy.ts'
 import { outcomeOf, type Facts } from '../../src/base/outcome.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { Refusal } from '../../src/http/problems.ts'
-import { Report, type ReportDependencies } from '../../src/proxy/report.ts'
+import { Report } from '../../src/proxy/report.ts'
+import type { ReportDependencies } from '../../src/proxy/report/dependencies.ts'
 import type { Request } from '../../src/proxy/request.ts'
 import type { ProxySettings } from '../../src/proxy/settings.ts'
 import { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
@@ -122,7 +123,7 @@ const unfenced =
   (facts: Facts) =>
   ({ report, request, write }: Staged) => {
     const outcome = outcomeOf(facts)
-    if (outcome.kind !== 'responded') report.unfencedFailed(request, write, outcome)
+    if (outcome.kind !== 'responded') report.unfenced.failed(request, write, outcome)
   }
 
 const BEFORE_THE_FENCE: readonly Refusal[] = [
@@ -154,19 +155,18 @@ const ENDS: Ends = {
   },
   'observed and stale'({ report, request, last }) {
     last.overtakenBy = MARK
-    report.badTokens(request, 'observe', last, { verdict: 'stale', highest: MARK })
-    report.letThrough(request, SETTINGS, last, 'stale', 'observed')
+    report.unfenced.letThrough(request, SETTINGS, last, 'stale', 'observed', { highest: MARK })
   },
   'observed and unissued'({ report, request, last }) {
-    report.badTokens(request, 'observe', last, { verdict: 'unissued', highest: 3n })
-    report.letThrough(request, SETTINGS, last, 'unissued', 'observed')
+    report.unfenced.letThrough(request, SETTINGS, last, 'unissued', 'observed', { highest: 3n })
   },
   'observed and repeated'({ report, request, last }) {
-    report.badTokens(request, 'observe', last, { verdict: 'repeated', highest: last.token })
-    report.letThrough(request, SETTINGS, last, 'repeated', 'observed')
+    report.unfenced.letThrough(request, SETTINGS, last, 'repeated', 'observed', {
+      highest: last.token,
+    })
   },
   'passed without a token'({ report, request }) {
-    report.letThrough(request, SETTINGS, { route: ROUTE }, 'missing', 'passed')
+    report.unfenced.letThrough(request, SETTINGS, { route: ROUTE }, 'missing', 'passed')
   },
   'unfenced, unreachable': unfenced({ sent: 'nothing', endedBy: 'upstream' }),
   'unfenced, reset': unfenced({ sent: 'all', endedBy: 'upstream' }),
