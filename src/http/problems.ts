@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { STATUS_CODES } from 'node:http'
 import { discardBody } from './body.ts'
 import { ownCorsHeaders } from './cors.ts'
+import { LEGACY_HINTS } from '../base/legacy.ts'
 import { formatToken, type Token } from '../base/token.ts'
 
 /**
@@ -402,18 +403,17 @@ function document(
   entry: Entry,
   { requestId, detail, status, scope, scopes, token, highest, hint, retryAfter }: ResponseDetails,
 ): { status: number; headers: string[]; body: string } {
-  const body = asciiJson({
-    type: typeOf(name),
-    title: entry.title,
-    status: status ?? entry.status,
-    detail: detail ?? entry.detail,
+  const about = asciiJson({
     requestId,
     scope,
     scopes,
     token: token === undefined ? undefined : formatToken(token),
     highest: highest === undefined ? undefined : formatToken(highest),
-    hint,
   })
+  const head = `"type":"${typeOf(name)}","title":${quote(entry.title)},"status":${status ?? entry.status}`
+  const tail = hint === undefined ? '' : `,"hint":${quote(hint)}`
+  // The newline keeps a terminal's next prompt on its own line.
+  const body = `{${head},"detail":${quote(detail ?? entry.detail)},${about.slice(1, -1)}${tail}}\n`
   const headers = [
     'Content-Type',
     'application/problem+json',
@@ -428,16 +428,25 @@ function document(
   return { status: status ?? entry.status, headers, body }
 }
 
-/**
- * A line of ASCII-only JSON, so that its length in bytes equals its length in characters. The newline
- * keeps a terminal's next prompt on its own line.
- */
-function asciiJson(value: object): string {
+/** ASCII-only JSON, so that its length in bytes equals its length in characters. */
+function asciiJson(value: object | string): string {
   const json = JSON.stringify(value)
-  return `${ASCII.test(json) ? json : json.replace(/[^\x20-\x7e]/g, escaped)}\n`
+  return ASCII.test(json) ? json : json.replace(/[^\x20-\x7e]/g, escaped)
 }
 
 const ASCII = /^[\x20-\x7e]*$/
+
+/** The fixed texts as JSON. Serializing them for each response would be much of the cost of a refusal. */
+const QUOTED: ReadonlyMap<string, string> = new Map(
+  Object.values(REFUSALS)
+    .flatMap(({ title, detail }): string[] => [title, detail])
+    .concat(Object.values(LEGACY_HINTS))
+    .map((text) => [text, asciiJson(text)]),
+)
+
+function quote(text: string): string {
+  return QUOTED.get(text) ?? asciiJson(text)
+}
 
 function escaped(unit: string): string {
   return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
