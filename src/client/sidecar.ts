@@ -1,6 +1,7 @@
 import { readText } from './body.ts'
 import { LeaseHeldError, LeaseRequestError, LeaseUnavailableError, type Problem } from './errors.ts'
 import { KEY_HEADER, headersOf, type HeaderSettings, type ScopedToken } from './headers.ts'
+import { refusesRetrySecret } from './old-proxies.ts'
 import { acquireTimeoutMs, parseDuration, parseRetryAfterMs, renewalTimeoutMs } from './timing.ts'
 
 /** The body of a request for a lease. */
@@ -66,8 +67,7 @@ export class Sidecar {
     try {
       if (this.replaysGrants) return await this.#acquire(request, signal)
     } catch (error) {
-      if (!(error instanceof LeaseRequestError && error.message.includes('"retrySecret"')))
-        throw error
+      if (!refusesRetrySecret(error)) throw error
       this.#omitSecretUntil = performance.now() + OMIT_SECRET_MS
     }
     return this.#acquire({ ...request, retrySecret: undefined }, signal)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { FencingClient, LeaseUnavailableError } from '../../src/client/client.ts'
+import { FencingClient, LeaseRequestError, LeaseUnavailableError } from '../../src/client/client.ts'
 import { freePort } from '../support/free-port.ts'
 import { startProxy, startUpstream, temporaryFolder, until } from '../support/harness.ts'
 
@@ -83,6 +83,13 @@ describe('a client whose responses fail', { timeout: 120_000, concurrency: true 
       fetch: lossy,
     }).acquire({ scope })
     assert.equal(lease.token, lost?.token)
+  })
+
+  test('a refusal that only mentions retrySecret does not turn replays off', async (t) => {
+    const problem = JSON.stringify({ detail: 'No route has the scope "retrySecret".' })
+    const { url, seen } = await startUpstream(t, ({ res }) => void res.writeHead(400).end(problem))
+    await assert.rejects(new FencingClient(url).acquire({ scope }), LeaseRequestError)
+    assert.equal(seen.length, 1)
   })
 
   for (const ending of ['expires', 'cannot be released']) {

@@ -1,23 +1,18 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import { isTemporary } from '../../../client/acquire.ts'
 import {
   FencingClient,
   LeaseError,
   LeaseHeldError,
   LeaseLostError,
-  type Problem,
 } from '../../../client/client.ts'
 import { headersOf, type ScopedToken } from '../../../client/headers.ts'
-import type { LeaseRequest } from '../../../client/sidecar.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { RunSettings } from './settings.ts'
 import { createFetch, reasonOf } from './transport.ts'
+import { WaitNotices, explainingWaits } from './waits.ts'
 
 /** How long an interrupted run waits for the client to cancel its request for a lease. */
 export const CANCEL_WITHIN_MS = 3_000
-
-const FIRST_LOOKUP_MS = 500
-const LOOKUP_INTERVAL_MS = 3_000
 
 /** The tokens of a run. They never change: a lost lease is not acquired again. */
 export interface Ownership {
@@ -43,26 +38,19 @@ export async function own(
       release: () => Promise.resolve(),
     }
   }
-  let said = ''
-  const sayWait = (scope: string, why: string) => {
-    const message = `waiting for ${scope}. ${why}`
-    // A countdown is no news.
-    const news = message.replace(/\d+ s\.$/, '')
-    if (news !== said) say(message)
-    said = news
-  }
+  const notices = new WaitNotices(say)
   // With this code, a run that loses prints nothing, and any wait for other workers may end that way.
   const isQuiet = settings.conflictExitCode === 0
   const send = awaitingCancel(createFetch(settings), signal)
   // A lease is released only after the command has ended.
   const client = new FencingClient(url, {
     ...options,
-    fetch: isQuiet ? send : explainingWaits(send, sayWait),
+    fetch: isQuiet ? send : explainingWaits(send, notices),
     releaseOnExpiry: false,
   })
   const onWait = (reason: LeaseError) => {
-    if (!(reason instanceof LeaseHeldError)) sayWait(reason.scope, describe(reason))
-    else if (!isQuiet) sayWait(reason.scope, reason.detail.replace(/ for another \d+ s, .*/, '.'))
+    // `explainingWaits` names a holder.
+    if (!(reason instanceof LeaseHeldError)) notices.add(reason.scope, describe(reason))
   }
   try {
     return await client.acquireLeases({ ...terms, signal, onWait })
@@ -81,42 +69,6 @@ function awaitingCancel(send: typeof fetch, interrupted: AbortSignal): typeof fe
     const response = await send(url, init)
     if (response.status < 500) clearTimeout(keepAlive)
     return response
-  }
-}
-
-/** A request for a lease gets no response while it waits for earlier writes. A lookup of its scope tells why. */
-function explainingWaits(
-  send: typeof fetch,
-  onWait: (scope: string, why: string) => void,
-): typeof fetch {
-  return async (url, init = {}) => {
-    const { body, headers = {} } = init
-    // Only a request for a lease has a body.
-    if (typeof body !== 'string' || typeof url !== 'string') return send(url, init)
-    const { scope } = JSON.parse(body) as LeaseRequest
-    const responded = new AbortController()
-    const { signal } = responded
-    const lookUp = async () => {
-      const response = await send(`${url}?${new URLSearchParams({ scope }).toString()}`, {
-        headers,
-        signal,
-      })
-      const { detail = '' } = (await response.json()) as Problem
-      if (response.status === 404 && response.headers.has('Retry-After')) onWait(scope, detail)
-    }
-    const watch = async () => {
-      for (let ms = FIRST_LOOKUP_MS; ; ms = LOOKUP_INTERVAL_MS) {
-        await delay(ms, undefined, { signal })
-        // The request itself reports an outage.
-        await lookUp().catch(() => undefined)
-      }
-    }
-    watch().catch(() => undefined)
-    try {
-      return await send(url, init)
-    } finally {
-      responded.abort()
-    }
   }
 }
 

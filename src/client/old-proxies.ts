@@ -1,0 +1,17 @@
+/**
+ * Recognizes released proxies by their messages, where no field tells them apart. No other code reads the proxy's
+ * English. test/system/compat/clients.test.ts runs this against the releases.
+ */
+import { LeaseRequestError } from './errors.ts'
+
+/** How the releases without `retrySecret` refuse it. */
+const UNKNOWN_SECRET = [
+  // 05c7c57
+  'body must NOT have additional properties, and has "retrySecret".',
+  // 70fe8ff
+  'The body has "retrySecret", which is unknown.',
+]
+
+export function refusesRetrySecret(error: unknown): boolean {
+  return error instanceof LeaseRequestError && UNKNOWN_SECRET.includes(error.problem.detail ?? '')
+}

@@ -1,0 +1,58 @@
+/** The client and `run` work with the proxy of each release, and a released `run` works with this build's. */
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { test, type TestContext } from 'node:test'
+import { FencingClient } from '../../../src/client/client.ts'
+import { CLI } from '../../support/built.ts'
+import { startProxy, startUpstream, until } from '../../support/harness.ts'
+import { startProgram } from '../../support/program.ts'
+import { RELEASES, releasedCli, type Release } from '../../support/releases.ts'
+
+const scope = '/jobs/17'
+
+/** The releases that have neither `retrySecret` nor `run`. */
+const EARLY: readonly Release[] = ['05c7c57', '70fe8ff']
+
+/** Holds the scope until the `run` of `cli` says whom it waits for. */
+async function assertNamesHolder(t: TestContext, cli: string, port: number): Promise<void> {
+  const url = `http://127.0.0.1:${port}`
+  const lease = await new FencingClient(url).acquire({ scope, holder: 'worker-a', ttl: '1m' })
+  const flags = ['--url', url, '--scope', scope, '--wait', '1m']
+  const run = spawn(process.execPath, [cli, 'run', ...flags, '--', 'true'])
+  t.after(() => run.kill('SIGKILL'))
+  const closed = once(run, 'close')
+  let stderr = ''
+  run.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
+  await until(() => stderr.includes('\n'))
+  assert.equal(stderr, 'fencing-proxy: waiting for /jobs/17. Held by worker-a.\n')
+  await lease.release()
+  assert.deepEqual(await closed, [0, null], stderr)
+}
+
+for (const release of RELEASES) {
+  const cli = await releasedCli(release)
+  const isEarly = EARLY.includes(release)
+
+  test(`the client and run get leases from the proxy of ${release}`, async (t) => {
+    const { url } = await startUpstream(t)
+    const { port } = await startProgram(t, url, { cli, settings: { leases: {} } })
+    const statuses: number[] = []
+    const client = new FencingClient(`http://127.0.0.1:${port}`, {
+      async fetch(...args) {
+        const response = await fetch(...args)
+        statuses.push(response.status)
+        return response
+      },
+    })
+    for (let i = 0; i < 2; i++) await client.withLease({ scope, ttl: '1m' }, () => undefined)
+    assert.deepEqual(statuses, isEarly ? [400, 201, 204, 201, 204] : [201, 204, 201, 204])
+    await assertNamesHolder(t, CLI, port)
+  })
+
+  if (isEarly) continue
+  test(`run of ${release} finds the holder in the message of this build`, async (t) => {
+    const { port } = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
+    await assertNamesHolder(t, cli, port)
+  })
+}
