@@ -102,6 +102,16 @@ test('the HTTP reference lists every result with its status', () => {
   }
 })
 
+test('the diagram of the states of a write has every result with its status, and no others', () => {
+  const states = section('docs/contributing/architecture.md', 'The states of a write')
+  const [diagram = ''] = captures(states, /^```\n(.*?)^```$/gms)
+  const refusals = Object.entries(REFUSALS).map(([result, { status }]) => `${status} ${result}`)
+  assert.deepEqual(
+    new Set(captures(diagram, /\b(\d{3} [a-z]+|accepted)/g)),
+    new Set(['accepted', ...refusals, '504 unknown', '408 unknown']),
+  )
+})
+
 test('the other errors in the HTTP reference have their real statuses', () => {
   const rows = tableEntries(section(HTTP, 'Error responses'))
   assert.ok(rows.length > 0)
