@@ -2,6 +2,7 @@
 import { test } from 'node:test'
 import type { Legacy } from '../../src/base/legacy.ts'
 import { outcomeOf, type Facts } from '../../src/base/outcome.ts'
+import type { Token } from '../../src/base/token.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { Refusal } from '../../src/http/problems.ts'
 import { Report } from '../../src/proxy/report.ts'
@@ -13,7 +14,9 @@ import { assertSnapshot } from '../support/snapshot.ts'
 
 const ROUTE = '/jobs/{job}'
 const SETTINGS = {} as ProxySettings
-const MARK = 9n
+const TOKEN = 7n as Token
+const MARK = 9n as Token
+const ISSUED = 3n as Token
 
 interface Variant {
   readonly scopes?: readonly string[]
@@ -82,7 +85,7 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
   }
   const request = head as Request
   const partIn = (scope: string) =>
-    new Write(scope, 7n, ROUTE, once, () => report.senderOf(request))
+    new Write(scope, TOKEN, ROUTE, once, () => report.senderOf(request))
   const parts = scopes.map(partIn) as [Write, ...Write[]]
   if (parts.length > 1) for (const part of parts) part.parts = parts
   end({ report, request, write: parts[0], last: parts.at(-1) ?? parts[0] })
@@ -147,7 +150,7 @@ const ENDS: Ends = {
     report.notAdmitted(request, last, { verdict: 'repeated', highest: last.token })
   },
   unissued({ report, request, last }) {
-    report.notAdmitted(request, last, { verdict: 'unissued', highest: 3n })
+    report.notAdmitted(request, last, { verdict: 'unissued', highest: ISSUED })
   },
   'unissued, by its seal'({ report, request, last }) {
     const reason = { verdict: 'unissued', highest: undefined, detail: 'Why.', hint: 'H.' } as const
@@ -158,7 +161,7 @@ const ENDS: Ends = {
     report.unfenced.letThrough(request, SETTINGS, last, 'stale', 'observed', { highest: MARK })
   },
   'observed and unissued'({ report, request, last }) {
-    report.unfenced.letThrough(request, SETTINGS, last, 'unissued', 'observed', { highest: 3n })
+    report.unfenced.letThrough(request, SETTINGS, last, 'unissued', 'observed', { highest: ISSUED })
   },
   'observed and repeated'({ report, request, last }) {
     report.unfenced.letThrough(request, SETTINGS, last, 'repeated', 'observed', {
