@@ -73,7 +73,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const settings = new Settings(config, certificates, build, log)
   const refusals = new ThrottledLog(log)
   const metrics = createMetrics({
-    ready: (): boolean => core.replica.hasBegun,
+    ready: (): boolean => core.replica.status.hasBegun,
     scopes: countScopes(() => store, build.clock),
     findings: (): Record<string, number> => {
       const { config, routes } = settings.current
@@ -138,6 +138,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     markOf: createMarkLookup(fence, store, build.clock),
     isDisputed: (route: string) => replica.disputes(route),
     mayContinue: isShared ? () => replica.isValid : undefined,
+    log,
   }
   const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
   const report = new Report(telemetry, () => settings.current.config.legacy)
@@ -253,10 +254,10 @@ function createAdminApi(
     ...(await recording.report()),
     storeTrouble: storeTroubleOf(replica),
   })
-  const live = new LiveScopes(barrier, replica, leases, clock)
+  const live = new LiveScopes(barrier, replica.status, leases, clock)
   const local = new Local(live, history, overrides, report, clock)
-  const peerClient = isShared ? new PeerClient(replica, seals) : undefined
-  const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica, local, clock)] : []
+  const peerClient = isShared ? new PeerClient(replica.status, seals) : undefined
+  const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica.status, local, clock)] : []
   const admin = createAdmin({
     store,
     replica,
