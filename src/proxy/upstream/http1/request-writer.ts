@@ -1,26 +1,24 @@
 import type { Readable } from 'node:stream'
+import { BufferedUpload, type BufferEvents } from '../buffered-upload.ts'
 import type { Outgoing } from '../exchange.ts'
 import { free } from '../free.ts'
+import { BodyCollector, type BodyCollectorEvents } from '../upload.ts'
 import type { Connection } from './connection.ts'
 import type { Timeouts } from './timeouts.ts'
+import type { WriterEvents } from './writer-events.ts'
 
-export interface WriterEvents {
-  /** Called before each part of an upload. If it returns false, the exchange is over. */
-  maySend(): boolean
-  readonly isOver: boolean
-  /** The end of an upload was handed to the connection. */
-  uploaded(): void
-}
-
-/** Writes one request to its connection, and knows how much of it may have reached the upstream. */
-export class RequestWriter {
+/** Takes one request from its client to its connection, and knows how much of it may have reached the upstream. */
+export class RequestWriter implements BodyCollectorEvents, BufferEvents {
   sent: 'nothing' | 'part' | 'all' = 'nothing'
   lastSentAt: number | undefined
-  /** A short body, once it is collected. */
-  body: Buffer | undefined
   readonly #outgoing: Outgoing
   readonly #timeouts: Timeouts
   readonly #events: WriterEvents
+  #collector: BodyCollector | undefined
+  /** A short body, once it is collected. */
+  #body: Buffer | undefined
+  /** By `performance.now()`. */
+  #mayHalfCloseUntil = 0
 
   constructor(outgoing: Outgoing, timeouts: Timeouts, events: WriterEvents) {
     this.#outgoing = outgoing
@@ -29,7 +27,83 @@ export class RequestWriter {
   }
 
   get hasBody(): boolean {
-    return this.body !== undefined || this.#outgoing.upload !== undefined
+    return this.#body !== undefined || this.#outgoing.upload !== undefined
+  }
+
+  /** Whether `buffer` has received the whole body, so that it no longer depends on its client. */
+  get isBuffered(): boolean {
+    return this.#buffered?.isWhole === true
+  }
+
+  /** See `BufferedUpload.stall`. */
+  get stall(): Error | undefined {
+    return this.#buffered?.stall
+  }
+
+  get #buffered(): BufferedUpload | undefined {
+    const { upload } = this.#outgoing
+    return upload instanceof BufferedUpload ? upload : undefined
+  }
+
+  /**
+   * Calls `ready` when the body is collected, or its first bytes are here. The head leaves with those. If the exchange
+   * took a connection earlier, the upstream could close that as idle.
+   */
+  collect(): void {
+    const { req, framing, upload } = this.#outgoing
+    if (upload !== undefined) {
+      this.#timeouts.await('client-body')
+      if (upload instanceof BufferedUpload) upload.collect(this)
+      else upload.whenReady(() => this.#uploadBegan())
+    } else if (framing.kind === 'length' && framing.bytes > 0) {
+      this.#collector = new BodyCollector(req, framing.bytes, this)
+      this.#timeouts.await('client-body')
+    } else this.#events.ready()
+  }
+
+  collecting(): void {
+    this.#timeouts.touch()
+  }
+
+  collected(body?: Buffer): void {
+    this.#collector = undefined
+    this.#body = body
+    this.#events.ready()
+  }
+
+  bufferFailed(error: Error): void {
+    // The detail is shown only if nothing was sent. Otherwise the log has the error.
+    this.#events.abortFor('busy', error, `${error.message} Nothing was forwarded. Try again.`)
+  }
+
+  #uploadBegan(): void {
+    const now = performance.now()
+    this.#mayHalfCloseUntil = now + (now - this.#timeouts.lastActivityAt)
+    this.#events.ready()
+  }
+
+  /**
+   * A connection could have opened while the upload was awaited. So for as long again, a FIN during the opening counts
+   * as a half-close, as it does once a request has its connection.
+   */
+  get mayHalfClose(): boolean {
+    return performance.now() < this.#mayHalfCloseUntil
+  }
+
+  /** Takes no more of the body from the client. */
+  stop(): void {
+    this.#outgoing.upload?.destroy()
+    this.#collector?.stop()
+  }
+
+  /** Call it before the head and each part of an upload. If it returns false, the exchange is over. */
+  maySend(): boolean {
+    if (this.#events.isOver) return false
+    const { mayContinue, lastCheck } = this.#outgoing
+    const isFirst = this.sent === 'nothing'
+    if (mayContinue?.() === false || (isFirst && lastCheck?.mayBegin() === false))
+      this.#events.abortFor('unavailable')
+    return !this.#events.isOver
   }
 
   /** `closes` asks the upstream to close the connection. `url` is the upstream's. */
@@ -38,7 +112,7 @@ export class RequestWriter {
     const head = formatHead(this.#outgoing, closes, url)
     if (upload === undefined) {
       this.#advance('all')
-      connection.write(head + (this.body?.toString('latin1') ?? ''))
+      connection.write(head + (this.#body?.toString('latin1') ?? ''))
     } else {
       upload.waits = false
       this.#timeouts.await('client-body')
@@ -67,13 +141,13 @@ export class RequestWriter {
     let end = '0\r\n\r\n'
     let isQueued = false
     const finish = () => {
-      if (!events.maySend()) return
+      if (!this.maySend()) return
       this.#advance('all')
       connection.write(text + end)
       events.uploaded()
     }
     upload.on('data', (chunk: Buffer) => {
-      if (!events.maySend()) return
+      if (!this.maySend()) return
       this.#advance('part')
       left -= chunk.length
       if (left === 0) end = chunk.toString('latin1', chunk.length - 1)

@@ -1,15 +1,22 @@
 import { discardBody } from '../../../http/body.ts'
 import { flushHead } from '../../../http/flush-head.ts'
+import { drop } from '../../../http/net/drop.ts'
 import { endWith } from '../../../http/problems.ts'
 import type { Outgoing } from '../exchange.ts'
 import { free } from '../free.ts'
 import { passHead, passInterim, passTrailers } from '../response.ts'
+import { TRAFFIC } from '../traffic.ts'
 import type { Received, ResponseHead } from './parser.ts'
+import type { Timeouts } from './timeouts.ts'
+import type { WriterEvents } from './writer-events.ts'
 
 /** A download delivers this much in a few seconds. The heartbeats of a feed do not. */
 const PROGRESS_BYTES = 1024
 
-/** Writes the upstream's response to the client. */
+/** The client of an overtaken write is disconnected if more bytes than this are buffered for it. */
+const OVERTAKEN_BUFFER = 1024 * 1024
+
+/** Writes the upstream's response to the client, as fast as that reads it. */
 export class ResponseWriter {
   /** The final head, once it has arrived. */
   head: ResponseHead | undefined
@@ -19,18 +26,66 @@ export class ResponseWriter {
   /** See `OpenRead.progressAt`. */
   progressAt = 0
   readonly #outgoing: Outgoing
+  readonly #timeouts: Timeouts
+  readonly #events: WriterEvents
   #bytesSinceProgress = 0
 
-  constructor(outgoing: Outgoing) {
+  constructor(outgoing: Outgoing, timeouts: Timeouts, events: WriterEvents) {
     this.#outgoing = outgoing
+    this.#timeouts = timeouts
+    this.#events = events
   }
 
   /**
-   * Passes on what one read has brought. Returns false if the client has to read it before more follows.
+   * Passes on what one read has brought.
    *
    * @param endsUpload whether a final head makes the rest of the client's body useless
    */
-  write({ heads, body, trailers, isComplete }: Received, endsUpload: boolean): boolean {
+  write(received: Received, endsUpload: boolean): void {
+    if (!this.#pass(received, endsUpload)) this.#waitForClient()
+  }
+
+  /** The client of an overtaken write must not keep newer owners waiting by reading slowly. */
+  keepUpOrDiscard(): void {
+    if (this.#outgoing.res.writableLength > OVERTAKEN_BUFFER) this.discard()
+  }
+
+  /**
+   * Disconnects the client. The rest of a write's response is read and discarded. A read is aborted,
+   * because its response may never end and would occupy a connection.
+   */
+  discard(): void {
+    if (this.isDiscarding) return
+    this.isDiscarding = true
+    this.#timeouts.limit()
+    this.resetClient()
+    this.#timeouts.await('upstream')
+    if (TRAFFIC[this.#outgoing.traffic].outlivesClient) this.#events.connection?.resume()
+    else this.#events.abortFor('left')
+  }
+
+  /** After an ordinary close, a truncated HTTP/1.0 response would look complete. */
+  resetClient(): void {
+    drop(this.#outgoing.req.socket)
+  }
+
+  #waitForClient(): void {
+    if (this.#timeouts.isLimited) {
+      this.keepUpOrDiscard()
+      return
+    }
+    this.#timeouts.await('client-read')
+    this.#events.connection?.pause()
+    this.#outgoing.res.once('drain', () => {
+      if (this.#events.isOver) return
+      this.#timeouts.await('upstream')
+      this.progressAt = this.#timeouts.lastActivityAt
+      this.#events.connection?.resume()
+    })
+  }
+
+  /** Returns false if the client has to read this before more follows. */
+  #pass({ heads, body, trailers, isComplete }: Received, endsUpload: boolean): boolean {
     const { req, res } = this.#outgoing
     this.trailers = trailers
     // Most responses arrive in one read, and are forwarded in one write.

@@ -1,0 +1,34 @@
+import type { Outgoing } from '../exchange.ts'
+import type { ResponseHead } from './parser.ts'
+
+/**
+ * Authentication challenges that arrive before the request is completely sent.
+ *
+ * An early response usually ends the upload, and both connections. But NTLM and Negotiate need these connections for
+ * the next step of their handshake (see `pins.ts`). So on a pinned connection, the upload continues after a 401.
+ */
+
+/** Whether this early response on a pinned connection is a step of a handshake that the client can continue. */
+export function continuesHandshake({ res }: Outgoing, head: ResponseHead): boolean {
+  return head.status === 401 && res.shouldKeepAlive
+}
+
+/**
+ * Moves `onClose` from the response, which is complete, to the client's socket. Only that reports a disconnect during
+ * the rest of the upload. Returns a function that stops watching.
+ */
+export function watchAfterChallenge({ req, res }: Outgoing, onClose: () => void): () => void {
+  res.off('close', onClose)
+  req.socket.once('close', onClose)
+  return () => void req.socket.off('close', onClose)
+}
+
+/** The upstream has not read the whole upload. Discards the rest, and ends the client's connection. */
+export function abandonHandshake({ req }: Outgoing): void {
+  req.resume().socket.end()
+}
+
+/** See `Facts.hasChallenge`. */
+export function hasChallenge(head: ResponseHead): boolean {
+  return head.names.includes('www-authenticate')
+}
