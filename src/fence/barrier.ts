@@ -300,8 +300,8 @@ export class Barrier {
   }
 
   /** For `last-check.ts`. */
-  peek(write: Write): ScopeData | undefined {
-    return this.#scopes.get(write.scope)
+  peek(name: string): ScopeData | undefined {
+    return this.#scopes.get(name)
   }
 
   state(name: string): BarrierState {

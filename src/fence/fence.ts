@@ -140,7 +140,7 @@ export class Fence implements PeerHooks {
     return this.#queueGrant(scope, to, by)
   }
 
-  /** For reports only: another replica may have raised the mark since. */
+  /** It must admit no write: another replica may have raised the mark since. */
   cachedMark(scope: string): Token | undefined {
     return this.#marks.get(scope)?.token
   }

@@ -66,6 +66,13 @@ test('one stale token refuses the request, which then holds none of its scopes',
   assert.deepEqual([admission.isOvertaken, barrier.idle], [true, true])
 })
 
+test('a request in one scope is refused whether the store or the cache says that it is stale', async () => {
+  const { create, decide } = await start()
+  const [stale, newer] = [create({ a: 1 }), create({ a: 2 })]
+  assert.deepEqual(await Promise.all([decide(newer), decide(stale)]), [undefined, 'a stale'])
+  assert.equal(await decide(create({ a: 1 })), 'a stale')
+})
+
 test('a stale token is named before one that was never issued', async () => {
   const { world, create, decide } = await start({ leases: true })
   for (let i = 0; i < 2; i++) {

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
+import { monotonicClock } from '../../src/base/clock.ts'
 import { joinToken, type Token } from '../../src/base/token.ts'
 import { Barrier } from '../../src/fence/barrier.ts'
+import { findOutOfOrder } from '../../src/fence/last-check.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import {
@@ -38,7 +40,7 @@ class NeverWaiting extends Barrier {
 /** Knows the newest token, but takes older writes for those of the newest owner. */
 class MixingOwners extends Barrier {
   override overtake(scope: string, token: Token): void {
-    const data = this.peek(new Write(scope, token, '', false))
+    const data = this.peek(scope)
     if (data !== undefined) Object.assign(data, { newest: token })
   }
 }
@@ -170,6 +172,15 @@ test('the last check refuses a write that the barrier does not know', async (t) 
   const { proxy, begun } = await startWith(t, Forgetting)
   assertRefused(proxy, await write(proxy.port, 42), '42')
   assert.equal(begun.length, 0)
+})
+
+test('the last check refuses a token below the mark, even if the fence has admitted it', () => {
+  const barrier = new Barrier(() => ({ takeoverTimeoutMs: 1, maxWaiting: 1 }), monotonicClock)
+  const admitted = new Write('/jobs/17', joinToken(0n, 41n), 'jobs', false)
+  barrier.enter(admitted)
+  const withMark = (mark: bigint) =>
+    findOutOfOrder({ cachedMark: () => joinToken(0n, mark) }, barrier, [admitted])
+  assert.deepEqual([withMark(41n), withMark(42n)], [undefined, admitted])
 })
 
 describe('after a takeover between the barrier and the first byte', () => {

@@ -3,7 +3,7 @@ import type { Facts } from '../../../../src/base/outcome.ts'
 import type { Write } from '../../../../src/fence/write.ts'
 import type { Exchange, Forwarder, Outgoing } from '../../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/proxy/upstream/http1/forward.ts'
-import { Barrier, type BarrierSettings, type ScopeData } from '../../../../src/fence/barrier.ts'
+import { Barrier, type BarrierSettings } from '../../../../src/fence/barrier.ts'
 import type { Builders } from '../../../../src/server/builders.ts'
 import type { Store, Raise, Raised } from '../../../../src/store/store.ts'
 import type { Token } from '../../../../src/base/token.ts'
@@ -22,15 +22,8 @@ import {
  * find these bugs. Otherwise it would prove nothing that they find none in the real sidecar.
  */
 
-/** Shows the last check a free scope. Otherwise that check would refuse the writes that the checker has to find. */
-class WithoutLastCheck extends Barrier {
-  override peek(write: Write): ScopeData {
-    return { newest: write.token, sending: [write], older: [], settling: [] }
-  }
-}
-
 /** Sends every write at once. */
-export class WithoutBarrier extends WithoutLastCheck {
+export class WithoutBarrier extends Barrier {
   override enter(write: Write): boolean {
     write.place = { at: 'sending' }
     return true
@@ -44,21 +37,21 @@ export class WithoutBarrier extends WithoutLastCheck {
 }
 
 /** Treats an unknown outcome as a known one. */
-export class WithoutSettling extends WithoutLastCheck {
+export class WithoutSettling extends Barrier {
   override end(write: Write): void {
     super.end(write, 0)
   }
 }
 
 /** Lets writes go on when the session is over. */
-export class WithoutCut extends WithoutLastCheck {
+export class WithoutCut extends Barrier {
   override abortAll(): void {
     // Does nothing.
   }
 }
 
 /** Never tells other replicas that older writes have ended here. */
-export class WithoutYielding extends WithoutLastCheck {
+export class WithoutYielding extends Barrier {
   override whenYielded(): Promise<void> {
     return new Promise(() => undefined)
   }
@@ -68,7 +61,7 @@ export class WithoutYielding extends WithoutLastCheck {
 }
 
 /** Grants a lease at once. Writes still wait for older ones. */
-class WithoutClearing extends WithoutLastCheck {
+class WithoutClearing extends Barrier {
   override enter(write: Write, elsewhere?: boolean): boolean {
     if (write.route !== 'lease') return super.enter(write, elsewhere)
     write.place = { at: 'sending' }
@@ -83,7 +76,7 @@ class WithoutClearing extends WithoutLastCheck {
 }
 
 /** A write in several scopes enters each as soon as it is free, and blocks it while it waits for the rest. */
-class ScopeByScope extends WithoutLastCheck {
+class ScopeByScope extends Barrier {
   override check(part: Write): ReturnType<Barrier['check']> {
     if (part.place.at === 'sending') return 'go'
     const state = super.check(part)
@@ -96,7 +89,7 @@ class ScopeByScope extends WithoutLastCheck {
 }
 
 /** A write in several scopes never looks again at one that it has found free. */
-class WithoutSecondComparison extends WithoutLastCheck {
+class WithoutSecondComparison extends Barrier {
   readonly #passed = new WeakSet<Write>()
   override check(part: Write): ReturnType<Barrier['check']> {
     if (this.#passed.has(part)) return 'go'
@@ -112,7 +105,7 @@ class WithoutSecondComparison extends WithoutLastCheck {
   }
 }
 
-class SettlingInFirstScope extends WithoutLastCheck {
+class SettlingInFirstScope extends Barrier {
   override end(write: Write, settleMs: number): void {
     super.end(write, (write.parts?.[0] ?? write) === write ? settleMs : 0)
   }
@@ -230,14 +223,20 @@ function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Part
   }
 }
 
+/** Without the last check, which would refuse the writes that the checker has to find. */
 const withInFlight = (
   build: (settings: () => BarrierSettings, clock: Clock) => Barrier,
-): Partial<Builders> => ({ barrier: build })
+): Partial<Builders> => ({
+  barrier: build,
+  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, lastCheck: undefined })),
+})
 
 /** Checks its session before it admits a write, and never again. */
 const goingOnAlone: Partial<Builders> = {
   ...withInFlight((settings, clock) => new WithoutCut(settings, clock)),
-  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayContinue: undefined })),
+  ...withSend((forwarder, outgoing) =>
+    forwarder.send({ ...outgoing, mayContinue: undefined, lastCheck: undefined }),
+  ),
 }
 
 export const BROKEN = {
