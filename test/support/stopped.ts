@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { constants } from 'node:os'
 
 /** A process, with its state as the operating system names it: `T` is stopped, `Z` has ended. */
 export interface Process {
@@ -13,18 +14,22 @@ export function processesIn(group: number): Process[] {
   return allProcesses().filter((one) => one.group === group)
 }
 
-/** Whether the process is there and stopped, with every thread. */
+/** Whether the process is there, and none of its threads can run before a SIGCONT. */
 export function isStopped(pid: number): boolean {
   if (!hasProc()) return allProcesses().some((one) => one.pid === pid && one.state === 'T')
-  const threads = filesIn(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/stat`)
-  return threads.length > 0 && threads.every((stat) => STILL.includes(readStat(stat)?.state))
+  const states = filesIn(`/proc/${pid}/task`).map(
+    (thread) => readStat(`/proc/${pid}/task/${thread}/stat`)?.state ?? 'X',
+  )
+  if (states.length === 0 || !states.every((state) => 'TDZX'.includes(state))) return false
+  // A thread in an uninterruptible wait (`D`) stops only when the wait ends, and a vfork never ends if its
+  // child is stopped. But a read from disk is such a wait too, so `D` counts only if a stop is under way.
+  return !states.includes('D') || states.includes('T') || isStopPending(pid)
 }
 
-/**
- * Stopped; or ended; or deep in the kernel (`D`), out of which the way leads to the stop, such as in
- * a vfork whose child was stopped before it became a program of its own.
- */
-const STILL: readonly (string | undefined)[] = ['T', 'D', 'Z', 'X', undefined]
+function isStopPending(pid: number): boolean {
+  const mask = /^ShdPnd:\s*(\w+)$/m.exec(readIfThere(`/proc/${pid}/status`) ?? '')?.[1] ?? '0'
+  return (BigInt(`0x${mask}`) & (1n << BigInt(constants.signals.SIGSTOP - 1))) !== 0n
+}
 
 /** Where there is no /proc, there is a ps. */
 function allProcesses(): Process[] {
@@ -45,11 +50,16 @@ const hasProc = () => existsSync('/proc/self/stat')
 
 /** Reads proc_pid_stat(5). Undefined: it has ended meanwhile. */
 function readStat(file: string): { group: number; state: string } | undefined {
+  const stat = readIfThere(file)
+  if (stat === undefined) return undefined
+  // After the name of the program, which may hold anything.
+  const [state = '', , group] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  return { group: Number(group), state }
+}
+
+function readIfThere(file: string): string | undefined {
   try {
-    const stat = readFileSync(file, 'latin1')
-    // After the name of the program, which may hold anything.
-    const [state = '', , group] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    return { group: Number(group), state }
+    return readFileSync(file, 'latin1')
   } catch {
     return undefined
   }

@@ -20,7 +20,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
 import { generationFile, PAGE, start, WAIT } from './lock-script.ts'
 import { lackingService, serviceOf } from './lock-service.ts'
-import { fails, recipeOn, succeeds, type Change } from './script.ts'
+import { ends, fails, recipeOn, succeeds, type Change } from './script.ts'
 
 const ETCD = serviceOf('etcd')
 const STALE = /the scope has a newer owner/
@@ -95,7 +95,7 @@ describe('a restore', { concurrency: 2, timeout: 300_000, skip: lackingService(E
     await raise()
     await restore()
     await waiting.go()
-    await waiting.exitCode
+    await ends(waiting)
     await old.go()
     await succeeds(old)
     assert.deepEqual(writes(), ['0 old'], 'the old owner has overwritten nothing')

@@ -19,7 +19,16 @@ import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { layOutClient } from '../../../deploy/release/packages.ts'
 import { isInstalled } from './recipe.ts'
-import { fails, recipeFile, recipeOn, startScript, succeeds, type Change } from './script.ts'
+import {
+  ends,
+  fails,
+  recipeFile,
+  recipeOn,
+  startScript,
+  succeeds,
+  waitFor,
+  type Change,
+} from './script.ts'
 
 /** The workers of the manual and of config/recipes/leases, each unchanged but for port and TTL. */
 
@@ -127,7 +136,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       const waits = async () => (await proxy.metric('fencing_lease_renewals_total')) > 0
       await until(waits, 'a renewal of the first owner', 60_000)
       await first.release()
-      await until(() => upstream.seen.length === 1, `${recipe} writes: ${worker.output}`, 60_000)
+      await waitFor('its first write', () => upstream.seen.length === 1, { worker })
       const token = String(upstream.seen[0]?.headers['fencing-token'])
       assert.ok(BigInt(token) > BigInt(numberOf(first.token)))
 
@@ -152,7 +161,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       )
       const proxy = await startProxy(t, upstream.url, { leases: {} })
       const worker = await start(t, language, proxy.port)
-      await until(() => upstream.seen.length === 1, 'its first write', 60_000)
+      await waitFor('its first write', () => upstream.seen.length === 1, { worker })
       await pause(worker.child, 'group')
       slow.open()
       const other = new FencingClient(`http://127.0.0.1:${proxy.port}`)
@@ -220,9 +229,9 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
         ['15s', '3s'],
       ])
       const worker = startScript(t, [language, '-c', text], await temporaryFolder(t))
-      await until(() => upstream.seen.length === 1)
+      await waitFor('its first write', () => upstream.seen.length === 1, { worker })
       worker.child.kill('SIGKILL')
-      await worker.exitCode
+      await ends(worker)
       slow.open()
       await until(async () => (await holderToken(port)) === undefined)
       assert.equal(upstream.seen.length, 1)

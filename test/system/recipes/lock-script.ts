@@ -4,8 +4,8 @@ import { symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
 import { provide } from '../../deploy/tools.ts'
-import { temporaryFolder, until } from '../../support/harness.ts'
-import { fails, recipeFile, startScript, type Change, type Script } from './script.ts'
+import { temporaryFolder } from '../../support/harness.ts'
+import { fails, recipeFile, startScript, waitFor, type Change, type Script } from './script.ts'
 
 export const PAGE = 'docs/workers/token-sources.md'
 
@@ -30,11 +30,7 @@ export async function start(
   const shell = text.slice('#!'.length, text.indexOf('\n'))
   const script = startScript(t, [shell, '-c', text], folder, env)
   return Object.assign(script, {
-    waits: () =>
-      until(() => {
-        assert.equal(script.child.exitCode, null, script.output)
-        return script.output.includes('waiting')
-      }),
+    waits: () => waitFor('the script waits', () => script.output.includes('waiting'), { script }),
     go: () => writeFile(path.join(folder, 'go'), ''),
   })
 }

@@ -12,7 +12,7 @@ import { processesIn } from '../../support/stopped.ts'
 import { startControlPlane } from '../cluster/control-plane.ts'
 import { generationFile, getsNoLock, PAGE, start, WAIT } from './lock-script.ts'
 import { lackingService, serviceOf, startService } from './lock-service.ts'
-import { fails, recipeOn, succeeds, type Change, type Script } from './script.ts'
+import { ends, fails, recipeOn, succeeds, type Change, type Script } from './script.ts'
 
 /** Each lock is made to outlast the test. `broken` makes the service fail. */
 const LOCKS: readonly {
@@ -77,7 +77,7 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
         assert.match(owner.output, /^generation 3$/m)
         await getsNoLock(await start(t, recipe, env), held)
         await owner.go()
-        assert.equal(await owner.exitCode, 7)
+        assert.equal(await ends(owner), 7)
         await until(() => processesIn(Number(owner.child.pid)).every(({ state }) => state === 'Z'))
       },
     )
@@ -197,7 +197,7 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
       await old.waits()
       await succeeds(await take('d', { sleep: '', work }))
       await old.go()
-      assert.equal(await old.exitCode, 76, old.output)
+      assert.equal(await ends(old), 76, old.output)
       assert.equal(upstream.seen.length, 1)
     })
   })

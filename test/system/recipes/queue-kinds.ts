@@ -12,6 +12,13 @@ import { accepts } from './services.ts'
 /** Every job has this id, so a second job reuses it. */
 const ID = `'00000000-0000-4000-8000-000000000017'`
 
+/** For a queue that records the error of a job, and does not print it. */
+const PRINTS_ERRORS: Change = [
+  'async function handle(',
+  `const handle = (job) => work(job).catch((error) => { console.error(error); throw error })
+  async function work(`,
+]
+
 export interface Queue {
   readonly name: string
   /** Its folder in config/recipes/queues. */
@@ -45,6 +52,7 @@ export const BULLMQ: Queue = {
   start: (t) => startService(t, serviceOf('redis')),
   producer: [['backoff: 5000', `jobId: ${ID}`]],
   worker: (name) => [
+    PRINTS_ERRORS,
     [
       '{ connection }',
       `{ connection, stalledInterval: 200, lockDuration: ${name === 'paused' ? 500 : 300_000} }`,
@@ -88,7 +96,7 @@ export const PG_BOSS: Queue = {
   lacking: () => lackingService(serviceOf('postgresql')),
   start: (t) => startService(t, serviceOf('postgresql')),
   producer: [['retryDelay: 5', `id: ${ID}`]],
-  worker: () => [['batchSize: 1', 'batchSize: 1, pollingIntervalSeconds: 0.5']],
+  worker: () => [PRINTS_ERRORS, ['batchSize: 1', 'batchSize: 1, pollingIntervalSeconds: 0.5']],
   hasRetry: true,
   operator: `
     import { PgBoss } from 'pg-boss'
@@ -99,7 +107,7 @@ export const PG_BOSS: Queue = {
     const expire = async () => {
       // A short expiry would also end the next attempt on a busy machine.
       await sql("UPDATE pgboss.job SET started_on = started_on - interval '1 hour'")
-      await until(async () => (await boss.supervise('reports'), await state() === 'retry'))
+      await reaches('retry', () => boss.supervise('reports'))
     }
     const retry = () => boss.retry('reports', ${ID})
     const remove = () => boss.deleteJob('reports', ${ID})`,
@@ -135,13 +143,15 @@ export const NATS: Queue = {
     import { jetstreamManager } from '@nats-io/jetstream'
     import { connect, nanos } from '@nats-io/transport-node'
     const { streams, consumers } = await jetstreamManager(await connect({ servers: process.env.NATS_URL }))
-    const setUp = () => import('./setup.mjs')
+    // The consumer's counters cannot tell a failed message from one that is about to be removed.
+    const GAVE_UP = '$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.reports.workers'
+    const setUp = () => Promise.all([import('./setup.mjs'), streams.add({ name: 'failures', subjects: [GAVE_UP] })])
     const state = async () => {
-      const { num_pending, num_ack_pending } = await consumers.info('reports', 'workers')
-      if (num_pending + num_ack_pending > 0) return 'active'
       // A work queue keeps a message until it is acknowledged.
       const { last_seq } = (await streams.info('reports')).state
-      return (await streams.getMessage('reports', { seq: last_seq })) === null ? 'completed' : 'failed'
+      if ((await streams.getMessage('reports', { seq: last_seq })) === null) return 'completed'
+      const failure = await streams.getMessage('failures', { last_by_subj: GAVE_UP })
+      return failure?.json().stream_seq === last_seq ? 'failed' : 'active'
     }
     // The next attempt may outlast this too, but then no other worker asks for the message.
     const expire = () => consumers.update('reports', 'workers', { ack_wait: nanos(200) })

@@ -11,22 +11,42 @@ import {
   startProxy,
   startUpstream,
   temporaryFolder,
-  until,
   type Overrides,
 } from '../../support/harness.ts'
 import { npmPackages } from '../../support/packages.ts'
 import { isStopped } from '../../support/stopped.ts'
 import type { Queue } from './queue-kinds.ts'
-import { recipeFile, startScript, succeeds, type Change } from './script.ts'
+import {
+  formatOutputs,
+  recipeFile,
+  startScript,
+  waitFor,
+  type Change,
+  type Script,
+} from './script.ts'
 
+/** These waits need no limit of their own, because the operator's whole run has one. */
 const POLLING = `
   const until = async (holds) => { while (!(await holds())) await new Promise((go) => setTimeout(go, 100)) }
-  const reaches = (wanted) => until(async () => (await state()) === wanted)`
+  const FINAL = ['completed', 'failed', 'cancelled', 'terminated', 'timed_out']
+  const reaches = (wanted, beforeEachLook) => {
+    let last
+    return until(async () => {
+      await beforeEachLook?.()
+      const now = await state()
+      if (now !== last) console.log('the job is', (last = now))
+      if (now !== wanted && FINAL.includes(now)) throw new Error('the job will never be ' + wanted)
+      return now === wanted
+    })
+  }`
 
-/** The worker named `paused` stops its whole process as soon as it has the job. */
+/** The worker named `paused` stops its whole process as soon as it has its first job. */
 const RENDER = `
+  import { writeSync } from 'node:fs'
+  let calls = 0
   export function render() {
-    if (process.env.WORKER === 'paused') process.kill(process.pid, 'SIGSTOP')
+    writeSync(1, 'rendering\\n')
+    if (process.env.WORKER === 'paused' && calls++ === 0) process.kill(process.pid, 'SIGSTOP')
     return process.env.WORKER
   }`
 
@@ -54,6 +74,13 @@ export async function startQueue(t: TestContext, queue: Queue, overrides: Overri
     await writeFile(path.join(folder, `${name}.mjs`), queue.adapt?.(text) ?? text)
     return startScript(t, [node, `${name}.mjs`, ...args], folder, { ...env, WORKER: name })
   }
+  const workers: Record<string, Script> = {}
+  const runToEnd = async (what: string, name: string, text: string, ...args: string[]) => {
+    const script = await run(name, text, ...args)
+    const scripts = { [name]: script, ...workers }
+    await waitFor(what, () => script.hasEnded, scripts)
+    assert.equal(script.child.exitCode, 0, `${what} has failed${formatOutputs(scripts)}`)
+  }
   const operate = async (...calls: string[]) => {
     const lines = [
       POLLING,
@@ -61,9 +88,9 @@ export async function startQueue(t: TestContext, queue: Queue, overrides: Overri
       ...calls.map((call) => `await ${call}`),
       'process.exit()',
     ]
-    await succeeds(await run('operator', lines.join('\n')))
+    await runToEnd(calls.join(', '), 'operator', lines.join('\n'))
   }
-  const startWorker = (name: string, changes: readonly Change[] = []) => {
+  const startWorker = async (name: string, changes: readonly Change[] = []) => {
     const text = recipeFile(`queues/${queue.recipe}/worker.mjs`, [
       ...changes,
       ...queue.worker(name),
@@ -72,7 +99,9 @@ export async function startQueue(t: TestContext, queue: Queue, overrides: Overri
         'console.log("result", response.status, response.headers.get("Fencing-Result")); const text =',
       ],
     ])
-    return run(name, text.replaceAll(':8080', `:${proxy.port}`))
+    const worker = await run(name, text.replaceAll(':8080', `:${proxy.port}`))
+    workers[name] = worker
+    return worker
   }
   await operate('setUp()')
   if (queue.coordinator !== undefined) await startWorker(queue.coordinator)
@@ -85,20 +114,19 @@ export async function startQueue(t: TestContext, queue: Queue, overrides: Overri
       upstream.seen.map(({ headers, body }) => `${String(headers['fencing-token'])} ${body}`),
     async enqueue() {
       const text = recipeFile(`queues/${queue.recipe}/enqueue.mjs`, queue.producer)
-      await succeeds(await run('enqueue', text, '17'))
+      await runToEnd('adding the job', 'enqueue', text, '17')
     },
     /** Resolves once the worker has the job. `wake` resolves to the status and Fencing-Result of its write. */
     async startPausedWorker(changes: readonly Change[] = []) {
       const worker = await startWorker('paused', changes)
-      await until(() => {
-        assert.equal(worker.child.exitCode, null, worker.output)
-        return isStopped(Number(worker.child.pid))
-      })
+      await waitFor('the worker has the job', () => worker.output.includes('rendering'), workers)
+      // A SIGCONT that came before the SIGSTOP would be lost.
+      await waitFor('the worker stops', () => isStopped(Number(worker.child.pid)), workers)
       const result = () => /^result (.+)\n/m.exec(worker.output)?.[1]
       return {
         async wake() {
           worker.signal('SIGCONT')
-          await until(() => result() !== undefined)
+          await waitFor('the woken worker writes', () => result() !== undefined, workers)
           return result()
         },
       }

@@ -3,8 +3,12 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import type { TestContext } from 'node:test'
-import { codeOf } from '../../../src/base/errors.ts'
+import { asError, codeOf } from '../../../src/base/errors.ts'
+import { until } from '../../support/harness.ts'
 import { PATH } from './recipe.ts'
+
+/** Only ends a wait that hangs. Some recipes first compile or bundle their code. */
+const LIMIT_MS = 120_000
 
 export type Change = readonly [from: string, to: string]
 
@@ -13,8 +17,8 @@ export interface Script {
   readonly child: ChildProcess
   /** Standard output and standard error so far. */
   output: string
-  /** Resolves when no process has the output pipes open, which proves that none is left. */
-  readonly exitCode: Promise<number | null>
+  /** True once no process has the output pipes open, which proves that none is left. */
+  hasEnded: boolean
   /** Signals the whole group. */
   signal(name: NodeJS.Signals): void
 }
@@ -54,7 +58,7 @@ export function startScript(
   const script: Script = {
     child,
     output: '',
-    exitCode: once(child, 'close').then(() => child.exitCode),
+    hasEnded: false,
     signal(name) {
       if (child.pid === undefined || child.stderr.closed) return
       try {
@@ -64,22 +68,51 @@ export function startScript(
       }
     },
   }
+  const closed = once(child, 'close').then(() => (script.hasEnded = true))
   for (const stream of [child.stdout, child.stderr])
     stream.on('data', (chunk: Buffer) => (script.output += chunk.toString()))
   t.after(async () => {
     script.signal('SIGKILL')
-    await script.exitCode
+    await closed
   })
   return script
 }
 
+/** Scripts, by their names in a failure message. */
+export type Scripts = Readonly<Record<string, Script>>
+
+export function formatOutputs(scripts: Scripts): string {
+  return Object.entries(scripts)
+    .map(([name, { output }]) => `\n--- output of ${name} ---\n${output}`)
+    .join('')
+}
+
+/** Waits until `holds`. Fails with the output of all `scripts` if one of them ends first, or at the limit. */
+export async function waitFor(what: string, holds: () => boolean, scripts: Scripts): Promise<void> {
+  const holdsOrCannot = () => {
+    if (holds()) return true
+    for (const [name, { hasEnded }] of Object.entries(scripts))
+      assert.ok(!hasEnded, `${name} has ended before this: ${what}`)
+    return false
+  }
+  await until(holdsOrCannot, what, LIMIT_MS).catch((error: unknown) =>
+    assert.fail(asError(error).message + formatOutputs(scripts)),
+  )
+}
+
+/** Resolves to the exit code. */
+export async function ends(script: Script): Promise<number | null> {
+  await waitFor('the script ends', () => script.hasEnded, { script })
+  return script.child.exitCode
+}
+
 /** Resolves to the output. */
 export async function succeeds(script: Script): Promise<string> {
-  assert.equal(await script.exitCode, 0, script.output)
+  assert.equal(await ends(script), 0, script.output)
   return script.output
 }
 
 export async function fails(script: Script, message: RegExp): Promise<void> {
-  assert.notEqual(await script.exitCode, 0, script.output)
+  assert.notEqual(await ends(script), 0, script.output)
   assert.match(script.output, message)
 }
