@@ -2,16 +2,19 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { free } from '../../../src/proxy/upstream/free.ts'
 
+const BYTES = 10_000_000
+
 const held = () => process.memoryUsage().arrayBuffers
 
 test('the memory of a buffer is free at once, without a garbage collection', () => {
-  const before = held()
   for (let i = 0; i < 5; i++) {
-    const buffer = Buffer.alloc(10_000_000)
-    assert.ok(held() - before >= buffer.length)
+    const buffer = Buffer.alloc(BYTES)
+    const before = held()
     free(buffer)
+    const freed = before - held()
+    // Other buffers come and go meanwhile, but they are far smaller.
+    assert.ok(freed > 0.9 * BYTES, `${freed} bytes were freed`)
     assert.equal(buffer.length, 0)
-    assert.ok(held() - before < 1_000_000)
   }
 })
 
