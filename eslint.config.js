@@ -27,7 +27,7 @@ const MAY_IMPORT = {
 const TABLES = {
   'eslint.config.js': 1,
   'src/proxy/upstream/traffic.ts': 1,
-  'test/cli/hostile-names.test.ts': 1,
+  'test/cli/hostile-names.slow.test.ts': 1,
   'test/http/target.test.ts': 1,
   'test/routing/route.slow.test.ts': 1,
   'test/system/frameworks/frameworks.test.ts': 1,

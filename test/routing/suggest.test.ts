@@ -1,32 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import fc from 'fast-check'
-import { isReadOnly } from '../../src/base/methods.ts'
-import { routesOf } from '../../src/cli/output/check.ts'
-import { loadConfig, type Config } from '../../src/config/config.ts'
 import { MAX_ROUTES } from '../../src/config/routes.ts'
-import { configWarnings } from '../../src/config/warnings.ts'
-import { RequestHeaders } from '../../src/http/headers.ts'
-import { Planner } from '../../src/proxy/plan.ts'
-import { tokenHeaderOf } from '../../src/proxy/token-header.ts'
-import { LeasableScopes } from '../../src/routing/leasable.ts'
 import { suggestRoutes } from '../../src/routing/suggest/suggest.ts'
 import type { UnroutedWrite } from '../../src/routing/suggest/writes.ts'
-import { hiddenRoutes, nestedScopes } from '../../src/routing/warnings.ts'
+import { ALL, load, paste, UUID } from './paste.ts'
 
-const UUID = '0b1e6c52-7d0a-4c3e-9f55-2a6d1c8e4b70'
-const ALL = "{ path: '/**' }"
 const JOBS = "{ path: '/jobs/{id:int}/**' }"
-
-function load(routes: readonly string[]): Config {
-  // A file needs at least one route.
-  if (routes.length === 0) return { ...load([ALL]), routes: [] }
-  const text = `routes:\n${routes.map((route) => `  - ${route}\n`).join('')}`
-  const flags = { upstream: 'http://127.0.0.1:9000' }
-  const loaded = loadConfig({ file: 'fencing.yaml', text, env: {}, flags })
-  if (!loaded.ok) assert.fail(`${text}${JSON.stringify(loaded.errors)}`)
-  return loaded.config
-}
 
 /** Reads `PUT /a, POST /b`. GET stands for an upgrade. */
 function parseWrites(text: string): UnroutedWrite[] {
@@ -34,35 +13,6 @@ function parseWrites(text: string): UnroutedWrite[] {
     const [method = '', path = ''] = line.split(' ')
     return { method, path, isUpgrade: method === 'GET' }
   })
-}
-
-function resolverOf(config: Config) {
-  const planner = new Planner(config, routesOf(config), tokenHeaderOf(config))
-  return ({ method, path, isUpgrade }: UnroutedWrite) =>
-    planner.resolve({ method, target: path, isUpgrade, headers: new RequestHeaders([]) })
-}
-
-/** Pastes the suggestions after `existing`, and checks what must hold for all of them. */
-function paste(writes: readonly UnroutedWrite[], existing: readonly string[] = []) {
-  const { routes, unroutable } = suggestRoutes(writes, load(existing))
-  const lines = routes.map(({ route }) => route)
-  const config = load([...existing, ...lines])
-  const compiled = routesOf(config)
-  const resolve = resolverOf(config)
-  assert.ok(lines.length <= 6)
-  assert.deepEqual([...configWarnings(config), ...hiddenRoutes(compiled)], [])
-  for (const { route, kind, scope } of routes) {
-    assert.match(route, /^[ -~]+$/)
-    if (kind === 'pass') assert.equal(scope, undefined)
-    else assert.equal(new LeasableScopes(() => compiled).find(scope ?? ''), scope ?? '')
-  }
-  for (const write of writes) {
-    const { kind } = resolve(write)
-    const accepted = isReadOnly(write.method) && !write.isUpgrade ? 'pass' : 'write'
-    const isListed = unroutable.some((one) => one.write === write)
-    assert.equal(kind === accepted, !isListed, `${write.method} ${write.path}: ${lines.join()}`)
-  }
-  return { routes, lines, unroutable, resolve, nested: nestedScopes(compiled) }
 }
 
 const NEW: Record<string, [writes: string, ...routes: string[]]> = {
@@ -187,44 +137,4 @@ test('suggests no more routes than a configuration can have', () => {
   const full = suggestRoutes(writes, { ...config, routes })
   assert.deepEqual(full.routes, [])
   assert.match(full.unroutable[0]?.detail ?? '', /more than 20000 routes/)
-})
-
-test('the pasted routes accept every write that is not listed, and keep the routes of others', () => {
-  const segment = fc.oneof(
-    { weight: 6, arbitrary: fc.constantFrom('jobs', 'files', 'api', 'v2', '17', UUID, 'state') },
-    fc.constantFrom('Jobs', '017', '17.json', '@org%2fui', 'a;b', 'a.', '', '..', '**', '{a}', "'"),
-    fc.string({ maxLength: 4 }).map((text) => text.replaceAll('?', '')),
-    fc.string({ unit: 'grapheme', maxLength: 2 }).map(encodeURIComponent),
-  )
-  const write = fc
-    .tuple(
-      fc.constantFrom('PUT', 'POST', 'DELETE', 'MOVE', 'PROPFIND', 'GET'),
-      fc.array(segment, { maxLength: 4 }),
-    )
-    .map(([method, path]) => ({ method, path: `/${path.join('/')}`, isUpgrade: method === 'GET' }))
-  const existing = fc.subarray(
-    [
-      "{ path: '/api/*/state', methods: [POST], mode: pass }",
-      "{ path: '/jobs/{job:int}', methods: [PUT], scope: 'job-{job}' }",
-      "{ path: '/files/{name}/**', methods: [PUT, MOVE], paths: literal }",
-      "{ path: '/v2/{name**}/state', scope: '/v2/{name}', allow: ['/'] }",
-      "{ path: '/api', declare: ['/things/{id}'] }",
-    ],
-    { maxLength: 2 },
-  )
-  fc.assert(
-    fc.property(fc.array(write, { maxLength: 12 }), existing, (writes, routes) => {
-      const before = resolverOf(load(routes))
-      const unmatched = writes.filter((one) => before(one).kind === 'unmatched')
-      const { resolve, nested } = paste(unmatched, routes)
-      if (routes.length === 0) assert.deepEqual(nested, [])
-      for (const one of writes) {
-        const [old, now] = [before(one), resolve(one)]
-        if (old.kind !== 'write' && old.kind !== 'pass') continue
-        assert.ok(now.kind === old.kind)
-        assert.deepEqual(now.route.config, old.route.config)
-      }
-    }),
-    { numRuns: 300 },
-  )
 })

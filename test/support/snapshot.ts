@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 
-const UPDATE = 'If the change is intended, run: UPDATE_SNAPSHOTS=1 npm test'
+const UPDATE = 'If the change is intended, run this test with UPDATE_SNAPSHOTS=1.'
 
 /** Compares a whole output with the one in `file`. */
 export function assertSnapshot(file: string, actual: string): void {

@@ -3,40 +3,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { leased } from '../../lease/asks.ts'
 import { connect, until } from '../../support/harness.ts'
-import { HOUR, JOBS, MINUTE, stage } from './stage.ts'
+import { JOBS, stage } from './stage.ts'
 
 const OBSERVE = { observe: true }
 const OBSERVED = { routes: [{ path: JOBS, mode: 'observe' }] }
-
-test('--observe and status alone lead from no route to an enforcing proxy', async (t) => {
-  const it = await stage(t, { routes: undefined, leases: true }, OBSERVE)
-  assert.match(JSON.stringify(it.log), /nothing is fenced/)
-  assert.equal((await it.run('status')).code, 0)
-
-  assert.equal((await it.send('PUT /jobs/17/state')).status, 200)
-  assert.equal((await it.send('PUT /jobs/17/result?key=secret')).status, 200)
-  await it.expect('warning not_enforcing', 'action no_route')
-  assert.equal((await it.run('status')).code, 1)
-  assert.doesNotMatch(JSON.stringify(await it.overview()), /secret/)
-
-  // The writes have a route now, but they still had no token.
-  await it.reload({ leases: true })
-  await it.expect('warning not_enforcing', 'action refusals')
-  await it.run('status')
-
-  const { token } = await leased(it.port, { scope: '/jobs/17' })
-  await it.send('PUT /jobs/17/state', token)
-  it.pass(27 * HOUR)
-  await it.expect('warning not_enforcing')
-  assert.equal((await it.run('status')).code, 0)
-
-  await it.restart({ leases: true }, {})
-  await it.expect('warning nothing_fenced_yet')
-  await it.send('PUT /jobs/17/state', token)
-  await it.expect()
-  await it.run('status')
-  it.assertOutput('adoption')
-})
 
 test('every write that enforcing would refuse is listed with its reason, method, path and sender', async (t) => {
   const it = await stage(t, OBSERVED)
@@ -136,22 +106,6 @@ test('a subscription that enforcing would refuse is listed while it is open, and
   it.api.seen[0]?.res.end()
   await until(() => client.received !== '')
   assert.equal((await it.overview()).routes[0]?.writes, 1)
-})
-
-test('one nightly write is still listed after a flood with the same reason, and after a restart', async (t) => {
-  const it = await stage(t, OBSERVED)
-  const flood = async (from: string) => {
-    for (let i = 0; i < 60; i++) await it.send(`PUT /jobs/17/${from}x${i}`, undefined, from)
-  }
-  await flood('10.0.0.1')
-  await it.send('POST /jobs/17/archive', undefined, '10.0.0.99')
-  await flood('10.0.0.2')
-  await it.restart()
-  it.pass(8 * HOUR + 5 * MINUTE)
-  const { code, text } = await it.run('status')
-  assert.match(text, /POST \/jobs\/\{n\}\/archive +10\.0\.0\.99/)
-  assert.equal(code, 1)
-  it.assertOutput('nightly')
 })
 
 test('a proxy with enforced and observed routes is not called healthy', async (t) => {

@@ -1,0 +1,55 @@
+/** Loads suggested routes as a user would paste them. */
+import assert from 'node:assert/strict'
+import { isReadOnly } from '../../src/base/methods.ts'
+import { routesOf } from '../../src/cli/output/check.ts'
+import { loadConfig, type Config } from '../../src/config/config.ts'
+import { configWarnings } from '../../src/config/warnings.ts'
+import { RequestHeaders } from '../../src/http/headers.ts'
+import { Planner } from '../../src/proxy/plan.ts'
+import { tokenHeaderOf } from '../../src/proxy/token-header.ts'
+import { LeasableScopes } from '../../src/routing/leasable.ts'
+import { suggestRoutes } from '../../src/routing/suggest/suggest.ts'
+import type { UnroutedWrite } from '../../src/routing/suggest/writes.ts'
+import { hiddenRoutes, nestedScopes } from '../../src/routing/warnings.ts'
+
+export const UUID = '0b1e6c52-7d0a-4c3e-9f55-2a6d1c8e4b70'
+export const ALL = "{ path: '/**' }"
+
+export function load(routes: readonly string[]): Config {
+  // A file needs at least one route.
+  if (routes.length === 0) return { ...load([ALL]), routes: [] }
+  const text = `routes:\n${routes.map((route) => `  - ${route}\n`).join('')}`
+  const flags = { upstream: 'http://127.0.0.1:9000' }
+  const loaded = loadConfig({ file: 'fencing.yaml', text, env: {}, flags })
+  if (!loaded.ok) assert.fail(`${text}${JSON.stringify(loaded.errors)}`)
+  return loaded.config
+}
+
+export function resolverOf(config: Config) {
+  const planner = new Planner(config, routesOf(config), tokenHeaderOf(config))
+  return ({ method, path, isUpgrade }: UnroutedWrite) =>
+    planner.resolve({ method, target: path, isUpgrade, headers: new RequestHeaders([]) })
+}
+
+/** Pastes the suggestions after `existing`, and checks what must hold for all of them. */
+export function paste(writes: readonly UnroutedWrite[], existing: readonly string[] = []) {
+  const { routes, unroutable } = suggestRoutes(writes, load(existing))
+  const lines = routes.map(({ route }) => route)
+  const config = load([...existing, ...lines])
+  const compiled = routesOf(config)
+  const resolve = resolverOf(config)
+  assert.ok(lines.length <= 6)
+  assert.deepEqual([...configWarnings(config), ...hiddenRoutes(compiled)], [])
+  for (const { route, kind, scope } of routes) {
+    assert.match(route, /^[ -~]+$/)
+    if (kind === 'pass') assert.equal(scope, undefined)
+    else assert.equal(new LeasableScopes(() => compiled).find(scope ?? ''), scope ?? '')
+  }
+  for (const write of writes) {
+    const { kind } = resolve(write)
+    const accepted = isReadOnly(write.method) && !write.isUpgrade ? 'pass' : 'write'
+    const isListed = unroutable.some((one) => one.write === write)
+    assert.equal(kind === accepted, !isListed, `${write.method} ${write.path}: ${lines.join()}`)
+  }
+  return { routes, lines, unroutable, resolve, nested: nestedScopes(compiled) }
+}
