@@ -4,7 +4,7 @@ import { resume } from '../../../../src/store/resume.ts'
 import { StoreError } from '../../../../src/store/store.ts'
 import { TEXT_FRAME } from '../api.ts'
 import type { Connection } from '../client.ts'
-import type { Behaviour, Deployment, Setup } from './deployment.ts'
+import type { Behaviour, Deployment, Setup } from '../deployment.ts'
 
 /** Resolves at the moment from which the wait counts. */
 export type Case = (deployment: Deployment, setup: Setup) => unknown
@@ -76,7 +76,7 @@ const finishesBeforeOutage: Case = async (it) => {
   const commit = store.commit.bind(store)
   let failures = 0
   store.commit = (next) =>
-    next.leaves.length > 0 && failures++ === 0
+    next.presenceDeletes.length > 0 && failures++ === 0
       ? Promise.reject(new StoreError('the store has failed'))
       : commit(next)
   await it.machine.sleep(4_000)
