@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { describe, test } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { FencingClient, LeaseRequestError, LeaseUnavailableError } from '../../src/client/client.ts'
@@ -7,7 +7,25 @@ import { freePort } from '../support/free-port.ts'
 import { startProxy, startUpstream, temporaryFolder, until } from '../support/harness.ts'
 
 const scope = '/jobs/17'
-const grant = (ttl = '1h') => JSON.stringify({ lease: 'l', token: '7~s', scope, ttl })
+const HOUR_MS = 3_600_000
+const grant = () => JSON.stringify({ lease: 'l', token: '7~s', scope, ttl: '1h' })
+
+/** Gets a lease of an hour from a service that then responds with 503. */
+async function acquireBeforeOutage(t: TestContext) {
+  let status = 201
+  const { url, seen } = await startUpstream(t, ({ res }) => void res.writeHead(status).end(grant()))
+  const lease = await new FencingClient(url).acquire({ scope })
+  status = 503
+  const hasAnsweredRelease = () =>
+    seen.some(({ method, res }) => method === 'DELETE' && res.statusCode === status)
+  /** Waits until a release has failed, ends the outage, and waits until one has succeeded. */
+  const endOutage = async () => {
+    await until(hasAnsweredRelease, 'a release fails')
+    status = 204
+    await until(hasAnsweredRelease, 'a release succeeds')
+  }
+  return { lease, seen, endOutage }
+}
 
 describe('a client whose responses fail', { timeout: 120_000, concurrency: true }, () => {
   test('a standby waits through a restart of the proxy', async (t) => {
@@ -92,26 +110,11 @@ describe('a client whose responses fail', { timeout: 120_000, concurrency: true 
     assert.equal(seen.length, 1)
   })
 
-  for (const ending of ['expires', 'cannot be released']) {
-    test(`a lease that ${ending} in an outage is released after it`, async (t) => {
-      let status = 201
-      const ttl = ending === 'expires' ? '2s' : '1h'
-      const { url, seen } = await startUpstream(
-        t,
-        ({ res }) => void res.writeHead(status).end(grant(ttl)),
-      )
-      const lease = await new FencingClient(url).acquire({ scope })
-      status = 503
-      if (ending !== 'expires') await assert.rejects(lease.release(), LeaseUnavailableError)
-      await until(() =>
-        seen.some(({ method, res }) => method === 'DELETE' && res.statusCode === 503),
-      )
-      status = 204
-      await until(() =>
-        seen.some(({ method, res }) => method === 'DELETE' && res.statusCode === 204),
-      )
-    })
-  }
+  test('a lease that cannot be released in an outage is released after it', async (t) => {
+    const { lease, endOutage } = await acquireBeforeOutage(t)
+    await assert.rejects(lease.release(), LeaseUnavailableError)
+    await endOutage()
+  })
 
   test('the caller’s timeout ends a stalled body, also after garbage collections', async (t) => {
     const { url } = await startUpstream(t, ({ method, res }) => {
@@ -134,4 +137,21 @@ describe('a client whose responses fail', { timeout: 120_000, concurrency: true 
       ),
     )
   })
+})
+
+// It replaces the timers and the clock, so it cannot run concurrently with the others.
+test('a lease that expires in an outage is released after it', async (t) => {
+  const { mock } = t.mock.method(globalThis, 'setTimeout')
+  const { seen, endOutage } = await acquireBeforeOutage(t)
+  const [renew, expire] = mock.calls
+    .map(({ arguments: [fire, ms = 0] }) => ({ fire, ms }))
+    .filter(({ ms }) => ms > HOUR_MS / 4)
+    .sort((one, other) => one.ms - other.ms)
+  assert.ok(renew !== undefined && expire !== undefined)
+  renew.fire()
+  await until(() => seen.some(({ url, res }) => url.endsWith('/renew') && res.statusCode === 503))
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => now() + HOUR_MS)
+  expire.fire()
+  await endOutage()
 })

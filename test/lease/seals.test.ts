@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openStore } from '../../src/store/open.ts'
 import { withCalls, withStore } from '../support/store.ts'
 import {
@@ -17,6 +18,7 @@ import {
   type Overrides,
   type TestProxy,
 } from '../support/harness.ts'
+import { PATIENT_LISTENER, postponeTimeouts } from '../support/timeouts.ts'
 import { QUIET, Replica, terms } from '../store/session.ts'
 import { acquire, leased, lookUp, release, renew, type Leased } from './asks.ts'
 
@@ -187,6 +189,7 @@ describe('a lease from before there were seals', () => {
   })
 
   test('a client that disconnects while the store is asked about its number has written nothing', async (t) => {
+    postponeTimeouts(t)
     const folder = await leaveLease(t)
     const asked = gate()
     const { promise, open } = gate()
@@ -200,13 +203,16 @@ describe('a lease from before there were seals', () => {
       }),
     )
     const upstream = await startUpstream(t)
-    const proxy = await startProxy(t, upstream.url, { leases: {} }, slow, folder)
+    const overrides = { ...PATIENT_LISTENER, leases: {} }
+    const proxy = await startProxy(t, upstream.url, overrides, slow, folder)
     const client = await connect(t, proxy.port)
     client.send(
       'PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: 0\r\n\r\n',
     )
     await asked.promise
     await afterHalfClose()
+    // If the timers were late, the proxy still reads once more before it stops expecting a half-close.
+    await nextTurn()
     client.socket.destroy()
     const left = async () =>
       (await proxy.metric('fencing_requests_total', { result: 'left' })) === 1

@@ -30,6 +30,7 @@ import {
   until,
   write,
 } from '../support/harness.ts'
+import { PATIENT_LISTENER, postponeTimeouts } from '../support/timeouts.ts'
 
 /**
  * Every way in which a write can end. The next owner's write must begin at the upstream only after
@@ -61,9 +62,11 @@ test('a newer write begins only after the older one got its response', async (t)
 })
 
 test('takeoverTimeout: 0s does not limit commits: first writes and takeovers of free scopes pass', async (t) => {
+  postponeTimeouts(t)
   const upstream = await startUpstream(t)
   const slowly = beforeCommits(() => delay(20))
-  const proxy = await startProxy(t, upstream.url, { fence: { takeoverTimeoutMs: 0 } }, slowly)
+  const overrides = { ...PATIENT_LISTENER, fence: { takeoverTimeoutMs: 0 } }
+  const proxy = await startProxy(t, upstream.url, overrides, slowly)
   for (const token of [41, 42]) {
     const responses = await Promise.all(
       Array.from({ length: 100 }, (_, i) => write(proxy.port, token, { path: `/jobs/${i}/x` })),

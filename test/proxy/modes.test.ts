@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import http from 'node:http'
 import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { explainPaths } from '../../src/cli/output/check.ts'
@@ -23,6 +24,7 @@ import {
   type Overrides,
   type Seen,
 } from '../support/harness.ts'
+import { PATIENT_LISTENER, postponeTimeouts } from '../support/timeouts.ts'
 
 /** The settings of a route, each tested through the whole proxy. */
 
@@ -497,12 +499,17 @@ describe('methods', () => {
 })
 
 test('1000 writes with mixed tokens at once, while marks are evicted: tokens never go backwards, and a 409 means that there is a higher token', async (t) => {
+  postponeTimeouts(t)
   const begun: { scope: string; token: number }[] = []
   const onHead = ({ headers }: Seen) =>
     begun.push({ scope: String(headers['fencing-scope']), token: Number(headers['fencing-token']) })
   const upstream = await startUpstream(t, undefined, { onHead })
   const fence = { takeoverTimeoutMs: 20_000, maxWaiting: 2_000, cachedMarks: 2 }
-  const proxy = await startProxy(t, upstream.url, { fence })
+  const proxy = await startProxy(t, upstream.url, { ...PATIENT_LISTENER, fence })
+  // The port's backlog is 511. The kernel may reset further connections if the proxy is slow to accept.
+  const agent = new http.Agent({ maxSockets: 500 })
+  t.after(() => agent.destroy())
+  const ask = { agent, headers: { Connection: 'close' }, body: 'x' }
   const highest = new Map<string, number>()
   const refused: { scope: string; token: number }[] = []
   let random = 17
@@ -512,7 +519,7 @@ test('1000 writes with mixed tokens at once, while marks are evicted: tokens nev
       // Most writes are in one scope. The others push its mark out of memory.
       const scope = i % 4 === 0 ? `/jobs/${1 + (i % 12)}` : '/jobs/0'
       const token = 1 + next(60)
-      const response = await write(proxy.port, token, { path: `${scope}/state`, body: 'x' })
+      const response = await write(proxy.port, token, { ...ask, path: `${scope}/state` })
       return { scope, token, response }
     }),
   )

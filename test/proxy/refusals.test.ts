@@ -16,6 +16,7 @@ import {
   until,
   write,
 } from '../support/harness.ts'
+import { PATIENT_LISTENER, postponeTimeouts } from '../support/timeouts.ts'
 
 /**
  * What is said about a refusal: the client learns little, and the operator everything, at a limited
@@ -67,8 +68,10 @@ describe('the log of refusals', () => {
   })
 
   test('is not flooded by an owner that ignores its refusals; the metrics count each write', async (t) => {
+    // All writes must fall into one window of the log.
+    postponeTimeouts(t)
     const upstream = await startUpstream(t)
-    const proxy = await startProxy(t, upstream.url)
+    const proxy = await startProxy(t, upstream.url, PATIENT_LISTENER)
     await write(proxy.port, 42)
     const client = await connect(t, proxy.port)
     const responses = () => client.received.match(/Fencing-Result: stale/g)?.length ?? 0

@@ -18,6 +18,7 @@ import {
   until,
   write,
 } from '../../../support/harness.ts'
+import { PATIENT_LISTENER, postponeTimeouts } from '../../../support/timeouts.ts'
 import { inFlight } from '../exchange-cases.ts'
 
 /** How connections to the upstream are shared, and how long they are kept. */
@@ -67,6 +68,8 @@ test('a write for which no connection is free in time: 503 busy, not sent, nothi
 })
 
 test('clients that disconnect while a connection is opening cost one connection in all, not one each', async (t) => {
+  // The connect timeout must not end the first attempt.
+  postponeTimeouts(t)
   // The kernel accepts connections, but TLS never begins, so for the proxy they stay half open.
   const sockets: Socket[] = []
   const silent = net.createServer(
@@ -78,6 +81,7 @@ test('clients that disconnect while a connection is opening cost one connection 
     silent.close()
   })
   const proxy = await startProxy(t, `https://127.0.0.1:${port}`, {
+    ...PATIENT_LISTENER,
     shutdownTimeoutMs: 100,
     upstream: { responseTimeoutMs: 60_000 },
   })

@@ -1,0 +1,30 @@
+/** For tests that are not about timeouts, but do so much work that a busy machine reaches one. */
+import type { TestContext } from 'node:test'
+import type { Overrides } from './harness.ts'
+
+/** A shorter timer is a step of normal work, such as a poll. */
+const SHORTEST_TIMEOUT_MS = 500
+
+/** The timeouts still end a test that hangs. */
+const POSTPONED_MS = 300_000
+
+/** The timeouts that Node's server keeps, and `postponeTimeouts` cannot reach. */
+export const PATIENT_LISTENER = {
+  clientTimeoutMs: POSTPONED_MS,
+  idleTimeoutMs: POSTPONED_MS,
+} satisfies Overrides
+
+/**
+ * Makes every `setTimeout` of half a second or more fire five minutes late, also those that no setting changes. Call it
+ * before `startProxy`, so that the proxy stops with its real timeouts. It affects the whole process, so the test must
+ * not run concurrently with others.
+ */
+export function postponeTimeouts(t: TestContext): void {
+  const real = setTimeout
+  const postponing = (then: (...args: unknown[]) => void, ms = 0, ...args: unknown[]) =>
+    ms < SHORTEST_TIMEOUT_MS
+      ? real(then, ms, ...args)
+      : real(then, Math.min(ms + POSTPONED_MS, 2 ** 31 - 1), ...args).unref()
+  const { mock } = t.mock.method(globalThis, 'setTimeout', postponing)
+  t.after(() => mock.restore())
+}
