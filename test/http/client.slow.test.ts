@@ -179,6 +179,17 @@ describe('the address of a client', () => {
     assert.equal((JSON.parse(body) as Client).remote, '192.0.2.1')
   })
 
+  test('stands in the log of a WebSocket that has been forwarded', async (t) => {
+    const upstream = await startUpstream(t, ({ res }) => void res.destroy())
+    const proxy = await startProxy(t, upstream.url, { trustedProxies: [LOCAL] })
+    const headers = { ...xff('192.0.2.1'), Connection: 'Upgrade', Upgrade: 'websocket' }
+    await write(proxy.port, 1, { method: 'GET', headers, body: '' })
+    assert.deepEqual(
+      proxy.events('outcome_unknown').map((line) => line['remote']),
+      ['192.0.2.1'],
+    )
+  })
+
   test('stands in the log and in the name of a lease holder; the upstream gets the whole chain', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { trustedProxies: [LOCAL], leases: {} })

@@ -46,6 +46,7 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       open.set(req, tunnel)
       void tunnel.ended.then(() => open.delete(req))
       req.url = outgoing.path
+      const received = req.headers
       // http-proxy looks for `upgrade` in lower case.
       req.headers = toObject([...outgoing.headers, 'Connection', 'Upgrade', 'upgrade', 'websocket'])
       // On an error, http-proxy would otherwise close the client's connection before the response.
@@ -57,6 +58,8 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       } catch (error) {
         tunnel.fail(asError(error))
       }
+      // Reports find the client's address in these.
+      req.headers = received
       return tunnel
     },
     close() {
