@@ -1048,6 +1048,9 @@ components:
           type: string
         scope:
           type: string
+        holder:
+          type: string
+          description: "In a 409: the name of the scope's holder, if it has one."
         token:
           type: string
           description: "The holder's number, with `legacy: [marks-in-errors]`."

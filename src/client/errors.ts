@@ -9,6 +9,8 @@ export interface Problem {
   readonly detail?: string
   readonly requestId?: string
   readonly scope?: string
+  /** Who holds the scope of a lease that was refused. */
+  readonly holder?: string
   readonly token?: string
   /** The stale scopes of a write to several. */
   readonly scopes?: readonly string[]
@@ -32,9 +34,12 @@ export class LeaseHeldError extends LeaseError {
   readonly detail: string
   /** The time until the other lease ends, in ms, unless it is renewed. */
   readonly retryAfterMs: number
+  /** The other worker's name. Undefined while the scope is being granted to it. */
+  readonly holder: string | undefined
 
-  constructor(scope: string, detail: string, retryAfterMs: number) {
+  constructor(scope: string, detail: string, retryAfterMs: number, holder?: string) {
     super(scope, `${scope} is taken. ${detail}`)
+    this.holder = holder
     this.detail = detail
     this.retryAfterMs = retryAfterMs
   }

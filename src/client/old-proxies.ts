@@ -1,5 +1,5 @@
 /**
- * Recognizes released proxies by their messages, where no field tells them apart. No other code reads the proxy's
+ * Reads the messages of released proxies, where their responses lack a field. No other code reads the proxy's
  * English. test/system/compat/clients.test.ts runs this against the releases.
  */
 import { LeaseRequestError } from './errors.ts'
@@ -14,4 +14,9 @@ const UNKNOWN_SECRET = [
 
 export function refusesRetrySecret(error: unknown): boolean {
   return error instanceof LeaseRequestError && UNKNOWN_SECRET.includes(error.problem.detail ?? '')
+}
+
+/** Up to 0.2.0, a 409 names the holder only in its `detail`. */
+export function findHolder(detail: string): string | undefined {
+  return /^Held by (.+) for another \d+ s, unless renewed\./.exec(detail)?.[1]
 }

@@ -1,7 +1,7 @@
 import { readText } from './body.ts'
 import { LeaseHeldError, LeaseRequestError, LeaseUnavailableError, type Problem } from './errors.ts'
 import { KEY_HEADER, headersOf, type HeaderSettings, type ScopedToken } from './headers.ts'
-import { refusesRetrySecret } from './old-proxies.ts'
+import { findHolder, refusesRetrySecret } from './old-proxies.ts'
 import { acquireTimeoutMs, parseDuration, parseRetryAfterMs, renewalTimeoutMs } from './timing.ts'
 
 /** The body of a request for a lease. */
@@ -79,9 +79,9 @@ export class Sidecar {
     const timeoutMs = acquireTimeoutMs(wait, this.#settings.takeoverTimeoutMs)
     const response = await this.#request(scope, 'POST', '', timeoutMs, signal, request)
     if (response.status === 409) {
-      const { detail = '' } = problemOf(response.body)
+      const { detail = '', holder = findHolder(detail) } = problemOf(response.body)
       const retryAfterMs = parseRetryAfterMs(response.headers.get('Retry-After'))
-      throw new LeaseHeldError(scope, detail, retryAfterMs)
+      throw new LeaseHeldError(scope, detail, retryAfterMs, holder)
     }
     return issuedLease(response, scope, sentAt)
   }

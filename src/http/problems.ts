@@ -300,6 +300,8 @@ export interface ResponseDetails {
   readonly scope?: string | undefined
   /** For a write with several scopes: those that caused the refusal. */
   readonly scopes?: readonly string[] | undefined
+  /** The name of the holder that a lease was refused for. */
+  readonly holder?: string | undefined
   /** The token of the request. A client that read a newer one could send it, so only `legacy` reveals that. */
   readonly token?: Token | undefined
   /** The mark, with `legacy: [marks-in-errors]`. */
@@ -401,12 +403,15 @@ export function problemOf(
 function document(
   name: string,
   entry: Entry,
-  { requestId, detail, status, scope, scopes, token, highest, hint, retryAfter }: ResponseDetails,
+  details: ResponseDetails,
 ): { status: number; headers: string[]; body: string } {
+  const { requestId, detail, status, token, highest, hint, retryAfter } = details
+  // Never an empty object, because every response has a request id.
   const about = asciiJson({
     requestId,
-    scope,
-    scopes,
+    scope: details.scope,
+    scopes: details.scopes,
+    holder: details.holder,
     token: token === undefined ? undefined : formatToken(token),
     highest: highest === undefined ? undefined : formatToken(highest),
   })

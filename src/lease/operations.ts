@@ -73,6 +73,7 @@ export async function acquire(
       const seconds = lease && Math.max(1, Math.ceil(leases.remainingMs(lease) / 1000))
       return refuse(request, reply, 'lease-held', {
         scope,
+        holder: lease?.holder,
         ...(legacy.includes('marks-in-errors')
           ? { token: lease?.token }
           : { hint: LEGACY_HINTS['marks-in-errors'] }),

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { test } from 'node:test'
 import type { Ownership } from '../../../src/cli/commands/run/ownership.ts'
 import { adviseOn } from '../../../src/cli/commands/run/refusals.ts'
-import { WaitNotices, explainingWaits } from '../../../src/cli/commands/run/waits.ts'
+import { WaitNotices } from '../../../src/cli/commands/run/waits.ts'
 
 const LEASES: Ownership['leases'] = [{ scope: '/files/a', token: '1' }]
 const OWNERSHIP = { leases: LEASES } as Ownership
@@ -69,23 +69,3 @@ test('a wait is explained again only for another scope, reason or end', () => {
     'waiting for /b. No response.',
   ])
 })
-
-const LOOKUPS: Readonly<Record<string, () => Promise<Response>>> = {
-  'a for another 5 s, b': () => Promise.resolve(Response.json({ holder: 'a for another 5 s, b' })),
-  'another worker': () => Promise.reject(new Error('reset')),
-}
-
-for (const [holder, lookUp] of Object.entries(LOOKUPS)) {
-  test(`a request that follows a 409 looks the holder up: ${holder}`, async () => {
-    const said: string[] = []
-    const send = explainingWaits(
-      (_, init) => (init?.body ? Promise.resolve(new Response('{}', { status: 409 })) : lookUp()),
-      new WaitNotices((message) => said.push(message)),
-    )
-    const acquire = () => send('/leases', { body: '{"scope":"/a"}' })
-    await acquire()
-    assert.deepEqual(said, [])
-    await acquire()
-    assert.deepEqual(said, [`waiting for /a. Held by ${holder}.`])
-  })
-}

@@ -49,8 +49,8 @@ export async function own(
     releaseOnExpiry: false,
   })
   const onWait = (reason: LeaseError) => {
-    // `explainingWaits` names a holder.
     if (!(reason instanceof LeaseHeldError)) notices.add(reason.scope, describe(reason))
+    else if (!isQuiet) notices.add(reason.scope, `Held by ${reason.holder ?? 'another worker'}.`)
   }
   try {
     return await client.acquireLeases({ ...terms, signal, onWait })

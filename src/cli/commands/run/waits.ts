@@ -1,7 +1,4 @@
-/**
- * Tells the user why a run waits for a lease. A request for a lease gets no response while it waits, so this looks its
- * scope up. It decides from the fields of a response, and never from its text.
- */
+/** Tells the user why a run waits for a lease. It decides from the fields of a response, and never from its text. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Problem } from '../../../client/errors.ts'
 import type { LeaseRequest } from '../../../client/sidecar.ts'
@@ -35,9 +32,8 @@ function isSameEnd(one: number | undefined, other: number | undefined): boolean 
   return one !== undefined && other !== undefined && Math.abs(one - other) < SAME_END_MS
 }
 
-/** Wraps the `fetch` of the lease client. */
+/** Wraps the lease client's `fetch`. A request gets no response while it waits for earlier writes; a lookup tells why. */
 export function explainingWaits(send: typeof fetch, notices: WaitNotices): typeof fetch {
-  let wasHeld = false
   return async (url, init = {}) => {
     const { body, headers = {} } = init
     // Only a request for a lease has a body.
@@ -45,15 +41,10 @@ export function explainingWaits(send: typeof fetch, notices: WaitNotices): typeo
     const { scope } = JSON.parse(body) as LeaseRequest
     const lookUp: LookUp = (signal) =>
       send(`${url}?${new URLSearchParams({ scope }).toString()}`, { headers, signal })
-    // A request that follows a 409 waits for the holder. Once it is sent, the holder could be this run.
-    if (wasHeld) await nameHolder(lookUp, scope, notices, init.signal)
-    wasHeld = false
     const responded = new AbortController()
     watchEarlierWrites(lookUp, scope, notices, responded.signal).catch(() => undefined)
     try {
-      const response = await send(url, init)
-      wasHeld = response.status === 409
-      return response
+      return await send(url, init)
     } finally {
       responded.abort()
     }
@@ -61,27 +52,6 @@ export function explainingWaits(send: typeof fetch, notices: WaitNotices): typeo
 }
 
 type LookUp = (signal: AbortSignal) => Promise<Response>
-
-async function nameHolder(
-  lookUp: LookUp,
-  scope: string,
-  notices: WaitNotices,
-  interrupted: AbortSignal | null | undefined,
-): Promise<void> {
-  const late = new AbortController()
-  const timer = setTimeout(() => late.abort(), LOOKUP_INTERVAL_MS)
-  const signal = interrupted ? AbortSignal.any([late.signal, interrupted]) : late.signal
-  let holder: string | undefined
-  try {
-    const response = await lookUp(signal)
-    holder = ((await response.json()) as { holder?: string }).holder
-  } catch {
-    interrupted?.throwIfAborted()
-  } finally {
-    clearTimeout(timer)
-  }
-  notices.add(scope, `Held by ${holder ?? 'another worker'}.`)
-}
 
 /** Rejects when `signal` is aborted. */
 async function watchEarlierWrites(
