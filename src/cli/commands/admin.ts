@@ -462,7 +462,7 @@ async function reload(it: Run, { json }: Flags): Promise<void> {
   if (json) await host.print(`${sanitizedJson(reloaded)}\n`)
   const { mistakes } = reloaded
   if (mistakes.length > 0) {
-    host.fail('failed', 'the configuration has errors; nothing was changed')
+    host.fail('failed', 'the configuration could not be reloaded; nothing was changed')
     for (const error of mistakes) host.note(`  ${sanitize(error)}`)
   } else if (!json) await host.print(inLines(explainReloaded(reloaded), host.screen))
 }
