@@ -121,7 +121,7 @@ export class Admission implements Indexed {
     }
   }
 
-  /** The last check. The exchange calls it just before its first byte. */
+  /** Runs the last check, and sets `outOfOrder`. The exchange calls it just before its first byte. */
   mayBegin(): boolean {
     this.outOfOrder = findOutOfOrder(this.#fence, this.#barrier, this.parts)
     return this.outOfOrder === undefined

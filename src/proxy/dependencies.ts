@@ -1,4 +1,3 @@
-import type { Log } from '../base/log.ts'
 import type { Barrier } from '../fence/barrier.ts'
 import type { Fence } from '../fence/fence.ts'
 import type { MarkLookup } from '../fence/mark-lookup.ts'
@@ -28,8 +27,6 @@ export interface Fencing {
   readonly isDisputed: (route: string) => boolean
   /** Whether admitted writes may still be sent. Undefined if no other replica shares the store. */
   readonly mayContinue: (() => boolean) | undefined
-  /** For a write that fails the last check. */
-  readonly log: Log
 }
 
 export interface WriteDependencies extends Fencing {

@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Legacy } from '../base/legacy.ts'
 import type { Facts, Outcome } from '../base/outcome.ts'
 import type { Sender, WriteInfo } from '../base/sender.ts'
+import { formatToken } from '../base/token.ts'
 import type { Decision } from '../fence/decision.ts'
 import type { TokenRejection } from '../fence/seal.ts'
 import type { WaitResult, Write } from '../fence/write.ts'
@@ -21,6 +22,9 @@ import type { ProxySettings } from './settings.ts'
 import { SettleWarnings } from './settle-warnings.ts'
 
 export type NotAdmitted = Exclude<Decision, { verdict: 'admitted' }> | TokenRejection
+
+const OUT_OF_ORDER =
+  'The proxy could not confirm that this write is in order, because of a bug that its operator should report. Nothing was forwarded. Try again.'
 
 /**
  * Reports the result of a request to the client, the log, the metrics, the history and the records. The
@@ -155,6 +159,18 @@ export class Report {
     for (const { route, scope, token, sender } of write.parts ?? [write])
       history.note({ event: 'barrier_timeout', route, scope, token, result: 'left' }, sender)
     dropWrite(this.#deps, request, write)
+  }
+
+  /** Responds to a write whose `part` has failed the last check. */
+  outOfOrder(request: Request, part: Write): void {
+    const { refusals, clients } = this.#deps
+    const { route, scope } = part
+    const about = { route, scope, token: formatToken(part.token), requestId: request.id }
+    refusals.error(
+      { event: 'guarantee_check_failed', ...about, ...clients.of(request.req) },
+      'a write has passed the barrier, but failed the last check of its order, and was not sent; this is a bug in fencing-proxy, please report it',
+    )
+    this.refuse(request, 'unavailable', part, { detail: OUT_OF_ORDER })
   }
 
   /** See `reportExchange`. */

@@ -1,5 +1,4 @@
 /** The checks that every token of a write must pass before any mark rises. */
-import type { Sender } from '../base/sender.ts'
 import type { Token } from '../base/token.ts'
 import type { Config } from '../config/config.ts'
 import { whenAll, type Parts, type Rejected } from '../fence/admission.ts'
@@ -20,10 +19,9 @@ interface Verifier {
   readonly mayContinue: (() => boolean) | undefined
 }
 
-/** The request's write in each of its scopes. They share one description of their sender, because it is expensive. */
+/** The request's write in each of its scopes. */
 export function partsOf({ claims, rules }: Compare, report: Report, request: Request): Parts {
-  let described: Sender | undefined
-  const sender = () => (described ??= report.senderOf(request))
+  const sender = () => report.senderOf(request)
   const once = rules.repeat === 'once'
   return claims.map(({ scope, token, route }) => new Write(scope, token, route, once, sender)) as [
     Write,

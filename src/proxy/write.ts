@@ -6,9 +6,7 @@
  */
 import { outcomeOf, type Facts } from '../base/outcome.ts'
 import { settleMsAfter } from '../base/settle.ts'
-import { formatToken } from '../base/token.ts'
 import { Admission } from '../fence/admission.ts'
-import type { Write } from '../fence/write.ts'
 import { onDisconnect } from '../http/disconnect.ts'
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
@@ -114,7 +112,7 @@ export async function handleWrite(
     report.settle.observe(write.route, admission.settle, facts.status, request.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
     if (admission.outOfOrder === undefined) report.writeEnded(request, write, outcome)
-    else refuseOutOfOrder(deps, request, admission.outOfOrder)
+    else report.outOfOrder(request, admission.outOfOrder)
     return
   } finally {
     openWrites.end(admission, settleMs)
@@ -160,26 +158,6 @@ async function wait<T>(
     stopWatching()
   }
 }
-
-function refuseOutOfOrder(deps: WriteDependencies, request: Request, part: Write): void {
-  const { clients, log, report } = deps
-  const { route, scope, token } = part
-  log.error(
-    {
-      event: 'guarantee_check_failed',
-      route,
-      scope,
-      token: formatToken(token),
-      requestId: request.id,
-      ...clients.of(request.req),
-    },
-    'a write has passed the barrier, but failed the last check of its order, and was not sent; this is a bug in fencing-proxy, please report it',
-  )
-  report.refuse(request, 'unavailable', part, { detail: OUT_OF_ORDER })
-}
-
-const OUT_OF_ORDER =
-  'The proxy could not confirm that this write is in order, because of a bug that its operator should report. Nothing was forwarded. Try again.'
 
 const RENAMED =
   'The scopes of this route have new names, and writes under the old ones have not ended yet. Nothing was forwarded. Try again.'

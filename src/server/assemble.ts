@@ -138,7 +138,6 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     markOf: createMarkLookup(fence, store, build.clock),
     isDisputed: (route: string) => replica.disputes(route),
     mayContinue: isShared ? () => replica.isValid : undefined,
-    log,
   }
   const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
   const report = new Report(telemetry, () => settings.current.config.legacy)

@@ -34,7 +34,7 @@ export class ThrottledLog {
     this.#log = log
   }
 
-  /** For failures of the store, which cause refusals. */
+  /** For failures that cause refusals, such as those of the store. */
   error(line: Line, message: string): void {
     if (this.#hasRoom(line)) this.#log.error(line, message)
   }
