@@ -158,6 +158,7 @@ test('the settle time until the end of all scopes is the longest, not the last',
 
 test('a write waits for older ones at other replicas, and for those here too', async () => {
   const { barrier, send, arrive } = start()
+  assert.equal(barrier.waitsElsewhere(SCOPE), false)
   const older = send(41)
   const first = arrive(42, { elsewhere: true })
   assert.equal(barrier.waitsElsewhere(SCOPE), true)

@@ -176,9 +176,10 @@ describe('the announced settle time', () => {
     const { time, covers, storeNext } = startSettleTime(5_000)
     for (const ms of [9_000, 1_000, 7_000]) time.follow(ms)
     assert.equal(covers(1_001), false)
-    await storeNext()
-    await storeNext()
-    assert.deepEqual([covers(1_000), covers(1_001)], [true, false])
+    for (let stored = 0; stored < 2; stored++) {
+      await storeNext()
+      assert.deepEqual([covers(1_000), covers(1_001)], [true, false])
+    }
     await storeNext()
     assert.deepEqual([covers(7_000), covers(7_001)], [true, false])
   })
