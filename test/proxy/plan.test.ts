@@ -82,6 +82,9 @@ test('only a plain read may be sent again', () => {
   assert.equal(isSafe('GET /jobs/1'), true)
   assert.equal(isSafe('POST /jobs/1/search'), false)
   assert.equal(isSafe('PROPFIND /jobs/1'), false)
+  assert.equal(isSafe('GET /jobs/1/search', { Upgrade: 'websocket' }), false)
+  assert.equal(isSafe('GET /jobs/1/search', { 'X-HTTP-Method-Override': 'DELETE' }), false)
+  assert.equal(isSafe('GET /jobs/1', { 'X-HTTP-Method-Override': 'HEAD' }), false)
   assert.equal(isSafe('GET /unknown', { 'X-HTTP-Method-Override': 'DELETE' }), false)
 })
 

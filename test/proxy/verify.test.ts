@@ -5,7 +5,12 @@ import type { Config } from '../../src/config/config.ts'
 import { parsePresented, Seals } from '../../src/fence/seal.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { Claim } from '../../src/proxy/claims.ts'
-import { verifyThen } from '../../src/proxy/verify.ts'
+import type { Compare } from '../../src/proxy/plan.ts'
+import type { Report } from '../../src/proxy/report.ts'
+import type { Request } from '../../src/proxy/request.ts'
+import { partsOf, verifyThen } from '../../src/proxy/verify.ts'
+import type { Rules } from '../../src/routing/rules.ts'
+import { StoreError } from '../../src/store/store.ts'
 import { ManualClock } from '../simulation/world.ts'
 import { MemoryStore } from '../store/memory.ts'
 
@@ -60,6 +65,20 @@ test('tokens are verified too while the key has to be read first', async () => {
   assert.equal(await verify({ a, b: a }), 'b unissued')
   seals.forgetKey()
   assert.equal(await verify({ a, b }), 'compared')
+})
+
+test('no mark is compared while the key cannot be read', async () => {
+  const { store, seals, verify, a } = await start()
+  seals.forgetKey()
+  store.sealingKey = () => Promise.reject(new StoreError('the store is down'))
+  assert.equal(await verify({ a }), 'a unavailable')
+})
+
+test('a write spends its token exactly if its routes have repeat: once', () => {
+  const claims = [{ scope: 'a', token: ONE, route: 'route', seal: undefined }] as const
+  const isOnce = (repeat: Rules['repeat']) =>
+    partsOf({ claims, rules: { repeat } } as Compare, {} as Report, {} as Request)[0].once
+  assert.deepEqual([isOnce('once'), isOnce('many')], [true, false])
 })
 
 test('with the legacy bare-tokens, a number passes but a wrong seal does not', async () => {
