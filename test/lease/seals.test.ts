@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { openStore } from '../../src/store/open.ts'
 import { withCalls, withStore } from '../support/store.ts'
 import {
@@ -211,8 +210,6 @@ describe('a lease from before there were seals', () => {
     )
     await asked.promise
     await afterHalfClose()
-    // If the timers were late, the proxy still reads once more before it stops expecting a half-close.
-    await nextTurn()
     client.socket.destroy()
     const left = async () =>
       (await proxy.metric('fencing_requests_total', { result: 'left' })) === 1

@@ -10,7 +10,7 @@ import net from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
 import tls from 'node:tls'
 import type { Config, Route } from '../../src/config/config.ts'
 import { monotonicClock, type Clock } from '../../src/base/clock.ts'
@@ -42,6 +42,8 @@ export interface Lifetime {
 /** Waits until the end of the client's side would no longer count as a half-close. */
 export async function afterHalfClose(): Promise<void> {
   await delay(50)
+  // If the timers were late, the proxy still reads once more before it stops expecting a half-close.
+  await nextTurn()
 }
 
 /** A folder that is gone after the test. */
