@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { STATUS_CODES } from 'node:http'
 import { discardBody } from './body.ts'
 import { ownCorsHeaders } from './cors.ts'
+import { LEGACY_HINTS } from '../base/legacy.ts'
 import { formatToken, type Token } from '../base/token.ts'
 
 /**
@@ -28,6 +29,16 @@ interface Entry {
   readonly closes?: true
 }
 
+/** A refusal's response, and its events in each scope that caused it. `src/proxy/report/refusal.ts` applies this. */
+export interface RefusalEntry extends Entry {
+  readonly history: RefusalEvent | undefined
+  readonly log: RefusalEvent | undefined
+  /** The causes among a write's scopes: those with a newer owner, or that of one token. Default: all. */
+  readonly causedBy?: 'takeover' | 'token'
+}
+
+export type RefusalEvent = 'write_refused' | 'stale_write' | 'unissued_write' | 'superseded'
+
 const ALLOW = 'GET, HEAD, OPTIONS, POST, PUT, PATCH, DELETE'
 
 export const REFUSALS = {
@@ -36,59 +47,85 @@ export const REFUSALS = {
     title: 'A newer owner has taken this scope over',
     detail:
       'The token is lower than the highest one recorded for this scope. Nothing was forwarded. Stop working on this scope; it has a newer owner.',
+    history: 'stale_write',
+    log: 'stale_write',
+    causedBy: 'takeover',
   },
   repeated: {
     status: 409,
     title: 'This token has already been used',
     detail: 'This route takes each token once, and a write with this one was already admitted.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   superseded: {
     status: 409,
     title: 'A newer owner took over before this write was fully sent',
     detail: 'The write was aborted. Stop working on this scope; it has a newer owner.',
+    history: 'superseded',
+    log: 'superseded',
+    causedBy: 'takeover',
   },
   missing: {
     status: 428,
     title: 'A fencing token is required',
     detail: 'Writes to this route need a fencing token. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   malformed: {
     status: 400,
     title: 'Not a fencing token',
     detail:
       'A token is N or G.N: decimal, each part from 0 to 9223372036854775807, without sign, space or leading zero, in exactly one header. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   ambiguous: {
     status: 400,
     title: 'Two servers could read this request differently',
     detail: 'Spell the request so that it can be read in one way only. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unissued: {
     status: 403,
     title: 'This token was never issued',
     detail:
       'The token is higher than any that was issued for this scope. Nothing was forwarded. Acquire a lease for exactly this scope, and send its token.',
+    history: 'unissued_write',
+    log: 'unissued_write',
+    causedBy: 'token',
   },
   forbidden: {
     status: 403,
     title: 'This client may not own this scope',
     detail: 'Send the key of a client whose scopes cover this one. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
+    causedBy: 'token',
   },
   incomplete: {
     status: 408,
     title: 'The request body did not arrive in time',
     detail: 'Nothing was forwarded. Send the request again, without long pauses.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unscoped: {
     status: 400,
     title: 'The request does not name its scope',
     detail:
       'The request lacks a value that its scope is made of, or has it twice. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unmatched: {
     status: 403,
     title: 'No route covers this write',
     detail: 'No configured route covers this write. Nothing was forwarded.',
+    history: 'write_refused',
+    log: 'write_refused',
   },
   busy: {
     status: 503,
@@ -96,6 +133,8 @@ export const REFUSALS = {
     detail:
       'An older write of this scope has not ended yet, or too many writes are waiting. Nothing was forwarded. Try again.',
     retryAfter: 1,
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unavailable: {
     status: 503,
@@ -103,20 +142,28 @@ export const REFUSALS = {
     detail:
       'The token could not be recorded durably, or the proxy is stopping. Nothing was forwarded. Try again.',
     retryAfter: 1,
+    history: 'write_refused',
+    log: 'write_refused',
   },
   unreachable: {
     status: 502,
     title: 'The upstream could not be reached',
     detail: 'No connection to the upstream. Nothing was sent. Try again.',
     closes: true,
+    history: 'write_refused',
+    // `backend_unreachable` is an event of the exchange, as it is for a read.
+    log: undefined,
   },
   unknown: {
     status: 502,
     title: 'It is unknown whether the upstream applied this write',
     detail:
       'The write was sent at least in part, and no complete response arrived. It may or may not have been applied. You may try again at once with the same token.',
+    // `outcome_unknown` is an event of the exchange: a write that is superseded, or whose client left, can have it too.
+    history: undefined,
+    log: undefined,
   },
-} as const satisfies Record<string, Entry>
+} as const satisfies Record<string, RefusalEntry>
 
 /** The detail of `unknown` on a `repeat: once` route, where the token cannot be used again. */
 export const UNKNOWN_ONCE =
@@ -253,6 +300,8 @@ export interface ResponseDetails {
   readonly scope?: string | undefined
   /** For a write with several scopes: those that caused the refusal. */
   readonly scopes?: readonly string[] | undefined
+  /** The name of the holder that a lease was refused for. */
+  readonly holder?: string | undefined
   /** The token of the request. A client that read a newer one could send it, so only `legacy` reveals that. */
   readonly token?: Token | undefined
   /** The mark, with `legacy: [marks-in-errors]`. */
@@ -354,20 +403,22 @@ export function problemOf(
 function document(
   name: string,
   entry: Entry,
-  { requestId, detail, status, scope, scopes, token, highest, hint, retryAfter }: ResponseDetails,
+  details: ResponseDetails,
 ): { status: number; headers: string[]; body: string } {
-  const body = asciiJson({
-    type: typeOf(name),
-    title: entry.title,
-    status: status ?? entry.status,
-    detail: detail ?? entry.detail,
+  const { requestId, detail, status, token, highest, hint, retryAfter } = details
+  // Never an empty object, because every response has a request id.
+  const about = asciiJson({
     requestId,
-    scope,
-    scopes,
+    scope: details.scope,
+    scopes: details.scopes,
+    holder: details.holder,
     token: token === undefined ? undefined : formatToken(token),
     highest: highest === undefined ? undefined : formatToken(highest),
-    hint,
   })
+  const head = `"type":"${typeOf(name)}","title":${quote(entry.title)},"status":${status ?? entry.status}`
+  const tail = hint === undefined ? '' : `,"hint":${quote(hint)}`
+  // The newline keeps a terminal's next prompt on its own line.
+  const body = `{${head},"detail":${quote(detail ?? entry.detail)},${about.slice(1, -1)}${tail}}\n`
   const headers = [
     'Content-Type',
     'application/problem+json',
@@ -382,16 +433,25 @@ function document(
   return { status: status ?? entry.status, headers, body }
 }
 
-/**
- * A line of ASCII-only JSON, so that its length in bytes equals its length in characters. The newline
- * keeps a terminal's next prompt on its own line.
- */
-function asciiJson(value: object): string {
+/** ASCII-only JSON, so that its length in bytes equals its length in characters. */
+function asciiJson(value: object | string): string {
   const json = JSON.stringify(value)
-  return `${ASCII.test(json) ? json : json.replace(/[^\x20-\x7e]/g, escaped)}\n`
+  return ASCII.test(json) ? json : json.replace(/[^\x20-\x7e]/g, escaped)
 }
 
 const ASCII = /^[\x20-\x7e]*$/
+
+/** The fixed texts as JSON. Serializing them for each response would be much of the cost of a refusal. */
+const QUOTED: ReadonlyMap<string, string> = new Map(
+  Object.values(REFUSALS)
+    .flatMap(({ title, detail }): string[] => [title, detail])
+    .concat(Object.values(LEGACY_HINTS))
+    .map((text) => [text, asciiJson(text)]),
+)
+
+function quote(text: string): string {
+  return QUOTED.get(text) ?? asciiJson(text)
+}
 
 function escaped(unit: string): string {
   return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`

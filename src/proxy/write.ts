@@ -81,7 +81,8 @@ export async function handleWrite(
     }
 
     // 5. Forward once, unless a mark has risen since the barrier opened. With `buffer`, the exchange first
-    //    receives the body. Until it has sent a byte, a takeover ends it at once.
+    //    receives the body. Until it has sent a byte, a takeover ends it at once. Just before that byte, the
+    //    last check confirms that the write is in order.
     let facts = admission.isOvertaken ? OVERTAKEN : FAILED
     const sentAt = performance.now()
     report.inFlight(write, 1)
@@ -92,6 +93,7 @@ export async function handleWrite(
           write,
           result: 'accepted',
           mayContinue,
+          lastCheck: admission,
           upload: withBuffer(request, rules.buffer, deps.spoolSpace, settings.config),
         })
         admission.send(exchange, sentAt)
@@ -109,7 +111,8 @@ export async function handleWrite(
         : report.exchanged(request, settings, write.route, sentAt, facts)
     report.settle.observe(write.route, admission.settle, facts.status, request.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
-    report.writeEnded(request, write, outcome)
+    if (admission.outOfOrder === undefined) report.writeEnded(request, write, outcome)
+    else report.outOfOrder(request, admission.outOfOrder)
     return
   } finally {
     openWrites.end(admission, settleMs)

@@ -223,14 +223,20 @@ function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Part
   }
 }
 
+/** Without the last check, which would refuse the writes that the checker has to find. */
 const withInFlight = (
   build: (settings: () => BarrierSettings, clock: Clock) => Barrier,
-): Partial<Builders> => ({ barrier: build })
+): Partial<Builders> => ({
+  barrier: build,
+  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, lastCheck: undefined })),
+})
 
 /** Checks its session before it admits a write, and never again. */
 const goingOnAlone: Partial<Builders> = {
   ...withInFlight((settings, clock) => new WithoutCut(settings, clock)),
-  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayContinue: undefined })),
+  ...withSend((forwarder, outgoing) =>
+    forwarder.send({ ...outgoing, mayContinue: undefined, lastCheck: undefined }),
+  ),
 }
 
 export const BROKEN = {
