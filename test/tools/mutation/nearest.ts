@@ -1,3 +1,12 @@
+const REPLICA_TESTS = [
+  'fence/replica/protocol',
+  'fence/replica/halt',
+  'fence/replica/notification',
+  'fence/replica/suspended-replica',
+  'fence/replica/evicted',
+  'fence/replica/replica',
+]
+
 /**
  * The files of the core, most important first, each with its nearest tests. The tests run in this order until one
  * fails, and a surviving mutant runs them all. So list few, and the cheapest first. `x` stands for `test/x.test.ts`.
@@ -9,15 +18,18 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/admission.ts': ['fence/several-scopes'],
   'src/fence/open-writes.ts': ['fence/several-scopes'],
 
-  'src/fence/replica/replica.ts': [
-    'fence/replica/stop',
-    'fence/replica/halt',
-    'fence/replica/notification',
-    'fence/replica/suspended-replica',
-    'fence/replica/evicted',
-    'fence/replica/work',
-    'fence/replica/replica',
-  ],
+  'src/fence/replica/replica.ts': REPLICA_TESTS,
+  'src/fence/replica/next-action.ts': REPLICA_TESTS,
+  'src/fence/replica/session.ts': REPLICA_TESTS,
+  'src/fence/replica/election.ts': REPLICA_TESTS,
+  'src/fence/replica/batch.ts': REPLICA_TESTS,
+  'src/fence/replica/waits.ts': REPLICA_TESTS,
+  'src/fence/replica/last-commit.ts': REPLICA_TESTS,
+  'src/fence/replica/announcement.ts': REPLICA_TESTS,
+  'src/fence/replica/health.ts': REPLICA_TESTS,
+  'src/fence/replica/status.ts': REPLICA_TESTS,
+  'src/fence/replica/peers.ts': [...REPLICA_TESTS, 'fence/replica/peers'],
+  'src/fence/replica/suspend.ts': ['fence/replica/suspend'],
 
   'src/base/settle.ts': ['base/settle'],
   'src/proxy/plan.ts': ['proxy/plan'],
