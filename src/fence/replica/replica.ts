@@ -369,7 +369,10 @@ export class Replica {
       this.#session.expireIfDue()
       const wasNotified = this.#notices.length > 0 && this.#handleNotices()
       const action = this.#nextAction(wasNotified, now)
-      if (action.kind === 'wait') return this.#idleUntil(action.until)
+      if (action.kind === 'wait') {
+        this.#idleUntil(action.until)
+        return
+      }
       const batch = action.kind === 'commit' ? this.#changes.take() : NO_CHANGES
       await this.#commit(batch, action.kind === 'commit' ? action.evicts : [], now)
       for (let turns = batch.changes.length > 1 ? BUSY_TURNS : 1; turns > 0; turns--) {
