@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { FenceSettings } from '../../src/fence/fence.ts'
+import { MarkCache, type KnownMark } from '../../src/fence/mark-cache.ts'
 import { createMarkLookup } from '../../src/fence/mark-lookup.ts'
 import { Write } from '../../src/fence/write.ts'
 import { StoreError, type MarkRow } from '../../src/store/store.ts'
@@ -82,15 +83,13 @@ describe('comparing tokens', () => {
   })
 
   test('a clear scope is no longer clear when a commit reports a higher mark', async () => {
-    const { world, a, b } = await startFences()
+    const { a, b } = await startFences()
     await a.write(1)
-    a.listens = false
-    const owner = await b.begin(3)
+    a.hearsOfRivals = false
+    await b.begin(1)
+    await b.begin(3)
     assert.equal(await a.write(2), 'stale')
-    await world.pass(0)
-    await b.end(owner)
-    await a.begin(3)
-    assert.equal(await b.write(4), 'waiting')
+    assert.equal(await a.write(3), 'waiting')
   })
 
   test('a write is refused if too many wait for the store, or at the barrier', async () => {
@@ -257,11 +256,23 @@ describe('with leases', () => {
   })
 
   test('a forged token does not let the owner pass without a presence', async () => {
-    const { a, b, grant } = await startLeased()
-    assert.equal(await b.write(9), 'unissued')
-    await b.begin(1)
+    const { world, a, b, grant } = await startLeased()
+    const writes = [b.arrive(8), b.arrive(9), b.arrive(1)]
+    await world.pass(0)
+    assert.deepEqual(progressOf(b, writes), ['unissued', 'unissued', 'sent'])
     await grant()
     assert.equal(await a.write(2), 'waiting')
+  })
+
+  test('a notification about a scope without a mark does not block that scope', async () => {
+    const { world, b } = await startLeased()
+    const forged = b.arrive(9, OTHER)
+    b.node.fence.notified([OTHER.scope])
+    await world.pass(0)
+    assert.deepEqual([b.progress(forged), b.raises.length], ['unissued', 1])
+    world.grant(OTHER.scope)
+    await world.pass(0)
+    assert.equal(await b.write(1, OTHER), 'sent')
   })
 
   test('forged tokens that keep coming do not hold up the owner', async () => {
@@ -286,7 +297,7 @@ describe('with leases', () => {
 
   test('a token that is issued while a commit returns is not refused', async () => {
     const { world, a, b } = await startLeased()
-    b.arrive(9)
+    b.arrive(2)
     await world.calm()
     world.pause(1)
     await b.node.link.decide('acknowledged')
@@ -405,6 +416,16 @@ describe('presences', () => {
     assert.equal(await b.write(3), 'waiting')
   })
 
+  test('a replica that yields a scope stays present for its writes with the newer token', async () => {
+    const { a, b } = await startFences()
+    const older = await a.begin(1)
+    const [here, elsewhere] = [await a.begin(2), await b.begin(2)]
+    await a.end(older)
+    await b.end(elsewhere)
+    const newest = await b.begin(3)
+    assert.deepEqual([a.progress(here), b.progress(newest)], ['sent', 'waiting'])
+  })
+
   test('a write passes if the older write elsewhere has ended while its own commit returned', async () => {
     const { world, a, b } = await startFences()
     const older = await a.begin(1)
@@ -416,6 +437,20 @@ describe('presences', () => {
     world.resume(1, true)
     await world.pass(0)
     assert.equal(b.progress(newer), 'sent')
+  })
+
+  test('a late response does not lower a mark that another replica has reported since', async () => {
+    const { world, a, b } = await startFences()
+    const older = a.arrive(1)
+    await world.calm()
+    world.pause(0)
+    await a.node.link.decide('acknowledged')
+    const newer = await b.begin(2)
+    // A store may read what is wanted after it has applied the raises of the same commit.
+    a.node.fence.wanted(SCOPE, toToken(2))
+    world.resume(0)
+    await world.pass(0)
+    assert.deepEqual([a.progress(older), b.progress(newer)], ['stale', 'sent'])
   })
 
   for (const warm of [undefined, { ms: 20, scopes: 10 }]) {
@@ -506,9 +541,20 @@ describe('on a route with repeat: once', () => {
 
   test('of two writes that wait for the same commit, one is admitted', async () => {
     const { world, a } = await startFences()
-    const writes = [a.arrive(1), a.arrive(1, ONCE), a.arrive(1, ONCE)]
+    a.node.barrier.abandon(a.arrive(1))
+    const writes = [a.arrive(2), a.arrive(2, ONCE), a.arrive(2, ONCE)]
     await world.pass(0)
     assert.deepEqual(progressOf(a, writes), ['sent', 'sent', 'repeated'])
+  })
+
+  test('a token that is given back during the commit of its retry admits that retry', async () => {
+    const { world, a, c } = await startFences()
+    await c.begin(1)
+    const first = await a.begin(2, ONCE)
+    const retry = a.arrive(2, ONCE)
+    a.node.barrier.abandon(first)
+    await world.pass(0)
+    assert.equal(a.progress(retry), 'waiting')
   })
 
   test('a token is spent by the first write that needs it, and by no other', async () => {
@@ -565,6 +611,35 @@ describe('on a route with repeat: once', () => {
     await world.pass(0)
     assert.deepEqual([await second, await third], ['repeated', 'admitted'])
   })
+})
+
+test('a cached mark that a higher one has replaced never comes back, however long either was idle', () => {
+  const idleTimes = [0, 1, 2, 3, 4]
+  function check(isBusy: boolean, before: number, after: number) {
+    const reported: KnownMark[] = []
+    const cache = new MarkCache(10, 10, {
+      isBusy: () => isBusy,
+      dropped: (_scope, mark) => void reported.push(mark),
+    })
+    const idle = (times: number) => {
+      for (let i = 0; i < times; i++) {
+        cache.rotate()
+        cache.age(2)
+      }
+    }
+    cache.set(SCOPE, { token: toToken(1), state: 'clear', spentBy: undefined })
+    idle(before)
+    reported.length = 0
+    const newer = cache.set(SCOPE, { token: toToken(2), state: 'present', spentBy: undefined })
+    idle(after)
+    // The newer mark is either cached or reported, once.
+    const cached = [...cache.entries()].map(([, mark]) => mark)
+    assert.deepEqual([...cached, ...reported], [newer])
+    assert.equal(cache.get(SCOPE), cached[0])
+  }
+  for (const isBusy of [false, true]) {
+    for (const before of idleTimes) for (const after of idleTimes) check(isBusy, before, after)
+  }
 })
 
 test('a mark for a report comes from memory, or from one read at a time', async () => {

@@ -27,8 +27,8 @@ export class Member {
    * - `loses raises`: commits with a raise are applied, but their responses are lost.
    */
   store: 'up' | 'down' | 'fails raises' | 'loses raises' = 'up'
-  /** Whether the store's notifications arrive. */
-  listens = true
+  /** Whether the store reports which presences are wanted. etcd may miss one for a while. */
+  hearsOfRivals = true
   readonly commits: Commit[] = []
   readonly decisions = new Map<Write, Decision>()
   /** The new and the previous mark. */
@@ -99,14 +99,18 @@ export class Member {
   wrap(link: Link): Store {
     return withCalls<Store>(link, {
       leased: (scopes) => this.#world().store.leased(scopes),
-      listen: (notify) => link.listen((notice) => (this.listens ? notify(notice) : undefined)),
+      listen: (notify) =>
+        link.listen((notice) => (this.hearsOfRivals ? notify(notice) : undefined)),
       commit: async (commit) => {
         this.commits.push(commit)
         const { store } = this
         const works = store === 'up' || (store !== 'down' && commit.raises.length === 0)
-        if (works) return link.commit(commit)
-        if (store === 'loses raises') await link.commit(commit)
-        throw new StoreError('the store has failed')
+        if (!works) {
+          if (store === 'loses raises') await link.commit(commit)
+          throw new StoreError('the store has failed')
+        }
+        const response = await link.commit(commit)
+        return this.hearsOfRivals ? response : { ...response, wanted: [] }
       },
     })
   }

@@ -3,7 +3,13 @@
  * fails, and a surviving mutant runs them all. So list few, and the cheapest first. `x` stands for `test/x.test.ts`.
  */
 export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
-  'src/fence/fence.ts': ['fence/replica/work', 'fence/reset', 'fence/once', 'fence/admission'],
+  'src/fence/fence.ts': ['fence/fence', 'fence/replica/work', 'fence/replica/evicted'],
+  'src/fence/presences.ts': ['fence/fence', 'fence/replica/work'],
+  'src/fence/once.ts': ['fence/fence'],
+  'src/fence/mark-cache.ts': ['fence/fence', 'fence/replica/work'],
+  'src/fence/pending.ts': ['fence/fence', 'fence/replica/work'],
+  'src/fence/mark-lookup.ts': ['fence/fence'],
+  'src/fence/ended-leases.ts': ['fence/ended-leases'],
 
   'src/fence/barrier.ts': ['fence/barrier', 'fence/admission'],
   'src/fence/admission.ts': ['fence/admission'],
