@@ -111,7 +111,8 @@ describe('the interface of leases', () => {
     const { port } = await start(t)
     await leased(port, { scope: SCOPE, ttl: '90s', holder: 'worker-1' })
     const response = await acquire(port, { scope: SCOPE, holder: 'worker-2' })
-    const { scope, token, detail } = isProblem(response, 409, 'lease-held')
+    const { scope, holder, token, detail } = isProblem(response, 409, 'lease-held')
+    assert.equal(holder, 'worker-1')
     assert.deepEqual([scope, token], [SCOPE, undefined], 'its token is for the holder alone')
     assert.match(String(detail), /^Held by worker-1 for another \d+ s/)
     const after = Number(response.headers['retry-after'])
@@ -650,8 +651,8 @@ describe('a disk that is slow or fails', () => {
     const forgetting = gate()
     const { port } = await startOver(
       t,
-      ({ forgets }) => {
-        if (forgets.length === 0) return undefined
+      ({ leaseDeletes }) => {
+        if (leaseDeletes.length === 0) return undefined
         forgetting.open()
         return promise
       },

@@ -82,7 +82,7 @@ async function tryTokens(store: SharedStore, tokens: Readonly<Record<string, str
   void replica.start(hooks).then(onOutcome)
   await outcome
   try {
-    if (!replica.isValid) return replica.lastError
+    if (!replica.isValid) return replica.status.lastError
     const admitted = Object.entries(tokens).map(async ([scope, text]) => {
       const { mark } = await replica.raise(raise(scope, token(text)))
       return mark === token(text) ? [scope] : []
@@ -142,7 +142,7 @@ async function fill(store: Store) {
   await pruneAll(store)
   for (const raises of [GRANT_OF_42.slice(0, 100), GRANT_OF_42.slice(100)]) {
     await leader.commit({ raises })
-    await leader.commit({ leaves: raises.map(({ scope }) => scope) })
+    await leader.commit({ presenceDeletes: raises.map(({ scope }) => scope) })
   }
   await leader.raise('/leased', terms('id'), GRANTED)
   await leader.end()

@@ -11,8 +11,9 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/mark-lookup.ts': ['fence/fence'],
   'src/fence/ended-leases.ts': ['fence/ended-leases'],
 
-  'src/fence/barrier.ts': ['fence/barrier', 'fence/admission'],
-  'src/fence/admission.ts': ['fence/admission'],
+  'src/fence/barrier.ts': ['fence/barrier', 'fence/several-scopes'],
+  'src/fence/admission.ts': ['fence/several-scopes'],
+  'src/fence/open-writes.ts': ['fence/several-scopes'],
 
   'src/fence/replica/replica.ts': [
     'fence/replica/stop',
@@ -24,16 +25,18 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'fence/replica/replica',
   ],
 
-  'src/base/settle.ts': ['config/settle', 'proxy/settle'],
-  'src/proxy/plan.ts': ['proxy/modes', 'proxy/destination'],
+  'src/base/settle.ts': ['base/settle'],
+  'src/proxy/plan.ts': ['proxy/plan'],
   'src/proxy/write.ts': ['fence/once', 'proxy/barrier'],
-  'src/proxy/verify.ts': ['lease/seals'],
-  'src/routing/rules.ts': ['config/buffer', 'config/settle', 'proxy/destination'],
+  'src/proxy/verify.ts': ['proxy/verify'],
+  'src/routing/rules.ts': ['proxy/plan'],
 
   'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
   'src/lease/leases.ts': ['lease/leases'],
   'src/lease/leader.ts': ['lease/relay'],
 
   'src/fence/seal.ts': ['fence/seal'],
-  'src/fence/scope-renames.ts': ['fence/scope-renames'],
+  'src/fence/scope-renames.ts': ['fence/reloads'],
+  'src/fence/settle-time.ts': ['fence/reloads'],
+  'src/fence/unsealed.ts': ['fence/seal'],
 }

@@ -46,6 +46,7 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       open.set(req, tunnel)
       void tunnel.ended.then(() => open.delete(req))
       req.url = outgoing.path
+      const received = req.headers
       // http-proxy looks for `upgrade` in lower case.
       req.headers = toObject([...outgoing.headers, 'Connection', 'Upgrade', 'upgrade', 'websocket'])
       // On an error, http-proxy would otherwise close the client's connection before the response.
@@ -57,6 +58,8 @@ export function createTunnel(settings: PinningSettings): Forwarder {
       } catch (error) {
         tunnel.fail(asError(error))
       }
+      // Reports find the client's address in these.
+      req.headers = received
       return tunnel
     },
     close() {
@@ -87,6 +90,7 @@ class Tunnel implements Exchange {
   #sent: Facts['sent'] = 'nothing'
   #lastSentAt: number | undefined
   #deadline: NodeJS.Timeout
+  #isOver = false
 
   constructor(outgoing: Outgoing, settings: ForwardSettings) {
     this.#outgoing = outgoing
@@ -198,7 +202,9 @@ class Tunnel implements Exchange {
   }
 
   #beforeSend(sent: Facts['sent'] | undefined): void {
-    if (this.#outgoing.mayContinue?.() === false) this.abort()
+    const { mayContinue, lastCheck } = this.#outgoing
+    const isFirst = this.#sent === 'nothing' && !this.#isOver
+    if (mayContinue?.() === false || (isFirst && lastCheck?.mayBegin() === false)) this.abort()
     else if (sent !== undefined) {
       this.#sent = sent
       this.#lastSentAt = performance.now()
@@ -288,6 +294,7 @@ class Tunnel implements Exchange {
   }
 
   #finish(endedBy: EndedBy, more: Pick<Facts, 'status' | 'cause' | 'detail'>): void {
+    this.#isOver = true
     clearTimeout(this.#deadline)
     this.#outgoing.req.socket
       .off('close', this.onClientClose)

@@ -160,7 +160,13 @@ function grantingBeforeCommit(store: Store): Store {
         early.set(raise, { mark, from, older: false, spent: false })
       }
       if (late.length === 0) return store.commit(commit)
-      const nothing = { evicts: [], leaves: [], returns: [], keeps: [], forgets: [] }
+      const nothing = {
+        evicts: [],
+        presenceDeletes: [],
+        returns: [],
+        leasePuts: [],
+        leaseDeletes: [],
+      }
       const later = { ...commit, ...nothing, raises: late }
       setTimeout(() => void store.commit(later).catch(() => undefined), BEHIND_MS)
       const raises = commit.raises.filter((raise) => !early.has(raise))
@@ -217,14 +223,20 @@ function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Part
   }
 }
 
+/** Without the last check, which would refuse the writes that the checker has to find. */
 const withInFlight = (
   build: (settings: () => BarrierSettings, clock: Clock) => Barrier,
-): Partial<Builders> => ({ barrier: build })
+): Partial<Builders> => ({
+  barrier: build,
+  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, lastCheck: undefined })),
+})
 
 /** Checks its session before it admits a write, and never again. */
 const goingOnAlone: Partial<Builders> = {
   ...withInFlight((settings, clock) => new WithoutCut(settings, clock)),
-  ...withSend((forwarder, outgoing) => forwarder.send({ ...outgoing, mayContinue: undefined })),
+  ...withSend((forwarder, outgoing) =>
+    forwarder.send({ ...outgoing, mayContinue: undefined, lastCheck: undefined }),
+  ),
 }
 
 export const BROKEN = {
