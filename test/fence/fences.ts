@@ -50,7 +50,7 @@ export class Member {
   }
 
   get deletedPresences(): string[] {
-    return this.commits.flatMap(({ leaves }) => leaves)
+    return this.commits.flatMap((commit) => commit.presenceDeletes)
   }
 
   /** A write arrives. The store responds only when the test lets it. */
