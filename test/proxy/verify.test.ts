@@ -4,7 +4,7 @@ import type { Token } from '../../src/base/token.ts'
 import type { Config } from '../../src/config/config.ts'
 import { parsePresented, Seals } from '../../src/fence/seal.ts'
 import { Write } from '../../src/fence/write.ts'
-import type { Claim } from '../../src/proxy/claims.ts'
+import type { Claim, Claims } from '../../src/proxy/claims.ts'
 import type { Compare } from '../../src/proxy/plan.ts'
 import type { Report } from '../../src/proxy/report.ts'
 import type { Request } from '../../src/proxy/request.ts'
@@ -75,7 +75,7 @@ test('no mark is compared while the key cannot be read', async () => {
 })
 
 test('a write spends its token exactly if its routes have repeat: once', () => {
-  const claims = [{ scope: 'a', token: ONE, route: 'route', seal: undefined }] as const
+  const claims: Claims = [{ scope: 'a', token: ONE, route: 'route', seal: undefined }]
   const isOnce = (repeat: Rules['repeat']) =>
     partsOf({ claims, rules: { repeat } } as Compare, {} as Report, {} as Request)[0].once
   assert.deepEqual([isOnce('once'), isOnce('many')], [true, false])
