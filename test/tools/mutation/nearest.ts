@@ -27,7 +27,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
 
   'src/base/settle.ts': ['base/settle'],
   'src/proxy/plan.ts': ['proxy/plan'],
-  'src/proxy/write.ts': ['fence/once', 'proxy/barrier'],
+  'src/proxy/write.ts': ['proxy/write', 'fence/once', 'proxy/barrier'],
   'src/proxy/verify.ts': ['proxy/verify'],
   'src/routing/rules.ts': ['proxy/plan'],
 
