@@ -2,6 +2,7 @@
 import http, { type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { describe, type Write } from './checker.ts'
+import type { Outcome } from './least-wait.ts'
 import { MAX_LATENCY_MS } from './machine.ts'
 import { allowedWorkMs, API_PORT, bufferBytesOf, openStatusesOf, type Version } from './settings.ts'
 import type { Simulation } from './simulation.ts'
@@ -21,6 +22,17 @@ export const ANONYMOUS = 'x-anonymous'
 
 /** A write with this header gets a 202 and is applied late, even when the faults are over. */
 export const QUEUED = 'x-queued'
+
+/** The header that chooses what the API does with a write: a `Plan`. */
+export const PLAN = 'x-plan'
+
+/** The header that says how long the API waits before it responds, in ms. */
+export const DELAY = 'x-delay'
+
+/** `open` is a status after which the API may work on. Only the proxy ends an `endless` response or WebSocket. */
+export type Plan = (typeof UNUSUAL)[number] | 'final' | 'early' | 'endless'
+
+const UNUSUAL = ['open', 'open', 'open', 'grpc', 'ambiguous', 'stream', 'reset', 'silent'] as const
 
 /** Each is complete only for a careless parser. The API sends it, closes, and works on. */
 const AMBIGUOUS: [string, ...string[]] = [
@@ -60,6 +72,7 @@ function begin(simulation: Simulation, req: IncomingMessage) {
   }
   return {
     name,
+    exchange: checker.leastWait.began(write, owned, version.limits),
     openStatuses: openStatusesOf(version.limits, routes),
     /** Resolves when the API has applied what it has just received. */
     async apply(what: string, isQueued = false): Promise<void> {
@@ -76,22 +89,12 @@ function begin(simulation: Simulation, req: IncomingMessage) {
 
 function respond(simulation: Simulation, req: IncomingMessage, res: ServerResponse): void {
   const { machine, random, trace } = simulation
-  const { name, openStatuses, apply } = begin(simulation, req)
+  const { name, exchange, openStatuses, apply } = begin(simulation, req)
   const isUpload = ENDS_AT in req.headers
-  const unusual = [
-    'open',
-    'open',
-    'open',
-    'grpc',
-    'ambiguous',
-    'stream',
-    'reset',
-    'silent',
-  ] as const
-  const other = isUpload && random.chance(0.4) ? 'early' : random.pick(unusual)
+  const other = isUpload && random.chance(0.4) ? 'early' : random.pick(UNUSUAL)
   const drawn = simulation.isCalm || random.chance(0.6) ? 'final' : other
   const isAnonymous = ANONYMOUS in req.headers
-  const plan = isAnonymous ? 'early' : drawn
+  const plan = isAnonymous ? 'early' : ((req.headers[PLAN] as Plan | undefined) ?? drawn)
   const refusal = isAnonymous ? 'challenge' : random.pick(['413', '401', 'challenge'])
   // Only a 401 with a challenge promises that nothing is applied, and only if `settleAfter` does not list it.
   const isUnapplied = plan === 'early' && refusal === 'challenge' && !openStatuses.includes(401)
@@ -99,48 +102,68 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
   const status = plan === 'open' ? random.pick([502, ...openStatuses, ...openStatuses]) : 204
   const isOpen = plan === 'open' && openStatuses.includes(status)
   const effects: Promise<void>[] = []
-  const end = (code: number) => {
+  const end = (code: number, outcome?: Outcome) => {
     if (!res.headersSent) res.statusCode = code
+    exchange.end(outcome ?? res.statusCode)
     trace.note(name, `the API responds ${res.statusCode}`)
     res.end()
   }
   const isQueued = isOpen && status < 400
+  res.on('close', () => exchange.end())
   req.on('data', () => {
+    exchange.receive()
     if (!isUpload) return
     // The proxy can tell that a response is early only if it arrives before the last chunk.
     const isEarly = machine.now + MAX_LATENCY_MS < Number(req.headers[ENDS_AT])
     if (plan === 'early' && isEarly && !res.writableEnded) {
       if (refusal === 'challenge') res.setHeader('WWW-Authenticate', 'Basic')
-      end(refusal === '413' ? 413 : 401)
+      end(refusal === '413' ? 413 : 401, refusal === 'challenge' ? 401 : 'unknown')
     }
     if (!isUnapplied || !res.writableEnded) effects.push(apply('a part of its body', isQueued))
   })
-  req.on('end', () => {
-    if (res.writableEnded) return
-    effects.push(apply('it', isQueued || QUEUED in req.headers))
+  const finish = () => {
     if (QUEUED in req.headers) end(202)
     else if (isOpen) end(status)
     else if (plan === 'grpc' && openStatuses.includes(504)) {
       const grpcStatus = { 'grpc-status': random.pick([4, 14]) }
       if (random.chance(0.5)) res.writeHead(200, grpcStatus)
       else res.writeHead(200).addTrailers(grpcStatus)
-      end(200)
-    } else if (plan === 'ambiguous') req.socket.end(`HTTP/1.1 200 OK\n${random.pick(AMBIGUOUS)}`)
-    else if (plan === 'reset') req.socket.resetAndDestroy()
+      end(200, 504)
+    } else if (plan === 'ambiguous') {
+      exchange.end()
+      req.socket.end(`HTTP/1.1 200 OK\n${random.pick(AMBIGUOUS)}`)
+    } else if (plan === 'reset') req.socket.resetAndDestroy()
+    else if (plan === 'endless') stream(req, res)
     else if (plan !== 'silent') {
       if (plan === 'stream') res.writeHead(201).write('working')
       void Promise.all(effects).then(() => end(status))
     }
+  }
+  req.on('end', () => {
+    if (res.writableEnded) return
+    effects.push(apply('it', isQueued || QUEUED in req.headers))
+    if (DELAY in req.headers) machine.after(Number(req.headers[DELAY]), finish)
+    else finish()
   })
+  exchange.receive()
 }
 
 /** Like the `ws` package, it ends a connection while it still works on the messages. */
 function upgrade(simulation: Simulation, req: IncomingMessage, socket: Duplex): void {
-  const { apply } = begin(simulation, req)
-  socket.on('error', () => undefined).on('end', () => socket.end())
+  const { exchange, apply } = begin(simulation, req)
+  const end = () => {
+    exchange.end()
+    socket.end()
+  }
+  socket.on('error', () => undefined)
+  socket.on('end', end).on('close', () => exchange.end())
   socket.on('data', (frames: Buffer) => {
-    if (frames.includes(TEXT_FRAME)) void apply('a message')
-    if (frames.includes(CLOSE_FRAME) || simulation.random.chance(0.1)) socket.end()
+    if (frames.includes(TEXT_FRAME)) {
+      exchange.receive()
+      void apply('a message')
+    }
+    if (req.headers[PLAN] === 'endless') return
+    if (frames.includes(CLOSE_FRAME) || simulation.random.chance(0.1)) end()
   })
   socket.write(
     'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',

@@ -7,6 +7,7 @@
 import { formatToken, type Token } from '../../../src/base/token.ts'
 import { NEVER_FORWARDED } from '../rules.ts'
 import type { Response } from './client.ts'
+import { LeastWait } from './least-wait.ts'
 import type { RouteName, Scope } from './settings.ts'
 import type { Rule, Trace } from './trace.ts'
 
@@ -21,8 +22,10 @@ export interface Ownership {
   /** Undefined for an external token. */
   readonly lease?: string
   readonly askedAt: number
-  /** The shortest TTL that was ever asked for. */
+  /** The shortest TTL that the lease may have now. */
   leastTtlMs: number
+  /** The shortest TTL of a renewal that has failed. It may still take effect, at any time. */
+  unconfirmedTtlMs: number
   /** The proxy has promised the lease until then. 0 once it is given up, and for an external token. */
   validUntil: number
 }
@@ -34,6 +37,7 @@ export interface Write {
   readonly owned: readonly Ownership[]
   /** `invalid`: it is for an enforced route, but lacks a valid token or an unambiguous target. */
   readonly kind: 'fenced' | 'unfenced' | 'invalid'
+  readonly replica: number
   readonly sentAt: number
   arrivals: number
   response?: Response & { readonly at: number }
@@ -53,6 +57,7 @@ const RECOVERY_MS = 4_000
 
 export class Checker {
   readonly writes = new Map<string, Write>()
+  readonly leastWait: LeastWait
   readonly #trace: Trace
   readonly #now: () => number
   /** Those that the API has received, and not applied yet. */
@@ -71,6 +76,7 @@ export class Checker {
   constructor(trace: Trace, now: () => number) {
     this.#trace = trace
     this.#now = now
+    this.leastWait = new LeastWait(trace, now, (from, to) => this.#wasDisrupted(from, to))
   }
 
   // What the API sees
@@ -128,14 +134,18 @@ export class Checker {
     )
     const message = `${name} took ${scope} over with ${formatToken(token)} before the API had applied ${older?.write.name}`
     this.#trace.check(rule, older === undefined, message, name, older?.write.name ?? name)
+    this.leastWait.check(name, (_, owned) =>
+      owned.some((one) => one.scope === scope && one.token < token),
+    )
   }
 
   #checkNames({ name }: Write, [own]: readonly Ownership[]): void {
-    const other = [...this.#effects].find(
-      ({ write, owned }) => write.routes.includes('current') && owned[0]?.scope !== own?.scope,
-    )
+    const hasOtherName = ({ routes }: Write, owned: readonly Ownership[]) =>
+      routes.includes('current') && owned[0]?.scope !== own?.scope
+    const other = [...this.#effects].find(({ write, owned }) => hasOtherName(write, owned))
     const message = `${name} began in ${own?.scope} before the API had applied ${other?.write.name}, in the other scope`
     this.#trace.check(11, other === undefined, message, name, other?.write.name ?? name)
+    this.leastWait.check(name, hasOtherName)
   }
 
   // What the clients see
@@ -213,6 +223,10 @@ export class Checker {
     this.#disruptions.push({ from: this.#now(), to: this.#now() + ms + RECOVERY_MS })
   }
 
+  #wasDisrupted(from: number, to: number): boolean {
+    return this.#disruptions.some((one) => one.to > from && one.from < to)
+  }
+
   /** Leases that are asked for until the returned function is called may end early. */
   revoking(): () => void {
     const revocation = { to: Infinity }
@@ -225,6 +239,7 @@ export class Checker {
     const open = [...this.#effects].find(({ owned }) => owned.some((one) => one.scope === scope))
     const message = `reset lowered the mark of ${scope} before the API had applied ${open?.write.name}`
     this.#trace.check(2, open === undefined, message, open?.write.name ?? '')
+    this.leastWait.check('reset', (_, owned) => owned.some((one) => one.scope === scope))
     this.#newest.set(scope, { token, name: 'reset' })
     this.#highestApplied.delete(scope)
   }
@@ -242,7 +257,7 @@ export class Checker {
         if (theirs.result === 'repeated') return false
         if (theirs.result === 'unknown' || theirs.result === 'superseded') return true
         if (theirs.at + (theirs.status === 0 ? GIVE_BACK_MS : 0) > sentAt) return true
-        return this.#disruptions.some((one) => one.to > from && one.from < response.at)
+        return this.#wasDisrupted(from, response.at)
       }
       const message = `${name} was refused as repeated, but no write with its token was forwarded`
       this.#trace.check(

@@ -19,6 +19,7 @@ export interface Connection {
   /** Does nothing once the connection is closed. */
   send(bytes: string): void
   close(): void
+  isOpen(): boolean
   /** The status, or 0 until a response has begun. */
   status(): number
 }
@@ -57,6 +58,7 @@ export function call(machine: Machine, request: Call): Promise<Response> {
       if (socket.writable) socket.write(bytes, 'latin1')
     },
     close,
+    isOpen: () => socket.writable,
     status: () => Number(text.slice(9, 12)),
   })
   const timeout = machine.after(patienceMs, () => {

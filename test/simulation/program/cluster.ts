@@ -6,7 +6,7 @@ import { serve, type Running } from '../../../src/server/serve.ts'
 import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { MemoryStore } from '../../store/memory.ts'
 import type { Defect } from './defects.ts'
-import { Process, type Machine } from './machine.ts'
+import { HostClock, Process, type Machine } from './machine.ts'
 import { settingsOf, type Fixed, type Version } from './settings.ts'
 import { linkTo } from './store-link.ts'
 import { FAULT, type Trace } from './trace.ts'
@@ -14,10 +14,13 @@ import { FAULT, type Trace } from './trace.ts'
 /** A place for one replica, which outlives its restarts. */
 export interface Slot {
   readonly index: number
+  readonly clock: HostClock
   process: Process
   /** Undefined while it starts. */
   running: Running | undefined
   outageEndsAt: number
+  /** Until then, the store applies its raises, but the responses are lost. */
+  lossEndsAt: number
 }
 
 const NO_HISTORY = {
@@ -36,6 +39,8 @@ export class Cluster {
   records: RecordFile | undefined
   /** Called with the `event` of each log line. */
   onEvent: (event: string) => void = () => undefined
+  /** Called when a replica has applied a reload. */
+  onReloaded: (replica: number, version: Version) => void = () => undefined
   /** The configuration file of a replica. */
   settingsOf = (replica: number): object => settingsOf(this.#fixed, this.version, replica)
   readonly #machine: Machine
@@ -52,9 +57,11 @@ export class Cluster {
     this.versions = [first]
     const slot = (index: number) => ({
       index,
+      clock: new HostClock(),
       process: new Process(),
       running: undefined,
       outageEndsAt: 0,
+      lossEndsAt: 0,
     })
     this.slots = [slot(0), ...Array.from({ length: fixed.replicas - 1 }, (_, i) => slot(i + 1))]
   }
@@ -69,7 +76,7 @@ export class Cluster {
   }
 
   async start(slot: Slot): Promise<void> {
-    const process = (slot.process = new Process())
+    const process = (slot.process = new Process(slot.clock))
     const { number } = this.version
     const config = this.#configOf(slot)
     this.#trace.note(FAULT, `replica ${slot.index} starts with version ${number}`)
@@ -77,6 +84,7 @@ export class Cluster {
       store: () => this.store,
       isShared: this.#fixed.features.has('shared'),
       outageEndsAt: () => slot.outageEndsAt,
+      lossEndsAt: () => slot.lossEndsAt,
       isSlow: () => this.isStoreSlow,
     })
     const store = this.#defect.store?.(link) ?? link
@@ -111,8 +119,11 @@ export class Cluster {
     const { process, running, index } = slot
     if (running === undefined) return
     const config = this.#configOf(slot)
-    this.#trace.note(FAULT, `replica ${index} reloads version ${this.version.number}`)
-    void this.#machine.within(process, () => running.reload(config).catch(unlessStopping))
+    const { version } = this
+    this.#trace.note(FAULT, `replica ${index} reloads version ${version.number}`)
+    void this.#machine.within(process, () =>
+      running.reload(config).then(() => this.onReloaded(index, version), unlessStopping),
+    )
   }
 
   #end(slot: Slot): void {
@@ -130,6 +141,7 @@ export class Cluster {
   #onLog({ index }: Slot, line: string): void {
     const event = /"event":"(\w+)"/.exec(line)?.[1] ?? ''
     if (event === 'request_failed' || event === 'lease_failed') this.#trace.check(13, false, line)
+    if (event === 'guarantee_check_failed') this.#trace.check(20, false, line.trim())
     this.onEvent(event)
     if (!this.#trace.isPrinted) return
     const fields = line.replace(/"(time|msg|requestId|remote|level)":"(\\.|[^"])*",?/g, '')

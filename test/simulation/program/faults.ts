@@ -3,7 +3,7 @@ import { formatToken } from '../../../src/base/token.ts'
 import { call } from './client.ts'
 import type { Slot } from './cluster.ts'
 import { json, nextExternal } from './ownership.ts'
-import { dataFolderOf, drawLimits, SCOPES, type Version } from './settings.ts'
+import { dataFolderOf, drawLimits, SCOPES, SLOWEST_RATE, type Version } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { FAULT } from './trace.ts'
 
@@ -12,6 +12,7 @@ const FAULTS = [
   'stop',
   'pause',
   'outage',
+  'clockJump',
   'override',
   'retime',
   'rename',
@@ -79,10 +80,15 @@ async function inflict(
     case 'pause':
       trace.note(FAULT, `replica ${slot.index} is paused for ${Math.round(ms)} ms`)
       checker.disrupted(ms)
+      checker.leastWait.paused(slot.index, ms)
       return machine.pause(slot.process, ms)
     case 'outage':
-      for (const one of random.pick([[slot], cluster.slots])) cutOff(simulation, one, ms)
+      if (simulation.has('shared') && random.chance(0.2)) loseResponses(simulation, slot, ms)
+      else for (const one of random.pick([[slot], cluster.slots])) cutOff(simulation, one, ms)
       return machine.sleep(ms)
+    case 'clockJump':
+      jumpClock(simulation, slot)
+      return
     case 'override':
       return override(simulation, slot)
     case 'retime':
@@ -112,6 +118,32 @@ export function cutOff({ machine, trace, checker }: Simulation, slot: Slot, ms: 
   trace.note(FAULT, `replica ${slot.index} loses the store for ${Math.round(ms)} ms`)
   checker.disrupted(ms)
   slot.outageEndsAt = Math.max(slot.outageEndsAt, machine.now + ms)
+}
+
+export function loseResponses(
+  { machine, trace, checker }: Simulation,
+  slot: Slot,
+  ms: number,
+): void {
+  trace.note(FAULT, `replica ${slot.index} loses the responses to raises for ${Math.round(ms)} ms`)
+  checker.disrupted(ms)
+  slot.lossEndsAt = Math.max(slot.lossEndsAt, machine.now + ms)
+}
+
+export function jumpClock({ random, trace }: Simulation, slot: Slot): void {
+  const seconds = random.pick([1, -1]) * random.pick([2, 60, 3_600, 40 * 86_400])
+  trace.note(FAULT, `the wall clock of replica ${slot.index} jumps by ${seconds} s`)
+  slot.clock.wallOffsetMs += 1_000 * seconds
+}
+
+/** One replica gets the slowest clock that the manual allows. Call it before they start. */
+export function drawClockRates({ random, cluster, trace }: Simulation): void {
+  const slowest = random.pick(cluster.slots)
+  for (const slot of cluster.slots) {
+    const between = SLOWEST_RATE + random.fraction() * (1 - SLOWEST_RATE)
+    slot.clock.rate = slot === slowest ? SLOWEST_RATE : random.pick([1, 1, between])
+    trace.note(FAULT, `the clock of replica ${slot.index} has the rate ${slot.clock.rate}`)
+  }
 }
 
 async function reloadAll(

@@ -26,11 +26,14 @@ export const FEATURES = [
   'flood',
   'retrySecret',
   'forged',
+  'endless',
   // Failures.
   'kill',
   'pause',
   'outage',
   'slowStore',
+  'drift',
+  'clockJump',
   // What operators do. `retime`, `rename` and `addRoute` are reloads.
   'stop',
   'retime',

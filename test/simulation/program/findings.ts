@@ -20,8 +20,8 @@ import type { Simulation } from './simulation.ts'
 import { FAULT, type Rule } from './trace.ts'
 import { work } from './worker.ts'
 
-/** A scene decides when a route observes, and the others only take time. */
-export const NOT_IN_FINDINGS: readonly Feature[] = ['observe', 'subscribers', 'prune']
+/** A scene decides when a route observes, a sound API ends its responses, and the others only take time. */
+export const NOT_IN_FINDINGS: readonly Feature[] = ['observe', 'endless', 'subscribers', 'prune']
 
 const SCOPE = '/jobs/1'
 

@@ -1,6 +1,7 @@
 /** Runs the history of one seed. */
+import { playAimedOrders } from './aimed.ts'
 import { startApi } from './api.ts'
-import { inflictFaults } from './faults.ts'
+import { drawClockRates, inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
 import { NOT_IN_FINDINGS, playFindings } from './findings.ts'
 import { checkMerge } from './merge.ts'
@@ -32,6 +33,7 @@ export async function runHistory(seed: number, options: Options): Promise<Histor
   const runFindings = () =>
     run(new Simulation(seed, { ...options, without: NOT_IN_FINDINGS }), playFindings)
   if (options.findingsOnly === true || options.defect?.isInFindings === true) return runFindings()
+  if (options.aimedOnly === true) return run(new Simulation(seed, options), begin)
   const first = await run(new Simulation(seed, options), play)
   if (first.violation !== undefined || options.defect !== undefined) return first
   if (seed % FINDINGS_EVERY !== 0) return first
@@ -57,12 +59,13 @@ async function run(simulation: Simulation, script: typeof play): Promise<History
     (error) => trace.check(13, false, error instanceof Error ? String(error.stack) : String(error)),
   )
   trace.check(13, true, '')
+  trace.check(20, true, '')
   const { violation, checks, digest } = trace
   return { violation, features: exercised, checks, writes: checker.writes.size, digest }
 }
 
-async function play(simulation: Simulation): Promise<void> {
-  const { machine, cluster, trace, checker, fixed } = simulation
+async function begin(simulation: Simulation): Promise<void> {
+  const { cluster, trace, fixed } = simulation
   trace.note(FAULT, `the features are ${[...fixed.features].join(', ')}`)
   trace.note(FAULT, `version 0 has ${JSON.stringify(cluster.version.limits)}`)
   for (const feature of ['single', 'shared', 'external', 'leases', 'autoSettle', 'finish'] as const)
@@ -70,9 +73,16 @@ async function play(simulation: Simulation): Promise<void> {
   cluster.onEvent = (event) => {
     if (event === 'pruned') simulation.uses('prune')
   }
-  cluster.isStoreSlow = simulation.uses('slowStore')
+  if (simulation.uses('drift')) drawClockRates(simulation)
   startApi(simulation)
   for (const slot of cluster.slots) await cluster.start(slot)
+  await playAimedOrders(simulation)
+}
+
+async function play(simulation: Simulation): Promise<void> {
+  const { machine, cluster, trace, checker } = simulation
+  await begin(simulation)
+  cluster.isStoreSlow = simulation.uses('slowStore')
   const workers = Array.from({ length: WORKERS }, () => work(simulation))
 
   await inflictFaults(simulation, machine.now + FAULTS_MS)
@@ -84,7 +94,9 @@ async function play(simulation: Simulation): Promise<void> {
   simulation.isCalm = true
   cluster.isStoreSlow = false
   await Promise.all([checkRecovery(simulation), ...workers])
-  await machine.sleep(documentedWaitMs(simulation) + simulation.longestTtlMs)
+  await machine.sleep(
+    documentedWaitMs(simulation) + simulation.onSlowestClock(simulation.longestTtlMs),
+  )
   await checkPromptness(simulation)
   if (simulation.has('leases')) await checkHolders(simulation)
   checker.checkRepetitions()

@@ -12,12 +12,24 @@ import { Duplex } from 'node:stream'
 import timers from 'node:timers/promises'
 import type { Random } from '../random.ts'
 
+/** The clocks of one host. */
+export class HostClock {
+  /** Its milliseconds in one of `Machine.now`. Set it before a process starts on the host. */
+  rate = 1
+  wallOffsetMs = 0
+}
+
 /** A simulated operating system process. */
 export class Process {
+  readonly clock: HostClock
   readonly sockets = new Set<Socket>()
   isDead = false
   /** While the process is paused: the events that have become due. */
   backlog: Event[] | undefined
+
+  constructor(clock = new HostClock()) {
+    this.clock = clock
+  }
 }
 
 interface Event {
@@ -40,6 +52,7 @@ const EVENTS_PER_TURN = 256
 let machine: Machine
 
 export class Machine {
+  /** The true time. `after` and `sleep` count in it, and Node's timers on the clock of their process. */
   now = 0
   /** The process of the clients, the API, the store and the faults. It never fails. */
   readonly outside = new Process()
@@ -146,7 +159,9 @@ class Timer {
       if (this.#kind === 'interval') this.refresh()
       this.#run()
     }
-    this.#event = machine.after(this.#ms, fire, machine.current, this.#kind !== 'immediate')
+    const { current } = machine
+    const ms = this.#ms / current.clock.rate
+    this.#event = machine.after(ms, fire, current, this.#kind !== 'immediate')
     return this
   }
 
@@ -188,9 +203,11 @@ Object.assign(timers, {
 })
 
 /** Modules read the clock while they load. */
-const now = () => (machine as Machine | undefined)?.now ?? 0
+const hasMachine = () => (machine as Machine | undefined) !== undefined
+const now = () => (hasMachine() ? machine.now * machine.current.clock.rate : 0)
+const wallOffsetMs = () => (hasMachine() ? machine.current.clock.wallOffsetMs : 0)
 performance.now = now
-Date.now = () => 1.8e12 + Math.floor(now())
+Date.now = () => 1.8e12 + Math.floor(now() + wallOffsetMs())
 os.uptime = () => now() / 1000
 
 // These libraries keep one timer, or one observer, for the whole process.

@@ -17,6 +17,7 @@ const USAGE = `Usage: npm run simulate -- [options]
   --histories N    how many histories to run, instead of --seconds
   --seeds LIST     run only these seeds, with commas between
   --findings       run only the history that checks the findings, for every seed
+  --aimed          run only the aimed orders with which each history begins
   --keep-going     do not stop at the first violation
   --trace          print every event, and the logs of the replicas
   --digests        print a digest of each history
@@ -43,6 +44,7 @@ function readOptions() {
       defect: string,
       'keep-going': boolean,
       findings: boolean,
+      aimed: boolean,
       trace: boolean,
       digests: boolean,
       help: boolean,
@@ -54,6 +56,8 @@ function readOptions() {
   }
   if (values.seeds !== undefined && (values.seed ?? values.histories) !== undefined)
     throw new Error('--seeds excludes --seed and --histories')
+  if (values.aimed === true && values.findings === true)
+    throw new Error('--aimed excludes --findings')
   if (values.defect !== undefined && !Object.hasOwn(DEFECTS, values.defect))
     throw new Error(`--defect must be one of ${Object.keys(DEFECTS).join(', ')}`)
   const seeds = values.seeds?.split(',').map((text) => number('seeds', text))
@@ -90,6 +94,7 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
       print: options.trace === true ? print : undefined,
       defect: DEFECTS[options.defect ?? ''],
       findingsOnly: options.findings,
+      aimedOnly: options.aimed,
     })
     coverage.add(history)
     if (options.digests === true) print(`seed ${seed}: ${history.digest}`)
@@ -108,7 +113,8 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     print(totals())
   }
   if (violations === 0 && coverage.histories > 1) print(`\n${coverage.report().join('\n')}\n`)
-  const gaps = coverage.histories < LONG_RUN || options.findings === true ? [] : coverage.gaps
+  const isPartial = options.findings === true || options.aimed === true
+  const gaps = coverage.histories < LONG_RUN || isPartial ? [] : coverage.gaps
   if (gaps.length > 0) print(`Never exercised: ${gaps.join(', ')}`)
   print(totals())
   return violations === 0 && gaps.length === 0

@@ -5,7 +5,7 @@ import type { Grant } from '../../../src/lease/schemas.ts'
 import type { Ownership } from './checker.ts'
 import type { Response } from './client.ts'
 import { send, type Sending } from './requests.ts'
-import type { Scope } from './settings.ts'
+import { promisedMs, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 
 export function nextExternal(simulation: Simulation, scope: Scope, step = 1n): Ownership {
@@ -15,7 +15,8 @@ export function nextExternal(simulation: Simulation, scope: Scope, step = 1n): O
   const token = joinToken(tokens.generation, number)
   checker.issued(scope, token)
   const text = formatToken(token)
-  return { name: text, scope, token, text, askedAt: machine.now, leastTtlMs: 0, validUntil: 0 }
+  const times = { askedAt: machine.now, leastTtlMs: 0, unconfirmedTtlMs: 0, validUntil: 0 }
+  return { name: text, scope, token, text, ...times }
 }
 
 export interface Terms extends Sending {
@@ -43,7 +44,8 @@ export async function acquire(
   const grant = JSON.parse(response.body) as Grant
   const token = parseToken(grant.number) as Token
   const leastTtlMs = msOf(grant.ttl)
-  const times = { askedAt, leastTtlMs, validUntil: sentAt + leastTtlMs }
+  const validUntil = sentAt + promisedMs(simulation.fixed, leastTtlMs)
+  const times = { askedAt, leastTtlMs, unconfirmedTtlMs: Infinity, validUntil }
   const lease = { name, scope, token, text: grant.token, lease: grant.lease, ...times }
   trace.note(name, `has the token ${grant.number}`)
   checker.granted(lease)
@@ -65,12 +67,16 @@ export async function acquireSurely(
 
 export async function renew(simulation: Simulation, lease: Ownership, ttl?: string): Promise<void> {
   const sentAt = simulation.machine.now
-  // The TTL may become shorter, even if no response arrives. A later renewal can then shorten the lease.
-  lease.leastTtlMs = Math.min(lease.leastTtlMs, ttl === undefined ? Infinity : msOf(ttl))
+  const askedMs = ttl === undefined ? Infinity : msOf(ttl)
+  // The TTL may become shorter before a response arrives.
+  lease.leastTtlMs = Math.min(lease.leastTtlMs, askedMs)
   lease.validUntil = Math.min(lease.validUntil, sentAt + lease.leastTtlMs)
   const request = json(`POST /_fencing/leases/${lease.lease}/renew`, { ttl })
   const response = await send(simulation, lease.name, `renews (ttl ${ttl})`, request)
-  if (response.status === 200) lease.validUntil = sentAt + lease.leastTtlMs
+  if (response.status === 200) {
+    if (ttl !== undefined) lease.leastTtlMs = Math.min(askedMs, lease.unconfirmedTtlMs)
+    lease.validUntil = sentAt + promisedMs(simulation.fixed, lease.leastTtlMs)
+  } else lease.unconfirmedTtlMs = Math.min(lease.unconfirmedTtlMs, askedMs)
   if (response.status === 410) simulation.checker.renewalRefused(lease)
 }
 

@@ -13,7 +13,7 @@ import { FAULT, type Rule } from './trace.ts'
 const SLACK_MS = 5_000
 
 /** How long a takeover may take if nothing blocks it. A lost notification costs up to a second. */
-const PROMPT_MS = 2_500
+export const PROMPT_MS = 2_500
 
 /** A stop waits one second for idle connections, and two for event streams. */
 const PROMPT_STOP_MS = 4_000
@@ -22,13 +22,16 @@ const PROMPT_STOP_MS = 4_000
 const HALF_UPLOAD_BYTES = 20_000
 
 /** The manual's longest wait under any settings of this history. */
-export function documentedWaitMs({ fixed, cluster }: Simulation): number {
-  return Math.max(...cluster.versions.map(({ limits }) => longestWaitMs(fixed, limits)))
+export function documentedWaitMs(simulation: Simulation): number {
+  const { fixed, cluster } = simulation
+  const waitsMs = cluster.versions.map(({ limits }) => longestWaitMs(fixed, limits))
+  return simulation.onSlowestClock(Math.max(...waitsMs))
 }
 
 /** A new owner of each scope tries again and again, from the moment at which the faults have ended. */
 export async function checkRecovery(simulation: Simulation): Promise<void> {
-  const { machine, random, trace, cluster, longestTtlMs } = simulation
+  const { machine, random, trace, cluster } = simulation
+  const longestTtlMs = simulation.onSlowestClock(simulation.longestTtlMs)
   // After a reload has renamed scopes, older writes have `takeoverTimeout` before they are aborted.
   const waits = simulation.has('rename') || simulation.has('addRoute') ? 2 : 1
   const allowedMs = waits * (documentedWaitMs(simulation) + SLACK_MS) + longestTtlMs
@@ -124,11 +127,17 @@ async function checkRestart(simulation: Simulation, stopping: Slot): Promise<voi
   await Promise.all([restart, queued])
 }
 
-async function expectPrompt(simulation: Simulation, rule: Rule, slot: Slot, when: string) {
-  const { machine, random, trace } = simulation
+export async function expectPrompt(
+  simulation: Simulation,
+  rule: Rule,
+  slot: Slot,
+  when: string,
+  scope = simulation.random.pick(SCOPES),
+) {
+  const { machine, trace } = simulation
   const attempts: string[] = []
   const began = machine.now
-  const isThrough = await takeOver(simulation, random.pick(SCOPES), slot, attempts)
+  const isThrough = await takeOver(simulation, scope, slot, attempts)
   const tookMs = Math.round(machine.now - began)
   const message = `${when}, a takeover ${isThrough ? 'took' : 'failed in'} ${tookMs} ms`
   trace.check(rule, isThrough && tookMs < PROMPT_MS, message, ...attempts)

@@ -44,11 +44,11 @@ export interface WriteRequest extends Request, Pick<Write, 'routes'> {
 export async function sendWrite(
   simulation: Simulation,
   { routes, owned, kind = 'fenced', ...request }: WriteRequest,
-  sending?: Sending,
+  { slot = simulation.random.pick(simulation.cluster.slots), patienceMs }: Sending = {},
 ): Promise<Response & { readonly name: string }> {
   const { machine, checker, random } = simulation
   const name = simulation.name('write')
-  const write = { name, routes, owned, kind, sentAt: machine.now, arrivals: 0 }
+  const write = { name, routes, owned, kind, replica: slot.index, sentAt: machine.now, arrivals: 0 }
   checker.writes.set(name, write)
   const listsScopes = owned.length > 1 || routes.includes('bulk') || random.chance(0.3)
   const headers = {
@@ -62,7 +62,7 @@ export async function sendWrite(
   }
   const destination = request.headers?.['Destination']
   const what = `${request.line}${destination === undefined ? '' : ` to ${destination}`} with ${describe(owned)}`
-  const response = await send(simulation, name, what, { ...request, headers }, sending)
+  const response = await send(simulation, name, what, { ...request, headers }, { slot, patienceMs })
   checker.responded(write, response)
   return { ...response, name }
 }
@@ -70,6 +70,10 @@ export async function sendWrite(
 /** An ordinary write of an owner. */
 export function put(owned: Ownership): WriteRequest {
   return { line: `PUT ${owned.scope}/state`, body: 'x', routes: ['jobs'], owned: [owned] }
+}
+
+export function withHeaders(request: WriteRequest, headers: Call['headers']): WriteRequest {
+  return { ...request, headers: { ...request.headers, ...headers } }
 }
 
 /** Opens an event stream without a token, as a GraphQL subscriber does. It lasts `ms` at most. */

@@ -199,6 +199,30 @@ export function allowedWorkMs(
   return Math.max(...routes.map((route) => limits.routeSettleMs[route] ?? limits.settleMs ?? auto))
 }
 
+/** A replica's clock may be this much slower than another. The API's limits hold on the fastest, which is true time. */
+export const SLOWEST_RATE = 0.9
+
+/** Until when a write settles. `isQueued`: the API has responded with a status below 400. */
+export function settledAt(
+  limits: Limits,
+  routes: readonly RouteName[],
+  exchange: { readonly lastBytesAt: number; readonly endedAt: number; readonly isQueued: boolean },
+): number {
+  const { lastBytesAt, endedAt, isQueued } = exchange
+  const timeoutAt = isQueued ? 0 : lastBytesAt + limits.responseTimeoutMs
+  const times = routes.map((route) => {
+    const settleMs = limits.routeSettleMs[route] ?? limits.settleMs
+    if (settleMs !== undefined) return endedAt + settleMs
+    return Math.max(endedAt + DEFAULT_SETTLE_MS, timeoutAt)
+  })
+  return Math.max(...times)
+}
+
+/** For how long a lease is certain. The next leader reads the rest of a long one from the wall clock. */
+export function promisedMs({ features }: Fixed, ttlMs: number): number {
+  return ttlMs > 60_000 && features.has('clockJump') ? 30_000 : ttlMs
+}
+
 /** Up to which size the route `jobs` buffers a body. */
 export function bufferBytesOf({ jobsBufferBytes, bufferBytes }: Limits): number {
   return jobsBufferBytes ?? bufferBytes ?? 0

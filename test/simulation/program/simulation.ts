@@ -14,6 +14,8 @@ export interface Options {
   readonly defect?: Defect | undefined
   /** Skips the main history. */
   readonly findingsOnly?: boolean | undefined
+  /** Ends the history after its aimed orders. */
+  readonly aimedOnly?: boolean | undefined
   /** Features that the history must not have. */
   readonly without?: readonly Feature[]
 }
@@ -31,7 +33,7 @@ export class Simulation {
   readonly tokens = { generation: 0n, last: new Map<Scope, bigint>() }
   /** The longest TTL that a worker has asked for. */
   longestTtlMs = 0
-  /** The faults are over. The API responds at once, and the workers finish. */
+  /** No random faults happen. The API responds at once, and the workers finish. */
   isCalm = false
   #names = 0
 
@@ -51,6 +53,8 @@ export class Simulation {
       extraRoute: undefined,
     }
     this.cluster = new Cluster(machine, this.trace, this.fixed, first, defect)
+    this.cluster.onReloaded = (replica, { limits }) =>
+      this.checker.leastWait.reloaded(replica, limits)
   }
 
   has(feature: Feature): boolean {
@@ -74,6 +78,11 @@ export class Simulation {
   /** Sleeps for a random time, up to one of the given limits. */
   sleepUpTo(...limitsMs: [number, ...number[]]): Promise<void> {
     return this.machine.sleep(this.random.fraction() * this.random.pick(limitsMs))
+  }
+
+  /** The true time that a replica may take to count `ms`. */
+  onSlowestClock(ms: number): number {
+    return ms / Math.min(...this.cluster.slots.map(({ clock }) => clock.rate))
   }
 
   /** A unique name for the trace. */

@@ -16,6 +16,8 @@ export interface LinkState {
   readonly isShared: boolean
   /** The store is unreachable until then, or its disk fails. */
   readonly outageEndsAt: () => number
+  /** Until then, commits with raises take effect, and fail. */
+  readonly lossEndsAt: () => number
   readonly isSlow: () => boolean
 }
 
@@ -79,6 +81,8 @@ export function linkTo(machine: Machine, owner: Process, state: LinkState): Stor
       const response = await state
         .store()
         .commit(state.isShared || isLast ? next : { ...next, leads })
+      if (next.raises.length > 0 && state.lossEndsAt() > machine.now)
+        throw new StoreError('the connection to the store was reset')
       if (state.isShared || next.opens === undefined) return response
       // The only user of a file is its leader from the start.
       const { sessions, leader } = response as Committed

@@ -12,6 +12,9 @@ export const RULES = {
   15: 'evidence of an unordered write is a finding that needs action',
   16: 'while no write gets through, a finding needs action',
   17: 'no finding needs action without a fault, or after its cause has ended',
+  18: 'a takeover closes older WebSockets at once, and older responses within responseTimeout',
+  19: 'a newer owner waits for as long as the manual says, even if the API has finished',
+  20: 'the last check of the proxy before it sends a write never fails',
 } as const
 
 export type Rule = keyof typeof RULES

@@ -1,9 +1,9 @@
 /** A worker. It takes scopes, writes in many ways, stalls, gives up, and returns with old tokens. */
-import { CLOSE_FRAME, ENDS_AT, TEXT_FRAME } from './api.ts'
+import { CLOSE_FRAME, ENDS_AT, PLAN, TEXT_FRAME } from './api.ts'
 import type { Ownership } from './checker.ts'
 import type { Connection } from './client.ts'
 import { acquire, nextExternal, release, renew } from './ownership.ts'
-import { put, sendWrite, subscribe, type WriteRequest } from './requests.ts'
+import { put, sendWrite, subscribe, withHeaders, type WriteRequest } from './requests.ts'
 import { SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -77,10 +77,10 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
   const patienceMs = random.pick([undefined, undefined, 20 + random.fraction() * 600])
   const go = (request: WriteRequest) => sendWrite(simulation, request, { patienceMs })
   if (held.length > 1 && random.chance(0.5)) {
-    const line = random.pick(['POST /bulk', 'PUT /current'])
-    return go({ line, routes: [line === 'POST /bulk' ? 'bulk' : 'current'], owned: held })
+    const bulk = { line: 'POST /bulk', routes: ['bulk'], owned: held } as const
+    return go(random.chance(0.5) ? bulk : toCurrent(simulation, held))
   }
-  const kind = simulation.pick(['put'], [...KINDS, 'forged', 'subscribers'])
+  const kind = simulation.pick(['put'], [...KINDS, 'forged', 'subscribers', 'endless'])
   switch (kind) {
     case 'put':
       return go(put(own))
@@ -109,12 +109,22 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
     case 'subscribers':
       void subscribe(simulation, random.pick(cluster.slots), random.fraction() * 8_000)
       return undefined
+    case 'endless':
+      void sendWrite(simulation, endless(simulation, own), { patienceMs: Infinity })
+      return undefined
   }
 }
 
-const draftOf = ({ scope }: Ownership) => `${scope.replace('jobs', 'drafts')}/x`
+export const draftOf = ({ scope }: Ownership) => `${scope.replace('jobs', 'drafts')}/x`
 
-function upload(simulation: Simulation, own: Ownership): WriteRequest {
+/** A write to the resource whose scope a reload can rename. */
+export function toCurrent(simulation: Simulation, owned: Held): WriteRequest {
+  if (!simulation.uses('move', 0.5)) return { line: 'PUT /current', routes: ['current'], owned }
+  const headers = { Destination: '/current' }
+  return { line: `MOVE ${draftOf(owned[0])}`, headers, routes: ['drafts', 'current'], owned }
+}
+
+export function upload(simulation: Simulation, own: Ownership): WriteRequest {
   const { random, machine } = simulation
   const pauseMs = () => random.fraction() * random.pick([20, 2_000])
   const [firstMs, secondMs] = [pauseMs(), pauseMs()]
@@ -133,11 +143,12 @@ function upload(simulation: Simulation, own: Ownership): WriteRequest {
   return { ...put(own), body: '', headers, script }
 }
 
-function websocket(simulation: Simulation, own: Ownership): WriteRequest {
+/** The payload is masked with zeros. */
+const frame = (first: number, text = '') =>
+  `${String.fromCharCode(first, 0x80 | text.length)}\0\0\0\0${text}`
+
+export function websocket(simulation: Simulation, own: Ownership): WriteRequest {
   const { random } = simulation
-  // The payload is masked with zeros.
-  const frame = (first: number, text = '') =>
-    `${String.fromCharCode(first, 0x80 | text.length)}\0\0\0\0${text}`
   const script = async (connection: Connection) => {
     for (let left = random.between(1, 5); left > 0; left--) {
       await simulation.sleepUpTo(600, 600, 600, 4_000)
@@ -149,6 +160,18 @@ function websocket(simulation: Simulation, own: Ownership): WriteRequest {
   }
   const headers = { Connection: 'Upgrade', Upgrade: 'websocket' }
   return { line: `GET ${own.scope}/live`, routes: ['jobs'], owned: [own], headers, script }
+}
+
+/** A WebSocket or a response that neither the worker nor the API ends. */
+export function endless(simulation: Simulation, own: Ownership): WriteRequest {
+  if (!simulation.uses('websocket', 0.6)) return withHeaders(put(own), { [PLAN]: 'endless' })
+  const script = async (connection: Connection) => {
+    while (connection.isOpen()) {
+      await simulation.sleepUpTo(100, 4_000)
+      if (connection.status() === 101) connection.send(frame(TEXT_FRAME, 'm'))
+    }
+  }
+  return { ...withHeaders(websocket(simulation, own), { [PLAN]: 'endless' }), script }
 }
 
 /** Sends a result until it is accepted. A retry may overlap with the attempt that it replaces. */

@@ -1,0 +1,223 @@
+/**
+ * Orders of events that chance would seldom draw. A history begins with some of them, under its own random settings.
+ * In each, an owner has just written, something happens, and a rival takes over. The checker judges the result.
+ */
+import { DELAY, PLAN, QUEUED, type Plan } from './api.ts'
+import type { Ownership } from './checker.ts'
+import type { Slot } from './cluster.ts'
+import { cutOff, end, jumpClock, loseResponses } from './faults.ts'
+import type { Feature } from './features.ts'
+import { acquireSurely, nextExternal, release, renew } from './ownership.ts'
+import { documentedWaitMs, PROMPT_MS } from './progress.ts'
+import { put, sendWrite, withHeaders, type WriteRequest } from './requests.ts'
+import { allowedWorkMs, drawLimits, SCOPES, type Scope, type Version } from './settings.ts'
+import type { Simulation } from './simulation.ts'
+import { FAULT } from './trace.ts'
+import { draftOf, endless, toCurrent, upload, websocket } from './worker.ts'
+
+interface Stage {
+  readonly simulation: Simulation
+  readonly own: Ownership
+  /** Where the owner writes. It has the slowest clock. */
+  readonly slot: Slot
+  /** Where the rival writes. It is another replica, if there is one. */
+  readonly other: Slot
+}
+
+/** Each with the features that it needs. */
+const ORDERS: readonly (readonly [(stage: Stage) => Promise<void>, ...Feature[]])[] = [
+  [takeOverWhileSettling],
+  [takeOverEndless, 'endless'],
+  [writeWhileCutOff, 'shared', 'outage'],
+  [loseRaise, 'shared', 'outage', 'external'],
+  [reloadDuringWrite, 'retime'],
+  [killAfterReload, 'retime', 'kill'],
+  [stopWhileRivalWaits, 'stop'],
+  [renameWhileSettling, 'rename'],
+  [lengthenTtl, 'leases'],
+]
+
+const RETRY_MS = 250
+
+export async function playAimedOrders(simulation: Simulation): Promise<void> {
+  const { random, cluster, trace } = simulation
+  simulation.isCalm = true
+  for (const [order, ...needs] of ORDERS) {
+    if (!needs.every((feature) => simulation.has(feature)) || random.chance(0.3)) continue
+    for (const feature of needs) simulation.uses(feature)
+    trace.note(FAULT, `the next order is ${order.name}`)
+    const isSlower = (one: Slot, other: Slot) => one.clock.rate < other.clock.rate
+    const first = random.pick(cluster.slots)
+    const slot = cluster.slots.reduce((found, one) => (isSlower(one, found) ? one : found), first)
+    const other = cluster.slots.find((one) => one !== slot) ?? slot
+    const own = await becomeOwner(simulation, cluster.version.currentScope, slot)
+    await order({ simulation, own, slot, other })
+  }
+  simulation.isCalm = false
+}
+
+// The orders
+
+async function takeOverWhileSettling(stage: Stage): Promise<void> {
+  const { simulation, own, slot } = stage
+  await sendWrite(simulation, unsettled(simulation, own), { slot })
+  const rival = takeOver(stage)
+  if (simulation.uses('clockJump')) jumpClock(simulation, slot)
+  await rival
+}
+
+async function takeOverEndless(stage: Stage): Promise<void> {
+  const { simulation, own, slot } = stage
+  const { machine, cluster, trace } = simulation
+  const request = endless(simulation, own)
+  const { responseTimeoutMs } = cluster.version.limits
+  const allowedMs = request.script === undefined ? simulation.onSlowestClock(responseTimeoutMs) : 0
+  const ended = sendWrite(simulation, request, { slot, patienceMs: 500 + allowedMs + PROMPT_MS })
+  await machine.sleep(500)
+  const rival = takeOver(stage)
+  const { name, gaveUp } = await ended
+  trace.check(18, !gaveUp, `the takeover has not closed ${name}`, name)
+  await rival
+}
+
+/** The replica has just committed, so the rival's count begins as early as it can. */
+async function writeWhileCutOff(stage: Stage): Promise<void> {
+  const { simulation, slot } = stage
+  const { machine, fixed } = simulation
+  const [request] = failingWrites(stage)
+  cutOff(simulation, slot, fixed.sessionTtlMs + workMs(simulation, request) + 500)
+  const rival = takeOver(stage)
+  await machine.sleep(0.8 * fixed.sessionTtlMs)
+  while ((await sendWrite(simulation, request, { slot })).result === 'unknown')
+    await machine.sleep(50)
+  await rival
+  await machine.sleep(Math.max(0, slot.outageEndsAt - machine.now))
+}
+
+/** The replica does not know that it has raised the mark. The new owner goes elsewhere, and the old one returns. */
+async function loseRaise({ simulation, own, slot, other }: Stage): Promise<void> {
+  loseResponses(simulation, slot, 300)
+  const newer = put(nextExternal(simulation, own.scope))
+  await sendWrite(simulation, newer, { slot })
+  await sendWrite(simulation, newer, { slot: other })
+  await sendWrite(simulation, put(own), { slot })
+}
+
+async function reloadDuringWrite(stage: Stage): Promise<void> {
+  const { responded } = await retimeDuringWrite(stage)
+  await responded
+  await takeOver(stage)
+}
+
+async function killAfterReload(stage: Stage): Promise<void> {
+  const { simulation } = stage
+  await retimeDuringWrite(stage)
+  await simulation.sleepUpTo(10, 100, 3_000)
+  await restart(stage, 'kill')
+  await takeOver(stage)
+}
+
+async function stopWhileRivalWaits(stage: Stage): Promise<void> {
+  const { simulation, slot } = stage
+  for (const request of failingWrites(stage)) await sendWrite(simulation, request, { slot })
+  const rival = takeOver(stage)
+  await simulation.sleepUpTo(50, 300)
+  await restart(stage, 'stop')
+  await rival
+}
+
+async function renameWhileSettling({ simulation, own, slot, other }: Stage): Promise<void> {
+  const currentScope = SCOPES.find((scope) => scope !== own.scope) as Scope
+  const next = await becomeOwner(simulation, currentScope, other, '20s')
+  await sendWrite(simulation, withHeaders(toCurrent(simulation, [own]), { [QUEUED]: 1 }), { slot })
+  reloadAll(simulation, { currentScope })
+  await simulation.machine.sleep(10)
+  await sendSurely(simulation, toCurrent(simulation, [next]), other)
+  for (const one of [own, next]) await release(simulation, one)
+}
+
+/** The rival asks while the lease has outlasted its first TTL, perhaps under a new leader. */
+async function lengthenTtl(stage: Stage): Promise<void> {
+  const { simulation, own, other } = stage
+  await renew(simulation, own, '8s')
+  const how = simulation.pick(['none'], ['stop', 'kill'])
+  if (how !== 'none') await restart(stage, how)
+  await release(simulation, await becomeOwner(simulation, own.scope, other))
+}
+
+// The steps
+
+/** Resolves when the new owner's first write is accepted. */
+async function becomeOwner(
+  simulation: Simulation,
+  scope: Scope,
+  slot: Slot,
+  ttl = '2s',
+): Promise<Ownership> {
+  const own = simulation.has('external')
+    ? nextExternal(simulation, scope)
+    : await acquireSurely(simulation, scope, ttl)
+  await sendSurely(simulation, put(own), slot)
+  return own
+}
+
+async function sendSurely(simulation: Simulation, request: WriteRequest, slot: Slot) {
+  const { machine, trace } = simulation
+  const deadline = machine.now + 2 * documentedWaitMs(simulation) + PROMPT_MS
+  for (;;) {
+    const { name, result } = await sendWrite(simulation, request, { slot })
+    if (result === 'accepted') return
+    trace.check(6, machine.now < deadline, `${name} still does not get through`, name)
+    await machine.sleep(RETRY_MS)
+  }
+}
+
+async function takeOver({ simulation, own, other }: Stage): Promise<void> {
+  void release(simulation, own, { slot: other })
+  await release(simulation, await becomeOwner(simulation, own.scope, other))
+}
+
+async function restart({ simulation, slot }: Stage, how: 'kill' | 'stop'): Promise<void> {
+  await end(simulation, slot, how)
+  await simulation.cluster.start(slot)
+}
+
+function reloadAll({ cluster, trace }: Simulation, change: Partial<Version>): void {
+  cluster.edit(change)
+  trace.note(FAULT, `version ${cluster.version.number} has ${JSON.stringify(change)}`)
+  for (const slot of cluster.slots) cluster.reload(slot)
+}
+
+/** Resolves at the reload, before the API has responded. */
+async function retimeDuringWrite({ simulation, own, slot }: Stage) {
+  const { machine, random, fixed } = simulation
+  const request = withHeaders(put(own), { [PLAN]: random.pick(['open', 'reset']), [DELAY]: 200 })
+  const responded = sendWrite(simulation, request, { slot })
+  await machine.sleep(100)
+  reloadAll(simulation, { limits: drawLimits(random, fixed.features) })
+  return { responded }
+}
+
+/** A write that the API may apply after its exchange, for any of the reasons. */
+function unsettled(simulation: Simulation, own: Ownership): WriteRequest {
+  if (simulation.uses('upload', 0.6))
+    return withHeaders(upload(simulation, own), { [PLAN]: 'early' })
+  if (simulation.uses('websocket', 0.3)) return websocket(simulation, own)
+  const plan = simulation.random.pick<Plan>(['open', 'grpc', 'ambiguous', 'reset', 'silent'])
+  return withHeaders(put(own), { [PLAN]: plan })
+}
+
+/** A write with an unknown outcome for each enforced route. The one that settles longest comes first. */
+function failingWrites({ simulation, own }: Stage): [WriteRequest, ...WriteRequest[]] {
+  const owned = [own]
+  const requests: WriteRequest[] = [put(own), { line: 'POST /bulk', routes: ['bulk'], owned }]
+  if (!simulation.has('observe'))
+    requests.push({ line: `PUT ${draftOf(own)}`, routes: ['drafts'], owned })
+  return requests
+    .sort((one, other) => workMs(simulation, other) - workMs(simulation, one))
+    .map((request) => withHeaders(request, { [PLAN]: 'reset' })) as [WriteRequest]
+}
+
+function workMs({ cluster }: Simulation, { routes }: WriteRequest): number {
+  return allowedWorkMs(cluster.version.limits, routes)
+}
