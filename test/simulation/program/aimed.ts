@@ -8,12 +8,12 @@ import type { Slot } from './cluster.ts'
 import { cutOff, end, jumpClock, loseResponses } from './faults.ts'
 import type { Feature } from './features.ts'
 import { acquireSurely, nextExternal, release, renew } from './ownership.ts'
-import { documentedWaitMs, PROMPT_MS } from './progress.ts'
-import { put, sendWrite, withHeaders, type WriteRequest } from './requests.ts'
+import { documentedWaitMs, expectPrompt, PROMPT_MS } from './progress.ts'
+import { put, read, sendWrite, withHeaders, type WriteRequest } from './requests.ts'
 import { allowedWorkMs, drawLimits, SCOPES, type Scope, type Version } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { FAULT } from './trace.ts'
-import { draftOf, endless, toCurrent, upload, websocket } from './worker.ts'
+import { draftOf, endless, forged, result, toCurrent, upload, websocket } from './worker.ts'
 
 interface Stage {
   readonly simulation: Simulation
@@ -35,6 +35,9 @@ const ORDERS: readonly (readonly [(stage: Stage) => Promise<void>, ...Feature[]]
   [stopWhileRivalWaits, 'stop'],
   [renameWhileSettling, 'rename'],
   [lengthenTtl, 'leases'],
+  [takeOverDuringRead, 'reads'],
+  [writeWhileApiRefuses, 'apiDown'],
+  [forgeTokens, 'forged'],
 ]
 
 const RETRY_MS = 250
@@ -90,6 +93,7 @@ async function writeWhileCutOff(stage: Stage): Promise<void> {
   await machine.sleep(0.8 * fixed.sessionTtlMs)
   while ((await sendWrite(simulation, request, { slot })).result === 'unknown')
     await machine.sleep(50)
+  if (simulation.uses('reads')) await expectRead(stage, 0)
   await rival
   await machine.sleep(Math.max(0, slot.outageEndsAt - machine.now))
 }
@@ -127,7 +131,7 @@ async function stopWhileRivalWaits(stage: Stage): Promise<void> {
 }
 
 async function renameWhileSettling({ simulation, own, slot, other }: Stage): Promise<void> {
-  const currentScope = SCOPES.find((scope) => scope !== own.scope) as Scope
+  const currentScope = otherScope(own)
   const next = await becomeOwner(simulation, currentScope, other, '20s')
   await sendWrite(simulation, withHeaders(toCurrent(simulation, [own]), { [QUEUED]: 1 }), { slot })
   reloadAll(simulation, { currentScope })
@@ -145,7 +149,49 @@ async function lengthenTtl(stage: Stage): Promise<void> {
   await release(simulation, await becomeOwner(simulation, own.scope, other))
 }
 
+async function takeOverDuringRead(stage: Stage): Promise<void> {
+  const { simulation, own, other } = stage
+  const { readTimeoutMs, responseTimeoutMs } = simulation.cluster.version.limits
+  const slow = expectRead(stage, Math.min(2 * PROMPT_MS, (readTimeoutMs ?? responseTimeoutMs) - 100))
+  await release(simulation, own)
+  await expectPrompt(simulation, 12, other, 'beside a slow read', own.scope)
+  await slow
+}
+
+/** Nothing is sent, so the token is not spent and nobody waits. */
+async function writeWhileApiRefuses({ simulation, own, slot, other }: Stage): Promise<void> {
+  const { machine, api, trace } = simulation
+  const request = simulation.uses('once') ? result(own) : put(own)
+  const accept = api.refuse('closes connections')
+  await machine.sleep(10)
+  const first = await sendWrite(simulation, request, { slot })
+  trace.check(3, first.result === 'unreachable', `${first.name} was ${first.result}`, first.name)
+  accept()
+  const retry = await sendWrite(simulation, request, { slot })
+  trace.check(10, retry.result === 'accepted', `${retry.name} was ${retry.result}`, first.name, retry.name)
+  await release(simulation, own)
+  await expectPrompt(simulation, 6, other, 'after a refused connection', own.scope)
+}
+
+/** The other scope is granted until it has had the owner's number too. */
+async function forgeTokens({ simulation, own, slot }: Stage): Promise<void> {
+  let neighbour: Ownership
+  do {
+    neighbour = await acquireSurely(simulation, otherScope(own), '2s')
+    await release(simulation, neighbour)
+  } while (neighbour.token < own.token)
+  for (let left = 4; left > 0; left--) await sendWrite(simulation, forged(simulation, own), { slot })
+  await release(simulation, own)
+}
+
 // The steps
+
+const otherScope = (own: Ownership) => SCOPES.find((scope) => scope !== own.scope) as Scope
+
+async function expectRead({ simulation, own, slot }: Stage, delayMs: number): Promise<void> {
+  const { name, status } = await read(simulation, own, delayMs, { slot })
+  simulation.trace.check(12, status === 200, `${name} has failed`, name)
+}
 
 /** Resolves when the new owner's first write is accepted. */
 async function becomeOwner(

@@ -42,15 +42,36 @@ const AMBIGUOUS: [string, ...string[]] = [
   'Content-Length: 0\nTransfer-Encoding: chunked\n\n',
 ]
 
-export function startApi(simulation: Simulation): void {
-  http
-    .createServer((req, res) => {
+export class Api {
+  readonly #server: http.Server
+  readonly #sockets = new Set<Duplex>()
+  #refusals = 0
+
+  constructor(simulation: Simulation) {
+    this.#server = http.createServer((req, res) => {
       req.on('error', () => undefined)
       if (req.headers.accept === 'text/event-stream') stream(req, res)
+      else if (req.method === 'GET') setTimeout(() => res.end('state'), Number(req.headers[DELAY]))
       else respond(simulation, req, res)
     })
-    .on('upgrade', (req, socket) => upgrade(simulation, req, socket))
-    .listen({ port: API_PORT })
+    this.#server.on('upgrade', (req, socket) => upgrade(simulation, req, socket))
+    this.#server.on('connection', (socket) => {
+      this.#sockets.add(socket.on('close', () => this.#sockets.delete(socket)))
+    })
+  }
+
+  listen(): void {
+    this.#server.listen({ port: API_PORT })
+  }
+
+  /** Refuses connections until the returned function is called. It still applies what it has received. */
+  refuse(open: 'keeps connections' | 'closes connections'): () => void {
+    if (this.#refusals++ === 0) this.#server.close()
+    if (open === 'closes connections') for (const socket of this.#sockets) socket.destroy()
+    return () => {
+      if (--this.#refusals === 0) this.listen()
+    }
+  }
 }
 
 /** Reports the beginning of a write. Returns what the API may do with it. */

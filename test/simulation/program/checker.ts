@@ -57,6 +57,8 @@ const RECOVERY_MS = 4_000
 
 export class Checker {
   readonly writes = new Map<string, Write>()
+  /** In the order of their grants. */
+  readonly leases: Ownership[] = []
   readonly leastWait: LeastWait
   readonly #trace: Trace
   readonly #now: () => number
@@ -67,7 +69,6 @@ export class Checker {
   /** By scope: the newest write that has begun, or lease that was granted. */
   readonly #newest = new Map<Scope, { readonly token: Token; readonly name: string }>()
   readonly #highestApplied = new Map<Scope, Token>()
-  readonly #leases: Ownership[] = []
   /** When replicas were killed, paused or without their store. */
   readonly #disruptions: { readonly from: number; readonly to: number }[] = []
   /** Until when an operator may have ended leases. */
@@ -191,14 +192,14 @@ export class Checker {
 
   granted(lease: Ownership): void {
     const { name, scope, token } = lease
-    const others = this.#leases.filter((one) => one.scope === scope && one.lease !== lease.lease)
+    const others = this.leases.filter((one) => one.scope === scope && one.lease !== lease.lease)
     const twin = others.find((one) => one.token === token)
     const twice = `${formatToken(token)} was issued twice`
     this.#trace.check(5, twin === undefined, twice, name, twin?.name ?? name)
     const holder = others.find((one) => one.token < token && this.#isValid(one))
     const shared = `${name} was granted while ${holder?.name} held ${scope}`
     this.#trace.check(7, holder === undefined, shared, name, holder?.name ?? name)
-    this.#leases.push(lease)
+    this.leases.push(lease)
     this.#takeOver(8, scope, token, name)
   }
 

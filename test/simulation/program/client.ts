@@ -1,4 +1,4 @@
-/** An HTTP client on the simulated network. Each request has a connection of its own. */
+/** An HTTP client on the simulated network. */
 import net from 'node:net'
 import type { Machine } from './machine.ts'
 
@@ -13,7 +13,12 @@ export interface Call {
   readonly patienceMs: number
   /** Continues the request, which then has no Content-Length. */
   readonly script?: (connection: Connection) => Promise<void>
+  /** Without it, the request has a connection of its own. */
+  readonly pool?: Pool | undefined
 }
+
+/** The idle connections of clients that keep them alive, by their address. */
+export type Pool = Map<Call['to'], net.Socket[]>
 
 export interface Connection {
   /** Does nothing once the connection is closed. */
@@ -35,25 +40,25 @@ export interface Response {
 }
 
 export function call(machine: Machine, request: Call): Promise<Response> {
-  const { to, line, body = '', patienceMs, script } = request
+  const { to, line, body = '', patienceMs, script, pool } = request
   const headers = {
     Host: 'api',
-    Connection: 'close',
+    Connection: pool === undefined ? 'close' : undefined,
     'Content-Length': script === undefined ? body.length : undefined,
     ...request.headers,
   }
   const head = Object.entries(headers).flatMap(([name, value]) =>
     value === undefined ? [] : `${name}: ${value}\r\n`,
   )
-  const socket = typeof to === 'number' ? net.connect({ port: to }) : net.connect({ path: to })
+  const idle = pool?.get(to)?.filter((one) => one.writable) ?? []
+  pool?.set(to, idle)
+  const socket = idle.pop() ?? connect(to)
   let text = ''
   let gaveUp = false
-  socket.on('data', (chunk: Buffer) => (text += chunk.toString('latin1')))
-  socket.on('error', () => undefined)
   socket.write(`${line} HTTP/1.1\r\n${head.join('')}\r\n${body}`)
   // A server cannot tell a close from a half-close, but it notices a reset.
   const close = () => (machine.random.chance(0.5) ? socket.destroy() : socket.resetAndDestroy())
-  void script?.({
+  const scripted = script?.({
     send: (bytes) => {
       if (socket.writable) socket.write(bytes, 'latin1')
     },
@@ -66,11 +71,36 @@ export function call(machine: Machine, request: Call): Promise<Response> {
     close()
   })
   return new Promise((resolve) => {
-    socket.on('close', () => {
+    let isSending = scripted !== undefined
+    const finish = () => {
       timeout.run = undefined
+      socket.off('data', receive).off('close', finish)
       resolve({ ...parse(text), gaveUp })
+    }
+    const keepAlive = () => {
+      if (pool === undefined || isSending || !socket.writable || !isReusable(text)) return
+      pool.get(to)?.push(socket)
+      finish()
+    }
+    const receive = (chunk: Buffer) => {
+      text += chunk.toString('latin1')
+      keepAlive()
+    }
+    socket.on('data', receive).on('close', finish)
+    void scripted?.then(() => {
+      isSending = false
+      keepAlive()
     })
   })
+}
+
+function connect(to: Call['to']): net.Socket {
+  const socket = typeof to === 'number' ? net.connect({ port: to }) : net.connect({ path: to })
+  return socket.on('error', () => undefined)
+}
+
+function isReusable(text: string): boolean {
+  return parse(text).status >= 200 && !/\r\nConnection: close\r\n/i.test(text)
 }
 
 function parse(text: string): Omit<Response, 'gaveUp'> {

@@ -1,11 +1,13 @@
 /** The replicas of a history. Each is the unchanged `serve()` in a simulated process. */
 import { createLog } from '../../../src/base/log.ts'
 import { loadConfig, type Config } from '../../../src/config/config.ts'
+import type { Builders } from '../../../src/server/builders.ts'
 import { StartError } from '../../../src/server/errors.ts'
 import { serve, type Running } from '../../../src/server/serve.ts'
 import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { MemoryStore } from '../../store/memory.ts'
 import type { Defect } from './defects.ts'
+import { Disk } from './disk.ts'
 import { HostClock, Process, type Machine } from './machine.ts'
 import { settingsOf, type Fixed, type Version } from './settings.ts'
 import { linkTo } from './store-link.ts'
@@ -34,6 +36,8 @@ export class Cluster {
   /** By their numbers. The last one is the file that replicas start and reload with. */
   readonly versions: Version[]
   store = new MemoryStore()
+  /** The single proxy's SQLite store. If it is defined, `store` is unused. */
+  readonly disk: Disk | undefined
   isStoreSlow = false
   /** Without it, a restart forgets the records. */
   records: RecordFile | undefined
@@ -55,6 +59,7 @@ export class Cluster {
     this.#trace = trace
     this.#fixed = fixed
     this.versions = [first]
+    this.disk = fixed.features.has('sqlite') ? new Disk(machine) : undefined
     const slot = (index: number) => ({
       index,
       clock: new HostClock(),
@@ -80,18 +85,22 @@ export class Cluster {
     const { number } = this.version
     const config = this.#configOf(slot)
     this.#trace.note(FAULT, `replica ${slot.index} starts with version ${number}`)
-    const link = linkTo(this.#machine, process, {
+    const state = {
       store: () => this.store,
       isShared: this.#fixed.features.has('shared'),
       outageEndsAt: () => slot.outageEndsAt,
       lossEndsAt: () => slot.lossEndsAt,
       isSlow: () => this.isStoreSlow,
-    })
-    const store = this.#defect.store?.(link) ?? link
+    }
+    const openStore: Builders['store'] = async (_, events) => {
+      const opened = await this.disk?.open(state, events)
+      const store = opened?.store ?? linkTo(this.#machine, process, state)
+      return { created: false, ...opened, store: this.#defect.store?.(store) ?? store }
+    }
     slot.running = await this.#machine.within(process, () =>
       serve(config, {
         ...this.#defect.builders,
-        store: () => Promise.resolve({ store, created: false }),
+        store: openStore,
         history: () => (this.records ? { ...NO_HISTORY, records: this.records } : NO_HISTORY),
         log: (level) => createLog(level, { write: (line) => this.#onLog(slot, line) }),
       }),
@@ -128,6 +137,7 @@ export class Cluster {
 
   #end(slot: Slot): void {
     this.#machine.kill(slot.process)
+    this.disk?.crash()
     slot.running = undefined
   }
 

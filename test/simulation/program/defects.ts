@@ -1,11 +1,16 @@
 /** Proxies with one deliberate defect each. The simulation must find them all, or its silence would prove nothing. */
+import { monotonicClock } from '../../../src/base/clock.ts'
+import { Barrier } from '../../../src/fence/barrier.ts'
+import type { Write } from '../../../src/fence/write.ts'
 import { BufferedUpload } from '../../../src/proxy/upstream/buffered-upload.ts'
 import type { Outgoing } from '../../../src/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../src/proxy/upstream/http1/forward.ts'
 import { ReadAhead, Upload } from '../../../src/proxy/upstream/upload.ts'
 import type { Builders } from '../../../src/server/builders.ts'
+import { formatSessionInfo, type SessionInfo } from '../../../src/store/metadata.ts'
 import type { Store } from '../../../src/store/store.ts'
 import type { RecordFile } from '../../../src/telemetry/history/history.ts'
+import { withCalls } from '../../support/store.ts'
 import * as stores from '../torture/broken/stores.ts'
 import { BROKEN, withFacts } from '../torture/broken/variants.ts'
 
@@ -23,6 +28,46 @@ const withoutBuffer: Builders['forwarder'] = (settings) => {
   const streamed = ({ req, upload }: Outgoing) =>
     upload instanceof BufferedUpload ? new Upload(req, new ReadAhead()) : upload
   return { ...real, send: (outgoing) => real.send({ ...outgoing, upload: streamed(outgoing) }) }
+}
+
+const ignoringTakeovers: Builders['forwarder'] = (settings) => {
+  const real = createForwarder(settings)
+  const send = (outgoing: Outgoing) => Object.assign(real.send(outgoing), { overtake: () => undefined })
+  return { ...real, send }
+}
+
+class SettlingTooBriefly extends Barrier {
+  override end(write: Write, settleMs: number): void {
+    super.end(write, 0.95 * settleMs)
+  }
+}
+
+/** A clean stop records the settle time of the last write, not the longest. */
+class RecordingLastSettle extends Barrier {
+  #until = 0
+  override end(write: Write, settleMs: number): void {
+    if (settleMs > 0) this.#until = performance.now() + settleMs
+    super.end(write, settleMs)
+  }
+  override get settlingMs(): number {
+    return Math.max(0, this.#until - performance.now())
+  }
+}
+
+/** Others count from the session's own expiry, which is safe only while all clocks have the same rate. */
+function withoutDriftMargin(store: Store): Store {
+  const shorten = (text: string | undefined) => {
+    if (text === undefined) return undefined
+    const info = JSON.parse(text) as SessionInfo
+    return formatSessionInfo({ ...info, silenceMs: info.silenceMs - info.sessionTtlMs / 10 })
+  }
+  return withCalls(store, {
+    commit: (commit) => store.commit({ ...commit, opens: shorten(commit.opens), tells: shorten(commit.tells) }),
+  })
+}
+
+function forgettingNewTtl(store: Store): Store {
+  return withCalls(store, { commit: (commit) => store.commit({ ...commit, keeps: [] }) })
 }
 
 export const DEFECTS: Readonly<Record<string, Defect>> = {
@@ -43,6 +88,12 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'spent-forgotten': { store: stores.forgettingSpent },
   'spent-kept': { store: stores.keepingSpent },
   'no-buffer': { builders: { forwarder: withoutBuffer } },
+  'no-drift-margin': { store: withoutDriftMargin },
+  'wall-clock': { builders: { clock: { ...monotonicClock, now: () => Date.now() } } },
+  'endless-response': { builders: { forwarder: ignoringTakeovers } },
+  'short-settle': { builders: { barrier: (...args) => new SettlingTooBriefly(...args) } },
+  'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
+  'new-ttl-forgotten': { store: forgettingNewTtl },
   'slow-writes-unseen': {
     isInFindings: true,
     builders: withFacts((facts) => ({ ...facts, lastSentAt: performance.now() })),

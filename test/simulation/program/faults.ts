@@ -12,6 +12,7 @@ const FAULTS = [
   'stop',
   'pause',
   'outage',
+  'apiDown',
   'clockJump',
   'override',
   'retime',
@@ -86,6 +87,11 @@ async function inflict(
       if (simulation.has('shared') && random.chance(0.2)) loseResponses(simulation, slot, ms)
       else for (const one of random.pick([[slot], cluster.slots])) cutOff(simulation, one, ms)
       return machine.sleep(ms)
+    case 'apiDown': {
+      const open = random.pick(['keeps connections', 'closes connections'] as const)
+      trace.note(FAULT, `the API ${open}, and refuses new ones for ${Math.round(ms)} ms`)
+      return machine.sleep(ms).then(simulation.api.refuse(open))
+    }
     case 'clockJump':
       jumpClock(simulation, slot)
       return

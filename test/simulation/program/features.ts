@@ -5,6 +5,8 @@ export const FEATURES = [
   // The deployment: one proxy with its own store, or up to three with a shared one.
   'single',
   'shared',
+  // The single proxy has the real SQLite store, instead of the one in memory.
+  'sqlite',
   // Who issues the tokens.
   'external',
   'leases',
@@ -27,11 +29,14 @@ export const FEATURES = [
   'retrySecret',
   'forged',
   'endless',
+  'reads',
+  'keptAlive',
   // Failures.
   'kill',
   'pause',
   'outage',
   'slowStore',
+  'apiDown',
   'drift',
   'clockJump',
   // What operators do. `retime`, `rename` and `addRoute` are reloads.
@@ -53,6 +58,7 @@ const ALTERNATIVES: readonly (readonly [Feature, Feature])[] = [
 ]
 
 const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
+  sqlite: 'single',
   autoSettle: 'single',
   resume: 'shared',
   prune: 'leases',

@@ -20,8 +20,8 @@ import type { Simulation } from './simulation.ts'
 import { FAULT, type Rule } from './trace.ts'
 import { work } from './worker.ts'
 
-/** A scene decides when a route observes, a sound API ends its responses, and the others only take time. */
-export const NOT_IN_FINDINGS: readonly Feature[] = ['observe', 'endless', 'subscribers', 'prune']
+/** A scene decides when a route observes, and a sound API ends its responses. The others only take time. */
+export const NOT_IN_FINDINGS: readonly Feature[] = ['observe', 'endless', 'reads', 'subscribers', 'prune', 'sqlite']
 
 const SCOPE = '/jobs/1'
 

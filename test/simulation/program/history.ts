@@ -1,6 +1,5 @@
 /** Runs the history of one seed. */
 import { playAimedOrders } from './aimed.ts'
-import { startApi } from './api.ts'
 import { drawClockRates, inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
 import { NOT_IN_FINDINGS, playFindings } from './findings.ts'
@@ -19,6 +18,9 @@ export interface History {
   readonly writes: number
   readonly digest: string
 }
+
+/** These count as exercised as soon as they are drawn. */
+const ALWAYS_USED = ['single', 'shared', 'sqlite', 'external', 'leases', 'autoSettle', 'finish'] as const
 
 const WORKERS = 3
 const FAULTS_MS = 15_000
@@ -58,6 +60,7 @@ async function run(simulation: Simulation, script: typeof play): Promise<History
     () => isOver || trace.violation !== undefined,
     (error) => trace.check(13, false, error instanceof Error ? String(error.stack) : String(error)),
   )
+  simulation.cluster.disk?.remove()
   trace.check(13, true, '')
   trace.check(20, true, '')
   const { violation, checks, digest } = trace
@@ -68,13 +71,12 @@ async function begin(simulation: Simulation): Promise<void> {
   const { cluster, trace, fixed } = simulation
   trace.note(FAULT, `the features are ${[...fixed.features].join(', ')}`)
   trace.note(FAULT, `version 0 has ${JSON.stringify(cluster.version.limits)}`)
-  for (const feature of ['single', 'shared', 'external', 'leases', 'autoSettle', 'finish'] as const)
-    simulation.uses(feature)
+  for (const feature of ALWAYS_USED) simulation.uses(feature)
   cluster.onEvent = (event) => {
     if (event === 'pruned') simulation.uses('prune')
   }
   if (simulation.uses('drift')) drawClockRates(simulation)
-  startApi(simulation)
+  simulation.api.listen()
   for (const slot of cluster.slots) await cluster.start(slot)
   await playAimedOrders(simulation)
 }

@@ -11,6 +11,9 @@ import { allowedWorkMs, SCOPES } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { FAULT } from './trace.ts'
 
+const HEALTHY = { outageEndsAt: () => 0, isSlow: () => false }
+const NO_EVENTS = { died: () => undefined, failed: () => undefined, warned: () => undefined }
+
 /** How long any write so far may take effect after its replica is gone. */
 function longestSettleMs({ cluster }: Simulation): number {
   const routes = ['jobs', 'drafts', 'bulk'] as const
@@ -33,7 +36,9 @@ export async function resetWrongToken(simulation: Simulation): Promise<void> {
   const to = nextExternal(simulation, scope).token
   const settleMs = longestSettleMs(simulation)
   const request = { scope, to, by: 'operator', lastGrant: undefined, areLeasesOn: false, settleMs }
-  await reset(cluster.store, request, (message) => trace.note(FAULT, `reset: ${message}`)).then(
+  const opened = await cluster.disk?.open(HEALTHY, NO_EVENTS)
+  const store = opened?.store ?? cluster.store
+  await reset(store, request, (message) => trace.note(FAULT, `reset: ${message}`)).then(
     (from) => {
       trace.note(FAULT, `reset has ended in ${scope}`)
       if (from !== to) checker.lowered(scope, to)
@@ -45,6 +50,7 @@ export async function resetWrongToken(simulation: Simulation): Promise<void> {
       tokens.last.set(scope, (tokens.last.get(scope) ?? 0n) + 2_000n)
     },
   )
+  await opened?.store.close()
   await Promise.all(ended.map((slot) => cluster.start(slot)))
   await machine.sleep(Math.max(0, ...lost.map(({ outageEndsAt }) => outageEndsAt - machine.now)))
 }

@@ -1,4 +1,5 @@
 /** Sends requests to the replicas, and reports them to the trace and the checker. */
+import { DELAY } from './api.ts'
 import { describe, type Ownership, type Write } from './checker.ts'
 import { call, type Call, type Response } from './client.ts'
 import type { Slot } from './cluster.ts'
@@ -19,15 +20,18 @@ type Request = Omit<Call, 'to' | 'patienceMs'>
 
 /** `what` describes the request in the trace. */
 export async function send(
-  { machine, random, trace, cluster }: Simulation,
+  simulation: Simulation,
   name: string,
   what: string,
   request: Request,
-  { slot = random.pick(cluster.slots), patienceMs }: Sending = {},
+  { slot = simulation.random.pick(simulation.cluster.slots), patienceMs }: Sending = {},
 ): Promise<Response> {
+  const { machine, trace } = simulation
   trace.note(name, `${what} at replica ${slot.index}`)
   const to = portOf(slot.index)
-  const response = await call(machine, { ...request, to, patienceMs: patienceMs ?? NO_END_MS })
+  // A request on a kept-alive connection may meet its close, which the checks of progress could not excuse.
+  const pool = !simulation.isCalm && simulation.uses('keptAlive', 0.8) ? simulation.pool : undefined
+  const response = await call(machine, { ...request, to, pool, patienceMs: patienceMs ?? NO_END_MS })
   const { status, result, gaveUp } = response
   const ending = gaveUp ? 'gives up' : 'loses its connection'
   trace.note(name, status === 0 ? ending : `gets ${status} ${result ?? ''}`)
@@ -74,6 +78,23 @@ export function put(owned: Ownership): WriteRequest {
 
 export function withHeaders(request: WriteRequest, headers: Call['headers']): WriteRequest {
   return { ...request, headers: { ...request.headers, ...headers } }
+}
+
+/** A plain read, which the API answers after `delayMs`. Whatever its token, it must not be fenced. */
+export async function read(
+  simulation: Simulation,
+  { scope, text }: Ownership,
+  delayMs: number,
+  sending?: Sending,
+): Promise<Response & { readonly name: string }> {
+  const name = simulation.name('read')
+  const line = `GET ${scope}/state`
+  const token = simulation.random.pick([undefined, text, '999999'])
+  const headers = { 'Fencing-Token': token, [DELAY]: delayMs }
+  const response = await send(simulation, name, line, { line, headers }, sending)
+  const isFenced = [403, 409, 412, 428].includes(response.status)
+  simulation.trace.check(12, !isFenced, `${name} was refused as ${response.result}`, name)
+  return { ...response, name }
 }
 
 /** Opens an event stream without a token, as a GraphQL subscriber does. It lasts `ms` at most. */

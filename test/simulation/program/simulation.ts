@@ -1,6 +1,8 @@
 /** What all parts of one history share. */
 import { Random } from '../random.ts'
+import { Api } from './api.ts'
 import { Checker } from './checker.ts'
+import type { Pool } from './client.ts'
 import { Cluster } from './cluster.ts'
 import type { Defect } from './defects.ts'
 import { drawFeatures, type Feature } from './features.ts'
@@ -29,6 +31,10 @@ export class Simulation {
   readonly checker: Checker
   /** The features that have occurred, as opposed to those that were drawn. */
   readonly exercised = new Set<Feature>()
+  /** The history of the findings has another. */
+  readonly api = new Api(this)
+  /** The workers' kept-alive connections. */
+  readonly pool: Pool = new Map()
   /** The source of external tokens. */
   readonly tokens = { generation: 0n, last: new Map<Scope, bigint>() }
   /** The longest TTL that a worker has asked for. */

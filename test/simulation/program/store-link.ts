@@ -10,15 +10,18 @@ import {
 } from '../../../src/store/store.ts'
 import type { Machine, Process } from './machine.ts'
 
-export interface LinkState {
+export interface Health {
+  /** The store is unreachable until then, or its disk fails. */
+  readonly outageEndsAt: () => number
+  readonly isSlow: () => boolean
+}
+
+export interface LinkState extends Health {
   /** A restore replaces it. */
   readonly store: () => MemoryStore
   readonly isShared: boolean
-  /** The store is unreachable until then, or its disk fails. */
-  readonly outageEndsAt: () => number
   /** Until then, commits with raises take effect, and fail. */
   readonly lossEndsAt: () => number
-  readonly isSlow: () => boolean
 }
 
 /** A shared store gives up a call after this time. The call may still take effect. */
@@ -28,12 +31,16 @@ const MS_PER_RAISE = 0.5
 
 type Method = (...args: unknown[]) => unknown
 
+/** How long a message to or from the store takes. */
+export function drawDelayMs({ now, random }: Machine, state: Health): number {
+  const limitMs = state.isSlow() ? random.pick([5, 50, 200]) : 5
+  return Math.max(0, state.outageEndsAt() - now) + random.fraction() * limitMs
+}
+
 export function linkTo(machine: Machine, owner: Process, state: LinkState): Store {
   const { random } = machine
   const isDown = () => state.outageEndsAt() > machine.now
-  const delayMs = () =>
-    Math.max(0, state.outageEndsAt() - machine.now) +
-    random.fraction() * (state.isSlow() ? random.pick([5, 50, 200]) : 5)
+  const delayMs = () => drawDelayMs(machine, state)
 
   const call = (work: () => Promise<unknown>, workMs: number) =>
     new Promise((resolve, reject) => {

@@ -1,9 +1,10 @@
 /** A worker. It takes scopes, writes in many ways, stalls, gives up, and returns with old tokens. */
+import { formatToken, type Token } from '../../../src/base/token.ts'
 import { CLOSE_FRAME, ENDS_AT, PLAN, TEXT_FRAME } from './api.ts'
 import type { Ownership } from './checker.ts'
 import type { Connection } from './client.ts'
 import { acquire, nextExternal, release, renew } from './ownership.ts'
-import { put, sendWrite, subscribe, withHeaders, type WriteRequest } from './requests.ts'
+import { put, read, sendWrite, subscribe, withHeaders, type WriteRequest } from './requests.ts'
 import { SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -80,7 +81,7 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
     const bulk = { line: 'POST /bulk', routes: ['bulk'], owned: held } as const
     return go(random.chance(0.5) ? bulk : toCurrent(simulation, held))
   }
-  const kind = simulation.pick(['put'], [...KINDS, 'forged', 'subscribers', 'endless'])
+  const kind = simulation.pick(['put'], [...KINDS, 'forged', 'reads', 'subscribers', 'endless'])
   switch (kind) {
     case 'put':
       return go(put(own))
@@ -98,14 +99,10 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
       return random.chance(0.5)
         ? go({ line: 'POST /bulk', routes: ['bulk'], owned: [], kind: 'unfenced' })
         : go({ ...put(own), owned: [], kind: 'invalid' })
-    case 'forged': {
-      // The number of the next holder, with this worker's seal or with none.
-      const text = own.text.replace(
-        /\d+(~.*)/,
-        `${(own.token % 1000n) + 1n}${random.pick(['$1', ''])}`,
-      )
-      return go({ ...put({ ...own, text }), kind: 'invalid' })
-    }
+    case 'forged':
+      return go(forged(simulation, own))
+    case 'reads':
+      return read(simulation, own, random.fraction() * random.pick([10, 3_000]), { patienceMs })
     case 'subscribers':
       void subscribe(simulation, random.pick(cluster.slots), random.fraction() * 8_000)
       return undefined
@@ -116,6 +113,25 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
 }
 
 export const draftOf = ({ scope }: Ownership) => `${scope.replace('jobs', 'drafts')}/x`
+
+/** A write with a token that was not issued as it is sent. */
+export function forged({ random, checker }: Simulation, own: Ownership): WriteRequest {
+  const seal = random.pick([own.text.slice(own.text.indexOf('~')), ''])
+  const elsewhere = checker.leases.filter(({ scope }) => scope !== own.scope)
+  const twin = elsewhere.find(({ token }) => token === own.token)
+  const neighbour = elsewhere.at(-1)
+  // The right number, with the seal that it has in the other scope.
+  if (twin !== undefined && random.chance(0.5))
+    return { ...put({ ...own, text: twin.text }), kind: 'invalid' }
+  // A valid token, and the number of the other scope's holder.
+  if (neighbour !== undefined && random.chance(0.5)) {
+    const second = { ...neighbour, text: `${formatToken(neighbour.token)}${seal}` }
+    return { line: 'POST /bulk', routes: ['bulk'], owned: [own, second], kind: 'invalid' }
+  }
+  // The number of the next holder.
+  const text = `${formatToken((own.token + 1n) as Token)}${seal}`
+  return { ...put({ ...own, text }), kind: 'invalid' }
+}
 
 /** A write to the resource whose scope a reload can rename. */
 export function toCurrent(simulation: Simulation, owned: Held): WriteRequest {
@@ -174,14 +190,15 @@ export function endless(simulation: Simulation, own: Ownership): WriteRequest {
   return { ...withHeaders(websocket(simulation, own), { [PLAN]: 'endless' }), script }
 }
 
+/** A write that its route takes once for each token. */
+export function result(own: Ownership): WriteRequest {
+  return { line: `PUT ${own.scope}/result`, routes: ['result'], owned: [own] }
+}
+
 /** Sends a result until it is accepted. A retry may overlap with the attempt that it replaces. */
 async function deliverResult(simulation: Simulation, own: Ownership): Promise<void> {
   const { random, machine, cluster } = simulation
-  const request: WriteRequest = {
-    line: `PUT ${own.scope}/result`,
-    routes: ['result'],
-    owned: [own],
-  }
+  const request = result(own)
   let slot = random.pick(cluster.slots)
   for (let attempt = 0; attempt < 4 && !simulation.isCalm; attempt++) {
     const patienceMs = random.pick([undefined, 30 + random.fraction() * 600])

@@ -1,0 +1,102 @@
+/**
+ * The real SQLite store of a single proxy. The code of its thread runs in the proxy's simulated process, and each
+ * message between the two is an event of the machine. So a kill can come before a commit, or before its response.
+ */
+import { EventEmitter } from 'node:events'
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { MessagePort, Worker } from 'node:worker_threads'
+import { openStore, type OpenedStore } from '../../../src/store/open.ts'
+import { keepStoreThread } from '../../../src/store/sqlite/thread.ts'
+import { waitForFile, type FromThread, type ToThread } from '../../../src/store/sqlite/worker.ts'
+import type { StoreEvents } from '../../../src/store/store.ts'
+import type { Machine } from './machine.ts'
+import { drawDelayMs, type Health } from './store-link.ts'
+
+const FAILED: FromThread = { kind: 'failed', why: 'the disk has failed' }
+const CLOSE: ToThread = { method: 'close', payload: undefined }
+
+export class Disk {
+  readonly #machine: Machine
+  /** In memory if possible, because each commit waits for a sync. */
+  readonly #root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'simulation-'))
+  #crashes = 0
+  /** The thread's end of its port, while it has the file open. */
+  #thread: EventEmitter | undefined
+
+  constructor(machine: Machine) {
+    this.#machine = machine
+  }
+
+  /** Opens the store in the current process. */
+  open(health: Health, events: StoreEvents): Promise<OpenedStore> {
+    keepStoreThread(this.#startThread(health))
+    return openStore({ type: 'sqlite', path: join(this.#folder, 'store.db'), create: true }, events)
+  }
+
+  /**
+   * The process is dead. Only closing the database releases its lock, and that would also checkpoint it. So the next
+   * run gets a copy of the files as they are now.
+   */
+  crash(): void {
+    if (this.#thread === undefined) return
+    const old = this.#folder
+    this.#crashes++
+    mkdirSync(this.#folder)
+    for (const name of readdirSync(old)) copyFileSync(join(old, name), join(this.#folder, name))
+    this.#thread.emit('message', CLOSE)
+    rmSync(old, { recursive: true })
+  }
+
+  remove(): void {
+    this.#thread?.emit('message', CLOSE)
+    rmSync(this.#root, { recursive: true })
+  }
+
+  get #folder(): string {
+    return join(this.#root, String(this.#crashes))
+  }
+
+  /** Returns an object with all methods of a `Worker` that the store calls. */
+  #startThread(health: Health): Worker {
+    const machine = this.#machine
+    const [toThread, toMain] = [this.#channel(), this.#channel()]
+    const inside = Object.assign(new EventEmitter(), {
+      postMessage: (message: FromThread) => {
+        const copy = structuredClone(message)
+        toMain(drawDelayMs(machine, health), () => outside.emit('message', copy))
+      },
+      close: () => {
+        this.#thread = undefined
+        toMain(1, () => outside.emit('exit', 0))
+      },
+    })
+    const deliver = (message: object) => {
+      const isCall = 'method' in message && message.method !== 'close'
+      const copy = structuredClone(message)
+      if (isCall && health.outageEndsAt() > machine.now && machine.random.chance(0.5))
+        toThread(1, () => toMain(1, () => outside.emit('message', FAILED)))
+      else toThread(drawDelayMs(machine, health), () => inside.emit('message', copy))
+    }
+    const outside: EventEmitter = Object.assign(new EventEmitter(), {
+      postMessage: deliver,
+      ref: () => undefined,
+      unref: () => undefined,
+    })
+    this.#thread = inside
+    waitForFile(inside as unknown as MessagePort)
+    return outside as Worker
+  }
+
+  /** One direction between the threads. Messages arrive in order. */
+  #channel() {
+    const machine = this.#machine
+    const owner = machine.current
+    let lastArrivalAt = 0
+    return (delayMs: number, arrive: () => void) => {
+      lastArrivalAt = Math.max(lastArrivalAt + 1e-6, machine.now + delayMs)
+      machine.after(lastArrivalAt - machine.now, arrive, owner)
+    }
+  }
+}
