@@ -27,6 +27,8 @@ interface Stage {
 /** Each with the features that it needs. */
 const ORDERS: readonly (readonly [(stage: Stage) => Promise<void>, ...Feature[]])[] = [
   [takeOverWhileSettling],
+  [takeOverAfterClientLeft],
+  [takeOverSecondScope, 'several'],
   [takeOverEndless, 'endless'],
   [writeWhileCutOff, 'shared', 'outage'],
   [loseRaise, 'shared', 'outage', 'external'],
@@ -67,6 +69,21 @@ async function takeOverWhileSettling(stage: Stage): Promise<void> {
   const rival = takeOver(stage)
   if (simulation.uses('clockJump')) jumpClock(simulation, slot)
   await rival
+}
+
+async function takeOverAfterClientLeft(stage: Stage): Promise<void> {
+  const { simulation, own, slot } = stage
+  await sendWrite(simulation, withHeaders(put(own), { [DELAY]: 500 }), { slot, patienceMs: 50 })
+  await takeOver(stage)
+}
+
+async function takeOverSecondScope(stage: Stage): Promise<void> {
+  const { simulation, own, slot } = stage
+  const first = await becomeOwner(simulation, otherScope(own), slot)
+  const request = { line: 'POST /bulk', routes: ['bulk'], owned: [first, own] } as const
+  await sendWrite(simulation, withHeaders(request, { [QUEUED]: 1 }), { slot })
+  await takeOver(stage)
+  await release(simulation, first)
 }
 
 async function takeOverEndless(stage: Stage): Promise<void> {

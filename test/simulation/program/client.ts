@@ -103,6 +103,9 @@ function isReusable(text: string): boolean {
   return parse(text).status >= 200 && !/\r\nConnection: close\r\n/i.test(text)
 }
 
+/** With its trailers. */
+const LAST_CHUNK = /(^|\r\n)0\r\n([\w-]+: .*\r\n)*\r\n$/
+
 function parse(text: string): Omit<Response, 'gaveUp'> {
   const end = text.indexOf('\r\n\r\n')
   const head = text.slice(0, end + 2)
@@ -111,7 +114,7 @@ function parse(text: string): Omit<Response, 'gaveUp'> {
   const isComplete =
     header('Transfer-Encoding') === undefined
       ? body.length >= Number(header('Content-Length') ?? 0)
-      : body.endsWith('0\r\n\r\n')
+      : LAST_CHUNK.test(body)
   if (end === -1 || !isComplete) return { status: 0, result: undefined, body }
   return { status: Number(text.slice(9, 12)), result: header('Fencing-Result'), body }
 }

@@ -52,16 +52,23 @@ export async function acquire(
   return lease
 }
 
+/** Longer than any TTL and any wait together. */
+const STUCK_MS = 120_000
+
 /** Tries until it has the lease. */
 export async function acquireSurely(
   simulation: Simulation,
   scope: Scope,
   ttl: string,
 ): Promise<Ownership> {
+  const { machine, trace } = simulation
+  const deadline = machine.now + STUCK_MS
   for (;;) {
-    const lease = await acquire(simulation, scope, { ttl, wait: '2s' })
+    const first = { name: simulation.name('lease'), askedAt: machine.now }
+    const lease = await acquire(simulation, scope, { first, ttl, wait: '2s' })
     if ('token' in lease) return lease
-    await simulation.machine.sleep(250)
+    trace.check(6, machine.now < deadline, `${scope} is never granted`, first.name)
+    await machine.sleep(250)
   }
 }
 
