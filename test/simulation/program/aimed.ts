@@ -263,8 +263,12 @@ async function retimeDuringWrite({ simulation, own, slot }: Stage) {
 
 /** A write that the API may apply after its exchange, for any of the reasons. */
 function unsettled(simulation: Simulation, own: Ownership): WriteRequest {
-  if (simulation.uses('upload', 0.6))
-    return withHeaders(upload(simulation, own), { [PLAN]: 'early' })
+  if (simulation.uses('upload', 0.6)) {
+    const request = withHeaders(upload(simulation, own), { [PLAN]: 'early' })
+    // On a connection that is kept alive and pinned, an upload outlasts a 401.
+    if (!simulation.has('keptAlive') || !simulation.has('pinned')) return request
+    return { ...withHeaders(request, { Authorization: 'NTLM x' }), pool: new Map() }
+  }
   if (simulation.uses('websocket', 0.3)) return websocket(simulation, own)
   const plan = simulation.random.pick<Plan>(['open', 'grpc', 'ambiguous', 'reset', 'silent'])
   return withHeaders(put(own), { [PLAN]: plan })
