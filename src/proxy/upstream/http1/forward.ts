@@ -327,8 +327,9 @@ class HttpExchange implements Exchange, Waiting, Borrower, BodyCollectorEvents, 
   }
 
   #planReuse(head: ResponseHead): void {
-    const isChallenge = this.#isPinned && head.status === 401 && this.#outgoing.res.shouldKeepAlive
-    if (isChallenge && this.#request.sent === 'part') this.#reuse = 'challenged'
+    const isChallenge = head.status === 401 && head.names.includes('www-authenticate')
+    const canGoOn = this.#isPinned && this.#outgoing.res.shouldKeepAlive
+    if (isChallenge && canGoOn && this.#request.sent === 'part') this.#reuse = 'challenged'
     else if (this.#isPinned || (this.#isSent && isShareable(this.#outgoing, head)))
       this.#reuse = 'yes'
   }

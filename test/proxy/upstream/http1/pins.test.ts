@@ -198,6 +198,19 @@ test('after a 401 during an upload, the rest is sent and the handshake goes on',
   assert.equal(api.seen[0]?.body, 'ab')
 })
 
+test('a 401 without a challenge ends a pinned upload, and the write settles', async (t) => {
+  const api = await startUpstream(t, () => undefined, {
+    onHead: ({ res }) => void res.writeHead(401, { 'Content-Length': 0 }).end(),
+  })
+  const proxy = await startProxy(t, api.url, { fence: { settleMs: 60_000, takeoverTimeoutMs: 0 } })
+  const client = await connect(t, proxy.port)
+  const begun = `${head(41, HELLO, 'Transfer-Encoding: chunked')}1\r\na\r\n`
+  assert.match(await roundTrip(client, begun), /^HTTP\/1.1 401/)
+  client.send('1\r\nb\r\n0\r\n\r\n')
+  await until(inFlight(proxy, 0))
+  assert.equal((await write(proxy.port, 42)).headers['fencing-result'], 'busy')
+})
+
 for (const cause of ['client', 'upstream', 'newer owner']) {
   test(`if the ${cause} ends an upload after its 401, both connections close`, async (t) => {
     const api = await startApi(t)
