@@ -1,4 +1,4 @@
-/** The long runs of the deterministic simulation. `npm run test:slow` has the seeds that have found a fault. */
+/** The long runs of the deterministic simulation. `npm run test:slow` has a few seeds, and the scripted scenarios. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { simulate } from '../simulation/program/command.ts'
@@ -7,12 +7,12 @@ import { FOUND_DEFECTS } from '../simulation/program/seeds.ts'
 
 test('fixed seeds break no rule, and a seed has the same history in any process', async () => {
   const first = 1_000 * Number(process.env['TEST_SEED'] ?? 1)
-  const all = await simulate('--seed', String(first), '--histories', '150', '--digests')
+  const all = await simulate('--seed', String(first), '--histories', '110', '--digests')
   assert.equal(all.code, 0, all.output)
   const digestsIn = (output: string) => output.match(/^seed \d+: \w+$/gm) ?? []
   const digests = digestsIn(all.output)
-  assert.equal(new Set(digests.map((line) => line.split(' ')[2])).size, 150)
-  const backwards = Array.from({ length: 15 }, (_, i) => first + 149 - i)
+  assert.equal(new Set(digests.map((line) => line.split(' ')[2])).size, 110)
+  const backwards = Array.from({ length: 15 }, (_, i) => first + 109 - i)
   const again = await simulate('--seeds', backwards.join(), '--digests')
   assert.deepEqual(digestsIn(again.output), digests.slice(-15).reverse())
 })

@@ -96,7 +96,7 @@ async function takeOverEndless(stage: Stage): Promise<void> {
   await machine.sleep(500)
   const rival = takeOver(stage)
   const { name, gaveUp } = await ended
-  trace.check(18, !gaveUp, `the takeover has not closed ${name}`, name)
+  trace.check(15, !gaveUp, `the takeover has not closed ${name}`, name)
   await rival
 }
 
@@ -169,7 +169,10 @@ async function lengthenTtl(stage: Stage): Promise<void> {
 async function takeOverDuringRead(stage: Stage): Promise<void> {
   const { simulation, own, other } = stage
   const { readTimeoutMs, responseTimeoutMs } = simulation.cluster.version.limits
-  const slow = expectRead(stage, Math.min(2 * PROMPT_MS, (readTimeoutMs ?? responseTimeoutMs) - 100))
+  const slow = expectRead(
+    stage,
+    Math.min(2 * PROMPT_MS, (readTimeoutMs ?? responseTimeoutMs) - 100),
+  )
   await release(simulation, own)
   await expectPrompt(simulation, 12, other, 'beside a slow read', own.scope)
   await slow
@@ -185,7 +188,13 @@ async function writeWhileApiRefuses({ simulation, own, slot, other }: Stage): Pr
   trace.check(3, first.result === 'unreachable', `${first.name} was ${first.result}`, first.name)
   accept()
   const retry = await sendWrite(simulation, request, { slot })
-  trace.check(10, retry.result === 'accepted', `${retry.name} was ${retry.result}`, first.name, retry.name)
+  trace.check(
+    10,
+    retry.result === 'accepted',
+    `${retry.name} was ${retry.result}`,
+    first.name,
+    retry.name,
+  )
   await release(simulation, own)
   await expectPrompt(simulation, 6, other, 'after a refused connection', own.scope)
 }
@@ -197,7 +206,8 @@ async function forgeTokens({ simulation, own, slot }: Stage): Promise<void> {
     neighbour = await acquireSurely(simulation, otherScope(own), '2s')
     await release(simulation, neighbour)
   } while (neighbour.token < own.token)
-  for (let left = 4; left > 0; left--) await sendWrite(simulation, forged(simulation, own), { slot })
+  for (let left = 4; left > 0; left--)
+    await sendWrite(simulation, forged(simulation, own), { slot })
   await release(simulation, own)
 }
 

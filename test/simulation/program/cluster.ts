@@ -151,7 +151,7 @@ export class Cluster {
   #onLog({ index }: Slot, line: string): void {
     const event = /"event":"(\w+)"/.exec(line)?.[1] ?? ''
     if (event === 'request_failed' || event === 'lease_failed') this.#trace.check(13, false, line)
-    if (event === 'guarantee_check_failed') this.#trace.check(20, false, line.trim())
+    if (event === 'guarantee_check_failed') this.#trace.check(17, false, line.trim())
     this.onEvent(event)
     if (!this.#trace.isPrinted) return
     const fields = line.replace(/"(time|msg|requestId|remote|level)":"(\\.|[^"])*",?/g, '')

@@ -32,7 +32,8 @@ const withoutBuffer: Builders['forwarder'] = (settings) => {
 
 const ignoringTakeovers: Builders['forwarder'] = (settings) => {
   const real = createForwarder(settings)
-  const send = (outgoing: Outgoing) => Object.assign(real.send(outgoing), { overtake: () => undefined })
+  const send = (outgoing: Outgoing) =>
+    Object.assign(real.send(outgoing), { overtake: () => undefined })
   return { ...real, send }
 }
 
@@ -62,7 +63,8 @@ function withoutDriftMargin(store: Store): Store {
     return formatSessionInfo({ ...info, silenceMs: info.silenceMs - info.sessionTtlMs / 10 })
   }
   return withCalls(store, {
-    commit: (commit) => store.commit({ ...commit, opens: shorten(commit.opens), tells: shorten(commit.tells) }),
+    commit: (commit) =>
+      store.commit({ ...commit, opens: shorten(commit.opens), tells: shorten(commit.tells) }),
   })
 }
 

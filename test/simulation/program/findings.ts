@@ -21,7 +21,14 @@ import { FAULT, type Rule } from './trace.ts'
 import { work } from './worker.ts'
 
 /** A scene decides when a route observes, and a sound API ends its responses. The others only take time. */
-export const NOT_IN_FINDINGS: readonly Feature[] = ['observe', 'endless', 'reads', 'subscribers', 'prune', 'sqlite']
+export const NOT_IN_FINDINGS: readonly Feature[] = [
+  'observe',
+  'endless',
+  'reads',
+  'subscribers',
+  'prune',
+  'sqlite',
+]
 
 const SCOPE = '/jobs/1'
 
@@ -92,7 +99,7 @@ async function runWithoutFaults(simulation: Simulation): Promise<void> {
     const isEarned = ({ kind }: Finding) =>
       kind === 'writes_refused' && refused.length >= REFUSALS_IN_A_ROW
     const alarms = findings.filter((one) => one.severity === 'action' && !isEarned(one))
-    trace.check(17, alarms.length === 0, `without a fault: ${JSON.stringify(alarms)}`, name)
+    trace.check(20, alarms.length === 0, `without a fault: ${JSON.stringify(alarms)}`, name)
   }
   simulation.isCalm = true
   await Promise.all(workers)
@@ -115,7 +122,7 @@ async function outlastLimit(stage: Stage): Promise<void> {
   // Later successes do not refute the evidence.
   await writeEverywhere(stage)
   const kind = settleMs === undefined ? 'response_timeout' : 'settle_too_short'
-  await expectFinding(simulation, 15, kind, name)
+  await expectFinding(simulation, 18, kind, name)
 
   await machine.sleep(workMs)
   const routeSettleMs = { ...limits.routeSettleMs, jobs: settleMs && workMs + 100 }
@@ -151,9 +158,9 @@ async function observeDisorder(stage: Stage): Promise<void> {
   const late = await draft(older)
   await machine.sleep(100)
   if (api.overlapping.has(newer.name))
-    await expectFinding(simulation, 15, 'writes_overlapped', name, newer.name)
+    await expectFinding(simulation, 18, 'writes_overlapped', name, newer.name)
   if (api.late.has(late.name))
-    await expectFinding(simulation, 15, 'stale_forwarded', newer.name, late.name)
+    await expectFinding(simulation, 18, 'stale_forwarded', newer.name, late.name)
   await stage.reload()
 }
 
@@ -164,7 +171,7 @@ async function failWrites({ simulation, api, own }: Stage): Promise<void> {
   await simulation.machine.sleep(10)
   const names = await repeat(simulation, FAILURES_IN_A_ROW, taking(0, put(own)))
   const kind = failure === 'down' ? 'api_unreachable' : 'writes_failing'
-  await expectFinding(simulation, 16, kind, ...names)
+  await expectFinding(simulation, 19, kind, ...names)
   api.recover()
 }
 
@@ -173,9 +180,9 @@ async function omitTokens({ simulation, own }: Stage): Promise<void> {
   const names = await repeat(simulation, REFUSALS_IN_A_ROW - 1, request)
   const { findings, name } = await ask(simulation)
   const isQuiet = findings.every(({ severity }) => severity !== 'action')
-  simulation.trace.check(17, isQuiet, `after a few refusals: ${describe(findings)}`, name)
+  simulation.trace.check(20, isQuiet, `after a few refusals: ${describe(findings)}`, name)
   names.push(...(await repeat(simulation, 1, request)))
-  await expectFinding(simulation, 16, 'writes_refused', ...names)
+  await expectFinding(simulation, 19, 'writes_refused', ...names)
 }
 
 // The checks
@@ -208,7 +215,7 @@ async function expectHealth(stage: Stage): Promise<void> {
   const { findings, name } = await ask(stage.simulation)
   const problems = findings.filter((one) => one.severity !== 'note' && !isAboutWaits(one))
   const message = `although all is well: ${JSON.stringify(problems)}`
-  stage.simulation.trace.check(17, problems.length === 0, message, name)
+  stage.simulation.trace.check(20, problems.length === 0, message, name)
 }
 
 /** Waits after a crash end by themselves. No scene writes to a route that only the first workers have waited for. */

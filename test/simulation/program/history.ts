@@ -20,7 +20,15 @@ export interface History {
 }
 
 /** These count as exercised as soon as they are drawn. */
-const ALWAYS_USED = ['single', 'shared', 'sqlite', 'external', 'leases', 'autoSettle', 'finish'] as const
+const ALWAYS_USED = [
+  'single',
+  'shared',
+  'sqlite',
+  'external',
+  'leases',
+  'autoSettle',
+  'finish',
+] as const
 
 const WORKERS = 3
 const FAULTS_MS = 15_000
@@ -62,7 +70,7 @@ async function run(simulation: Simulation, script: typeof play): Promise<History
   )
   simulation.cluster.disk?.remove()
   trace.check(13, true, '')
-  trace.check(20, true, '')
+  trace.check(17, true, '')
   const { violation, checks, digest } = trace
   return { violation, features: exercised, checks, writes: checker.writes.size, digest }
 }

@@ -79,7 +79,7 @@ export class LeastWait {
       if (!isOlder(write, owned)) continue
       const earlyMs = this.#settledAt(exchange) - this.#now()
       const message = `${name} began ${Math.round(earlyMs)} ms before ${write.name} had settled`
-      this.#trace.check(19, earlyMs <= TOLERANCE_MS, message, name, write.name)
+      this.#trace.check(16, earlyMs <= TOLERANCE_MS, message, name, write.name)
     }
   }
 

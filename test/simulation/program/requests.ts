@@ -31,7 +31,12 @@ export async function send(
   const to = portOf(slot.index)
   // A request on a kept-alive connection may meet its close, which the checks of progress could not excuse.
   const pool = !simulation.isCalm && simulation.uses('keptAlive', 0.8) ? simulation.pool : undefined
-  const response = await call(machine, { pool, ...request, to, patienceMs: patienceMs ?? NO_END_MS })
+  const response = await call(machine, {
+    pool,
+    ...request,
+    to,
+    patienceMs: patienceMs ?? NO_END_MS,
+  })
   const { status, result, gaveUp } = response
   const ending = gaveUp ? 'gives up' : 'loses its connection'
   trace.note(name, status === 0 ? ending : `gets ${status} ${result ?? ''}`)

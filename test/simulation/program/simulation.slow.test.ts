@@ -6,14 +6,13 @@ import { Random } from '../random.ts'
 import { simulate } from './command.ts'
 import { Coverage } from './coverage.ts'
 import { drawFeatures, FEATURES } from './features.ts'
-import { FOUND_FAULTS } from './seeds.ts'
+import { COVERING_SEEDS, createRandom } from './seeds.ts'
 import { drawFixed, drawLimits, IRRELEVANT, settingsOf } from './settings.ts'
 
-test('the seeds that have found a fault break no rule', async () => {
-  const { code, output } = await simulate(
-    '--seeds',
-    [...new Set(Object.values(FOUND_FAULTS))].join(),
-  )
+test('a few seeds that have every feature break no rule', async () => {
+  const drawn = new Set(COVERING_SEEDS.flatMap((seed) => [...drawFeatures(createRandom(seed))]))
+  assert.deepEqual(drawn, new Set(FEATURES))
+  const { code, output } = await simulate('--seeds', COVERING_SEEDS.join())
   assert.equal(code, 0, output)
 })
 

@@ -1,5 +1,5 @@
 /** What all parts of one history share. */
-import { Random } from '../random.ts'
+import type { Random } from '../random.ts'
 import { Api } from './api.ts'
 import { Checker } from './checker.ts'
 import type { Pool } from './client.ts'
@@ -7,6 +7,7 @@ import { Cluster } from './cluster.ts'
 import type { Defect } from './defects.ts'
 import { drawFeatures, type Feature } from './features.ts'
 import { Machine } from './machine.ts'
+import { createRandom } from './seeds.ts'
 import { drawFixed, drawLimits, type Fixed, type Scope, type Version } from './settings.ts'
 import { Trace } from './trace.ts'
 
@@ -44,8 +45,7 @@ export class Simulation {
   #names = 0
 
   constructor(seed: number, { print, defect = {}, without = [] }: Options) {
-    // Neighbouring seeds would otherwise begin with similar numbers.
-    const random = (this.random = new Random(Math.imul(seed, 0x9e3779b1)))
+    const random = (this.random = createRandom(seed))
     const machine = (this.machine = new Machine(random))
     const features = new Set([...drawFeatures(random)].filter((one) => !without.includes(one)))
     this.trace = new Trace(() => machine.now, print)
