@@ -64,12 +64,12 @@ function withoutDriftMargin(store: Store): Store {
   }
   return withCalls(store, {
     commit: (commit) =>
-      store.commit({ ...commit, opens: shorten(commit.opens), tells: shorten(commit.tells) }),
+      store.commit({ ...commit, opens: shorten(commit.opens), metadata: shorten(commit.metadata) }),
   })
 }
 
 function forgettingNewTtl(store: Store): Store {
-  return withCalls(store, { commit: (commit) => store.commit({ ...commit, keeps: [] }) })
+  return withCalls(store, { commit: (commit) => store.commit({ ...commit, leasePuts: [] }) })
 }
 
 export const DEFECTS: Readonly<Record<string, Defect>> = {
