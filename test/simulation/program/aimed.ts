@@ -44,6 +44,9 @@ const ORDERS: readonly (readonly [(stage: Stage) => Promise<void>, ...Feature[]]
 
 const RETRY_MS = 250
 
+/** Long enough for a raise and its repetition. */
+const LOSS_MS = 300
+
 export async function playAimedOrders(simulation: Simulation): Promise<void> {
   const { random, cluster, trace } = simulation
   simulation.isCalm = true
@@ -117,11 +120,12 @@ async function writeWhileCutOff(stage: Stage): Promise<void> {
 
 /** The replica does not know that it has raised the mark. The new owner goes elsewhere, and the old one returns. */
 async function loseRaise({ simulation, own, slot, other }: Stage): Promise<void> {
-  loseResponses(simulation, slot, 300)
+  loseResponses(simulation, slot, LOSS_MS)
   const newer = put(nextExternal(simulation, own.scope))
   await sendWrite(simulation, newer, { slot })
   await sendWrite(simulation, newer, { slot: other })
   await sendWrite(simulation, put(own), { slot })
+  await simulation.machine.sleep(LOSS_MS)
 }
 
 async function reloadDuringWrite(stage: Stage): Promise<void> {
