@@ -29,7 +29,9 @@ import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
 import { createListener } from '../proxy/listener.ts'
 import { Proxy } from '../proxy/proxy.ts'
-import { describeSender, Report, type ReportDependencies as Telemetry } from '../proxy/report.ts'
+import { Report } from '../proxy/report.ts'
+import type { ReportDependencies as Telemetry } from '../proxy/report/dependencies.ts'
+import { describeSender } from '../proxy/report/sender.ts'
 import type { Request } from '../proxy/request.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
 import type { OpenedStore } from '../store/open.ts'
@@ -136,7 +138,6 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     markOf: createMarkLookup(fence, store, build.clock),
     isDisputed: (route: string) => replica.disputes(route),
     mayContinue: isShared ? () => replica.isValid : undefined,
-    log,
   }
   const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
   const report = new Report(telemetry, () => settings.current.config.legacy)
