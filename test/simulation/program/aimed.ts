@@ -116,6 +116,8 @@ async function writeWhileCutOff(stage: Stage): Promise<void> {
   if (simulation.uses('reads')) await expectRead(stage, 0)
   await rival
   await machine.sleep(Math.max(0, slot.outageEndsAt - machine.now))
+  // The next order needs the replica to have a session again.
+  await release(simulation, await becomeOwner(simulation, stage.own.scope, slot))
 }
 
 /** The replica does not know that it has raised the mark. The new owner goes elsewhere, and the old one returns. */
