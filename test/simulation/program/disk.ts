@@ -86,7 +86,7 @@ export class Disk {
     })
     this.#thread = inside
     waitForFile(inside as unknown as MessagePort)
-    return outside as Worker
+    return outside as unknown as Worker
   }
 
   /** One direction between the threads. Messages arrive in order. */
