@@ -17,6 +17,7 @@ import {
   type Overrides,
   type TestProxy,
 } from '../support/harness.ts'
+import { PATIENT_LISTENER, postponeTimeouts } from '../support/timeouts.ts'
 import { QUIET, Replica, terms } from '../store/session.ts'
 import { acquire, leased, lookUp, release, renew, type Leased } from './asks.ts'
 
@@ -187,6 +188,7 @@ describe('a lease from before there were seals', () => {
   })
 
   test('a client that disconnects while the store is asked about its number has written nothing', async (t) => {
+    postponeTimeouts(t)
     const folder = await leaveLease(t)
     const asked = gate()
     const { promise, open } = gate()
@@ -200,7 +202,8 @@ describe('a lease from before there were seals', () => {
       }),
     )
     const upstream = await startUpstream(t)
-    const proxy = await startProxy(t, upstream.url, { leases: {} }, slow, folder)
+    const overrides = { ...PATIENT_LISTENER, leases: {} }
+    const proxy = await startProxy(t, upstream.url, overrides, slow, folder)
     const client = await connect(t, proxy.port)
     client.send(
       'PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nFencing-Token: 1\r\nContent-Length: 0\r\n\r\n',
