@@ -1,12 +1,14 @@
 /** The replicas of a history. Each is the unchanged `serve()` in a simulated process. */
 import { createLog } from '../../../src/base/log.ts'
 import { loadConfig, type Config } from '../../../src/config/config.ts'
+import type { Builders } from '../../../src/server/builders.ts'
 import { StartError } from '../../../src/server/errors.ts'
 import { serve, type Running } from '../../../src/server/serve.ts'
 import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { MemoryStore } from '../../store/memory.ts'
 import type { Defect } from './defects.ts'
-import { Process, type Machine } from './machine.ts'
+import { Disk } from './disk.ts'
+import { HostClock, Process, type Machine } from './machine.ts'
 import { settingsOf, type Fixed, type Version } from './settings.ts'
 import { linkTo } from './store-link.ts'
 import { FAULT, type Trace } from './trace.ts'
@@ -14,10 +16,13 @@ import { FAULT, type Trace } from './trace.ts'
 /** A place for one replica, which outlives its restarts. */
 export interface Slot {
   readonly index: number
+  readonly clock: HostClock
   process: Process
   /** Undefined while it starts. */
   running: Running | undefined
   outageEndsAt: number
+  /** Until then, the store applies its raises, but the responses are lost. */
+  lossEndsAt: number
 }
 
 const NO_HISTORY = {
@@ -31,11 +36,15 @@ export class Cluster {
   /** By their numbers. The last one is the file that replicas start and reload with. */
   readonly versions: Version[]
   store = new MemoryStore()
+  /** The single proxy's SQLite store. If it is defined, `store` is unused. */
+  readonly disk: Disk | undefined
   isStoreSlow = false
   /** Without it, a restart forgets the records. */
   records: RecordFile | undefined
   /** Called with the `event` of each log line. */
   onEvent: (event: string) => void = () => undefined
+  /** Called when a replica has applied a reload. */
+  onReloaded: (replica: number, version: Version) => void = () => undefined
   /** The configuration file of a replica. */
   settingsOf = (replica: number): object => settingsOf(this.#fixed, this.version, replica)
   readonly #machine: Machine
@@ -50,11 +59,14 @@ export class Cluster {
     this.#trace = trace
     this.#fixed = fixed
     this.versions = [first]
+    this.disk = fixed.features.has('sqlite') ? new Disk(machine) : undefined
     const slot = (index: number) => ({
       index,
+      clock: new HostClock(),
       process: new Process(),
       running: undefined,
       outageEndsAt: 0,
+      lossEndsAt: 0,
     })
     this.slots = [slot(0), ...Array.from({ length: fixed.replicas - 1 }, (_, i) => slot(i + 1))]
   }
@@ -69,21 +81,26 @@ export class Cluster {
   }
 
   async start(slot: Slot): Promise<void> {
-    const process = (slot.process = new Process())
+    const process = (slot.process = new Process(slot.clock))
     const { number } = this.version
     const config = this.#configOf(slot)
     this.#trace.note(FAULT, `replica ${slot.index} starts with version ${number}`)
-    const link = linkTo(this.#machine, process, {
+    const state = {
       store: () => this.store,
       isShared: this.#fixed.features.has('shared'),
       outageEndsAt: () => slot.outageEndsAt,
+      lossEndsAt: () => slot.lossEndsAt,
       isSlow: () => this.isStoreSlow,
-    })
-    const store = this.#defect.store?.(link) ?? link
+    }
+    const openStore: Builders['store'] = async (_, events) => {
+      const opened = await this.disk?.open(state, events)
+      const store = opened?.store ?? linkTo(this.#machine, process, state)
+      return { created: false, ...opened, store: this.#defect.store?.(store) ?? store }
+    }
     slot.running = await this.#machine.within(process, () =>
       serve(config, {
         ...this.#defect.builders,
-        store: () => Promise.resolve({ store, created: false }),
+        store: openStore,
         history: () => (this.records ? { ...NO_HISTORY, records: this.records } : NO_HISTORY),
         log: (level) => createLog(level, { write: (line) => this.#onLog(slot, line) }),
       }),
@@ -111,12 +128,16 @@ export class Cluster {
     const { process, running, index } = slot
     if (running === undefined) return
     const config = this.#configOf(slot)
-    this.#trace.note(FAULT, `replica ${index} reloads version ${this.version.number}`)
-    void this.#machine.within(process, () => running.reload(config).catch(unlessStopping))
+    const { version } = this
+    this.#trace.note(FAULT, `replica ${index} reloads version ${version.number}`)
+    void this.#machine.within(process, () =>
+      running.reload(config).then(() => this.onReloaded(index, version), unlessStopping),
+    )
   }
 
   #end(slot: Slot): void {
     this.#machine.kill(slot.process)
+    this.disk?.crash()
     slot.running = undefined
   }
 
@@ -130,6 +151,7 @@ export class Cluster {
   #onLog({ index }: Slot, line: string): void {
     const event = /"event":"(\w+)"/.exec(line)?.[1] ?? ''
     if (event === 'request_failed' || event === 'lease_failed') this.#trace.check(13, false, line)
+    if (event === 'guarantee_check_failed') this.#trace.check(17, false, line.trim())
     this.onEvent(event)
     if (!this.#trace.isPrinted) return
     const fields = line.replace(/"(time|msg|requestId|remote|level)":"(\\.|[^"])*",?/g, '')

@@ -1,6 +1,6 @@
 /** Runs the history of one seed. */
-import { startApi } from './api.ts'
-import { inflictFaults } from './faults.ts'
+import { playAimedOrders } from './aimed.ts'
+import { drawClockRates, inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
 import { NOT_IN_FINDINGS, playFindings } from './findings.ts'
 import { checkMerge } from './merge.ts'
@@ -19,6 +19,17 @@ export interface History {
   readonly digest: string
 }
 
+/** These count as exercised as soon as they are drawn. */
+const ALWAYS_USED = [
+  'single',
+  'shared',
+  'sqlite',
+  'external',
+  'leases',
+  'autoSettle',
+  'finish',
+] as const
+
 const WORKERS = 3
 const FAULTS_MS = 15_000
 
@@ -32,6 +43,7 @@ export async function runHistory(seed: number, options: Options): Promise<Histor
   const runFindings = () =>
     run(new Simulation(seed, { ...options, without: NOT_IN_FINDINGS }), playFindings)
   if (options.findingsOnly === true || options.defect?.isInFindings === true) return runFindings()
+  if (options.aimedOnly === true) return run(new Simulation(seed, options), begin)
   const first = await run(new Simulation(seed, options), play)
   if (first.violation !== undefined || options.defect !== undefined) return first
   if (seed % FINDINGS_EVERY !== 0) return first
@@ -56,23 +68,31 @@ async function run(simulation: Simulation, script: typeof play): Promise<History
     () => isOver || trace.violation !== undefined,
     (error) => trace.check(13, false, error instanceof Error ? String(error.stack) : String(error)),
   )
+  simulation.cluster.disk?.remove()
   trace.check(13, true, '')
+  trace.check(17, true, '')
   const { violation, checks, digest } = trace
   return { violation, features: exercised, checks, writes: checker.writes.size, digest }
 }
 
-async function play(simulation: Simulation): Promise<void> {
-  const { machine, cluster, trace, checker, fixed } = simulation
+async function begin(simulation: Simulation): Promise<void> {
+  const { cluster, trace, fixed } = simulation
   trace.note(FAULT, `the features are ${[...fixed.features].join(', ')}`)
   trace.note(FAULT, `version 0 has ${JSON.stringify(cluster.version.limits)}`)
-  for (const feature of ['single', 'shared', 'external', 'leases', 'autoSettle', 'finish'] as const)
-    simulation.uses(feature)
+  for (const feature of ALWAYS_USED) simulation.uses(feature)
   cluster.onEvent = (event) => {
     if (event === 'pruned') simulation.uses('prune')
   }
-  cluster.isStoreSlow = simulation.uses('slowStore')
-  startApi(simulation)
+  if (simulation.uses('drift')) drawClockRates(simulation)
+  simulation.api.listen()
   for (const slot of cluster.slots) await cluster.start(slot)
+  await playAimedOrders(simulation)
+}
+
+async function play(simulation: Simulation): Promise<void> {
+  const { machine, cluster, trace, checker } = simulation
+  await begin(simulation)
+  cluster.isStoreSlow = simulation.uses('slowStore')
   const workers = Array.from({ length: WORKERS }, () => work(simulation))
 
   await inflictFaults(simulation, machine.now + FAULTS_MS)
@@ -84,7 +104,9 @@ async function play(simulation: Simulation): Promise<void> {
   simulation.isCalm = true
   cluster.isStoreSlow = false
   await Promise.all([checkRecovery(simulation), ...workers])
-  await machine.sleep(documentedWaitMs(simulation) + simulation.longestTtlMs)
+  await machine.sleep(
+    documentedWaitMs(simulation) + simulation.onSlowestClock(simulation.longestTtlMs),
+  )
   await checkPromptness(simulation)
   if (simulation.has('leases')) await checkHolders(simulation)
   checker.checkRepetitions()

@@ -1,4 +1,5 @@
 /** Sends requests to the replicas, and reports them to the trace and the checker. */
+import { DELAY } from './api.ts'
 import { describe, type Ownership, type Write } from './checker.ts'
 import { call, type Call, type Response } from './client.ts'
 import type { Slot } from './cluster.ts'
@@ -19,15 +20,23 @@ type Request = Omit<Call, 'to' | 'patienceMs'>
 
 /** `what` describes the request in the trace. */
 export async function send(
-  { machine, random, trace, cluster }: Simulation,
+  simulation: Simulation,
   name: string,
   what: string,
   request: Request,
-  { slot = random.pick(cluster.slots), patienceMs }: Sending = {},
+  { slot = simulation.random.pick(simulation.cluster.slots), patienceMs }: Sending = {},
 ): Promise<Response> {
+  const { machine, trace } = simulation
   trace.note(name, `${what} at replica ${slot.index}`)
   const to = portOf(slot.index)
-  const response = await call(machine, { ...request, to, patienceMs: patienceMs ?? NO_END_MS })
+  // A request on a kept-alive connection may meet its close, which the checks of progress could not excuse.
+  const pool = !simulation.isCalm && simulation.uses('keptAlive', 0.8) ? simulation.pool : undefined
+  const response = await call(machine, {
+    pool,
+    ...request,
+    to,
+    patienceMs: patienceMs ?? NO_END_MS,
+  })
   const { status, result, gaveUp } = response
   const ending = gaveUp ? 'gives up' : 'loses its connection'
   trace.note(name, status === 0 ? ending : `gets ${status} ${result ?? ''}`)
@@ -44,11 +53,11 @@ export interface WriteRequest extends Request, Pick<Write, 'routes'> {
 export async function sendWrite(
   simulation: Simulation,
   { routes, owned, kind = 'fenced', ...request }: WriteRequest,
-  sending?: Sending,
+  { slot = simulation.random.pick(simulation.cluster.slots), patienceMs }: Sending = {},
 ): Promise<Response & { readonly name: string }> {
   const { machine, checker, random } = simulation
   const name = simulation.name('write')
-  const write = { name, routes, owned, kind, sentAt: machine.now, arrivals: 0 }
+  const write = { name, routes, owned, kind, replica: slot.index, sentAt: machine.now, arrivals: 0 }
   checker.writes.set(name, write)
   const listsScopes = owned.length > 1 || routes.includes('bulk') || random.chance(0.3)
   const headers = {
@@ -62,7 +71,7 @@ export async function sendWrite(
   }
   const destination = request.headers?.['Destination']
   const what = `${request.line}${destination === undefined ? '' : ` to ${destination}`} with ${describe(owned)}`
-  const response = await send(simulation, name, what, { ...request, headers }, sending)
+  const response = await send(simulation, name, what, { ...request, headers }, { slot, patienceMs })
   checker.responded(write, response)
   return { ...response, name }
 }
@@ -70,6 +79,27 @@ export async function sendWrite(
 /** An ordinary write of an owner. */
 export function put(owned: Ownership): WriteRequest {
   return { line: `PUT ${owned.scope}/state`, body: 'x', routes: ['jobs'], owned: [owned] }
+}
+
+export function withHeaders(request: WriteRequest, headers: Call['headers']): WriteRequest {
+  return { ...request, headers: { ...request.headers, ...headers } }
+}
+
+/** A plain read, which the API answers after `delayMs`. Whatever its token, it must not be fenced. */
+export async function read(
+  simulation: Simulation,
+  { scope, text }: Ownership,
+  delayMs: number,
+  sending?: Sending,
+): Promise<Response & { readonly name: string }> {
+  const name = simulation.name('read')
+  const line = `GET ${scope}/state`
+  const token = simulation.random.pick([undefined, text, '999999'])
+  const headers = { 'Fencing-Token': token, [DELAY]: delayMs }
+  const response = await send(simulation, name, line, { line, headers }, sending)
+  const isFenced = [403, 409, 412, 428].includes(response.status)
+  simulation.trace.check(12, !isFenced, `${name} was refused as ${response.result}`, name)
+  return { ...response, name }
 }
 
 /** Opens an event stream without a token, as a GraphQL subscriber does. It lasts `ms` at most. */

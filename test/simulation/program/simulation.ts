@@ -1,10 +1,13 @@
 /** What all parts of one history share. */
-import { Random } from '../random.ts'
+import type { Random } from '../random.ts'
+import { Api } from './api.ts'
 import { Checker } from './checker.ts'
+import type { Pool } from './client.ts'
 import { Cluster } from './cluster.ts'
 import type { Defect } from './defects.ts'
 import { drawFeatures, type Feature } from './features.ts'
 import { Machine } from './machine.ts'
+import { createRandom } from './seeds.ts'
 import { drawFixed, drawLimits, type Fixed, type Scope, type Version } from './settings.ts'
 import { Trace } from './trace.ts'
 
@@ -14,6 +17,8 @@ export interface Options {
   readonly defect?: Defect | undefined
   /** Skips the main history. */
   readonly findingsOnly?: boolean | undefined
+  /** Ends the history after its aimed orders. */
+  readonly aimedOnly?: boolean | undefined
   /** Features that the history must not have. */
   readonly without?: readonly Feature[]
 }
@@ -27,17 +32,20 @@ export class Simulation {
   readonly checker: Checker
   /** The features that have occurred, as opposed to those that were drawn. */
   readonly exercised = new Set<Feature>()
+  /** The history of the findings has another. */
+  readonly api = new Api(this)
+  /** The workers' kept-alive connections. */
+  readonly pool: Pool = new Map()
   /** The source of external tokens. */
   readonly tokens = { generation: 0n, last: new Map<Scope, bigint>() }
   /** The longest TTL that a worker has asked for. */
   longestTtlMs = 0
-  /** The faults are over. The API responds at once, and the workers finish. */
+  /** No random faults happen. The API responds at once, and the workers finish. */
   isCalm = false
   #names = 0
 
   constructor(seed: number, { print, defect = {}, without = [] }: Options) {
-    // Neighbouring seeds would otherwise begin with similar numbers.
-    const random = (this.random = new Random(Math.imul(seed, 0x9e3779b1)))
+    const random = (this.random = createRandom(seed))
     const machine = (this.machine = new Machine(random))
     const features = new Set([...drawFeatures(random)].filter((one) => !without.includes(one)))
     this.trace = new Trace(() => machine.now, print)
@@ -51,6 +59,8 @@ export class Simulation {
       extraRoute: undefined,
     }
     this.cluster = new Cluster(machine, this.trace, this.fixed, first, defect)
+    this.cluster.onReloaded = (replica, { limits }) =>
+      this.checker.leastWait.reloaded(replica, limits)
   }
 
   has(feature: Feature): boolean {
@@ -74,6 +84,11 @@ export class Simulation {
   /** Sleeps for a random time, up to one of the given limits. */
   sleepUpTo(...limitsMs: [number, ...number[]]): Promise<void> {
     return this.machine.sleep(this.random.fraction() * this.random.pick(limitsMs))
+  }
+
+  /** The true time that a replica may take to count `ms`. */
+  onSlowestClock(ms: number): number {
+    return ms / Math.min(...this.cluster.slots.map(({ clock }) => clock.rate))
   }
 
   /** A unique name for the trace. */
