@@ -1,98 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import fc from 'fast-check'
 import {
   FREE,
+  SHORT_MS,
   dueAt,
+  originalOf,
   restored,
-  step,
   type LeaseResult,
   type AcquireRequest,
   type Effect,
   type Event,
-  type Lease,
-  type LeaseState,
 } from '../../src/lease/lease.ts'
 import type { Token } from '../../src/base/token.ts'
-
-const LIMITS = { maxWaiting: 3, takeoverTimeoutMs: 40, commitTimeoutMs: 20 }
-
-/** One scope, with time and disk controlled by the test. */
-class Scope {
-  state: LeaseState = FREE
-  now = 1_000
-  #asked = 0
-  #issued = 0n
-  readonly #limits: typeof LIMITS
-
-  constructor(limits = LIMITS) {
-    this.#limits = limits
-  }
-
-  happens(event: Event): Effect[] {
-    const { state, effects } = step(this.state, event, this.now, this.#limits)
-    this.state = state
-    return effects
-  }
-
-  request(holder: string, { ttlMs = 100, waitMs = 0 } = {}): AcquireRequest {
-    const id = `${this.#asked++}`
-    const { now: askedAt } = this
-    return { id, holder, ttlMs, askedAt, waitsUntil: askedAt + waitMs, requestId: `r${id}` }
-  }
-
-  asks(request: AcquireRequest): Effect[] {
-    return this.happens({ is: 'asked', request })
-  }
-
-  /** The grant is on disk. */
-  recorded(): Effect[] {
-    const from = this.#issued === 0n ? undefined : (this.#issued as Token)
-    this.#issued += 1n
-    return this.happens({ is: 'granted', id: this.#grant, token: this.#issued as Token, from })
-  }
-
-  /** The grant did not reach the disk. */
-  fails(): Effect[] {
-    return this.happens({ is: 'failed', id: this.#grant })
-  }
-
-  /** The id of the lease that is being granted. */
-  get #grant(): string {
-    const { holding } = this.state
-    assert.ok(holding.is === 'granting')
-    return holding.to.id
-  }
-
-  /** Every older write has ended. */
-  cleared(): Effect[] {
-    const { holding } = this.state
-    return holding.is === 'clearing' ? this.happens({ is: 'cleared', id: holding.lease.id }) : []
-  }
-
-  /** The grant is on disk, and no older write is in flight. */
-  granted(): Effect[] {
-    return [...this.recorded(), ...this.cleared()]
-  }
-
-  passes(ms: number): Effect[] {
-    this.now += ms
-    return this.happens({ is: 'time passed' })
-  }
-
-  /** Asks for the lease, and is granted it. */
-  held(request: AcquireRequest): Lease {
-    this.asks(request)
-    this.granted()
-    return this.lease
-  }
-
-  get lease(): Lease {
-    const { holding } = this.state
-    assert.ok(holding.is === 'held')
-    return holding.lease
-  }
-}
+import { haveSameRetryTag, newLeaseId } from '../../src/lease/id.ts'
+import type { LeaseRow } from '../../src/store/store.ts'
+import { LIMITS, Scope } from './scope.ts'
 
 function responsesIn(effects: readonly Effect[]): [AcquireRequest, LeaseResult][] {
   return effects.flatMap((effect) =>
@@ -234,6 +156,19 @@ describe('the rules of leases', () => {
     assert.deepEqual(scope.happens({ is: 'left', request: b }), [])
     assert.deepEqual(scope.state.queue, [c, d])
     assert.deepEqual(scope.happens({ is: 'released' }).slice(1), [{ do: 'grant', to: c }])
+  })
+
+  test('a client that leaves the queue does not end the grant of another', () => {
+    const scope = new Scope()
+    scope.asks(scope.request('a'))
+    for (const next of [() => scope.recorded(), () => scope.cleared()]) {
+      const b = scope.request('b', { waitMs: 1_000 })
+      scope.asks(b)
+      assert.deepEqual(scope.happens({ is: 'left', request: b }), [])
+      assert.deepEqual(scope.state.queue, [])
+      next()
+    }
+    assert.equal(scope.lease.holder, 'a')
   })
 
   test('a grant whose client disconnected meanwhile ends as soon as it is there, and the next one has its turn', () => {
@@ -426,241 +361,168 @@ describe('the rules of leases', () => {
   })
 })
 
-type Move =
-  | { do: 'ask'; ttlMs: number; waitMs: number }
-  | { do: 'disk'; ok: boolean }
-  /** The wait for older writes is over. */
-  | { do: 'clear'; ok: boolean }
-  | { do: 'leave'; index: number }
-  | { do: 'renew' }
-  | { do: 'release' }
-  /** `noticed`: a timer fired. */
-  | { do: 'pass'; ms: number; noticed: boolean }
+/** A lease id as `id.ts` makes it for a `retrySecret`. */
+const tagged = (secret: string, random = '0') => secret.repeat(24) + random.repeat(24)
 
-const TIMES = [0, 1, 10, 25, 40, 60]
-const mostlyTrue = fc.oneof({ weight: 5, arbitrary: fc.constant(true) }, fc.constant(false))
-const move: fc.Arbitrary<Move> = fc.oneof(
-  {
-    weight: 6,
-    arbitrary: fc.record({
-      do: fc.constant('ask' as const),
-      ttlMs: fc.constantFrom(10, 25, 60),
-      waitMs: fc.constantFrom(...TIMES),
-    }),
-  },
-  { weight: 5, arbitrary: fc.record({ do: fc.constant('disk' as const), ok: mostlyTrue }) },
-  { weight: 5, arbitrary: fc.record({ do: fc.constant('clear' as const), ok: mostlyTrue }) },
-  { weight: 3, arbitrary: fc.record({ do: fc.constant('leave' as const), index: fc.nat(6) }) },
-  { weight: 2, arbitrary: fc.record({ do: fc.constant('renew' as const) }) },
-  { weight: 2, arbitrary: fc.record({ do: fc.constant('release' as const) }) },
-  {
-    weight: 5,
-    arbitrary: fc.record({
-      do: fc.constant('pass' as const),
-      ms: fc.constantFrom(...TIMES),
-      noticed: fc.boolean(),
-    }),
-  },
-)
-
-/** What can be seen from outside: who asked, who got a response, and whose lease is current. */
-class Witness {
-  readonly scope = new Scope()
-  /** Those without a response who have not left, in the order of their arrival. */
-  readonly pending: AcquireRequest[] = []
-  readonly #responded = new Set<AcquireRequest>()
-  readonly #gone = new Set<AcquireRequest>()
-  /** `lease` is there once the grant is on disk. */
-  granting: { to: AcquireRequest; since: number; lease?: Lease } | undefined
-  live: { lease: Lease; until: number } | undefined
-  #highest = 0n
-
-  play(move: Move): void {
-    const { scope } = this
-    switch (move.do) {
-      case 'ask': {
-        const by = scope.request('h', move)
-        this.pending.push(by)
-        this.#see(scope.asks(by), 'asked')
-        break
-      }
-      case 'disk':
-        if (this.granting === undefined || this.granting.lease !== undefined) return
-        if (move.ok) this.#see(scope.recorded(), 'granted')
-        else {
-          const { to } = this.granting
-          this.granting = undefined
-          this.#see(scope.fails(), 'failed')
-          assert.ok(this.#responded.has(to) || this.#gone.has(to), 'a failure is told')
-        }
-        break
-      case 'clear': {
-        const cleared = this.granting?.lease
-        if (cleared === undefined) return
-        const is = move.ok ? 'cleared' : 'dropped'
-        this.#see(scope.happens({ is, id: cleared.id }), is)
-        assert.notEqual(this.granting?.lease, cleared)
-        break
-      }
-      case 'leave': {
-        const who = this.pending[move.index]
-        if (who === undefined) return
-        // What was due before the client disconnected comes first, and that may be a response.
-        this.#see(scope.happens({ is: 'left', request: who }), 'left')
-        this.#gone.add(who)
-        if (this.pending.includes(who)) this.pending.splice(this.pending.indexOf(who), 1)
-        break
-      }
-      case 'renew':
-        if (this.live === undefined) return
-        if (this.live.until <= scope.now) {
-          assert.throws(() => scope.happens({ is: 'renewed' }))
-          return
-        }
-        this.#see(scope.happens({ is: 'renewed' }), 'renewed')
-        this.live.until = scope.now + this.live.lease.ttlMs
-        break
-      case 'release':
-        if (this.live === undefined || this.live.until <= scope.now) return
-        this.#see(scope.happens({ is: 'released' }), 'released')
-        assert.equal(this.live, undefined)
-        break
-      case 'pass':
-        scope.now += move.ms
-        if (!move.noticed) return
-        this.#see(scope.happens({ is: 'time passed' }), 'time passed')
-        break
-      default:
-        move satisfies never
-    }
-    this.#check()
-  }
-
-  /** Checks each effect in its place. */
-  #see(effects: readonly Effect[], because: Event['is']): void {
-    const { now } = this.scope
-    for (const effect of effects) {
-      switch (effect.do) {
-        case 'grant':
-          assert.equal(this.granting, undefined, 'one grant at a time')
-          assert.equal(this.live, undefined, 'nobody holds the scope')
-          assert.equal(effect.to, this.pending[0], 'first come, first served')
-          this.granting = { to: effect.to, since: now }
-          break
-        case 'clear':
-          assert.equal(because, 'granted')
-          assert.ok(this.granting !== undefined)
-          assert.ok(effect.lease.token > this.#highest, 'tokens rise')
-          this.#highest = effect.lease.token
-          this.granting.lease = effect.lease
-          break
-        case 'begin':
-          assert.equal(because, 'cleared', 'older writes have ended')
-          assert.equal(effect.request, this.granting?.to)
-          assert.equal(this.live, undefined, 'never two holders')
-          assert.equal(effect.lease.token, this.#highest)
-          assert.equal(effect.lease.until, now + effect.request.ttlMs)
-          this.granting = undefined
-          this.live = { lease: effect.lease, until: effect.lease.until }
-          break
-        case 'respond': {
-          const { to, response } = effect
-          assert.ok(!this.#responded.has(to), 'one response')
-          assert.ok(!this.#gone.has(to), 'a disconnected client gets no response')
-          this.#responded.add(to)
-          this.pending.splice(this.pending.indexOf(to), 1)
-          if (response.is === 'granted') assert.deepEqual(this.live?.lease, response.lease)
-          if (response.is === 'held') {
-            assert.ok(to.waitsUntil <= now, 'nobody is rejected before its time')
-            assert.equal(response.lease?.id, this.live?.lease.id, 'the holder is named')
-            assert.equal(response.lease?.until, this.live?.until, 'with what it has left')
-          }
-          if (response.is === 'full') assert.ok(this.#waiting >= LIMITS.maxWaiting)
-          break
-        }
-        case 'end':
-          if (effect.why === 'abandoned') {
-            assert.equal(effect.lease.id, this.granting?.to.id, 'nobody had learned of it')
-            const at = this.pending.findIndex(({ id }) => id === effect.lease.id)
-            assert.ok(at === -1 || because === 'left', 'nobody waits for what is abandoned')
-            if (at !== -1) this.pending.splice(at, 1)
-            this.granting = undefined
-            break
-          }
-          assert.equal(effect.lease.id, this.live?.lease.id, 'what ends was live')
-          if (effect.why === 'expired') assert.ok(now >= (this.live?.until ?? Infinity))
-          else assert.equal(because, 'released')
-          this.live = undefined
-          break
-        case 'restart':
-          throw new Error('no request here is a replay')
-        default:
-          effect satisfies never
-      }
-    }
-  }
-
-  get #waiting(): number {
-    return this.pending.filter((by) => by !== this.granting?.to).length
-  }
-
-  /** Checks that the state agrees with the effects, and that nothing due is left. */
-  #check(): void {
-    const { state, now } = this.scope
-    const { holding, queue } = state
-    assert.deepEqual(
-      queue,
-      this.pending.filter((by) => by !== this.granting?.to),
-    )
-    assert.ok(queue.length <= LIMITS.maxWaiting)
-    if (holding.is === 'free') {
-      assert.equal(this.live, undefined)
-      assert.equal(this.granting, undefined)
-      assert.equal(queue.length, 0, 'nobody waits for a free scope')
-    } else if (holding.is === 'granting' || holding.is === 'clearing') {
-      assert.equal(holding.to, this.granting?.to)
-      assert.equal(holding.is === 'clearing', this.granting?.lease !== undefined)
-    } else {
-      assert.equal(holding.lease.id, this.live?.lease.id)
-      assert.equal(holding.lease.until, this.live?.until)
-      assert.ok(holding.lease.until > now, 'no lease outlives its time')
-    }
-    for (const by of this.pending) {
-      const turn = by === this.granting?.to ? this.granting.since : undefined
-      const limit =
-        turn === undefined ? by.waitsUntil : Math.max(by.waitsUntil, by.askedAt + 40, turn + 20)
-      assert.ok(limit > now, 'nobody waits beyond its time')
-      assert.ok((dueAt(state) ?? Infinity) <= limit, 'and a timer sees to that')
-    }
-    if (this.live !== undefined) assert.ok((dueAt(state) ?? Infinity) <= this.live.until)
-    assert.ok((dueAt(state) ?? Infinity) > now, 'what is due is done')
-  }
-
-  /** Checks that without further events all get a response and the scope becomes free, even if the disk hangs. */
-  runOut(disk: 'works' | 'hangs'): void {
-    for (let i = 0; i < 100; i++) {
-      if (disk === 'works') {
-        this.play({ do: 'disk', ok: true })
-        this.play({ do: 'clear', ok: true })
-      }
-      const due = dueAt(this.scope.state)
-      if (due === undefined) break
-      this.play({ do: 'pass', ms: due - this.scope.now, noticed: true })
-    }
-    assert.deepEqual(this.pending, [], 'nobody waits forever')
-    if (disk === 'works') assert.deepEqual(this.scope.state, FREE)
-  }
+/** A scope whose lease, with a TTL of 100, was just read from the store. */
+function restoredScope(row: Partial<LeaseRow> = {}, renewalsEndedAgoMs = -Infinity): Scope {
+  const scope = new Scope()
+  const stored = { scope: '/a', id: tagged('a'), holder: 'a', ttlMs: 100, token: 7n as Token }
+  const whole = { ...stored, sealed: true, grantedAt: 0, renewedAt: 0, ...row }
+  scope.state = restored(whole, scope.now, 0, scope.now - renewalsEndedAgoMs)
+  return scope
 }
 
-test('in every history: one holder at most, first come first served, one response each, time alone ends a lease', () => {
-  const histories = fc.array(move, { maxLength: 60, size: 'max' })
-  fc.assert(
-    fc.property(histories, fc.constantFrom('works', 'hangs'), (moves, disk) => {
-      const witness = new Witness()
-      for (const each of moves) witness.play(each)
-      witness.play({ do: 'pass', ms: 0, noticed: true })
-      witness.runOut(disk)
-    }),
-    { numRuns: 3_000 },
-  )
+/** Repeats the request of the scope's lease. */
+function replay(scope: Scope, ttlMs = 100): AcquireRequest {
+  const request = { ...scope.request('a', { ttlMs }), id: scope.lease.id }
+  assert.deepEqual(scope.asks(request), [{ do: 'clear', lease: scope.lease }])
+  return request
+}
+
+describe('a lease that nobody could renew for a while', () => {
+  const rival = (scope: Scope) => scope.asks(scope.request('b'))
+
+  test('a rival shortens it to the time that its holder was promised, and never lengthens it', () => {
+    for (const [agoMs, leftMs] of [
+      [70, 30],
+      [-50, 100],
+    ] as const) {
+      const scope = restoredScope({}, agoMs)
+      assert.equal(responsesIn(rival(scope))[0]?.[1].is, 'held')
+      assert.equal(scope.lease.until, scope.now + leftMs)
+    }
+    assert.equal(rival(restoredScope({}, 100)).at(-1)?.do, 'grant')
+  })
+
+  test('without a rival its holder can still renew it, and then has the whole time', () => {
+    const scope = restoredScope({}, 500)
+    assert.deepEqual(scope.passes(99), [])
+    scope.happens({ is: 'renewed' })
+    rival(scope)
+    assert.equal(scope.lease.until, scope.now + 100)
+  })
+
+  test('a replay is no rival, and no rival takes the lease from a pending replay', () => {
+    const scope = restoredScope({}, 500)
+    const request = replay(scope)
+    rival(scope)
+    const effects = scope.happens({ is: 'cleared', id: request.id })
+    assert.deepEqual(responsesIn(effects), [[request, { is: 'granted', lease: scope.lease }]])
+  })
+})
+
+describe('replays', () => {
+  const original = ({ state }: Scope, secret: string) => originalOf(state, tagged(secret, '1'))
+
+  test('a secret finds only its own request or lease, in every state', () => {
+    const scope = new Scope()
+    const a = { ...scope.request('a'), id: tagged('a') }
+    const b = { ...scope.request('b', { waitMs: 500 }), id: tagged('b') }
+    assert.equal(original(scope, 'a'), undefined)
+    scope.asks(a)
+    scope.asks(b)
+    for (const next of [() => scope.recorded(), () => scope.cleared(), () => undefined]) {
+      assert.equal(original(scope, 'a')?.id, a.id)
+      assert.equal(original(scope, 'b'), b)
+      assert.equal(original(scope, 'c'), undefined)
+      next()
+    }
+    const request = replay(scope)
+    assert.equal(original(scope, 'a'), request)
+  })
+
+  test('two requests without a secret are never taken for one', () => {
+    const scope = new Scope()
+    scope.asks({ ...scope.request('a'), id: newLeaseId(undefined) })
+    assert.equal(originalOf(scope.state, newLeaseId(undefined)), undefined)
+    assert.equal(haveSameRetryTag(newLeaseId(undefined), newLeaseId(undefined)), false)
+  })
+
+  test('ids from one secret share their tag and nothing else', () => {
+    const [first, second] = [newLeaseId('s'), newLeaseId('s')]
+    assert.notEqual(first, second)
+    assert.ok(haveSameRetryTag(first, second))
+    assert.ok(!haveSameRetryTag(first, newLeaseId('other')))
+  })
+
+  test('a lease that was renewed is in use, so no replay gets it, also after a restart', () => {
+    const scope = restoredScope()
+    assert.equal(original(scope, 'a'), scope.lease)
+    scope.happens({ is: 'renewed' })
+    assert.equal(original(scope, 'a'), undefined)
+    assert.equal(original(restoredScope({ renewedAt: 1 }), 'a'), undefined)
+  })
+
+  test('a renewal refuses the pending replay', () => {
+    const scope = restoredScope()
+    const { lease } = scope
+    const request = replay(scope)
+    assert.deepEqual(responsesIn(scope.happens({ is: 'renewed' })), [
+      [request, { is: 'held', lease }],
+    ])
+    assert.deepEqual(scope.happens({ is: 'cleared', id: lease.id }), [])
+  })
+
+  test('a replay gets its lease when its own wait for older writes is over, and restarts the TTL', () => {
+    const scope = restoredScope({ ttlMs: 10 })
+    const request = replay(scope, 5_000)
+    assert.deepEqual(scope.passes(39), [])
+    assert.deepEqual(scope.happens({ is: 'cleared', id: 'other' }), [])
+    const lease = { ...scope.lease, until: scope.now + 10 }
+    assert.deepEqual(scope.happens({ is: 'cleared', id: request.id }), [
+      { do: 'restart', lease },
+      { do: 'respond', to: request, response: { is: 'granted', lease } },
+    ])
+    assert.deepEqual(scope.passes(10), [{ do: 'end', lease, why: 'expired' }])
+  })
+
+  test('a replay gets the long TTL that was not stored yet, and never less than the stored one', () => {
+    for (const [askedMs, ttlMs] of [
+      [2 * SHORT_MS, 2 * SHORT_MS],
+      [100, SHORT_MS],
+    ]) {
+      const scope = restoredScope({ ttlMs: SHORT_MS })
+      scope.happens({ is: 'cleared', id: replay(scope, askedMs).id })
+      assert.equal(scope.lease.ttlMs, ttlMs)
+    }
+  })
+
+  test('a replay that fails leaves the lease alone, and the lease then expires', () => {
+    const failures: [(request: AcquireRequest) => Event, number, string[]][] = [
+      [({ id }) => ({ is: 'dropped', id }), 0, ['unavailable']],
+      [(request) => ({ is: 'left', request }), 0, []],
+      [() => ({ is: 'time passed' }), LIMITS.takeoverTimeoutMs, ['busy']],
+    ]
+    for (const [event, afterMs, responses] of failures) {
+      const scope = restoredScope()
+      const before = scope.state
+      const request = replay(scope)
+      assert.equal(dueAt(scope.state), scope.now + LIMITS.takeoverTimeoutMs)
+      scope.now += afterMs
+      const sent = responsesIn(scope.happens(event(request))).map(([, { is }]) => is)
+      assert.deepEqual(sent, responses)
+      assert.deepEqual(scope.state, before)
+    }
+  })
+
+  test('a pending replay is refused when its lease ends, and not when another client leaves', () => {
+    for (const is of ['released', 'abandoned'] as const) {
+      const scope = restoredScope()
+      const request = replay(scope)
+      scope.happens({ is: 'left', request: scope.request('b') })
+      assert.deepEqual(responsesIn(scope.happens({ is })), [[request, { is: 'unavailable' }]])
+      assert.deepEqual(scope.state, FREE)
+    }
+  })
+
+  test('a replay takes over the grant that its first attempt has left', () => {
+    const scope = new Scope()
+    const first = scope.request('a')
+    scope.asks(first)
+    scope.happens({ is: 'left', request: first })
+    const second = { ...first }
+    assert.deepEqual(scope.asks(second), [])
+    assert.equal(responsesIn(scope.granted())[0]?.[0], second)
+  })
 })

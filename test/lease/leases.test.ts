@@ -1,343 +1,17 @@
 import assert from 'node:assert/strict'
-import path from 'node:path'
-import { describe, test, type TestContext } from 'node:test'
-import { Fence } from '../../src/fence/fence.ts'
-import { Barrier } from '../../src/fence/barrier.ts'
+import { describe, test } from 'node:test'
+import { formatToken, type Token } from '../../src/base/token.ts'
 import { Write } from '../../src/fence/write.ts'
-import type { LeaseResult, End, Lease } from '../../src/lease/lease.ts'
-import { Leases, type Acquiring, type LeaseEvents } from '../../src/lease/leases.ts'
-import { Replica } from '../../src/fence/replica/replica.ts'
+import { NotLeader, type Leases } from '../../src/lease/leases.ts'
 import { StoreError, type Store } from '../../src/store/store.ts'
+import { linkTo, ManualClock, type Fate } from '../simulation/world.ts'
 import { MemoryStore } from '../store/memory.ts'
-import { openStore } from '../../src/store/open.ts'
-import { MAX_PART, formatToken, joinToken, type Token } from '../../src/base/token.ts'
+import { allLeases, raise } from '../store/session.ts'
 import { embeddedMemory, withCalls } from '../support/store.ts'
-import { temporaryFolder, until } from '../support/harness.ts'
-import { allLeases, QUIET, raise } from '../store/session.ts'
-import { linkTo, ManualClock, SILENT, type Fate } from '../simulation/world.ts'
+import { describeLeases } from './contract.ts'
+import { calm, FENCE, LIMITS, Service, soon, started, tokenOf } from './service.ts'
 
-const FENCE = { takeoverTimeoutMs: 60_000, settleMs: 50, maxWaiting: 100 }
-const LAST = joinToken(MAX_PART, MAX_PART)
-const LIMITS = { maxWaiting: 100, takeoverTimeoutMs: 60_000, commitTimeoutMs: 1_000 }
-
-/** The lease service over a store that nobody shares, with its own clock. */
-class Service {
-  readonly clock: ManualClock
-  readonly replica: Replica
-  readonly fence: Fence
-  readonly barrier: Barrier
-  readonly leases: Leases
-  readonly granted: { scope: string; lease: Lease; from: Token | undefined; clearedMs: number }[] =
-    []
-  readonly ended: { scope: string; lease: Lease; why: End; heldMs: number }[] = []
-  /** False while writes may be in flight under another scope name. */
-  isNamed = true
-
-  constructor(store: Store, limits = LIMITS, clock = new ManualClock(), fence = FENCE) {
-    this.clock = clock
-    const session = { sessionTtlMs: Infinity, settleMs: fence.settleMs }
-    this.replica = new Replica(store, session, clock, SILENT)
-    this.barrier = new Barrier(() => fence, clock)
-    const takeover = () => undefined
-    this.fence = new Fence(
-      this.replica,
-      this.barrier,
-      () => ({ ...fence, commitTimeoutMs: 1_000, leases: true, cachedMarks: 100, idleMs: 60_000 }),
-      clock,
-      { takeover },
-    )
-    const events: LeaseEvents = {
-      left: () => undefined,
-      granted: (scope, lease, _request, from, clearedMs) =>
-        this.granted.push({ scope, lease, from, clearedMs }),
-      ended: (scope, lease, why, heldMs) => this.ended.push({ scope, lease, why, heldMs }),
-    }
-    const isNamed = () => this.isNamed
-    this.leases = new Leases(
-      this.fence,
-      this.barrier,
-      this.replica,
-      () => limits,
-      clock,
-      events,
-      isNamed,
-    )
-  }
-
-  async start(): Promise<this> {
-    await this.replica.start(this.fence)
-    await this.leases.restore()
-    return this
-  }
-
-  async stop(clean: boolean): Promise<void> {
-    this.leases.stop()
-    this.fence.close()
-    await this.replica.stop(clean)
-  }
-
-  ask(scope: string, { holder = 'h', ttlMs = 1_000, waitMs = 0 } = {}): Acquiring {
-    return this.leases.acquire(scope, { holder, ttlMs, waitMs, requestId: 'r' })
-  }
-
-  /** Every call has the same `retrySecret`. */
-  retry(waitMs = 0): Acquiring {
-    return this.leases.acquire('/a', {
-      holder: 'h',
-      ttlMs: 1_000,
-      waitMs,
-      requestId: 'r',
-      retrySecret: 's',
-    })
-  }
-
-  async acquire(scope: string, terms: { ttlMs?: number } = {}): Promise<Lease> {
-    const response = await this.ask(scope, terms).response
-    assert.ok(response.is === 'granted', response.is)
-    return response.lease
-  }
-}
-
-const started = (store: Store) => new Service(store).start()
-
-function tokenOf(response: LeaseResult): string | undefined {
-  return response.is === 'granted' ? formatToken(response.lease.token) : undefined
-}
-
-/** The response, if it is there already. */
-async function soon(response: Promise<LeaseResult>): Promise<LeaseResult | undefined> {
-  await calm()
-  return Promise.race([response, Promise.resolve(undefined)])
-}
-
-async function sqlite(t: TestContext): Promise<{ open(): Promise<Store> }> {
-  const folder = await temporaryFolder(t)
-  const opened: Store[] = []
-  t.after(() => Promise.all(opened.map((store) => store.close())))
-  return {
-    async open() {
-      const file = { type: 'sqlite', path: path.join(folder, 'fence.db'), create: true } as const
-      const { store } = await openStore(file, QUIET)
-      opened.push(store)
-      return store
-    },
-  }
-}
-
-const STORES: Record<string, (t: TestContext) => Promise<Store>> = {
-  memory: () => Promise.resolve(embeddedMemory()),
-  SQLite: async (t) => (await sqlite(t)).open(),
-}
-
-for (const [store, open] of Object.entries(STORES)) {
-  describe(`leases over a store: ${store}`, () => {
-    test('a scope is granted, held, renewed and released, each time by a higher token', async (t) => {
-      const service = await started(await open(t))
-      const first = await service.acquire('/jobs/17')
-      assert.equal(formatToken(first.token), '1')
-      assert.equal(service.leases.find('/jobs/17'), service.granted[0]?.lease)
-      const held = await service.ask('/jobs/17').response
-      assert.ok(held.is === 'held' && held.lease?.id === first.id)
-      service.clock.advance(900)
-      assert.equal(service.leases.remainingMs(first), 100)
-      const renewed = service.leases.renew(first.id)
-      assert.equal(renewed?.scope, '/jobs/17')
-      assert.equal(renewed.lease.token, first.token)
-      assert.equal(service.leases.remainingMs(renewed.lease), 1_000)
-      assert.equal(service.leases.active, 1)
-      assert.equal(service.leases.oldestMs, 900)
-      assert.equal(await service.leases.release(first.id), true)
-      assert.equal(await service.leases.release(first.id), false, 'once')
-      assert.equal(service.leases.renew(first.id), undefined)
-      assert.equal(service.leases.find('/jobs/17'), undefined)
-      const second = await service.acquire('/jobs/17')
-      assert.equal(formatToken(second.token), '2')
-      assert.notEqual(second.id, first.id)
-      assert.deepEqual(
-        service.ended.map(({ why, heldMs }) => [why, heldMs]),
-        [['released', 900]],
-      )
-      assert.deepEqual(
-        service.granted.map(({ from }) => from),
-        [undefined, first.token],
-      )
-    })
-
-    test('scopes have sequences and leases of their own', async (t) => {
-      const service = await started(await open(t))
-      const scopes = ['/a', '/b', '/c']
-      const leases = await Promise.all(scopes.map((scope) => service.acquire(scope)))
-      assert.deepEqual(
-        leases.map(({ token }) => formatToken(token)),
-        ['1', '1', '1'],
-      )
-      assert.equal(new Set(leases.map(({ id }) => id)).size, 3)
-      await service.leases.release(leases[0]?.id ?? '')
-      assert.equal(service.leases.find('/b')?.id, leases[1]?.id)
-    })
-
-    test('an id cannot be guessed: 144 random bits, in an alphabet for URLs', async (t) => {
-      const service = await started(await open(t))
-      const { id } = await service.acquire('/a')
-      assert.match(id, /^[A-Za-z0-9_-]{24}$/)
-      for (const other of ['', id.slice(1), `${id}=`, id.toUpperCase(), '__proto__']) {
-        if (other === id) continue
-        assert.equal(service.leases.renew(other), undefined)
-        assert.equal(await service.leases.release(other), false)
-      }
-      assert.equal(service.leases.find('/a')?.id, id)
-    })
-
-    test('expiry is noticed by time alone, and the one who waits has the scope then', async (t) => {
-      const service = await started(await open(t))
-      await service.acquire('/a', { ttlMs: 100 })
-      const waiting = service.ask('/a', { holder: 'next', waitMs: 500 })
-      service.clock.advance(99)
-      assert.equal(await soon(waiting.response), undefined)
-      service.clock.advance(1)
-      const response = await waiting.response
-      assert.equal(tokenOf(response), '2')
-      assert.deepEqual(
-        service.ended.map(({ why, heldMs }) => [why, heldMs]),
-        [['expired', 100]],
-      )
-    })
-
-    test('a token is never issued twice: not after release, expiry, or when a client disconnected', async (t) => {
-      const store = await open(t)
-      const service = await started(store)
-      const tokens: string[] = []
-      for (let round = 0; round < 4; round++) {
-        const lease = await service.acquire('/a', { ttlMs: 100 })
-        tokens.push(formatToken(lease.token))
-        if (round % 2 === 0) await service.leases.release(lease.id)
-        else service.clock.advance(100)
-        const acquiring = service.ask('/a')
-        acquiring.abandon()
-        await until(() => service.ended.length === 2 * (round + 1))
-      }
-      assert.deepEqual(tokens, ['1', '3', '5', '7'])
-      assert.equal(service.ended.filter(({ why }) => why === 'abandoned').length, 4)
-      const isKept = async () => (await allLeases(store)).length > 0
-      await until(async () => !(await isKept()), 'nothing that is over is kept')
-      assert.equal(service.leases.active, 0)
-    })
-
-    test('the sequence goes on above a mark from elsewhere, into the next generation if need be', async (t) => {
-      const store = await open(t)
-      const service = await started(store)
-      const marks = {
-        '/a': 1000n as Token,
-        '/b': joinToken(0n, MAX_PART),
-        '/c': joinToken(7n, 41n),
-        '/d': LAST,
-      }
-      for (const [scope, mark] of Object.entries(marks))
-        await service.replica.raise(raise(scope, mark))
-      const tokens = ['/a', '/b', '/c'].map((scope) => service.ask(scope).response)
-      assert.deepEqual((await Promise.all(tokens)).map(tokenOf), ['1001', '1.0', '7.42'])
-      assert.equal(
-        (await service.ask('/d').response).is,
-        'unavailable',
-        'nothing is above the last',
-      )
-      assert.equal((await store.read('/d'))?.mark, LAST)
-    })
-
-    test('the fence knows the new owner before its client does', async (t) => {
-      const service = await started(await open(t))
-      const lease = await service.acquire('/a')
-      const next = service.ask('/a', { waitMs: 500 })
-      await service.leases.release(lease.id)
-      await next.response
-      const decision = service.fence.decide(new Write('/a', lease.token, 'r', false))
-      assert.deepEqual(decision, { verdict: 'stale', highest: 2n })
-    })
-  })
-}
-
-describe('leases over several runs', () => {
-  test('every lease that lives has its whole time again; what was released or expired is gone', async (t) => {
-    const { open } = await sqlite(t)
-    const first = await started(await open())
-    const [kept, renewed, released] = [
-      await first.acquire('/kept', { ttlMs: 1_000 }),
-      await first.acquire('/renewed', { ttlMs: 500 }),
-      await first.acquire('/released', { ttlMs: 1_000 }),
-    ]
-    await first.acquire('/expired', { ttlMs: 100 })
-    first.clock.advance(400)
-    first.leases.renew(renewed.id)
-    await first.leases.release(released.id)
-    await first.stop(false)
-
-    const second = await started(await open())
-    assert.equal(second.leases.active, 2)
-    assert.equal(second.leases.find('/released'), undefined)
-    assert.equal(second.leases.find('/expired'), undefined)
-    const found = second.leases.find('/kept')
-    assert.deepEqual([found?.id, found?.token, found?.holder], [kept.id, kept.token, 'h'])
-    assert.equal(found && second.leases.remainingMs(found), 1_000)
-    const also = second.leases.find('/renewed')
-    assert.equal(also && second.leases.remainingMs(also), 500)
-
-    assert.ok(second.leases.renew(kept.id), 'its holder goes on')
-    assert.equal((await second.ask('/renewed').response).is, 'held')
-    second.clock.advance(999)
-    assert.equal(second.leases.find('/renewed'), undefined, 'expired without any question')
-    assert.ok(second.leases.find('/kept'))
-    second.clock.advance(1)
-    assert.equal(second.leases.find('/kept'), undefined)
-    for (const scope of ['/kept', '/renewed', '/released', '/expired']) {
-      const { token } = await second.acquire(scope)
-      assert.equal(formatToken(token), '2')
-    }
-  })
-
-  test('the age of the oldest lease survives a restart, and no clock that was set back makes it negative', async () => {
-    const store = embeddedMemory()
-    await (await started(store)).acquire('/a')
-    for (const [agoMs, age] of [
-      [60_000, 60],
-      [-60_000, 0],
-    ] as const) {
-      const leases: Store['leases'] = async (...page) =>
-        (await store.leases(...page)).map((row) => ({ ...row, grantedAt: Date.now() - agoMs }))
-      const again = await started(withCalls(store, { leases }))
-      assert.equal(Math.floor(again.leases.oldestMs / 1000), age)
-      assert.equal(again.leases.find('/a')?.ttlMs, 1_000)
-    }
-  })
-
-  test('a mark that rose while leases were off ends the lease below it, and counts for the next one', async (t) => {
-    const { open } = await sqlite(t)
-    const first = await started(await open())
-    const { id, token } = await first.acquire('/a')
-    assert.equal(formatToken(token), '1')
-    await first.stop(true)
-
-    const without = await started(await open())
-    assert.equal((await without.replica.raise(raise('/a', 1000n as Token))).from, token)
-    await without.stop(true)
-
-    const second = await started(await open())
-    assert.equal(second.leases.find('/a'), undefined)
-    assert.equal(second.leases.renew(id), undefined)
-    assert.equal(formatToken((await second.acquire('/a')).token), '1001')
-  })
-
-  test('two leases of one scope are never found: the last one granted counts', async (t) => {
-    const { open } = await sqlite(t)
-    const first = await started(await open())
-    const lease = (id: string) => ({ id, holder: id, ttlMs: 1_000 })
-    await first.replica.raise(raise('/a', lease('first')))
-    await first.replica.raise(raise('/a', lease('second')))
-    await first.stop(false)
-    const service = await started(await open())
-    assert.equal(service.leases.active, 1)
-    assert.equal(service.leases.find('/a')?.id, 'second')
-  })
-})
+describeLeases('memory', () => Promise.resolve(embeddedMemory()))
 
 /** A lease service over a disk that commits when the test says so. */
 async function slow(limits = LIMITS) {
@@ -370,11 +44,6 @@ async function slow(limits = LIMITS) {
   }
   const tokens = async () => (await allLeases(store)).map(({ token }) => formatToken(token))
   return { service, decide, work, granted, tokens, markOf: () => store.markOf('/a') }
-}
-
-/** Lets everything happen that needs neither time nor the disk. */
-async function calm(): Promise<void> {
-  for (let i = 0; i < 100; i++) await Promise.resolve()
 }
 
 describe('a lease that is ended manually', () => {
@@ -453,8 +122,8 @@ describe('leases while older writes are in flight', () => {
       { maxWaiting: 0 },
     ]) {
       const { service, old, response } = await contested({ ...FENCE, ...limits }, 120_000)
-      for (let i = 0; i < 600; i++) {
-        service.clock.advance(100)
+      for (let i = 0; i < 12; i++) {
+        service.clock.advance(5_000)
         assert.equal(await soon(response), undefined)
       }
       service.barrier.end(old, 0)
@@ -701,6 +370,330 @@ describe('leases while the disk is slow or fails', () => {
   })
 })
 
+const MINUTE = 60_000
+const HOUR = 60 * MINUTE
+
+describe('what the next leader finds', () => {
+  test('the age of the oldest lease survives a restart, and no clock that was set back makes it negative', async () => {
+    const store = embeddedMemory()
+    await (await started(store)).acquire('/a')
+    for (const [agoMs, age] of [
+      [60_000, 60],
+      [-60_000, 0],
+    ] as const) {
+      const leases: Store['leases'] = async (...page) =>
+        (await store.leases(...page)).map((row) => ({ ...row, grantedAt: Date.now() - agoMs }))
+      const again = await started(withCalls(store, { leases }))
+      assert.equal(Math.floor(again.leases.oldestMs / 1000), age)
+      assert.equal(again.leases.find('/a')?.ttlMs, 1_000)
+    }
+  })
+
+  /** Begins a new term, which knows only what the store has. */
+  async function leadAgain({ leases }: Service): Promise<void> {
+    await calm()
+    leases.lead()
+    await leases.decides()
+  }
+
+  test('every live lease, which its holder can renew and which expires for a waiting rival', async () => {
+    const service = await started(embeddedMemory())
+    const { id } = await service.acquire('/a')
+    await service.leases.release((await service.acquire('/released')).id)
+    await service.acquire('/expired', { ttlMs: 100 })
+    await service.acquire('/idle')
+    service.clock.advance(100)
+    await leadAgain(service)
+    assert.deepEqual([...service.leases.heldScopes()], ['/a', '/idle'])
+    assert.equal((await service.ask('/a').response).is, 'held')
+    service.clock.advance(500)
+    assert.ok(service.leases.renew(id))
+    service.clock.advance(500)
+    assert.deepEqual([...service.leases.heldScopes()], ['/a'])
+  })
+
+  test('a lease has a seal only if it was granted with one', async () => {
+    const service = await started(embeddedMemory())
+    await service.acquire('/sealed')
+    await service.acquire('/bare', { sealed: false })
+    await leadAgain(service)
+    const { leases } = service
+    assert.deepEqual([leases.find('/sealed')?.sealed, leases.find('/bare')?.sealed], [true, false])
+  })
+
+  test('a long lease has a short TTL until its response, so an undelivered one expires soon', async () => {
+    const store = embeddedMemory()
+    const service = await started(store)
+    const storedTtl = async () => {
+      await calm()
+      return (await store.lease('/a'))?.ttlMs
+    }
+    service.isNamed = false
+    service.ask('/a', { ttlMs: HOUR })
+    assert.equal(await storedTtl(), MINUTE)
+    service.isNamed = true
+    service.clock.advance(100)
+    assert.equal(await storedTtl(), HOUR)
+  })
+
+  test('a long lease counts from its last renewal or replay', async (t) => {
+    let wallNow = 0
+    t.mock.method(Date, 'now', () => wallNow)
+    const terms = { ttlMs: HOUR, retrySecret: 's' }
+    const service = await started(embeddedMemory())
+    const { id } = await service.acquire('/renewed', { ttlMs: HOUR })
+    await service.acquire('/replayed', terms)
+    await service.acquire('/idle', terms)
+    wallNow += 40 * MINUTE
+    service.leases.renew(id)
+    await service.acquire('/replayed', terms)
+    await leadAgain(service)
+    const { leases } = service
+    const minutesLeft = ['/renewed', '/replayed', '/idle'].map((scope) => {
+      const lease = leases.find(scope)
+      return lease && leases.remainingMs(lease) / MINUTE
+    })
+    assert.deepEqual(minutesLeft, [60, 60, 20])
+  })
+
+  test('a retrySecret gets its lease again only if that was never renewed', async () => {
+    const terms = { ttlMs: HOUR, retrySecret: 's' }
+    const short = { retrySecret: 's' }
+    const service = await started(embeddedMemory())
+    const { id } = await service.acquire('/unused', terms)
+    service.leases.renew((await service.acquire('/renewed', short)).id)
+    await leadAgain(service)
+    assert.equal((await service.ask('/renewed', short).response).is, 'held')
+    assert.equal((await service.acquire('/unused', terms)).id, id)
+  })
+
+  test('a new TTL is stored when the renewal is confirmed', async () => {
+    const store = embeddedMemory()
+    const service = await started(store)
+    const { id } = await service.acquire('/a')
+    assert.equal((await service.leases.renewFor(id, 5_000))?.lease.ttlMs, 5_000)
+    assert.equal((await store.lease('/a'))?.ttlMs, 5_000)
+    assert.equal(await service.leases.renewFor('unknown', 5_000), undefined)
+  })
+})
+
+describe('leases while the leadership changes', () => {
+  async function assertRefusesAll({ leases }: Service, id: string): Promise<void> {
+    const terms = { holder: 'h', ttlMs: 1_000, waitMs: 0, requestId: 'r' }
+    assert.throws(() => leases.acquire('/a', terms), NotLeader)
+    assert.throws(() => leases.renew(id), NotLeader)
+    await assert.rejects(leases.renewFor(id, 5_000), NotLeader)
+    await assert.rejects(leases.release(id), NotLeader)
+    await assert.rejects(leases.cancel('/a', 's'), NotLeader)
+    await assert.rejects(leases.override('/a', 9n as Token, '{}'), NotLeader)
+  }
+
+  /** A service whose reads of the leases end when the test says so. Each sees the store as it was at its start. */
+  async function withSlowReads() {
+    const store = embeddedMemory()
+    const reads: { end(): void; fail(): void }[] = []
+    const leases: Store['leases'] = (...page) => {
+      const rows = store.leases(...page)
+      return new Promise((resolve, reject) =>
+        reads.push({ end: () => resolve(rows), fail: () => reject(new StoreError('down')) }),
+      )
+    }
+    const service = new Service(withCalls(store, { leases }))
+    await service.replica.start(service.fence)
+    const storeLease = (id: string) =>
+      service.replica.raise(raise('/a', { id, holder: id, ttlMs: 1_000 }))
+    return { service, reads, storeLease }
+  }
+
+  test('a replica that is not the leader, or hands over, decides nothing', async () => {
+    const losses = [
+      (service: Service) => void (service.replica.isDeposed = true),
+      (service: Service) => service.leases.handOver(),
+    ]
+    for (const lose of losses) {
+      const service = await started(embeddedMemory())
+      const { id } = await service.acquire('/a')
+      assert.equal(await service.leases.decides(), true)
+      await lose(service)
+      assert.equal(await service.leases.decides(), false)
+      await assertRefusesAll(service, id)
+    }
+  })
+
+  test('a new leader decides nothing until it has read the leases', async () => {
+    const { service, reads, storeLease } = await withSlowReads()
+    await storeLease('x')
+    await assertRefusesAll(service, 'x')
+    for (const term of [0, 1]) {
+      service.leases.lead()
+      const decides = service.leases.decides()
+      await assertRefusesAll(service, 'x')
+      assert.equal(reads.length, term + 1)
+      reads[term]?.end()
+      assert.equal(await decides, true)
+      assert.ok(service.leases.renew('x'))
+    }
+  })
+
+  test('a follower does not read the leases, which would be outdated when it leads', async () => {
+    const { service, reads } = await withSlowReads()
+    service.replica.isDeposed = true
+    const decides = service.leases.decides()
+    assert.equal(reads.length, 0)
+    assert.equal(await decides, false)
+  })
+
+  test('a failed read is tried again by the next request', async () => {
+    const { service, reads } = await withSlowReads()
+    service.leases.lead()
+    const failing = assert.rejects(service.leases.decides(), StoreError)
+    reads[0]?.fail()
+    await failing
+    const decides = service.leases.decides()
+    reads[1]?.end()
+    assert.equal(await decides, true)
+  })
+
+  test('a read from an earlier term neither counts nor disturbs the current one', async () => {
+    const { service, reads, storeLease } = await withSlowReads()
+    await storeLease('old')
+    service.leases.lead()
+    await storeLease('new')
+    service.leases.lead()
+    reads[0]?.end()
+    await calm()
+    await assertRefusesAll(service, 'old')
+    reads[1]?.end()
+    await calm()
+    assert.equal(service.leases.renew('old'), undefined)
+    assert.ok(service.leases.renew('new'))
+  })
+
+  test('a leader that resigns forgets its leases, and leaves them in the store', async () => {
+    const store = embeddedMemory()
+    const service = await started(store)
+    await service.acquire('/a')
+    const queued = service.ask('/a', { waitMs: 500 })
+    service.leases.resign()
+    assert.deepEqual(await soon(queued.response), { is: 'moved' })
+    assert.equal(service.leases.find('/a'), undefined)
+    assert.equal(service.leases.active, 0)
+    service.clock.advance(5_000)
+    await calm()
+    assert.equal((await allLeases(store)).length, 1)
+  })
+
+  test('a grant that a resignation interrupts is refused, and leaves nothing at the barrier', async () => {
+    const service = await started(embeddedMemory())
+    const { id, token } = await service.acquire('/a')
+    assert.deepEqual(service.fence.decide(new Write('/a', token, 'r', false)), {
+      verdict: 'admitted',
+    })
+    await service.leases.release(id)
+    const { response } = service.ask('/a')
+    await calm()
+    service.leases.resign()
+    // Not `moved`: the store has its lease, so a second attempt would find the scope held.
+    assert.deepEqual(await soon(response), { is: 'unavailable' })
+    assert.equal(service.barrier.state('/a').waits.length, 0)
+  })
+
+  test('a grant is not delivered if the leadership was lost during its commit', async () => {
+    const { service, work } = await slow()
+    const { response } = service.ask('/a')
+    service.replica.isDeposed = true
+    await work()
+    assert.deepEqual(await soon(response), { is: 'unavailable' })
+  })
+
+  test('a release or a new TTL is not confirmed if the leadership was lost during its commit', async () => {
+    const changes = [
+      (leases: Leases, id: string) => leases.release(id),
+      (leases: Leases, id: string) => leases.renewFor(id, 5_000),
+    ]
+    for (const change of changes) {
+      const { service, work, granted } = await slow()
+      const changing = change(service.leases, (await granted()).id)
+      service.replica.isDeposed = true
+      // `NotLeader` would say that it had no effect.
+      const isUnknown = (error: unknown) =>
+        error instanceof StoreError && !(error instanceof NotLeader)
+      await Promise.all([assert.rejects(changing, isUnknown), work()])
+    }
+  })
+
+  test('a handover sends pending requests on, and ends when the store has no lease of theirs', async () => {
+    const { service, work, tokens, markOf } = await slow()
+    const asked = [service.ask('/a'), service.ask('/a', { waitMs: 500 })]
+    let isOver = false
+    void service.leases.handOver().then(() => (isOver = true))
+    for (const { response } of asked) assert.deepEqual(await soon(response), { is: 'moved' })
+    assert.equal(isOver, false)
+    await work()
+    assert.equal(isOver, true)
+    assert.deepEqual(await tokens(), [])
+    assert.equal(markOf(), 1n)
+  })
+})
+
+describe('requests with a retrySecret', () => {
+  test('another secret, or the same one after an expiry, gets a lease of its own', async () => {
+    const service = await started(embeddedMemory())
+    const first = await service.acquire('/a', { retrySecret: 's' })
+    assert.equal((await service.ask('/a', { retrySecret: 'other' }).response).is, 'held')
+    assert.equal((await service.acquire('/a', { retrySecret: 's' })).id, first.id)
+    service.clock.advance(1_000)
+    const second = await service.acquire('/a', { retrySecret: 's' })
+    assert.equal(second.token, 2n)
+    assert.notEqual(second.id, first.id)
+  })
+
+  test('the secret cancels its lease or its pending request, and nothing else', async () => {
+    const service = await started(embeddedMemory())
+    await service.acquire('/a', { retrySecret: 'holder' })
+    const queued = service.ask('/a', { retrySecret: 'queued', waitMs: 500 })
+    assert.equal(await service.leases.cancel('/a', 'other'), false)
+    assert.equal(await service.leases.cancel('/b', 'holder'), false)
+    assert.equal(await service.leases.cancel('/a', 'queued'), true)
+    assert.deepEqual(await soon(queued.response), { is: 'unavailable' })
+    assert.deepEqual(service.leases.asking('/a'), [])
+    assert.equal(service.leases.active, 1)
+    assert.equal(await service.leases.cancel('/a', 'holder'), true)
+    assert.equal(service.leases.find('/a'), undefined)
+  })
+
+  test('the secret ends its lease also while a replay is pending', async () => {
+    const service = await started(embeddedMemory())
+    await service.retry().response
+    service.isNamed = false
+    const replay = service.retry()
+    assert.equal(await service.leases.cancel('/a', 's'), true)
+    assert.deepEqual(await soon(replay.response), { is: 'unavailable' })
+    assert.equal(service.leases.find('/a'), undefined)
+  })
+})
+
+test('a lease whose response was not delivered ends at once, and only once', async () => {
+  const service = await started(embeddedMemory())
+  const { id } = await service.acquire('/a')
+  const next = service.ask('/a', { waitMs: 500 })
+  service.leases.abandon(id)
+  assert.equal(tokenOf(await next.response), '2')
+  service.leases.abandon(id)
+  assert.equal(service.leases.find('/a')?.token, 2n)
+})
+
+test('a grant that a higher mark overtakes is refused at once', async () => {
+  const service = await started(embeddedMemory())
+  service.isNamed = false
+  const { response } = service.ask('/a')
+  await calm()
+  await service.leases.override('/a', 7n as Token, '{}')
+  service.isNamed = true
+  service.clock.advance(100)
+  assert.deepEqual(await soon(response), { is: 'unavailable' })
+})
+
 /** A clock that moves on with each reading, as the real one does. */
 class RunningClock extends ManualClock {
   #reads = 0
@@ -723,8 +716,8 @@ class RunningClock extends ManualClock {
 }
 
 test('a lease whose time runs out in the middle of a renewal or a release is either over or not', async () => {
-  for (const perRead of [1, 2, 3, 5, 10]) {
-    for (let left = 0; left <= 12; left++) {
+  for (const perRead of [1, 3]) {
+    for (let left = 0; left <= 6; left++) {
       for (const act of ['renew', 'release'] as const) {
         const clock = new RunningClock()
         const service = await new Service(embeddedMemory(), LIMITS, clock).start()

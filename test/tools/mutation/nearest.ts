@@ -27,7 +27,14 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
 
   'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
   'src/lease/leases.ts': ['lease/leases'],
-  'src/lease/leader.ts': ['lease/relay'],
+  'src/lease/leader.ts': ['lease/leader'],
+  'src/lease/terms.ts': ['lease/operations'],
+  'src/lease/names.ts': ['lease/operations'],
+  'src/lease/id.ts': ['lease/lease', 'lease/leases'],
+  'src/lease/pruner.ts': ['lease/pruner'],
+  'src/lease/operations.ts': ['lease/operations'],
+  'src/lease/relay.ts': ['lease/leader'],
+  'src/lease/leader-search.ts': ['lease/leader'],
 
   'src/fence/seal.ts': ['fence/seal'],
   'src/fence/scope-renames.ts': ['fence/scope-renames'],
