@@ -28,7 +28,7 @@ export class Exchange<Route extends RouteGenericInterface = RouteGenericInterfac
   readonly socket = new Socket()
   readonly request: FastifyRequest<Route>
   readonly reply: FastifyReply
-  readonly headers: Record<string, unknown> = {}
+  readonly headers: Record<string, string> = {}
   status = 200
   /** Undefined until a response is sent. */
   body: unknown
@@ -53,7 +53,7 @@ export class Exchange<Route extends RouteGenericInterface = RouteGenericInterfac
     this.reply = partial<FastifyReply>({
       raw: this.#response,
       code: (status: number) => chained((this.status = status)),
-      header: (name: string, value: unknown) => chained((this.headers[name.toLowerCase()] = value)),
+      header: (name: string, value: string) => chained((this.headers[name.toLowerCase()] = value)),
       headers: (all: object) => chained(Object.assign(this.headers, all)),
       send: (sent: unknown = null) =>
         chained((this.body = Buffer.isBuffer(sent) ? JSON.parse(sent.toString()) : sent)),

@@ -1,13 +1,13 @@
 /** How a lease request reaches the leader, without a proxy: when it is sent again, and when it is refused. */
 import assert from 'node:assert/strict'
-import { createHash } from 'node:crypto'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { Socket, type AddressInfo } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import type { Peer } from '../../src/fence/replica/peers.ts'
 import type { Replica } from '../../src/fence/replica/replica.ts'
-import type { Seals } from '../../src/fence/seal.ts'
+import { Seals } from '../../src/fence/seal.ts'
 import type { LeaseEndpointDependencies } from '../../src/lease/dependencies.ts'
 import { LeaderSearch, type FailedAttempt } from '../../src/lease/leader-search.ts'
 import { atLeader } from '../../src/lease/leader.ts'
@@ -22,6 +22,8 @@ import {
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW } from '../../src/lease/schemas.ts'
 import { StoreError } from '../../src/store/store.ts'
 import type { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
+import { ManualClock } from '../simulation/world.ts'
+import { MemoryStore } from '../store/memory.ts'
 import { Exchange, partial } from './exchange.ts'
 
 /** Replaces `performance.now` for one test. */
@@ -104,6 +106,14 @@ describe('a request for the leader', () => {
     let calls = 0
     const failing = () => (calls++ === 0 ? Promise.reject(new StoreError('down')) : undefined)
     await assert.rejects(leader.handle(acquiring(), failing), StoreError)
+  })
+
+  test('a renewal that meets a new term of the leader is decided in that term', async () => {
+    const leader = new Follower()
+    leader.isLeading = true
+    let calls = 0
+    const operation = () => (calls++ === 0 ? Promise.reject(new NotLeader()) : 'renewed')
+    assert.equal(await leader.handle(new Exchange(RENEW), operation), 'renewed')
   })
 
   test('a follower relays it with what only it knows of the client, and sends the response', async () => {
@@ -255,7 +265,13 @@ describe('the search for a leader', () => {
     assert.deepEqual(results, [true, true, true, true])
   })
 
-  test('it is not sent again while nothing has changed, or once its client is gone', async (t) => {
+  test('a search goes on after an attempt for which no leader was known', async (t) => {
+    const { now } = manualTime(t)
+    const next = searching([peer('first', 1n, now), peer('second', 1n, now)])
+    assert.deepEqual([await next(undefined, now), await next(undefined, now)], [true, true])
+  })
+
+  test('a request is not sent again while nothing has changed, or once its client is gone', async (t) => {
     const { now } = manualTime(t)
     const old = peer('old', 1n, now)
     const unseen = [old]
@@ -271,7 +287,7 @@ describe('the search for a leader', () => {
     const time = manualTime(t)
     const { now } = time
     const old = peer('old', 1n, now)
-    const late = (session: string) => peer(session, 9n, now + 2_500)
+    const late = (session: string) => peer(session, 9n, now + 2_500, 5_000)
     time.now += 2_500
     /** A first attempt fails now. The result is that of a second one, two seconds later. */
     const second = async (leader: Peer, wasQueued: boolean) => {
@@ -308,15 +324,16 @@ describe('the search for a leader', () => {
 })
 
 describe('the relay', () => {
-  const prove = async (values: string[], purpose: string) =>
-    createHash('sha256')
-      .update(JSON.stringify([values, purpose]))
-      .digest('base64url')
-  const seals = partial<Seals>({
-    prove,
-    isProven: async (proof: string, values: string[], purpose: string) =>
-      proof === (await prove(values, purpose)),
-  })
+  /** Resolves to the request when undici next reports this step of one. */
+  function whenUndici(step: 'create' | 'headers'): Promise<{ headersTimeout: number }> {
+    const channel = `undici:request:${step}`
+    return new Promise((resolve) => {
+      subscribe(channel, function onMessage(message) {
+        unsubscribe(channel, onMessage)
+        resolve((message as { request: { headersTimeout: number } }).request)
+      })
+    })
+  }
 
   /** A relay, and a server in the place of the leader. */
   async function startRelay(t: TestContext) {
@@ -325,6 +342,7 @@ describe('the relay', () => {
     const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
     const status = { leaderAddress: address as string | undefined, mayFindLeader: true }
     const replica = partial<Replica>({ status, lookForLeader: () => undefined })
+    const seals = new Seals(new MemoryStore(), new ManualClock(), 1_000)
     const relay = new Relay(replica, partial<ThrottledLog>({ warn: () => undefined }), seals)
     t.after(async () => {
       await relay.close()
@@ -368,7 +386,7 @@ describe('the relay', () => {
     relay.decline(refusal.reply)
     const declined = await pass(new Exchange(RENEW))
     assert.equal(declined.req.headers[RELAYED], 'yes')
-    declined.res.writeHead(503, { [RELAYED]: String(refusal.headers[RELAYED]) }).end()
+    declined.res.writeHead(503, refusal.headers).end()
     assert.equal(await declined.result, 'declined')
 
     const gone = acquiring()
@@ -378,7 +396,7 @@ describe('the relay', () => {
     server.removeAllListeners('request')
 
     const left = acquiring()
-    const aborted = await pass(left)
+    const aborted = await pass(left, { holder: 'name' })
     left.disconnect()
     assert.equal(await aborted.result, 'unknown')
 
@@ -388,6 +406,31 @@ describe('the relay', () => {
     assert.equal(await result(acquiring()), 'not sent')
     status.leaderAddress = undefined
     assert.equal(await result(acquiring()), 'not sent')
+  })
+
+  test('a response that has begun is read on after a disconnect, so that its lease can be released', async (t) => {
+    const { pass } = await startRelay(t)
+    const exchange = acquiring()
+    const { res, result } = await pass(exchange, { holder: 'name' })
+    res.writeHead(201, { location: '/lease' }).flushHeaders()
+    await whenUndici('headers')
+    exchange.disconnect()
+    res.end()
+    assert.deepEqual(await result, {
+      status: 201,
+      headers: { location: '/lease' },
+      body: Buffer.alloc(0),
+    })
+  })
+
+  test('only an acquire may wait for its response without a time limit', async (t) => {
+    const { pass } = await startRelay(t)
+    const hasLimit = async (exchange: Exchange, client: RelayedClient) => {
+      const [{ headersTimeout }] = await Promise.all([whenUndici('create'), pass(exchange, client)])
+      return headersTimeout > 0
+    }
+    assert.equal(await hasLimit(acquiring(), { holder: 'name' }), false)
+    assert.equal(await hasLimit(new Exchange(RENEW), {}), true)
   })
 
   test('a request waits at its leader for as long as that leads, and a little longer', async (t) => {

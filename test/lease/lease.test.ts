@@ -22,6 +22,10 @@ function responsesIn(effects: readonly Effect[]): [AcquireRequest, LeaseResult][
   )
 }
 
+function endsIn(effects: readonly Effect[]): string[][] {
+  return effects.flatMap((effect) => (effect.do === 'end' ? [[effect.lease.id, effect.why]] : []))
+}
+
 describe('the rules of leases', () => {
   test('a free scope is granted to a client that asks, and the lease counts from its response', () => {
     const scope = new Scope()
@@ -90,6 +94,7 @@ describe('the rules of leases', () => {
       assert.deepEqual(scope.passes(ms - 1), [])
       const effects = scope.passes(1)
       assert.deepEqual(responsesIn(effects), [[a, { is: 'busy' }]])
+      assert.deepEqual(endsIn(effects), [[a.id, 'abandoned']])
       assert.deepEqual(effects.at(-1), { do: 'grant', to: b })
     }
   })
@@ -128,6 +133,7 @@ describe('the rules of leases', () => {
     scope.recorded()
     const effects = scope.happens({ is: 'dropped', id: a.id })
     assert.deepEqual(responsesIn(effects), [[a, { is: 'unavailable' }]])
+    assert.deepEqual(endsIn(effects), [[a.id, 'abandoned']])
     assert.deepEqual(scope.state, FREE)
   })
 
@@ -257,6 +263,7 @@ describe('the rules of leases', () => {
     for (const name of ['b', 'c', 'd']) scope.asks(scope.request(name, { waitMs: 50 }))
     const e = scope.request('e', { waitMs: 50 })
     assert.deepEqual(responsesIn(scope.asks(e)), [[e, { is: 'full' }]])
+    assert.equal(responsesIn(scope.asks(scope.request('no wait')))[0]?.[1].is, 'held')
 
     const narrow = new Scope({ ...LIMITS, maxWaiting: 0 })
     narrow.held(narrow.request('a', { waitMs: 50 }))

@@ -98,9 +98,9 @@ describe('leases while older writes are in flight', () => {
     const old = new Write('/a', token, 'r', false)
     assert.deepEqual(service.fence.decide(old), { verdict: 'admitted' })
     await service.leases.release(id)
-    const { response } = service.ask('/a', { waitMs })
+    const { response, abandon } = service.ask('/a', { waitMs, retrySecret: 's' })
     assert.equal(await soon(response), undefined)
-    return { service, old, response }
+    return { service, old, response, abandon }
   }
 
   test('after an unknown outcome a lease waits until that has settled', async () => {
@@ -135,6 +135,40 @@ describe('leases while older writes are in flight', () => {
       assert.equal(tokenOf(await response), '2', JSON.stringify(limits))
       assert.ok(service.barrier.idle)
     }
+  })
+
+  test('a client that disconnects leaves nothing at the barrier', async () => {
+    const { service, abandon } = await contested(FENCE, 0)
+    abandon()
+    assert.equal(service.barrier.state('/a').waits.length, 0)
+  })
+
+  test('a grant that is stored after a stop is refused, and does not wait', async () => {
+    const { service, abandon } = await contested(FENCE, 0)
+    abandon()
+    const { response } = service.ask('/a')
+    service.leases.stop()
+    assert.deepEqual(await soon(response), { is: 'unavailable' })
+  })
+
+  test('at the next leader, replays wait for the older write, with one place at the barrier', async () => {
+    const { service, old } = await contested(FENCE, 0)
+    service.leases.lead()
+    await service.leases.decides()
+    service.retry().abandon()
+    const { response } = service.retry()
+    assert.equal(await soon(response), undefined)
+    assert.equal(service.barrier.state('/a').waits.length, 1)
+    service.barrier.end(old, 0)
+    assert.equal(tokenOf(await response), '2')
+  })
+
+  test('a grant that a resignation interrupts is refused, and leaves nothing at the barrier', async () => {
+    const { service, response } = await contested(FENCE, 0)
+    service.leases.resign()
+    // Not `moved`: the store has its lease, so a second attempt would find the scope held.
+    assert.deepEqual(await soon(response), { is: 'unavailable' })
+    assert.equal(service.barrier.state('/a').waits.length, 0)
   })
 
   test('a lease that was refused leaves nothing at the barrier', async () => {
@@ -293,6 +327,7 @@ describe('leases while the disk is slow or fails', () => {
     service.ask('/a', { waitMs: 500 })
     const replays = [service.retry(500), service.retry(500)]
     first.abandon()
+    assert.equal(service.leases.asking('/a').length, 2)
     service.clock.advance(100)
     await work()
     for (const { response } of replays) assert.equal(tokenOf(await response), '2')
@@ -309,7 +344,7 @@ describe('leases while the disk is slow or fails', () => {
     const response = await replay.response
     assert.ok(response.is === 'granted')
     assert.equal(service.leases.remainingMs(response.lease), 1_000)
-    assert.deepEqual(service.ended, [])
+    assert.deepEqual([service.granted.length, service.ended], [1, []])
     service.clock.advance(1_000)
     assert.equal(service.ended.length, 1)
   })
@@ -332,6 +367,7 @@ describe('leases while the disk is slow or fails', () => {
     await work()
     assert.equal(await soon(response), undefined)
     service.isNamed = true
+    assert.equal(await soon(response), undefined, 'without a pause, it would block the event loop')
     service.clock.advance(100)
     await work()
     assert.equal(tokenOf(await response), '1')
@@ -361,6 +397,7 @@ describe('leases while the disk is slow or fails', () => {
     service.leases.stop()
     assert.deepEqual(await soon(waiting.response), { is: 'unavailable' })
     assert.deepEqual(await soon(service.ask('/c').response), { is: 'unavailable' })
+    assert.deepEqual([service.leases.asking('/a'), service.leases.asking('/c')], [[], []])
     await work()
     assert.equal(tokenOf(await granting.response), '1')
     service.clock.advance(1_000_000)
@@ -583,21 +620,6 @@ describe('leases while the leadership changes', () => {
     assert.equal((await allLeases(store)).length, 1)
   })
 
-  test('a grant that a resignation interrupts is refused, and leaves nothing at the barrier', async () => {
-    const service = await started(embeddedMemory())
-    const { id, token } = await service.acquire('/a')
-    assert.deepEqual(service.fence.decide(new Write('/a', token, 'r', false)), {
-      verdict: 'admitted',
-    })
-    await service.leases.release(id)
-    const { response } = service.ask('/a')
-    await calm()
-    service.leases.resign()
-    // Not `moved`: the store has its lease, so a second attempt would find the scope held.
-    assert.deepEqual(await soon(response), { is: 'unavailable' })
-    assert.equal(service.barrier.state('/a').waits.length, 0)
-  })
-
   test('a grant is not delivered if the leadership was lost during its commit', async () => {
     const { service, work } = await slow()
     const { response } = service.ask('/a')
@@ -660,6 +682,15 @@ describe('requests with a retrySecret', () => {
     assert.equal(service.leases.active, 1)
     assert.equal(await service.leases.cancel('/a', 'holder'), true)
     assert.equal(service.leases.find('/a'), undefined)
+  })
+
+  test('a handover sends a pending replay on, and keeps its lease', async () => {
+    const service = await started(embeddedMemory())
+    await service.retry().response
+    const replay = service.retry()
+    await service.leases.handOver()
+    assert.deepEqual(await soon(replay.response), { is: 'moved' })
+    assert.equal(service.leases.active, 1)
   })
 
   test('the secret ends its lease also while a replay is pending', async () => {

@@ -79,7 +79,7 @@ describe('the terms of a request', () => {
     assert.deepEqual(read(body), {
       error: 'ttl must be a duration such as 15s, with a unit. Write "15s".',
     })
-    for (const other of [null, undefined, 'text']) quoteDurations(other)
+    for (const other of [null, undefined, 'text', { ttl: null }]) quoteDurations(other)
   })
 
   test('a scope has one spelling, which a store can keep', () => {
@@ -248,6 +248,7 @@ describe('the operations', () => {
     const second = leader.ask({ wait: '1m' })
     await calm()
     second.exchange.disconnect()
+    assert.deepEqual(leader.service.leases.asking('/a'), [])
     first.exchange.disconnect()
     await calm()
     assert.equal(leader.service.leases.active, 0)
@@ -289,6 +290,7 @@ describe('the operations', () => {
     const leader = await startLeader()
     const grant = await leader.ask().grant
     assert.deepEqual(await leader.renew(grant.lease), grant)
+    assert.equal((await leader.service.replica.leases(undefined, 1))[0]?.ttlMs, 15_000)
     assert.equal(await leader.renew(grant.lease, { ttl: '2m' }), 'lease-request')
     assert.deepEqual(await leader.renew(grant.lease, { ttl: '1s' }), { ...grant, ttl: '1s' })
     leader.service.clock.advance(1_000)

@@ -26,7 +26,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/routing/rules.ts': ['config/buffer', 'proxy/plan', 'proxy/destination'],
 
   'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
-  'src/lease/leases.ts': ['lease/leases'],
+  'src/lease/leases.ts': ['lease/leases', 'lease/operations'],
   'src/lease/leader.ts': ['lease/leader'],
   'src/lease/terms.ts': ['lease/operations'],
   'src/lease/names.ts': ['lease/operations'],
