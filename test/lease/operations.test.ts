@@ -20,14 +20,7 @@ import {
   type ByLease,
   type ByScope,
 } from '../../src/lease/operations.ts'
-import {
-  ACQUIRE,
-  LOOK_UP,
-  RELEASE,
-  RENEW,
-  type AcquireBody,
-  type Grant,
-} from '../../src/lease/schemas.ts'
+import { ACQUIRE, LOOK_UP, RELEASE, RENEW, type AcquireBody } from '../../src/lease/schemas.ts'
 import { quoteDurations, termsOf } from '../../src/lease/terms.ts'
 import type { LeasableScopes } from '../../src/routing/leasable.ts'
 import { MAX_SCOPE_BYTES } from '../../src/routing/scope.ts'
@@ -181,7 +174,7 @@ describe('the operations', () => {
         })
         const result = acquire(dependencies, settings, exchange.request, exchange.reply)
         const problem = () => result.then(() => exchange.problem)
-        return { exchange, grant: result as Promise<Grant>, problem }
+        return { exchange, grant: result, problem }
       },
       async renew(lease: string, body = {}) {
         const exchange = new Exchange<ByLease>(RENEW, { params: { lease }, body })
