@@ -7,6 +7,7 @@
 import { formatToken, type Token } from '../../../src/base/token.ts'
 import { NEVER_FORWARDED } from '../rules.ts'
 import type { Response } from './client.ts'
+import { LeastWait } from './least-wait.ts'
 import type { RouteName, Scope } from './settings.ts'
 import type { Rule, Trace } from './trace.ts'
 
@@ -21,8 +22,10 @@ export interface Ownership {
   /** Undefined for an external token. */
   readonly lease?: string
   readonly askedAt: number
-  /** The shortest TTL that was ever asked for. */
+  /** The shortest TTL that the lease may have now. */
   leastTtlMs: number
+  /** The shortest TTL of a renewal that has failed. It may still take effect, at any time. */
+  unconfirmedTtlMs: number
   /** The proxy has promised the lease until then. 0 once it is given up, and for an external token. */
   validUntil: number
 }
@@ -34,6 +37,7 @@ export interface Write {
   readonly owned: readonly Ownership[]
   /** `invalid`: it is for an enforced route, but lacks a valid token or an unambiguous target. */
   readonly kind: 'fenced' | 'unfenced' | 'invalid'
+  readonly replica: number
   readonly sentAt: number
   arrivals: number
   response?: Response & { readonly at: number }
@@ -53,6 +57,9 @@ const RECOVERY_MS = 4_000
 
 export class Checker {
   readonly writes = new Map<string, Write>()
+  /** In the order of their grants. */
+  readonly leases: Ownership[] = []
+  readonly leastWait: LeastWait
   readonly #trace: Trace
   readonly #now: () => number
   /** Those that the API has received, and not applied yet. */
@@ -62,7 +69,6 @@ export class Checker {
   /** By scope: the newest write that has begun, or lease that was granted. */
   readonly #newest = new Map<Scope, { readonly token: Token; readonly name: string }>()
   readonly #highestApplied = new Map<Scope, Token>()
-  readonly #leases: Ownership[] = []
   /** When replicas were killed, paused or without their store. */
   readonly #disruptions: { readonly from: number; readonly to: number }[] = []
   /** Until when an operator may have ended leases. */
@@ -71,6 +77,7 @@ export class Checker {
   constructor(trace: Trace, now: () => number) {
     this.#trace = trace
     this.#now = now
+    this.leastWait = new LeastWait(trace, now, (from, to) => this.#wasDisrupted(from, to))
   }
 
   // What the API sees
@@ -128,14 +135,18 @@ export class Checker {
     )
     const message = `${name} took ${scope} over with ${formatToken(token)} before the API had applied ${older?.write.name}`
     this.#trace.check(rule, older === undefined, message, name, older?.write.name ?? name)
+    this.leastWait.check(name, (_, owned) =>
+      owned.some((one) => one.scope === scope && one.token < token),
+    )
   }
 
   #checkNames({ name }: Write, [own]: readonly Ownership[]): void {
-    const other = [...this.#effects].find(
-      ({ write, owned }) => write.routes.includes('current') && owned[0]?.scope !== own?.scope,
-    )
+    const hasOtherName = ({ routes }: Write, owned: readonly Ownership[]) =>
+      routes.includes('current') && owned[0]?.scope !== own?.scope
+    const other = [...this.#effects].find(({ write, owned }) => hasOtherName(write, owned))
     const message = `${name} began in ${own?.scope} before the API had applied ${other?.write.name}, in the other scope`
     this.#trace.check(11, other === undefined, message, name, other?.write.name ?? name)
+    this.leastWait.check(name, hasOtherName)
   }
 
   // What the clients see
@@ -181,14 +192,14 @@ export class Checker {
 
   granted(lease: Ownership): void {
     const { name, scope, token } = lease
-    const others = this.#leases.filter((one) => one.scope === scope && one.lease !== lease.lease)
+    const others = this.leases.filter((one) => one.scope === scope && one.lease !== lease.lease)
     const twin = others.find((one) => one.token === token)
     const twice = `${formatToken(token)} was issued twice`
     this.#trace.check(5, twin === undefined, twice, name, twin?.name ?? name)
     const holder = others.find((one) => one.token < token && this.#isValid(one))
     const shared = `${name} was granted while ${holder?.name} held ${scope}`
     this.#trace.check(7, holder === undefined, shared, name, holder?.name ?? name)
-    this.#leases.push(lease)
+    this.leases.push(lease)
     this.#takeOver(8, scope, token, name)
   }
 
@@ -213,6 +224,10 @@ export class Checker {
     this.#disruptions.push({ from: this.#now(), to: this.#now() + ms + RECOVERY_MS })
   }
 
+  #wasDisrupted(from: number, to: number): boolean {
+    return this.#disruptions.some((one) => one.to > from && one.from < to)
+  }
+
   /** Leases that are asked for until the returned function is called may end early. */
   revoking(): () => void {
     const revocation = { to: Infinity }
@@ -225,6 +240,7 @@ export class Checker {
     const open = [...this.#effects].find(({ owned }) => owned.some((one) => one.scope === scope))
     const message = `reset lowered the mark of ${scope} before the API had applied ${open?.write.name}`
     this.#trace.check(2, open === undefined, message, open?.write.name ?? '')
+    this.leastWait.check('reset', (_, owned) => owned.some((one) => one.scope === scope))
     this.#newest.set(scope, { token, name: 'reset' })
     this.#highestApplied.delete(scope)
   }
@@ -242,7 +258,7 @@ export class Checker {
         if (theirs.result === 'repeated') return false
         if (theirs.result === 'unknown' || theirs.result === 'superseded') return true
         if (theirs.at + (theirs.status === 0 ? GIVE_BACK_MS : 0) > sentAt) return true
-        return this.#disruptions.some((one) => one.to > from && one.from < response.at)
+        return this.#wasDisrupted(from, response.at)
       }
       const message = `${name} was refused as repeated, but no write with its token was forwarded`
       this.#trace.check(

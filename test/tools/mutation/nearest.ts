@@ -12,7 +12,13 @@ const REPLICA_TESTS = [
  * fails, and a surviving mutant runs them all. So list few, and the cheapest first. `x` stands for `test/x.test.ts`.
  */
 export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
-  'src/fence/fence.ts': ['fence/replica/work', 'fence/reset', 'fence/once', 'fence/admission'],
+  'src/fence/fence.ts': ['fence/fence', 'fence/replica/work', 'fence/replica/evicted'],
+  'src/fence/presences.ts': ['fence/fence', 'fence/replica/work'],
+  'src/fence/once.ts': ['fence/fence'],
+  'src/fence/mark-cache.ts': ['fence/fence', 'fence/replica/work'],
+  'src/fence/pending.ts': ['fence/fence', 'fence/replica/work'],
+  'src/fence/mark-lookup.ts': ['fence/fence'],
+  'src/fence/ended-leases.ts': ['fence/ended-leases'],
 
   'src/fence/barrier.ts': ['fence/barrier', 'fence/several-scopes'],
   'src/fence/admission.ts': ['fence/several-scopes'],
@@ -33,13 +39,20 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
 
   'src/base/settle.ts': ['base/settle'],
   'src/proxy/plan.ts': ['proxy/plan'],
-  'src/proxy/write.ts': ['fence/once', 'proxy/barrier'],
+  'src/proxy/write.ts': ['proxy/write', 'fence/once', 'proxy/barrier'],
   'src/proxy/verify.ts': ['proxy/verify'],
   'src/routing/rules.ts': ['proxy/plan'],
 
   'src/lease/lease.ts': ['lease/lease', 'lease/leases'],
-  'src/lease/leases.ts': ['lease/leases'],
-  'src/lease/leader.ts': ['lease/relay'],
+  'src/lease/leases.ts': ['lease/leases', 'lease/operations'],
+  'src/lease/leader.ts': ['lease/leader'],
+  'src/lease/terms.ts': ['lease/operations'],
+  'src/lease/names.ts': ['lease/operations'],
+  'src/lease/id.ts': ['lease/lease', 'lease/leases'],
+  'src/lease/pruner.ts': ['lease/pruner'],
+  'src/lease/operations.ts': ['lease/operations'],
+  'src/lease/relay.ts': ['lease/leader'],
+  'src/lease/leader-search.ts': ['lease/leader'],
 
   'src/fence/seal.ts': ['fence/seal'],
   'src/fence/scope-renames.ts': ['fence/reloads'],

@@ -5,12 +5,13 @@ import type { ResponseHead } from './parser.ts'
  * Authentication challenges that arrive before the request is completely sent.
  *
  * An early response usually ends the upload, and both connections. But NTLM and Negotiate need these connections for
- * the next step of their handshake (see `pins.ts`). So on a pinned connection, the upload continues after a 401.
+ * the next step of their handshake (see `pins.ts`). So on a pinned connection, the upload continues after a 401
+ * with a challenge. Without one, the upstream may apply the body, so the write has to settle.
  */
 
 /** Whether this early response on a pinned connection is a step of a handshake that the client can continue. */
 export function continuesHandshake({ res }: Outgoing, head: ResponseHead): boolean {
-  return head.status === 401 && res.shouldKeepAlive
+  return head.status === 401 && hasChallenge(head) && res.shouldKeepAlive
 }
 
 /**
