@@ -140,7 +140,7 @@ export class Fence implements PeerHooks {
     return this.#queueGrant(scope, to, by)
   }
 
-  /** It must admit no write: another replica may have raised the mark since. */
+  /** Never admit a write because of it: another replica may have raised the mark since. */
   cachedMark(scope: string): Token | undefined {
     return this.#marks.get(scope)?.token
   }
@@ -377,7 +377,7 @@ export class Fence implements PeerHooks {
     this.#presences.yieldAfterOlderWrites(scope)
   }
 
-  leaveIfIdle(scope: string): void {
+  deletePresenceIfIdle(scope: string): void {
     this.#presences.deleteIfIdle(scope, 'wanted')
   }
 

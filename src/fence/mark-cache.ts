@@ -2,7 +2,7 @@ import type { Token } from '../base/token.ts'
 
 /** Whether this replica has a presence in the scope, and what that allows. */
 export type MarkState =
-  /** It has no presence. A write needs a commit. */
+  /** It knows of no presence. A write needs a commit. */
   | 'absent'
   /**
    * It has a presence, but a write still needs a commit: the presence names an older token, other replicas

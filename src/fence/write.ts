@@ -16,7 +16,7 @@ export class Write {
   parts: readonly Write[] | undefined
   /** Its `Admission`, for display. Undefined for a lease, and in observe mode. */
   request: { readonly settle: SettleRule } | undefined
-  /** The client has disconnected. If the write was not sent yet, it must not be. */
+  /** The write is abandoned, usually because its client has disconnected. If it was not sent yet, it must not be. */
   left = false
   /** The newest token that has taken the scope over from this write. */
   overtakenBy: Token | undefined

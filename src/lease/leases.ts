@@ -287,7 +287,7 @@ export class Leases implements Leader {
   async renewFor(id: string, ttlMs: number): Promise<Held | undefined> {
     const held = this.renew(id)
     if (held === undefined || held.lease.ttlMs === ttlMs) return held
-    const stored = this.#replica.keep(this.#rowOf(held.scope, { ...held.lease, ttlMs }))
+    const stored = this.#replica.putLease(this.#rowOf(held.scope, { ...held.lease, ttlMs }))
     return this.#track(
       stored.then(() => {
         this.#assertLeading()
@@ -354,13 +354,13 @@ export class Leases implements Leader {
   }
 
   async #end(scope: string, lease: Lease): Promise<boolean> {
-    await this.#replica.forget(scope, lease.token)
+    await this.#replica.deleteLease(scope, lease.token)
     this.#assertLeading()
     const now = this.#clock.now()
     const held = this.findById(lease.id, now)
     if (held === undefined) return false
     // A renewal in the meantime may have stored the lease again.
-    if (held.lease !== lease) this.#inBackground(this.#replica.forget(scope, lease.token))
+    if (held.lease !== lease) this.#inBackground(this.#replica.deleteLease(scope, lease.token))
     this.#apply(scope, { is: 'released' }, now)
     return true
   }
@@ -517,7 +517,7 @@ export class Leases implements Leader {
         if (write !== undefined) this.#barrier.abandon(write)
         this.#events.ended(scope, lease, why, this.#clock.now() - lease.grantedAt)
         // The store reports a failure itself. The next grant of the scope replaces the lease.
-        if (why !== 'released') this.#inBackground(this.#replica.forget(scope, lease.token))
+        if (why !== 'released') this.#inBackground(this.#replica.deleteLease(scope, lease.token))
         return
       }
       default:
@@ -534,7 +534,7 @@ export class Leases implements Leader {
       if (!sealed) {
         // A store takes every new lease as sealed.
         const now = Date.now()
-        await this.#replica.keep({
+        await this.#replica.putLease({
           scope,
           id,
           token,
@@ -554,7 +554,7 @@ export class Leases implements Leader {
 
   /** Stores a lease whose TTL has just begun, in the background. */
   #record(scope: string, lease: Lease): void {
-    this.#inBackground(this.#replica.keep(this.#rowOf(scope, lease)))
+    this.#inBackground(this.#replica.putLease(this.#rowOf(scope, lease)))
   }
 
   #rowOf(scope: string, lease: Lease): LeaseRow {

@@ -177,7 +177,7 @@ async function carryLeases(
   from: Store,
   to: Store,
   ahead: ReadonlySet<string>,
-  keep: (leases: LeaseRow[]) => Promise<void>,
+  put: (leases: LeaseRow[]) => Promise<void>,
 ): Promise<{ leases: number; sealed: number }> {
   const there = new Set<string>()
   for await (const rows of pages((after) => to.leases(after, PAGE))) {
@@ -188,7 +188,7 @@ async function carryLeases(
   for await (const rows of pages((after) => from.leases(after, to.maxRaises))) {
     const current = rows.filter(({ scope }) => !ahead.has(scope))
     const leasePuts = current.filter(({ scope }) => !there.has(scope))
-    if (leasePuts.length > 0) await keep(leasePuts)
+    if (leasePuts.length > 0) await put(leasePuts)
     leases += leasePuts.length
     sealed += current.filter(
       (lease) => lease.sealed && !from.importedKey?.(lease.scope, lease.token),

@@ -351,7 +351,7 @@ describe('with leases', () => {
   test('the presence is deleted when the lease has ended, but not under a write', async () => {
     const { world, a, b } = await startLeased()
     const sent = await b.begin(1)
-    void a.node.replica.forget(SCOPE, toToken(1))
+    void a.node.replica.deleteLease(SCOPE, toToken(1))
     await world.pass(1_000)
     assert.deepEqual([a.deletedPresences, b.deletedPresences], [[SCOPE], []])
     await b.end(sent)

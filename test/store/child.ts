@@ -46,7 +46,7 @@ function respond(store: SqliteStore, replica: Replica, ask: Ask): Promise<unknow
     case 'raiseTicking':
       return countTicks(() => replica.raise(raise(ask[1], ask[2])))
     case 'forget':
-      return replica.forget(ask[1], ask[2])
+      return replica.deleteLease(ask[1], ask[2])
     case 'leases':
       return store.leases(undefined, 10_000)
     case 'read':

@@ -32,7 +32,7 @@ export interface Batch {
 
 export const NO_CHANGES: Batch = { changes: [], presenceDeletes: [], returns: [] }
 
-/** The queue of uncommitted changes. `replica.ts` decides when to take a batch. */
+/** The queue of uncommitted changes. `next-action.ts` decides when to take a batch. */
 export class Changes {
   /** In arrival order. */
   readonly #queue: Change[] = []

@@ -57,8 +57,8 @@ export interface PeerHooks {
    * until they have ended and the store knows it.
    */
   wanted(scope: string, mark: Token): void
-  /** Another replica seems to wait in `scope`. Leaving it now, if it is idle, saves a commit. */
-  leaveIfIdle?(scope: string): void
+  /** Another replica seems to wait in `scope`. Deleting the presence now, if the scope is idle, saves a commit. */
+  deletePresenceIfIdle?(scope: string): void
   /** Older writes at other replicas may have ended. For each scope: raise again, or call `stopWaiting`. */
   notified(scopes: readonly string[]): void
   /** The session has lapsed: every write must be aborted. */
@@ -307,12 +307,12 @@ export class Replica {
   }
 
   /** Deletes the lease of `token`. */
-  forget(scope: string, token: Token): Promise<void> {
+  deleteLease(scope: string, token: Token): Promise<void> {
     return this.#change({ kind: 'deleteLease', scope, token })
   }
 
   /** Records a lease as it is now. */
-  keep(lease: LeaseRow): Promise<void> {
+  putLease(lease: LeaseRow): Promise<void> {
     return this.#change({ kind: 'putLease', lease })
   }
 
@@ -404,7 +404,7 @@ export class Replica {
       } else if (notice.kind === 'released') {
         if (this.#waits.has(notice.scope)) released.add(notice.scope)
       } else if (notice.session === this.#session.id) {
-        this.#hooks?.leaveIfIdle?.(notice.scope)
+        this.#hooks?.deletePresenceIfIdle?.(notice.scope)
         needsCommit = true
       }
     }

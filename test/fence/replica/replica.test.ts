@@ -109,7 +109,7 @@ describe('commits', () => {
     await calm()
     changes.push(
       replica.raise(raise('c', token('1'))),
-      replica.forget('a', token('1')),
+      replica.deleteLease('a', token('1')),
       replica.giveBack('b', 'x'),
     )
     replica.deletePresence('d')
@@ -299,7 +299,7 @@ describe('commits that fail', () => {
     const { replica, commits } = await start(disk, {}, clock)
     fails = true
     for (let i = 0; i < 3; i++) {
-      const changes = [replica.raise(raise('a', token('1'))), replica.forget('b', token('1'))]
+      const changes = [replica.raise(raise('a', token('1'))), replica.deleteLease('b', token('1'))]
       for (const change of changes) await assert.rejects(change, /the disk said no/)
     }
     assert.equal(replica.isValid, true, 'nobody else can have taken over')

@@ -158,7 +158,7 @@ test('a scope stays warm only while it has a lease', async () => {
     await world.pass(0)
     await write(scope, 1, 1)
   }
-  void world.node(0).replica.forget('/released', token('1'))
+  void world.node(0).replica.deleteLease('/released', token('1'))
   await world.pass(1_100)
   assert.deepEqual(left(), ['/released', '/released'])
 })
