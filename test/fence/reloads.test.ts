@@ -42,8 +42,8 @@ function start() {
       const write: Partial<Admission> = {
         routes: [route],
         settle: settleFor(settleMs),
-        abort: () => void seen.aborts++,
-        extendSettle: () => void seen.extensions++,
+        abort: () => (seen.aborts += 1),
+        extendSettle: () => (seen.extensions += 1),
       }
       writes.add(write as Admission)
       return { seen, end: (ms = 0) => writes.end(write as Admission, ms) }

@@ -76,8 +76,9 @@ test('no mark is compared while the key cannot be read', async () => {
 
 test('a write spends its token exactly if its routes have repeat: once', () => {
   const claims: Claims = [{ scope: 'a', token: ONE, route: 'route', seal: undefined }]
+  const unused: object = {}
   const isOnce = (repeat: Rules['repeat']) =>
-    partsOf({ claims, rules: { repeat } } as Compare, {} as Report, {} as Request)[0].once
+    partsOf({ claims, rules: { repeat } } as Compare, unused as Report, unused as Request)[0].once
   assert.deepEqual([isOnce('once'), isOnce('many')], [true, false])
 })
 

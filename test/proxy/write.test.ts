@@ -85,7 +85,7 @@ async function start(overrides: object = {}) {
       request as Request,
       plan as Compare,
     )
-    const result = watch(handling.catch((error: Error) => error.message))
+    const result = watch(handling.catch((error: unknown) => (error as Error).message))
     await world.pass(0)
     return { result, disconnect: () => res.emit('close') }
   }

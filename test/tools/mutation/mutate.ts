@@ -16,13 +16,18 @@ A run continues where the last one has ended. Delete build/mutation to start ane
 
 const EXCERPT_LENGTH = 70
 
+const print = (line: string) => void process.stdout.write(`${line}\n`)
+
 /** @throws Error if an argument is wrong */
 function readArguments(): { jobs: Job[]; concurrency: number } {
   const { values, positionals } = parseArgs({
     options: { jobs: { type: 'string' }, help: { type: 'boolean' } },
     allowPositionals: true,
   })
-  if (values.help === true) throw new Error('Tests the tests of the core with small faults.')
+  if (values.help === true) {
+    print(USAGE)
+    process.exit(0)
+  }
   if (!/^[1-9]\d*$/.test(values.jobs ?? '1')) throw new Error('--jobs must be a number above 0.')
   // npm runs its scripts in the root of the checkout, but the user's paths are relative to the shell's folder.
   const shellFolder = process.env['INIT_CWD'] ?? '.'
@@ -51,12 +56,10 @@ function printSurvivors(source: string, mutants: readonly Mutant[]): void {
     const rest = (lines[end.line - 1] ?? '').length - (end.column - 1)
     const original = spanned.slice(start.column - 1, spanned.length - rest)
     const note = status === 'NoCoverage' ? '  (no test reaches it)' : ''
-    console.log(`${source}:${start.line}  ${excerpt(original)}  →  ${excerpt(replacement)}${note}`)
+    print(`${source}:${start.line}  ${excerpt(original)}  →  ${excerpt(replacement)}${note}`)
   }
   const killed = mutants.length - survivors.length
-  console.log(
-    `${source}: ${mutants.length} mutants, ${killed} killed, ${survivors.length} survived`,
-  )
+  print(`${source}: ${mutants.length} mutants, ${killed} killed, ${survivors.length} survived`)
 }
 
 function excerpt(code: string): string {
@@ -72,7 +75,7 @@ async function mutate({ jobs, concurrency }: ReturnType<typeof readArguments>): 
   Object.assign(process.env, { TMPDIR: scratch, TEST_TIER: 'node' })
   delete process.env['NODE_EXTRA_CA_CERTS']
   for (const job of jobs) {
-    console.log(`\nMutating ${job.source}`)
+    print(`\nMutating ${job.source}`)
     printSurvivors(job.source, await runStryker(job, path.join(scratch, 'stryker'), concurrency))
   }
 }
@@ -81,7 +84,7 @@ let options
 try {
   options = readArguments()
 } catch (error) {
-  console.error(`${(error as Error).message}\n\n${USAGE}`)
+  process.stderr.write(`${(error as Error).message}\n\n${USAGE}\n`)
   process.exit(2)
 }
 await mutate(options)

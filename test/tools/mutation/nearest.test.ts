@@ -1,0 +1,21 @@
+import assert from 'node:assert/strict'
+import { existsSync, readdirSync } from 'node:fs'
+import { test } from 'node:test'
+import { NEAREST_TESTS } from './nearest.ts'
+
+/** Two have only data, and mutation runs turn the last check off. */
+const NOT_MUTATED = ['src/fence/decision.ts', 'src/fence/last-check.ts', 'src/fence/write.ts']
+
+test('npm run mutate covers every file of the fence', () => {
+  const files = readdirSync('src/fence', { recursive: true, encoding: 'utf8' })
+  const sources = files.filter((file) => file.endsWith('.ts')).map((file) => `src/fence/${file}`)
+  assert.deepEqual(sources.filter((source) => !(source in NEAREST_TESTS)).sort(), NOT_MUTATED)
+})
+
+test('npm run mutate names only files that exist', () => {
+  const tests = Object.values(NEAREST_TESTS).flatMap((names) =>
+    names.map((name) => `test/${name}.test.ts`),
+  )
+  const missing = [...Object.keys(NEAREST_TESTS), ...tests].filter((file) => !existsSync(file))
+  assert.deepEqual(missing, [])
+})
