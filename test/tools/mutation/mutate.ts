@@ -1,10 +1,10 @@
 /** `npm run mutate`. Exit codes: 0 the run is complete, 1 it has failed, 2 a wrong argument. */
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { NEAREST_TESTS } from './nearest.ts'
-import { isKilled, resultsFile } from './results.ts'
+import { digestTest, isKilled, resultsFile } from './results.ts'
 import { runStryker, type Job, type Mutant } from './stryker.ts'
 
 const USAGE = `Usage: npm run mutate -- [--jobs N] [FILE…]
@@ -19,7 +19,7 @@ const EXCERPT_LENGTH = 70
 const print = (line: string) => void process.stdout.write(`${line}\n`)
 
 /** @throws Error if an argument is wrong */
-function readArguments(): { jobs: Job[]; concurrency: number } {
+function readArguments(): { sources: string[]; concurrency: number } {
   const { values, positionals } = parseArgs({
     options: { jobs: { type: 'string' }, help: { type: 'boolean' } },
     allowPositionals: true,
@@ -32,17 +32,18 @@ function readArguments(): { jobs: Job[]; concurrency: number } {
   // npm runs its scripts in the root of the checkout, but the user's paths are relative to the shell's folder.
   const shellFolder = process.env['INIT_CWD'] ?? '.'
   const named = positionals.map((file) => path.relative('.', path.resolve(shellFolder, file)))
+  const unlisted = named.find((source) => !(source in NEAREST_TESTS))
+  if (unlisted !== undefined) throw new Error(`${unlisted} has no row in nearest.ts. Add one.`)
   return {
-    jobs: (named.length > 0 ? named : Object.keys(NEAREST_TESTS)).map(createJob),
+    sources: named.length > 0 ? named : Object.keys(NEAREST_TESTS),
     concurrency: Number(values.jobs ?? availableParallelism()),
   }
 }
 
+/** Call it just before the run. Until then, the source may change, and with it the ids of its mutants. */
 function createJob(source: string): Job {
-  const tests = NEAREST_TESTS[source]?.map((name) => `build/test/${name}.test.js`)
-  if (tests === undefined) throw new Error(`${source} has no row in nearest.ts. Add one.`)
-  const missing = [source, ...tests].find((file) => !existsSync(file))
-  if (missing !== undefined) throw new Error(`${missing} does not exist. Correct nearest.ts.`)
+  const files = (NEAREST_TESTS[source] ?? []).map((name) => `build/test/${name}.test.js`)
+  const tests = files.map((file) => ({ file, digest: digestTest(file) }))
   return { source, tests, results: resultsFile(source) }
 }
 
@@ -58,8 +59,15 @@ function printSurvivors(source: string, mutants: readonly Mutant[]): void {
     const note = status === 'NoCoverage' ? '  (no test reaches it)' : ''
     print(`${source}:${start.line}  ${excerpt(original)}  →  ${excerpt(replacement)}${note}`)
   }
-  const killed = mutants.length - survivors.length
-  print(`${source}: ${mutants.length} mutants, ${killed} killed, ${survivors.length} survived`)
+}
+
+function printCounts(source: string, mutants: readonly Mutant[]): void {
+  const killed = mutants.filter(isKilled)
+  const unclear = killed.filter(({ status }) => status !== 'Killed').length
+  const kills = `${killed.length} killed (${unclear} by a timeout or crash)`
+  print(
+    `${source}: ${mutants.length} mutants, ${kills}, ${mutants.length - killed.length} survived`,
+  )
 }
 
 function excerpt(code: string): string {
@@ -67,16 +75,18 @@ function excerpt(code: string): string {
   return line.length > EXCERPT_LENGTH ? `${line.slice(0, EXCERPT_LENGTH)}…` : line
 }
 
-async function mutate({ jobs, concurrency }: ReturnType<typeof readArguments>): Promise<void> {
+async function mutate({ sources, concurrency }: ReturnType<typeof readArguments>): Promise<void> {
   // Tests that are killed leave their temporary files behind.
   const scratch = mkdtempSync(path.join(tmpdir(), 'mutate-'))
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true, maxRetries: 3 }))
   // As in .ci/test.js.
   Object.assign(process.env, { TMPDIR: scratch, TEST_TIER: 'node' })
   delete process.env['NODE_EXTRA_CA_CERTS']
-  for (const job of jobs) {
-    print(`\nMutating ${job.source}`)
-    printSurvivors(job.source, await runStryker(job, path.join(scratch, 'stryker'), concurrency))
+  for (const source of sources) {
+    print(`\nMutating ${source}`)
+    const mutants = await runStryker(createJob(source), path.join(scratch, 'stryker'), concurrency)
+    printSurvivors(source, mutants)
+    printCounts(source, mutants)
   }
 }
 

@@ -3,7 +3,7 @@
  * incremental mode would test every mutant again that a changed test file has killed.
  */
 import { importStryker, type Job, type Mutant } from './stryker.ts'
-import { appendResult, digestFile, isKilled, readResults } from './results.ts'
+import { appendResult, readResults } from './results.ts'
 
 interface MutantRun {
   readonly activeMutant: { readonly id: string }
@@ -29,19 +29,21 @@ function createRunner(options: { job: Job }, log: object): TapRunner {
   const run = runner.mutantRun.bind(runner)
   runner.mutantRun = async (mutant) => {
     const before = known.get(mutant.activeMutant.id)
-    if (before !== undefined && isKilled(before)) {
+    // An error is tried again, because the machine may have caused it.
+    if (before?.status === 'Timeout') return { status: 'timeout' }
+    if (before?.status === 'Killed') {
       return { status: 'killed', killedBy: [], nrOfTests: 0, failureMessage: 'in an earlier run' }
     }
-    const reaching = tests.filter((test) => mutant.testFilter?.includes(test) ?? true)
-    const untried = reaching.filter((test) => !before?.passed.includes(digestFile(test)))
-    return run({ ...mutant, testFilter: untried })
+    const reaching = tests.filter(({ file }) => mutant.testFilter?.includes(file) ?? true)
+    const untried = reaching.filter(({ digest }) => !before?.passed.includes(digest))
+    return run({ ...mutant, testFilter: untried.map(({ file }) => file) })
   }
   return runner
 }
 createRunner.inject = ['options', 'logger']
 
 function createReporter({ job }: { job: Job }) {
-  const passed = job.tests.map(digestFile)
+  const passed = job.tests.map(({ digest }) => digest)
   return {
     onMutantTested({ id, status }: Mutant) {
       appendResult(job.results, { id, status, passed: status === 'Survived' ? passed : [] })

@@ -11,15 +11,31 @@ export interface Result {
   readonly passed: readonly string[]
 }
 
-export function digestFile(file: string): string {
-  return createHash('sha256').update(readFileSync(file)).digest('hex').slice(0, 12)
+function digestFiles(files: Iterable<string>): string {
+  const hash = createHash('sha256')
+  for (const file of files) hash.update(readFileSync(file))
+  return hash.digest('hex').slice(0, 12)
 }
+
+/** Covers the compiled test file, and the test code that it imports. */
+export function digestTest(test: string): string {
+  const files = new Set([test])
+  for (const file of files) {
+    for (const [, relative = ''] of readFileSync(file, 'utf8').matchAll(RELATIVE_IMPORT)) {
+      const imported = path.join(path.dirname(file), relative)
+      if (imported.startsWith('build/test/')) files.add(imported)
+    }
+  }
+  return digestFiles(files)
+}
+
+const RELATIVE_IMPORT = /^(?:import|.* from) "(\.[^"]*\.js)";$/gm
 
 /** The name has the source's digest, so a changed file starts anew. */
 export function resultsFile(source: string): string {
   return path.resolve(
     'build/mutation',
-    `${source.replaceAll('/', '-')}.${digestFile(source)}.jsonl`,
+    `${source.replaceAll('/', '-')}.${digestFiles([source])}.jsonl`,
   )
 }
 

@@ -7,7 +7,7 @@ import { npmPackages } from '../../support/packages.ts'
 export interface Job {
   readonly source: string
   /** The compiled test files, in the order in which they are tried. */
-  readonly tests: readonly string[]
+  readonly tests: readonly { readonly file: string; readonly digest: string }[]
   /** The absolute path of the stored results. */
   readonly results: string
 }
@@ -53,7 +53,7 @@ export async function runStryker(
     plugins: [besideThis('plugin.js')],
     testRunner: 'resumable',
     reporters: ['resumable', 'progress-append-only'],
-    tap: { testFiles: job.tests, nodeArgs },
+    tap: { testFiles: job.tests.map(({ file }) => file), nodeArgs },
     // What is not copied, and the exceptions.
     ignorePatterns: ['**', ...COPIED.map((pattern) => `!/${pattern}`), `!/${job.source}`],
     tempDirName: scratch,
