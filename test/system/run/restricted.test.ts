@@ -1,4 +1,4 @@
-/** `run` where it may read only a part of /proc. */
+/** `run` where it may read only a part of /proc, or has another shell or none. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { test } from 'node:test'
@@ -75,3 +75,19 @@ test(
     assert.match(run.stderr, /mounted with hidepid/)
   },
 )
+
+for (const [name, shell] of [
+  ['without a shell', '/dev/null'],
+  ['if the shell is bash', '/bin/bash'],
+] as const) {
+  test(`the command ends after a kill -9 of run ${name}`, { skip, timeout: 60_000 }, async (t) => {
+    const { url } = await startFence(t)
+    const command = `trap '' TERM; (setsid sleep 300 &); echo; sleep 300`
+    const env = { SHELLOPTS: 'errexit:nounset' }
+    const launcher = after(`mount --bind ${shell} /bin/sh`)
+    const run = startRun(t, url, ['--grace', '100ms'], command, env, launcher)
+    await run.firstLine()
+    run.child.kill('SIGKILL')
+    await run.exits('SIGKILL')
+  })
+}

@@ -1,23 +1,14 @@
 /** Starts the command under a watchdog, and passes signals on to it. */
 import { spawn, type ChildProcess } from 'node:child_process'
-import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { isatty } from 'node:tty'
-import { fileURLToPath } from 'node:url'
 import { asError, codeOf } from '../../../base/errors.ts'
-import { RUN_WATCHDOG } from '../../../base/paths.ts'
 import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
 import { isInForeground } from './proc.ts'
 import { Processes } from './processes.ts'
+import type { Watchdog } from './start-watchdog.ts'
 
 export const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const
-
-export interface Watchdog {
-  /** Marks the environment of the command's processes. */
-  readonly runId: string
-  watch(pid: number): void
-  close(): Promise<void>
-}
 
 export interface Child {
   readonly status: Promise<Status>
@@ -30,30 +21,6 @@ interface ChildOptions {
   /** The command gets these under the same numbers. A standard stream that is not listed becomes /dev/null. */
   readonly descriptors: readonly number[]
   readonly isSingleChild: boolean
-}
-
-export async function startWatchdog(graceMs: number): Promise<Watchdog> {
-  const runId = randomUUID()
-  const watchdog = spawn(process.execPath, [fileURLToPath(RUN_WATCHDOG), runId, `${graceMs}`], {
-    // It has to survive a SIGKILL to this process's group.
-    detached: true,
-    stdio: ['pipe', 'pipe', 'ignore'],
-    env: { ...process.env, NODE_OPTIONS: undefined },
-  })
-  const exited = once(watchdog, 'exit')
-  const isReady = await Promise.race([
-    once(watchdog.stdout, 'data').then(() => true),
-    exited.then(() => false),
-  ])
-  if (!isReady) throw new Error('the watchdog process did not start')
-  return {
-    runId,
-    watch: (pid) => void watchdog.stdin.write(`${pid}`),
-    async close() {
-      watchdog.kill('SIGKILL')
-      await exited
-    },
-  }
 }
 
 /** @throws RunError if the program cannot be started. */

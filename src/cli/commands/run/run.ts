@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { formatDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
 import type { Host } from '../../host.ts'
-import { STOP_SIGNALS, startChild, startWatchdog, type Watchdog } from './child.ts'
+import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
 import { environmentOf } from './environment.ts'
 import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
@@ -15,6 +15,7 @@ import { PeerGuard } from './peer-guard.ts'
 import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
 import { isInForeground, listInherited } from './proc.ts'
 import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
+import { startWatchdog, type Watchdog } from './start-watchdog.ts'
 
 const MAX_NAMED_PROCESSES = 10
 

@@ -1,11 +1,14 @@
 /**
  * A process of its own that ends the command if `run` dies. `run` writes the command's process id to its standard
- * input, and the kernel closes that pipe however `run` ends.
+ * input, and the kernel closes that pipe however `run` ends. If a shell has waited for that, it passes what it
+ * has read as the last argument. See `start-watchdog.ts`.
+ *
+ * An upgrade can replace this file while that shell waits, so the arguments must keep their meaning.
  */
 import { text } from 'node:stream/consumers'
 import { Processes } from './processes.ts'
 
-const [runId = '', graceMs] = process.argv.slice(2)
+const [runId = '', graceMs, readByShell = ''] = process.argv.slice(2)
 // Every environment would contain an empty id.
 if (!/^[\da-f-]{36}$/.test(runId)) throw new Error('Only "fencing-proxy run" starts this program.')
 
@@ -14,5 +17,5 @@ for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   process.on(signal, () => undefined)
 }
 process.stdout.write('ready')
-const pid = await text(process.stdin)
+const pid = readByShell + (await text(process.stdin))
 await new Processes(runId, pid === '' ? undefined : Number(pid)).end(Number(graceMs))
