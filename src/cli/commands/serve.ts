@@ -1,5 +1,5 @@
 /** `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration on request. */
-import { setFlagsFromString } from 'node:v8'
+import { tuneV8 } from '../../base/v8.ts'
 import { ListenError, takeInheritedSockets } from '../../http/net/sockets.ts'
 import { StartError } from '../../server/errors.ts'
 import { serve, type Running } from '../../server/serve.ts'
@@ -32,9 +32,7 @@ export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
     if (!(error instanceof StartError || error instanceof ListenError)) throw error
     return exit('failed', error.message)
   }
-  // When many requests wait at once, V8 takes their objects for long-lived, and from then on allocates them in its old
-  // generation. That costs a third more CPU. An earlier call would slow the start, because it voids Node's code cache.
-  setFlagsFromString('--no-allocation-site-pretenuring')
+  tuneV8()
   hooks.halt = () => proxy.halt()
   hooks.reload = () => void file.reload(proxy)
   if (isReloadDue) hooks.reload()

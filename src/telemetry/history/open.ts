@@ -11,6 +11,7 @@ import {
   type RecordFile,
 } from './history.ts'
 import { HISTORY_WORKER } from '../../base/paths.ts'
+import { HISTORY_THREAD_LIMITS } from '../../base/v8.ts'
 import type { RowUpdate, NewRow, State } from './table.ts'
 import { Tally, type Entry } from './tally.ts'
 import type { Responses, Requests, FromThread, ToThread } from './worker.ts'
@@ -212,7 +213,7 @@ class SqliteHistory implements History {
 }
 
 function startWorker(limits: Limits): Worker {
-  return new Worker(HISTORY_WORKER, { workerData: limits, resourceLimits: RESOURCE_LIMITS })
+  return new Worker(HISTORY_WORKER, { workerData: limits, resourceLimits: HISTORY_THREAD_LIMITS })
 }
 
 function endOf(thread: Worker): Promise<unknown> {
@@ -222,9 +223,6 @@ function endOf(thread: Worker): Promise<unknown> {
 
 const SLOW =
   'the history does not respond in time; its disk is slow, or the query is too broad; query one scope or a shorter period'
-
-/** With V8's default limits, the thread would use about 10 MB more. */
-const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 2, maxOldGenerationSizeMb: 64 }
 
 function changesOf(batch: readonly Entry[]): Requests['write'] {
   const fresh: NewRow[] = []
