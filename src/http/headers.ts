@@ -25,8 +25,8 @@ export class RequestHeaders {
   all(name: string): readonly string[] {
     let at = this.names.indexOf(name)
     if (at === -1) return NONE
-    const values: string[] = []
-    for (; at !== -1; at = this.names.indexOf(name, at + 1))
+    const values = [this.raw[2 * at + 1] as string]
+    while ((at = this.names.indexOf(name, at + 1)) !== -1)
       values.push(this.raw[2 * at + 1] as string)
     return values
   }
@@ -78,8 +78,10 @@ export function namesOf(raw: readonly string[]): string[] {
   return names
 }
 
+const PLAIN_NAME = /^[a-z0-9-]+$/
+
 function isPlainName(name: string): boolean {
-  return /^[a-z0-9-]+$/.test(name)
+  return PLAIN_NAME.test(name)
 }
 
 /** A name as CGI, WSGI, Rack and PHP spell it: `_` for whatever is neither a letter nor a digit. */
@@ -130,7 +132,8 @@ export function endToEnd(
 ): string[] {
   const kept: string[] = []
   let named: string[] | undefined
-  for (const [i, name] of names.entries()) {
+  for (let i = 0; i < names.length; i++) {
+    const name = names[i] as string
     const value = raw[2 * i + 1] as string
     if (name === 'connection' && !USUAL_CONNECTION.has(value)) {
       named = [...(named ?? []), ...listItems([value])]

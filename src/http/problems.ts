@@ -471,17 +471,5 @@ function write(
   if (entry.closes === true) res.shouldKeepAlive = false
   discardBody(req, res)
   res.writeHead(status, STATUS_CODES[status] ?? '', headers)
-  endWith(res, body)
-}
-
-/**
- * Ends a response with a latin1 string. With `res.end(text)`, Node would write an extra empty chunk
- * to detect completion, which costs more than a microsecond.
- */
-export function endWith(res: ServerResponse, text: string): void {
-  if (text !== '') {
-    res.write(text, 'latin1')
-    res.socket?.uncork()
-  }
-  res.end()
+  res.end(body, 'latin1')
 }

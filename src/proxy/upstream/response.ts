@@ -57,8 +57,10 @@ function canSendChunks({ req }: ServerResponse, status: number): boolean {
  * would throw instead of writing the response.
  */
 function plainPhrase(status: number, phrase: string): string {
-  return /^[\t\x20-\x7e\x80-\xff]*$/.test(phrase) ? phrase : (STATUS_CODES[status] ?? '')
+  return PLAIN_PHRASE.test(phrase) ? phrase : (STATUS_CODES[status] ?? '')
 }
+
+const PLAIN_PHRASE = /^[\t\x20-\x7e\x80-\xff]*$/
 
 /** The headers that the client gets. */
 function forwardedHeaders(res: ServerResponse, head: ResponseHead): string[] {

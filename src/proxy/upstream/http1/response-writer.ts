@@ -1,7 +1,6 @@
 import { discardBody } from '../../../http/body.ts'
 import { flushHead } from '../../../http/flush-head.ts'
 import { drop } from '../../../http/net/drop.ts'
-import { endWith } from '../../../http/problems.ts'
 import type { Outgoing } from '../exchange.ts'
 import { free } from '../free.ts'
 import { passHead, passInterim, passTrailers } from '../response.ts'
@@ -98,7 +97,7 @@ export class ResponseWriter {
     if (this.head === undefined || this.isDiscarding || res.destroyed) return true
     if (trailers !== undefined) passTrailers(res, trailers)
     if (text === undefined) return this.#writeChunks(body, isComplete)
-    endWith(res, text)
+    res.end(text, 'latin1')
     return true
   }
 
