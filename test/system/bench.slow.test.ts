@@ -9,11 +9,13 @@ import { PAGE, replaceSection, TITLES } from '../tools/bench/page.ts'
 import { Programs } from '../tools/bench/programs.ts'
 import { ratio } from '../tools/bench/figures.ts'
 import { busyWarning, markdown } from '../tools/bench/report.ts'
+import { createFigures } from '../tools/bench/rounds.ts'
+import { measureRun } from '../tools/bench/run.ts'
 import { OWN } from '../tools/bench/runtime.ts'
 import { lackingPrograms, startUpstream } from '../tools/bench/servers.ts'
 import { listenOn, temporaryFolder } from '../support/harness.ts'
 
-const EFFORT = { rounds: 2, seconds: 0.5, warmUpSeconds: 0.2 }
+const EFFORT = { rounds: 2, seconds: 0.5, warmUpSeconds: 0.2, idleSeconds: 0, transitionSeconds: 0 }
 
 const report = (results: readonly Result[]) => markdown(results, EFFORT)
 
@@ -43,6 +45,24 @@ test(
   },
 )
 
+test(
+  'the benchmark reports latencies after a pause and in the steady state, and the cost of run',
+  { skip: lackingPrograms() },
+  async (t) => {
+    const programs = new Programs(await temporaryFolder(t))
+    t.after(() => programs.close())
+    const { port } = await startUpstream(programs)
+    const effort = { ...EFFORT, rounds: 1, seconds: 0.2 }
+    const results = await compare('pacedTakeovers', programs, [OWN], port, effort)
+    const rows = report(results).split('\n')
+    const steady = rows.findIndex((row) => row.startsWith('| a takeover: 99th percentile'))
+    assert.match(rows[steady] ?? '', /percentile( \| [\d,.]+){7} \|$/)
+    assert.match(rows[steady + 1] ?? '', /after a pause( \| [\d,.]+){7} \|$/)
+    const run = await measureRun(programs, [OWN], port, effort)
+    assert.match(run, /in ms( \| [\d,.]+){4} \|\n.*in MiB( \| [\d,.]+){4} \|\n$/)
+  },
+)
+
 test('at a steady pace, writes that have to wait behind a slow one count as slow', async (t) => {
   const tokens = new Set<unknown>()
   let isStalled = false
@@ -66,7 +86,7 @@ test('at a steady pace, writes that have to wait behind a slow one count as slow
 })
 
 test('the report warns of unexpected responses and of a busy machine', () => {
-  const figures = { cpuUs: [50], p50Ms: [], p99Ms: [], startMs: [1], idleMiB: [1], loadedMiB: [1] }
+  const figures = createFigures({ cpuUs: [50], startMs: [1], idleMiB: [1], loadedMiB: [1] })
   const common = { situation: 'takeovers', node: '24.1.0', figures } as const
   const results = [
     { ...common, server: 'http-proxy', responses: { 200: 10 } },

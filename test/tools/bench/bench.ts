@@ -13,6 +13,7 @@ import { PAGE, replaceSection, TITLES, type Part, type Report } from './page.ts'
 import { CORES, pinThisProcess, Programs, watchOthers } from './programs.ts'
 import { busyWarning, markdown } from './report.ts'
 import type { Effort } from './rounds.ts'
+import { measureRun } from './run.ts'
 import { findRuntimes, OWN } from './runtime.ts'
 import { lackingPrograms, startUpstream } from './servers.ts'
 import { sharedStores } from './shared/shared.ts'
@@ -23,8 +24,20 @@ const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
   --save       also write the figures to ${PAGE}
 `
 
-const FULL: Effort = { rounds: 10, seconds: 0.8, warmUpSeconds: 6 }
-const QUICK: Effort = { rounds: 2, seconds: 0.5, warmUpSeconds: 1 }
+const FULL: Effort = {
+  rounds: 10,
+  seconds: 0.8,
+  warmUpSeconds: 6,
+  idleSeconds: 20,
+  transitionSeconds: 16,
+}
+const QUICK: Effort = {
+  rounds: 2,
+  seconds: 0.5,
+  warmUpSeconds: 1,
+  idleSeconds: 20,
+  transitionSeconds: 1,
+}
 
 function say(message: string): void {
   process.stderr.write(`${message}\n`)
@@ -59,8 +72,9 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
           say(`  ${name}`)
           results.push(...(await compare(name, programs, runtimes, port, effort)))
         }
+        const run = await measureRun(programs, runtimes, port, effort)
         if (isSaved) writeFileSync('docs/images/benchmark.svg', chart(results, origin))
-        return { figures: markdown(results, effort) }
+        return { figures: `${markdown(results, effort)}\n${run}` }
       },
       features: () => features(programs, port, effort),
       shared() {

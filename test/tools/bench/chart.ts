@@ -12,7 +12,7 @@ const WIDTH = 880
 const LEFT = 180
 const ROW = 26
 
-/** Draws what a write costs as a bar for each server, readable on light and dark pages. */
+/** Draws what a write costs as a bar for each server. It has a background, because a page's theme can differ from the system's. */
 export function chart(results: readonly Result[], about: string): string {
   // Results on the Node.js of this machine come first.
   const costOf = (situation: string, name: string) =>
@@ -40,11 +40,13 @@ text { font: 14px system-ui, sans-serif; fill: #1f2328 }
 .title { font-weight: 600 }
 .small { font-size: 12px; fill: #59636e }
 rect { fill: #afb8c1 }
+.page { fill: #fff }
 .own { fill: #1a7f37 }
 @media (prefers-color-scheme: dark) {
-text { fill: #e6edf3 } .small { fill: #9198a1 } rect { fill: #59636e } .own { fill: #3fb950 }
+text { fill: #e6edf3 } .small { fill: #9198a1 } rect { fill: #59636e } .page { fill: #0d1117 } .own { fill: #3fb950 }
 }
 </style>
+<rect class="page" width="100%" height="100%" rx="6"/>
 <text class="title" x="16" y="24" style="font-size: 18px">CPU time for each write</text>
 ${bars.join('\n')}
 <text class="small" x="16" y="${y + 1.4 * ROW}">${about.replace(/&/g, '&amp;').replace(/</g, '&lt;')}</text>

@@ -1,7 +1,7 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { OWNER, type Load } from './load.ts'
 import { residentMiBOf, type Programs } from './programs.ts'
-import { measure, subjectOf, type Effort, type Subject } from './rounds.ts'
+import { measure, measurePaced, subjectOf, type Effort, type Subject } from './rounds.ts'
 import type { Runtime } from './runtime.ts'
 import { startHttpProxy, startNginxWithRedis, startSidecar, type Start } from './servers.ts'
 
@@ -66,9 +66,6 @@ export interface Result extends Pick<Subject, 'figures' | 'responses'> {
   readonly node: string | undefined
 }
 
-/** Node gives back what it needed for its start once it has been idle for some seconds. */
-const IDLE_MS = 20_000
-
 /** Measures all servers in one situation. */
 export async function compare(
   situation: SituationName,
@@ -85,9 +82,10 @@ export async function compare(
     processes.push(...started.processes)
     results.push({ situation, server, node, ...subjectOf(started, conditions.load) })
   }
-  if (conditions.startsIdle === true) await wait(IDLE_MS)
+  if (conditions.startsIdle === true) await wait(effort.idleSeconds * 1000)
   for (const { figures, pids } of results) figures.idleMiB.push(residentMiBOf(pids))
-  await measure(programs, results, effort, conditions.isPaced)
+  if (conditions.isPaced === true) await measurePaced(programs, results, effort)
+  else await measure(programs, results, effort)
   await programs.stop(processes)
   return results
 }

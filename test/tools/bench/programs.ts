@@ -8,7 +8,7 @@ export const CORES = { load: '0', proxy: '1' } as const
 export type Core = keyof typeof CORES
 
 /** Without the settings of a proxy that this environment may have. */
-const ENV = { PATH: process.env['PATH'], NODE_ENV: 'production' }
+export const ENV = { PATH: process.env['PATH'], NODE_ENV: 'production' }
 
 /** The programs of a run, and their files. `close` removes both. */
 export class Programs {

@@ -1,7 +1,7 @@
 import { DIRECT, HTTP_PROXY, NGINX, SIDECAR, type Result, type SituationName } from './compare.ts'
 import { median, number, ratio, table } from './figures.ts'
 import { PER_SECOND } from './load.ts'
-import { TURN_SECONDS, type Effort, type Figure } from './rounds.ts'
+import { STEADY_FACTOR, TURN_SECONDS, type Effort, type Figure } from './rounds.ts'
 
 interface Table {
   readonly title: string
@@ -24,7 +24,9 @@ const TABLES: readonly Table[] = [
       ['an old owner keeps writing, and is refused', 'cpuUs', 'stale'],
       ['bodies of 1 MiB', 'cpuUs', 'large'],
       ['the owners of a million scopes write', 'cpuUs', 'million'],
-      [`${PER_SECOND} writes per second`, 'cpuUs', 'pacedOwner'],
+      [`${PER_SECOND} writes of the owner per second`, 'cpuUs', 'pacedOwner'],
+      [`${PER_SECOND} takeovers per second`, 'cpuUs', 'pacedTakeovers'],
+      ['the same, after a pause', 'firstCpuUs', 'pacedTakeovers'],
     ],
   },
   {
@@ -35,8 +37,10 @@ const TABLES: readonly Table[] = [
     rows: [
       ['the owner writes: median', 'p50Ms', 'pacedOwner'],
       ['the owner writes: 99th percentile', 'p99Ms', 'pacedOwner'],
+      ['the same, after a pause', 'firstP99Ms', 'pacedOwner'],
       ['a takeover: median', 'p50Ms', 'pacedTakeovers'],
       ['a takeover: 99th percentile', 'p99Ms', 'pacedTakeovers'],
+      ['the same, after a pause', 'firstP99Ms', 'pacedTakeovers'],
     ],
   },
   {
@@ -77,9 +81,10 @@ export function markdown(results: readonly Result[], effort: Effort): string {
 - \`${HTTP_PROXY}\` is version 1.18.1 with an agent that keeps connections. It fences nothing.
 - \`${NGINX}\` compares tokens in a Redis that stores each newer one on disk before it responds. A newer owner does not wait for older writes in flight.
 - The server under test has its own core. The load generator and the upstream share another.
-- fencing-proxy runs with the options of its image, and with the heap size that Node.js chooses under the injector's default memory limit. Idle memory is measured after 20 s.
+- fencing-proxy runs with the options of its image, and with the heap size that Node.js chooses under the injector's default memory limit. Idle memory is measured after ${effort.idleSeconds} s.
 - CPU time is user and system time of all processes and threads, including the store.
 - Each server warms up for ${effort.warmUpSeconds} s, and is then measured for ${effort.seconds} s in each of ${effort.rounds} rounds. Busy servers take turns every ${TURN_SECONDS * 1000} ms, on connections that stay open.
+- At ${PER_SECOND} writes per second, a pause of ${effort.idleSeconds} s follows the warm-up, and these rounds give the rows "after a pause". Each server then works for another ${effort.transitionSeconds} s. The other rows show the steady state after that, in ${effort.rounds} rounds of ${STEADY_FACTOR * effort.seconds} s.
 - Figures are medians of the rounds. A ratio is the geometric mean of the rounds' ratios, with its 95 % confidence interval.
 - An unexpected status in any response adds a warning to this section.
 `

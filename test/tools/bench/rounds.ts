@@ -14,64 +14,147 @@ export interface Effort {
   readonly seconds: number
   /** How long each server works first. For some seconds, Node's compilers keep making requests cheaper. */
   readonly warmUpSeconds: number
+  /** How long a pause lasts. When Node has been idle for some seconds, it frees memory and compiled code. */
+  readonly idleSeconds: number
+  /** At a steady pace: how long each server works between the first seconds and the steady state. */
+  readonly transitionSeconds: number
 }
 
 export const TURN_SECONDS = 0.1
 
-export type Figure = 'cpuUs' | 'p50Ms' | 'p99Ms' | 'startMs' | 'idleMiB' | 'loadedMiB'
+/** At a steady pace, a round of the steady state is so many times as long, for a more exact 99th percentile. */
+export const STEADY_FACTOR = 2
+
+const FIGURES = [
+  'cpuUs',
+  'p50Ms',
+  'p99Ms',
+  'firstCpuUs',
+  'firstP99Ms',
+  'startMs',
+  'idleMiB',
+  'loadedMiB',
+] as const
+
+/** `cpuUs` is for each request, of the server and its store. `first` means the first seconds after a pause. */
+export type Figure = (typeof FIGURES)[number]
+
+/** A value for each round, or one in all. */
+export type Figures = Readonly<Record<Figure, number[]>>
 
 /** A running server, its load, and what has been measured. */
 export interface Subject {
   readonly port: number
   readonly pids: readonly number[]
   readonly load: Load
-  /** A value for each round, or one in all. `cpuUs` is for each request, of the server and its store. */
-  readonly figures: Readonly<Record<Figure, number[]>>
+  readonly figures: Figures
   readonly responses: Responses
 }
 
+interface Sender {
+  send(seconds: number): Promise<Sent>
+}
+
+interface Round {
+  readonly subject: Subject
+  readonly cpuUs: number
+  /** Sorted. */
+  readonly latenciesMs: readonly number[]
+}
+
+export function createFigures(known: Partial<Figures>): Figures {
+  return Object.fromEntries(FIGURES.map((name) => [name, known[name] ?? []])) as Figures
+}
+
 export function subjectOf({ port, processes, startMs }: Server, load: Load): Subject {
-  const figures = {
-    cpuUs: [],
-    p50Ms: [],
-    p99Ms: [],
-    startMs: [startMs],
-    idleMiB: [],
-    loadedMiB: [],
-  }
+  const figures = createFigures({ startMs: [startMs] })
   return { port, pids: processes.map(({ pid = 0 }) => pid), load, figures, responses: {} }
 }
 
-/** Adds the figures and responses of all rounds to the subjects. */
+/** Keeps all connections busy, and adds the figures and responses of all rounds to the subjects. */
 export async function measure(
   programs: Programs,
   subjects: readonly Subject[],
   { rounds, seconds, warmUpSeconds }: Effort,
-  isPaced = false,
 ): Promise<void> {
-  const loads = subjects.map(({ port, load }) => openBusyLoad(programs.newFolder(), port, load))
-  const paced = subjects.map(({ port, load }) => ({
-    send: (forSeconds: number) => sendPaced(port, load, forSeconds),
-  }))
-  try {
+  await withBusyLoads(programs, subjects, async (loads) => {
     await takeTurns(loads, warmUpSeconds, TURN_SECONDS)
     for (let round = 0; round < rounds; round++) {
-      const before = subjects.map(({ pids }) => cpuUsOf(pids))
-      // At a steady pace, a short turn would have too few writes for its new connections.
-      const sent = await (isPaced
-        ? takeTurns(paced, seconds, seconds)
-        : takeTurns(loads, seconds, TURN_SECONDS))
-      for (const [i, subject] of subjects.entries()) {
-        record(subject, sent[i] ?? [], cpuUsOf(subject.pids) - (before[i] ?? NaN))
+      for (const { subject, cpuUs } of await runRound(subjects, loads, seconds, TURN_SECONDS)) {
+        subject.figures.cpuUs.push(cpuUs)
+        subject.figures.loadedMiB.push(residentMiBOf(subject.pids))
       }
     }
+  })
+}
+
+/** Like `measure`, but at a steady pace: first right after a pause, and then in the steady state. */
+export async function measurePaced(
+  programs: Programs,
+  subjects: readonly Subject[],
+  { rounds, seconds, warmUpSeconds, idleSeconds, transitionSeconds }: Effort,
+): Promise<void> {
+  await withBusyLoads(programs, subjects, (loads) => takeTurns(loads, warmUpSeconds, TURN_SECONDS))
+  await wait(idleSeconds * 1000)
+
+  const loads = subjects.map(({ port, load }) => ({
+    send: (forSeconds: number) => sendPaced(port, load, forSeconds),
+  }))
+  // A shorter turn would have too few writes for its new connections.
+  const runPaced = (forSeconds: number) => runRound(subjects, loads, forSeconds, forSeconds)
+  for (let round = 0; round < rounds; round++) {
+    for (const { subject, cpuUs, latenciesMs } of await runPaced(seconds)) {
+      subject.figures.firstCpuUs.push(cpuUs)
+      subject.figures.firstP99Ms.push(percentile(latenciesMs, 0.99))
+    }
+  }
+  await takeTurns(loads, transitionSeconds, seconds)
+  for (let round = 0; round < rounds; round++) {
+    for (const { subject, cpuUs, latenciesMs } of await runPaced(STEADY_FACTOR * seconds)) {
+      subject.figures.cpuUs.push(cpuUs)
+      subject.figures.p50Ms.push(percentile(latenciesMs, 0.5))
+      subject.figures.p99Ms.push(percentile(latenciesMs, 0.99))
+    }
+  }
+}
+
+async function withBusyLoads(
+  programs: Programs,
+  subjects: readonly Subject[],
+  use: (loads: readonly Sender[]) => Promise<unknown>,
+): Promise<void> {
+  const loads = subjects.map(({ port, load }) => openBusyLoad(programs.newFolder(), port, load))
+  try {
+    await use(loads)
   } finally {
     await Promise.all(loads.map((load) => load.close()))
   }
 }
 
+/** `loads` has one for each subject. Adds the responses to the subjects. */
+async function runRound(
+  subjects: readonly Subject[],
+  loads: readonly Sender[],
+  seconds: number,
+  turnSeconds: number,
+): Promise<Round[]> {
+  const before = subjects.map(({ pids }) => cpuUsOf(pids))
+  const sent = await takeTurns(loads, seconds, turnSeconds)
+  return subjects.map((subject, i) => {
+    const turns = sent[i] ?? []
+    for (const turn of turns) addResponses(subject.responses, turn.responses)
+    const counts = turns.flatMap((turn) => Object.values(turn.responses))
+    const allCpuUs = cpuUsOf(subject.pids) - (before[i] ?? NaN)
+    return {
+      subject,
+      cpuUs: allCpuUs / counts.reduce((sum, count) => sum + count, 0),
+      latenciesMs: turns.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b),
+    }
+  })
+}
+
 async function takeTurns(
-  loads: readonly { send(seconds: number): Promise<Sent> }[],
+  loads: readonly Sender[],
   seconds: number,
   turnSeconds: number,
 ): Promise<Sent[][]> {
@@ -86,18 +169,6 @@ async function takeTurns(
   return sent
 }
 
-function record(
-  { figures, responses, pids }: Subject,
-  turns: readonly Sent[],
-  cpuUs: number,
-): void {
-  for (const turn of turns) addResponses(responses, turn.responses)
-  const counts = turns.flatMap((turn) => Object.values(turn.responses))
-  figures.cpuUs.push(cpuUs / counts.reduce((sum, count) => sum + count, 0))
-  figures.loadedMiB.push(residentMiBOf(pids))
-  const sorted = turns.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b)
-  if (sorted.length === 0) return
-  const percentile = (share: number) => sorted[Math.ceil(share * sorted.length) - 1] ?? NaN
-  figures.p50Ms.push(percentile(0.5))
-  figures.p99Ms.push(percentile(0.99))
+function percentile(sorted: readonly number[], share: number): number {
+  return sorted[Math.ceil(share * sorted.length) - 1] ?? NaN
 }

@@ -54,7 +54,7 @@ const IN_CONTAINER = '--max-old-space-size=256'
 
 /** What the image sets, for env(1) and for Node.js. */
 const ENVIRONMENT = 'MALLOC_TRIM_THRESHOLD_=131072'
-const FLAGS = [IN_CONTAINER, '--max-semi-space-size=4', '--no-maglev']
+const FLAGS = [IN_CONTAINER, '--max-semi-space-size=4', '--v8-pool-size=1']
 
 export const JOBS = { path: '/jobs/{job:int}/**' }
 
@@ -62,17 +62,18 @@ export interface Setup {
   /** How many scopes the store has at the start. */
   readonly marks?: number | undefined
   readonly routes?: readonly object[]
+  readonly leases?: object
 }
 
 export function startSidecar(
   { node, cli }: Runtime,
-  { marks = 1, routes = [JOBS] }: Setup = {},
+  { marks = 1, routes = [JOBS], leases }: Setup = {},
 ): Start {
   return async (programs, upstreamPort) => {
     const data = programs.newFolder()
     const config = path.join(data, 'fencing.yaml')
     // Connections stay open between turns, as they do in the other servers.
-    writeFileSync(config, stringify({ routes, upstream: { keepAlive: '1h' } }))
+    writeFileSync(config, stringify({ routes, leases, upstream: { keepAlive: '1h' } }))
     const start = async () => {
       const [port, admin] = [await freePort(), await freePort()]
       const serve = [node, ...FLAGS, cli, 'serve']
