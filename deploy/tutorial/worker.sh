@@ -4,6 +4,9 @@ set -eu
 name=${1:?usage: sh worker.sh NAME URL}
 job=${2:?usage: sh worker.sh NAME URL}/jobs/17
 
+# The server may still be starting. Wait for it with a read. If it stays down, the first write says so.
+curl -s --retry 15 --retry-delay 1 --retry-connrefused "$job/state" > /dev/null || true
+
 curl -fsS -o /dev/null -X PUT -d running "$job/state"
 echo "$name is working"
 sleep 5

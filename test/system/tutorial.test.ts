@@ -4,12 +4,16 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { stripVTControlCharacters } from 'node:util'
+import { shows } from '../docs/excerpt.ts'
 import { captures, read } from '../docs/pages.ts'
 import { freePort } from '../support/free-port.ts'
 import { temporaryFolder, until } from '../support/harness.ts'
 import { lacking } from '../support/needs.ts'
 
-/** Types the tutorial's commands into an interactive shell, and compares the output with the page. */
+/**
+ * Types the tutorial's commands into an interactive shell, and compares the output with the page. Each command follows
+ * the prompt at once, so the test does not wait for a server that starts in the background.
+ */
 
 const skip = lacking(['/usr/bin/curl', '/usr/bin/script'], 'curl bsdutils')
 
@@ -56,28 +60,6 @@ function isRunning(pid: number): boolean {
   }
 }
 
-/** Whether `output` has these lines in order. "…" stands for any text, and times and line breaks may differ. */
-function shows(output: string, lines: readonly string[]): boolean {
-  const normalize = (text: string) =>
-    text.replace(/\s+/g, ' ').replace(/(?:\d+ (?:s|min) )+ago/g, 'some time ago')
-  let rest = normalize(output)
-  return lines
-    .flatMap((line) => line.split('…'))
-    .map((part) => normalize(part).trim())
-    .every((part) => {
-      const at = rest.indexOf(part)
-      rest = rest.slice(at + part.length)
-      return at !== -1
-    })
-}
-
-function responds(port: number): Promise<boolean> {
-  return fetch(`http://127.0.0.1:${port}/`).then(
-    () => true,
-    () => false,
-  )
-}
-
 test("the tutorial's commands print what it shows", { skip }, async (t) => {
   const [api, proxy, admin] = [await freePort(), await freePort(), await freePort()]
   const ports: Record<string, number> = { 9000: api, 8080: proxy, 9901: admin }
@@ -98,9 +80,6 @@ test("the tutorial's commands print what it shows", { skip }, async (t) => {
     await shell.prompted()
     assert.ok(shows(shell.output(), shown), `${command} printed:\n${shell.output()}`)
     assert.doesNotMatch(shell.output(), /name their scopes differently/, command)
-    if (command.endsWith('&')) {
-      await until(() => responds(command.includes('serve') ? proxy : api), `${command} listens`)
-    }
   }
 
   for (const [, language, block = ''] of page.matchAll(/^```(\w*)\n(.*?)^```$/gms)) {
