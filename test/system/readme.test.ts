@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { test, type TestContext } from 'node:test'
+import { shows } from '../docs/excerpt.ts'
 import { captures, read } from '../docs/pages.ts'
 import { freePort } from '../support/free-port.ts'
 import { portOf, temporaryFolder, until } from '../support/harness.ts'
@@ -10,13 +11,14 @@ import { portOf, temporaryFolder, until } from '../support/harness.ts'
 const shellBlocks = (page: string) => captures(read(page), /^```sh\n(.*?)\n```$/gms)
 
 const [, START = '', WRITES = ''] = shellBlocks('README.md')
+const [STATUS = ''] = captures(read('README.md'), /^```console sample=observe\n\$ (.*?)\n```$/gms)
 const [LEASE = ''] = shellBlocks('docs/workers/leases.md')
 
 /** The API for those who have none at hand. */
 const API = /`(node -e '[^`]*')`/.exec(read('README.md'))?.[1] ?? ''
 
-/** Starts the README's API, and the proxy in front of it by a command of the README. Returns its data port. */
-async function start(t: TestContext, command: string): Promise<number> {
+/** Starts the README's API, and the proxy in front of it by a command of the README. Returns its data port and directory. */
+async function start(t: TestContext, command: string): Promise<{ port: number; folder: string }> {
   const apiPort = String(await freePort())
   const api = spawn('bash', ['-c', `exec ${API.replace('9000', apiPort)}`], { stdio: 'inherit' })
   t.after(() => api.kill())
@@ -52,7 +54,7 @@ async function start(t: TestContext, command: string): Promise<number> {
   child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
   await until(() => output.includes('"started"'), 'started', 60_000)
   const line = output.split('\n').find((text) => text.includes('"started"')) ?? ''
-  return portOf((JSON.parse(line) as { data: string }).data)
+  return { port: portOf((JSON.parse(line) as { data: string }).data), folder }
 }
 
 /** Runs a command of the README against the proxy on `port`. Returns the whole response, with its head. */
@@ -67,14 +69,25 @@ async function ask(command: string, port: number): Promise<string> {
 
 test('the first commands work: npm start in front of an API, and the two writes', async (t) => {
   assert.match(START, /^npm start -- --upstream http:\/\/127\.0\.0\.1:9000 /)
-  const port = await start(t, START)
+  const { port } = await start(t, START)
   const [accepted = '', late = ''] = WRITES.split('\n')
   assert.match(await ask(accepted, port), /^HTTP\/1\.1 200 [^]*Fencing-Result: accepted/)
   assert.match(await ask(late, port), /^HTTP\/1\.1 409 [^]*Fencing-Result: stale[^]*a newer owner/i)
 })
 
+test('with --observe both writes pass, and status prints what the README shows', async (t) => {
+  const { port, folder } = await start(t, START.replace(/--scope \S+/, '--observe'))
+  for (const write of WRITES.split('\n')) assert.match(await ask(write, port), /^HTTP\/1\.1 200 /)
+  const [command = '', ...shown] = STATUS.split('\n')
+  assert.equal(command, 'dist/cli.js status')
+  const { stdout } = spawnSync('bash', ['-c', `${command} --data '${folder}'`], {
+    encoding: 'utf8',
+  })
+  assert.ok(shows(stdout, shown), stdout)
+})
+
 test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
-  const port = await start(t, `${START} --leases`)
+  const { port } = await start(t, `${START} --leases`)
   const response = await ask(LEASE, port)
   assert.match(
     response,
