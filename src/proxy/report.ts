@@ -9,6 +9,7 @@ import type { WaitResult, Write } from '../fence/write.ts'
 import type { EndpointReport } from '../http/endpoint.ts'
 import { fail, type Problem, type Refusal, type ResponseDetails } from '../http/problems.ts'
 import { logFailure } from '../telemetry/failure.ts'
+import { CHECK_FAILED } from '../telemetry/records/types.ts'
 import { UNROUTED, type Plan } from './plan.ts'
 import { recordWrite } from './recording.ts'
 import { count, type Counted } from './report/count.ts'
@@ -171,6 +172,8 @@ export class Report {
       'a write has passed the barrier, but failed the last check of its order, and was not sent; this is a bug in fencing-proxy, please report it',
     )
     this.refuse(request, 'unavailable', part, { detail: OUT_OF_ORDER })
+    // The records keep these writes apart from those that the store has caused.
+    request.result = CHECK_FAILED
   }
 
   /** See `reportExchange`. */

@@ -33,7 +33,7 @@ export interface Request extends RequestHead {
   // What has become of a write, for `recording.ts`.
 
   /** Set if the upstream has not responded. */
-  result: Refusal | 'left' | undefined
+  result: Refusal | 'left' | 'guarantee_check_failed' | undefined
   /** Set if it is forwarded although the fence has not accepted it. */
   verdict: Refusal | 'skipped' | undefined
   outcome: Outcome | undefined

@@ -72,8 +72,13 @@ export function remedyReason(
       }
     case 'unavailable':
       return {
-        what: 'Check the store.',
+        what: 'Check the store, or finish a rollout that changes routes or leases.',
         why: 'The log lines store_error and write_refused name the cause.',
+      }
+    case 'guarantee_check_failed':
+      return {
+        what: 'Report this bug in fencing-proxy, with the log lines guarantee_check_failed.',
+        why: 'The proxy could not confirm that these writes were in order, and did not forward them. Clients can try again.',
       }
     default:
       return { what: `Check the responses that ${who} gets.`, why: 'Each says what to do.' }

@@ -56,6 +56,7 @@ const REASONS: ReadonlyMap<string, string> = new Map([
   ['unmatched', 'no route'],
   ['busy', 'proxy busy'],
   ['unavailable', 'token not recorded'],
+  ['guarantee_check_failed', 'a bug in the proxy'],
   ['incomplete', 'incomplete body'],
   ['overlapped', 'open beside a newer write'],
 ])

@@ -17,6 +17,7 @@ import {
 } from './route-record.ts'
 import { routeKey, Rows } from './rows.ts'
 import {
+  CHECK_FAILED,
   DAY_MS,
   LISTED_MS,
   NIGHTLY_MS,
@@ -109,7 +110,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     record.until = now
     countResult(record, result, 1)
     if (handling === 'observed') record.observed++
-    if (handling !== 'fenced' && result in REFUSALS && !FAILED.has(result)) {
+    if (handling !== 'fenced' && isRefusal(result)) {
       this.#addRow(record, result, handling, write, settings)
       if (handling === 'refused' && !STALE.has(result))
         record.refusals = extendStreak(record.refusals, result, now)
@@ -381,6 +382,10 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       sender: client ?? remote,
     }
   }
+}
+
+function isRefusal(result: string): boolean {
+  return result === CHECK_FAILED || (result in REFUSALS && !FAILED.has(result))
 }
 
 function withOwnPath(example: Example): Example {

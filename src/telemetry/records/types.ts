@@ -129,6 +129,9 @@ export const TRANSIENT: ReadonlySet<string> = new Set(['busy', 'unavailable'])
 /** An observed write was still open when a newer owner's write began. */
 export const OVERLAPPED = 'overlapped'
 
+/** A write has failed the last check. Its client gets `unavailable`, but the cause is a bug, and not the store. */
+export const CHECK_FAILED = 'guarantee_check_failed'
+
 /** The label of writes that have no route, as in the metrics. */
 export const NO_ROUTE = 'none'
 

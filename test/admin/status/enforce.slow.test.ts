@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict'
 import { copyFile, rm } from 'node:fs/promises'
 import { test } from 'node:test'
+import { Barrier } from '../../../src/fence/barrier.ts'
+import type { Builders } from '../../../src/server/builders.ts'
 import { acquire, leased } from '../../lease/asks.ts'
 import { problem, readMetric, until } from '../../support/harness.ts'
 import { HOUR, JOBS, MINUTE, stage, type Stage } from './stage.ts'
@@ -112,6 +114,27 @@ for (const [status, [line, token]] of Object.entries(REFUSED)) {
     it.assertOutput(`refused-${status}`)
   })
 }
+
+test('a write that fails the last check is reported as a bug in the proxy', async (t) => {
+  /** Shows the last check no data for one scope. */
+  class Faulty extends Barrier {
+    override peek(scope: string) {
+      return scope === '/jobs/17' ? undefined : super.peek(scope)
+    }
+  }
+  const barrier: Builders['barrier'] = (settings, clock) => new Faulty(settings, clock)
+  const it = await stage(t, {}, {}, { barrier })
+  await it.send('PUT /jobs/1/state', 1)
+  assert.equal((await it.send('PUT /jobs/17/state', 1)).status, 503)
+  await it.run('status')
+  await it.repeat(9, 'PUT /jobs/17/state', 1)
+  await it.restart()
+  await until(async () => (await metric(it, 'writes_refused')) === 1)
+  const { text } = await it.run('status')
+  assert.match(text, /guarantee_check_failed/)
+  assert.doesNotMatch(text, /store|recorded/)
+  it.assertOutput('last-check')
+})
 
 test('refusals in a row end with the setting that caused them', async (t) => {
   const it = await stage(t)
