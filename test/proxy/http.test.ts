@@ -571,3 +571,14 @@ describe('headers', () => {
     assert.equal(problem(response)['scope'], '/jobs/café-€-😀')
   })
 })
+
+test('a client that still sends after a closing response gets no reset (RFC 9112, 9.6)', async (t) => {
+  const proxy = await startProxy(t, (await startUpstream(t)).url)
+  const client = await connect(t, proxy.port)
+  client.send('PUT /jobs/17/state HTTP/1.1\r\nHost: api\r\nContent-Length: 1000000\r\n\r\n')
+  await until(() => client.ended)
+  assert.match(client.received, /^HTTP\/1\.1 428 /)
+  // A closed socket responds to the first write with a reset, and so the second fails.
+  for (const part of ['one', 'two'])
+    assert.ifError(await new Promise((resolve) => client.socket.write(part, resolve)))
+})

@@ -73,7 +73,7 @@ function open(
   path = '/jobs/17/feed',
 ): Promise<Opened> {
   const headers = token === undefined ? {} : { 'Fencing-Token': token.toString() }
-  const socket = new WebSocket(`ws://127.0.0.1:${port}${path}`, { headers })
+  const socket = new WebSocket(`ws://127.0.0.1:${port}${path}`, { headers, maxHeaderSize: 65_536 })
   let code: number | undefined
   socket.on('close', (given) => (code = given))
   socket.on('error', () => undefined)
@@ -498,6 +498,11 @@ describe('an upstream that responds to a handshake oddly', () => {
       'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n',
       200,
       'no',
+    ],
+    'with a head of 20 KiB': [
+      `HTTP/1.1 403 Forbidden\r\nX: ${'x'.repeat(20 * 1024)}\r\nContent-Length: 0\r\n\r\n`,
+      403,
+      '',
     ],
     'with a status that is none': ['HTTP/1.1 099 Odd\r\nContent-Length: 0\r\n\r\n', 502, ''],
     'with an endless head': [`HTTP/1.1 101 Yes\r\nX: ${'x'.repeat(2_000_000)}`, 502, ''],
