@@ -1878,7 +1878,7 @@ components:
       properties:
         reason:
           type: string
-          description: A result, or `overlapped` for an observed write that was still open when a newer one began.
+          description: A result, `guarantee_check_failed` for a bug in the proxy, or `overlapped` for an observed write that was still open when a newer one began.
         handling:
           anyOf:
             - const: refused

@@ -138,7 +138,7 @@ export const REFUSALS = {
   },
   unavailable: {
     status: 503,
-    title: 'Tokens cannot be recorded at the moment',
+    title: 'The fence is unavailable at the moment',
     detail:
       'The token could not be recorded durably, or the proxy is stopping. Nothing was forwarded. Try again.',
     retryAfter: 1,

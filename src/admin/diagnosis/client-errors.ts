@@ -149,7 +149,7 @@ const REASONS: ReadonlyMap<string, Remedy & { readonly how: string }> = new Map(
       why: `It names the cause. ${TRY_AGAIN}`,
     },
     unavailable: {
-      how: 'with the fence unable to record it',
+      how: 'with the fence unavailable',
       why: TRY_AGAIN,
       whyIfForwarded: 'The clients made no mistake.',
     },

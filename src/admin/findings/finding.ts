@@ -218,7 +218,7 @@ export interface RouteView {
 
 /** Writes that were refused, or would be. */
 export interface RefusalView {
-  /** A result, or `overlapped` for an observed write that was still open when a newer one began. */
+  /** A result, `guarantee_check_failed` for a bug in the proxy, or `overlapped` for an observed write that was still open when a newer one began. */
   readonly reason: string
   readonly handling: 'refused' | 'observed' | 'passed'
   /** In `path`, ids are replaced with `{n}`, `{uuid}` or `{hex}`. */

@@ -4,6 +4,7 @@ import { isReadOnly } from '../../base/methods.ts'
 import { suggestRoutes } from '../../routing/suggest/suggest.ts'
 import { routeKey } from '../../telemetry/records/rows.ts'
 import {
+  CHECK_FAILED,
   NIGHTLY_MS,
   OVERLAPPED,
   STALE,
@@ -36,6 +37,8 @@ export function* judgeRows(evidence: Evidence): Iterable<Finding> {
 
 /** A write needs action while it is let through that enforcing would stop. `streaks.ts` judges real refusals. */
 function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Severity {
+  // The write was refused, but a proxy with such a bug must not say that all is well.
+  if (row.reason === CHECK_FAILED) return 'warning'
   if (row.handling !== 'observed' || TRANSIENT.has(row.reason)) return 'note'
   // An ambiguous write is forwarded on any route, as long as none enforces.
   const isStillForwarded = mode === 'observe' || (onlyObserves && row.reason !== 'unmatched')
