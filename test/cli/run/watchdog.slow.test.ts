@@ -1,8 +1,9 @@
 /** What ends the command when `run` is killed. `exits` waits until no process of the command is left. */
 import assert from 'node:assert/strict'
-import { copyFileSync, readFileSync, rmSync } from 'node:fs'
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, test } from 'node:test'
+import { rootCertificates } from 'node:tls'
 import { listProcesses } from '../../../src/cli/commands/run/proc.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 import { startFence, startRun, type Wrapper } from './wrapper.ts'
@@ -39,6 +40,16 @@ describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux
   test('ends a command that has dropped its environment, by its process id', async (t) => {
     const command = ['env', '-i', '/bin/sh', '-c', 'echo; exec sleep 300']
     await kill(startRun(t, (await startFence(t)).url, GRACE, command))
+  })
+
+  test('is not defeated by a descriptor that Node has opened to read certificates', async (t) => {
+    const file = path.join(await temporaryFolder(t), 'ca.pem')
+    writeFileSync(file, `${rootCertificates.join('\n')}\n`.repeat(5))
+    const { url } = await startFence(t)
+    const command = 'echo $(readlink /proc/$$/fd/[1-9]?); sleep 300'
+    const run = startRun(t, url, GRACE, command, { NODE_EXTRA_CA_CERTS: file })
+    assert.doesNotMatch(await run.firstLine(), /socket:|ca\.pem/)
+    await kill(run)
   })
 
   test('sends SIGTERM if Node has been uninstalled meanwhile', async (t) => {

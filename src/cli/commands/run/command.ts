@@ -1,6 +1,7 @@
 /** Defines the subcommand `run`. */
 import type { Command } from 'commander'
 import type { Host } from '../../host.ts'
+import { listInherited } from './proc.ts'
 import type { RunFlags } from './settings.ts'
 
 const AFTER_HELP = `
@@ -46,7 +47,9 @@ export function addRunCommand(program: Command, host: Host): void {
     .passThroughOptions()
     .addHelpText('after', AFTER_HELP)
     .action(async (command: string[], flags: RunFlags) => {
+      // This comes before `run.ts`, which loads node:tls. In newer versions of Node, a thread then opens files of certificates.
+      const inherited = listInherited()
       const { run } = await import('./run.ts')
-      await host.exit(await run(host, command, flags))
+      await host.exit(await run(host, command, flags, inherited))
     })
 }

@@ -108,7 +108,8 @@ export function findDescriptor(path: string): number | undefined {
 }
 
 /**
- * The descriptors that this process has inherited. Call it before any file or socket is opened.
+ * The descriptors that this process has inherited. Call it before any file or socket is opened. Otherwise the command
+ * would get whatever has that number later, such as the watchdog's pipe.
  *
  * Node marks the low ones close-on-exec like its own, so only their kind tells them apart. Its own are anonymous inodes, and
  * pipes of which it has both ends. The jobserver of make is such a pipe too, but the parent also has that one.

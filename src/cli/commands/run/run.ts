@@ -13,7 +13,7 @@ import { listen } from './listener.ts'
 import { CANCEL_WITHIN_MS, describe, own, type Ownership } from './ownership.ts'
 import { PeerGuard } from './peer-guard.ts'
 import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
-import { isInForeground, listInherited } from './proc.ts'
+import { isInForeground } from './proc.ts'
 import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
 import { startWatchdog, type Watchdog } from './start-watchdog.ts'
 
@@ -29,13 +29,14 @@ interface Run {
   readonly say: (message: string) => void
 }
 
-/** Resolves to the exit code, unless the process dies of SIGINT. */
+/** Resolves to the exit code, unless the process dies of SIGINT. `inherited` comes from `listInherited`. */
 export async function run(
   host: Host,
   command: readonly string[],
   flags: RunFlags,
+  inherited: readonly number[],
 ): Promise<number> {
-  const status = await runCommand(host, command, flags)
+  const status = await runCommand(host, command, flags, inherited)
   if (status !== 'SIGINT') return status
   process.removeAllListeners(status).kill(process.pid, status)
   // The first process of a container survives that.
@@ -46,8 +47,8 @@ async function runCommand(
   host: Host,
   command: readonly string[],
   flags: RunFlags,
+  inherited: readonly number[],
 ): Promise<Status> {
-  const inherited = listInherited()
   // Messages quote the proxy's responses, which must not control the terminal.
   const say = (message: string) => host.say(message.replace(/\p{Cc}+/gu, ' '))
   // A closed pipe must not end the run. Also, Node makes a pipe non-blocking when it first opens the stream,
