@@ -17,8 +17,9 @@ export function tierOf(file) {
 /** Such a test may not start a process, and so does not need `dist/`. */
 export const isInProcess = (file) => isTest(file) && tierOf(file) === 'quick' && file !== SMOKE_TEST
 
-/** These depend on details of Node's HTTP and sockets, so the system tier repeats them on the newest Node. */
-export const isAlsoOnNewestNode = (file) => /^test\/(proxy|http)\//.test(file)
+/** These depend on details of Node's HTTP, sockets, descriptors or V8, so the system tier repeats them on the newest Node. */
+export const isAlsoOnNewestNode = (file) =>
+  /^test\/(proxy\/|http\/|base\/v8\.|cli\/run\/watchdog\.)/.test(file)
 
 /** For a file in which the test runner of Node 20 sometimes uses memory that it has freed (AsyncWrap::WeakCallback). */
 export const isOnlyOnNewestNode = (file) => file.endsWith('.newest.test.ts')

@@ -104,7 +104,7 @@ function bundleProgram() {
       'src/cli.ts',
       'src/store/sqlite/worker.ts',
       'src/telemetry/history/worker.ts',
-      'src/cli/commands/run/watchdog.ts',
+      'src/cli/commands/run/watchdog-program.ts',
     ],
     outbase: 'src',
     splitting: true,

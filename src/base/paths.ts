@@ -9,7 +9,7 @@ export const SQLITE_WORKER = new URL('../store/sqlite/worker.js', import.meta.ur
 export const HISTORY_WORKER = new URL('../telemetry/history/worker.js', import.meta.url)
 
 /** The entry point of the process that watches `run`. */
-export const RUN_WATCHDOG = new URL('../cli/commands/run/watchdog.js', import.meta.url)
+export const RUN_WATCHDOG = new URL('../cli/commands/run/watchdog-program.js', import.meta.url)
 
 /** The folder of the web UI. */
 export const PAGE = new URL('../page/', import.meta.url)

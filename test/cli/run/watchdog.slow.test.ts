@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict'
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { describe, test } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import { rootCertificates } from 'node:tls'
 import { listProcesses } from '../../../src/cli/commands/run/proc.ts'
-import { temporaryFolder } from '../../support/harness.ts'
+import { temporaryFolder, until } from '../../support/harness.ts'
+import { isStopped } from '../../support/stopped.ts'
 import { startFence, startRun, type Wrapper } from './wrapper.ts'
 
 const GRACE = ['--grace', '100ms']
@@ -27,6 +28,15 @@ async function kill(run: Wrapper): Promise<void> {
   await run.exits('SIGKILL')
 }
 
+/** A Node that a test may remove, and what `startRun` needs to use it. */
+async function copyNode(t: TestContext) {
+  const file = path.join(await temporaryFolder(t), 'node')
+  copyFileSync(process.execPath, file)
+  // A build of Node with shared libraries looks for them beside its own folder.
+  const env = { LD_LIBRARY_PATH: path.join(process.execPath, '../../lib') }
+  return { file, env, launcher: ['sh', '-c', 'shift; exec "$0" "$@"', file] }
+}
+
 describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux' }, () => {
   test('waits in a shell, and survives the signals that a service manager sends to a job', async (t) => {
     const run = startRun(t, (await startFence(t)).url, GRACE, STUBBORN)
@@ -42,6 +52,18 @@ describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux
     await kill(startRun(t, (await startFence(t)).url, GRACE, command))
   })
 
+  test('starts Node again if a signal ends it while it starts', async (t) => {
+    const node = await copyNode(t)
+    const run = startRun(t, (await startFence(t)).url, GRACE, STUBBORN, node.env, node.launcher)
+    await run.firstLine()
+    rmSync(node.file)
+    const firstDies = `[ -e "$0.failed" ] || { : >"$0.failed"; exit 143; }`
+    writeFileSync(node.file, `#!/bin/sh\n${firstDies}\nexec '${process.execPath}' "$@"`, {
+      mode: 0o755,
+    })
+    await kill(run)
+  })
+
   test('is not defeated by a descriptor that Node has opened to read certificates', async (t) => {
     const file = path.join(await temporaryFolder(t), 'ca.pem')
     writeFileSync(file, `${rootCertificates.join('\n')}\n`.repeat(5))
@@ -52,15 +74,14 @@ describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux
     await kill(run)
   })
 
-  test('sends SIGTERM if Node has been uninstalled meanwhile', async (t) => {
-    const node = path.join(await temporaryFolder(t), 'node')
-    copyFileSync(process.execPath, node)
-    const launcher = ['sh', '-c', 'shift; exec "$0" "$@"', node]
-    // A build of Node with shared libraries looks for them beside its own folder.
-    const env = { LD_LIBRARY_PATH: path.join(process.execPath, '../../lib') }
-    const run = startRun(t, (await startFence(t)).url, GRACE, 'echo; sleep 300', env, launcher)
-    await run.firstLine()
-    rmSync(node)
+  test('sends SIGTERM, SIGCONT and SIGKILL to the group if Node has been uninstalled', async (t) => {
+    const node = await copyNode(t)
+    const command = `trap 'echo term' TERM; (trap '' TERM; exec sleep 300) & echo $$; kill -STOP $$; wait`
+    const run = startRun(t, (await startFence(t)).url, GRACE, command, node.env, node.launcher)
+    const pid = Number(await run.firstLine())
+    await until(() => isStopped(pid))
+    rmSync(node.file)
     await kill(run)
+    assert.equal(run.stdout, `${pid}\nterm\n`)
   })
 })

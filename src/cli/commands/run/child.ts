@@ -6,7 +6,7 @@ import { asError, codeOf } from '../../../base/errors.ts'
 import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
 import { isInForeground } from './proc.ts'
 import { Processes } from './processes.ts'
-import type { Watchdog } from './start-watchdog.ts'
+import type { Watchdog } from './watchdog.ts'
 
 export const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const
 

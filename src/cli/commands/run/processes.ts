@@ -24,13 +24,15 @@ const KILLED_WITHIN_MS = 5_000
 export class Processes {
   readonly #runId: string
   readonly #pid: number | undefined
+  readonly #olderPid: number
   /** Start times by process id. A process that was found once still counts after its parent has ended. */
   readonly #known = new Map<number, number>()
 
-  /** `runId` is in the command's environment. The command must be younger than this process. */
-  constructor(runId: string, pid: number | undefined) {
+  /** `runId` is in the command's environment. The command must be younger than the process `olderPid`. */
+  constructor(runId: string, pid: number | undefined, olderPid = process.pid) {
     this.#runId = runId
     this.#pid = pid
+    this.#olderPid = olderPid
   }
 
   /** Sends each signal to all processes. Returns whether there were any. */
@@ -91,8 +93,10 @@ export class Processes {
   #members(): Status[] | undefined {
     const self = ownStatus()
     if (self === undefined) return undefined
-    const younger = listProcesses().filter(
-      ({ pid, isDead, startedAt }) => pid !== self.pid && !isDead && startedAt >= self.startedAt,
+    const all = listProcesses()
+    const older = all.find(({ pid }) => pid === this.#olderPid) ?? self
+    const younger = all.filter(
+      ({ pid, isDead, startedAt }) => pid !== self.pid && !isDead && startedAt >= older.startedAt,
     )
     const members = new Set(younger.filter((status) => this.#isMember(status)))
     // The loop also visits the children that it adds.

@@ -15,7 +15,7 @@ import { PeerGuard } from './peer-guard.ts'
 import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
 import { isInForeground } from './proc.ts'
 import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
-import { startWatchdog, type Watchdog } from './start-watchdog.ts'
+import { startWatchdog, type Watchdog } from './watchdog.ts'
 
 const MAX_NAMED_PROCESSES = 10
 

@@ -1,0 +1,22 @@
+/**
+ * Ends the command if `run` dies. `run` writes the command's process id to the watchdog's standard input, and the
+ * kernel closes that pipe however `run` ends. If a shell has waited for that, it is the parent of this process, and
+ * passes what it has read as the last argument. See `watchdog.ts`.
+ *
+ * An upgrade can replace this file while that shell waits, so the arguments must keep their meaning.
+ */
+import { text } from 'node:stream/consumers'
+import { Processes } from './processes.ts'
+
+const [runId = '', graceMs, readByShell] = process.argv.slice(2)
+// Every environment would contain an empty id.
+if (!/^[\da-f-]{36}$/.test(runId)) throw new Error('Only "fencing-proxy run" starts this program.')
+
+// A service manager may signal all processes of a job.
+for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']) {
+  process.on(signal, () => undefined)
+}
+process.stdout.write('ready')
+const pid = (readByShell ?? '') + (await text(process.stdin))
+const watchdogPid = readByShell === undefined ? process.pid : process.ppid
+await new Processes(runId, pid === '' ? undefined : Number(pid), watchdogPid).end(Number(graceMs))
