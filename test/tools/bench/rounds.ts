@@ -97,20 +97,29 @@ export async function measurePaced(
   await withBusyLoads(programs, subjects, (loads) => takeTurns(loads, warmUpSeconds, TURN_SECONDS))
   await wait(idleSeconds * 1000)
 
+  // Each turn opens new connections, so turns are longer than those of a busy load.
   const loads = subjects.map(({ port, load }) => ({
     send: (forSeconds: number) => sendPaced(port, load, forSeconds),
   }))
-  // A shorter turn would have too few writes for its new connections.
-  const runPaced = (forSeconds: number) => runRound(subjects, loads, forSeconds, forSeconds)
-  for (let round = 0; round < rounds; round++) {
-    for (const { subject, cpuUs, latenciesMs } of await runPaced(seconds)) {
-      subject.figures.firstCpuUs.push(cpuUs)
-      subject.figures.firstP99Ms.push(percentile(latenciesMs, 0.99))
-    }
+  // These turns count as one round. A median of several would hide the first, which are the slowest.
+  for (const { subject, cpuUs, latenciesMs } of await runRound(
+    subjects,
+    loads,
+    rounds * seconds,
+    seconds,
+  )) {
+    subject.figures.firstCpuUs.push(cpuUs)
+    subject.figures.firstP99Ms.push(percentile(latenciesMs, 0.99))
   }
   await takeTurns(loads, transitionSeconds, seconds)
+  const steadySeconds = STEADY_FACTOR * seconds
   for (let round = 0; round < rounds; round++) {
-    for (const { subject, cpuUs, latenciesMs } of await runPaced(STEADY_FACTOR * seconds)) {
+    for (const { subject, cpuUs, latenciesMs } of await runRound(
+      subjects,
+      loads,
+      steadySeconds,
+      steadySeconds,
+    )) {
       subject.figures.cpuUs.push(cpuUs)
       subject.figures.p50Ms.push(percentile(latenciesMs, 0.5))
       subject.figures.p99Ms.push(percentile(latenciesMs, 0.99))
