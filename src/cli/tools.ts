@@ -6,6 +6,7 @@ import { addPruneCommand } from './commands/prune.ts'
 import { addResetCommand } from './commands/reset.ts'
 import type { RunningWebhook } from '../kubernetes/webhook.ts'
 import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from './commands/store.ts'
+import { tuneV8 } from '../base/v8.ts'
 import { version } from '../base/version.ts'
 import type { Host } from './host.ts'
 import { openLog } from './log.ts'
@@ -83,6 +84,7 @@ async function serveInjector(
     if (!(error instanceof WebhookStartError)) throw error
     return exit('failed', error.message)
   }
+  tuneV8()
   await stopSignal
   await webhook.close()
   return exit('clean')
