@@ -79,8 +79,7 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
     res: {
       writeHead: (status: number, _: string, headers: string[]) =>
         print('response', status, headers.slice(6)),
-      write: (body: string) => lines.push(`  body ${body}`),
-      end: () => undefined,
+      end: (body: string) => lines.push(`  body ${body}`),
     },
   }
   const request = head as Request
