@@ -90,14 +90,14 @@ const REASONS: ReadonlyMap<string, Remedy & { readonly how: string }> = new Map(
     missing: {
       how: 'without a token',
       what: (who) => `Make ${who} send its token.`,
-      why: 'Each write needs the number that came with the lease.',
+      why: 'Each write needs the whole token of its lock or lease.',
       whyIfForwarded:
         'Writes without one were not fenced. That needs no action if missingToken: pass is meant for them.',
     },
     malformed: {
       how: 'with a malformed token',
       what: (who) => `Make ${who} send its token unchanged.`,
-      why: 'It is one decimal number, in one header.',
+      why: 'It begins with a decimal number, and goes in one header.',
     },
     above_max: {
       how: 'with a token above token.max',
@@ -107,7 +107,7 @@ const REASONS: ReadonlyMap<string, Remedy & { readonly how: string }> = new Map(
     malformed_or_above_max: {
       how: 'with a malformed token or one above token.max',
       what: (who) => `Make ${who} send the token of its lock unchanged.`,
-      why: 'It is one decimal number, in one header.',
+      why: 'It begins with a decimal number, and goes in one header.',
     },
     forbidden: {
       how: 'without permission for this scope',

@@ -218,7 +218,7 @@ describe('refused writes', () => {
     }
     assert.deepEqual(told({ result: 'missing' }), [
       'worker-m owns it. 10.1.4.9 wrote without a token, 2 min 40 s ago; that was refused.',
-      'Make 10.1.4.9 send its token. Each write needs the number that came with the lease.',
+      'Make 10.1.4.9 send its token. Each write needs the whole token of its lock or lease.',
     ])
     assert.match(
       told({ event: 'unissued_write', token: '99' }).join(),
