@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
 import { StoreError } from '../store.ts'
+import { SET_COMPLETE } from './complete.ts'
 import { draftOf, fsyncPath, MODE, nameDraft, removeDraft } from './file.ts'
 
 /** The number of 4 KiB pages copied in one step. A commit waits for at most one step. */
@@ -23,8 +24,7 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
   try {
     if (existsSync(path)) throw new StoreError(alreadyExists(path))
     checkSpace(db, path, spareBytes)
-    // A failed checkpoint may have left it at 0.
-    db.exec('UPDATE run SET complete = 1 WHERE complete = 0')
+    db.exec(SET_COMPLETE)
     await copyTo(db, draft)
     // The caller has been told that the backup failed, so it must not appear.
     if (!db.open) throw new StoreError('the store is closed')

@@ -23,6 +23,7 @@ import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
 import { DiskError, LockedError, StoreError } from '../store.ts'
+import { checkpoint, closeComplete, hasMarker, removeMarker } from './complete.ts'
 import { readIssueFloor } from './maintenance.ts'
 import {
   APPLICATION_ID,
@@ -32,17 +33,11 @@ import {
   NEW_STORE,
   PRUNED_VERSION,
 } from './schema.ts'
-import { COMPLETE, inspectWal } from './wal.ts'
+import { COMPLETE, inspectWal, walOf } from './wal.ts'
 
 /**
- * Creates, verifies and opens the store file, and detects the loss of its `-wal`. Everything here blocks, and
- * runs in the store's thread.
- *
- * A store that has lost its `-wal` looks intact to SQLite, but lacks its latest marks. So `run.complete`
- * records whether the main file is sufficient alone. We set it to 0 before each checkpoint, which copies the 0
- * to the main file. Afterwards we set it to 1, which stays in the `-wal` until the store is closed. A main file
- * with 0 does not open without its `-wal`. Copies made through SQLite, such as our backups, have 1. A plain
- * copy of the main file of a running or crashed store has 0.
+ * Creates, verifies and opens the store file, and detects the loss of its `-wal` as `complete.ts` describes.
+ * Everything here blocks, and runs in the store's thread.
  *
  * The file is opened only through SQLite. Closing any other descriptor for it would release all of the
  * process's locks on it (fcntl(2), "Record locking").
@@ -251,6 +246,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
   const wal = inspectWal(walOf(path)).kind
   if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and has lost`)
   const db = new Database(path, { fileMustExist: true, timeout: 0 })
+  let hasAllMarks = false
   try {
     db.pragma('locking_mode = EXCLUSIVE')
     checkFormat(db, path)
@@ -258,12 +254,13 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
     db.pragma('synchronous = FULL')
     // On macOS, fsync leaves the data in the drive's cache. This has no effect elsewhere.
     db.pragma('fullfsync = ON')
-    // Only `checkpoint` below may move pages to the main file, because it keeps `run.complete` right.
+    // Only our `checkpoint` may move pages to the main file, because it keeps `run.complete` right.
     db.pragma('wal_autocheckpoint = 0')
     db.pragma('cache_size = -16384')
     checkIntegrity(db, path)
     const { clean, complete } = readRun(db)
-    if (!complete && wal === 'empty') throw incomplete(path, `has lost ${walOf(path)}, and with it`)
+    hasAllMarks = complete || wal === 'usable' || hasMarker(path)
+    if (!hasAllMarks) throw incomplete(path, `has lost ${walOf(path)}, and with it`)
     const warning = restrictAccess(path)
     db.transaction(() => {
       migrate(db)
@@ -272,9 +269,11 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
       db.prepare('UPDATE run SET clean = 0').run()
     })()
     checkpoint(db)
+    removeMarker(path)
     return { db, path, earlier: readEarlierRuns(db), warning }
   } catch (error) {
-    db.close()
+    if (hasAllMarks) closeComplete(db)
+    else db.close()
     throw error
   }
 }
@@ -342,16 +341,6 @@ function checkIntegrity(db: Database.Database, path: string): void {
 function readRun(db: Database.Database): { clean: boolean; complete: boolean } {
   const row = db.prepare<[], [number, number]>('SELECT clean, complete FROM run').raw().get()
   return { clean: row?.[0] === 1, complete: row?.[1] === 1 }
-}
-
-/** Moves the pages of the `-wal` to the main file. The `-wal` keeps its length, and is overwritten from its start. */
-export function checkpoint(db: Database.Database): void {
-  db.prepare('UPDATE run SET complete = 0').run()
-  try {
-    db.pragma('wal_checkpoint(PASSIVE)')
-  } finally {
-    db.prepare('UPDATE run SET complete = 1').run()
-  }
 }
 
 /** Space for about 1000 pages, the amount written between two checkpoints. */
@@ -443,8 +432,4 @@ function holderOf(path: string): string {
   } catch {
     return ''
   }
-}
-
-function walOf(path: string): string {
-  return `${path}-wal`
 }

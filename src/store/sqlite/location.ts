@@ -18,9 +18,9 @@ import {
 import { basename, dirname, join, resolve } from 'node:path'
 import { codeOf } from '../../base/errors.ts'
 import { INSTALLED_DATA, STORE_FILE, SUB_PATH, VOLUME_ROOT_VARIABLE } from '../../config/volume.ts'
+import { checkpoint, closeComplete } from './complete.ts'
 import {
   AUXILIARY_SUFFIXES,
-  checkpoint,
   draftOf,
   StoreFileError,
   fsyncPath,
@@ -99,7 +99,7 @@ export function openLocated(location: StoreLocation, create: boolean): OpenedFil
     const earlier = readEarlierRuns(opened.db)
     return withWarning({ ...opened, created: false, earlier }, warning)
   } catch (error) {
-    opened?.db.close()
+    if (opened !== undefined) closeComplete(opened.db)
     throw openErrorOf(error, path)
   } finally {
     former.db.close()

@@ -24,6 +24,10 @@ export type Wal =
 
 type Checksum = readonly [number, number]
 
+export function walOf(path: string): string {
+  return `${path}-wal`
+}
+
 /** Reading it is safe, because SQLite locks only the main file. */
 export function inspectWal(path: string): Wal {
   const first = readWal(path)

@@ -22,7 +22,8 @@ import {
   type MarkRow,
 } from '../store.ts'
 import { backUp } from './backup.ts'
-import { checkpoint, explain, reserveWal, type EarlierRuns, type OpenedFile } from './file.ts'
+import { checkpoint, closeComplete, SET_COMPLETE } from './complete.ts'
+import { explain, reserveWal, type EarlierRuns, type OpenedFile } from './file.ts'
 import { locateStore, openLocated } from './location.ts'
 import {
   lowerMark,
@@ -210,8 +211,7 @@ class Marks {
   }
 
   close(): void {
-    this.#db.prepare('UPDATE run SET complete = 1 WHERE complete = 0').run()
-    this.#db.close()
+    closeComplete(this.#db)
   }
 
   #prune(marks: readonly ScopeMark[], floor: Token): number {
@@ -227,6 +227,8 @@ class Marks {
     const scopes = this.#scopes
     this.#sql.begin.run()
     try {
+      // After a failed checkpoint, do not leave this to `close`. At a sudden exit, Node closes the store without it.
+      this.#sql.setComplete.run()
       const raised = this.#change(changes)
       this.#sql.commit.run()
       if (changes.evicts.length > 0) {
@@ -354,6 +356,7 @@ function prepare(db: Database) {
     begin: db.prepare('BEGIN IMMEDIATE'),
     commit: db.prepare('COMMIT'),
     rollback: db.prepare('ROLLBACK'),
+    setComplete: db.prepare(SET_COMPLETE),
     count: db.prepare<[], number>('SELECT count(*) FROM marks').pluck(),
     find: db
       .prepare<[string], MarkColumns>(

@@ -4,6 +4,7 @@
  *
  *   eio-fsync        fsync and fdatasync fail with EIO
  *   enospc-write     write, pwrite and ftruncate fail with ENOSPC
+ *   enospc-after N   like enospc-write, once the process has made N calls of fsync or fdatasync in this mode
  *   slow-fsync MS    fsync and fdatasync take MS milliseconds longer
  *   kill-fsync N     the process gets SIGKILL at its Nth fsync or fdatasync; drafts (*.new-*) do not count
  *   little-free KIB  statfs says that only KIB are free
@@ -70,11 +71,14 @@ static void hang(int fd) {
   while (present(fd, "hang", &none)) nanosleep(&pause, NULL);
 }
 
+static int syncs_before_full = 0;
+
 static int fsync_fault(int fd) {
   static int syncs = 0;
   int ms = 0, last = 0;
   hang(fd);
   if (present(fd, "kill-fsync", &last) && !is_named(fd, ".new-") && ++syncs == last) raise(SIGKILL);
+  if (present(fd, "enospc-after", &last)) syncs_before_full++;
   if (present(fd, "eio-fsync", &ms)) {
     errno = EIO;
     return -1;
@@ -88,9 +92,10 @@ static int fsync_fault(int fd) {
 }
 
 static int write_fault(int fd) {
-  int ms = 0;
+  int none = 0, syncs = 0;
   hang(fd);
-  if (!present(fd, "enospc-write", &ms)) return 0;
+  int has_filled = present(fd, "enospc-after", &syncs) && syncs_before_full >= syncs;
+  if (!has_filled && !present(fd, "enospc-write", &none)) return 0;
   errno = ENOSPC;
   return -1;
 }

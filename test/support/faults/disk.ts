@@ -12,6 +12,7 @@ export type DiskFault =
   | 'read-only'
   | { readonly slowFsyncMs: number }
   | { readonly killAtFsync: number }
+  | { readonly fullAfterFsync: number }
   | { readonly freeKiB: number }
 
 export interface FaultyDisk {
@@ -57,6 +58,7 @@ export function createFaultyDisk(word: string): FaultyDisk {
       if (typeof fault === 'string') write(fault)
       else if ('freeKiB' in fault) write(`little-free ${fault.freeKiB}`)
       else if ('killAtFsync' in fault) write(`kill-fsync ${fault.killAtFsync}`)
+      else if ('fullAfterFsync' in fault) write(`enospc-after ${fault.fullAfterFsync}`)
       else write(`slow-fsync ${fault.slowFsyncMs}`)
     },
     heal: () => write(''),

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
-import { mkdirSync, readdirSync, statSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { after, afterEach, describe, test } from 'node:test'
 import { createFaultyDisk, noFaultyDisk, type DiskFault } from '../../../support/faults/disk.ts'
 import { joinToken } from '../../../../src/base/token.ts'
-import { storesApart } from '../../../store/apart.ts'
+import { storesApart, type StoreApart } from '../../../store/apart.ts'
 import { temporaryFolder } from '../../../store/folder.ts'
 import { terms, token } from '../../../store/session.ts'
 
@@ -146,6 +146,65 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       if (fault === 'enospc-write') assert.equal(again.leftBehind, true)
       assert.equal((await again.read('a'))?.mark, token('1'))
       await again.close(true)
+    })
+  }
+
+  for (const end of ['a clean stop', 'a crash']) {
+    test(`opens again if the disk fills at any step of a start after ${end}`, async () => {
+      const path = newPath()
+      let store = await open(path)
+      await store.raise('a', token('1'))
+      let failures = 0
+      for (let syncs = 1; ; syncs++) {
+        await (end === 'a crash' ? store.kill() : store.close(true))
+        disk.fail({ fullAfterFsync: syncs })
+        const error = await open(path).then((opened) => opened.kill(), String)
+        if (error === undefined) break
+        assert.match(error, /is full; free some space/)
+        failures++
+        disk.fail('enospc-write')
+        await assert.rejects(open(path), /is full; free some space/)
+        disk.heal()
+        store = await open(path)
+        assert.equal((await store.read('a'))?.mark, token('1'))
+      }
+      assert.ok(failures >= 3, `${failures} steps`)
+
+      disk.heal()
+      rmSync(`${path}-wal`)
+      await assert.rejects(open(path), /has lost .*-wal/, 'a real loss is still detected')
+    })
+  }
+
+  const endings = {
+    'a stop on the full disk': (store: StoreApart) => store.close(true).catch(() => undefined),
+    'a later commit and an exit': async (store: StoreApart) => {
+      disk.heal()
+      await store.raise('later', token('1'))
+      await store.exit()
+    },
+  }
+  for (const [ending, end] of Object.entries(endings)) {
+    test(`opens again if the disk fills at any step of a checkpoint, after ${ending}`, async () => {
+      let hasFailed = true
+      for (let syncs = 1; hasFailed; syncs++) {
+        const path = newPath()
+        const store = await open(path)
+        await store.raise('a', token('1'))
+        disk.fail({ fullAfterFsync: syncs })
+        // So many rows make a checkpoint due. The thread responds to the read only after it.
+        const raises = Array.from({ length: 1_001 }, (_, i) => store.raise(`/${i}`, token('1')))
+        await Promise.allSettled(raises)
+        await store.read('a')
+        hasFailed = store.failures.length > 0
+        assert.ok(hasFailed || syncs > 3, `${syncs} steps`)
+        await end(store)
+
+        disk.heal()
+        const again = await open(path)
+        assert.equal((await again.read('a'))?.mark, token('1'))
+        await again.kill()
+      }
     })
   }
 

@@ -1,0 +1,66 @@
+/**
+ * Records whether the store's main file has all marks without its `-wal`. Everything here blocks.
+ *
+ * A store that has lost its `-wal` looks intact to SQLite, but lacks its latest marks. So `run.complete`
+ * records whether the main file is sufficient alone. We set it to 0 before each checkpoint, which copies the 0
+ * to the main file. Afterwards we set it to 1, which stays in the `-wal` until the store is closed. A main file
+ * with 0 does not open without its `-wal`. Copies made through SQLite, such as our backups, have 1. A plain
+ * copy of the main file of a running or crashed store has 0.
+ *
+ * The disk can fail before the 1 is written. When the store is then closed, SQLite may still move all pages to
+ * the main file and delete the `-wal`. An empty marker file records that, because it needs no space for data.
+ */
+import { closeSync, existsSync, openSync, rmSync } from 'node:fs'
+import type { Database } from 'better-sqlite3'
+import { walOf } from './wal.ts'
+
+/** Writes only if a checkpoint has failed. */
+export const SET_COMPLETE = 'UPDATE run SET complete = 1 WHERE complete = 0'
+
+/** Moves the pages of the `-wal` to the main file. The `-wal` keeps its length, and is overwritten from its start. */
+export function checkpoint(db: Database): void {
+  db.exec('UPDATE run SET complete = 0')
+  try {
+    db.pragma('wal_checkpoint(PASSIVE)')
+  } finally {
+    db.exec(SET_COMPLETE)
+  }
+}
+
+/** Closes a store that is known to have all its marks. It opens again even if the disk is full now. */
+export function closeComplete(db: Database): void {
+  const isRecorded = trySetComplete(db)
+  db.close()
+  // SQLite deletes the `-wal` only after the main file has all of its pages on disk.
+  if (!isRecorded && !existsSync(walOf(db.name))) createMarker(db.name)
+}
+
+function trySetComplete(db: Database): boolean {
+  try {
+    db.exec(SET_COMPLETE)
+    return true
+  } catch {
+    return false
+  }
+}
+
+export function hasMarker(path: string): boolean {
+  return existsSync(markerOf(path))
+}
+
+/** Call it before the `-wal` gets new marks. */
+export function removeMarker(path: string): void {
+  rmSync(markerOf(path), { force: true })
+}
+
+function createMarker(path: string): void {
+  try {
+    closeSync(openSync(markerOf(path), 'wx'))
+  } catch {
+    // It exists already, or the disk refuses even that. The next start then refuses the store, which is safe.
+  }
+}
+
+function markerOf(path: string): string {
+  return `${path}-complete`
+}
