@@ -10,32 +10,39 @@
  * The disk can fail before the 1 is written. When the store is then closed, SQLite may still move all pages to
  * the main file and delete the `-wal`. An empty marker file records that, because it needs no space for data.
  */
-import { closeSync, existsSync, openSync, rmSync } from 'node:fs'
+import { closeSync, existsSync, openSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
 import { walOf } from './wal.ts'
+
+export const MARKER_SUFFIX = '-complete'
 
 /** Writes only if a checkpoint has failed. */
 export const SET_COMPLETE = 'UPDATE run SET complete = 1 WHERE complete = 0'
 
 /** Moves the pages of the `-wal` to the main file. The `-wal` keeps its length, and is overwritten from its start. */
 export function checkpoint(db: Database): void {
-  db.exec('UPDATE run SET complete = 0')
   try {
-    db.pragma('wal_checkpoint(PASSIVE)')
-  } finally {
-    db.exec(SET_COMPLETE)
+    // This is one call, because a sudden exit can end the thread between two calls, and then closes the store.
+    db.exec(`UPDATE run SET complete = 0; PRAGMA wal_checkpoint(PASSIVE); ${SET_COMPLETE}`)
+  } catch (error) {
+    trySetComplete(db)
+    throw error
   }
 }
 
 /** Closes a store that is known to have all its marks. It opens again even if the disk is full now. */
 export function closeComplete(db: Database): void {
   const isRecorded = trySetComplete(db)
+  const hadWal = existsSync(walOf(db.name))
   db.close()
-  // SQLite deletes the `-wal` only after the main file has all of its pages on disk.
-  if (!isRecorded && !existsSync(walOf(db.name))) createMarker(db.name)
+  // SQLite deletes the `-wal` only after the main file has all of its pages on disk. If someone else has deleted it,
+  // marks may be lost.
+  const isWalMoved = hadWal && !existsSync(walOf(db.name))
+  if (!isRecorded && isWalMoved) createMarker(db.name)
 }
 
-function trySetComplete(db: Database): boolean {
+/** Repairs what a failed checkpoint has left. Returns false if the disk still fails. */
+export function trySetComplete(db: Database): boolean {
   try {
     db.exec(SET_COMPLETE)
     return true
@@ -45,22 +52,13 @@ function trySetComplete(db: Database): boolean {
 }
 
 export function hasMarker(path: string): boolean {
-  return existsSync(markerOf(path))
-}
-
-/** Call it before the `-wal` gets new marks. */
-export function removeMarker(path: string): void {
-  rmSync(markerOf(path), { force: true })
+  return existsSync(path + MARKER_SUFFIX)
 }
 
 function createMarker(path: string): void {
   try {
-    closeSync(openSync(markerOf(path), 'wx'))
+    closeSync(openSync(path + MARKER_SUFFIX, 'wx'))
   } catch {
     // It exists already, or the disk refuses even that. The next start then refuses the store, which is safe.
   }
-}
-
-function markerOf(path: string): string {
-  return `${path}-complete`
 }

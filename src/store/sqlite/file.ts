@@ -23,7 +23,7 @@ import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
 import { DiskError, LockedError, StoreError } from '../store.ts'
-import { checkpoint, closeComplete, hasMarker, removeMarker } from './complete.ts'
+import { checkpoint, closeComplete, hasMarker, MARKER_SUFFIX } from './complete.ts'
 import { readIssueFloor } from './maintenance.ts'
 import {
   APPLICATION_ID,
@@ -187,8 +187,8 @@ export function removeDraft(draft: string): void {
   for (const suffix of ['', ...AUXILIARY_SUFFIXES]) rmSync(draft + suffix, { force: true })
 }
 
-/** The files that SQLite may keep beside the main file. */
-export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal']
+/** The files that may lie beside the main file. */
+export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal', MARKER_SUFFIX]
 
 /**
  * Creates a directory and its missing parents, and returns the topmost one created. Node's recursive `mkdir`
@@ -276,6 +276,13 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
     else db.close()
     throw error
   }
+}
+
+/** The marker must be gone for good before the `-wal` gets new marks. */
+function removeMarker(path: string): void {
+  if (!hasMarker(path)) return
+  rmSync(path + MARKER_SUFFIX)
+  fsyncPath(dirname(path))
 }
 
 function incomplete(path: string, what: string): StoreFileError {

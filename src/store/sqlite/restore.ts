@@ -29,6 +29,7 @@ import { formatDuration } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
 import { maxSilenceMsOf } from '../metadata.ts'
 import { backUp } from './backup.ts'
+import { hasMarker } from './complete.ts'
 import {
   AUXILIARY_SUFFIXES,
   draftOf,
@@ -170,7 +171,7 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
   else if (existsSync(`${file}-wal`)) {
     copyWritable(`${file}-wal`, `${draft}-wal`)
     if (walBytes !== undefined) truncateSync(`${draft}-wal`, walBytes)
-  }
+  } else if (hasMarker(file)) writeFileSync(`${draft}-wal`, COMPLETE)
   const { db, earlier } = openCopy(file, draft)
   try {
     const [marks, newest] = db

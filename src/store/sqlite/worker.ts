@@ -22,7 +22,7 @@ import {
   type MarkRow,
 } from '../store.ts'
 import { backUp } from './backup.ts'
-import { checkpoint, closeComplete, SET_COMPLETE } from './complete.ts'
+import { checkpoint, closeComplete, trySetComplete } from './complete.ts'
 import { explain, reserveWal, type EarlierRuns, type OpenedFile } from './file.ts'
 import { locateStore, openLocated } from './location.ts'
 import {
@@ -149,6 +149,8 @@ class Marks {
   #scopes: number
   #floors: Floors
   #rowsSinceCheckpoint = 0
+  /** False after a failed checkpoint, until `run.complete` is set again. */
+  #isComplete = true
 
   constructor({ db, earlier }: OpenedFile) {
     this.#db = db
@@ -159,6 +161,8 @@ class Marks {
   }
 
   handle({ method, payload }: Call): Responses[keyof Responses] {
+    // This cannot wait for `close`, which does not run at a sudden exit.
+    this.#isComplete ||= trySetComplete(this.#db)
     switch (method) {
       case 'commit':
         return this.#commit(payload)
@@ -207,7 +211,9 @@ class Marks {
 
   checkpoint(): void {
     this.#rowsSinceCheckpoint = 0
+    this.#isComplete = false
     checkpoint(this.#db)
+    this.#isComplete = true
   }
 
   close(): void {
@@ -227,8 +233,6 @@ class Marks {
     const scopes = this.#scopes
     this.#sql.begin.run()
     try {
-      // After a failed checkpoint, do not leave this to `close`. At a sudden exit, Node closes the store without it.
-      this.#sql.setComplete.run()
       const raised = this.#change(changes)
       this.#sql.commit.run()
       if (changes.evicts.length > 0) {
@@ -356,7 +360,6 @@ function prepare(db: Database) {
     begin: db.prepare('BEGIN IMMEDIATE'),
     commit: db.prepare('COMMIT'),
     rollback: db.prepare('ROLLBACK'),
-    setComplete: db.prepare(SET_COMPLETE),
     count: db.prepare<[], number>('SELECT count(*) FROM marks').pluck(),
     find: db
       .prepare<[string], MarkColumns>(

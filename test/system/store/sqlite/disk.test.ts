@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { after, afterEach, describe, test } from 'node:test'
 import { createFaultyDisk, noFaultyDisk, type DiskFault } from '../../../support/faults/disk.ts'
 import { joinToken } from '../../../../src/base/token.ts'
+import { restore } from '../../../../src/store/sqlite/restore.ts'
 import { storesApart, type StoreApart } from '../../../store/apart.ts'
 import { temporaryFolder } from '../../../store/folder.ts'
 import { terms, token } from '../../../store/session.ts'
@@ -176,37 +177,76 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
     })
   }
 
-  const endings = {
-    'a stop on the full disk': (store: StoreApart) => store.close(true).catch(() => undefined),
-    'a later commit and an exit': async (store: StoreApart) => {
+  /**
+   * Yields a new store for each step of a checkpoint, with a disk that has filled at that step. `marked` has the
+   * scopes whose raise was acknowledged.
+   */
+  async function* failedCheckpoints() {
+    for (let syncs = 1; ; syncs++) {
+      disk.heal()
+      const path = newPath()
+      const store = await open(path)
+      disk.fail({ fullAfterFsync: syncs })
+      const marked = await makeCheckpointDue(store)
+      // The thread responds only after the checkpoint.
+      await store.read('/0')
+      if (store.failures.length === 0) return assert.ok(syncs > 4, `${syncs} steps`)
+      yield { path, store, marked }
+    }
+  }
+
+  async function makeCheckpointDue(store: StoreApart) {
+    const scopes = Array.from({ length: 1_001 }, (_, i) => `/${i}`)
+    const raised = await Promise.allSettled(scopes.map((scope) => store.raise(scope, token('1'))))
+    return scopes.filter((_, i) => raised[i]?.status === 'fulfilled')
+  }
+
+  async function assertOpensWith(path: string, marked: readonly string[]) {
+    disk.heal()
+    const store = await open(path)
+    const rows = await Promise.all(marked.map((scope) => store.read(scope)))
+    assert.ok(rows.every((row) => row?.mark === token('1')))
+    await store.kill()
+  }
+
+  test('opens, and serves as a backup, after a failed checkpoint and a stop on the full disk', async () => {
+    const other = newPath()
+    await (await open(other)).close(true)
+    for await (const { path, store, marked } of failedCheckpoints()) {
+      await store.close(true).catch(() => undefined)
+      const restored = await restore(path, other, 0, () => undefined)
+      assert.ok(restored.marks >= marked.length)
+      await assertOpensWith(path, marked)
+    }
+  })
+
+  test('opens after a failed checkpoint, a later commit and a sudden exit', async () => {
+    for await (const { path, store, marked } of failedCheckpoints()) {
       disk.heal()
       await store.raise('later', token('1'))
       await store.exit()
-    },
-  }
-  for (const [ending, end] of Object.entries(endings)) {
-    test(`opens again if the disk fills at any step of a checkpoint, after ${ending}`, async () => {
-      let hasFailed = true
-      for (let syncs = 1; hasFailed; syncs++) {
-        const path = newPath()
-        const store = await open(path)
-        await store.raise('a', token('1'))
-        disk.fail({ fullAfterFsync: syncs })
-        // So many rows make a checkpoint due. The thread responds to the read only after it.
-        const raises = Array.from({ length: 1_001 }, (_, i) => store.raise(`/${i}`, token('1')))
-        await Promise.allSettled(raises)
-        await store.read('a')
-        hasFailed = store.failures.length > 0
-        assert.ok(hasFailed || syncs > 3, `${syncs} steps`)
-        await end(store)
+      await assertOpensWith(path, [...marked, 'later'])
+    }
+  })
 
-        disk.heal()
-        const again = await open(path)
-        assert.equal((await again.read('a'))?.mark, token('1'))
-        await again.kill()
-      }
-    })
-  }
+  test('loses no mark in silence if the -wal is deleted after a failed checkpoint', async () => {
+    for await (const { path, store, marked } of failedCheckpoints()) {
+      rmSync(`${path}-wal`)
+      await store.close(true).catch(() => undefined)
+      await assertOpensWith(path, marked).catch((error: unknown) => {
+        assert.match(String(error), /has lost .*-wal/)
+      })
+    }
+  })
+
+  test('opens after a sudden exit during a checkpoint', async () => {
+    const path = newPath()
+    const store = await open(path)
+    disk.fail({ slowFsyncMs: 200 })
+    const marked = await makeCheckpointDue(store)
+    await store.exit()
+    await assertOpensWith(path, marked)
+  })
 
   test('whatever the disk did, no acknowledged mark is lost', async () => {
     const path = newPath()
