@@ -190,7 +190,10 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
       const marked = await makeCheckpointDue(store)
       // The thread responds only after the checkpoint.
       await store.read('/0')
-      if (store.failures.length === 0) return assert.ok(syncs > 4, `${syncs} steps`)
+      if (store.failures.length === 0) {
+        assert.ok(syncs > 4, `${syncs} steps`)
+        return
+      }
       yield { path, store, marked }
     }
   }
