@@ -5,7 +5,8 @@
  * records whether the main file is sufficient alone. We set it to 0 before each checkpoint, which copies the 0
  * to the main file. Afterwards we set it to 1, which stays in the `-wal` until the store is closed. A main file
  * with 0 does not open without its `-wal`. Copies made through SQLite, such as our backups, have 1. A plain
- * copy of the main file of a running or crashed store has 0.
+ * copy of the main file of a running or crashed store has 0. The exception is a close that is interrupted, because
+ * SQLite may copy the 1 before the marks.
  *
  * The disk can fail before the 1 is written. When the store is then closed, SQLite may still move all pages to
  * the main file and delete the `-wal`. An empty marker file records that, because it needs no space for data.
@@ -30,7 +31,7 @@ export function checkpoint(db: Database): void {
   }
 }
 
-/** Closes a store that is known to have all its marks. It opens again even if the disk is full now. */
+/** Closes a store that is known to have all its marks. If the disk is full, it creates the marker where needed. */
 export function closeComplete(db: Database): void {
   const isRecorded = trySetComplete(db)
   const hadWal = existsSync(walOf(db.name))

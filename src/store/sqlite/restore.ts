@@ -29,7 +29,7 @@ import { formatDuration } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
 import { maxSilenceMsOf } from '../metadata.ts'
 import { backUp } from './backup.ts'
-import { hasMarker } from './complete.ts'
+import { hasMarker, MARKER_SUFFIX } from './complete.ts'
 import {
   AUXILIARY_SUFFIXES,
   draftOf,
@@ -171,7 +171,8 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
   else if (existsSync(`${file}-wal`)) {
     copyWritable(`${file}-wal`, `${draft}-wal`)
     if (walBytes !== undefined) truncateSync(`${draft}-wal`, walBytes)
-  } else if (hasMarker(file)) writeFileSync(`${draft}-wal`, COMPLETE)
+  }
+  if (hasMarker(file)) writeFileSync(draft + MARKER_SUFFIX, '')
   const { db, earlier } = openCopy(file, draft)
   try {
     const [marks, newest] = db
