@@ -47,7 +47,7 @@ text { fill: #e6edf3 } .small { fill: #9198a1 } rect { fill: #59636e } .page { f
 }
 </style>
 <rect class="page" width="100%" height="100%" rx="6"/>
-<text class="title" x="16" y="24" style="font-size: 18px">CPU time for each write</text>
+<text class="title" x="16" y="24" style="font-size: 18px">CPU time for each write, on Node.js ${parseInt(process.versions.node)}</text>
 ${bars.join('\n')}
 <text class="small" x="16" y="${y + 1.4 * ROW}">${about.replace(/&/g, '&amp;').replace(/</g, '&lt;')}</text>
 </svg>
