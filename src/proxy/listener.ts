@@ -32,6 +32,8 @@ export interface Listener {
    * closes its connection. Resolves when no idle connection remains, or after `graceMs`.
    */
   readonly drain: (graceMs: number) => Promise<void>
+  /** Resolves when the kernel has all output. A response can still wait for a slow client after its request has ended. */
+  readonly flush: () => Promise<void>
   /** Closes every connection at once. */
   close(): Promise<void>
 }
@@ -218,6 +220,10 @@ export function createListener(
       await afterReading()
       for (const { socket } of idle()) socket.end()
       for (const socket of handshakes.values()) socket.destroy()
+    },
+    async flush() {
+      const hasOutput = (socket: Duplex) => !socket.destroyed && socket.writableLength > 0
+      while ([...connections.keys()].some(hasOutput)) await sleep(DRAIN_POLL_MS)
     },
     async close() {
       for (const socket of sockets) socket.destroy()

@@ -72,7 +72,9 @@ export async function drain(components: Components, deadline: number, spentMs = 
   replica.resign()
   await inTime(Promise.all(listeners.map(({ drain }) => drain(stepMs()))).then(() => undefined))
   leasing?.endpoint.stop()
-  const ended = proxy.stop(spentMs)
+  const ended = proxy.stop(spentMs).then(async () => {
+    for (const { flush } of listeners) await flush()
+  })
   await inTime(ended, stepMs())
   barrier.refuseLongWaits()
   void leasing?.relay?.close()

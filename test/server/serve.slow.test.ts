@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { ServerResponse } from 'node:http'
@@ -240,6 +241,34 @@ describe('stop', { concurrency: 2 }, () => {
     await until(() => client.closed || client.ended, 'the whole response', 25_000)
     assert.equal(client.received.length - client.received.indexOf('\r\n\r\n') - 4, size)
     assert.deepEqual(await program.ended, { code: 0, signal: null })
+  })
+
+  test('a response that the upstream has finished still reaches a client whose buffers are full', async (t) => {
+    const body = 'x'.repeat(30_000)
+    const upstream = await startUpstream(t, ({ res }) => res.end(body))
+    const proxy = await startProxy(t, upstream.url)
+    const responses: ServerResponse[] = []
+    const onRequest = (message: unknown) => {
+      const { socket, response } = message as { socket: net.Socket; response: ServerResponse }
+      if (socket.localPort === proxy.port) responses.push(response)
+    }
+    subscribe('http.server.request.start', onRequest)
+    t.after(() => unsubscribe('http.server.request.start', onRequest))
+    const client = await connect(t, proxy.port)
+    client.socket.pause()
+    for (let sent = 0; responses.every(({ writableFinished }) => writableFinished); sent++) {
+      client.send(head(41, 'Content-Length: 0'))
+      await until(() => responses[sent]?.writableEnded === true)
+    }
+
+    const stopped = proxy.running.close()
+    await until(() => proxy.events('stopping').length === 1)
+    // A stop that still waits checks whether the upstream has gone.
+    await Promise.race([stopped, once(upstream.server, 'connection')])
+    client.socket.resume()
+    await until(() => client.closed || client.ended)
+    assert.equal(client.received.split(body).length - 1, responses.length)
+    await stopped
   })
 
   test('what settles is waited for, and then the stop is clean', async (t) => {
