@@ -28,6 +28,11 @@ async function kill(run: Wrapper): Promise<void> {
   await run.exits('SIGKILL')
 }
 
+/** The command can start before `run` has told the watchdog its process id. `run` serves no request before that. */
+async function whenWatched(url: string): Promise<void> {
+  await (await fetch(`${url}/jobs/17`)).arrayBuffer()
+}
+
 /** A Node that a test may remove, and what `startRun` needs to use it. */
 async function copyNode(t: TestContext) {
   const file = path.join(await temporaryFolder(t), 'node')
@@ -48,8 +53,10 @@ describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux
   })
 
   test('ends a command that has dropped its environment, by its process id', async (t) => {
-    const command = ['env', '-i', '/bin/sh', '-c', 'echo; exec sleep 300']
-    await kill(startRun(t, (await startFence(t)).url, GRACE, command))
+    const command = ['env', '-i', '/bin/sh', '-c', 'echo {url}; exec sleep 300']
+    const run = startRun(t, (await startFence(t)).url, GRACE, command)
+    await whenWatched(await run.firstLine())
+    await kill(run)
   })
 
   test('starts Node again if a signal ends it while it starts', async (t) => {
@@ -76,12 +83,13 @@ describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux
 
   test('sends SIGTERM, SIGCONT and SIGKILL to the group if Node has been uninstalled', async (t) => {
     const node = await copyNode(t)
-    const command = `trap 'echo term' TERM; (trap '' TERM; exec sleep 300) & echo $$; kill -STOP $$; wait`
+    const command = `trap 'echo term' TERM; (trap '' TERM; exec sleep 300) & echo $$ {url}; kill -STOP $$; wait`
     const run = startRun(t, (await startFence(t)).url, GRACE, command, node.env, node.launcher)
-    const pid = Number(await run.firstLine())
-    await until(() => isStopped(pid))
+    const [pid = '', url = ''] = (await run.firstLine()).split(' ')
+    await whenWatched(url)
+    await until(() => isStopped(Number(pid)))
     rmSync(node.file)
     await kill(run)
-    assert.equal(run.stdout, `${pid}\nterm\n`)
+    assert.equal(run.stdout, `${pid} ${url}\nterm\n`)
   })
 })
