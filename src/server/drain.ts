@@ -25,6 +25,9 @@ const GRACE_MS = 1_000
 /** A step gets this long even if earlier ones have used the grace period, so that requests in transit are served. */
 const LEAST_STEP_MS = 200
 
+/** How long clients may take to read the end of finished responses. Meanwhile nobody can renew a lease. */
+const FLUSH_MS = 5_000
+
 /** How often a stop checks whether the upstream has gone. */
 const POLL_MS = 100
 
@@ -73,7 +76,8 @@ export async function drain(components: Components, deadline: number, spentMs = 
   await inTime(Promise.all(listeners.map(({ drain }) => drain(stepMs()))).then(() => undefined))
   leasing?.endpoint.stop()
   const ended = proxy.stop(spentMs).then(async () => {
-    for (const { flush } of listeners) await flush()
+    const flushed = Promise.all(listeners.map(({ flush }) => flush())).then(() => undefined)
+    await inTime(flushed, FLUSH_MS)
   })
   await inTime(ended, stepMs())
   barrier.refuseLongWaits()

@@ -243,10 +243,14 @@ describe('stop', { concurrency: 2 }, () => {
     assert.deepEqual(await program.ended, { code: 0, signal: null })
   })
 
-  test('a response that the upstream has finished still reaches a client whose buffers are full', async (t) => {
+  /** A client does not read, until the end of a finished response no longer fits into the kernel's buffers. */
+  async function fillBuffers(t: TestContext) {
     const body = 'x'.repeat(30_000)
     const upstream = await startUpstream(t, ({ res }) => res.end(body))
-    const proxy = await startProxy(t, upstream.url)
+    const proxy = await startProxy(t, upstream.url, {
+      clientTimeoutMs: 60_000,
+      shutdownTimeoutMs: 60_000,
+    })
     const responses: ServerResponse[] = []
     const onRequest = (message: unknown) => {
       const { socket, response } = message as { socket: net.Socket; response: ServerResponse }
@@ -260,7 +264,17 @@ describe('stop', { concurrency: 2 }, () => {
       client.send(head(41, 'Content-Length: 0'))
       await until(() => responses[sent]?.writableEnded === true)
     }
+    return { upstream, proxy, client, body, responses }
+  }
 
+  test('a client that never reads the end of its response does not hold up the stop', async (t) => {
+    const { proxy } = await fillBuffers(t)
+    void proxy.running.close()
+    await until(() => proxy.events('stopped').length === 1, 'the stop', 20_000)
+  })
+
+  test('a response that the upstream has finished still reaches a client whose buffers are full', async (t) => {
+    const { upstream, proxy, client, body, responses } = await fillBuffers(t)
     const stopped = proxy.running.close()
     await until(() => proxy.events('stopping').length === 1)
     // A stop that still waits checks whether the upstream has gone.
