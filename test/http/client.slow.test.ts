@@ -10,6 +10,7 @@ import type { Client } from '../../src/base/sender.ts'
 import { Clients } from '../../src/http/client.ts'
 import type { Commit } from '../../src/store/store.ts'
 import { parseToken } from '../../src/base/token.ts'
+import { Recorder, type RecordedWrite } from '../../src/telemetry/records/recorder.ts'
 import { selfSigned, selfSignedBy, type Certificate } from '../support/certificate.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
@@ -318,22 +319,34 @@ describe('the address of a client', () => {
     assert.match(seen[0]?.remote ?? '', /^(unknown|127\.0\.0\.1)$/)
   })
 
-  test('is worked out only for refusals, for lines that are written, and for ten writes a second of each owner', async (t) => {
-    const upstream = await startUpstream(t)
+  test('is worked out once for each refusal, for the slowest write so far, and for ten writes a second of each owner', async (t) => {
+    // Each of the first writes is slower than all before it.
+    const upstream = await startUpstream(t, ({ res }, { seen }) => {
+      if (seen.length > 20) res.end()
+      else setTimeout(() => res.end(), 3 * seen.length)
+    })
     const proxy = await startProxy(t, upstream.url)
     const agent = new http.Agent({ keepAlive: true })
     t.after(() => agent.destroy())
     await write(proxy.port, 42, { agent })
     const worked = t.mock.method(Clients.prototype, 'of')
+    const recorded = t.mock.method(Recorder.prototype, 'record')
     const since = performance.now()
-    /** How often it was worked out, but for the history, which has an entry a minute. */
-    const times = () => worked.mock.callCount() - Math.ceil((performance.now() - since) / 100) - 2
+    /** How many writes were slower than all before them. The records keep their senders. */
+    const slowest = () => {
+      const writes = recorded.mock.calls.map((call) => call.arguments[0] as RecordedWrite)
+      const durations = writes.map(({ upstreamMs }) => upstreamMs ?? 0)
+      return durations.filter((ms, i) => ms > Math.max(0, ...durations.slice(0, i))).length
+    }
+    /** The history saves an owner's entry every 100 ms, and begins a new one each minute. */
+    const saved = () => Math.ceil((performance.now() - since) / 100) + 2
+    const times = () => worked.mock.callCount() - slowest() - saved()
     for (let i = 0; i < 150; i++) await write(proxy.port, 42, { agent })
     await request(proxy.port, { path: '/jobs/17' })
     assert.ok(times() <= 0, `${worked.mock.callCount()}`)
     for (let i = 0; i < 150; i++) await write(proxy.port, 41, { agent })
-    // The history keeps the senders of all refusals apart.
-    assert.ok(times() <= 150 + 100, `${worked.mock.callCount()}`)
+    // The history keeps the senders of all refusals apart. The log and the records reuse them.
+    assert.ok(times() <= 150, `${worked.mock.callCount()}`)
     assert.equal(proxy.events('stale_write').length, 100)
   })
 })
