@@ -434,7 +434,7 @@ describe('when another replica becomes the leader', () => {
   })
 })
 
-describe('elections', { concurrency: true }, () => {
+describe('elections', () => {
   const isReady = async ({ adminPort }: Node) =>
     (await request(adminPort, { path: '/readyz' })).status === 200
 

@@ -12,21 +12,8 @@ import { createKnownBad } from './known-bad.ts'
  * to fail here. That proves that the hazards are real, and that the tests would notice them.
  */
 
-const starts: Promise<unknown>[] = []
-
-/** Waits for the proxies of the other cases too: their starts would use up the timeouts of this one. */
-const knownBad: Start = async (t, url, overrides) => {
-  const start = startProxy(
-    t,
-    url,
-    { ...overrides, shutdownTimeoutMs: 100 },
-    { forwarder: createKnownBad },
-  )
-  starts.push(start)
-  const proxy = await start
-  await Promise.allSettled(starts)
-  return proxy
-}
+const knownBad: Start = (t, url, overrides) =>
+  startProxy(t, url, { ...overrides, shutdownTimeoutMs: 100 }, { forwarder: createKnownBad })
 
 /** How long to wait for an event that http-proxy never produces. A busy machine gives the same result. */
 const MISSING_EVENT_MS = 2_000
@@ -65,8 +52,8 @@ const CAUGHT: Record<string, RegExp> = {
     /Connection: close/,
 }
 
-// Most of them fail by a timeout, so they run at the same time.
-describe('with http-proxy as the forwarder this fails:', { concurrency: true }, () => {
+// They run one at a time. They share an event loop, so the work of one would use up the timeouts of another.
+describe('with http-proxy as the forwarder this fails:', () => {
   for (const [name, failure] of Object.entries(CAUGHT)) {
     test(name, async (t) => {
       const check = endings[name] ?? framing[name]
