@@ -5,6 +5,7 @@ import type { Duplex } from 'node:stream'
 import { setImmediate as afterReading, setTimeout as sleep } from 'node:timers/promises'
 import type { SecureContextOptions } from 'node:tls'
 import type { ServerTls } from '../http/net/certificate.ts'
+import { drop } from '../http/net/drop.ts'
 import type { Proxy } from './proxy.ts'
 import { REPLICA, contextForReplicas } from '../http/net/replica-tls.ts'
 import {
@@ -34,7 +35,7 @@ export interface Listener {
   readonly drain: (graceMs: number) => Promise<void>
   /** Resolves when the kernel has all output. A response can still wait for a slow client after its request has ended. */
   readonly flush: () => Promise<void>
-  /** Closes every connection at once. */
+  /** Closes every connection at once. Resets those with unsent output, so that no truncated response looks complete. */
   close(): Promise<void>
 }
 
@@ -198,6 +199,8 @@ export function createListener(
   })
 
   const idle = () => [...connections.values()].filter((connection) => connection.isIdle)
+  const withOutput = () =>
+    [...connections.values()].filter(({ socket }) => !socket.destroyed && socket.writableLength > 0)
   return {
     server,
     setLimits,
@@ -222,10 +225,10 @@ export function createListener(
       for (const socket of handshakes.values()) socket.destroy()
     },
     async flush() {
-      const hasOutput = (socket: Duplex) => !socket.destroyed && socket.writableLength > 0
-      while ([...connections.keys()].some(hasOutput)) await sleep(DRAIN_POLL_MS)
+      while (withOutput().length > 0) await sleep(DRAIN_POLL_MS)
     },
     async close() {
+      for (const { socket } of withOutput()) drop(socket)
       for (const socket of sockets) socket.destroy()
       await new Promise((resolve) => server.close(resolve))
     },

@@ -7,6 +7,7 @@ import type { ServerResponse } from 'node:http'
 import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
+import { selfSigned } from '../support/certificate.ts'
 import {
   connect,
   head,
@@ -244,10 +245,14 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   /** A client does not read, until the end of a finished response no longer fits into the kernel's buffers. */
-  async function fillBuffers(t: TestContext) {
+  async function fillBuffers(t: TestContext, scheme: string) {
+    const folder = await temporaryFolder(t)
+    const { file, cert } = await selfSigned(folder, 'IP:127.0.0.1')
+    const tls = scheme === 'https' ? { cert: file, key: path.join(folder, 'tls.key') } : undefined
     const body = 'x'.repeat(30_000)
     const upstream = await startUpstream(t, ({ res }) => res.end(body))
     const proxy = await startProxy(t, upstream.url, {
+      tls,
       clientTimeoutMs: 60_000,
       shutdownTimeoutMs: 60_000,
     })
@@ -258,7 +263,7 @@ describe('stop', { concurrency: 2 }, () => {
     }
     subscribe('http.server.request.start', onRequest)
     t.after(() => unsubscribe('http.server.request.start', onRequest))
-    const client = await connect(t, proxy.port)
+    const client = await connect(t, proxy.port, tls && { ca: cert })
     client.socket.pause()
     for (let sent = 0; responses.every(({ writableFinished }) => writableFinished); sent++) {
       client.send(head(41, 'Content-Length: 0'))
@@ -267,23 +272,28 @@ describe('stop', { concurrency: 2 }, () => {
     return { upstream, proxy, client, body, responses }
   }
 
-  test('a client that never reads the end of its response does not hold up the stop', async (t) => {
-    const { proxy } = await fillBuffers(t)
-    void proxy.running.close()
-    await until(() => proxy.events('stopped').length === 1, 'the stop', 20_000)
-  })
+  for (const scheme of ['http', 'https']) {
+    test(`a client that never reads the end of its response does not hold up the stop, and is reset, over ${scheme}`, async (t) => {
+      const { proxy, client } = await fillBuffers(t, scheme)
+      void proxy.running.close()
+      await until(() => proxy.events('stopped').length === 1, 'the stop', 20_000)
+      client.socket.resume()
+      await until(() => client.closed || client.ended)
+      assert.ok(client.reset, 'after an ordinary close, an HTTP/1.0 response would look complete')
+    })
 
-  test('a response that the upstream has finished still reaches a client whose buffers are full', async (t) => {
-    const { upstream, proxy, client, body, responses } = await fillBuffers(t)
-    const stopped = proxy.running.close()
-    await until(() => proxy.events('stopping').length === 1)
-    // A stop that still waits checks whether the upstream has gone.
-    await Promise.race([stopped, once(upstream.server, 'connection')])
-    client.socket.resume()
-    await until(() => client.closed || client.ended)
-    assert.equal(client.received.split(body).length - 1, responses.length)
-    await stopped
-  })
+    test(`a response that the upstream has finished still reaches a client whose buffers are full, over ${scheme}`, async (t) => {
+      const { upstream, proxy, client, body, responses } = await fillBuffers(t, scheme)
+      const stopped = proxy.running.close()
+      await until(() => proxy.events('stopping').length === 1)
+      // A stop that still waits checks whether the upstream has gone.
+      await Promise.race([stopped, once(upstream.server, 'connection')])
+      client.socket.resume()
+      await until(() => client.closed || client.ended)
+      assert.equal(client.received.split(body).length - 1, responses.length)
+      await stopped
+    })
+  }
 
   test('what settles is waited for, and then the stop is clean', async (t) => {
     const upstream = await startUpstream(t, ({ req }) => req.socket.resetAndDestroy())
