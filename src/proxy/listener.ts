@@ -35,7 +35,7 @@ export interface Listener {
   readonly drain: (graceMs: number) => Promise<void>
   /** Resolves when the kernel has all output. A response can still wait for a slow client after its request has ended. */
   readonly flush: () => Promise<void>
-  /** Closes every connection at once. Resets those with unsent output, so that no truncated response looks complete. */
+  /** Closes every connection at once. Those with unsent output are reset, for the reason that `drop` gives. */
   close(): Promise<void>
 }
 

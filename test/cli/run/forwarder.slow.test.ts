@@ -183,6 +183,18 @@ describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
     await assert.rejects(fetch(`${local.origin}/broken`).then((broken) => broken.text()))
   })
 
+  test('a download that the end of the run truncates does not look complete in HTTP/1.0', async (t) => {
+    const { url } = await startUpstream(t, ({ res }) => void res.write('part'))
+    const { run, local } = await startIdleRun(t, url, TOKEN)
+    const socket = net.connect(Number(local.port), local.hostname)
+    socket.write('GET / HTTP/1.0\r\nHost: a\r\n\r\n')
+    socket.on('data', (chunk: Buffer) => {
+      if (chunk.includes('part')) run.child.stdin.end()
+    })
+    await assert.rejects(once(socket, 'end'), { code: 'ECONNRESET' })
+    await run.exits(0)
+  })
+
   test('carries WebSockets, and a stale handshake ends the run', async (t) => {
     const { url, upstream, proxy } = await startFence(t, {})
     new WebSocketServer({ server: upstream.server }).on('connection', (socket, { headers }) => {

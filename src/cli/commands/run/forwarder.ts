@@ -6,6 +6,7 @@ import httpProxy from 'http-proxy'
 import { isReadOnly } from '../../../base/methods.ts'
 import { isOvertaken } from '../../../client/headers.ts'
 import { flushHead } from '../../../http/flush-head.ts'
+import { drop } from '../../../http/net/drop.ts'
 import { EXIT, RunError } from './exit.ts'
 import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
 import type { Ownership } from './ownership.ts'
@@ -87,10 +88,10 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     else this.#proxy.ws(req, to, head, options)
   }
 
-  /** Aborts requests in flight, and refuses all later ones. */
+  /** Resets connections, so that no truncated response looks complete. Refuses all later requests. */
   stop(): void {
     this.#isStopped = true
-    for (const socket of this.#agents.keys()) socket.destroy()
+    for (const socket of this.#agents.keys()) drop(socket)
   }
 
   get #isOwner(): boolean {
