@@ -11,6 +11,7 @@ const BUILDS = {
   '70fe8ff': 'npx tsc --noCheck -p src/client && node src/build.js',
   '9f8180e': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
   c92f462: 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
+  '85e58d5': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
 }
 
 export type Release = keyof typeof BUILDS
@@ -18,7 +19,7 @@ export type Release = keyof typeof BUILDS
 /** The commits that were released, oldest first. */
 export const RELEASES = Object.keys(BUILDS) as readonly Release[]
 
-export const LAST_RELEASE: Release = 'c92f462'
+export const LAST_RELEASE: Release = '85e58d5'
 
 /** The releases that can share a store with this build. */
 export const REPLICA_RELEASES = RELEASES.filter((release) => release !== '05c7c57')

@@ -115,6 +115,7 @@ const SQLITE = [
   [6, '70fe8ff'],
   [6, '9f8180e'],
   [6, 'c92f462'],
+  [6, '85e58d5'],
 ] as const
 
 for (const [version, commit] of SQLITE) {
