@@ -35,6 +35,10 @@ idleTimeout: 75s
 # The limit for the target and the headers of a request. A larger request gets a 431.
 maxHeaderSize: 64KB
 
+# After SIGTERM, /readyz responds 503 for this long before the stop begins. Give a load balancer that
+# polls /readyz enough time to notice.
+shutdownDelay: 0s
+
 # How long a stop waits for writes to end. If some take longer, the stop is not clean, and after the
 # next start newer owners of the scopes that were in use wait for fence.settle. Allow more time than this
 # before killing the process.
@@ -55,6 +59,10 @@ upstream:
 
   # The Host header for an API that is a virtual host. The default is the client's.
   # host: api.example.org
+
+  # A redirect to the client's host name with the API's port could bypass the proxy, so it is rewritten.
+  # Turn this off if another service has that name and port.
+  rewritePort: true
 
   # If the upstream is silent for this long, the client gets a 504, and a write's outcome is unknown.
   responseTimeout: 60s

@@ -247,11 +247,13 @@ export const Settings = mapping({
   clientTimeout: duration(1).prefault('30s'),
   idleTimeout: duration(1).optional(),
   maxHeaderSize: size(1e3, 2e6, 'KB').prefault('64KB'),
+  shutdownDelay: duration(0).prefault('0s'),
   shutdownTimeout: duration(0).prefault('30s'),
   upstream: mapping({
     url: upstreamUrl(UPSTREAM),
     tls: clientTls.exactOptional(),
     host: hostHeader.optional(),
+    rewritePort: yesOrNo().default(true),
     responseTimeout: duration(1).prefault('60s'),
     readTimeout: duration(1).optional(),
     maxConnections: count(1).default(256),
@@ -398,6 +400,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
     clientTimeoutMs: settings.clientTimeout,
     idleTimeoutMs: settings.idleTimeout,
     maxHeaderBytes: settings.maxHeaderSize,
+    shutdownDelayMs: settings.shutdownDelay,
     shutdownTimeoutMs: settings.shutdownTimeout,
     upstream: {
       /** An origin, such as `http://127.0.0.1:9000`. */
@@ -408,6 +411,8 @@ function complete(settings: ReturnType<typeof fillIn>) {
       tls: upstream.tls,
       /** Replaces the client's Host header. */
       host: upstream.host,
+      /** Whether a URL with the client's host name and the upstream's port may name the upstream. */
+      rewritePort: upstream.rewritePort,
       responseTimeoutMs: upstream.responseTimeout,
       readTimeoutMs: upstream.readTimeout ?? upstream.responseTimeout,
       /** Connections for fenced writes, and as many for unfenced ones. */
