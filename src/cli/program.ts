@@ -102,15 +102,22 @@ function createProgram(host: Host): Command {
   return program
 }
 
+const append = (value: string, earlier: string[] | undefined) => [...(earlier ?? []), value]
+
 /** The configuration flags that `serve` and `check` share. */
 function withSettings(command: Command): Command {
   return command
     .option('--config <file>', 'YAML or JSON file (see config/full.yaml)')
     .option('--upstream <url>', 'the upstream, such as http://127.0.0.1:9000')
     .option(
+      '--declare <pattern>',
+      "fence every write under the name of its worker's lock, and allow these names, such as maintenance or 'backup-{repo}'; '{lock**}' allows any name; may be repeated, or a comma-separated list; replaces all routes of the file",
+      append,
+    )
+    .option(
       '--scope <pattern>',
-      "paths to fence, such as '/jobs/{job:int}/**'; may be repeated, or a comma-separated list; replaces all routes of the file",
-      (pattern: string, earlier: string[] | undefined) => [...(earlier ?? []), pattern],
+      "instead of --declare: paths to fence, such as '/jobs/{job:int}/**'; may be repeated, or a comma-separated list; replaces all routes of the file",
+      append,
     )
     .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
     .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')

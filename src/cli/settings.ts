@@ -7,7 +7,13 @@ import type { Host } from './host.ts'
 // In a checkout, people type `npm start`.
 const SERVE =
   process.env['npm_lifecycle_event'] === 'start' ? 'npm start --' : 'fencing-proxy serve'
-const START = `${SERVE} --upstream http://127.0.0.1:9000 --scope '/jobs/{job:int}/**'`
+const START = `${SERVE} --upstream http://127.0.0.1:9000`
+const NEEDED = `The upstream URL and what to fence are required. To fence every write under the name of its worker's lock:
+  ${START} --declare maintenance
+Or, to take each scope from the path:
+  ${START} --scope '/jobs/{job:int}/**'
+To see the writes first, add --observe. It needs neither flag, and fences nothing.
+`
 
 export interface SettingFlags extends Flags {
   readonly config?: string | undefined
@@ -30,7 +36,8 @@ export function loadStoreSettings(
   let loaded = loadConfig({ file: config, env, flags })
   if (!loaded.ok && loaded.errors.every(isNeeded)) {
     // Nor do they forward anything.
-    const any = { upstream: 'http://127.0.0.1', scope: ['/**'] }
+    const lacksRoutes = loaded.errors.some(({ path }) => path === 'routes')
+    const any = { upstream: 'http://127.0.0.1', scope: lacksRoutes ? ['/**'] : undefined }
     loaded = loadConfig({ file: config, env, flags: { ...any, ...flags } })
   }
   if (loaded.ok) return loaded.config
@@ -47,10 +54,7 @@ export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): 
     process.stderr.write(`  ${formatConfigError(error)}\n`)
   }
   if (errors.length > MAX_SHOWN) process.stderr.write(`  and ${errors.length - MAX_SHOWN} more\n`)
-  if (!errors.some(isNeeded)) return
-  process.stderr.write(
-    `The upstream URL and the paths to fence are required. For example:\n  ${START}\nIf you do not know the paths yet, add --observe instead of --scope. Nothing is fenced then.\n`,
-  )
+  if (errors.some(isNeeded)) process.stderr.write(NEEDED)
 }
 
 /** Whether the upstream or the routes are missing, without which nothing can be fenced. */

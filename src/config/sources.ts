@@ -20,6 +20,8 @@ export interface Flags {
   readonly upstream?: string | undefined
   /** Path patterns. They replace all routes of the file. */
   readonly scope?: readonly string[] | undefined
+  /** The allowed names of scopes. One route that declares them for every path replaces all routes of the file. */
+  readonly declare?: readonly string[] | undefined
   readonly listen?: string | undefined
   readonly admin?: string | undefined
   /** The data directory, which then also holds the SQLite store. */
@@ -71,7 +73,20 @@ export function gather(
     return file.from(path)
   }
   const given = { settings, from }
-  return { given, errors: [...environment.errors, ...unexpandedErrors(given)] }
+  const errors = [...environment.errors, ...mixedRoutes(sources), ...unexpandedErrors(given)]
+  return { given, errors }
+}
+
+/** Paths and names make different scopes, so not even a flag of one kind overrides a variable of the other. */
+function mixedRoutes({ flags, env }: Sources): ConfigError[] {
+  const sourceOf = (flag: 'scope' | 'declare', variable: string) => {
+    if (flags[flag] !== undefined) return `--${flag}`
+    return env[variable] === undefined ? undefined : variable
+  }
+  const [paths, names] = [sourceOf('scope', SCOPE), sourceOf('declare', DECLARE)]
+  if (paths === undefined || names === undefined) return []
+  const allowed = `${paths} and ${names} cannot be used together, because each replaces all routes; remove one of them, or write the routes in a file`
+  return [{ path: 'routes', from: '', found: '', allowed }]
 }
 
 function unexpandedErrors(given: RawSettings): ConfigError[] {
@@ -130,14 +145,16 @@ function dropOverriddenStore(settings: unknown, environment: readonly Setting[])
 }
 
 const routesOf = (patterns: readonly string[]) => patterns.map((path) => ({ path }))
+const routesDeclaring = (patterns: readonly string[]) => [{ path: '/**', declare: patterns }]
 
 function fromFlags(flags: Flags): Setting[] {
   const settings: Setting[] = []
-  const { upstream, scope, listen, admin, data, leases, buffer } = flags
+  const { upstream, scope, declare, listen, admin, data, leases, buffer } = flags
   const add = (flag: string, path: string[], value: unknown) =>
     settings.push({ path, value, from: `--${flag}` })
   if (upstream !== undefined) add('upstream', ['upstream', 'url'], upstream)
   if (scope !== undefined) add('scope', ['routes'], routesOf(scope.flatMap(splitPatterns)))
+  if (declare !== undefined) add('declare', ['routes'], routesDeclaring(declare.flatMap(splitList)))
   if (listen !== undefined) add('listen', ['listen'], listen)
   if (admin !== undefined) add('admin', ['admin'], admin)
   if (leases === true) add('leases', ['leases'], {})
@@ -153,6 +170,7 @@ function fromFlags(flags: Flags): Setting[] {
 const PREFIX = 'FENCING_PROXY_'
 const CONFIG = `${PREFIX}CONFIG`
 const SCOPE = `${PREFIX}SCOPE`
+const DECLARE = `${PREFIX}DECLARE`
 const LEASES = `${PREFIX}LEASES`
 
 /**
@@ -185,6 +203,8 @@ function fromEnvironment(
       settings.push({ path: key.path, value: normalize(key.schema, text), from })
     } else if (name === SCOPE) {
       settings.push({ path: ['routes'], value: routesOf(splitList(text)), from })
+    } else if (name === DECLARE) {
+      settings.push({ path: ['routes'], value: routesDeclaring(splitList(text)), from })
     } else if (name === LEASES) {
       const isOn = parseBoolean(text)
       if (isOn === true) settings.push({ path: ['leases'], value: {}, from })
@@ -197,7 +217,7 @@ function fromEnvironment(
           allowed: 'must be true or false',
         })
     } else if (!isFromKubernetes(name, text)) {
-      errors.push(unknownVariable(name, [...known.keys(), SCOPE, LEASES, CONFIG]))
+      errors.push(unknownVariable(name, [...known.keys(), SCOPE, DECLARE, LEASES, CONFIG]))
     }
   }
   return { settings: [...settings, ...turnedOff], errors }

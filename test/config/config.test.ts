@@ -211,6 +211,49 @@ describe('precedence', () => {
     assert.deepEqual(paths({ env: { FENCING_PROXY_SCOPE }, flags }), ['/c', '/d/**'])
   })
 
+  test('--declare and its variable stand for one route, which replaces those of the file', () => {
+    const declare = ['maintenance', 'backup-{repo}', '/jobs/{job:int}']
+    const { routes } = configOf(load({ ...NEEDED, routes: [{ path: '/**', declare }] }))
+    for (const others of [
+      { flags: { declare } },
+      { flags: { declare: ['/jobs/{job:int}'] }, env: { FENCING_PROXY_DECLARE: 'other' } },
+    ]) {
+      const expected = [{ ...routes[0], declare: others.flags.declare }]
+      assert.deepEqual(configOf(load(content, others)).routes, expected)
+    }
+    const list = declare.join(', ')
+    assert.deepEqual(configOf(load(content, { flags: { declare: [list] } })).routes, routes)
+    const env = { FENCING_PROXY_DECLARE: list }
+    assert.deepEqual(configOf(load(content, { env })).routes, routes)
+  })
+
+  test('names and paths together are an error, from flags and from variables', () => {
+    const refusal = (others: Partial<Sources>) => errorOf(load(content, others)).allowed
+    const [scope, declare] = [['/a'], ['a']]
+    const [FENCING_PROXY_SCOPE, FENCING_PROXY_DECLARE] = ['/a', 'a']
+    assert.match(refusal({ flags: { scope, declare } }), /^--scope and --declare cannot/)
+    assert.match(
+      refusal({ flags: { declare }, env: { FENCING_PROXY_SCOPE } }),
+      /^FENCING_PROXY_SCOPE and --declare cannot/,
+    )
+    assert.match(
+      refusal({ flags: { scope }, env: { FENCING_PROXY_DECLARE } }),
+      /^--scope and FENCING_PROXY_DECLARE cannot/,
+    )
+    assert.match(
+      refusal({ env: { FENCING_PROXY_SCOPE, FENCING_PROXY_DECLARE } }),
+      /^FENCING_PROXY_SCOPE and FENCING_PROXY_DECLARE cannot/,
+    )
+  })
+
+  test('an invalid name is reported with its flag or variable', () => {
+    for (const pattern of ['', '[]', '*', 'backup-*', 'jobs/**', '{a']) {
+      assert.equal(errorOf(load(content, { flags: { declare: [pattern] } })).from, '--declare')
+      const { from } = errorOf(load(content, { env: { FENCING_PROXY_DECLARE: pattern } }))
+      assert.equal(from, 'environment variable FENCING_PROXY_DECLARE')
+    }
+  })
+
   test('FENCING_PROXY_CONFIG names the file if no flag does', () => {
     const FENCING_PROXY_CONFIG = file(content)
     const config = configOf(loadConfig({ env: { FENCING_PROXY_CONFIG }, flags: {} }))
