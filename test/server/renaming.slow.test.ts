@@ -1,0 +1,106 @@
+/** The steps of "Changing scope names" in docs/routes/declared-scopes.md. */
+import assert from 'node:assert/strict'
+import { test, type TestContext } from 'node:test'
+import type { FileSettings } from '../../src/config/config.ts'
+import { assertCommand, runJob, stop } from '../cli/operator.ts'
+import { acquire, leased } from '../lease/asks.ts'
+import { resultOf } from '../proxy/declaring.ts'
+import { ROUTE, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
+import { startProgram, type Started } from '../support/program.ts'
+import { replicasOf } from '../support/replicas.ts'
+
+const PATHS = { routes: [{ path: '/jobs/{job}/**' }] }
+const NAMES = { routes: [{ path: '/**', declare: ['nightly'] }] }
+const NIGHTLY = { headers: { 'Fencing-Token-Scope': 'nightly' } }
+/** A write to this path gets a 202, and then settles. */
+const SLOW = { path: '/jobs/17/slow' }
+const LONG_SETTLE = { settle: '1h', takeoverTimeout: '100ms' }
+
+const startApi = (t: TestContext) =>
+  startUpstream(t, ({ url, res }) => res.writeHead(url === SLOW.path ? 202 : 200).end())
+
+/** Starts one proxy after the other, on the same store. */
+async function proxiesOf(t: TestContext, common: Partial<FileSettings> = {}) {
+  const [{ url }, folder] = [await startApi(t), await temporaryFolder(t)]
+  return (settings: Partial<FileSettings>) =>
+    startProgram(t, url, { folder, settings: { ...common, ...settings } })
+}
+
+test('with leases, old owners are refused, and a name that returns needs one grant', async (t) => {
+  const start = await proxiesOf(t, { leases: {} })
+  const byPath = await start(PATHS)
+  const { token: old } = await leased(byPath.port, { scope: '/jobs/17', ttl: '1h' })
+  await stop(byPath)
+
+  const byName = await start(NAMES)
+  assert.equal(await resultOf(write(byName.port, old)), '400 unscoped')
+  assert.equal(await resultOf(write(byName.port, old, NIGHTLY)), '403 unissued')
+  const named = await runJob(byName, 'nightly')
+  assert.equal(await resultOf(write(byName.port, named, NIGHTLY)), '200 accepted')
+  await stop(byName)
+
+  const again = await start(PATHS)
+  assert.equal(await resultOf(write(again.port, named, NIGHTLY)), '403 unissued')
+  assert.equal(await resultOf(write(again.port, old)), '200 accepted')
+  await assertCommand(again, 'release /jobs/17', 0, /jobs\/17/)
+  await runJob(again)
+  assert.equal(await resultOf(write(again.port, old)), '409 stale')
+})
+
+test('with external tokens, a raised mark or another header stops old owners', async (t) => {
+  const start = await proxiesOf(t)
+  const byName = await start(NAMES)
+  assert.equal(await resultOf(write(byName.port, 42, NIGHTLY)), '200 accepted')
+  await stop(byName)
+
+  const hidden = await start(PATHS)
+  await assertCommand(hidden, 'raise /jobs/17 1.0', 0, /1\.0/)
+  await stop(hidden)
+
+  const byPath = await start(PATHS)
+  assert.equal(await resultOf(write(byPath.port, 41, NIGHTLY)), '400 unscoped')
+  assert.equal(await resultOf(write(byPath.port, 41)), '409 stale')
+  assert.equal(await resultOf(write(byPath.port, '1.1')), '200 accepted')
+  assert.equal(await resultOf(write(byPath.port, 41, { path: '/jobs/18' })), '200 accepted')
+  await byPath.reload({ token: { header: 'Fencing-Token-2' } })
+  assert.equal(await resultOf(write(byPath.port, 41, { path: '/jobs/19' })), '428 missing')
+})
+
+const ENDS = { stop, crash: (proxy: Started) => proxy.kill() }
+for (const [name, end] of Object.entries(ENDS)) {
+  test(`after a ${name}, new names wait for a write that settles, over two starts`, async (t) => {
+    const start = await proxiesOf(t, { fence: LONG_SETTLE })
+    const byPath = await start(PATHS)
+    assert.equal(await resultOf(write(byPath.port, 42, SLOW)), '202 accepted')
+    await end(byPath)
+
+    const hidden = await start(NAMES)
+    await assertCommand(hidden, 'raise nightly 43', 0, /43/)
+    await stop(hidden)
+
+    assert.equal((await write((await start(NAMES)).port, 44, NIGHTLY)).status, 503)
+  })
+}
+
+test('a lease on a path waits for a write that settles under a name', async (t) => {
+  const start = await proxiesOf(t, { leases: {}, fence: LONG_SETTLE })
+  const byName = await start(NAMES)
+  const { token } = await leased(byName.port, { scope: 'nightly' })
+  assert.equal(await resultOf(write(byName.port, token, { ...NIGHTLY, ...SLOW })), '202 accepted')
+  await stop(byName)
+  assert.equal((await acquire((await start(PATHS)).port, { scope: '/jobs/17' })).status, 503)
+})
+
+test('a new replica admits writes only when those of a stopped one have settled', async (t) => {
+  const settleMs = 3_000
+  const { join } = replicasOf(t, (await startApi(t)).url, { fence: { settleMs } })
+  const byPath = await join()
+  const sentAt = performance.now()
+  assert.equal(await resultOf(write(byPath.port, 42, SLOW)), '202 accepted')
+  await byPath.close()
+
+  const routes = [{ ...ROUTE, path: '/**', scope: undefined, declare: ['nightly'] }]
+  const { port } = await join({ routes })
+  await until(async () => (await write(port, 43, NIGHTLY)).status === 200)
+  assert.ok(performance.now() - sentAt >= settleMs)
+})
