@@ -4,6 +4,7 @@ import { WaitGroup } from '../base/wait-group.ts'
 import type { Config } from '../config/config.ts'
 import { sendContinue } from '../http/endpoint.ts'
 import { encodeScope, encodeScopes, fencingHeaders, type Result } from '../http/problems.ts'
+import type { Routes } from '../routing/route.ts'
 import type { Request } from './request.ts'
 import type { TokenHeader } from './token-header.ts'
 import type { Exchange, Forwarder, OpenExchange, Outgoing } from './upstream/exchange.ts'
@@ -36,13 +37,14 @@ export class Upstream {
     tunnel: Forwarder,
     tokenHeader: TokenHeader,
     settings: Config['upstream'],
+    routes: Routes,
     warn: (message: string) => void,
   ) {
     this.#http = http
     this.#tunnel = tunnel
     this.#tokenHeader = tokenHeader
     this.#host = settings.host
-    this.#locations = new Locations(settings, warn)
+    this.#locations = new Locations(settings, routes, warn)
   }
 
   /** Sends a request. A write is sent only once. */

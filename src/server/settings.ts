@@ -96,6 +96,7 @@ export class Settings {
         createTunnel(forwarding),
         tokenHeader,
         config.upstream,
+        routes,
         (message) => this.#log.warn({ event: 'config_warning' }, message),
       ),
       fence: {

@@ -102,6 +102,16 @@ test(
       assert.equal(contentOf('carol/a.txt'), 'of 42')
     })
 
+    await t.test(
+      'the redirect to a directory leads to the proxy, also outside the routes',
+      async () => {
+        await mkdir(path.join(nginx.root, 'a b'))
+        const url = `http://localhost:${proxy.port}/a%20b`
+        const { heads } = await curl(`${url}?c`)
+        assert.ok(heads.includes(`< Location: ${url}/?c\r`), heads)
+      },
+    )
+
     await t.test('curl -L under run follows a 308 through the fence', async (t) => {
       const { port } = await startProxy(t, nginx.url, { leases: {} })
       await mkdir(path.join(nginx.root, SCOPE), { recursive: true })

@@ -1,12 +1,19 @@
 /**
  * The API may build URLs from its own address, its own port, or `upstream.host`. Those do not lead to the proxy, so a worker
  * that follows one is not fenced. In response headers, they get the client's scheme and host.
+ *
+ * The port alone proves little. nginx puts its own behind the name in `Host`, but another service may have the same number
+ * there. So such a URL changes only if a route fences its path, and nothing speaks for another service.
  */
+import { unescape } from 'node:querystring'
+import type { Config } from '../../config/config.ts'
 import { hostOf } from '../../http/framing.ts'
 import { namesOf, RequestHeaders } from '../../http/headers.ts'
 import { isTls } from '../../http/net/drop.ts'
-import type { ForwardSettings, LocationMapper, Outgoing } from './exchange.ts'
+import type { Routes } from '../../routing/route.ts'
+import type { LocationMapper, Outgoing } from './exchange.ts'
 import type { ResponseHead } from './http1/parser.ts'
+import { gatewayHosts, isLoginStep, withPort } from './other-service.ts'
 import { clientScheme } from './scheme.ts'
 
 /** What precedes the URL, its scheme, its host and port, and the rest. */
@@ -20,30 +27,48 @@ const PATTERNS = new Map([
 const REDIRECTS = new Set([301, 302, 303, 307, 308])
 const LOOPBACK = ['localhost', '127.0.0.1', '[::1]']
 
-type Api = Pick<ForwardSettings, 'url' | 'socketPath'> & { readonly host?: string | undefined }
+type Api = Pick<Config['upstream'], 'url' | 'socketPath' | 'host' | 'rewritePort'>
+
+/** A URL in a response, and the request that got it. */
+interface Link {
+  readonly target: URL
+  /** The request's URL, as the client has spelled it. */
+  readonly source: URL
+  readonly headers: RequestHeaders
+  /** The client goes there by itself. */
+  readonly isFollowed: boolean
+}
 
 export class Locations implements LocationMapper {
   /** The origins of the API. It may take the scheme from `X-Forwarded-Proto`, so each has both. */
   readonly #origins: ReadonlySet<string>
-  /** Undefined for a Unix socket. */
-  readonly #port: string | undefined
+  /** Undefined for a Unix socket. `aliases` are the other names of a loopback address. */
+  readonly #address: { scheme: string; port: string; aliases: readonly string[] } | undefined
+  readonly #rewritesPort: boolean
+  readonly #routes: Routes
   /** Undefined once it has been called. */
   #warn: ((message: string) => void) | undefined
 
-  constructor({ host, url, socketPath }: Api, warn: (message: string) => void) {
+  constructor(
+    { host, url, socketPath, rewritePort }: Api,
+    routes: Routes,
+    warn: (message: string) => void,
+  ) {
     const hosts = host === undefined ? [] : [host]
     if (socketPath === undefined) {
-      const { protocol, hostname, port } = new URL(url)
-      const own = port === '' ? (protocol === 'https:' ? '443' : '80') : port
-      const names = [...hosts, ...(LOOPBACK.includes(hostname) ? LOOPBACK : [hostname])]
-      hosts.push(...names.map((name) => withPort(name, own)))
-      this.#port = own
+      const api = new URL(url)
+      const port = portOf(api)
+      hosts.push(...[...hosts, api.hostname].map((name) => withPort(name, port)))
+      const aliases = LOOPBACK.includes(api.hostname) ? LOOPBACK : []
+      this.#address = { scheme: api.protocol, port, aliases }
     }
     this.#origins = new Set(
       hosts.flatMap((one) =>
         ['http:', 'https:'].flatMap((scheme) => parseOrigin(scheme, one) ?? []),
       ),
     )
+    this.#rewritesPort = rewritePort
+    this.#routes = routes
     this.#warn = warn
   }
 
@@ -51,17 +76,16 @@ export class Locations implements LocationMapper {
     if (!names.some(hasUrl)) return
     for (const [i, name] of namesOf(passed).entries()) {
       const match = PATTERNS.get(name)?.exec(passed[2 * i + 1] as string)
-      if (!match) continue
-      const isRedirect = name === 'location' && REDIRECTS.has(status)
-      passed[2 * i + 1] = this.#mapUrl(outgoing, match, isRedirect) ?? match.input
+      if (match) passed[2 * i + 1] = this.#mapUrl(outgoing, match, name, status) ?? match.input
     }
   }
 
-  /** The header's new value. Undefined if it stays. */
+  /** The new value of the header `name`. Undefined if it stays. */
   #mapUrl(
     { req, path, isSafe }: Outgoing,
     match: RegExpExecArray,
-    isRedirect: boolean,
+    name: string,
+    status: number,
   ): string | undefined {
     const headers = new RequestHeaders(req.rawHeaders)
     // An HTTP/1.0 client may name no host.
@@ -69,11 +93,17 @@ export class Locations implements LocationMapper {
     const own = `${clientScheme(headers, isTls(req.socket) ? 'https' : 'http')}:`
     const [, before = '', scheme = own, authority = '', rest = ''] = match
     const origin = parseOrigin(scheme, authority)
-    if (origin === undefined || !this.#namesApi(origin, scheme, host)) return undefined
+    if (origin === undefined) return undefined
     // The client's own host is not the API. With https, it may be a TLS terminator that has not announced itself.
     if (host !== undefined && [own, 'https:'].some((one) => parseOrigin(one, host) === origin))
       return undefined
-    if (isRedirect && isSafe === true && isSameTarget(rest, path)) {
+    // A URL in Refresh may be in quotes.
+    const target = urlAt(origin, name === 'refresh' ? rest.replace(/['"].*/s, '') : rest)
+    const source = urlAt(`${own}//${host ?? ''}`, path)
+    const isRedirect = name === 'location' && REDIRECTS.has(status)
+    const link = { target, source, headers, isFollowed: isRedirect || name === 'refresh' }
+    if (!this.#origins.has(origin) && !this.#namesApiByPort(link)) return undefined
+    if (isRedirect && isSafe === true && targetOf(target) === targetOf(source)) {
       this.#warn?.(loopWarning(origin))
       this.#warn = undefined
       return undefined
@@ -81,10 +111,25 @@ export class Locations implements LocationMapper {
     return before + (host === undefined ? rest.replace(/^[/\\]*/, '/') : `${own}//${host}${rest}`)
   }
 
-  #namesApi(origin: string, scheme: string, clientHost: string | undefined): boolean {
-    if (this.#origins.has(origin)) return true
-    if (clientHost === undefined || this.#port === undefined) return false
-    return parseOrigin(scheme, withPort(clientHost, this.#port)) === origin
+  #namesApiByPort({ target, source, headers, isFollowed }: Link): boolean {
+    if (this.#address === undefined) return false
+    const { scheme, port, aliases } = this.#address
+    const mayBeApi =
+      portOf(target) === port &&
+      [source.hostname, ...aliases].includes(target.hostname) &&
+      [source.protocol, scheme].includes(target.protocol)
+    if (!mayBeApi) return false
+    const isTarget = (host: string) => parseOrigin(target.protocol, host) === target.origin
+    if (gatewayHosts(headers, source.hostname).some(isTarget)) return false
+    if (isFollowed && addsSlash(source, target)) return true
+    if (!this.#rewritesPort || (isFollowed && isLoginStep(source, target))) return false
+    return this.#isFenced(target.pathname)
+  }
+
+  /** Whether a route fences or observes some write to `path`. If the path is ambiguous, one may. */
+  #isFenced(path: string): boolean {
+    const resolution = this.#routes.resolveUpgrade(path, new RequestHeaders([]))
+    return resolution.kind !== 'unmatched' && resolution.route?.config.mode !== 'pass'
   }
 }
 
@@ -92,9 +137,8 @@ function hasUrl(name: string): boolean {
   return name === 'location' || name === 'content-location' || name === 'refresh'
 }
 
-/** Some servers, such as nginx, put the port on which they listen behind the name in `Host`. */
-function withPort(host: string, port: string): string {
-  return `${host.replace(/:\d*$/, '')}:${port}`
+function portOf({ protocol, port }: URL): string {
+  return port === '' ? (protocol === 'https:' ? '443' : '80') : port
 }
 
 /** In lower case, and without a default port. Undefined if it is not valid. */
@@ -103,11 +147,24 @@ function parseOrigin(scheme: string, authority: string): string | undefined {
   return URL.canParse(url) ? new URL(url).origin : undefined
 }
 
-/** Whether a client that follows a URL with `rest` after its origin asks for `path` again. */
-function isSameTarget(rest: string, path: string): boolean {
-  const normalize = (text: string) =>
-    new URL(`http://host/${text.replace(/^\//, '')}`).href.replace(/#.*/s, '')
-  return normalize(rest) === normalize(path)
+/** Never throws: the setter ignores a host that is empty or invalid. */
+function urlAt(origin: string, rest: string): URL {
+  const [scheme = '', host = ''] = origin.split('//')
+  const url = new URL(`${scheme}//unknown.invalid/${rest.replace(/^\//, '')}`)
+  url.host = host
+  return url
+}
+
+function targetOf({ pathname, search }: URL): string {
+  return pathname + search
+}
+
+/** As in the redirect to a directory. nginx decodes the path, and encodes it again. */
+function addsSlash(source: URL, target: URL): boolean {
+  return (
+    unescape(target.pathname) === `${unescape(source.pathname)}/` &&
+    [source.search, ''].includes(target.search)
+  )
 }
 
 function loopWarning(origin: string): string {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import {
+  ROUTE,
   connect,
   request,
   startProxy,
@@ -8,15 +9,16 @@ import {
   until,
   write,
   type Ask,
+  type Overrides,
 } from '../../support/harness.ts'
 
 /** The API responds with the headers in the query of a request, where PORT stands for its own port. */
-async function start(t: TestContext, host: string | undefined) {
+async function start(t: TestContext, host: string | undefined, overrides: Overrides = {}) {
   const api = await startUpstream(t, ({ res, url }, { port }) => {
     const query = new URLSearchParams(url.split('?')[1]?.replace('PORT', String(port)))
     res.writeHead(302, [...query].flat()).end()
   })
-  const { port } = await startProxy(t, api.url, { upstream: { host } })
+  const { port } = await startProxy(t, api.url, { upstream: { host }, ...overrides })
   const mapped = async (value: string, name = 'location', { headers, ...ask }: Ask = {}) => {
     const path = `/jobs/17?${name}=${encodeURIComponent(value)}`
     const response = await request(port, {
@@ -117,17 +119,134 @@ test('a client that names no host gets a path', async (t) => {
   assert.match(client.received, /\r\nLocation: \/a\r\n/)
 })
 
-test('without upstream.host, the API is mapped by its address, or by the host of the client with its port', async (t) => {
+test("the client's host and loopback with the API's port are mapped on a fenced path", async (t) => {
   const { mapped } = await start(t, undefined)
   for (const host of ['127.0.0.1', 'localhost', '[::1]', 'front', 'FRONT'])
-    assert.equal(await mapped(`http://${host}:PORT/a`), 'http://front:8080/a')
+    assert.equal(await mapped(`http://${host}:PORT/jobs/18`), 'http://front:8080/jobs/18')
   for (const Host of ['front', '[fd00::1]', '[fd00::1]:8080']) {
-    const url = `http://${Host.replace(':8080', '')}:PORT/a`
-    assert.equal(await mapped(url, 'location', { headers: { Host } }), `http://${Host}/a`)
+    const url = `http://${Host.replace(':8080', '')}:PORT/jobs/18`
+    assert.equal(await mapped(url, 'location', { headers: { Host } }), `http://${Host}/jobs/18`)
   }
-  for (const url of ['http://front/a', 'http://front:1/a', 'https://front:8080/a', '/a'])
+  for (const url of [
+    'http://front/jobs/18',
+    'http://front:1/jobs/18',
+    'https://front:8080/jobs/18',
+  ])
     assert.equal(await mapped(url), url)
-  assert.match(String(await mapped('http://other:PORT/a')), /^http:\/\/other:/)
+  assert.match(String(await mapped('http://other:PORT/jobs/18')), /^http:\/\/other:/)
+})
+
+/** The API puts the URL in `X-To` into all three headers. PORT stands for its port, in every header of a request. */
+async function startRedirects(t: TestContext, overrides: Overrides = {}) {
+  const api = await startUpstream(t, ({ res, headers }) => {
+    const to = String(headers['x-to'])
+    res.writeHead(Number(headers['x-status'] ?? 302), {
+      location: to,
+      'content-location': to,
+      refresh: `0; url=${to}`,
+    })
+    res.end()
+  })
+  const proxy = await startProxy(t, api.url, overrides)
+  /** Whether the header differs from what the API sent. */
+  const isMapped = async (url: string, { headers, ...ask }: Ask = {}, name = 'location') => {
+    const all = Object.entries({ Host: 'front', 'X-To': url, ...headers })
+    const sent = Object.fromEntries(
+      all.map(([key, value]) => [key, value.replace('PORT', String(api.port))]),
+    )
+    const response = await request(proxy.port, { path: '/start', headers: sent, ...ask })
+    return !String(response.headers[name]).endsWith(sent['X-To'] ?? '')
+  }
+  return { proxy, isMapped }
+}
+
+const EVERY_PATH = { ...ROUTE, path: '/**', scope: '/' }
+
+test("another URL with the API's port is mapped only if a fenced route covers its path", async (t) => {
+  const { isMapped } = await startRedirects(t, {
+    routes: [
+      { ...ROUTE, path: '/jobs/{job:int}/login', mode: 'pass' },
+      ROUTE,
+      { ...ROUTE, path: '/observed/{job}', mode: 'observe' },
+    ],
+  })
+  for (const name of ['location', 'content-location', 'refresh']) {
+    for (const origin of ['http://front:PORT', 'http://localhost:PORT']) {
+      for (const path of ['', '/login', '/callback?next=/jobs/17', '/jobs/17/login', '/a%2fb'])
+        assert.equal(await isMapped(origin + path, {}, name), false, path)
+      for (const path of [
+        '/jobs/17#a',
+        '/observed/a',
+        '/a/../jobs/17',
+        '/jobs/17%2fa',
+        '/jobs/017',
+      ])
+        assert.equal(await isMapped(origin + path, {}, name), true, path)
+    }
+  }
+})
+
+test('a step of a login is kept, even if a route covers every path', async (t) => {
+  const { isMapped } = await startRedirects(t, { routes: [EVERY_PATH] })
+  for (const url of [
+    'http://front:PORT/realms/a/auth?client_id=api&response_type=code',
+    'http://front:PORT/authorize?client_id=api&redirect_uri=http%3A%2F%2Ffront%2F',
+    'http://front:PORT/sso?SAMLRequest=a',
+    'http://front:PORT/callback?code=a&state=b',
+    'http://localhost:PORT/callback?error=access_denied&state=b',
+    'http://localhost:PORT/callback#access_token=a&token_type=bearer',
+    'http://localhost:PORT/callback?code=a',
+  ]) {
+    assert.equal(await isMapped(url), false, url)
+    assert.equal(await isMapped(url, {}, 'refresh'), false, url)
+    assert.equal(await isMapped(url, { headers: { 'X-Status': '201' } }), true, url)
+  }
+  for (const url of ['http://front:PORT/upload?code=a', 'http://localhost:PORT/a?state=b'])
+    assert.equal(await isMapped(url), true, url)
+  // The API has only passed the query on.
+  const query = '?code=90210&state=CA'
+  assert.equal(await isMapped(`http://front:PORT/new${query}`, { path: `/old${query}` }), true)
+})
+
+test("a gateway's public port is kept, even on a fenced path", async (t) => {
+  const { isMapped } = await startRedirects(t, { routes: [EVERY_PATH] })
+  for (const headers of [
+    { 'X-Forwarded-Port': 'PORT' },
+    { 'X-Forwarded-Port': 'PORT, 80' },
+    { 'X-Forwarded-Host': 'front:PORT' },
+    { Forwarded: 'for=a;host="front:PORT", host=inner' },
+  ]) {
+    for (const path of ['/jobs/17', '/start/'])
+      assert.equal(await isMapped(`http://front:PORT${path}`, { headers }), false)
+    for (const host of ['127.0.0.1', 'localhost'])
+      assert.equal(await isMapped(`http://${host}:PORT/jobs/17`, { headers }), true)
+  }
+  const headers = { 'X-Forwarded-Port': '443' }
+  assert.equal(await isMapped('http://front:PORT/jobs/17', { headers }), true)
+})
+
+test('a scheme that neither the API nor the client uses is kept', async (t) => {
+  const { isMapped } = await startRedirects(t)
+  assert.equal(await isMapped('https://front:PORT/jobs/17'), false)
+  const headers = { 'X-Forwarded-Proto': 'https' }
+  for (const scheme of ['http', 'https'])
+    assert.equal(await isMapped(`${scheme}://front:PORT/jobs/17`, { headers }), true)
+})
+
+test('rewritePort turns off only the URLs that may name another service, also in a reload', async (t) => {
+  const { proxy, isMapped } = await startRedirects(t, { upstream: { host: 'api' } })
+  const { config } = proxy
+  for (const rewritePort of [true, false, true]) {
+    await proxy.running.reload({ ...config, upstream: { ...config.upstream, rewritePort } })
+    for (const host of ['front', 'localhost']) {
+      assert.equal(await isMapped(`http://${host}:PORT/jobs/17`), rewritePort)
+      assert.equal(await isMapped(`http://${host}:PORT/start/`), true)
+    }
+    assert.equal(await isMapped('http://front:PORT/a-b/?c', { path: '/a%2Db?c' }), true)
+    assert.equal(await isMapped('http://front:PORT/start/?c'), false)
+    for (const host of ['127.0.0.1:PORT', 'api', 'api:PORT'])
+      assert.equal(await isMapped(`http://${host}/callback?code=a&state=b`), true)
+  }
 })
 
 test('only the redirect of a read to its own URL is kept, and that is logged once', async (t) => {
@@ -163,11 +282,11 @@ test('only the redirect of a read to its own URL is kept, and that is logged onc
 
 test('an interim response is mapped', async (t) => {
   const api = await startUpstream(t, ({ res }, { port }) => {
-    res.socket?.write(`HTTP/1.1 104 Resumable\r\nLocation: http://front:${port}/a\r\n\r\n`)
+    res.socket?.write(`HTTP/1.1 104 Resumable\r\nLocation: http://front:${port}/jobs/17\r\n\r\n`)
     res.end()
   })
   const client = await connect(t, (await startProxy(t, api.url)).port)
   client.send('GET / HTTP/1.1\r\nHost: front\r\nConnection: close\r\n\r\n')
   await until(() => client.ended)
-  assert.match(client.received, /\r\nLocation: http:\/\/front\/a\r\n/)
+  assert.match(client.received, /\r\nLocation: http:\/\/front\/jobs\/17\r\n/)
 })
