@@ -8,3 +8,24 @@ const READ_ONLY: ReadonlySet<string> = new Set(['PROPFIND', 'QUERY', 'REPORT', '
 export function isReadOnly(method: string): boolean {
   return READ_ONLY.has(method)
 }
+
+/** `search`, `_count`, `getUser`, `query_range`, `things:list` */
+const READING_NAME =
+  /(?:^|:)_?([sS]earch|[qQ]uery|[fF]ind|[lL]ist|[gG]et|[lL]ookup|[cC]ount|[dD]escribe|msearch|mget)(?![a-z])/
+
+/** `get-or-create`, `findAndModify` */
+const ALSO_WRITES = /[-_](?:and|or)[-_]|(?:And|Or)[A-Z]|[cC]reate|[uU]pdate|[dD]elete/
+
+/**
+ * The word by which a request says that it reads: its method, or the verb at the end of the path of a POST. Only the
+ * API's user can know whether that is true. There are few such words, so all can be remembered.
+ */
+export function readingWord(method: string, target: string): string | undefined {
+  if (method !== 'POST') return isReadOnly(method) ? method : undefined
+  const query = target.indexOf('?')
+  let end = query === -1 ? target.length : query
+  if (target[end - 1] === '/') end--
+  const name = target.slice(target.lastIndexOf('/', end - 1) + 1, end)
+  const word = READING_NAME.exec(name)?.[1]
+  return word === undefined || ALSO_WRITES.test(name) ? undefined : word.toLowerCase()
+}

@@ -1,4 +1,5 @@
 import { codeOf } from '../../base/errors.ts'
+import { readingWord } from '../../base/methods.ts'
 import type { Outcome } from '../../base/outcome.ts'
 import type { Client, Sender } from '../../base/sender.ts'
 import type { SettleRule } from '../../base/settle.ts'
@@ -37,6 +38,8 @@ import {
 
 /** A request, with what has become of it. */
 export interface RecordedWrite {
+  readonly method: string
+  readonly target: string
   readonly headers: RequestHeaders
   readonly isUpgrade: boolean
   /** Undefined without a route. */
@@ -74,6 +77,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #fencing = new Map<string, RouteRecord>()
   readonly #passing = new Map<string, RouteRecord>()
   readonly #rows = new Rows()
+  readonly #readsWithToken = new Set<string>()
   #since: number
   #upstream: string
   #unreachable: Streak | undefined
@@ -110,6 +114,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     record.until = now
     countResult(record, result, 1)
     if (handling === 'observed') record.observed++
+    const word = readingWord(write.method, write.target)
+    if (word !== undefined && write.headers.has(settings.tokenHeader))
+      this.#readsWithToken.add(word)
     if (handling !== 'fenced' && isRefusal(result)) {
       this.#addRow(record, result, handling, write, settings)
       if (handling === 'refused' && !STALE.has(result))
@@ -180,6 +187,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       unreachable: this.#unreachable,
       leases: { ...this.#leases },
       lostMarks: this.#lostMarks,
+      readsWithToken: [...this.#readsWithToken],
     }
   }
 
@@ -192,6 +200,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#since = Math.min(this.#since, earlier.since)
     this.#unreachable = continueStreak(earlier.unreachable, this.#unreachable, this.#hasResponded)
     this.#lostMarks ??= earlier.lostMarks
+    for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
     if (this.#leases.lastValidAt === 0) {
       const { refusals, senders } = this.#leases
       this.#leases = {

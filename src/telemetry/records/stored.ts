@@ -73,5 +73,6 @@ function schema(): z.ZodType<Records> {
     unreachable: streak,
     leases: z.object({ lastValidAt: time, refusals: streak, senders: z.array(z.string()) }),
     lostMarks: maybe(z.object({ at: time, scopes: count, scope: z.string(), token: z.string() })),
+    readsWithToken: z.array(z.string()).optional(),
   })
 }

@@ -13,6 +13,8 @@ export interface Records {
   unreachable: Streak | undefined
   leases: LeaseRecord
   lostMarks: LostMarks | undefined
+  /** The `readingWord` of each request that has come with a token. Older releases do not record them. */
+  readsWithToken?: string[] | undefined
 }
 
 export type Mode = 'enforce' | 'observe' | 'pass'

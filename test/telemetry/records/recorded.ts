@@ -17,7 +17,6 @@ export const JOBS = '/jobs/{job}/**'
 export const OK: Outcome = { kind: 'responded', status: 200 }
 
 interface Write extends RecordedWrite {
-  readonly method: string
   readonly path: string
   readonly sender: string
 }
@@ -91,7 +90,7 @@ export class Recorded {
       mode: route.config.mode,
       settle: settleRuleOf(settings.config, route.config),
     }
-    const write = { method, path, isUpgrade: false, sender, headers, rules, outcome, upstreamMs }
+    const write = { ...request, target: path, sender, headers, rules, outcome, upstreamMs }
     this.now++
     this.recorder.record(write, route?.label ?? NO_ROUTE, result, handling, settings.recording)
   }
