@@ -85,14 +85,22 @@ export class Clients {
     return own === undefined ? identity : shortened(`${identity} (${own})`)
   }
 
+  /** The address of the connection, if the request has a forwarding header that is ignored for that reason. */
+  unlistedProxyOf({ socket, headers }: IncomingMessage): string | undefined {
+    if (headers['x-forwarded-for'] === undefined && headers.forwarded === undefined)
+      return undefined
+    const { address } = this.peerOf(socket)
+    return this.trusts(address) ? undefined : address
+  }
+
   #addressOf({ socket, headers }: IncomingMessage): string {
     let { address } = this.peerOf(socket)
-    if (!this.#trusts(address)) return address
+    if (!this.trusts(address)) return address
     const chains = [
       chainIn(headers['x-forwarded-for'], addressIn),
       chainIn(headers.forwarded, forwardedFor),
     ].filter((chain) => chain.length > 0)
-    for (let hop = 0; this.#trusts(address); hop++) {
+    for (let hop = 0; this.trusts(address); hop++) {
       const [said, ...others] = chains.map((chain) => chain[hop])
       if (said === undefined || others.some((other) => other !== said)) break
       address = said
@@ -100,7 +108,7 @@ export class Clients {
     return address
   }
 
-  #trusts(address: string): boolean {
+  trusts(address: string): boolean {
     const { sockets, networks } = this.#trust
     if (address === UNIX) return sockets
     if (networks === undefined || isIP(address) === 0) return false

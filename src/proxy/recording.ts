@@ -1,8 +1,9 @@
 /** Passes each write to the records, once. */
 import type { Refusal } from '../http/problems.ts'
+import { pathNamesResource } from '../routing/resource-path.ts'
 import type { Recorder } from '../telemetry/records/recorder.ts'
 import type { Handling } from '../telemetry/records/types.ts'
-import { unfencedTraffic, type Plan } from './plan.ts'
+import { unfencedTraffic, type Compare, type Plan } from './plan.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 
@@ -17,6 +18,25 @@ export function recordWrite(
   if (route === undefined || request.isRecorded) return
   const { verdict, result = plan.kind === 'forward' ? 'passed' : 'accepted' } = request
   recorder.record(request, route, verdict ?? result, handlingOf(request, plan), recording)
+  if ('route' in plan && plan.route.declared.items.length > 0) recordNames(recorder, request, plan)
+}
+
+/** These methods change what their URL names. A POST may create something else, or only read. */
+const CHANGING: ReadonlySet<string> = new Set(['PUT', 'PATCH', 'DELETE'])
+
+/** Only the fence's acceptance shows that the sender holds the names. */
+function recordNames(
+  { names }: Recorder<Request>,
+  { method, verdict, outcome }: Request,
+  { claims, route, path }: Compare,
+): void {
+  if (verdict !== undefined || outcome === undefined || outcome.kind === 'unsent') return
+  const now = Date.now()
+  const scopes = claims.map(({ scope }) => scope)
+  for (const scope of scopes) names.count(scope, 1, now)
+  const hasSucceeded = outcome.kind === 'responded' && outcome.status >= 200 && outcome.status < 300
+  if (hasSucceeded && CHANGING.has(method) && pathNamesResource(route))
+    names.compare(method, path, scopes, now)
 }
 
 /**

@@ -103,7 +103,10 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const accessLog = new AccessLog(log, clients, () => settings.current.config.log.access)
   const recorder = new Recorder<Request>(
     () => settings.current.recording,
-    (request) => describeSender(clients, request),
+    (request) => ({
+      ...describeSender(clients, request),
+      proxy: clients.unlistedProxyOf(request.req),
+    }),
   )
   const telemetry: Telemetry = {
     metrics,

@@ -238,9 +238,10 @@ function onLease(
 }
 
 /** Writes that may have taken effect after those of a newer owner. */
-function onUnorderedWrites({ late, overlapped, timedOut }: Situation): Advice[] {
+function onUnorderedWrites({ late, overlapped, timedOut, highMark }: Situation): Advice[] {
   const advice: Advice[] = []
-  if (overlapped.length > 0 || late.some(({ passed }) => passed)) {
+  const hasLateWrites = highMark === undefined && late.some(({ passed }) => passed)
+  if (overlapped.length > 0 || hasLateWrites) {
     advice.push({
       what: "Check this scope's data in the API.",
       why: 'An old owner may have overwritten what a newer one had written.',
@@ -255,18 +256,20 @@ function onUnorderedWrites({ late, overlapped, timedOut }: Situation): Advice[] 
   return advice
 }
 
-/** Advises on the latest owner whose refused writes need action, or else on the latest. */
+/** Advises on the latest owner whose stale writes need action, or else on the latest. */
 function onLateWrites(situation: Situation): Advice[] {
   if (situation.highMark !== undefined) return []
-  const refused = situation.late.filter(({ passed }) => !passed)
-  const all = refused.map((late) => onLateOwner(situation, late))
+  const all = situation.late
+    .map((late) => onLateOwner(situation, late))
+    .filter((advice) => advice.length > 0)
   return all.findLast(([first]) => first?.isNothing !== true) ?? all.at(-1) ?? []
 }
 
 /** This many refusals in an hour suggest a client that ignores them. */
 const MANY = 20
 
-function onLateOwner(situation: Situation, { owner, count, senders, until }: Late): Advice[] {
+function onLateOwner(situation: Situation, late: Late): Advice[] {
+  const { owner, count, senders, until } = late
   const { view, now } = situation
   const first = lateWriter(situation, owner.token, senders[0])
   const name = andOthers(first, senders.length)
@@ -282,6 +285,8 @@ function onLateOwner(situation: Situation, { owner, count, senders, until }: Lat
       },
     ]
   }
+  // The rest is about a client that has been told of its refusals.
+  if (late.passed) return []
   if (count >= MANY && now - until < MINUTE) {
     const why = 'It keeps writing, although each response says that the scope has a newer owner.'
     if (hasLeases) return [{ what: `Stop ${name}.`, why }]
@@ -307,13 +312,17 @@ function onLateOwner(situation: Situation, { owner, count, senders, until }: Lat
   ]
 }
 
+export function resetAdvice(scope: string): Advice {
+  return {
+    what: 'If your lock service never issued this mark, reset it.',
+    why: 'First correct its sender, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
+    command: command('reset --yes', scope, 'TOKEN'),
+  }
+}
+
 function onHighMark({ view }: Situation): Advice[] {
   return [
-    {
-      what: 'If your lock service never issued this mark, reset it.',
-      why: 'First correct its sender, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
-      command: command('reset --yes', view.scope, 'TOKEN'),
-    },
+    resetAdvice(view.scope),
     {
       what: 'Set token.max.',
       why: 'A token above it, such as a timestamp, is then refused and raises no mark.',

@@ -4,23 +4,30 @@
  * A stale worker repeats one token, which is a few steps below the mark. Under a wrong mark, new owners come
  * with ever higher tokens, and all are still far below it.
  */
+import { unique } from '../../base/lists.ts'
 import { parseToken, splitToken, type Token } from '../../base/token.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import type { ScopeView } from '../views.ts'
+import { OBSERVED } from './entries.ts'
 import { HOUR, MINUTE } from './words.ts'
 
-/** Tokens that have never owned the scope, and were refused in ascending order. */
+/** Tokens that have never owned the scope, and were stale in ascending order. */
 export interface HighMark {
   readonly count: number
   readonly first: Token
   readonly last: Token
+  /** The last was forwarded, because its route only observed. */
+  readonly isObserved: boolean
 }
 
+/** A stale write that was refused, or would have been. */
 interface Refusal {
   readonly token: Token
   readonly mark: Token
   readonly at: number
   readonly until: number
+  readonly isObserved: boolean
 }
 
 /** How many rising tokens count as evidence: below an outlier, below an unused mark, and below a mark in use. */
@@ -39,14 +46,20 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
   // A lease's token comes from the proxy itself.
   if (current === undefined || view.raisedBy?.holder !== undefined) return undefined
   const { history } = sinceReset(view)
-  const isOngoing = refusalsIn(history).some(({ mark, until }) => {
-    if (mark === current) return now - until < HOUR
-    const isSameGeneration = splitToken(mark).generation === splitToken(current).generation
-    return mark < current && isSameGeneration && now - until < EARLIER_MARK_MS
-  })
+  const isOngoing = refusalsIn(history).some((one) => now - one.until < relevantMs(one, current))
   // Another replica may have the entry of a reset, but a mark above the current one also shows it.
   const relevant = history.filter(({ mark = '' }) => (parseToken(mark) ?? current) <= current)
   return isOngoing ? risingTokensIn(relevant) : undefined
+}
+
+/**
+ * For how long a stale write shows that the current mark is wrong. An observed one counts until the next day, because
+ * nobody notices it, and the switch to enforcing may come much later.
+ */
+function relevantMs({ token, mark, isObserved }: Refusal, current: Token): number {
+  if (mark === current) return isObserved ? NIGHTLY_MS : HOUR
+  if (mark > current || splitToken(mark).generation !== splitToken(current).generation) return 0
+  return isObserved && isOutlier(mark, token) ? NIGHTLY_MS : EARLIER_MARK_MS
 }
 
 /** Drops the history before the last reset, because the order of tokens does not hold across it. */
@@ -60,7 +73,7 @@ export function resetOf({ history, mark }: ScopeView): HistoryEntry | undefined 
   return history.find(({ event, token }) => event === 'reset_by_hand' && token === mark)
 }
 
-/** The scopes among these entries whose whole history `highMarkOf` should see. */
+/** The scopes among these entries whose whole history `highMarkOf` should see, the most likely first. */
 export function suspectsIn(entries: readonly HistoryEntry[]): string[] {
   const scopes = new Map<string, HistoryEntry[]>()
   for (const entry of entries) {
@@ -69,10 +82,11 @@ export function suspectsIn(entries: readonly HistoryEntry[]): string[] {
     history.push(entry)
     scopes.set(entry.scope, history)
   }
-  const isSuspect = (history: readonly HistoryEntry[]) =>
-    refusalsIn(history).some(({ mark, token }) => isOutlier(mark, token)) ||
-    risingTokensIn(history) !== undefined
-  return [...scopes].filter(([, history]) => isSuspect(history)).map(([scope]) => scope)
+  const rising = [...scopes].filter(([, history]) => risingTokensIn(history) !== undefined)
+  const outlying = [...scopes].filter(([, history]) =>
+    refusalsIn(history).some(({ mark, token }) => isOutlier(mark, token)),
+  )
+  return unique([...rising, ...outlying].map(([scope]) => scope))
 }
 
 /** Whether the mark is too far above the token for both to come from one counter. */
@@ -96,7 +110,7 @@ function risingTokensIn(history: readonly HistoryEntry[]): HighMark | undefined 
   const step = (last.token - first.token) / BigInt(Math.max(1, rising.length - 1))
   const far = rising.filter(({ mark }) => mark - last.token > NEAR_STEPS * step)
   if (far[0] === undefined || far.length < NEEDED[kind]) return undefined
-  return { count: far.length, first: far[0].token, last: last.token }
+  return { count: far.length, first: far[0].token, last: last.token, isObserved: last.isObserved }
 }
 
 /** The first refusal of each token, if no token that came later is lower. */
@@ -112,7 +126,7 @@ function lastAscent(refusals: readonly Refusal[]): Refusal[] {
   return rising
 }
 
-/** Refused stale writes whose token is not known to have owned the scope, oldest first. */
+/** Stale writes whose token is not known to have owned the scope, oldest first. */
 function refusalsIn(history: readonly HistoryEntry[]): Refusal[] {
   const owned = new Set(
     history
@@ -120,14 +134,12 @@ function refusalsIn(history: readonly HistoryEntry[]): Refusal[] {
       .flatMap(({ token, mark }) => [token, mark]),
   )
   return history
-    .filter(
-      ({ event, result, token }) =>
-        event === 'stale_write' && result === undefined && !owned.has(token),
-    )
+    .filter(({ event, token }) => event === 'stale_write' && !owned.has(token))
     .flatMap((entry) => {
       const [token, mark] = [parseToken(entry.token ?? ''), parseToken(entry.mark ?? '')]
       if (token === undefined || mark === undefined) return []
-      return [{ token, mark, at: Date.parse(entry.at), until: Date.parse(entry.until) }]
+      const [at, until] = [Date.parse(entry.at), Date.parse(entry.until)]
+      return [{ token, mark, at, until, isObserved: entry.result === OBSERVED }]
     })
     .toSorted((a, b) => a.at - b.at || Number(a.token - b.token))
 }

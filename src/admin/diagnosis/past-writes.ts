@@ -13,10 +13,11 @@ import {
 } from './words.ts'
 
 export function describePastWrites(situation: Situation): RichText[] {
-  const { late, errors, highMark, now } = situation
+  const { errors, highMark, now } = situation
+  // Under a mark that is too high, stale writes are not late.
+  const late = highMark === undefined ? situation.late : []
   const forwarded = late.filter(({ passed }) => passed)
-  // Under a mark that is too high, refused writes are not late.
-  const refused = highMark === undefined ? late.filter(({ passed }) => !passed) : []
+  const refused = late.filter(({ passed }) => !passed)
   return [
     ...describeLate(situation, forwarded),
     ...describeOverlaps(situation.overlapped),

@@ -137,7 +137,7 @@ export function lastAskOf({ history, raisedAt }: ScopeView): HistoryEntry | unde
 
 /** What the page shows first. */
 export type Urgency =
-  /** New owners are refused, because the mark is too high. */
+  /** New owners are refused, or would be, because the mark is too high. */
   | 'high mark'
   /** A client is waiting, and the wait will not end soon. */
   | 'stuck'
@@ -156,8 +156,8 @@ export function urgencyOf(situation: Situation): Urgency {
   const [first] = waiting
   if (first === undefined || blocker === undefined) {
     if (situation.highMark !== undefined) return 'high mark'
-    const isRefused = late.some(({ until, passed }) => !passed && now - until < MINUTE)
-    if (isRefused && isUnowned(situation, view.mark)) return 'locked out'
+    const isStillWriting = late.some(({ until }) => now - until < MINUTE)
+    if (isStillWriting && isUnowned(situation, view.mark)) return 'locked out'
     return view.writes.some(({ since }) => now - Date.parse(since) > SOON) ? 'slow' : 'none'
   }
   if (blocker.is === 'lease' && !blocker.isSilent) return 'queued'

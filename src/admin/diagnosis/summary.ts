@@ -91,7 +91,8 @@ function rank({ blocker }: Situation): number {
 function stateOf(situation: Situation): string {
   const { now, waiting, blocker, owner, late } = situation
   const [first] = waiting
-  if (urgencyOf(situation) === 'high mark') return 'rising tokens are refused'
+  if (urgencyOf(situation) === 'high mark')
+    return `rising tokens ${situation.highMark?.isObserved === true ? 'would be' : 'are'} refused`
   if (urgencyOf(situation) === 'locked out') {
     return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} still uses an old token`
   }

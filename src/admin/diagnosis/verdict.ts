@@ -65,10 +65,12 @@ function gaps({ trouble }: Pick<ScopeView, 'trouble'>): RichText[] {
   return trouble === undefined ? [] : [[`This may be incomplete: ${readable(trouble, 2_000)}.`]]
 }
 
-function tooHigh({ view, owner, now }: Situation, { count, first, last }: HighMark): RichText {
+function tooHigh({ view, owner, now }: Situation, highMark: HighMark): RichText {
+  const { count, first, last, isObserved } = highMark
+  const fate = isObserved ? 'would be refused in enforce mode' : 'were refused'
   return [
     { text: 'The mark seems too high', is: 'refused' },
-    `: ${counted(count, 'rising token')}, from ${formatToken(first)} to ${formatToken(last)}, were refused. `,
+    `: ${counted(count, 'rising token')}, from ${formatToken(first)} to ${formatToken(last)}, ${fate}. `,
     strong(readable(view.raisedBy?.by ?? owner.name ?? 'Somebody', 40)),
     ` set it to ${readable(view.mark)} at ${pastTime(Date.parse(view.raisedAt), now)}.`,
   ]

@@ -7,6 +7,8 @@
 import { judgeEnforcement, judgeSources } from './deployment.ts'
 import type { Evidence } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
+import { judgeNames } from './names.ts'
+import { judgeProxies } from './proxies.ts'
 import { judgeRows } from './refusals.ts'
 import { judgeScopes } from './scopes.ts'
 import { judgeStreaks } from './streaks.ts'
@@ -20,6 +22,8 @@ export function conclude(evidence: Evidence): Finding[] {
     ...judgeTimes(evidence),
     ...judgeScopes(evidence),
     ...judgeRows(evidence),
+    ...judgeNames(evidence),
+    ...judgeProxies(evidence),
     ...judgeEnforcement(evidence),
   ]
   return findings.toSorted((a, b) => rank(a) - rank(b))
@@ -46,10 +50,12 @@ const URGENCY: readonly Finding['kind'][] = [
   'not_enforcing',
   'no_route',
   'refusals',
+  'names_conflict',
   'settling_after_restart',
   'no_response_yet',
   'nothing_fenced_yet',
   'settle_not_configured',
+  'unlisted_proxy',
 ]
 
 function rank({ kind, severity }: { kind: Finding['kind']; severity: Severity }): number {

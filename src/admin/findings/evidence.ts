@@ -1,9 +1,11 @@
 /** All that findings are drawn from. */
+import { groupBy } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
 import type { Routes } from '../../routing/route.ts'
 import type { Example, Records, RouteRecord } from '../../telemetry/records/types.ts'
 import type { ReplicaView, ScopeView, Settings } from '../views.ts'
-import type { WriteExample } from './finding.ts'
+import type { WriteExample, Writer } from './finding.ts'
+import type { ForwardedStale } from './wrong-marks.ts'
 
 /** What one replica says about itself. All values are JSON. */
 export interface ReplicaReport {
@@ -33,6 +35,7 @@ export interface Evidence extends Recorded {
   readonly settings: Settings
   /** See `ScopeList`. */
   readonly settlingMs: number
+  readonly stale?: ForwardedStale
 }
 
 /** The records of all replicas. Those of routes that were removed are included. */
@@ -44,6 +47,12 @@ export function isoTime(at: number): string {
   return new Date(at).toISOString()
 }
 
-export function showExample({ method, path, sender }: Example): WriteExample {
-  return { method, path, sender }
+export function showExample({ method, path, sender, userAgent }: Example): WriteExample {
+  return { method, path, sender, userAgent }
+}
+
+/** The different programs that have sent these writes. */
+export function writersOf(rows: readonly { readonly example: Example }[]): Writer[] {
+  const writers = rows.map(({ example: { sender, userAgent } }) => ({ sender, userAgent }))
+  return groupBy(writers, (writer) => JSON.stringify(writer)).map(([first]) => first)
 }

@@ -20,6 +20,8 @@ export type Finding =
   | Refusals
   | NoRoute
   | ScopesAffected
+  | NamesConflict
+  | UnlistedProxy
   | SettlingAfterCrash
   | NotEnforcing
   | NothingFencedYet
@@ -83,6 +85,8 @@ export interface WritesRefused extends InARow {
   readonly route: string
   /** The first few. */
   readonly senders: readonly string[]
+  /** The first few, told apart by `User-Agent`. Absent in 0.3.0. */
+  readonly writers?: readonly Writer[] | undefined
 }
 
 /** The last ten or more requests for a lease were invalid or forbidden. */
@@ -97,6 +101,13 @@ export interface WriteExample {
   /** Without its query. */
   readonly path: string
   readonly sender: string
+  readonly userAgent?: string | undefined
+}
+
+/** A program that sends writes. */
+export interface Writer {
+  readonly sender: string
+  readonly userAgent?: string | undefined
 }
 
 /** Within a day, a write has outlasted `responseTimeout` on a route without `settle`, or has outlasted `settle`. */
@@ -126,6 +137,8 @@ interface Listed extends Judged {
   readonly count: number
   readonly until: string
   readonly senders: readonly string[]
+  /** The first few senders, told apart by `User-Agent`. Absent in 0.3.0. */
+  readonly writers?: readonly Writer[] | undefined
   readonly example: WriteExample
 }
 
@@ -165,6 +178,31 @@ export interface ScopesAffected extends Judged {
   readonly isCut: boolean
 }
 
+/** PUT, PATCH or DELETE changed one URL under names that do not fence each other. It comes from a sample of the writes. */
+export interface NamesConflict extends Judged {
+  readonly kind: 'names_conflict'
+  /** Without its query, which was the same in both writes. */
+  readonly path: string
+  readonly earlier: NamedWrite
+  readonly later: NamedWrite
+}
+
+export interface NamedWrite {
+  readonly method: string
+  /** The scopes that it declared. */
+  readonly names: readonly string[]
+  readonly at: string
+}
+
+/** Writes came with `X-Forwarded-For` or `Forwarded` from addresses that are not in `trustedProxies`. */
+export interface UnlistedProxy extends Judged {
+  readonly kind: 'unlisted_proxy'
+  /** The first few. */
+  readonly addresses: readonly string[]
+  /** The last such write that was recorded. */
+  readonly until: string
+}
+
 /** New owners wait for writes that an earlier run or a dead replica may have left in flight. */
 export interface SettlingAfterCrash extends Judged {
   readonly kind: 'settling_after_restart'
@@ -193,6 +231,15 @@ export interface NothingFencedYet extends Judged {
   readonly since: string
   /** All writes since then. */
   readonly writes: number
+}
+
+/** A declared name, and the writes that the fence has accepted under it, or would have. */
+export interface NameView {
+  /** Absent in the one item that counts the writes under all further names. */
+  readonly name?: string | undefined
+  readonly writes: number
+  /** The last of them. */
+  readonly until: string
 }
 
 /** A route, and the writes that all replicas have recorded for it. */
@@ -225,6 +272,7 @@ export interface RefusalView {
   readonly method: string
   readonly path: string
   readonly sender: string
+  readonly userAgent?: string | undefined
   /** There was no room to list these writes. The fields above describe only the last of them. */
   readonly isRest: boolean
   readonly count: number

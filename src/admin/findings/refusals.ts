@@ -12,9 +12,10 @@ import {
   type Mode,
   type Row,
 } from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, showExample, type Evidence } from './evidence.ts'
+import { isoTime, routeRecords, showExample, writersOf, type Evidence } from './evidence.ts'
 import type { Finding, NoRoute, Refusals, Severity } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
+import { withoutMisjudged } from './wrong-marks.ts'
 
 type Judged = Row & { readonly severity: Severity }
 type Group = readonly [Judged, ...Judged[]]
@@ -31,7 +32,7 @@ export function* judgeRows(evidence: Evidence): Iterable<Finding> {
       .map((row) => ({ ...row, severity: severityOf(row, mode, onlyObserves) })),
   )
   const keyOf = (row: Judged) => [routeKey(row), row.reason, row.handling, row.severity].join(' ')
-  for (const group of groupBy(rows, keyOf))
+  for (const group of groupBy(withoutMisjudged(rows, evidence.stale), keyOf))
     yield group[0].reason === 'unmatched' ? noRoute(group, evidence) : refusals(group)
 }
 
@@ -90,6 +91,7 @@ function factsOf(rows: Group) {
     count: sumBy(rows, ({ count }) => count),
     until: isoTime(maxBy(rows, ({ until }) => until).until),
     senders: unique(named.map((row) => row.example.sender)).slice(0, NAMED_SENDERS),
+    writers: writersOf(named).slice(0, NAMED_SENDERS),
     example: showExample(example),
   }
 }

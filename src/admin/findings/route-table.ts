@@ -84,8 +84,13 @@ function mergeRoute(records: readonly [Current, ...Current[]], now: number): Rou
   }
 }
 
-function rowKey({ reason, handling, rest, example: { method, path, sender } }: Row): string {
-  const what = rest === undefined ? [method, shapeOf(path)] : []
+function rowKey({
+  reason,
+  handling,
+  rest,
+  example: { method, path, sender, userAgent },
+}: Row): string {
+  const what = rest === undefined ? [method, shapeOf(path), userAgent] : []
   return JSON.stringify([reason, handling, rest, rest === 'senders' ? '' : sender, what])
 }
 
@@ -97,6 +102,7 @@ function mergeRows(rows: readonly [Row, ...Row[]]): RefusalView {
     method: example.method,
     path: shapeOf(example.path),
     sender: example.sender,
+    userAgent: example.userAgent,
     isRest: rest !== undefined,
     count: sumBy(rows, ({ count }) => count),
     since: isoTime(maxBy(rows, ({ since }) => -since).since),

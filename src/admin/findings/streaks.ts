@@ -9,7 +9,7 @@ import {
   type RouteRecord,
   type Streak,
 } from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, type Recorded } from './evidence.ts'
+import { isoTime, routeRecords, writersOf, type Recorded } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
 
 export const REFUSALS_IN_A_ROW = 10
@@ -62,16 +62,16 @@ function* judgeRefusals(
   const unbroken = findUnbroken(streaks, lastForwardedAt, REFUSALS_IN_A_ROW)
   if (unbroken === undefined) return
   const facts = factsOf(unbroken)
-  const senders = records
+  const rows = records
     .flatMap(({ rows }) => rows)
     .filter(({ handling, reason }) => handling === 'refused' && reason === facts.reason)
     .filter(({ until }) => until >= Date.parse(facts.since))
-    .map(({ example }) => example.sender)
   yield {
     kind: 'writes_refused',
     severity: severityOfRefusals(facts, evidence),
     route: records[0].route,
-    senders: unique(senders).slice(0, NAMED_SENDERS),
+    senders: unique(rows.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS),
+    writers: writersOf(rows).slice(0, NAMED_SENDERS),
     ...facts,
   }
 }

@@ -7,10 +7,12 @@ import {
   type HistoryEntry,
   type HistoryEvent,
 } from '../../telemetry/history/history.ts'
+import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import { highMarkOf, suspectsIn } from '../diagnosis/high-mark.ts'
 import { conclude } from '../findings/conclude.ts'
 import type { Evidence } from '../findings/evidence.ts'
 import { createRouteTable } from '../findings/route-table.ts'
+import { classifyStale, isUndoneBy } from '../findings/wrong-marks.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
 import type { Replies } from '../peers/local.ts'
 import { problemOf, type ProbeDependencies } from '../probes.ts'
@@ -55,7 +57,9 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     readLately(dependencies),
   ])
   const names = active.replies.flatMap(({ response }) => response)
-  const busy = await viewBusy(dependencies, names, lately)
+  const { busy, suspects } = await viewBusy(dependencies, names, lately)
+  const now = Date.now()
+  const forwarded = classifyStale(lately.stale, lately.resets, suspects, now)
 
   const [config, routes] = [dependencies.config(), dependencies.routes()]
   const trouble = problemOf(dependencies)
@@ -65,7 +69,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     responseTimeoutMs: config.upstream.responseTimeoutMs,
   }
   const evidence: Evidence = {
-    now: Date.now(),
+    now,
     config,
     routes,
     reports: reported.replies.map(({ replica, response }) =>
@@ -81,8 +85,12 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     busy,
     settings,
     settlingMs: replica.status.settlingMs,
+    stale: forwarded,
   }
-  const { stale, refused, manual, owners, passed, slow } = lately
+  const { refused, manual, owners, passed, slow } = lately
+  const stale = lately.stale.filter(
+    (entry) => now - Date.parse(entry.until) <= RECENT_MS && !forwarded.misjudged.has(entry),
+  )
   // The ends of leases are not shown, but they name the owners of late writes.
   const recent = withHolders([...stale, ...refused, ...manual, ...passed, ...owners]).filter(
     ({ event }) => !LEASE_ENDS.includes(event),
@@ -116,16 +124,17 @@ async function readLately({ scopes }: OverviewDependencies) {
       trouble = error.message
       return [] as HistoryEntry[]
     })
-  const [blocked, stale, refused, manual, owners, passed, slow] = await Promise.all([
+  const [blocked, stale, resets, refused, manual, owners, passed, slow] = await Promise.all([
     find(['lease_refused', 'barrier_timeout'], LATELY_MS, MOST_BUSY),
-    find(['stale_write']),
+    find(['stale_write'], NIGHTLY_MS),
+    find(['reset_by_hand'], NIGHTLY_MS),
     find(['unissued_write', 'write_refused', 'superseded']),
     find(['released_by_hand', 'raised_by_hand'], RECENT_MS, MOST_BUSY),
     find(['takeover', 'lease_granted', ...LEASE_ENDS]),
     find(['write_passed']),
     find(['settle_too_short'], RECENT_MS, MAX_RECENT),
   ])
-  return { blocked, stale, refused, manual, owners, passed, slow, trouble }
+  return { blocked, stale, resets, refused, manual, owners, passed, slow, trouble }
 }
 
 /** Sorts after every timestamp. */
@@ -135,8 +144,8 @@ const NEVER = '~'
 async function viewBusy(
   { scopes, local, others }: OverviewDependencies,
   active: readonly string[],
-  { blocked, stale, manual, owners }: Lately,
-): Promise<ScopeView[]> {
+  { blocked, stale, resets, manual, owners }: Lately,
+): Promise<{ busy: ScopeView[]; suspects: readonly ScopeView[] }> {
   const live = await askAll(local, others, 'read', [...new Set(active)])
   const since = new Map<string, string>()
   const note = (scope: string | undefined, at: string) => {
@@ -153,7 +162,8 @@ async function viewBusy(
     .sort(([, a], [, b]) => (a < b ? -1 : 1))
     .slice(0, MOST_BUSY)
     .map(([scope]) => scope)
-  const suspects = suspectsIn([...stale, ...owners]).slice(0, MAX_SUSPECTS)
+  const unresolved = stale.filter((entry) => !resets.some((reset) => isUndoneBy(entry, reset)))
+  const suspects = suspectsIn([...unresolved, ...owners]).slice(0, MAX_SUSPECTS)
   const [waiting, suspected] = await Promise.all([
     scopes.view(longest, ENTRIES),
     suspects.length === 0 ? { views: [] } : scopes.view(suspects, SUSPECT_ENTRIES),
@@ -162,5 +172,6 @@ async function viewBusy(
   // The waits must leave room for these.
   const room = MOST_BUSY - tooHigh.filter(({ scope }) => !longest.includes(scope)).length
   const views = [...waiting.views.slice(0, room), ...tooHigh]
-  return [...new Map(views.map((view) => [view.scope, view])).values()]
+  const busy = [...new Map(views.map((view) => [view.scope, view])).values()]
+  return { busy, suspects: suspected.views }
 }

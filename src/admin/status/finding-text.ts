@@ -1,7 +1,7 @@
 /** The words for each kind of finding. */
 import { formatDuration } from '../../base/duration.ts'
 import { capitalized } from '../../base/text.ts'
-import type { Advice } from '../diagnosis/advice.ts'
+import { resetAdvice, type Advice } from '../diagnosis/advice.ts'
 import { command, counted, readable, thousands, timeLeft, zonedTime } from '../diagnosis/words.ts'
 import type {
   ApiFailing,
@@ -19,6 +19,8 @@ import type {
   WritesRefused,
 } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
+import { onlyObserved, unlessMarkIsWrong } from './mark-text.ts'
+import { namesConflict, unlistedProxy } from './name-text.ts'
 import { remedyNoRoute, remedyReason, remedyRefusals } from './remedies.ts'
 import {
   ago,
@@ -29,6 +31,8 @@ import {
   nameRequest,
   nameRoute,
   nameSenders,
+  nameWriter,
+  nameWriters,
 } from './wording.ts'
 
 export interface Described {
@@ -92,7 +96,11 @@ export function describeFinding(finding: Finding, overview: Overview): Described
     case 'mark_too_high':
     case 'locked_out':
     case 'no_response_yet':
-      return scopesAffected(finding)
+      return scopesAffected(finding, overview)
+    case 'names_conflict':
+      return namesConflict(finding, now)
+    case 'unlisted_proxy':
+      return unlistedProxy(finding, now)
     case 'settling_after_restart':
       return {
         title: 'New owners may have to wait.',
@@ -105,7 +113,7 @@ export function describeFinding(finding: Finding, overview: Overview): Described
         ],
       }
     case 'not_enforcing':
-      return notEnforcing(finding, overview.findings, now)
+      return unlessMarkIsWrong(notEnforcing(finding, overview.findings, now), overview.findings)
     case 'nothing_fenced_yet':
       return nothingFencedYet(finding, now)
     default:
@@ -201,14 +209,14 @@ function failing({ count, routes, until, reason }: ApiFailing, now: number): Des
 }
 
 function writesRefused(finding: WritesRefused, hasLeases: boolean, now: number): Described {
-  const { severity, route, count, until, reason, senders } = finding
+  const { severity, route, count, until, reason } = finding
   return {
     title:
       severity === 'action'
         ? 'Every write of a route is refused.'
         : 'Writes were told to try again.',
     text: `The last ${thousands(count)} writes to ${nameRoute(route)} were refused, the last ${ago(until, now)}: ${nameReason(reason)}.`,
-    advice: [remedyReason(reason, nameSenders(senders), hasLeases)],
+    advice: [remedyReason(reason, nameWriters(finding), hasLeases)],
   }
 }
 
@@ -238,7 +246,7 @@ function remedyLeases(reason: string, who: string): Advice {
 
 function timeLimit(finding: TimeLimit, now: number): Described {
   const { kind, route, example, at, durationMs, limitMs } = finding
-  const write = `${nameRequest(example)} from ${nameSenders([example.sender])}`
+  const write = `${nameRequest(example)} from ${nameWriter(example)}`
   const limit = formatDuration(limitMs)
   const where = route.startsWith('/') ? ` of ${nameRoute(route)}` : ''
   const ends = 'This finding ends when the limit is higher, or after a day.'
@@ -285,8 +293,8 @@ function settleNotConfigured({ route, status, at }: SettleNotConfigured, now: nu
 }
 
 function unordered(finding: Refusals, now: number): Described {
-  const { kind, severity, route, count, until, senders } = finding
-  const from = `to ${nameRoute(route)} from ${nameSenders(senders)}`
+  const { kind, severity, route, count, until } = finding
+  const from = `to ${nameRoute(route)} from ${nameWriters(finding)}`
   const last = count === 1 ? ago(until, now) : `the last ${ago(until, now)}`
   const isPast = severity === 'note'
   const advice = [
@@ -333,7 +341,7 @@ function listed(finding: Refusals | NoRoute, now: number): Omit<Described, 'advi
   }
 }
 
-function scopesAffected({ kind, scopes, isCut }: ScopesAffected): Described {
+function scopesAffected({ kind, scopes, isCut }: ScopesAffected, { busy }: Overview): Described {
   const [first = ''] = scopes
   const isOne = scopes.length === 1 && !isCut
   const count = isCut ? `${scopes.length} or more scopes` : counted(scopes.length, 'scope')
@@ -356,12 +364,14 @@ function scopesAffected({ kind, scopes, isCut }: ScopesAffected): Described {
     case 'mark_too_high':
       return {
         title: scopes.length === 1 ? 'A mark seems too high.' : 'Several marks seem too high.',
-        text: `Rising tokens keep being refused in ${where}. If a client has sent a wrong token, lower the mark with fencing-proxy reset, and set token.max.`,
-        advice,
+        text: `Rising tokens stay far below the mark in ${where}, so the fence takes each new owner for stale. If a client has sent a wrong token, lower the mark with fencing-proxy reset, and set token.max.`,
+        advice: [...advice, resetAdvice(first)],
       }
     case 'locked_out':
       return {
-        title: `Nobody can write to ${count}.`,
+        title: onlyObserved(scopes, busy)
+          ? `Enforcing would let nobody write to ${count}.`
+          : `Nobody can write to ${count}.`,
         text: `In ${where}, an operator has locked out the last owner, which still uses its old token. There is no new owner yet.`,
         advice,
       }

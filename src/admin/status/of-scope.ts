@@ -47,6 +47,10 @@ export function describeScopeStatus(
   )
   const findings = overview.findings.filter((finding) => {
     if (finding.kind === 'not_enforcing') return isObserved
+    if (finding.kind === 'names_conflict') {
+      const names = [...finding.earlier.names, ...finding.later.names]
+      return history.some(({ scope = '' }) => names.includes(scope))
+    }
     if (finding.severity === 'note' && OF_CLIENTS.has(finding.kind)) return false
     return OF_EVERY_SCOPE.has(finding.kind) || ('route' in finding && routes.has(finding.route))
   })

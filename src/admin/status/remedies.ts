@@ -3,12 +3,12 @@ import { isReadOnly } from '../../base/methods.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { readable } from '../diagnosis/words.ts'
 import type { NoRoute, Refusals, Suggestion, WriteExample } from '../findings/finding.ts'
-import { nameRequest, nameRoute, nameSenders } from './wording.ts'
+import { nameRequest, nameRoute, nameWriters } from './wording.ts'
 
 export function remedyRefusals(finding: Refusals, hasLeases: boolean): Advice[] {
-  const { route, reason, senders, example, readingMethods } = finding
+  const { route, reason, example, readingMethods } = finding
   if (finding.handling === 'passed') return []
-  const forWrites = remedyReason(reason, nameSenders(senders), hasLeases, example)
+  const forWrites = remedyReason(reason, nameWriters(finding), hasLeases, example)
   if (readingMethods.length === 0 || !route.startsWith('/')) return [forWrites]
   const methods = readingMethods.join(', ')
   const forReads = {

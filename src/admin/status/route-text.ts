@@ -2,7 +2,15 @@
 import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
 import { readable, thousands } from '../diagnosis/words.ts'
 import type { RefusalView, RouteView } from '../findings/finding.ts'
-import { ago, countOf, exactDuration, nameReason, nameRequest, nameSender } from './wording.ts'
+import {
+  ago,
+  countOf,
+  exactDuration,
+  nameReason,
+  nameRequest,
+  nameSender,
+  nameUserAgent,
+} from './wording.ts'
 
 export interface RouteLines {
   readonly name: string
@@ -20,6 +28,8 @@ export interface RowLine {
   readonly reason: string
   readonly request: string
   readonly sender: string
+  /** Empty if there was none. */
+  readonly userAgent: string
   readonly last: string
 }
 
@@ -85,7 +95,7 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
   const listed = rows
     .filter(({ isRest }) => !isRest)
     .toSorted((a, b) => a.since.localeCompare(b.since))
-  const senders = groupBy(listed, ({ sender }) => sender)
+  const senders = groupBy(listed, ({ sender }) => sender).map(byProgram)
   const shown = senders
     .flatMap((ofSender, i) => {
       const fromEnd = Math.min(i, senders.length - 1 - i)
@@ -102,6 +112,14 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
   return [...shown, { ...last, count, isRest: count > 1 && (last.isRest || rest.length > 1) }]
 }
 
+/** The programs of one sender take turns, too. */
+function byProgram(rows: readonly RefusalView[]): RefusalView[] {
+  return groupBy(rows, ({ userAgent = '' }) => userAgent)
+    .flatMap((ofProgram) => ofProgram.map((row, turn) => ({ row, turn })))
+    .sort((a, b) => a.turn - b.turn)
+    .map(({ row }) => row)
+}
+
 function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLine {
   const { count, reason, handling, isRest, sender, until } = row
   return {
@@ -111,6 +129,7 @@ function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLin
     reason: nameReason(reason),
     request: `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}`,
     sender: nameSender(sender),
+    userAgent: nameUserAgent(row.userAgent),
     last: ago(until, now),
   }
 }

@@ -1,7 +1,7 @@
 /** Phrases that several findings share. Paths and senders are untrusted client input. */
 import { senderOf } from '../diagnosis/owners.ts'
 import { duration, readable, thousands } from '../diagnosis/words.ts'
-import type { WriteExample } from '../findings/finding.ts'
+import type { WriteExample, Writer } from '../findings/finding.ts'
 
 /** `1 write`, `1,264 writes`. With a verb: `1 write was`, `2 writes were`. */
 export function countOf(count: number, thing: string, singular?: string, plural?: string): string {
@@ -35,6 +35,22 @@ export function listNames(names: readonly string[]): string {
 
 export function nameSenders(senders: readonly string[]): string {
   return listNames(senders.map(nameSender))
+}
+
+/** `127.0.0.1 (curl/8.5.0) and 10.0.0.7`. The findings of 0.3.0 have only `senders`. */
+export function nameWriters(finding: {
+  readonly senders: readonly string[]
+  readonly writers?: readonly Writer[] | undefined
+}): string {
+  return listNames(finding.writers?.map(nameWriter) ?? finding.senders.map(nameSender))
+}
+
+export function nameWriter({ sender, userAgent }: Writer): string {
+  return nameSender(sender) + (userAgent === undefined ? '' : ` (${nameUserAgent(userAgent)})`)
+}
+
+export function nameUserAgent(userAgent = ''): string {
+  return readable(userAgent, 40)
 }
 
 /** Completes "a write to …". */

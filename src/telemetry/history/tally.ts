@@ -1,4 +1,5 @@
 import type { Sender } from '../../base/sender.ts'
+import { ownCopy } from '../../base/text.ts'
 import type { Token } from '../../base/token.ts'
 import type { NewEvent, HistoryEvent } from './history.ts'
 
@@ -225,9 +226,8 @@ const MAX_TEXT = 512
 /** The length limit of each sender column. */
 const MAX_SENDER = 300
 
-/** In V8, a slice keeps its whole parent string alive. So retained strings are copied. */
 function copyOf(text: string | undefined, most: number): string | undefined {
-  return text === undefined ? undefined : Buffer.from(text.slice(0, most)).toString()
+  return text === undefined ? undefined : ownCopy(text.slice(0, most))
 }
 
 export type SenderColumns = readonly [

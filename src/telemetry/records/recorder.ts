@@ -3,9 +3,11 @@ import { readingWord } from '../../base/methods.ts'
 import type { Outcome } from '../../base/outcome.ts'
 import type { Client, Sender } from '../../base/sender.ts'
 import type { SettleRule } from '../../base/settle.ts'
+import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
 import { REFUSALS } from '../../http/problems.ts'
 import { readablePath } from '../../http/target.ts'
+import { DeclaredNames } from './names.ts'
 import { carryOver, placementText, type RecordSettings } from './placement.ts'
 import {
   addEarlier,
@@ -50,9 +52,14 @@ export interface RecordedWrite {
   readonly upstreamMs: number | undefined
 }
 
+/** See `Example` for `proxy`. */
+type Describe<Write> = (write: Write) => Sender & Pick<Example, 'proxy'>
+
 /** Further routes with writes share one record. */
 export const MAX_ROUTE_RECORDS = 500
 export const OTHER_ROUTES = 'others'
+
+export const MAX_USER_AGENT = 120
 
 const MAX_PATH = 300
 const MAX_LEASE_SENDERS = 5
@@ -70,8 +77,10 @@ const FAILED: ReadonlySet<string> = new Set(['unreachable', 'unknown'])
 export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** Whether there is something new to store. */
   hasChanged = false
+  /** Updated only together with `record`, which sets `hasChanged`. */
+  readonly names = new DeclaredNames()
   readonly #settings: () => RecordSettings
-  readonly #describe: (write: Write) => Sender
+  readonly #describe: Describe<Write>
   readonly #now: () => number
   /** By label. */
   readonly #fencing = new Map<string, RouteRecord>()
@@ -87,7 +96,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
 
   constructor(
     settings: () => RecordSettings,
-    describe: (write: Write) => Sender,
+    describe: Describe<Write>,
     now: () => number = () => Date.now(),
   ) {
     this.#settings = settings
@@ -188,6 +197,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       leases: { ...this.#leases },
       lostMarks: this.#lostMarks,
       readsWithToken: [...this.#readsWithToken],
+      names: this.names.read(this.#now()),
     }
   }
 
@@ -201,6 +211,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#unreachable = continueStreak(earlier.unreachable, this.#unreachable, this.#hasResponded)
     this.#lostMarks ??= earlier.lostMarks
     for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
+    if (earlier.names !== undefined) this.names.restore(earlier.names)
     if (this.#leases.lastValidAt === 0) {
       const { refusals, senders } = this.#leases
       this.#leases = {
@@ -326,7 +337,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       until: now,
     }
     this.#rows.add(row, () => {
-      const example = withOwnPath(row.example)
+      const example = withOwnTexts(row.example)
       return { ...row, example, placement: placementText(settings, example) }
     })
   }
@@ -375,20 +386,23 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   }
 
   #timedExampleOf(write: Write, settings: RecordSettings): Example {
-    const example = withOwnPath(this.#exampleOf(write, settings))
+    const example = withOwnTexts(this.#exampleOf(write, settings))
     const [destination] = write.headers.all('destination')
     if (destination === undefined) return example
     return { ...example, destination: shorten(readablePath(destination)) }
   }
 
   #exampleOf(write: Write, { tokenHeader }: RecordSettings): Example {
-    const { method, path, client, remote } = this.#describe(write)
+    const { method, path, client, remote, proxy } = this.#describe(write)
+    const [userAgent] = write.headers.all('user-agent')
     return {
       method,
       path: path.slice(0, MAX_PATH),
       isUpgrade: write.isUpgrade,
       hasToken: write.headers.has(tokenHeader),
       sender: client ?? remote,
+      ...(userAgent && { userAgent: userAgent.slice(0, MAX_USER_AGENT) }),
+      ...(proxy && { proxy }),
     }
   }
 }
@@ -397,13 +411,13 @@ function isRefusal(result: string): boolean {
   return result === CHECK_FAILED || (result in REFUSALS && !FAILED.has(result))
 }
 
-function withOwnPath(example: Example): Example {
-  return { ...example, path: shorten(example.path) }
+function withOwnTexts(example: Example): Example {
+  const { path, userAgent } = example
+  return { ...example, path: shorten(path), ...(userAgent && { userAgent: ownCopy(userAgent) }) }
 }
 
-/** Copies the text. In V8, a slice keeps its whole parent string alive, including a query. */
 function shorten(text: string): string {
-  return Buffer.from(text.slice(0, MAX_PATH)).toString()
+  return ownCopy(text.slice(0, MAX_PATH))
 }
 
 function describeCause(cause: Error | undefined): string {

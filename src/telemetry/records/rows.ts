@@ -8,11 +8,16 @@ export const MAX_PATHS_PER_SENDER = 20
 export const FIRST_PATHS = 2
 export const SHARED_PATHS = 100
 
+/** So many programs of one sender are certain to get a row each, however many paths the others have. */
+export const FIRST_USER_AGENTS = 5
+
 /** Finishes a row that is kept, and not only counted. In a flood, few are. */
 type Keep = (row: Row) => Row
 
 interface Sender {
   readonly paths: Map<string, Row>
+  /** Those of its first rows. */
+  readonly userAgents: Set<string | undefined>
   rest: Row | undefined
 }
 
@@ -87,29 +92,32 @@ function findSender({ senders }: Reason, row: Row): Sender | undefined {
   const key = `${row.example.sender}\n${routeKey(row)}`
   const known = senders.get(key)
   if (known !== undefined || senders.size >= MAX_SENDERS) return known
-  const sender = { paths: new Map<string, Row>(), rest: undefined }
+  const sender: Sender = { paths: new Map(), userAgents: new Set(), rest: undefined }
   senders.set(key, sender)
   return sender
 }
 
 /** Returns false if the path is new, and there is no room for it. */
-function addToPaths(reason: Reason, { paths }: Sender, row: Row, keep: Keep): boolean {
+function addToPaths(reason: Reason, { paths, userAgents }: Sender, row: Row, keep: Keep): boolean {
   const known = paths.get(pathKey(row))
   if (known !== undefined) {
     addCounts(known, row)
     return true
   }
-  if (paths.size >= FIRST_PATHS) {
+  const isNewProgram = userAgents.size < FIRST_USER_AGENTS && !userAgents.has(row.example.userAgent)
+  if (paths.size >= FIRST_PATHS && !isNewProgram) {
     if (paths.size >= MAX_PATHS_PER_SENDER || reason.sharedPaths >= SHARED_PATHS) return false
     reason.sharedPaths++
   }
   const kept = keep(row)
   paths.set(pathKey(kept), kept)
+  if (isNewProgram) userAgents.add(kept.example.userAgent)
   return true
 }
 
-function pathKey({ example: { method, path, isUpgrade, hasToken } }: Row): string {
-  return `${method} ${isUpgrade} ${hasToken} ${shapeOf(path)}`
+function pathKey({ example }: Row): string {
+  const { method, path, isUpgrade, hasToken, proxy, userAgent = '' } = example
+  return `${method} ${isUpgrade} ${hasToken} ${proxy} ${shapeOf(path)} ${userAgent}`
 }
 
 function addToRest(known: Row | undefined, row: Row, rest: Row['rest'], keep: Keep): Row {

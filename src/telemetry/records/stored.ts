@@ -33,6 +33,8 @@ function schema(): z.ZodType<Records> {
     isUpgrade: z.boolean(),
     hasToken: z.boolean(),
     sender: z.string(),
+    userAgent: z.string().optional(),
+    proxy: z.string().optional(),
     destination: z.string().optional(),
   })
   const slow = z.object({ example, at: time, durationMs: z.number() })
@@ -65,6 +67,17 @@ function schema(): z.ZodType<Records> {
     unfinished: z.array(z.object({ example, at: time, status: z.int() })),
     rows: z.array(row),
   })
+  const change = z.object({
+    method: z.string(),
+    url: z.string(),
+    names: z.array(z.string()),
+    at: time,
+  })
+  const names = z.object({
+    uses: z.array(z.object({ name: z.string().optional(), writes: count, until: time })),
+    changes: z.array(change),
+    conflicts: z.array(z.tuple([change, change])),
+  })
   return z.object({
     version: z.literal(VERSION),
     since: time,
@@ -74,5 +87,6 @@ function schema(): z.ZodType<Records> {
     leases: z.object({ lastValidAt: time, refusals: streak, senders: z.array(z.string()) }),
     lostMarks: maybe(z.object({ at: time, scopes: count, scope: z.string(), token: z.string() })),
     readsWithToken: z.array(z.string()).optional(),
+    names: maybe(names),
   })
 }

@@ -15,6 +15,8 @@ export interface Records {
   lostMarks: LostMarks | undefined
   /** The `readingWord` of each request that has come with a token. Older releases do not record them. */
   readsWithToken?: string[] | undefined
+  /** Absent if no write has declared a name, and in the records of 0.3.0. */
+  names?: NameRecord | undefined
 }
 
 export type Mode = 'enforce' | 'observe' | 'pass'
@@ -67,7 +69,7 @@ export interface Streak {
   reason: string
 }
 
-/** A write without its query, headers and body. */
+/** A write without its query and body. */
 export interface Example {
   readonly method: string
   readonly path: string
@@ -75,6 +77,10 @@ export interface Example {
   readonly hasToken: boolean
   /** The identity in its certificate, or else its address. */
   readonly sender: string
+  /** Tells apart the programs at one address. */
+  readonly userAgent?: string | undefined
+  /** The address of its connection, if that named another client, but was not in `trustedProxies`. */
+  readonly proxy?: string | undefined
   /** The path of its `Destination`. Only kept with a time, because that route's `settle` counts too. */
   readonly destination?: string | undefined
 }
@@ -106,7 +112,7 @@ export interface UnfinishedWrite {
  */
 export type Handling = 'fenced' | 'refused' | 'observed' | 'passed'
 
-/** Writes that were refused, or would be, with the same reason, method, path shape and sender. */
+/** Writes that were refused, or would be, with the same reason, method, path shape, sender and `User-Agent`. */
 export interface Row extends RouteKey {
   /** A result, or `OVERLAPPED`. */
   readonly reason: string
@@ -155,6 +161,33 @@ export interface LostMarks {
   readonly scope: string
   readonly token: string
 }
+
+/** What the writes on routes with `declare` have named and changed. */
+export interface NameRecord {
+  readonly uses: readonly NameUse[]
+  /** A sample of the changed URLs, each with its last change. */
+  readonly changes: readonly Change[]
+  readonly conflicts: readonly Conflict[]
+}
+
+export interface NameUse {
+  /** Undefined for all names that found no room. */
+  readonly name?: string | undefined
+  writes: number
+  until: number
+}
+
+/** A PUT, PATCH or DELETE that the fence has accepted, and that has succeeded. */
+export interface Change {
+  readonly method: string
+  /** Its path. If it has a query or is too long, a `?` and a digest of the whole target follow. */
+  readonly url: string
+  readonly names: readonly string[]
+  at: number
+}
+
+/** Two changes of one URL that had no name in common. */
+export type Conflict = readonly [earlier: Change, later: Change]
 
 export const HOUR_MS = 3_600_000
 export const DAY_MS = 24 * HOUR_MS

@@ -1,0 +1,151 @@
+import { hash } from 'node:crypto'
+import { ownCopy } from '../../base/text.ts'
+import { readablePath } from '../../http/target.ts'
+import {
+  LISTED_MS,
+  NIGHTLY_MS,
+  type Change,
+  type Conflict,
+  type NameRecord,
+  type NameUse,
+} from './types.ts'
+
+/** The writes under further names are only counted. */
+export const MAX_NAMES = 100
+
+/** When the sample has this many URLs, half of them are dropped. */
+export const MAX_URLS = 4_000
+
+/** How many of them are stored, and sent to other replicas. */
+export const STORED_URLS = 500
+
+export const MAX_CONFLICTS = 20
+
+const MAX_PATH = 200
+
+/** One name always fits. A write whose names are longer in total is left out of the sample. */
+const MAX_NAMES_LENGTH = 1_024
+
+/**
+ * The names that writes have declared, and a sample of the URLs that they have changed. Each change is compared with
+ * the sample. The history cannot do this, because it keeps only one path of a job for each minute.
+ */
+export class DeclaredNames {
+  readonly #uses = new Map<string, NameUse>()
+  readonly #others: NameUse = { name: undefined, writes: 0, until: 0 }
+  /** By URL: its last change. */
+  #changes = new Map<string, Change>()
+  /** By pair of names: the last conflict. The oldest comes first. */
+  readonly #conflicts = new Map<string, Conflict>()
+
+  count(name: string | undefined, writes: number, until: number): void {
+    const use = name === undefined ? this.#others : this.#useOf(name)
+    use.writes += writes
+    use.until = Math.max(use.until, until)
+  }
+
+  /** A write with these names has changed `target`. */
+  compare(method: string, target: string, names: readonly string[], at: number): void {
+    const url = urlOf(target)
+    const last = this.#changes.get(url)
+    if (last?.method === method && isSameList(last.names, names)) {
+      last.at = at
+      return
+    }
+    if (names.join('').length > MAX_NAMES_LENGTH) {
+      this.#changes.delete(url)
+      return
+    }
+    const change = { method, url: last?.url ?? ownCopy(url), names: names.map(ownCopy), at }
+    if (last !== undefined && areInConflict(last, change)) this.#addConflict([last, { ...change }])
+    this.#addChange(change)
+  }
+
+  /** Undefined if no name was declared. Also frees the room of names that are no longer in use. */
+  read(now: number): NameRecord | undefined {
+    const isFull = this.#uses.size >= MAX_NAMES
+    for (const [name, { writes, until }] of this.#uses) {
+      if (now - until < (isFull ? NIGHTLY_MS : LISTED_MS)) continue
+      this.#uses.delete(name)
+      if (isFull) this.count(undefined, writes, until)
+    }
+    if (now - this.#others.until >= LISTED_MS) this.#others.writes = 0
+    const uses = [...this.#uses.values(), this.#others].filter(({ writes }) => writes > 0)
+    if (uses.length === 0) return undefined
+    return {
+      uses: uses.map((use) => ({ ...use })),
+      changes: selectChanges(this.#changes.values(), STORED_URLS).map((change) => ({ ...change })),
+      conflicts: [...this.#conflicts.values()],
+    }
+  }
+
+  /** Adds the record of an earlier run. This one may have seen writes already. */
+  restore({ uses, changes, conflicts }: NameRecord): void {
+    for (const { name, writes, until } of uses) this.count(name, writes, until)
+    for (const conflict of [...conflicts, ...this.#conflicts.values()]) this.#addConflict(conflict)
+    for (const change of changes) {
+      const later = this.#changes.get(change.url)
+      if (later === undefined) this.#addChange(change)
+      else if (areInConflict(change, later)) this.#addConflict([change, { ...later }])
+    }
+  }
+
+  /** No name is displaced by a later one, so a flood cannot hide a job that writes once a night. */
+  #useOf(name: string): NameUse {
+    const known = this.#uses.get(name)
+    if (known !== undefined || this.#uses.size >= MAX_NAMES) return known ?? this.#others
+    const use = { name: ownCopy(name), writes: 0, until: 0 }
+    this.#uses.set(use.name, use)
+    return use
+  }
+
+  #addChange(change: Change): void {
+    if (this.#changes.size >= MAX_URLS) {
+      const kept = selectChanges(this.#changes.values(), MAX_URLS / 2)
+      this.#changes = new Map(kept.map((one) => [one.url, one]))
+    }
+    this.#changes.set(change.url, change)
+  }
+
+  #addConflict(conflict: Conflict): void {
+    const key = pairOf(conflict)
+    this.#conflicts.delete(key)
+    this.#conflicts.set(key, conflict)
+    const [oldest = key] = this.#conflicts.keys()
+    if (this.#conflicts.size > MAX_CONFLICTS) this.#conflicts.delete(oldest)
+  }
+}
+
+/** Whether two changes of one URL had no name in common. After a longer pause, the URL may have a new owner. */
+export function areInConflict(earlier: Change, later: Change): boolean {
+  return (
+    later.at - earlier.at < NIGHTLY_MS && !earlier.names.some((name) => later.names.includes(name))
+  )
+}
+
+/** The same for all conflicts between the same names, in either order. */
+export function pairOf(conflict: Conflict): string {
+  return JSON.stringify(conflict.map(({ names }) => names.toSorted().join('\n')).sort())
+}
+
+/** The query may select the resource, but may also be secret. So only a digest tells such targets apart. */
+function urlOf(target: string): string {
+  const path = readablePath(target).slice(0, MAX_PATH)
+  return path === target ? target : `${path}?${hash('sha256', target, 'base64url').slice(0, 11)}`
+}
+
+/** The names take turns, each with its newest changes. So a busy job cannot displace the URLs of a quiet one. */
+function selectChanges(changes: Iterable<Change>, limit: number): Change[] {
+  const turns: Change[][] = []
+  const taken = new Map<string | undefined, number>()
+  for (const change of [...changes].sort((a, b) => b.at - a.at)) {
+    const turn = taken.get(change.names[0]) ?? 0
+    taken.set(change.names[0], turn + 1)
+    if (turn < limit) (turns[turn] ??= []).push(change)
+  }
+  return turns.flat().slice(0, limit)
+}
+
+function isSameList(one: readonly string[], other: readonly string[]): boolean {
+  return one.length === other.length && one.every((name, i) => name === other[i])
+}
