@@ -3,6 +3,7 @@ import { observe, type Parts, type Rejected } from '../fence/admission.ts'
 import type { Result } from '../http/problems.ts'
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
+import { holdOf } from './hold.ts'
 import type { Observed } from './open-observed.ts'
 import { unfencedTraffic, type Compare } from './plan.ts'
 import type { NotAdmitted } from './report.ts'
@@ -60,10 +61,11 @@ function decide(
   deps: WriteDependencies,
   settings: ProxySettings,
   request: Request,
-  { claims, route, path }: Compare,
+  plan: Compare,
   parts: Parts,
 ): Verdict | Promise<Verdict> {
   const { fence, report } = deps
+  const { claims, route, path } = plan
   const toVerdict = (decided: Rejected<NotAdmitted> | 'skipped' | undefined): Verdict => {
     if (decided === 'skipped') return (request.verdict = decided)
     if (decided === undefined || decided.reason.verdict === 'left') return 'accepted'
@@ -78,6 +80,12 @@ function decide(
       details,
     )
     return decided.reason.verdict
+  }
+  // Enforcing would record nothing now. Other replicas may enforce the marks that the write would raise.
+  const hold = holdOf(deps, plan)
+  if (hold !== undefined) {
+    const isRefused = hold.whenReleased === undefined
+    return toVerdict(isRefused ? { write: parts[0], reason: { verdict: hold.refusal } } : 'skipped')
   }
   const decided = verifyThen(deps, settings.config, claims, parts, () => observe(fence, parts))
   if (!(decided instanceof Promise)) return toVerdict(decided)

@@ -10,6 +10,7 @@ import { Admission } from '../fence/admission.ts'
 import { onDisconnect } from '../http/disconnect.ts'
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
+import { holdOf } from './hold.ts'
 import type { Compare } from './plan.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
@@ -43,17 +44,14 @@ export async function handleWrite(
   // In reports, the first part stands for the request.
   const write = parts[0]
 
-  // 2. After a reload, wait until the new settings are safe to use, here and at the other replicas.
+  // 2. After a change of the settings, go on only if they are safe to use, here and at the other replicas.
   const hold = holdOf(deps, plan)
   if (hold !== undefined) {
-    const isReleased = await wait(deps, request, admission, 'barrier', hold.released)
+    const released = hold.whenReleased?.()
+    const isReleased = released && (await wait(deps, request, admission, 'barrier', released))
     if (write.left) report.abandonedWait(request, write)
-    else if (isReleased) return 'replan'
+    else if (isReleased === true) return 'replan'
     else report.refuse(request, hold.refusal, write, hold)
-    return
-  }
-  if (labels.some(deps.isDisputed)) {
-    report.refuse(request, 'unavailable', write, { detail: DISPUTED })
     return
   }
 
@@ -124,17 +122,6 @@ const OVERTAKEN: Facts = { sent: 'nothing', endedBy: 'overtaken' }
 /** If the transport throws, anything may have been sent. */
 const FAILED: Facts = { sent: 'part', endedBy: 'upstream' }
 
-/** What the write has to wait for, and its response if that takes too long. Undefined if it need not wait. */
-function holdOf({ renames, settleTime }: WriteDependencies, { labels, rules }: Compare) {
-  if (renames.holdsAny(labels)) {
-    return { released: renames.released(), refusal: 'busy', detail: RENAMED } as const
-  }
-  if (!settleTime.covers(rules.settle)) {
-    return { released: settleTime.whenStored(), refusal: 'unavailable', detail: RAISED } as const
-  }
-  return undefined
-}
-
 /** Awaits a step, and watches the client meanwhile. If it disconnects, the write is never sent. */
 async function wait<T>(
   { report }: WriteDependencies,
@@ -158,12 +145,3 @@ async function wait<T>(
     stopWatching()
   }
 }
-
-const RENAMED =
-  'The scopes of this route have new names, and writes under the old ones have not ended yet. Nothing was forwarded. Try again.'
-
-const RAISED =
-  'A reload has raised the settle time of this route, and the store has not recorded that yet. Nothing was forwarded. Try again.'
-
-const DISPUTED =
-  'Older replicas name the scopes of this route differently, or differ in who issues tokens. Try again when they have ended. If they belong to another API, its proxies need a schema or prefix of their own in the store.'

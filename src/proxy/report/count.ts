@@ -16,7 +16,7 @@ export type Counted =
   | 'refused'
   /** Handled by the proxy itself, such as `OPTIONS *`. */
   | 'answered'
-  /** Forwarded in observe mode without a comparison, because the store was busy. */
+  /** Forwarded in observe mode without a comparison, because the store was busy or a reload was not in effect yet. */
   | 'skipped'
 
 /** Gives a request's result to the metrics, its span and the access log. */

@@ -1,0 +1,33 @@
+/** The conditions under which the settings of a write's routes are not safe to use. No token is recorded meanwhile. */
+import type { Fencing } from './dependencies.ts'
+import type { Compare } from './plan.ts'
+
+export interface Hold {
+  /** Resolves to whether the hold has ended in time. Undefined if the write is refused at once. */
+  readonly whenReleased: (() => Promise<boolean>) | undefined
+  readonly refusal: 'busy' | 'unavailable'
+  readonly detail: string
+}
+
+/** Undefined if the write's tokens may be compared with their marks. */
+export function holdOf(
+  { renames, settleTime, isDisputed }: Fencing,
+  { labels, rules }: Compare,
+): Hold | undefined {
+  if (renames.holdsAny(labels))
+    return { whenReleased: () => renames.released(), refusal: 'busy', detail: RENAMED }
+  if (!settleTime.covers(rules.settle))
+    return { whenReleased: () => settleTime.whenStored(), refusal: 'unavailable', detail: RAISED }
+  if (labels.some(isDisputed))
+    return { whenReleased: undefined, refusal: 'unavailable', detail: DISPUTED }
+  return undefined
+}
+
+const RENAMED =
+  'The scopes of this route have new names, and writes under the old ones have not ended yet. Nothing was forwarded. Try again.'
+
+const RAISED =
+  'A reload has raised the settle time of this route, and the store has not recorded that yet. Nothing was forwarded. Try again.'
+
+const DISPUTED =
+  'Older replicas name the scopes of this route differently, or differ in who issues tokens. Try again when they have ended. If they belong to another API, its proxies need a schema or prefix of their own in the store.'
