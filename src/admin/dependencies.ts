@@ -27,6 +27,8 @@ export interface AdminDependencies extends Pick<
   readonly metrics: Metrics
   readonly log: Log
   readonly clock: Clock
+  /** Whether a stop wants load balancers to send nothing more. */
+  readonly unready: () => boolean
   /** Whether the data port accepts connections. */
   readonly listening: () => boolean
   /** Reloads the configuration, as SIGHUP does. */

@@ -12,6 +12,8 @@ export interface ProbeDependencies {
   readonly marks: Marks
   readonly metrics: Metrics
   readonly stopping: () => boolean
+  /** Whether a stop wants load balancers to send nothing more. */
+  readonly unready: () => boolean
   /** Whether the data port accepts connections. */
   readonly listening: () => boolean
 }
@@ -31,13 +33,13 @@ export interface ProbeResponse {
  * or kills the proxy. Neither fixes a disk, and both would also stop reads.
  */
 export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<string, Probe> {
-  const { store, replica, metrics, stopping, listening } = dependencies
+  const { store, replica, metrics, unready, listening } = dependencies
   return new Map<string, Probe>([
     ['/healthz', () => json(200, { status: 'ok', trouble: problemOf(dependencies) })],
     [
       '/readyz',
       () => {
-        if (stopping()) return json(503, { status: 'stopping' })
+        if (unready()) return json(503, { status: 'stopping' })
         if (!listening()) return json(503, { status: 'not listening' })
         // A wrong address or password of a shared store has to stop a rollout while older replicas still work.
         // While an SQLite store is locked, its clients belong to the proxy that has it.

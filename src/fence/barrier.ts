@@ -79,7 +79,7 @@ export class Barrier {
   #settlingScopes = 0
   #settlesBegun = 0
   #settledAt = -Infinity
-  #refusesLongWaits = false
+  #refusesWaits = false
   #halted = false
   #onIdle: (() => void)[] = []
 
@@ -172,7 +172,7 @@ export class Barrier {
       case 'waiting': {
         const scope = this.#scopeOf(write)
         if (write.left) return this.#refuse(write, 'left')
-        if (this.#waitsTooLong(scope)) return this.#refuse(write, 'unavailable')
+        if (this.#refusesWaits) return this.#refuse(write, 'unavailable')
         return new Promise<WaitResult>((resolve) => {
           place.resolve = resolve
           place.cancel = this.#clock.after(this.#settings().takeoverTimeoutMs, () => {
@@ -197,8 +197,8 @@ export class Barrier {
     if (part.overtakenBy !== undefined) return 'stale'
     if (part.place.at !== 'waiting') return 'unavailable'
     const scope = this.#scopeOf(part)
-    if (this.#waitsTooLong(scope)) return 'unavailable'
-    return this.#mustWait(scope) ? 'blocked' : 'go'
+    if (!this.#mustWait(scope)) return 'go'
+    return this.#refusesWaits ? 'unavailable' : 'blocked'
   }
 
   /** When a wait that begins now times out. */
@@ -245,11 +245,11 @@ export class Barrier {
   }
 
   /**
-   * The proxy is stopping. From now on, writes that wait for a settle time or for other replicas are
-   * refused, so that their clients try again elsewhere or after the restart.
+   * The proxy is stopping. From now on, writes that have to wait are refused, so that their clients try
+   * again elsewhere or after the restart. Their turn could come just before the stop aborts them.
    */
-  refuseLongWaits(): void {
-    this.#refusesLongWaits = true
+  refuseWaits(): void {
+    this.#refusesWaits = true
     for (const [name, scope] of this.#scopes) this.#advance(name, scope)
   }
 
@@ -377,10 +377,6 @@ export class Barrier {
     return this.#halted || scope.elsewhere || this.#hasOlder(scope)
   }
 
-  #waitsTooLong({ elsewhere, settling, newest }: Scope): boolean {
-    return this.#refusesLongWaits && (elsewhere || settling.some(({ token }) => token < newest))
-  }
-
   #hasOlder({ older, settling, newest }: Scope): boolean {
     return older.length > 0 || settling.some(({ token }) => token < newest)
   }
@@ -407,7 +403,7 @@ export class Barrier {
         if (write.parts === undefined) this.#stopWaiting(scope, write, 'go')
         else if (write.place.at === 'waiting') write.place.changed?.()
       }
-    } else if (this.#waitsTooLong(scope)) {
+    } else if (this.#refusesWaits) {
       for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
     }
     if (scope.onYielded.length > 0 && !this.#hasOlder(scope)) {

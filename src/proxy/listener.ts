@@ -28,9 +28,11 @@ export interface Listener {
   renew(tls: ServerTls): void
   /** Open connections keep their `maxHeaderBytes`. */
   setLimits(limits: ListenerLimits): void
+  /** Stops accepting connections. Requests on open connections are still handled. */
+  closePort(): void
   /**
-   * Stops accepting connections. Requests on open connections are still handled, and each response
-   * closes its connection. Resolves when no idle connection remains, or after `graceMs`.
+   * From now on, each response closes its connection. Resolves when no idle connection remains, or closes those after
+   * `graceMs`. If the port is still open, connections that open meanwhile do not count.
    */
   readonly drain: (graceMs: number) => Promise<void>
   /** Resolves when the kernel has all output. A response can still wait for a slow client after its request has ended. */
@@ -138,6 +140,7 @@ export function createListener(
     socket.destroySoon = () => socket.end()
   })
 
+  let isDraining = false
   const onRequest = (req: IncomingMessage, res: ServerResponse) => {
     const connection = connections.get(req.socket)
     // Requests that follow a closing response must not be processed (RFC 9112, 9.6). The client may
@@ -158,7 +161,7 @@ export function createListener(
       connection.stopAccepting()
       res.shouldKeepAlive = false
     }
-    if (!server.listening) res.shouldKeepAlive = false
+    if (isDraining) res.shouldKeepAlive = false
     void proxy.handle(req, res)
   }
   server.on('request', onRequest)
@@ -177,7 +180,7 @@ export function createListener(
     await proxy.handle(req, res, head)
     if (connection === undefined || socket.destroyed) return
     connections.set(socket, connection)
-    if (res.shouldKeepAlive && server.listening && !socket.readableEnded) {
+    if (res.shouldKeepAlive && !isDraining && !socket.readableEnded) {
       // The upstream has challenged the client, whose next request continues the authentication.
       res.detachSocket(socket)
       server.emit(opened, socket.off('error', destroy))
@@ -198,7 +201,6 @@ export function createListener(
     } else refuseUnparsed(telemetry, connection, error)
   })
 
-  const idle = () => [...connections.values()].filter((connection) => connection.isIdle)
   const withOutput = () =>
     [...connections.values()].filter(({ socket }) => !socket.destroyed && socket.writableLength > 0)
   return {
@@ -208,21 +210,27 @@ export function createListener(
       secure?.setSecureContext(contextOf(renewed))
       forReplicas = contextForReplicas(renewed)
     },
+    // http.Server's own `close` also closes idle connections, which loses requests in transit.
+    closePort: () => void net.Server.prototype.close.call(server),
     async drain(graceMs) {
-      // http.Server's own `close` also closes idle connections, which loses requests in transit.
-      net.Server.prototype.close.call(server)
+      isDraining = true
       // Responses that have not begun can still carry `Connection: close`.
       for (const { newest } of connections.values()) {
         if (newest?.headersSent === false) newest.shouldKeepAlive = false
       }
+      const earlier = new Set<Duplex>([...connections.keys(), ...handshakes.values()])
+      const counts = (socket: Duplex) => !server.listening || earlier.has(socket)
+      const idle = () =>
+        [...connections.values()].filter(({ isIdle, socket }) => isIdle && counts(socket))
+      const opening = () => [...handshakes.values()].filter(counts)
       const deadline = performance.now() + graceMs
-      while (performance.now() < deadline && (handshakes.size > 0 || idle().length > 0)) {
+      while (performance.now() < deadline && (opening().length > 0 || idle().length > 0)) {
         await sleep(DRAIN_POLL_MS)
       }
       // If the process was busy, requests that arrived in time may still be unread.
       await afterReading()
       for (const { socket } of idle()) socket.end()
-      for (const socket of handshakes.values()) socket.destroy()
+      for (const socket of opening()) socket.destroy()
     },
     async flush() {
       while (withOutput().length > 0) await sleep(DRAIN_POLL_MS)

@@ -12,7 +12,6 @@ import { UNROUTED, type Plan } from './plan.ts'
 import type { Report } from './report.ts'
 import { isOptionsForProxy, readRequest, type Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
-import { Transfers } from './transfers.ts'
 import { Unfenced } from './unfenced.ts'
 import { SpoolSpace } from './upstream/spool.ts'
 import { ReadAhead } from './upstream/upload.ts'
@@ -88,18 +87,23 @@ export class Proxy {
     this.#retired.delete(upstream)
   }
 
-  /** The transfers that are in progress now. */
-  transfers(): Transfers {
-    return new Transfers(this.#upstreams.flatMap((upstream) => upstream.openExchanges()))
-  }
-
-  /** Refuses every new request. Resolves when those in progress have ended. For `spentMs`, see `endOpenReads`. */
-  stop(spentMs = 0): Promise<void> {
+  /** Refuses every new request for the upstream, and ends those that might last forever. */
+  stop(): void {
     this.#isStopping = true
     // Upgraded connections would not end by themselves.
     for (const upstream of this.#upstreams) void upstream.closeTunnels()
-    void endOpenReads(this.#upstreams, spentMs)
-    return this.whenIdle()
+    void endOpenReads(this.#upstreams)
+  }
+
+  /** Refuses the requests that wait for a connection to the upstream. */
+  refuseWaits(): void {
+    for (const upstream of this.#upstreams)
+      for (const exchange of upstream.openExchanges()) exchange.stopWaiting()
+  }
+
+  /** Like `whenIdle`, but without the requests to the proxy's own endpoints. */
+  async whenUpstreamIdle(): Promise<void> {
+    await Promise.all(this.#upstreams.map(({ requests }) => requests.whenIdle()))
   }
 
   /** Resolves when no request is in progress. */

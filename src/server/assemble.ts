@@ -59,6 +59,7 @@ interface Host {
   readonly inheritedSockets: readonly InheritedSocket[]
   readonly reloadConfig: (() => Promise<Reloaded>) | undefined
   readonly isStopping: () => boolean
+  readonly isUnready: () => boolean
   /** Reports a fatal error. */
   readonly die: (error: Error) => void
 }
@@ -273,6 +274,7 @@ function createAdminApi(
     pruner,
     config,
     stopping: host.isStopping,
+    unready: host.isUnready,
     listening,
     reload: host.reloadConfig,
   })

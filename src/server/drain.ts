@@ -1,18 +1,17 @@
 /**
  * What a stop waits for before it closes the components.
  *
- * Requests that the upstream works on get `shutdownTimeout`. All other waits share one grace period. If an app has
- * used its Pod's whole grace period, the kubelet kills the sidecar two seconds after its SIGTERM, and the stop has to
- * be recorded by then.
+ * After one grace period, a stop forwards nothing new. So each request that the upstream works on has nearly all of
+ * `shutdownTimeout`. All other waits share the grace period. If an app has used its Pod's whole grace period, the
+ * kubelet kills the sidecar two seconds after its SIGTERM, and the stop has to be recorded by then.
  *
- * With SQLite, no other process can renew leases. Holders would lose theirs if the port were closed for as long as a
- * slow transfer takes, so that time is spent with the port open.
+ * The port closes first, so that clients turn to another replica or wait for the next start. But with SQLite, no
+ * other process can renew leases. Then the port closes last, or a slow request would cost all holders their leases.
  */
-import { within } from '../base/clock.ts'
+import { within, type Clock } from '../base/clock.ts'
 import { codeOf } from '../base/errors.ts'
 import { LeaderSearch } from '../lease/leader-search.ts'
 import type { Leases } from '../lease/leases.ts'
-import type { Transfers } from '../proxy/transfers.ts'
 import { connectorTo } from '../proxy/upstream/connect.ts'
 import type { Components } from './assemble.ts'
 
@@ -25,69 +24,101 @@ const GRACE_MS = 1_000
 /** A step gets this long even if earlier ones have used the grace period, so that requests in transit are served. */
 const LEAST_STEP_MS = 200
 
-/** How long clients may take to read the end of finished responses. Meanwhile nobody can renew a lease. */
+/** How long clients may take to read the end of finished responses. */
 const FLUSH_MS = 5_000
 
 /** How often a stop checks whether the upstream has gone. */
 const POLL_MS = 100
 
-/** The port closes at least this long before `shutdownTimeout`, so that the last requests have time to end. */
-export const LEAST_DRAIN_MS = 5_000
-
-/** The transfers for which a stop that begins now keeps serving. Undefined if it closes the port at once. */
-export function transfersToAwait({
-  isShared,
-  leasing,
-  settings,
-  proxy,
-}: Components): Transfers | undefined {
-  if (isShared || leasing === undefined) return undefined
-  if (settings.current.config.shutdownTimeoutMs <= LEAST_DRAIN_MS) return undefined
-  const transfers = proxy.transfers()
-  return transfers.poll() ? transfers : undefined
+/** Whether a stop keeps the port open for lease requests until the other requests have ended. */
+export function closesPortLast({ isShared, leasing }: Components): boolean {
+  return !isShared && leasing !== undefined
 }
 
-/** Resolves when the port has to close. Later requests do not delay that, because steady writes never end. */
-export async function serveDuring(
-  components: Components,
-  transfers: Transfers,
-  deadline: number,
-): Promise<void> {
-  const { clock } = components
-  const leftMs = () => deadline - LEAST_DRAIN_MS - clock.now()
-  while (transfers.poll() && leftMs() > 0 && !(await hasUpstreamGone(components)))
-    await within(clock, Math.min(POLL_MS, leftMs()), transfers.ended)
-}
-
-/**
- * Closes the port, and waits for the requests in progress until `deadline` at most. `spentMs` is how long the stop has
- * already waited for reads. Clients renew long polls while the port is open, so a second full wait would double it.
- */
-export async function drain(components: Components, deadline: number, spentMs = 0): Promise<void> {
+/** Waits for the requests in progress, for `shutdownTimeout` at most. Calls `onClosing` before it closes the port. */
+export async function drain(components: Components, onClosing: () => void): Promise<void> {
   const { replica, listeners, leasing, proxy, barrier, clock } = components
-  const graceEnd = clock.now() + GRACE_MS
-  const stepMs = () => Math.max(graceEnd - clock.now(), LEAST_STEP_MS)
-  const inTime = (done: Promise<void>, ms = Infinity) =>
-    within(clock, Math.min(ms, deadline - clock.now()), done)
-  // First, or holders could not renew their leases until the last read here has ended.
-  if (components.isShared && leasing?.leases.isLeading === true)
-    await handOver(components, leasing.leases, graceEnd)
-  replica.resign()
-  await inTime(Promise.all(listeners.map(({ drain }) => drain(stepMs()))).then(() => undefined))
-  leasing?.endpoint.stop()
-  const ended = proxy.stop(spentMs).then(async () => {
-    const flushed = Promise.all(listeners.map(({ flush }) => flush())).then(() => undefined)
-    await inTime(flushed, FLUSH_MS)
-  })
-  await inTime(ended, stepMs())
-  barrier.refuseLongWaits()
+  const time = new StopTime(components)
+  const drainConnections = () =>
+    time.wait(whenAll(listeners.map((listener) => listener.drain(time.stepMs))))
+  const closePort = async () => {
+    for (const listener of listeners) listener.closePort()
+    await drainConnections()
+    leasing?.endpoint.stop()
+  }
+
+  if (closesPortLast(components)) {
+    await drainConnections()
+    // At a moment without requests, the port can close before any is refused.
+    await time.wait(proxy.whenUpstreamIdle(), time.stepMs)
+    proxy.stop()
+    await finishRequests(components, time, proxy.whenUpstreamIdle())
+    onClosing()
+    await closePort()
+    await time.wait(proxy.whenIdle(), LEAST_STEP_MS)
+  } else {
+    onClosing()
+    // First, or holders could not renew their leases until the last read here has ended.
+    if (leasing?.leases.isLeading === true)
+      await handOver(components, leasing.leases, time.graceEnd)
+    replica.resign()
+    await closePort()
+    proxy.stop()
+    await time.wait(proxy.whenIdle(), time.stepMs)
+    await finishRequests(components, time, proxy.whenIdle())
+  }
+  const leftMs = time.graceEnd - clock.now()
+  if (barrier.settlingMs <= leftMs) await time.wait(barrier.whenIdle(), leftMs)
+}
+
+/** Refuses the requests that wait, and lets the others end. */
+async function finishRequests(
+  components: Components,
+  time: StopTime,
+  whenEnded: Promise<void>,
+): Promise<void> {
+  const { listeners, leasing, proxy, barrier } = components
+  barrier.refuseWaits()
+  proxy.refuseWaits()
   void leasing?.relay?.close()
-  while (!(await inTime(ended, POLL_MS)) && clock.now() < deadline) {
+  const ended = whenEnded.then(async () => {
+    await time.wait(whenAll(listeners.map(({ flush }) => flush())), FLUSH_MS)
+  })
+  while (!(await time.wait(ended, POLL_MS)) && !time.isOver) {
     // The rest cannot be forwarded any more, such as uploads that are still being buffered.
     if (await hasUpstreamGone(components)) break
   }
-  const leftMs = graceEnd - clock.now()
-  if (barrier.settlingMs <= leftMs) await inTime(barrier.whenIdle(), leftMs)
+}
+
+/** The limits of a stop that begins now. */
+class StopTime {
+  readonly graceEnd: number
+  readonly #deadline: number
+  readonly #clock: Clock
+
+  constructor({ settings, clock }: Components) {
+    this.graceEnd = clock.now() + GRACE_MS
+    this.#deadline = clock.now() + settings.current.config.shutdownTimeoutMs
+    this.#clock = clock
+  }
+
+  /** The time for a step that shares the grace period. */
+  get stepMs(): number {
+    return Math.max(this.graceEnd - this.#clock.now(), LEAST_STEP_MS)
+  }
+
+  get isOver(): boolean {
+    return this.#clock.now() >= this.#deadline
+  }
+
+  /** Whether `done` resolves within `ms`, and within `shutdownTimeout`. */
+  wait(done: Promise<void>, ms = Infinity): Promise<boolean> {
+    return within(this.#clock, Math.min(ms, this.#deadline - this.#clock.now()), done)
+  }
+}
+
+async function whenAll(steps: readonly Promise<void>[]): Promise<void> {
+  await Promise.all(steps)
 }
 
 /**

@@ -1,12 +1,13 @@
 /** The order in which the components start and stop. */
 import { within } from '../base/clock.ts'
+import { formatDuration } from '../base/duration.ts'
 import { formatUpstream } from '../config/config.ts'
 import { addressOf } from '../http/net/sockets.ts'
 import { reportLeader } from '../lease/report.ts'
 import { StoreError } from '../store/store.ts'
 import { advertised, listenAt } from './addresses.ts'
 import type { Components } from './assemble.ts'
-import { drain, serveDuring, transfersToAwait } from './drain.ts'
+import { closesPortLast, drain } from './drain.ts'
 import { startErrorOf } from './errors.ts'
 import { logWarnings } from './events.ts'
 import { LEAST_COMMIT_MS } from './settings.ts'
@@ -89,19 +90,25 @@ async function closeAll(components: Components): Promise<void> {
   await Promise.all(closing)
 }
 
-/**
- * Lets requests finish, closes everything, and records in the store what may still take effect. `onClosing` is called
- * when the proxy no longer wants new requests.
- */
-export async function stop(components: Components, onClosing: () => void): Promise<Stopped> {
+export interface StopEvents {
+  /** Load balancers should send nothing more. It can come twice. */
+  readonly unready: () => void
+  /** `shutdownDelay` is over. */
+  readonly began: () => void
+}
+
+/** Lets requests finish, closes everything, and records in the store what may still take effect. */
+export async function stop(components: Components, events: StopEvents): Promise<Stopped> {
   const { settings, proxy, barrier, history, refusals, clock, log } = components
   const killedAt = clock.now() + KILLED_AFTER_MS
-  const deadline = clock.now() + settings.current.config.shutdownTimeoutMs
-  const transfers = transfersToAwait(components)
-  log.info({ event: 'stopping' }, transfers === undefined ? CLOSING : STILL_SERVING)
-  if (transfers !== undefined) await serveDuring(components, transfers, deadline)
-  onClosing()
-  await drain(components, deadline, transfers?.sinceLastWriteMs)
+  const { shutdownDelayMs } = settings.current.config
+  log.info({ event: 'stopping' }, describeStop(components))
+  if (shutdownDelayMs > 0) {
+    events.unready()
+    await new Promise<void>((resolve) => clock.after(shutdownDelayMs, resolve))
+  }
+  events.began()
+  await drain(components, events.unready)
   const { settlesBegun } = barrier
   await closeAll(components)
   // Writes that were aborted before they were sent return their tokens while the store is open.
@@ -118,10 +125,14 @@ export async function stop(components: Components, onClosing: () => void): Promi
   return stopped
 }
 
-const CLOSING = 'stopping: accepting no new connections, and finishing the requests in progress'
-
-const STILL_SERVING =
-  'stopping: the port stays open while the requests in progress last, so that holders can renew their leases'
+function describeStop(components: Components): string {
+  const { shutdownDelayMs } = components.settings.current.config
+  if (shutdownDelayMs > 0)
+    return `stopping in ${formatDuration(shutdownDelayMs)} (shutdownDelay): until then, only /readyz fails`
+  return closesPortLast(components)
+    ? 'stopping: finishing the requests in progress, and renewing leases until they have ended'
+    : 'stopping: accepting no new connections, and finishing the requests in progress'
+}
 
 async function sendLastSpans({ tracing, clock }: Components, leftMs = Infinity): Promise<void> {
   if (tracing !== undefined) await within(clock, Math.min(leftMs, LAST_SPANS_MS), tracing.stop())

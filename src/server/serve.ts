@@ -13,14 +13,14 @@ export interface Running {
   /** Resolves on a fatal error. */
   readonly died: Promise<Error>
   /**
-   * Waits for the requests in progress, for `shutdownTimeout` at most. `drain.ts` says from when on it
-   * refuses new ones. Then records in the store whether all had ended and what still settles, and
+   * After `shutdownDelay`, waits for the requests in progress, for `shutdownTimeout` at most. `drain.ts`
+   * says from when on it refuses new ones. Then records in the store whether all had ended and what still settles, and
    * closes. A second call returns the same promise.
    */
   close(): Promise<Stopped>
   /**
    * Applies another configuration without refusing a request, and logs what needs a restart. After a
-   * `StartError`, everything stays as it was. A proxy that has closed its port refuses it.
+   * `StartError`, everything stays as it was. A proxy whose stop has begun refuses it.
    */
   reload(config: Config): Promise<Applied>
   /**
@@ -46,14 +46,15 @@ export async function serve(
   let die: (error: Error) => void = () => undefined
   const died = new Promise<Error>((resolve) => (die = resolve))
   let stopped: Promise<Stopped> | undefined
-  // A stop stays ready until it closes the port, or a load balancer would keep holders from renewing their leases.
-  let isClosing = false
-  const isStopping = () => isClosing
+  let isStopping = false
+  // A stop stays ready while it renews leases, or a load balancer would keep holders from reaching it.
+  let isUnready = false
 
   const components = await assemble(config, build, {
     inheritedSockets,
     reloadConfig,
-    isStopping,
+    isStopping: () => isStopping,
+    isUnready: () => isUnready,
     die,
   })
   const reloader = new Reloader(components, build)
@@ -61,16 +62,19 @@ export async function serve(
     reloader.stop()
     throw error
   })
-  const onClosing = () => {
-    isClosing = true
-    reloader.stop()
+  const stopEvents = {
+    unready: () => void (isUnready = true),
+    began() {
+      isStopping = true
+      reloader.stop()
+    },
   }
   return {
     log: components.log,
     addresses,
     died,
     reload: (next) => reloader.reload(next),
-    close: () => (stopped ??= stop(components, onClosing)),
+    close: () => (stopped ??= stop(components, stopEvents)),
     halt() {
       reloader.stop()
       halt(components)

@@ -36,7 +36,6 @@ import * as api from '../../src/routing/openapi/limits.ts'
 import { MAX_SCOPE_BYTES } from '../../src/routing/scope.ts'
 import { MAX_KEY_LENGTH } from '../../src/server/client-keys.ts'
 import { COMPARED_SCOPES } from '../../src/server/lost-marks.ts'
-import { LEAST_DRAIN_MS } from '../../src/server/drain.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
 import { MAX_ROUTE_RECORDS } from '../../src/telemetry/records/recorder.ts'
@@ -125,7 +124,6 @@ test('every number in the table of limits is that of the code', async (t) => {
     'Headers at the URL of `run`': [MAX_HEADER_BYTES],
     'Wait of `run --token` for a connection to the proxy': [CONNECT_WITHIN_MS],
     'Key file of `run`': [MAX_KEY_FILE_BYTES],
-    'Open port during a stop, with SQLite and leases': [LEAST_DRAIN_MS],
     'Body of an admin request': [MAX_ADMIN_BODY],
     'Scopes or history entries in a response': [
       highest((limit) => fits(LIST.querystring, { limit })),

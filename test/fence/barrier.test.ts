@@ -268,7 +268,7 @@ test('when the session lapses, waiting writes are refused and all others aborted
   assert.deepEqual([barrier.has(SCOPE), barrier.has('/jobs/19')], [true, false])
 })
 
-test('a stopping proxy refuses waits for a settle time or another replica, but not for a write', async () => {
+test('a stopping proxy refuses every write that has to wait', async () => {
   const { barrier, send, arrive } = start()
   send(1, '/settling').end(1_000)
   send(1, '/own').end(1_000)
@@ -278,12 +278,18 @@ test('a stopping proxy refuses waits for a settle time or another replica, but n
     arrive(2, { scope: '/elsewhere', elsewhere: true }),
     arrive(2),
   ]
-  barrier.refuseLongWaits()
+  barrier.refuseWaits()
   waits.push(arrive(2, { scope: '/settling' }), arrive(1, { scope: '/own' }))
   const turns = () => Promise.all(waits.map(({ turn }) => turn()))
-  assert.deepEqual(await turns(), ['unavailable', 'unavailable', 'pending', 'unavailable', 'go'])
+  assert.deepEqual(await turns(), [
+    'unavailable',
+    'unavailable',
+    'unavailable',
+    'unavailable',
+    'go',
+  ])
   older.end()
-  assert.equal((await turns())[2], 'go')
+  assert.equal(await arrive(2).turn(), 'go')
 })
 
 test('after a halt, no write gets its turn', async () => {

@@ -19,10 +19,11 @@ test('/readyz is 200 only while the data socket accepts connections', async (t) 
     inheritedSockets: [],
     reloadConfig: undefined,
     isStopping: () => false,
+    isUnready: () => false,
     die: assert.ifError,
   }
   const components = await assemble(config, BUILDERS, host)
-  t.after(() => stop(components, () => undefined))
+  t.after(() => stop(components, { unready: () => undefined, began: () => undefined }))
   const { replica, fence, admin, listeners } = components
   const probe = async (name: string) =>
     (await request(portOf(addressOf(admin.server)), { path: name })).status

@@ -89,8 +89,9 @@ export interface OpenRead {
 }
 
 /** An exchange, as a stop sees it. */
-export interface OpenExchange extends Pick<Exchange, 'ended'> {
-  readonly isOver: boolean
+export interface OpenExchange {
+  /** Aborts the exchange if it waits for a connection. Nothing has been sent then. */
+  stopWaiting(): void
   /** Undefined if a stop has to wait for it. */
   asOpenRead(): OpenRead | undefined
 }

@@ -159,7 +159,7 @@ export class Cluster {
   }
 }
 
-/** A replica that has closed its port refuses a reload. The program logs that, and goes on with its stop. */
+/** A replica that is stopping refuses a reload. The program logs that, and goes on with its stop. */
 function unlessStopping(error: unknown): void {
   if (!(error instanceof StartError && error.message === 'the proxy is stopping')) throw error
 }

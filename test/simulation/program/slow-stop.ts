@@ -1,44 +1,58 @@
-/** The only proxy, which has leases, restarts during a slow upload. */
+/** The only proxy, which has leases, restarts during slow uploads. */
 import { ENDS_AT } from './api.ts'
 import type { Connection } from './client.ts'
 import { acquireSurely, release, renew } from './ownership.ts'
 import { put, sendWrite } from './requests.ts'
 import type { Simulation } from './simulation.ts'
 
-/** The port closes this long before `shutdownTimeout` at the latest. */
-const CLOSED_MS = 5_000
-
 /** Shorter than any `clientTimeout`. */
 const PAUSE_MS = 1_200
 
-/** Call it when the faults are over. While the upload lasts, the holder of another scope renews and writes. */
+/** A shorter `shutdownTimeout` may end the uploads. */
+const LEAST_TIMEOUT_MS = 10_000
+
+/**
+ * Call it when the faults are over. One upload begins before the signal, and one after it. The stop must not cut either
+ * short, and the holder of another scope must keep its lease meanwhile.
+ */
 export async function checkSlowStop(simulation: Simulation): Promise<void> {
   const { machine, cluster, trace } = simulation
-  if (cluster.version.limits.shutdownTimeoutMs <= CLOSED_MS) return
+  if (cluster.version.limits.shutdownTimeoutMs < LEAST_TIMEOUT_MS) return
   const [slot] = cluster.slots
   const uploader = await acquireSurely(simulation, '/jobs/1', '15s')
   const holder = await acquireSurely(simulation, '/jobs/2', '2s')
-  const endsAt = machine.now + 2 * PAUSE_MS
-  const script = async (connection: Connection) => {
-    for (const chunk of ['1\r\na\r\n', '1\r\nb\r\n']) {
-      connection.send(chunk)
-      await machine.sleep(PAUSE_MS)
-    }
-    connection.send('0\r\n\r\n')
+  let busyUntil = 0
+  const upload = async (allowed: readonly string[]) => {
+    const endsAt = machine.now + 2 * PAUSE_MS
+    const headers = { 'Transfer-Encoding': 'chunked', [ENDS_AT]: endsAt }
+    const script = (connection: Connection) => sendSlowly(simulation, connection)
+    const before = busyUntil
+    busyUntil = endsAt
+    const request = { ...put(uploader), body: '', headers, script }
+    const { name, result = '' } = await sendWrite(simulation, request)
+    if (result === 'unavailable') busyUntil = before
+    trace.check(6, allowed.includes(result), `the stop cut ${name} short`, name)
   }
-  const headers = { 'Transfer-Encoding': 'chunked', [ENDS_AT]: endsAt }
-  const upload = sendWrite(simulation, { ...put(uploader), body: '', headers, script })
+  const earlier = upload(['accepted'])
   await machine.sleep(200)
   const stopped = cluster.stop(slot)
-  while (machine.now < endsAt - 200) {
+  const later = simulation.sleepUpTo(2_000).then(() => upload(['accepted', 'unavailable']))
+  while (machine.now < busyUntil - 200) {
+    const { validUntil } = holder
     await renew(simulation, holder)
-    const { name, result } = await sendWrite(simulation, put(holder))
-    trace.check(6, result === 'accepted', `${name} failed while a stop waited for an upload`, name)
+    trace.check(6, holder.validUntil > validUntil, 'a holder could not renew during a stop')
     await machine.sleep(150)
   }
-  const { name, result } = await upload
-  trace.check(6, result === 'accepted' && (await stopped), `the stop cut ${name} short`, name)
-  await stopped
+  await Promise.all([earlier, later])
+  trace.check(6, await stopped, 'a stop that had time for its uploads was not clean')
   await cluster.start(slot)
   for (const lease of [uploader, holder]) await release(simulation, lease)
+}
+
+async function sendSlowly({ machine }: Simulation, connection: Connection): Promise<void> {
+  for (const chunk of ['1\r\na\r\n', '1\r\nb\r\n']) {
+    connection.send(chunk)
+    await machine.sleep(PAUSE_MS)
+  }
+  connection.send('0\r\n\r\n')
 }

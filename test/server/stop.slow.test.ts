@@ -1,0 +1,265 @@
+/** After its first second, a stop forwards nothing new. With SQLite and leases, it closes the port last. */
+import assert from 'node:assert/strict'
+import { describe, test, type TestContext } from 'node:test'
+import { acquire, leased, renew } from '../lease/asks.ts'
+import { startPair } from '../lease/pair.ts'
+import {
+  connect,
+  head,
+  request,
+  startProxy,
+  startUpstream,
+  until,
+  write,
+  type Overrides,
+  type TestProxy,
+} from '../support/harness.ts'
+
+const HOUR_MS = 3_600_000
+const PATIENT = {
+  shutdownTimeoutMs: HOUR_MS,
+  clientTimeoutMs: HOUR_MS,
+  upstream: { responseTimeoutMs: HOUR_MS },
+}
+
+/** Longer than a body that the proxy collects before it forwards the request. */
+const HALF = 'a'.repeat(100_000)
+
+/** The test responds to reads, and to writes whose path ends in `/slow`. The API responds to the others. */
+async function start(t: TestContext, overrides: Overrides = {}) {
+  const api = await startUpstream(t, ({ method, url, res }) => {
+    if (method !== 'GET' && !url.endsWith('/slow')) res.end('done')
+  })
+  const proxy = await startProxy(t, api.url, { ...PATIENT, leases: {}, ...overrides })
+  /** Resolves when the API has the request. */
+  const get = async (path: string, ...lines: string[]) => {
+    const client = await connect(t, proxy.port)
+    client.send([`GET ${path} HTTP/1.1`, 'Host: api', ...lines, '', ''].join('\r\n'))
+    const find = () => api.seen.find(({ url }) => url === path)
+    await until(() => find() !== undefined)
+    return { client, res: find()?.res ?? assert.fail() }
+  }
+  return { api, proxy, get }
+}
+
+/** Sends half of a body. `finish` sends the rest, and waits for the response. */
+async function beginUpload(t: TestContext, proxy: TestProxy, token: string) {
+  const before = await proxy.metric('fencing_in_flight')
+  const client = await connect(t, proxy.port)
+  client.send(head(token, `Content-Length: ${2 * HALF.length}`) + HALF)
+  await until(async () => (await proxy.metric('fencing_in_flight')) > before)
+  const finish = async () => {
+    client.send(HALF)
+    await until(() => client.received.includes('done'))
+  }
+  return { client, finish }
+}
+
+const tokenFor = async ({ port }: TestProxy) => (await leased(port, { scope: '/jobs/17' })).token
+const readiness = async ({ adminPort }: TestProxy) =>
+  (await request(adminPort, { path: '/readyz' })).status
+const isOpen = ({ port }: TestProxy) =>
+  renew(port, 'none').then(
+    ({ status }) => status === 410,
+    () => false,
+  )
+
+const whenRefusing = ({ port }: TestProxy) =>
+  until(async () => (await write(port, '', { path: '/none' })).status === 503)
+
+/** Another holder renews steadily, for longer than the grace period of a stop. */
+async function assertRenews(proxy: TestProxy, lease: string): Promise<void> {
+  const end = performance.now() + 2_000
+  await until(async () => {
+    assert.equal((await renew(proxy.port, lease)).status, 200)
+    return performance.now() > end
+  })
+  assert.equal(await readiness(proxy), 200)
+}
+
+const otherLease = async ({ port }: TestProxy) =>
+  (await leased(port, { scope: '/jobs/1', ttl: '1m' })).lease
+
+describe('a stop renews leases, and stays ready,', { concurrency: true }, () => {
+  for (const [name, bufferBytes] of [
+    ['an upload', 0],
+    ['a buffered upload', 1e6],
+  ] as const) {
+    test(`during ${name}`, async (t) => {
+      const { proxy } = await start(t, { fence: { bufferBytes } })
+      const lease = await otherLease(proxy)
+      const upload = await beginUpload(t, proxy, await tokenFor(proxy))
+      const stopped = proxy.close()
+      await assertRenews(proxy, lease).finally(upload.finish)
+      assert.equal((await stopped).clean, true)
+    })
+  }
+
+  test('during a download whose response begins after the signal', async (t) => {
+    const { proxy, get } = await start(t)
+    const lease = await otherLease(proxy)
+    const { client, res } = await get('/export')
+    const stopped = proxy.close()
+    res.writeHead(200, { 'Content-Length': 4 }).write('do')
+    await assertRenews(proxy, lease).finally(() => res.end('ne'))
+    await until(() => client.received.endsWith('done'))
+    assert.equal((await stopped).clean, true)
+  })
+
+  test('until a long poll has had its time', async (t) => {
+    const { proxy, get } = await start(t)
+    const lease = await otherLease(proxy)
+    const { client } = await get('/poll')
+    const stopped = proxy.close()
+    await assertRenews(proxy, lease)
+    await until(() => client.received.startsWith('HTTP/1.1 503'))
+    assert.equal((await stopped).clean, true)
+  })
+
+  test('during a slow write that begins after the signal, on an idle connection', async (t) => {
+    const { api, proxy } = await start(t)
+    const [lease, token] = [await otherLease(proxy), await tokenFor(proxy)]
+    const client = await connect(t, proxy.port)
+    client.send(head(token, 'Content-Length: 0'))
+    await until(() => client.received.endsWith('done'))
+    const stopped = proxy.close()
+    client.send(head(token, 'Content-Length: 0').replace('/state', '/slow'))
+    await until(() => api.seen.length === 2)
+    await assertRenews(proxy, lease).finally(() => api.seen[1]?.res.end('late'))
+    await until(() => client.received.endsWith('late'))
+    assert.match(client.received, /Connection: close/i)
+    assert.equal((await stopped).clean, true)
+  })
+})
+
+describe('a stop that has waited for a second forwards nothing new', { concurrency: true }, () => {
+  test('while a long response keeps the port open', async (t) => {
+    const { api, proxy, get } = await start(t)
+    const token = await tokenFor(proxy)
+    const download = await get('/export')
+    download.res.writeHead(200, { 'Content-Length': 4 }).write('do')
+    const stopped = proxy.close()
+    const refused = async () => {
+      await whenRefusing(proxy)
+      const upload = await connect(t, proxy.port)
+      upload.send(head(token, `Content-Length: ${2 * HALF.length}`) + HALF)
+      await until(() => upload.received.includes('}'))
+      assert.match(upload.received, /^HTTP\/1.1 503.*Retry-After: 1.*Nothing was forwarded/s)
+      assert.equal((await request(proxy.port, { path: '/later' })).status, 503)
+      assert.match((await request(proxy.adminPort, { path: '/healthz' })).body, /is stopping/)
+    }
+    await refused().finally(() => download.res.end('ne'))
+    assert.equal((await stopped).clean, true)
+    assert.equal(api.seen.length, 1)
+  })
+
+  for (const [what, path, maxConnections] of [
+    ['an older write', '/jobs/17/state', 2],
+    ['a connection', '/jobs/18/state', 1],
+  ] as const) {
+    test(`not even a write that has waited for ${what}`, async (t) => {
+      const { api, proxy } = await start(t, {
+        leases: undefined,
+        upstream: { ...PATIENT.upstream, maxConnections },
+        fence: { takeoverTimeoutMs: HOUR_MS },
+      })
+      const open = async () =>
+        (await proxy.metric('fencing_in_flight')) + (await proxy.metric('fencing_waiting'))
+      const older = write(proxy.port, 41, { path: '/jobs/17/slow' })
+      await until(() => api.seen.length === 1)
+      const newer = await connect(t, proxy.port)
+      newer.send(head(42, 'Content-Length: 0').replace('/jobs/17/state', path))
+      await until(async () => (await open()) === 2)
+      const stopped = proxy.close()
+      await until(() => newer.received !== '').finally(() => api.seen[0]?.res.end())
+      assert.match(newer.received, /^HTTP\/1.1 503.*Fencing-Result: unavailable/s)
+      assert.deepEqual([(await older).status, (await stopped).clean], [200, true])
+      assert.equal(api.seen.length, 1)
+    })
+  }
+})
+
+test('a worker whose slow writes follow each other cannot prolong a stop', async (t) => {
+  const { api, proxy } = await start(t)
+  const token = await tokenFor(proxy)
+  const slow = () => write(proxy.port, token, { path: '/jobs/17/slow' })
+  const first = slow()
+  await until(() => api.seen.length === 1)
+  const stopped = proxy.close()
+  await whenRefusing(proxy).finally(() => api.seen[0]?.res.end())
+  assert.equal((await first).headers.connection, 'close')
+  await assert.rejects(slow(), { code: 'ECONNREFUSED' })
+  assert.equal((await stopped).clean, true)
+})
+
+test('shutdownTimeout ends a stop whose port is open', async (t) => {
+  const { proxy } = await start(t, { shutdownTimeoutMs: 500 })
+  await beginUpload(t, proxy, await tokenFor(proxy))
+  assert.equal((await proxy.close()).clean, false)
+  assert.equal(await isOpen(proxy), false)
+})
+
+test('during shutdownDelay only /readyz changes, and shutdownTimeout begins afterwards', async (t) => {
+  const { api, proxy } = await start(t, { shutdownDelayMs: 3_000, shutdownTimeoutMs: 3_500 })
+  const token = await tokenFor(proxy)
+  const slow = write(proxy.port, token, { path: '/jobs/17/slow' })
+  await until(() => api.seen.length === 1)
+  const since = performance.now()
+  const stopped = proxy.close()
+  const client = await connect(t, proxy.port)
+  assert.equal(await readiness(proxy), 503)
+  await proxy.running.reload(proxy.config)
+  await until(async () => {
+    assert.equal((await write(proxy.port, token)).status, 200)
+    assert.equal((await request(proxy.adminPort, { path: '/healthz' })).body, '{"status":"ok"}')
+    return performance.now() > since + 1_500
+  })
+  client.send(head(token, 'Content-Length: 0'))
+  await until(() => client.received.endsWith('done'))
+  assert.match(client.received, /Connection: keep-alive/i)
+  await whenRefusing(proxy)
+  assert.equal(await readiness(proxy).finally(() => api.seen[0]?.res.end()), 503)
+  assert.deepEqual([(await slow).status, (await stopped).clean], [200, true])
+  assert.equal(proxy.events('stopping').length, 1)
+})
+
+describe('the port closes at once', () => {
+  async function assertClosesDespiteUpload(t: TestContext, proxy: TestProxy, token: string) {
+    const upload = await beginUpload(t, proxy, token)
+    const stopped = proxy.close()
+    assert.equal(await readiness(proxy).finally(upload.finish), 503)
+    assert.equal((await stopped).clean, true)
+  }
+
+  test('without leases', async (t) => {
+    const proxy = await startProxy(t, (await startUpstream(t)).url, PATIENT)
+    await assertClosesDespiteUpload(t, proxy, '1')
+  })
+
+  test('with a shared store', async (t) => {
+    const { follower } = await startPair(t, PATIENT)
+    await assertClosesDespiteUpload(t, follower, await tokenFor(follower))
+  })
+})
+
+test('an event stream, a WebSocket and a queued lease request do not keep a stop waiting', async (t) => {
+  const { api, proxy, get } = await start(t)
+  const token = await tokenFor(proxy)
+  const queued = acquire(proxy.port, { scope: '/jobs/17', wait: '10m', holder: 'next-in-line' })
+  const path = '/scopes/%2Fjobs%2F17'
+  await until(async () => (await request(proxy.adminPort, { path })).body.includes('next-in-line'))
+  const stream = await get('/events')
+  stream.res.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(':\n\n')
+  const upgrade = 'Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n'
+  api.server.on('upgrade', (_req, socket) => {
+    t.after(() => socket.destroy())
+    socket.on('error', () => undefined).write(`HTTP/1.1 101 OK\r\n${upgrade}`)
+  })
+  const tunnel = await connect(t, proxy.port)
+  tunnel.send(`GET /jobs/17 HTTP/1.1\r\nHost: api\r\nFencing-Token: ${token}\r\n${upgrade}`)
+  await until(() => tunnel.received.includes(' 101 ') && stream.client.received !== '')
+  const stopped = proxy.close()
+  assert.equal((await queued).status, 503)
+  await stopped
+  await until(() => (tunnel.ended || tunnel.closed) && stream.client.closed)
+})
