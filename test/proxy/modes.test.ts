@@ -333,19 +333,21 @@ describe('repeat: once', () => {
     })
   }
 
-  test('a stop that aborts a write while it waits gives its token back', async (t) => {
+  test('a stop that refuses a write while it waits gives its token back', async (t) => {
     const upstream = await startUpstream(t, ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') res.end('done')
     })
     const folder = await temporaryFolder(t)
     const overrides = { routes: [{ ...ROUTE, ...routes[0] }], shutdownTimeoutMs: 50 }
     const first = await startProxy(t, upstream.url, overrides, {}, folder)
-    const cutOff = [assert.rejects(write(first.port, 41))]
+    const cutOff = assert.rejects(write(first.port, 41))
     await until(() => upstream.seen.length === 1)
-    cutOff.push(assert.rejects(write(first.port, 42)))
+    // The stop has no time left, so it may close the connection before its 503.
+    const refused = write(first.port, 42).then(result, () => 'unavailable')
     await until(() => first.events('takeover').length === 1)
     assert.equal((await first.close()).clean, false)
-    await Promise.all(cutOff)
+    await cutOff
+    assert.equal(await refused, 'unavailable')
     const second = await startProxy(t, upstream.url, overrides, {}, folder)
     assert.equal(result(await write(second.port, 42)), 'accepted')
   })
