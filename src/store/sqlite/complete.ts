@@ -9,22 +9,24 @@
  * SQLite may copy the 1 before the marks.
  *
  * The disk can fail before the 1 is written. When the store is then closed, SQLite may still move all pages to
- * the main file and delete the `-wal`. An empty marker file records that, because it needs no space for data.
+ * the main file and delete the `-wal`. A marker file records that. It names the store's stamp, so that it does not
+ * count for a later copy of the main file. If the disk has no space even for that, it stays empty, and counts for any.
  */
-import { closeSync, existsSync, openSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
+import { STAMP } from './stamp.ts'
 import { walOf } from './wal.ts'
 
 export const MARKER_SUFFIX = '-complete'
 
-/** Writes only if a checkpoint has failed. */
+/** Writes only if a checkpoint has failed. It begins each `-wal`, so it must keep the stamp. */
 export const SET_COMPLETE = 'UPDATE run SET complete = 1 WHERE complete = 0'
 
 /** Moves the pages of the `-wal` to the main file. The `-wal` keeps its length, and is overwritten from its start. */
 export function checkpoint(db: Database): void {
   try {
     // This is one call, because a sudden exit can end the thread between two calls, and then closes the store.
-    db.exec(`UPDATE run SET complete = 0; PRAGMA wal_checkpoint(PASSIVE); ${SET_COMPLETE}`)
+    db.exec(`${STAMP}, complete = 0; PRAGMA wal_checkpoint(PASSIVE); ${SET_COMPLETE}`)
   } catch (error) {
     trySetComplete(db)
     throw error
@@ -33,13 +35,13 @@ export function checkpoint(db: Database): void {
 
 /** Closes a store that is known to have all its marks. If the disk is full, it creates the marker where needed. */
 export function closeComplete(db: Database): void {
-  const isRecorded = trySetComplete(db)
+  const marker = trySetComplete(db) ? undefined : markerOf(db)
   const hadWal = existsSync(walOf(db.name))
   db.close()
   // SQLite deletes the `-wal` only after the main file has all of its pages on disk. If someone else has deleted it,
   // marks may be lost.
   const isWalMoved = hadWal && !existsSync(walOf(db.name))
-  if (!isRecorded && isWalMoved) createMarker(db.name)
+  if (marker !== undefined && isWalMoved) createMarker(db.name, marker)
 }
 
 /** Repairs what a failed checkpoint has left. Returns false if the disk still fails. */
@@ -52,14 +54,24 @@ export function trySetComplete(db: Database): boolean {
   }
 }
 
-export function hasMarker(path: string): boolean {
-  return existsSync(path + MARKER_SUFFIX)
+export function hasMarker(db: Database): boolean {
+  const path = db.name + MARKER_SUFFIX
+  return existsSync(path) && ['', markerOf(db)].includes(readFileSync(path, 'utf8'))
 }
 
-function createMarker(path: string): void {
+/** The stamp as text. It is empty if the disk fails, or if the store's format is too old to have one. */
+function markerOf(db: Database): string {
   try {
-    closeSync(openSync(path + MARKER_SUFFIX, 'wx'))
+    return db.prepare<[], string>('SELECT CAST(renewals AS TEXT) FROM run').pluck().get() ?? ''
   } catch {
-    // It exists already, or the disk refuses even that. The next start then refuses the store, which is safe.
+    return ''
+  }
+}
+
+function createMarker(path: string, marker: string): void {
+  try {
+    writeFileSync(path + MARKER_SUFFIX, marker)
+  } catch {
+    // If the disk refuses even an empty file, the next start refuses the store, which is safe.
   }
 }

@@ -39,8 +39,8 @@ import { COMPLETE, inspectWal, walOf } from './wal.ts'
  * Creates, verifies and opens the store file, and detects the loss of its `-wal` as `complete.ts` describes.
  * Everything here blocks, and runs in the store's thread.
  *
- * The file is opened only through SQLite. Closing any other descriptor for it would release all of the
- * process's locks on it (fcntl(2), "Record locking").
+ * While the store is open, only SQLite may open the file. Closing any other descriptor for it would release all of
+ * the process's locks on it (fcntl(2), "Record locking").
  */
 
 /** Only its owner may read the store, because it holds the sealing key. */
@@ -56,6 +56,8 @@ export type FileProblem =
   | 'damaged'
   /** Its `-wal` is missing or damaged, and with it its latest marks. */
   | 'incomplete'
+  /** Its `-wal` is from another time, or from another store. */
+  | 'mismatched'
   /** It belongs to another program. */
   | 'foreign'
   /** This program does not know its schema. */
@@ -242,8 +244,9 @@ export function fsyncPath(path: string): void {
 function openExisting(path: string): Omit<OpenedFile, 'created'> {
   // SQLite would open a read-only file, fail to lock it, and report a failure of the disk.
   accessSync(path, constants.R_OK | constants.W_OK)
-  // Has to be checked first: SQLite creates a missing `-wal`, and deletes a damaged one.
-  const wal = inspectWal(walOf(path)).kind
+  // Has to be checked first: SQLite creates a missing `-wal`, deletes a damaged one, and applies any other.
+  const wal = inspectWal(path).kind
+  if (wal === 'mismatched') throw mismatched(path)
   if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and has lost`)
   const db = new Database(path, { fileMustExist: true, timeout: 0 })
   let hasAllMarks = false
@@ -259,7 +262,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
     db.pragma('cache_size = -16384')
     checkIntegrity(db, path)
     const { clean, complete } = readRun(db)
-    hasAllMarks = complete || wal === 'usable' || hasMarker(path)
+    hasAllMarks = complete || wal === 'usable' || hasMarker(db)
     if (!hasAllMarks) throw incomplete(path, `has lost ${walOf(path)}, and with it`)
     const warning = restrictAccess(path)
     db.transaction(() => {
@@ -280,7 +283,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
 
 /** The marker must be gone for good before the `-wal` gets new marks. */
 function removeMarker(path: string): void {
-  if (!hasMarker(path)) return
+  if (!existsSync(path + MARKER_SUFFIX)) return
   rmSync(path + MARKER_SUFFIX)
   fsyncPath(dirname(path))
 }
@@ -289,6 +292,13 @@ function incomplete(path: string, what: string): StoreFileError {
   return new StoreFileError(
     'incomplete',
     `the store ${path} ${what} its latest marks; put both files back as they were, or ${RESTORE}. If you know that no mark is missing, keep a copy of the files, and run: echo ${COMPLETE} > '${walOf(path)}'`,
+  )
+}
+
+function mismatched(path: string): StoreFileError {
+  return new StoreFileError(
+    'mismatched',
+    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. If you know that ${path} is the latest, and was copied after a stop, move every -wal file out of its folder`,
   )
 }
 

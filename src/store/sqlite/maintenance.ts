@@ -4,6 +4,7 @@ import { highest, joinToken, splitToken, type Token } from '../../base/token.ts'
 import { SCAN_PAGE, type Lowering, type ScopeMark, type StoredMark } from '../maintenance.ts'
 import { isGrant } from '../metadata.ts'
 import { PRUNED_VERSION } from './schema.ts'
+import { STAMP } from './stamp.ts'
 
 export function readIssueFloor(db: Database): Token | undefined {
   const query = db.prepare<[], [bigint, bigint]>('SELECT generation, number FROM issue_floor')
@@ -68,6 +69,7 @@ export function pruneMarks(db: Database, marks: readonly ScopeMark[], floor: Tok
     const scopes = unusedMarks(db, marks).map(({ scope }) => scope)
     raiseIssueFloor(db, floor)
     deleteScopes(db, scopes)
+    db.exec(STAMP)
     return scopes.length
   })()
 }
@@ -90,6 +92,7 @@ export function lowerMark(db: Database, { scope, mark, to, by, lastGrant }: Lowe
       ...splitToken(mark),
     })
     if (changes === 0) return false
+    db.exec(STAMP)
     db.prepare('DELETE FROM leases WHERE scope = ?').run(scope)
     if (lastGrant !== undefined) db.prepare(RECORD_GRANT).run({ scope, ...splitToken(lastGrant) })
     return true

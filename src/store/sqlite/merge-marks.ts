@@ -4,6 +4,7 @@ import { joinToken, splitToken } from '../../base/token.ts'
 import { mayBePruned } from '../maintenance.ts'
 import { isGrant } from '../metadata.ts'
 import { deleteScopes, raiseIssueFloor, readIssueFloor, RECORD_GRANT } from './maintenance.ts'
+import { STAMP } from './stamp.ts'
 
 interface Row {
   readonly scope: string
@@ -20,6 +21,7 @@ interface Row {
  */
 export function mergeMarks(target: Database, source: Database): { taken: number; kept: number } {
   const floors = { issueFloor: readIssueFloor(target) }
+  target.exec(STAMP)
   takeIssueFloor(target, source)
   const find = target.prepare<[string], Row>('SELECT * FROM marks WHERE scope = ?').safeIntegers()
   const raise = target.prepare(RAISE_MARK)

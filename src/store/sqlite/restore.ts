@@ -29,7 +29,7 @@ import { formatDuration } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
 import { maxSilenceMsOf } from '../metadata.ts'
 import { backUp } from './backup.ts'
-import { hasMarker, MARKER_SUFFIX } from './complete.ts'
+import { MARKER_SUFFIX } from './complete.ts'
 import {
   AUXILIARY_SUFFIXES,
   draftOf,
@@ -104,7 +104,7 @@ export async function restore(
         closeStore(target)
       }
     }
-    const kept = target === 'incomplete' ? salvage(store, draft) : 0
+    const kept = target === 'incomplete' || target === 'mismatched' ? salvage(store, draft) : 0
     endFormerLeases(location)
     const isMoved = replace(store, draft, aside)
     const problem = wasMissing ? 'missing' : target
@@ -163,7 +163,7 @@ function closeStore(db: Database): void {
  * Creates a store at `draft` with only the marks of `file`, which is not changed. All tokens count as spent,
  * because they may have been spent since the backup.
  *
- * @param walBytes how much of its `-wal` to use, if that is lost or damaged
+ * @param walBytes how much of its `-wal` to use, if that is lost, damaged or mismatched
  */
 function copyMarks(file: string, draft: string, walBytes?: number) {
   copyWritable(file, draft)
@@ -172,7 +172,7 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
     copyWritable(`${file}-wal`, `${draft}-wal`)
     if (walBytes !== undefined) truncateSync(`${draft}-wal`, walBytes)
   }
-  if (hasMarker(file)) writeFileSync(draft + MARKER_SUFFIX, '')
+  if (existsSync(file + MARKER_SUFFIX)) copyWritable(file + MARKER_SUFFIX, draft + MARKER_SUFFIX)
   const { db, earlier } = openCopy(file, draft)
   try {
     const [marks, newest] = db
@@ -216,6 +216,8 @@ const UNFIT: Readonly<Record<FileProblem, string>> = {
   damaged: 'is damaged, or is not a backup of a store',
   incomplete:
     'lacks the newest marks, because it is a plain copy of a store that was in use; use one that `fencing-proxy backup` has made',
+  mismatched:
+    'has a -wal beside it that does not belong to it; if `fencing-proxy backup` has made it, move that -wal away',
   foreign: 'is not a backup of a store of fencing-proxy',
   unknown:
     'is of a version of fencing-proxy that this one does not know; use that version, or a newer one',
@@ -237,11 +239,11 @@ function takeMarks(db: Database, from: string): { taken: number; kept: number } 
 const END_LEASES = 'DELETE FROM leases; DELETE FROM sealing_key'
 
 /**
- * Merges what is readable of a store whose `-wal` is lost or damaged into the draft. Returns how many marks were
- * higher. Part of a `-wal` may not fit the main file, so that is also tried alone.
+ * Merges what is readable of a store whose `-wal` is lost, damaged or mismatched into the draft. Returns how many
+ * marks were higher. Part of a `-wal` may not fit the main file, so that is also tried alone.
  */
 function salvage(store: string, draft: string): number {
-  const wal = inspectWal(`${store}-wal`)
+  const wal = inspectWal(store)
   for (const walBytes of new Set([wal.kind === 'damaged' ? wal.intactBytes : 0, 0])) {
     const rest = draftOf(store)
     try {

@@ -56,7 +56,7 @@ const MIGRATIONS: Readonly<Record<number, string>> = {
 /**
  * `marks.presence` records which writes may be in flight: 0 none, 1 writes with the mark, 2 older writes too.
  * `left_behind` has the oldest token with which an earlier run may have left writes in flight. `earlier_runs`
- * has the distinct session metadata of those runs.
+ * has the distinct session metadata of those runs. `stamp.ts` explains `run.renewals`.
  */
 export const NEW_STORE = `
   BEGIN;

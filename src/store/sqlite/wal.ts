@@ -6,6 +6,9 @@
  * is damage if another transaction follows its own.
  */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
+import Database from 'better-sqlite3'
+import { codeOf } from '../../base/errors.ts'
+import { belongsTo, type Log, type Page } from './stamp.ts'
 
 const HEADER_BYTES = 32
 const FRAME_HEADER_BYTES = 24
@@ -19,6 +22,8 @@ export type Wal =
   /** It is missing, or has no content. */
   | { readonly kind: 'empty' }
   | { readonly kind: 'usable' }
+  /** It is intact, but does not belong to the main file. */
+  | { readonly kind: 'mismatched' }
   /** The damage begins after `intactBytes`. */
   | { readonly kind: 'damaged'; readonly intactBytes: number }
 
@@ -28,13 +33,11 @@ export function walOf(path: string): string {
   return `${path}-wal`
 }
 
-/** Reading it is safe, because SQLite locks only the main file. */
+/** Checks the `-wal` of the store at `path`, and changes no file. Throws SQLite's error if the store is in use. */
 export function inspectWal(path: string): Wal {
-  const first = readWal(path)
-  if (first.kind !== 'damaged') return first
-  // If it changes, another process is writing it, and SQLite will report the lock.
-  const second = readWal(path)
-  return second.kind === 'damaged' && second.intactBytes === first.intactBytes ? first : USABLE
+  const wal = readWal(path)
+  // Another process may have opened the store, and written to it, while we read.
+  return wal.kind === 'damaged' || wal.kind === 'mismatched' ? readWal(path) : wal
 }
 
 const EMPTY: Wal = { kind: 'empty' }
@@ -42,15 +45,34 @@ const USABLE: Wal = { kind: 'usable' }
 
 /** It may be larger than the memory, so it is read in parts. */
 function readWal(path: string): Wal {
-  if (!existsSync(path)) return EMPTY
-  const fd = openSync(path, 'r')
+  if (!existsSync(walOf(path))) return EMPTY
+  checkNotInUse(path)
+  const fd = openSync(walOf(path), 'r')
   try {
     const header = Buffer.alloc(HEADER_BYTES + 1)
     const length = readSync(fd, header, { position: 0 })
     if (header.toString('utf8', 0, length).trim() === COMPLETE) return USABLE
-    return length <= HEADER_BYTES || hasOnlyZeros(fd) ? EMPTY : checkFrames(fd, viewOf(header))
+    if (length <= HEADER_BYTES || hasOnlyZeros(fd)) return EMPTY
+    const { isDamaged, intactBytes } = checkFrames(fd, viewOf(header))
+    if (isDamaged) return { kind: 'damaged', intactBytes }
+    return belongsTo(path, logOf(fd, header, intactBytes)) ? USABLE : { kind: 'mismatched' }
   } finally {
     closeSync(fd)
+  }
+}
+
+/**
+ * The files of a store in use change, and reading its main file would release the lock if this process holds it.
+ * A read-only connection cannot take the exclusive lock, so it fails before it touches the `-wal`.
+ */
+function checkNotInUse(path: string): void {
+  const db = new Database(path, { readonly: true, timeout: 0 })
+  try {
+    db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA user_version')
+  } catch (error) {
+    if (codeOf(error) === 'SQLITE_BUSY') throw error
+  } finally {
+    db.close()
   }
 }
 
@@ -62,7 +84,8 @@ function hasOnlyZeros(fd: number): boolean {
   return true
 }
 
-function checkFrames(fd: number, header: DataView): Wal {
+/** `intactBytes` is where the last transaction that SQLite would apply ends. */
+function checkFrames(fd: number, header: DataView): { isDamaged: boolean; intactBytes: number } {
   const magic = header.getUint32(0)
   const add = ([first, second]: Checksum, view: DataView, start: number, end: number): Checksum => {
     for (let at = start; at < end; at += 8) {
@@ -73,11 +96,12 @@ function checkFrames(fd: number, header: DataView): Wal {
   }
   let previous = { checksum: checksumAt(header, 24), isCommit: false }
   if ((magic & ~1) !== MAGIC || !isSame(add([0, 0], header, 0, 24), previous.checksum))
-    return { kind: 'damaged', intactBytes: 0 }
+    return { isDamaged: true, intactBytes: 0 }
 
   const frameBytes = FRAME_HEADER_BYTES + header.getUint32(8)
   const frame = viewOf(Buffer.alloc(frameBytes))
-  let intactBytes: number | undefined
+  let intactBytes = 0
+  let hasEnded = false
   for (
     let at = HEADER_BYTES;
     readSync(fd, frame, { position: at }) === frameBytes;
@@ -91,11 +115,24 @@ function checkFrames(fd: number, header: DataView): Wal {
         add(add(previous.checksum, frame, 0, 8), frame, FRAME_HEADER_BYTES, frameBytes),
         checksum,
       )
-    if (!continues) intactBytes ??= at
-    else if (intactBytes !== undefined && previous.isCommit) return { kind: 'damaged', intactBytes }
+    if (!continues) hasEnded = true
+    else if (hasEnded && previous.isCommit) return { isDamaged: true, intactBytes }
     previous = { checksum, isCommit: frame.getUint32(4) !== 0 }
+    if (!hasEnded && previous.isCommit) intactBytes = at + frameBytes
   }
-  return USABLE
+  return { isDamaged: false, intactBytes }
+}
+
+function logOf(fd: number, header: Buffer, intactBytes: number): Log {
+  const pageBytes = header.readUInt32BE(8)
+  function* pages(): Generator<Page> {
+    const frame = Buffer.alloc(FRAME_HEADER_BYTES + pageBytes)
+    for (let position = HEADER_BYTES; position < intactBytes; position += frame.length) {
+      readSync(fd, frame, { position })
+      yield { number: frame.readUInt32BE(0), bytes: frame.subarray(FRAME_HEADER_BYTES) }
+    }
+  }
+  return { isRestarted: header.readUInt32BE(12) > 0, pageBytes, pages }
 }
 
 function viewOf({ buffer, byteOffset, length }: Buffer): DataView {

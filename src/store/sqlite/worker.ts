@@ -34,6 +34,7 @@ import {
   unusedMarks,
 } from './maintenance.ts'
 import { readImportedKeys, type ImportedKeys } from './merge.ts'
+import { STAMP } from './stamp.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
 
@@ -257,6 +258,7 @@ class Marks {
       leaseDeletes.length +
       leasePuts.length
     this.#rowsSinceCheckpoint += rows + 1
+    const changedRows = this.#sql.changedRows.get()
     if (about !== undefined) this.#sql.setAbout.run(about)
     for (const runs of changes.peerMetadata ?? []) this.#sql.setEarlierAbout.run(runs)
     for (const id of evicts) this.#sql.evict.run(id)
@@ -269,7 +271,9 @@ class Marks {
     if (evictsSelf) {
       this.#sql.deleteAllPresences.run()
       this.#sql.recordStop.run()
-    } else if (rows === 0) this.#sql.renew.run()
+    }
+    // An empty commit tests the disk, so it writes too.
+    if (rows === 0 || this.#sql.changedRows.get() !== changedRows) this.#sql.stamp.run()
     return raised
   }
 
@@ -398,9 +402,9 @@ function prepare(db: Database) {
       'DELETE FROM left_behind WHERE NOT EXISTS (SELECT 1 FROM earlier_runs)',
     ),
     anyLeftBehind: db.prepare('SELECT 1 FROM left_behind LIMIT 1'),
-    // Increments a counter, because SQLite does not write an unchanged page.
-    renew: db.prepare('UPDATE run SET renewals = renewals + 1'),
-    recordStop: db.prepare('UPDATE run SET clean = 1, renewals = renewals + 1'),
+    changedRows: db.prepare<[], number>('SELECT total_changes()').pluck(),
+    stamp: db.prepare(STAMP),
+    recordStop: db.prepare('UPDATE run SET clean = 1'),
     read: db
       .prepare<[string], RowColumns>(
         'SELECT scope, generation, number, raised_at, raised_by FROM marks WHERE scope = ?',

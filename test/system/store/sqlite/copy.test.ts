@@ -1,0 +1,111 @@
+/** A data directory is copied while the proxy runs, and a later main file is then copied over the first. */
+import assert from 'node:assert/strict'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
+import { CLI } from '../../../support/built.ts'
+import { startUpstream, temporaryFolder, write } from '../../../support/harness.ts'
+import { runProgram, startProgram } from '../../../support/program.ts'
+import { releasedCli } from '../../../support/releases.ts'
+
+const MISMATCHED = /fence\.db and .*fence\.db-wal do not belong together/
+
+/** The first copy has the mark 41, and the proxy goes on with 42. */
+async function copyWhileRunning(t: TestContext, cli: string) {
+  const { url } = await startUpstream(t)
+  const [from, to] = [await temporaryFolder(t), await temporaryFolder(t)]
+  const copy = () => execFileSync('cp', ['-a', `${from}/.`, to])
+  const proxy = await startProgram(t, url, { cli, folder: from })
+  await write(proxy.port, 41)
+  copy()
+  await write(proxy.port, 42)
+  const stop = () => {
+    proxy.child.kill('SIGTERM')
+    return proxy.ended
+  }
+  return { url, from, to, copy, stop }
+}
+
+const filesIn = (folder: string) =>
+  ['fence.db', 'fence.db-wal'].map((name) => readFileSync(join(folder, name)))
+
+async function assertStartRefused(t: TestContext, url: string, folder: string): Promise<void> {
+  const before = filesIn(folder)
+  const program = await runProgram(t, url, { folder })
+  assert.equal((await program.ended).code, 1)
+  assert.match(program.stderr, MISMATCHED)
+  assert.deepEqual(filesIn(folder), before)
+}
+
+const BUILDS = {
+  'this build': () => Promise.resolve(CLI),
+  '0.3.0': () => releasedCli('85e58d5'),
+  '05c7c57': () => releasedCli('05c7c57'),
+}
+
+for (const [name, build] of Object.entries(BUILDS)) {
+  test(`a directory of ${name} that was copied again after the stop is refused`, async (t) => {
+    const { url, to, copy, stop } = await copyWhileRunning(t, await build())
+    await stop()
+    copy()
+    await assertStartRefused(t, url, to)
+
+    for (const file of ['fence.db-wal', 'history.db-wal']) rmSync(join(to, file), { force: true })
+    const { port } = await startProgram(t, url, { folder: to })
+    assert.equal((await write(port, 41)).status, 409)
+  })
+
+  if (name === '05c7c57') continue
+  test(`a backup of ${name} that was copied over fence.db is refused`, async (t) => {
+    const cli = await build()
+    const { url, from, to } = await copyWhileRunning(t, cli)
+    const backup = join(from, 'backup.db')
+    execFileSync(process.execPath, [cli, 'backup', backup, '--data', from], { stdio: 'pipe' })
+    execFileSync('cp', [backup, join(to, 'fence.db')])
+    await assertStartRefused(t, url, to)
+  })
+}
+
+test('reset and store migrate refuse it too', { skip: WITHOUT_POSTGRES }, async (t) => {
+  const { url, to, copy, stop } = await copyWhileRunning(t, CLI)
+  await stop()
+  copy()
+  const before = filesIn(to)
+  const assertRefuses = (args: readonly string[], settings = {}) => {
+    const env = { FENCING_PROXY_UPSTREAM_URL: url, FENCING_PROXY_SCOPE: '/a', ...settings }
+    const ended = spawnSync(process.execPath, [CLI, ...args], { env, encoding: 'utf8' })
+    assert.equal(ended.status, 1, ended.stderr)
+    assert.match(ended.stderr, MISMATCHED)
+    assert.deepEqual(filesIn(to), before)
+  }
+  assertRefuses(['reset', '/jobs/17', '40', '--yes', '--data', to])
+  assertRefuses(['store', 'migrate', '--from', join(to, 'fence.db')], {
+    FENCING_PROXY_FENCE_SETTLE: '1s',
+    FENCING_PROXY_STORE_TYPE: 'postgres',
+    FENCING_PROXY_STORE_URL: (await startPostgres(t)).url,
+  })
+})
+
+test('a store opens whole when this build and 0.3.0 take turns, and crash or stop', async (t) => {
+  const { url } = await startUpstream(t)
+  const folder = await temporaryFolder(t)
+  const old = await releasedCli('85e58d5')
+  const runs = [
+    [CLI, 'SIGKILL'],
+    [old, 'SIGKILL'],
+    [CLI, 'SIGTERM'],
+    [old, 'SIGTERM'],
+    [CLI, 'SIGKILL'],
+  ] as const
+  for (const [i, [cli, signal]] of runs.entries()) {
+    const proxy = await startProgram(t, url, { cli, folder })
+    for (let job = 0; job < i; job++) {
+      assert.equal((await write(proxy.port, 41, { path: `/jobs/${job}` })).status, 409)
+    }
+    assert.equal((await write(proxy.port, 42, { path: `/jobs/${i}` })).status, 200)
+    proxy.child.kill(signal)
+    await proxy.ended
+  }
+})
