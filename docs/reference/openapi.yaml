@@ -2198,3 +2198,6 @@ components:
           items:
             type: string
           description: Routes whose scopes may have new names.
+        warning:
+          type: string
+          description: Why a part of the file has no effect.

@@ -173,6 +173,8 @@ export interface Reloaded {
   readonly needRestart: readonly string[]
   /** Routes whose scopes may have new names. */
   readonly renamed: readonly string[]
+  /** Why a part of the file has no effect. */
+  readonly warning?: string
 }
 
 /** Every refusal (RFC 9457). `detail` says what to do. */

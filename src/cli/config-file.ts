@@ -12,6 +12,7 @@ import { readRegularFile } from '../base/regular-file.ts'
 import type { Config } from '../config/config.ts'
 import { formatConfigError } from '../config/errors.ts'
 import { fileOf } from '../config/sources.ts'
+import { replacedRoutes } from '../config/warnings.ts'
 import { StartError } from '../server/errors.ts'
 import type { Running } from '../server/serve.ts'
 import { loadSettings, type SettingFlags } from './settings.ts'
@@ -67,7 +68,8 @@ export class ConfigFile {
         const applied = await proxy.reload(loaded.config)
         this.#applied = loaded.config
         this.#compared = undefined
-        return { mistakes, ...applied }
+        const [warning] = replacedRoutes(loaded.config)
+        return { mistakes, ...applied, ...(warning !== undefined && { warning }) }
       }
     } catch (error) {
       if (!(error instanceof StartError)) throw error

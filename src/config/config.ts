@@ -46,6 +46,8 @@ export { coversMethods, READS } from './routes.ts'
 export type Config = DeepReadonly<ReturnType<typeof complete>> & {
   /** Set by `--observe`, with the configured value that the flag has replaced. */
   readonly observe?: { readonly unmatchedWrites: 'reject' | 'pass' }
+  /** The flag or variable because of which the routes of the file have no effect. */
+  readonly routesReplacedBy?: string
 }
 export type Route = Config['routes'][number]
 
@@ -75,10 +77,15 @@ export function loadConfig(sources: Sources): Loaded {
   }
   if (errors.length > 0) return { ok: false, errors }
   const { unmatchedWrites } = parsed.data
+  const { routesReplacedBy } = given
   const settings = fillIn(observe ? observeOnly(parsed.data) : parsed.data)
   return {
     ok: true,
-    config: { ...complete(settings), ...(observe && { observe: { unmatchedWrites } }) },
+    config: {
+      ...complete(settings),
+      ...(observe && { observe: { unmatchedWrites } }),
+      ...(routesReplacedBy !== undefined && { routesReplacedBy }),
+    },
     // Computed on demand, because it is only used for display.
     get settings() {
       return z.encode(schema, hideSecrets(settings))

@@ -38,6 +38,8 @@ export interface RawSettings {
   readonly settings: unknown
   /** The source of the setting at `path`, or of its nearest ancestor. */
   from(path: readonly PropertyKey[]): string
+  /** The flag or variable that has replaced the routes of the file, if that has any. */
+  readonly routesReplacedBy: string | undefined
 }
 
 /** `given` is undefined if the file could not be read, because its content is then unknown. */
@@ -52,6 +54,8 @@ export function gather(
     return { given: undefined, errors: [...file.errors, ...environment.errors] }
   }
   const settings = normalize(schema, file.settings ?? {})
+  const hasFileRoutes =
+    isMapping(settings) && Array.isArray(settings['routes']) && settings['routes'].length > 0
   const origins = new Map<string, string>()
   const flags = fromFlags(sources.flags)
   // If the environment turns leases off and a flag turns them on, the file's lease settings still apply.
@@ -72,7 +76,8 @@ export function gather(
     }
     return file.from(path)
   }
-  const given = { settings, from }
+  const routesReplacedBy = hasFileRoutes ? origins.get('routes') : undefined
+  const given = { settings, from, routesReplacedBy }
   const errors = [...environment.errors, ...mixedRoutes(sources), ...unexpandedErrors(given)]
   return { given, errors }
 }
@@ -236,8 +241,9 @@ function unknownVariable(name: string, names: readonly string[]): ConfigError {
     names.map((known) => known.slice(PREFIX.length)),
   )
   // `--upstream` is a flag, but the variable is FENCING_PROXY_UPSTREAM_URL.
-  const meant =
+  const similar =
     near === undefined ? names.find((known) => known.startsWith(`${name}_`)) : PREFIX + near
+  const meant = name === `${PREFIX}PORT` ? `${PREFIX}LISTEN` : similar
   const hint = meant === undefined ? `known are ${names.join(', ')}` : `did you mean ${meant}?`
   return { path: name, from: '', found: '', allowed: `unknown environment variable; ${hint}` }
 }

@@ -17,6 +17,7 @@ const OBSERVE =
 export function configWarnings(config: Config): string[] {
   return [
     ...(config.observe === undefined ? [] : [OBSERVE]),
+    ...replacedRoutes(config),
     ...literalPaths(config),
     ...literalPrefix(config),
     ...foreignPlaceholders(config),
@@ -27,6 +28,13 @@ export function configWarnings(config: Config): string[] {
     ...replacedHost(config),
     ...(config.clients?.length === 0 ? [NO_CLIENTS] : []),
     ...legacyWarnings(config.legacy),
+  ]
+}
+
+export function replacedRoutes({ routesReplacedBy }: Config): string[] {
+  if (routesReplacedBy === undefined) return []
+  return [
+    `${routesReplacedBy} replaces the routes of the file, so they have no effect. To use them, start the proxy without it. Otherwise remove them.`,
   ]
 }
 

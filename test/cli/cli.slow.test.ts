@@ -55,9 +55,10 @@ describe('help and version', () => {
 })
 
 /** What `check` with these flags prints, loaded. */
-function effective(args: readonly string[], env: Record<string, string> = {}) {
+function effective(args: readonly string[], env: Record<string, string> = {}, warning = /^$/) {
   const { status, stdout, stderr } = run(['check', ...args], env)
-  assert.deepEqual([status, stderr], [0, ''])
+  assert.match(stderr, warning)
+  assert.equal(status, 0)
   const file = join(directory, 'printed.yaml')
   writeFileSync(file, stdout)
   const loaded = loadConfig({ file, env: {}, flags: {} })
@@ -87,6 +88,7 @@ describe('check', () => {
     const { config } = effective(
       ['--config', 'config/full.yaml', '--scope', '/a/{x}', '--scope', '/b', '--data', 'd'],
       { FENCING_PROXY_FENCE_SETTLE: '9s', FENCING_PROXY_SCOPE: '/c' },
+      /^fencing-proxy: --scope replaces the routes of the file.*\n$/,
     )
     assert.equal(config.fence.settleMs, 9_000)
     assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })

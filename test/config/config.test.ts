@@ -386,8 +386,9 @@ describe('environment variables', () => {
     assert.match(meant('FENCING_PROXY_SETTLE'), /did you mean FENCING_PROXY_FENCE_SETTLE\?/)
     assert.match(meant('FENCING_PROXY_SCOPES'), /did you mean FENCING_PROXY_SCOPE\?/)
     assert.match(meant('FENCING_PROXY_UPSTREAM'), /did you mean FENCING_PROXY_UPSTREAM_URL\?/)
+    assert.match(meant('FENCING_PROXY_PORT'), /did you mean FENCING_PROXY_LISTEN\?/)
     assert.match(
-      meant('FENCING_PROXY_PORT'),
+      meant('FENCING_PROXY_NONSENSE'),
       /known are FENCING_PROXY_LISTEN, .*FENCING_PROXY_CONFIG/,
     )
   })

@@ -23,8 +23,9 @@ export function explainRaised(
 }
 
 /** What has changed. `needRestart` and `renamed` name settings and routes. */
-export function explainReloaded({ needRestart, renamed }: Reloaded): string[] {
+export function explainReloaded({ needRestart, renamed, warning }: Reloaded): string[] {
   const lines = ['The configuration was reloaded.']
+  if (warning !== undefined) lines.push(`But ${warning}`)
   if (needRestart.length > 0)
     lines.push(`These settings have changed, too, but need a restart: ${needRestart.join(', ')}.`)
   if (renamed.length > 0)
