@@ -2,7 +2,12 @@
 import type { PresentedToken } from '../fence/seal.ts'
 import type { RequestHeaders } from '../http/headers.ts'
 import { REFUSALS } from '../http/problems.ts'
-import { declaredScope, resemblesDeclared } from '../routing/declared.ts'
+import {
+  allowedNames,
+  declaredScope,
+  meantDeclared,
+  resemblesDeclared,
+} from '../routing/declared.ts'
 import { explainDot } from '../routing/final-dots.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
 import type { Covered } from '../routing/route.ts'
@@ -49,12 +54,14 @@ function fromToken(
   const { route, scope } = target
   const presented = header.read(headers)
   if (presented === 'missing') {
+    const passes = missingToken === 'pass'
+    const naming = missingScope === 'reject' && !passes ? ` ${askForName(target)}` : ''
     const remedy = header.hasSeals ? USE_RUN : ''
-    const detail = `${REFUSALS.missing.detail} The header is ${header.name}.${remedy}`
-    return { result: 'missing', detail, passes: missingToken === 'pass' }
+    const detail = `${REFUSALS.missing.detail} The header is ${header.name}.${naming}${remedy}`
+    return { result: 'missing', detail, passes }
   }
   if (scope === undefined || missingScope === 'reject') {
-    const problem = `This route needs the scope of each token in the header Fencing-Token-Scope. ${accepted(target)}`
+    const problem = `The token comes without a scope. ${askForName(target)}`
     return { ...unscoped(problem), passes: missingScope === 'pass' }
   }
   if (presented === 'malformed') {
@@ -103,8 +110,7 @@ function fromPairs(
     if (Buffer.byteLength(scope) > MAX_SCOPE_BYTES) return TOO_LONG
     const undotted = scopes.undotted(scope)
     if (undotted !== undefined) return unscoped(explainDot(scope, undotted))
-    if (claim === undefined)
-      return unscoped(`The scope ${pair.scope} fits no pattern of this route. ${accepted(target)}`)
+    if (claim === undefined) return notAllowed(declaring, pair.scope)
     claims.push(claim)
   }
   if (claims.length > 1) {
@@ -153,9 +159,16 @@ function isSpellingOf(scope: string, { config }: CompiledRoute, text: string): b
 
 const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi
 
-function accepted(target: Covered): string {
-  const patterns = declaringRoutesOf(target).flatMap(({ config }) => config.declare ?? [])
-  return `It accepts ${[...new Set(patterns)].join(', ')}.`
+function askForName(target: Covered): string {
+  return `Send the name of the token's lock in the header Fencing-Token-Scope. ${allowedNames(declaringRoutesOf(target))}`
+}
+
+function notAllowed(routes: readonly CompiledRoute[], name: string): Unclaimed {
+  const [meant] = routes.flatMap(({ declared }) => meantDeclared(declared, name) ?? [])
+  const advice = meant === undefined ? '' : ` Send ${meant}.`
+  return unscoped(
+    `In Fencing-Token-Scope, ${name} fits no pattern of this route.${advice} ${allowedNames(routes)}`,
+  )
 }
 
 function unscoped(problem: string): Unclaimed {

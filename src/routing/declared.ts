@@ -1,4 +1,5 @@
 /** Matches the scopes that clients name against the patterns in a route's `declare`. Pure. */
+import { unique } from '../base/lists.ts'
 import type { Route } from '../config/config.ts'
 import { asPath } from '../config/declare.ts'
 import { compileShape, fold, spanIn, valueIn, type Shape } from './shape.ts'
@@ -40,6 +41,34 @@ export function declaredScope(
 export function resemblesDeclared(patterns: ShapeIndex<DeclaredPattern>, text: string): boolean {
   const segments = segmentsOf(text)
   return patterns.matching(segments).some(({ shape }) => spanIn(shape, segments) !== 0)
+}
+
+/** The scope that `text` names if its slashes are corrected: `nightly` for `/nightly`, `/jobs/17` for `jobs/17/`. */
+export function meantDeclared(
+  patterns: ShapeIndex<DeclaredPattern>,
+  text: string,
+): string | undefined {
+  const name = text.split('/').filter(Boolean).join('/')
+  return declaredScope(patterns, `/${name}`) ?? declaredScope(patterns, name)
+}
+
+const MAX_LISTED = 10
+const MAX_LISTED_LENGTH = 80
+
+/** Lists patterns in a response, in a limited length. */
+export function listPatterns(patterns: readonly string[]): string {
+  const all = unique(patterns)
+  const listed = all
+    .slice(0, MAX_LISTED)
+    .map((one) => (one.length > MAX_LISTED_LENGTH ? `${one.slice(0, MAX_LISTED_LENGTH)}…` : one))
+  const more = all.length - listed.length
+  return listed.join(', ') + (more > 0 ? ` and ${more} more` : '')
+}
+
+/** The sentence that tells a client which names these routes allow. */
+export function allowedNames(routes: readonly { readonly config: Route }[]): string {
+  const patterns = routes.flatMap(({ config }) => config.declare ?? [])
+  return `The allowed names are ${listPatterns(patterns)}.`
 }
 
 export function segmentsOf(scope: string): string[] {

@@ -7,7 +7,14 @@
  * them. The route must produce the same text for that request.
  */
 import { RequestHeaders } from '../http/headers.ts'
-import { declaredScope, segmentsOf, type DeclaredPattern } from './declared.ts'
+import {
+  allowedNames,
+  declaredScope,
+  listPatterns,
+  meantDeclared,
+  segmentsOf,
+  type DeclaredPattern,
+} from './declared.ts'
 import { extractValues, indexTemplates, makeScope, type Made, type Template } from './invert.ts'
 import type { Routes } from './route.ts'
 import { MAX_SCOPE_BYTES, type CompiledRoute } from './scope.ts'
@@ -77,16 +84,22 @@ export class LeasableScopes {
   /** The error message for a scope that no route produces, with a suggestion. */
   explain(text: string): string {
     const meant = this.undotted(text) ?? this.meant(text)
-    if (meant !== undefined) return `No write can have this scope. Ask for ${meant}.`
-    const made = templatesOf(this.#routes()).map(({ route }) => route.config.scope)
-    const declared = this.#routes().all.flatMap(({ config }) => config.declare ?? [])
-    const templates = [...new Set([...made, ...declared])]
-    if (templates.length === 0)
-      return 'No write can have this scope, because no route fences. Add a route first.'
-    return `No write can have this scope. The routes make scopes such as ${templates.slice(0, 5).join(', ')}.`
+    const advice = meant === undefined ? '' : ` Ask for ${meant}.`
+    const { all } = this.#routes()
+    const made = all.flatMap(({ scope, config }) =>
+      scope.length === 0 ? [] : (config.scope ?? []),
+    )
+    const declared = all.flatMap(({ config }) => config.declare ?? [])
+    if (made.length > 0) {
+      const examples = ` The routes make scopes such as ${listPatterns([...made, ...declared])}.`
+      return `No write can have this scope.${meant === undefined ? examples : advice}`
+    }
+    if (declared.length > 0) return `No write can have this scope.${advice} ${allowedNames(all)}`
+    const name = PLAIN_NAME.test(text) ? text : 'NAME'
+    return `No write can have this scope, because no route fences. Start the proxy with --declare ${name}, or add a route.`
   }
 
-  /** The scope of a write to `text`, read as a path: `jobs/17`, `/jobs/17/`, `/jobs/17/state`. */
+  /** The scope that `text` may stand for: as a path, such as `/jobs/17/state`, or as a name with wrong slashes. */
   meant(text: string): string | undefined {
     const path = text
       .replace(/^[a-z]+:\/\/[^/]*/i, '')
@@ -99,10 +112,14 @@ export class LeasableScopes {
       const resolution = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
       if (resolution.kind === 'write' && resolution.scope !== undefined) return resolution.scope
     }
-    const scope = declaredScope(this.#indexes.declared, `/${path.join('/')}`.normalize('NFC'))
-    return scope === undefined ? undefined : this.find(this.undotted(scope) ?? scope)
+    const name = path.join('/').normalize('NFC')
+    const scope = meantDeclared(this.#indexes.declared, name) ?? name
+    return this.find(this.undotted(scope) ?? scope)
   }
 }
+
+/** A name that is its own pattern, and needs no quotes in a shell. */
+const PLAIN_NAME = /^\/?\w[\w-]{0,63}(?:\/[\w-]{1,63}){0,3}$/
 
 interface Indexes {
   readonly routes: Routes

@@ -1,8 +1,20 @@
-/** What `check` finds by comparing routes with each other. Pure. */
-import { coversMethods } from '../config/config.ts'
+/** Warns of routes that are valid, but probably not what the user meant. Pure. */
+import { coversMethods, type Config } from '../config/config.ts'
+import { configWarnings } from '../config/warnings.ts'
+import { declaredWarnings } from './declared-warnings.ts'
 import type { Routes } from './route.ts'
 import type { CompiledRoute } from './scope.ts'
 import { ANYTHING, fold, hides, sampleOf } from './shape.ts'
+import { spellingWarnings } from './spellings.ts'
+
+/** Logged at each start and reload. `check` prints these, and the others of this file. */
+export function startWarnings(config: Config, routes: Routes): string[] {
+  return [
+    ...configWarnings(config),
+    ...spellingWarnings(routes),
+    ...declaredWarnings(config, routes),
+  ]
+}
 
 /** A warning for each route that an earlier route shadows completely. */
 export function hiddenRoutes({ all, index }: Routes): string[] {

@@ -1,6 +1,5 @@
-import { configWarnings } from '../config/warnings.ts'
 import type { FenceEvents } from '../fence/fence.ts'
-import { spellingWarnings } from '../routing/spellings.ts'
+import { startWarnings } from '../routing/warnings.ts'
 import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
@@ -70,7 +69,7 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
 }
 
 export function logWarnings(log: Log, { config, routes }: Snapshot): void {
-  for (const warning of [...configWarnings(config), ...spellingWarnings(routes)])
+  for (const warning of startWarnings(config, routes))
     log.warn({ event: 'config_warning' }, warning)
 }
 

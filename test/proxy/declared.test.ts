@@ -10,6 +10,7 @@ import {
   startUpstream,
   until,
   write,
+  type HttpResponse,
   type Overrides,
 } from '../support/harness.ts'
 import { BULK, declaring, jobs, resultOf } from './declaring.ts'
@@ -272,4 +273,58 @@ test('a reload counts other patterns as a rename, but not the other keys', async
     [],
   )
   assert.deepEqual(await renamed({ declare: ['/tasks/{job:int}'] }), ['/bulk'])
+})
+
+const EVERY_PATH = { path: '/**', declare: ['maintenance', 'backup-{repo}'] }
+const ALLOWED = 'The allowed names are maintenance, backup-{repo}.'
+
+async function detailOf(response: Promise<HttpResponse>): Promise<string> {
+  return String(problem(await response)['detail'])
+}
+
+test('a route that declares /** fences a write to any path', async (t) => {
+  const { port, upstream } = await start(t, {}, { routes: [{ ...BULK, ...EVERY_PATH }] })
+  const paths = ['/', '/a/', '/a//b', '/a%2Fb', '/a;v=1', '/a.', '/a%20', '/100%25', '/a[0]|b:c@d']
+  for (const [i, path] of paths.entries()) {
+    assert.equal(await resultOf(declaring(port, { maintenance: i + 1 }, { path })), '200 accepted')
+    assert.equal(await resultOf(declaring(port, { maintenance: i }, { path })), '409 stale')
+  }
+  assert.deepEqual(
+    upstream.seen.map(({ url }) => url),
+    paths,
+  )
+  const move = { method: 'MOVE', path: '/a', headers: { Destination: 'http://api/b/c%2Fd' } }
+  assert.equal(await resultOf(declaring(port, { maintenance: 99 }, move)), '200 accepted')
+})
+
+test('a write or a lease request without an allowed name is told what to send', async (t) => {
+  const { port } = await start(t, {}, { routes: [{ ...BULK, ...EVERY_PATH }], leases: {} })
+  const header = 'Fencing-Token-Scope'
+  for (const [response, remedy] of [
+    [request(port, POST), header],
+    [request(port, { ...POST, token: 1 }), header],
+    [declaring(port, { maintenace: 1 }), header],
+    [declaring(port, { '/maintenance': 1 }), 'Send maintenance.'],
+    [acquire(port, { scope: 'maintenace' }), 'No write can have this scope.'],
+    [acquire(port, { scope: '/backup-web1/' }), 'Ask for backup-web1.'],
+  ] as const) {
+    const detail = await detailOf(response)
+    assert.ok(detail.includes(remedy) && detail.includes(ALLOWED), detail)
+  }
+})
+
+test('a refusal stays short, however many names are allowed', async (t) => {
+  const declare = Array.from({ length: 500 }, (_, i) => `${i}-${'n'.repeat(900)}`)
+  const { port } = await start(t, {}, { routes: [{ ...BULK, declare }], leases: {} })
+  for (const response of [declaring(port, { a: 1 }), acquire(port, { scope: 'a' })]) {
+    const detail = await detailOf(response)
+    assert.match(detail, /0-n+…, 1-n+…, .* and 490 more\./)
+    assert.ok(detail.length < 1_200, detail)
+  }
+})
+
+test('a lease request at a proxy without routes names --declare', async (t) => {
+  const { port } = await start(t, {}, { routes: [], leases: {} })
+  assert.match(await detailOf(acquire(port, { scope: 'nightly' })), /with --declare nightly\b/)
+  assert.match(await detailOf(acquire(port, { scope: '$(a) {b' })), /with --declare NAME\b/)
 })

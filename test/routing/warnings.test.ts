@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { nestedScopes } from '../../src/routing/warnings.ts'
-import { configured } from './configured.ts'
+import { routesOf } from '../../src/cli/output/check.ts'
+import { nestedScopes, startWarnings } from '../../src/routing/warnings.ts'
+import { configured, load } from './configured.ts'
 
 const PARENT = { path: '/projects/{id:int}/**' }
 const CHILD = { path: '/projects/{p}/jobs/{j}/**' }
@@ -46,3 +47,46 @@ const SEPARATE = {
 for (const [name, routes] of Object.entries(SEPARATE)) {
   test(`no warning if ${name}`, () => assert.deepEqual(nestedScopes(configured(...routes)), []))
 }
+
+/** `prefixes` are the scopes of the client billing, if there is one. */
+function warningsOf(routes: object[], ...prefixes: string[]): string {
+  const loaded = load(routes)
+  assert.ok(loaded.ok)
+  const billing = { name: 'billing', keyFile: 'key', scopes: prefixes }
+  const config = { ...loaded.config, clients: prefixes.length === 0 ? undefined : [billing] }
+  return startWarnings(config, routesOf(config)).join('\n')
+}
+
+const JOBS = { path: '/jobs/{job:int}/**' }
+const NAMES = { path: '/**', declare: ['nightly', 'backup/{repo}', '/invoices/{id:int}'] }
+const GRAPHQL = { path: '/graphql', declare: ['/jobs/{job:int}'] }
+
+test('a route that declares many paths gets a warning after a route by path', () => {
+  for (const routes of [
+    [JOBS, NAMES],
+    [{ ...JOBS, caseInsensitive: true }, NAMES],
+    [JOBS, { ...NAMES, path: '/{path**}' }],
+    [{ path: '/api/jobs/{job}' }, { ...NAMES, path: '/api/**' }],
+  ])
+    assert.match(warningsOf(routes), /^routes\[1\] .* that routes\[0\] \S+ misses.*$/)
+})
+
+test('a route that declares many paths gets a warning if a limited client can use it', () => {
+  const warning = /^clients limits the scopes of billing, but not its paths.* routes\[0\].*$/
+  for (const prefix of ['/invoices', '/invoices/7', 'nightly', 'backup', 'backup/web1/'])
+    assert.match(warningsOf([NAMES], prefix), warning, prefix)
+  assert.match(warningsOf([{ ...NAMES, path: '/payroll/{id}' }], '/invoices'), warning)
+})
+
+test("a client's prefix that covers no allowed name gets a warning", () => {
+  for (const prefix of ['/nightly', 'invoices', 'back', 'nightly/a'])
+    assert.match(warningsOf([NAMES], prefix), /^clients\[0\].scopes\[0\] .* covers no allowed.*$/)
+})
+
+test('the documented ways to declare get no warning', () => {
+  assert.equal(warningsOf([{ path: '/search', mode: 'pass' }, NAMES], '/'), '')
+  assert.equal(warningsOf([GRAPHQL, NAMES]), '')
+  assert.equal(warningsOf([JOBS, GRAPHQL], '/jobs'), '')
+  assert.equal(warningsOf([JOBS, { ...NAMES, path: '/admin/**' }], '/jobs'), '')
+  assert.equal(warningsOf([JOBS, { ...NAMES, scope: '/' }], '/invoices'), '')
+})

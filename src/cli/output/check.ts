@@ -5,14 +5,12 @@ import { CertificateError, readPem } from '../../http/net/certificate.ts'
 import type { Config } from '../../config/config.ts'
 import { withoutPassword } from '../../config/postgres-url.ts'
 import { formatSize } from '../../config/size.ts'
-import { configWarnings } from '../../config/warnings.ts'
 import { RequestHeaders } from '../../http/headers.ts'
 import { Planner, type Plan } from '../../proxy/plan.ts'
 import { tokenHeaderOf } from '../../proxy/token-header.ts'
 import { Routes, type Resolution } from '../../routing/route.ts'
 import type { CompiledRoute } from '../../routing/scope.ts'
-import { spellingWarnings } from '../../routing/spellings.ts'
-import { hiddenRoutes, nestedScopes } from '../../routing/warnings.ts'
+import { hiddenRoutes, nestedScopes, startWarnings } from '../../routing/warnings.ts'
 import { keyFileWarnings } from '../../server/client-keys.ts'
 
 export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 })
@@ -24,8 +22,7 @@ export const routesOf = ({ routes, token }: Config) =>
 export async function checkWarnings(config: Config): Promise<string[]> {
   const routes = routesOf(config)
   return [
-    ...configWarnings(config),
-    ...spellingWarnings(routes),
+    ...startWarnings(config, routes),
     ...hiddenRoutes(routes),
     ...nestedScopes(routes),
     ...(await unusableFiles(config)),
