@@ -103,18 +103,24 @@ export async function createRoutes(
     }
   }
 
+  /** A name with a mark comes first, because the routes may allow it with and without a leading slash. */
+  const meantBy = async (named: string): Promise<string | undefined> => {
+    const { response: rows } = await marks.read(named.startsWith('/') ? [named.slice(1)] : [])
+    return rows?.has(named.slice(1)) === true ? named.slice(1) : leasable.meant(named)
+  }
+
   /** Other hosts get no history and no client addresses. */
   const findScope = async (named: string, isLocal: boolean): Promise<ScopeRow | Problem> => {
     const rooted = `/${named}`
     const { view, troubles } = await scopes.first([named, rooted])
-    if (!isLocal) return view === undefined ? noSuchScope(named, leasable) : rowOf(view)
+    if (!isLocal) return view === undefined ? noSuchScope(named, await meantBy(named)) : rowOf(view)
     const recall = (scope: string) => trySearchHistory(dependencies, { scope, limit: MOST_ENTRIES })
     let found = await recall(view?.scope ?? named)
     if (view === undefined && found.entries.length === 0) found = await recall(rooted)
     const trouble = joinTroubles([...troubles, ...found.troubles])
     const known = { history: found.entries, ...(trouble !== undefined && { trouble }) }
     if (view !== undefined) return { ...view, ...known }
-    return noSuchScope(named, leasable, describeUnowned(known, Date.now()))
+    return noSuchScope(named, await meantBy(named), describeUnowned(known, Date.now()))
   }
 
   // For this machine.
@@ -271,10 +277,9 @@ const NO_MARK =
 /** `known` has sentences about the scope's history. */
 function noSuchScope(
   named: string,
-  leasable: AdminDependencies['leasable'],
+  meant: string | undefined,
   known: readonly string[] = [],
 ): Problem {
-  const meant = leasable.meant(named)
   const hint = meant === undefined || meant === named ? [] : [`Perhaps ${meant} is meant.`]
   const detail = [NO_MARK, ...hint, ...known].join(' ')
   return { title: 'No such scope', status: 404, detail, scope: named }

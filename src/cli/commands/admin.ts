@@ -87,7 +87,7 @@ export function addConsoleCommands(program: Command, host: Host): void {
       SCOPES_HELP,
     ),
   )
-    .argument('[prefix]', 'only scopes that begin with this, such as /jobs/')
+    .argument('[prefix]', 'only scopes that begin with this, such as /jobs/ or backup-')
     .option(
       '--waiting',
       'only scopes with waiting clients, and what blocks them; longest wait first',
@@ -99,7 +99,7 @@ export function addConsoleCommands(program: Command, host: Host): void {
       ),
     )
   withJson(add('show', 'diagnose a scope: who owns it, what blocks it, and what to do', SHOW_HELP))
-    .argument('<scope>', 'such as /jobs/17')
+    .argument('<scope>', 'such as /jobs/17 or maintenance')
     .action((scope: string, flags: Flags) => run(host, flags, (it) => show(it, scope, flags)))
   withJson(add('history', 'list owners, refusals and manual changes, newest first', HISTORY_HELP))
     .argument('[scope]', 'only of this scope')

@@ -44,7 +44,7 @@ export function addPruneCommand(program: Command, host: Host): void {
   program
     .command('prune')
     .description('delete the marks of finished scopes, if leases issued them')
-    .argument('<prefix>', 'only scopes that begin with this, such as /jobs/')
+    .argument('<prefix>', "only scopes that begin with this, such as /jobs/ or backup-; '' for all")
     .requiredOption('--unused-for <time>', 'how long ago the last lease was granted, such as 30d')
     .option('--dry-run', 'only count')
     .option('--json', 'print the result as JSON')
@@ -144,8 +144,13 @@ async function showProgress(pruning: AsyncIterable<PruneProgress>, { dryRun }: P
   return last
 }
 
+const NO_SLASH = "A name need not begin with a slash; the prefix '' covers all scopes."
+
 function describe(result: PruneProgress | undefined, { prefix, dryRun }: PruneRequest): string {
-  if (!result?.scanned) return `No scope begins with "${sanitize(prefix)}".`
+  if (!result?.scanned) {
+    const hint = prefix.startsWith('/') ? ` ${NO_SLASH}` : ''
+    return `No scope begins with "${sanitize(prefix)}".${hint}`
+  }
   const { scanned, pruned, kept, issueFloor } = result
   const keptFor = (count: number, why: string) =>
     count === 0 ? [] : [`Kept ${thousands(count)}: ${why}.`]
