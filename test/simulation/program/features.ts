@@ -47,6 +47,8 @@ export const FEATURES = [
   'override',
   'reset',
   'resume',
+  // The route of `--declare` follows the others, and takes some of the writes of the route `jobs`.
+  'declared',
 ] as const
 
 export type Feature = (typeof FEATURES)[number]

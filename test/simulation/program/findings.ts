@@ -28,6 +28,7 @@ export const NOT_IN_FINDINGS: readonly Feature[] = [
   'subscribers',
   'prune',
   'sqlite',
+  'declared',
 ]
 
 const SCOPE = '/jobs/1'

@@ -74,7 +74,9 @@ export async function checkPromptness(simulation: Simulation): Promise<void> {
     await expectPrompt(simulation, 14, random.pick(cluster.slots), 'after half an upload')
   }
 
-  if (cluster.version.extraRoute === undefined && simulation.uses('addRoute')) {
+  // A new route takes its paths from `/**`, and so may rename scopes.
+  const canAdd = cluster.version.extraRoute === undefined && !simulation.has('declared')
+  if (canAdd && simulation.uses('addRoute')) {
     cluster.edit({ extraRoute: random.pick(['declare', 'scope']) })
     cluster.reload(slot)
     await machine.sleep(1_000)

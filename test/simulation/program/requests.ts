@@ -9,6 +9,9 @@ import type { Simulation } from './simulation.ts'
 /** Longer than all timeouts of a request together. */
 const NO_END_MS = 120_000
 
+/** Paths that only the route `/**` covers. */
+const ANY_PATHS = ['/', '/silences', '/silence/7/', '/a%2Fb;c'] as const
+
 export interface Sending {
   /** Default: any replica. */
   readonly slot?: Slot
@@ -59,7 +62,13 @@ export async function sendWrite(
   const name = simulation.name('write')
   const write = { name, routes, owned, kind, replica: slot.index, sentAt: machine.now, arrivals: 0 }
   checker.writes.set(name, write)
-  const listsScopes = owned.length > 1 || routes.includes('bulk') || random.chance(0.3)
+  // The route that declares every path has the rules of `jobs`, so the checker need not tell them apart.
+  const isDeclared = routes.join() === 'jobs' && simulation.uses('declared', 0.5)
+  const line = isDeclared
+    ? request.line.replace(/ \S+/, ` ${random.pick(ANY_PATHS)}`)
+    : request.line
+  const listsScopes =
+    isDeclared || owned.length > 1 || routes.includes('bulk') || random.chance(0.3)
   const headers = {
     'X-Request-Id': name,
     ...(owned.length > 0 && {
@@ -70,8 +79,14 @@ export async function sendWrite(
     ...request.headers,
   }
   const destination = request.headers?.['Destination']
-  const what = `${request.line}${destination === undefined ? '' : ` to ${destination}`} with ${describe(owned)}`
-  const response = await send(simulation, name, what, { ...request, headers }, { slot, patienceMs })
+  const what = `${line}${destination === undefined ? '' : ` to ${destination}`} with ${describe(owned)}`
+  const response = await send(
+    simulation,
+    name,
+    what,
+    { ...request, line, headers },
+    { slot, patienceMs },
+  )
   checker.responded(write, response)
   return { ...response, name }
 }

@@ -145,19 +145,19 @@ function routesOf({ features, ...fixed }: Fixed, version: Version): object[] {
   const scope = '/jobs/{job}'
   const declare = ['/jobs/{job:int}']
   const missingToken = features.has('tokenless') || features.has('subscribers') ? 'pass' : undefined
+  const rulesOfJobs = {
+    ...waits('jobs'),
+    onTakeover: features.has('finish') ? 'finish' : undefined,
+    buffer: version.limits.jobsBufferBytes,
+    forwardToken: fixed.forwardToken,
+  }
   const extra = {
     declare: { path: '/extra', declare },
     scope: { path: '/extra/{job:int}', scope },
   }
   return [
     { path: '/jobs/{job:int}/result', scope, repeat: 'once', staleStatus: fixed.staleStatus },
-    {
-      path: '/jobs/{job:int}/**',
-      ...waits('jobs'),
-      onTakeover: features.has('finish') ? 'finish' : undefined,
-      buffer: version.limits.jobsBufferBytes,
-      forwardToken: fixed.forwardToken,
-    },
+    { path: '/jobs/{job:int}/**', ...rulesOfJobs },
     {
       path: '/drafts/{job:int}/**',
       scope,
@@ -175,6 +175,7 @@ function routesOf({ features, ...fixed }: Fixed, version: Version): object[] {
     { path: '/current', scope: version.currentScope },
     { path: '/watched', declare: ['/items/{item:int}'], mode: 'observe' },
     ...(version.extraRoute === undefined ? [] : [extra[version.extraRoute]]),
+    ...(features.has('declared') ? [{ path: '/**', declare, ...rulesOfJobs }] : []),
   ]
 }
 
