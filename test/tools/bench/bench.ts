@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { chart } from './chart.ts'
 import { compare, SITUATIONS, type Result, type SituationName } from './compare.ts'
-import { features } from './features.ts'
+import { declare, features } from './features.ts'
 import { PAGE, replaceSection, TITLES, type Part, type Report } from './page.ts'
 import { CORES, pinThisProcess, Programs, watchOthers } from './programs.ts'
 import { busyWarning, markdown } from './report.ts'
@@ -20,7 +20,7 @@ import { sharedStores } from './shared/shared.ts'
 
 const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
   --quick      a first look, only on the Node.js of this machine; a full run takes over an hour
-  --only PART  servers, features or shared
+  --only PART  servers, declare, features or shared
   --save       also write the figures to ${PAGE}
 `
 
@@ -76,6 +76,7 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
         if (isSaved) writeFileSync('docs/images/benchmark.svg', chart(results, origin))
         return { figures: `${markdown(results, effort)}\n${run}` }
       },
+      declare: () => declare(programs, port, effort),
       features: () => features(programs, port, effort),
       shared() {
         // Replicas and stores inherit both cores.

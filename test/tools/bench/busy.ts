@@ -43,12 +43,13 @@ export function openBusyLoad(folder: string, port: number, load: Load): BusyLoad
 }
 
 /** If all requests are the same, wrk builds them only once, to save CPU. */
-function requestsOf({ bodyBytes, token, scopes, declared }: Load): string {
+function requestsOf({ bodyBytes, token, scopes, declared, name }: Load): string {
   const same = `
 wrk.method = 'POST'
 wrk.body = string.rep('x', ${bodyBytes})
 wrk.headers['Content-Type'] = 'application/octet-stream'
 wrk.headers['Fencing-Token'] = '${token}'
+${name === undefined ? '' : `wrk.headers['Fencing-Token-Scope'] = '${name}'`}
 `
   if (token !== 'rising' && scopes === 1) return same
   return `${same}

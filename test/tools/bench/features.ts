@@ -1,4 +1,4 @@
-/** Compares the sidecar with itself: with the latest release, with `buffer`, many routes, and many scopes in a write. */
+/** Compares the sidecar with itself: with the latest release, with `buffer`, many routes, and declared scopes. */
 import { LAST_RELEASE as RELEASE, releasedCli } from '../../support/releases.ts'
 import { OWNER_WRITES, SITUATIONS, TAKEOVERS } from './compare.ts'
 import { ratio, table } from './figures.ts'
@@ -15,12 +15,9 @@ function withRoutes(count: number): Start {
   return startSidecar(OWN, { routes: [...others, JOBS] })
 }
 
-export async function features(
-  programs: Programs,
-  upstreamPort: number,
-  effort: Effort,
-): Promise<Report> {
-  async function cpuOf(status: number, ...setups: [Start, Load][]): Promise<number[][]> {
+/** The function returns each setup's CPU time for a write, in each round. All responses must have `status`. */
+function measurer(programs: Programs, upstreamPort: number, effort: Effort) {
+  return async (status: number, ...setups: [Start, Load][]): Promise<number[][]> => {
     const processes = []
     const subjects = []
     for (const [start, load] of setups) {
@@ -37,6 +34,14 @@ export async function features(
       throw new Error(`expected only ${status}: ${JSON.stringify(failed.responses)}`)
     return subjects.map(({ figures }) => figures.cpuUs)
   }
+}
+
+export async function features(
+  programs: Programs,
+  upstreamPort: number,
+  effort: Effort,
+): Promise<Report> {
+  const cpuOf = measurer(programs, upstreamPort, effort)
 
   async function startMs(start: Start): Promise<number> {
     const server = await start(programs, upstreamPort)
@@ -101,5 +106,35 @@ export async function features(
 
 ${figures}`,
     targets: table(['', 'ratio', 'target'], [...rows, ...againstRelease]),
+  }
+}
+
+export async function declare(
+  programs: Programs,
+  upstreamPort: number,
+  effort: Effort,
+): Promise<Report> {
+  const cpuOf = measurer(programs, upstreamPort, effort)
+  // The last pattern is for the write that shows that the proxy has started.
+  const routes = [{ path: '/**', declare: ['maintenance', 'backup-{repo}', '/jobs/0'] }]
+  const [byPath = [], byName = [], control = []] = await cpuOf(
+    200,
+    [withRoutes(1), OWNER_WRITES],
+    [startSidecar(OWN, { routes }), { ...OWNER_WRITES, name: 'backup-web1' }],
+    [withRoutes(1), OWNER_WRITES],
+  )
+  const rows = [
+    ['a second process with the same route by path', ratio(control, byPath), '1.00'],
+    ['with `--declare`', ratio(byName, byPath), '1.10'],
+  ]
+  const figures = table(
+    ['', 'ratio'],
+    rows.map((row) => row.slice(0, 2)),
+  )
+  return {
+    figures: `CPU time of an owner's write on Node.js ${OWN.version}, against one on a route by path. The first row shows the measurement error. With \`--declare\`, the name \`backup-web1\` fits the pattern \`backup-{repo}\`.
+
+${figures}`,
+    targets: table(['', 'ratio', 'target'], rows),
   }
 }

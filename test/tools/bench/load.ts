@@ -14,6 +14,8 @@ export interface Load {
   readonly scopes: number
   /** Sends the writes to /bulk instead, each with so many declared scopes. */
   readonly declared?: number
+  /** Every write names this scope. Only for a busy load with one scope. */
+  readonly name?: string
 }
 
 /** What became of the requests: how many had which status, or none. */

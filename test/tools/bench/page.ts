@@ -4,6 +4,7 @@ export const PAGE = 'docs/reference/benchmarks.md'
 
 export const TITLES = {
   servers: 'Against other servers',
+  declare: 'The cost of `--declare`',
   features: 'The cost of features',
   shared: 'Replicas over a shared store',
 }

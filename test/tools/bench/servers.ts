@@ -39,7 +39,8 @@ export type Start = (programs: Programs, upstreamPort: number) => Promise<Server
 /** Resolves when the server has handled a write. This makes `OWNER` the owner of the first scope. */
 async function serving(port: number, ...processes: ChildProcess[]): Promise<Server> {
   const begun = performance.now()
-  const write = { method: 'POST', path: '/jobs/0/state', token: OWNER }
+  const headers = { 'Fencing-Token-Scope': '/jobs/0' }
+  const write = { method: 'POST', path: '/jobs/0/state', token: OWNER, headers }
   const responses = async () => {
     const ended = processes.find(({ exitCode }) => exitCode !== null)
     if (ended !== undefined) throw new Error(`${ended.spawnargs.join(' ')} ended at once`)
