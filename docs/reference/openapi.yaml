@@ -1509,6 +1509,16 @@ components:
           items:
             type: string
           description: Those of the failed writes.
+    Writer:
+      description: A program that sends writes.
+      type: object
+      required:
+        - sender
+      properties:
+        sender:
+          type: string
+        userAgent:
+          type: string
     WritesRefused:
       description: The last ten or more writes of a route were refused, and not as stale.
       type: object
@@ -1542,6 +1552,11 @@ components:
           items:
             type: string
           description: The first few.
+        writers:
+          type: array
+          items:
+            $ref: '#/components/schemas/Writer'
+          description: The first few, told apart by `User-Agent`. Absent in 0.3.0.
     LeasesRefused:
       description: The last ten or more requests for a lease were invalid or forbidden.
       type: object
@@ -1585,6 +1600,8 @@ components:
           type: string
           description: Without its query.
         sender:
+          type: string
+        userAgent:
           type: string
     TimeLimit:
       description: Within a day, a write has outlasted `responseTimeout` on a route without `settle`, or has outlasted `settle`.
@@ -1667,6 +1684,11 @@ components:
           type: array
           items:
             type: string
+        writers:
+          type: array
+          items:
+            $ref: '#/components/schemas/Writer'
+          description: The first few senders, told apart by `User-Agent`. Absent in 0.3.0.
         example:
           $ref: '#/components/schemas/WriteExample'
         kind:
@@ -1730,6 +1752,11 @@ components:
           type: array
           items:
             type: string
+        writers:
+          type: array
+          items:
+            $ref: '#/components/schemas/Writer'
+          description: The first few senders, told apart by `User-Agent`. Absent in 0.3.0.
         example:
           $ref: '#/components/schemas/WriteExample'
         kind:
@@ -1777,6 +1804,64 @@ components:
         isCut:
           type: boolean
           description: Whether more scopes may be affected than were examined.
+    NamedWrite:
+      type: object
+      required:
+        - method
+        - names
+        - at
+      properties:
+        method:
+          type: string
+        names:
+          type: array
+          items:
+            type: string
+          description: The scopes that it declared.
+        at:
+          type: string
+    NamesConflict:
+      description: PUT, PATCH or DELETE changed one URL under names that do not fence each other. It comes from a sample of the writes.
+      type: object
+      required:
+        - severity
+        - kind
+        - path
+        - earlier
+        - later
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: names_conflict
+        path:
+          type: string
+          description: Without its query, which was the same in both writes.
+        earlier:
+          $ref: '#/components/schemas/NamedWrite'
+        later:
+          $ref: '#/components/schemas/NamedWrite'
+    UnlistedProxy:
+      description: Writes came with `X-Forwarded-For` or `Forwarded` from addresses that are not in `trustedProxies`.
+      type: object
+      required:
+        - severity
+        - kind
+        - addresses
+        - until
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: unlisted_proxy
+        addresses:
+          type: array
+          items:
+            type: string
+          description: The first few.
+        until:
+          type: string
+          description: The last such write that was recorded.
     SettlingAfterCrash:
       description: New owners wait for writes that an earlier run or a dead replica may have left in flight.
       type: object
@@ -1859,6 +1944,8 @@ components:
         - $ref: '#/components/schemas/Refusals'
         - $ref: '#/components/schemas/NoRoute'
         - $ref: '#/components/schemas/ScopesAffected'
+        - $ref: '#/components/schemas/NamesConflict'
+        - $ref: '#/components/schemas/UnlistedProxy'
         - $ref: '#/components/schemas/SettlingAfterCrash'
         - $ref: '#/components/schemas/NotEnforcing'
         - $ref: '#/components/schemas/NothingFencedYet'
@@ -1890,6 +1977,8 @@ components:
         path:
           type: string
         sender:
+          type: string
+        userAgent:
           type: string
         isRest:
           type: boolean
