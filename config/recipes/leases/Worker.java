@@ -1,6 +1,7 @@
 // Leases /jobs/17, writes three times, and releases the lease. Run it with: java Worker.java
 import java.io.IOException;
 import java.net.URI;
+import java.net.URLEncoder;
 import java.net.http.*;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse.BodyHandlers;
@@ -10,6 +11,8 @@ import java.util.regex.Pattern;
 
 class Worker {
   static final String API = "http://127.0.0.1:8080";
+  // A scope that a route produces, or a name that it declares.
+  static final String SCOPE = "/jobs/17";
   static final long TTL_MS = 15_000;
   static final HttpClient HTTP =
       HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
@@ -23,7 +26,11 @@ class Worker {
         .method(method, BodyPublishers.ofString(body))
         .header("Content-Type", "application/json")
         .timeout(Duration.ofMillis(timeoutMs));
-    if (token != null) request.header("Fencing-Token", token);
+    if (token != null) {
+      request.header("Fencing-Token", token);
+      // URLEncoder writes a space as +, which the proxy would read as a plus sign.
+      request.header("Fencing-Token-Scope", URLEncoder.encode(SCOPE, "UTF-8").replace("+", "%20"));
+    }
     return HTTP.send(request.build(), BodyHandlers.ofString());
   }
 
@@ -53,8 +60,12 @@ class Worker {
     return found.find() ? found.group(1) : null;
   }
 
+  static String quote(String text) { // as JSON; a scope has no control characters
+    return "\"" + text.replace("\\", "\\\\").replace("\"", "\\\"") + "\"";
+  }
+
   public static void main(String[] args) throws Exception {
-    var asked = "{\"scope\": \"/jobs/17\", \"ttl\": \"" + TTL_MS + "ms\", \"wait\": \"60s\"}";
+    var asked = "{\"scope\": " + quote(SCOPE) + ", \"ttl\": \"" + TTL_MS + "ms\", \"wait\": \"60s\"}";
     var response = call("POST", "/_fencing/leases", asked, 75_000);
     if (response.statusCode() != 201) throw new IllegalStateException("no lease: " + response.body());
     lease = value(response.body(), "lease");

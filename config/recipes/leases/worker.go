@@ -8,12 +8,14 @@ import (
 	"io"
 	"log"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
 )
 
 const api, ttl = "http://127.0.0.1:8080", 15 * time.Second
+const scope = "/jobs/17" // a scope that a route produces, or a name that it declares
 
 var (
 	start = time.Now()
@@ -30,6 +32,7 @@ func call(ctx context.Context, method, path, body string) (int, string, []byte) 
 	request.Header.Set("Content-Type", "application/json")
 	if token != "" {
 		request.Header.Set("Fencing-Token", token)
+		request.Header.Set("Fencing-Token-Scope", url.PathEscape(scope))
 	}
 	// An http.Client would follow a redirect with a GET, and report its success.
 	response, err := http.DefaultTransport.RoundTrip(request)
@@ -61,8 +64,12 @@ func work(held context.Context) error {
 }
 
 func main() {
-	ask := fmt.Sprintf(`{"scope": "/jobs/17", "ttl": "%dms", "wait": "1m"}`, ttl.Milliseconds())
-	status, _, response := call(context.Background(), "POST", "/_fencing/leases", ask)
+	ask, _ := json.Marshal(map[string]string{ // strings cannot make it fail
+		"scope": scope,
+		"ttl":   fmt.Sprintf("%dms", ttl.Milliseconds()),
+		"wait":  "1m",
+	})
+	status, _, response := call(context.Background(), "POST", "/_fencing/leases", string(ask))
 	if status != 201 {
 		log.Fatalf("no lease: %d %s", status, response)
 	}

@@ -1,16 +1,18 @@
 # Leases /jobs/17, writes three times, and releases the lease. Run it with: python3 worker.py
 import json, sys, threading, time
 from urllib.error import HTTPError
+from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 API, TTL = "http://127.0.0.1:8080", 15
+SCOPE = "/jobs/17"  # a scope that a route produces, or a name that it declares
 
 def call(method, path, body=None, timeout=60, **headers):
     data = None if body is None else body.encode()
     with urlopen(Request(API + path, data, headers, method=method), timeout=timeout) as response:
         return response.read()
 
-asked = json.dumps({"scope": "/jobs/17", "ttl": f"{TTL}s", "wait": "60s"})
+asked = json.dumps({"scope": SCOPE, "ttl": f"{TTL}s", "wait": "60s"})
 try:
     response = call("POST", "/_fencing/leases", asked, 75, **{"Content-Type": "application/json"})
 except HTTPError as error:
@@ -34,7 +36,7 @@ def write(path, body):
     if time.monotonic() >= until:
         sys.exit("the lease is lost")
     try:
-        call("PUT", path, body, **{"Fencing-Token": token})
+        call("PUT", path, body, **{"Fencing-Token": token, "Fencing-Token-Scope": quote(SCOPE)})
     except HTTPError as error:
         if error.headers["Fencing-Result"] in ("stale", "superseded"):
             sys.exit("a newer owner has taken over")

@@ -18,6 +18,7 @@ import { startRun } from '../../cli/run/wrapper.ts'
 import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { layOutClient } from '../../../deploy/release/packages.ts'
+import { BY_NAME, NAME } from './declared.ts'
 import { isInstalled } from './recipe.ts'
 import {
   ends,
@@ -43,8 +44,12 @@ interface Language {
   readonly ttl: Change
   /** How it spells its wait for the lease, and a short one. */
   readonly wait: Change
+  /** How it spells its scope, and `NAME`. */
+  readonly scope: Change
   readonly run: (program: string, file: string) => readonly string[]
 }
+
+const DOUBLE_QUOTED: Change = ['"/jobs/17"', JSON.stringify(NAME)]
 
 const LANGUAGES: readonly Language[] = [
   {
@@ -54,6 +59,7 @@ const LANGUAGES: readonly Language[] = [
     packages: 'nodejs',
     ttl: ["'15s'", "'3s'"],
     wait: ["'1m'", "'50ms'"],
+    scope: ["'/jobs/17'", JSON.stringify(NAME)],
     run: (program) => ['node', '--input-type=module', '--eval', program],
   },
   {
@@ -63,6 +69,7 @@ const LANGUAGES: readonly Language[] = [
     packages: 'curl',
     ttl: ['15s', '3s'],
     wait: ['1m', '50ms'],
+    scope: ['--scope /jobs/17', `--scope '${NAME}'`],
     run: (program) => ['sh', '-c', program],
   },
   {
@@ -71,6 +78,7 @@ const LANGUAGES: readonly Language[] = [
     packages: 'python3',
     ttl: ['", 15', '", 3'],
     wait: ['"60s"', '"50ms"'],
+    scope: DOUBLE_QUOTED,
     run: (program) => ['python3', '-c', program],
   },
   {
@@ -79,6 +87,7 @@ const LANGUAGES: readonly Language[] = [
     packages: 'golang-go',
     ttl: ['15 * time.Second', '3 * time.Second'],
     wait: ['"1m"', '"50ms"'],
+    scope: DOUBLE_QUOTED,
     run: (_, file) => ['go', 'run', file],
   },
   {
@@ -87,6 +96,7 @@ const LANGUAGES: readonly Language[] = [
     packages: 'default-jdk-headless',
     ttl: ['15_000', '3_000'],
     wait: ['60s', '50ms'],
+    scope: DOUBLE_QUOTED,
     run: (_, file) => ['java', file],
   },
 ]
@@ -106,12 +116,17 @@ async function start(
   const file = path.join(folder, recipe)
   writeFileSync(file, program)
   layOutClient(path.join(folder, 'node_modules/fencing-proxy-client'))
-  // Without a shared cache, Go compiles its standard library for every test.
-  return startScript(t, run(program, file), folder, { GOCACHE: path.resolve('build/go-cache') })
+  return startScript(t, run(program, file), folder, {
+    // Without a shared cache, Go compiles its standard library for every test.
+    GOCACHE: path.resolve('build/go-cache'),
+    // Java 17 reads its source in the locale's encoding.
+    LANG: 'C.UTF-8',
+  })
 }
 
-async function holderToken(port: number): Promise<string | undefined> {
-  const { body } = await request(port, { path: '/_fencing/leases?scope=/jobs/17' })
+async function holderToken(port: number, scope = '/jobs/17'): Promise<string | undefined> {
+  const lookUp = `/_fencing/leases?scope=${encodeURIComponent(scope)}`
+  const { body } = await request(port, { path: lookUp })
   return (JSON.parse(body) as { token?: string }).token
 }
 
@@ -152,20 +167,20 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
       assert.equal(await holderToken(proxy.port), undefined, 'given back')
     })
 
-    test(`${recipe}: paused and overtaken, it stops, and nothing of it reaches the upstream`, async (t) => {
+    test(`${recipe}: paused and overtaken under a declared name, it stops, and nothing of it reaches the upstream`, async (t) => {
       if (isMissing(t, language)) return
       const slow = gate()
       const upstream = await startUpstream(
         t,
         (seen) => void slow.promise.then(() => seen.res.end()),
       )
-      const proxy = await startProxy(t, upstream.url, { leases: {} })
-      const worker = await start(t, language, proxy.port)
+      const proxy = await startProxy(t, upstream.url, { leases: {}, ...BY_NAME })
+      const worker = await start(t, language, proxy.port, language.scope)
       await waitFor('its first write', () => upstream.seen.length === 1, { worker })
       await pause(worker.child, 'group')
       slow.open()
       const other = new FencingClient(`http://127.0.0.1:${proxy.port}`)
-      const next = await other.acquire({ scope: '/jobs/17', ttl: '30s', wait: '20s' })
+      const next = await other.acquire({ scope: NAME, ttl: '30s', wait: '20s' })
       await next.fetch('/jobs/17/state', { method: 'PUT', body: 'next' })
       worker.signal('SIGCONT')
       await fails(worker, /lost|newer owner|no response/)
@@ -174,7 +189,7 @@ describe('recipes for leases', { concurrency: 2, timeout: 300_000 }, () => {
         ['step 1', 'next'],
       )
       assert.equal(
-        await holderToken(proxy.port),
+        await holderToken(proxy.port, NAME),
         numberOf(next.token),
         'the new lease is untouched',
       )

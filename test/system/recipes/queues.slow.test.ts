@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { skipReason } from '../../support/needs.ts'
+import { assertNameHasMark, BY_NAME, NAME } from './declared.ts'
 import {
   BULLMQ,
   BULLMQ_ON_POSTGRESQL,
@@ -24,7 +25,7 @@ const WITH_LEASE: readonly Change[] = [
   ['import { render }', "import { FencingClient } from './own/client.mjs'\nimport { render }"],
   [
     'const response =',
-    "await new FencingClient('http://127.0.0.1:8080').withLease({ scope: '/reports/17', ttl: '5m', wait: '1m' }, async ({ token }) => { const response =",
+    "await new FencingClient('http://127.0.0.1:8080').withLease({ scope: 'report-17', ttl: '5m', wait: '1m' }, async ({ token }) => { const response =",
   ],
   ['${text}`)', '${text}`) })'],
 ]
@@ -58,23 +59,24 @@ describe('job queue recipes', { concurrency: 2, timeout: 900_000 }, () => {
 
   for (const kind of [TEMPORAL, NATS, BULLMQ, PG_BOSS]) {
     test(
-      `${kind.name}: failed writes fail the job, and tokens rise with a second job and a manual retry`,
+      `${kind.name}: under a declared name, failed writes fail the job, and tokens rise with a second job and a manual retry`,
       needs(kind),
       async (t) => {
-        const queue = await startQueue(t, kind)
-        await queue.enqueue()
+        const queue = await startQueue(t, kind, BY_NAME)
+        await queue.enqueue(NAME)
         const paused = await queue.startPausedWorker()
         await queue.operate('remove()')
-        await queue.enqueue()
+        await queue.enqueue(NAME)
         queue.api.status = 500
         await queue.startWorker('next')
         await queue.operate('reaches("failed")')
         queue.api.status = 200
-        await (kind.hasRetry ? queue.operate('retry()') : queue.enqueue())
+        await (kind.hasRetry ? queue.operate('retry()') : queue.enqueue(NAME))
         await queue.operate('reaches("completed")')
         assert.equal(await paused.wake(), '409 stale')
         const last = kind.hasRetry ? '2.4 next' : '3.1 next'
         assert.deepEqual(queue.writes(), ['2.1 next', '2.2 next', '2.3 next', last])
+        await assertNameHasMark(queue.port)
       },
     )
   }

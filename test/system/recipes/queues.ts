@@ -67,7 +67,8 @@ export async function startQueue(t: TestContext, queue: Queue, overrides: Overri
   const env = { ...(await queue.start(t)), DATABASE_URL: 'postgres:///postgres' }
   const api = { status: 200 }
   const upstream = await startUpstream(t, ({ res }) => void res.writeHead(api.status).end())
-  const routes = [{ ...ROUTE, path: '/reports/{report}/**', scope: '/reports/{report}' }]
+  // A worker cannot guess this scope, so it must name none.
+  const routes = [{ ...ROUTE, path: '/reports/{report}/**', scope: 'report-{report}' }]
   const proxy = await startProxy(t, upstream.url, { routes, ...overrides })
 
   const run = async (name: string, text: string, ...args: string[]) => {
@@ -107,14 +108,15 @@ export async function startQueue(t: TestContext, queue: Queue, overrides: Overri
   if (queue.coordinator !== undefined) await startWorker(queue.coordinator)
   return {
     api,
+    port: proxy.port,
     operate,
     startWorker,
     /** Token and worker of each write that reached the API. */
     writes: () =>
       upstream.seen.map(({ headers, body }) => `${String(headers['fencing-token'])} ${body}`),
-    async enqueue() {
+    async enqueue(...scope: string[]) {
       const text = recipeFile(`queues/${queue.recipe}/enqueue.mjs`, queue.producer)
-      await runToEnd('adding the job', 'enqueue', text, '17')
+      await runToEnd('adding the job', 'enqueue', text, '17', ...scope)
     },
     /** Resolves once the worker has the job. `wake` resolves to the status and Fencing-Result of its write. */
     async startPausedWorker(changes: readonly Change[] = []) {

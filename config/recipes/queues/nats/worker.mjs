@@ -6,10 +6,12 @@ import { render } from './render.mjs'
 async function handle(message) {
   const token = `${message.info.streamSequence}.${message.info.deliveryCount}`
   const data = message.json()
+  const { scope } = data
+  const named = scope === undefined ? {} : { 'Fencing-Token-Scope': encodeURIComponent(scope) }
   const body = await render(data)
   const response = await fetch(`http://127.0.0.1:8080/reports/${data.report}`, {
     method: 'PUT',
-    headers: { 'Fencing-Token': token },
+    headers: { 'Fencing-Token': token, ...named },
     body,
     redirect: 'manual',
   })

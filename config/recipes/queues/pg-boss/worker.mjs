@@ -4,10 +4,12 @@ import { render } from './render.mjs'
 
 async function handle([job]) {
   const token = `${job.data.generation}.${job.retryCount + 1}`
+  const { scope } = job.data
+  const named = scope === undefined ? {} : { 'Fencing-Token-Scope': encodeURIComponent(scope) }
   const body = await render(job.data)
   const response = await fetch(`http://127.0.0.1:8080/reports/${job.data.report}`, {
     method: 'PUT',
-    headers: { 'Fencing-Token': token },
+    headers: { 'Fencing-Token': token, ...named },
     body,
     redirect: 'manual',
   })

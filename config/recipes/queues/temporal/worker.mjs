@@ -16,10 +16,12 @@ async function nextGeneration() {
 
 async function writeReport(data) {
   const token = `${data.generation}.${activityInfo().attempt}`
+  const { scope } = data
+  const named = scope === undefined ? {} : { 'Fencing-Token-Scope': encodeURIComponent(scope) }
   const body = await render(data)
   const response = await fetch(`http://127.0.0.1:8080/reports/${data.report}`, {
     method: 'PUT',
-    headers: { 'Fencing-Token': token },
+    headers: { 'Fencing-Token': token, ...named },
     body,
     redirect: 'manual',
   })

@@ -6,9 +6,9 @@ const { nextGeneration, writeReport } = proxyActivities({
   retry: { maximumAttempts: 3, initialInterval: '5s' },
 })
 
-export async function publishReport(report) {
+export async function publishReport(report, scope) {
   // Every activity counts its attempts from 1, so each one that writes needs a new generation.
   // The history records the number, so all attempts of that activity get the same one.
   const generation = await nextGeneration()
-  await writeReport({ report, generation })
+  await writeReport({ report, scope, generation })
 }
