@@ -1,7 +1,8 @@
 #!/bin/sh
 # Takes a Kubernetes Lease, and calls `work` with the resourceVersion of that write.
 #
-# The worker needs get, create and update on leases, and POD_UID from the downward API's metadata.uid.
+# The worker needs get, create and update on leases, and POD_UID from the downward API's metadata.uid. That
+# identity only informs: unlike client-go, this script also waits for a Lease that already has its identity.
 #
 # The API server does not enforce a Lease: it only refuses a write that is based on an outdated resourceVersion. So
 # this script takes a held Lease only if it stays unchanged for leaseDurationSeconds. It does not compare renewTime

@@ -2,7 +2,7 @@
 # Takes a lock from the Redis at $REDIS_URL, and calls `work` with its token.
 #
 # The lock and the counter change in one script, and the counter has no expiry. In a Redis Cluster, the braces keep
-# both keys in one slot.
+# both keys in one slot, and -c follows the redirect to the node that has it.
 #
 # https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/
 # https://redis.io/docs/latest/commands/wait/
@@ -15,7 +15,7 @@ if [ -n "${GENERATION_FILE-}" ]; then
   export GENERATION="${GENERATION:?no number in $GENERATION_FILE}"
 fi
 
-token=$(redis-cli -e -u "$REDIS_URL" EVAL "
+token=$(redis-cli -c -e -u "$REDIS_URL" EVAL "
   if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
     return redis.call('INCR', KEYS[2])
   end" 2 '{jobs/17}:lock' '{jobs/17}:token' "$(uname -n):$$" 5000)

@@ -19,6 +19,7 @@ coproc zkCli.sh -server "${ZOOKEEPER:?}" -timeout 5000 2>&1
 printf 'create -e /job-17 %s\nstat /job-17\n' "$HOSTNAME" >&"${COPROC[1]}"
 mine= token=
 while read -r -t 30 line; do
+  line=${line#'[zk: '*'] '} # 3.8.6 and 3.9.5 print their prompt before each response
   case $line in
     Created*) mine=yes ;;
     KeeperErrorCode* | Node*) break ;; # no connection, or "Node already exists"

@@ -10,9 +10,11 @@ import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { processesIn } from '../../support/stopped.ts'
 import { startControlPlane } from '../cluster/control-plane.ts'
+import { assertNameHasMark, BY_NAME, NAME } from './declared.ts'
 import { generationFile, getsNoLock, PAGE, start, WAIT } from './lock-script.ts'
 import { lackingService, serviceOf, startService } from './lock-service.ts'
-import { ends, fails, recipeOn, succeeds, type Change, type Script } from './script.ts'
+import { startRedisCluster } from './redis-cluster.ts'
+import { ends, fails, recipeOn, startScript, succeeds, type Change, type Script } from './script.ts'
 
 /** Each lock is made to outlast the test. `broken` makes the service fail. */
 const LOCKS: readonly {
@@ -51,6 +53,10 @@ const LOCKS: readonly {
     error: /ERROR/,
   },
 ]
+
+/** Debian's zkCli.sh, with the prompt that 3.8.6 and 3.9.5 print before each response. */
+const PROMPTING_CLI = `/usr/share/zookeeper/bin/zkCli.sh "$@" 2>&1 |
+  sed -uE 's/^(Created|cZxid|Node)/[zk: [::1]:2181(CONNECTED) 0] &/'`
 
 describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
   for (const { recipe, longer, held, broken, error } of LOCKS) {
@@ -96,6 +102,34 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
     })
   }
 
+  test(
+    'zookeeper: reads responses that follow a prompt',
+    { skip: lackingService(serviceOf('zookeeper')) },
+    async (t) => {
+      const env = await startService(t, serviceOf('zookeeper'))
+      const programs = { 'zkCli.sh': PROMPTING_CLI, work: `echo "token $1"; ${WAIT}` }
+      const owner = await start(t, 'zookeeper', env, programs, [['5000', '10000']])
+      await owner.waits()
+      assert.match(owner.output, /^token [1-9]\d*$/m)
+      await getsNoLock(await start(t, 'zookeeper', env, programs), /no lock: Node already exists/)
+    },
+  )
+
+  test(
+    'redis: every node of a cluster leads to the same lock and counter',
+    { skip: lackingService(serviceOf('redis')) },
+    async (t) => {
+      const urls = await startRedisCluster(t)
+      const take = (url: string, ttl: string) =>
+        start(t, 'redis', { REDIS_URL: url }, {}, [['5000', ttl]])
+      for (const [i, url] of urls.entries())
+        assert.equal(await succeeds(await take(url, '1')), `token ${i + 1}\n`)
+      for (const url of urls) await getsNoLock(await take(url, 'never'), /ERR/)
+      await succeeds(await take(urls[0] ?? '', '300000'))
+      for (const url of urls) await getsNoLock(await take(url, '1'), /another worker/)
+    },
+  )
+
   test('etcd', { skip: lackingService(serviceOf('etcd')) }, async (t) => {
     const env = await startService(t, serviceOf('etcd'))
     const workAt = (port: number, ...changes: Change[]) => ({
@@ -117,6 +151,14 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
         upstream.seen.map(({ body }) => body),
         ['done'],
       )
+    })
+
+    await t.test('work writes under a declared name', async (t) => {
+      const upstream = await startUpstream(t)
+      const { port } = await startProxy(t, upstream.url, BY_NAME)
+      const named: Change = ['--scope /jobs/17', `--scope '${NAME}'`]
+      await succeeds(await start(t, 'etcd', env, workAt(port, named)))
+      await assertNameHasMark(port)
     })
 
     await t.test('a failed write fails the script', async (t) => {
@@ -199,6 +241,31 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
       await old.go()
       assert.equal(await ends(old), 76, old.output)
       assert.equal(upstream.seen.length, 1)
+    })
+
+    // The page warns of this. The scheduler uses client-go's election, and exits in OnStoppedLeading.
+    await t.test('client-go takes its Lease back from another holder, and goes on', async (t) => {
+      const flags = [
+        `--kubeconfig=${cluster.kubeconfig}`,
+        '--secure-port=0',
+        '--leader-elect-resource-namespace=default',
+        '--leader-elect-resource-name=job-17',
+        '--leader-elect-lease-duration=90s',
+        '--leader-elect-renew-deadline=60s',
+        '--leader-elect-retry-period=200ms',
+      ]
+      const holder = async () => {
+        const { spec } = (await cluster.ask('GET', lease)).body
+        return (spec as { holderIdentity?: string } | undefined)?.holderIdentity
+      }
+      await cluster.ask('DELETE', lease)
+      const leader = startScript(t, [provide('kube-scheduler'), ...flags], await temporaryFolder(t))
+      await until(async () => (await holder()) !== undefined, 'the scheduler leads', 120_000)
+      const identity = await holder()
+      await patch({ holderIdentity: 'rival', leaseDurationSeconds: 1 })
+      await until(async () => (await holder()) === identity, 'it has the Lease again', 60_000)
+      assert.equal(leader.output.match(/acquired lease/g)?.length, 1, leader.output)
+      assert.equal(leader.hasEnded, false)
     })
   })
 })
