@@ -11,7 +11,8 @@ import java.util.regex.Pattern;
 
 class Worker {
   static final String API = "http://127.0.0.1:8080";
-  // A scope that a route produces, or a name that it declares.
+  // A scope that a route produces, or a name that it declares. Use Unicode escapes beyond ASCII:
+  // Java 17 reads this file in the locale's encoding, so two workers could get different scopes.
   static final String SCOPE = "/jobs/17";
   static final long TTL_MS = 15_000;
   static final HttpClient HTTP =
