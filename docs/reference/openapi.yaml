@@ -1653,6 +1653,43 @@ components:
           type: number
         at:
           type: string
+    Suggestion:
+      type: object
+      required:
+        - kind
+        - route
+      properties:
+        kind:
+          anyOf:
+            - const: narrow
+            - const: wide
+            - const: declared
+            - const: pass
+            - const: optional
+          description: '`narrow`: a scope for each id. `wide`: one scope. `declared`: the workers name the scopes. `pass`: for requests that only read. `optional`: for those that write if they have a token.'
+        route:
+          type: string
+          description: As YAML.
+        pattern:
+          type: string
+          description: As a value of `--scope`, if it has only a path.
+        scope:
+          type: string
+          description: The scope of one of its writes.
+    PossibleRead:
+      type: object
+      required:
+        - method
+        - path
+        - suggestion
+      properties:
+        method:
+          type: string
+        path:
+          type: string
+        suggestion:
+          $ref: '#/components/schemas/Suggestion'
+          description: It belongs at the start of `routes`.
     Refusals:
       description: Those of one route and one reason. The first two kinds were forwarded, and may have landed out of order.
       type: object
@@ -1691,6 +1728,11 @@ components:
           description: The first few senders, told apart by `User-Agent`. Absent in 0.3.0.
         example:
           $ref: '#/components/schemas/WriteExample'
+        reads:
+          type: array
+          items:
+            $ref: '#/components/schemas/PossibleRead'
+          description: Those among them whose names say that they read.
         kind:
           anyOf:
             - const: stale_forwarded
@@ -1705,24 +1747,6 @@ components:
           items:
             type: string
           description: Their methods that only read, such as PROPFIND.
-    Suggestion:
-      type: object
-      required:
-        - kind
-        - route
-      properties:
-        kind:
-          anyOf:
-            - const: narrow
-            - const: wide
-            - const: pass
-          description: '`narrow`: a scope for each id. `wide`: one scope, which can be split. `pass`: for methods that only read.'
-        route:
-          type: string
-          description: As YAML.
-        scope:
-          type: string
-          description: The scope of one of its writes.
     NoRoute:
       description: Those that match no route.
       type: object
@@ -1759,6 +1783,11 @@ components:
           description: The first few senders, told apart by `User-Agent`. Absent in 0.3.0.
         example:
           $ref: '#/components/schemas/WriteExample'
+        reads:
+          type: array
+          items:
+            $ref: '#/components/schemas/PossibleRead'
+          description: Those among them whose names say that they read.
         kind:
           const: no_route
         suggestions:
@@ -1766,6 +1795,15 @@ components:
           items:
             $ref: '#/components/schemas/Suggestion'
           description: With these routes at the end of `routes`, the writes are accepted.
+        replacement:
+          $ref: '#/components/schemas/Suggestion'
+          description: 'If the present scopes cannot cover the writes: a route to replace all that fence.'
+        isEnforcing:
+          type: boolean
+          description: A route enforces, so new names of scopes would let old owners return.
+        hasTokens:
+          type: boolean
+          description: Some of the writes have come with a token.
         unroutable:
           type: object
           required:
@@ -1911,6 +1949,9 @@ components:
         until:
           type: string
           description: The last of those.
+        isPassing:
+          type: boolean
+          description: Writes have succeeded since `until`, and enforcing would have passed them all.
     NothingFencedYet:
       description: No write has passed the fence and succeeded under the current modes and upstream.
       type: object
@@ -2008,6 +2049,11 @@ components:
             - const: enforce
             - const: observe
             - const: pass
+        declare:
+          type: array
+          items:
+            type: string
+          description: The patterns of the scopes that workers may name.
         writes:
           type: number
         fenced:
@@ -2050,6 +2096,61 @@ components:
           items:
             $ref: '#/components/schemas/RefusalView'
           description: Of the last eight days.
+    RoutesGiven:
+      description: Routes from a flag or its environment variable. They replace those of the file.
+      type: object
+      required:
+        - flag
+        - patterns
+        - routes
+      properties:
+        flag:
+          anyOf:
+            - const: --scope
+            - const: --declare
+        variable:
+          type: string
+          description: The name of the flag's variable, if that is set.
+        patterns:
+          type: array
+          items:
+            type: string
+        routes:
+          type: array
+          items:
+            type: string
+          description: The same routes as YAML.
+    Launch:
+      description: How the responding proxy was started. It has no credential.
+      type: object
+      required:
+        - serve
+        - observe
+        - hasRoutes
+        - run
+        - tokenHeader
+      properties:
+        serve:
+          type: array
+          items:
+            type: string
+          description: The words of its command, without `--scope`, `--declare` and `--observe`.
+        observe:
+          type: boolean
+        file:
+          type: string
+          description: Its configuration file.
+        hasRoutes:
+          type: boolean
+        given:
+          $ref: '#/components/schemas/RoutesGiven'
+        run:
+          type: array
+          items:
+            type: string
+          description: The first words of a `run` that reaches it from the same machine.
+        tokenHeader:
+          type: string
     Overview:
       description: '`GET /overview`: the overall status, and the scopes that need attention.'
       type: object
@@ -2113,6 +2214,8 @@ components:
           items:
             $ref: '#/components/schemas/RouteView'
           description: The routes with writes, and the first of those without.
+        launch:
+          $ref: '#/components/schemas/Launch'
     Problem:
       description: Every refusal (RFC 9457). `detail` says what to do.
       type: object
@@ -2289,4 +2392,4 @@ components:
           description: Routes whose scopes may have new names.
         warning:
           type: string
-          description: Why a part of the file has no effect.
+          description: Why a part of the file has no effect, or that there is no file.

@@ -12,7 +12,7 @@ import type { Reloaded } from './views.ts'
 
 export interface AdminDependencies extends Pick<
   OverviewDependencies,
-  'config' | 'routes' | 'stopping'
+  'config' | 'routes' | 'stopping' | 'invocation'
 > {
   readonly store: Store
   readonly replica: Replica

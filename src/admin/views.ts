@@ -133,6 +133,31 @@ export interface Overview {
   readonly findings: readonly Finding[]
   /** The routes with writes, and the first of those without. */
   readonly routes: readonly RouteView[]
+  readonly launch?: Launch | undefined
+}
+
+/** How the responding proxy was started. It has no credential. */
+export interface Launch {
+  /** The words of its command, without `--scope`, `--declare` and `--observe`. */
+  readonly serve: readonly string[]
+  readonly observe: boolean
+  /** Its configuration file. */
+  readonly file?: string | undefined
+  readonly hasRoutes: boolean
+  readonly given?: RoutesGiven | undefined
+  /** The first words of a `run` that reaches it from the same machine. */
+  readonly run: readonly string[]
+  readonly tokenHeader: string
+}
+
+/** Routes from a flag or its environment variable. They replace those of the file. */
+export interface RoutesGiven {
+  readonly flag: '--scope' | '--declare'
+  /** The name of the flag's variable, if that is set. */
+  readonly variable?: string | undefined
+  readonly patterns: readonly string[]
+  /** The same routes as YAML. */
+  readonly routes: readonly string[]
 }
 
 /** Merged history entries, with the sender of the newest. */
@@ -173,7 +198,7 @@ export interface Reloaded {
   readonly needRestart: readonly string[]
   /** Routes whose scopes may have new names. */
   readonly renamed: readonly string[]
-  /** Why a part of the file has no effect. */
+  /** Why a part of the file has no effect, or that there is no file. */
   readonly warning?: string
 }
 

@@ -19,6 +19,9 @@ import { loadSettings, type SettingFlags } from './settings.ts'
 
 const POLL_MS = 1_000
 
+const NO_FILE =
+  'the proxy was started without a configuration file, so no route or other setting has changed. To use a file, restart it with --config.'
+
 export class ConfigFile {
   readonly #flags: SettingFlags
   readonly #path: string | undefined
@@ -68,7 +71,7 @@ export class ConfigFile {
         const applied = await proxy.reload(loaded.config)
         this.#applied = loaded.config
         this.#compared = undefined
-        const [warning] = replacedRoutes(loaded.config)
+        const [warning] = path === undefined ? [NO_FILE] : replacedRoutes(loaded.config)
         return { mistakes, ...applied, ...(warning !== undefined && { warning }) }
       }
     } catch (error) {

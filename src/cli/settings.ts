@@ -3,11 +3,9 @@ import { loadConfig, type Config, type Loaded } from '../config/config.ts'
 import { formatConfigError, MISSING, type ConfigError } from '../config/errors.ts'
 import type { Flags } from '../config/sources.ts'
 import type { Host } from './host.ts'
+import { serveCommand } from './invocation.ts'
 
-// In a checkout, people type `npm start`.
-const SERVE =
-  process.env['npm_lifecycle_event'] === 'start' ? 'npm start --' : 'fencing-proxy serve'
-const START = `${SERVE} --upstream http://127.0.0.1:9000`
+const START = `${serveCommand(process.env).join(' ')} --upstream http://127.0.0.1:9000`
 const NEEDED = `The upstream URL and what to fence are required. To fence every write under the name of its worker's lock:
   ${START} --declare maintenance
 Or, to take each scope from the path:

@@ -7,6 +7,7 @@ import { LiveScopes } from '../admin/peers/live.ts'
 import { Local } from '../admin/peers/local.ts'
 import { storeTroubleOf } from '../admin/probes.ts'
 import { createAdmin } from '../admin/server.ts'
+import type { Invocation } from '../admin/queries/launch.ts'
 import type { Reloaded } from '../admin/views.ts'
 import { within, type Clock } from '../base/clock.ts'
 import type { Config } from '../config/config.ts'
@@ -58,6 +59,7 @@ const COUNT_WITHIN_MS = 200
 interface Host {
   readonly inheritedSockets: readonly InheritedSocket[]
   readonly reloadConfig: (() => Promise<Reloaded>) | undefined
+  readonly invocation?: Invocation | undefined
   readonly isStopping: () => boolean
   readonly isUnready: () => boolean
   /** Reports a fatal error. */
@@ -277,6 +279,7 @@ function createAdminApi(
     unready: host.isUnready,
     listening,
     reload: host.reloadConfig,
+    invocation: host.invocation,
   })
   return { admin, peerClient, peerEndpoints, recording }
 }

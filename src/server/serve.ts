@@ -1,3 +1,4 @@
+import type { Invocation } from '../admin/queries/launch.ts'
 import type { Reloaded } from '../admin/views.ts'
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
@@ -35,12 +36,14 @@ export interface Running {
  *
  * @param inheritedSockets sockets from systemd, used in place of `listen` and `admin`
  * @param reloadConfig reads the configuration again, when an operator asks for it
+ * @param invocation the command line, which advice repeats
  */
 export async function serve(
   config: Config,
   replaced: Partial<Builders> = {},
   inheritedSockets: readonly InheritedSocket[] = [],
   reloadConfig?: () => Promise<Reloaded>,
+  invocation?: Invocation,
 ): Promise<Running> {
   const build = { ...BUILDERS, ...replaced }
   let die: (error: Error) => void = () => undefined
@@ -53,6 +56,7 @@ export async function serve(
   const components = await assemble(config, build, {
     inheritedSockets,
     reloadConfig,
+    invocation,
     isStopping: () => isStopping,
     isUnready: () => isUnready,
     die,

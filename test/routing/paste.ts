@@ -1,6 +1,5 @@
 /** Loads suggested routes as a user would paste them. */
 import assert from 'node:assert/strict'
-import { isReadOnly } from '../../src/base/methods.ts'
 import { routesOf } from '../../src/cli/output/check.ts'
 import { loadConfig, type Config } from '../../src/config/config.ts'
 import { configWarnings } from '../../src/config/warnings.ts'
@@ -31,25 +30,28 @@ export function resolverOf(config: Config) {
     planner.resolve({ method, target: path, isUpgrade, headers: new RequestHeaders([]) })
 }
 
-/** Pastes the suggestions after `existing`, and checks what must hold for all of them. */
+/** Pastes the suggestions after `existing`, or in their place, and checks what must hold for all of them. */
 export function paste(writes: readonly UnroutedWrite[], existing: readonly string[] = []) {
-  const { routes, unroutable } = suggestRoutes(writes, load(existing))
+  const suggested = suggestRoutes(writes, load(existing))
+  const { replacement, unroutable } = suggested
+  const routes = replacement === undefined ? suggested.routes : [replacement]
   const lines = routes.map(({ route }) => route)
-  const config = load([...existing, ...lines])
+  const config = load(replacement === undefined ? [...existing, ...lines] : lines)
   const compiled = routesOf(config)
   const resolve = resolverOf(config)
   assert.ok(lines.length <= 6)
   assert.deepEqual([...configWarnings(config), ...hiddenRoutes(compiled)], [])
+  assert.ok(new Set(routes.map(({ kind }) => kind)).size <= 1)
   for (const { route, kind, scope } of routes) {
     assert.match(route, /^[ -~]+$/)
-    if (kind === 'pass') assert.equal(scope, undefined)
+    if (kind === 'declared') assert.equal(scope, undefined)
     else assert.equal(new LeasableScopes(() => compiled).find(scope ?? ''), scope ?? '')
   }
   for (const write of writes) {
-    const { kind } = resolve(write)
-    const accepted = isReadOnly(write.method) && !write.isUpgrade ? 'pass' : 'write'
     const isListed = unroutable.some((one) => one.write === write)
-    assert.equal(kind === accepted, !isListed, `${write.method} ${write.path}: ${lines.join()}`)
+    const message = `${write.method} ${write.path}: ${lines.join()}`
+    assert.equal(resolve(write).kind === 'write', !isListed, message)
   }
-  return { routes, lines, unroutable, resolve, nested: nestedScopes(compiled) }
+  const isReplacement = replacement !== undefined
+  return { routes, lines, unroutable, resolve, isReplacement, nested: nestedScopes(compiled) }
 }

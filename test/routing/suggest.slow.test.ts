@@ -30,8 +30,9 @@ test('the pasted routes accept every write that is not listed, and keep the rout
     fc.property(fc.array(write, { maxLength: 12 }), existing, (writes, routes) => {
       const before = resolverOf(load(routes))
       const unmatched = writes.filter((one) => before(one).kind === 'unmatched')
-      const { resolve, nested } = paste(unmatched, routes)
+      const { resolve, nested, isReplacement } = paste(unmatched, routes)
       if (routes.length === 0) assert.deepEqual(nested, [])
+      if (isReplacement) return
       for (const one of writes) {
         const [old, now] = [before(one), resolve(one)]
         if (old.kind !== 'write' && old.kind !== 'pass') continue

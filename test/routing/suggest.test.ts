@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { readingWord } from '../../src/base/methods.ts'
+import { routesOf } from '../../src/cli/output/check.ts'
 import { MAX_ROUTES } from '../../src/config/routes.ts'
+import { suggestPassing } from '../../src/routing/suggest/reads.ts'
 import { suggestRoutes } from '../../src/routing/suggest/suggest.ts'
 import type { UnroutedWrite } from '../../src/routing/suggest/writes.ts'
 import { ALL, load, paste, UUID } from './paste.ts'
@@ -32,11 +35,10 @@ const NEW: Record<string, [writes: string, ...routes: string[]]> = {
   ],
   WebDAV: [
     'MKCOL /files/17/, PUT /files/17/a%20b.txt, MOVE /files/17/a, LOCK /files/17/a, PROPFIND /files/',
-    "{ path: '/**', methods: [PROPFIND], mode: pass }",
     ALL,
   ],
   CouchDB: ['PUT /jobs/17, POST /jobs/_bulk_docs, DELETE /jobs/_index/_design%2Fa/json/a', ALL],
-  S3: ['PUT /reports/2024/01.csv, PUT /reports/2024/a//100%25, POST /reports/2024/big.tar', ALL],
+  S3: ['PUT /reports/2024/01.csv, PUT /reports/a/100%25, POST /reports/big.tar', ALL],
   ClickHouse: ['POST /', ALL],
   InfluxDB: ['POST /write, POST /query, POST /api/v2/write, POST /api/v2/delete', ALL],
   Elasticsearch: ['PUT /products/_doc/1, POST /products/_update/1, POST /_bulk', ALL],
@@ -45,18 +47,20 @@ const NEW: Record<string, [writes: string, ...routes: string[]]> = {
   GraphQL: ['POST /graphql, GET /graphql', ALL],
   'a WebSocket of a job': ['GET /jobs/17/events, PUT /jobs/17', JOBS],
   'a WebSocket without an id': ['GET /socket.io/', ALL],
-  'ids that the server makes up': [`PATCH /uploads/${UUID}, DELETE /session/17, PUT /tasks/3`, ALL],
+  Alertmanager: [`POST /api/v2/silences, DELETE /api/v2/silence/${UUID}`, ALL],
   'a collection that creates its members': ['POST /jobs, PUT /jobs/17', ALL],
-  'two spellings of a collection': ['PUT /jobs/17, PUT /Jobs/17', ALL],
-  'two spellings of an id': ['PUT /jobs/17, PUT /jobs/017', ALL],
-  'two versions of an API': ['PUT /v1/jobs/17, PUT /v2/jobs/17', ALL],
-  'two paths to one resource': ['PUT /jobs/17/steps/3, PUT /steps/3', ALL],
-  'a collection beside other writes': [
-    'PUT /jobs/17, POST /login, POST /hooks/mail',
+  'two spellings of a collection': [
+    'PUT /jobs/17, PUT /Jobs/17',
     JOBS,
-    "{ path: '/hooks/**', scope: '/' }",
-    "{ path: '/login/**', scope: '/' }",
+    "{ path: '/Jobs/{id:int}/**', scope: '/jobs/{id}' }",
   ],
+  'two spellings of an id': ['PUT /jobs/17, PUT /jobs/017', ALL],
+  'two versions of an API': [
+    'PUT /jobs/17, PUT /v2/jobs/17',
+    JOBS,
+    "{ path: '/v2/jobs/{id:int}/**', scope: '/jobs/{id}' }",
+  ],
+  'a collection beside other writes': ['PUT /jobs/17, POST /login, POST /hooks/mail', ALL],
   'too many collections': [Array.from('abcdefg', (name) => `PUT /${name}/1`).join(', '), ALL],
   'syntax in a path': ["PUT /jobs/17, PUT /a',mode:pass/1, PUT /%7Bid%7D/1, PUT /:id/1", ALL],
 }
@@ -76,32 +80,54 @@ const ADDED: Record<string, [existing: string, writes: string, ...routes: string
   'a path without its format': [
     "{ path: '/issues/{n:int}.json', scope: '/issues/{n}' }",
     'PUT /issues/17',
-    "{ path: '/issues/{n:int}/**', scope: '/issues/{n}' }",
+    "{ path: '/issues/{n:int}/**' }",
   ],
   'a restricted name': [
     "{ path: '/café/{n}', segments: { n: '[a-z'']+' }, caseInsensitive: true }",
     'PUT /caf%C3%A9/a/b',
-    `{ path: "/caf\\u00e9/{n}/**", scope: "/caf\\u00e9/{n}", segments: { 'n': '[a-z'']+' }, caseInsensitive: true }`,
+    `{ path: "/caf\\u00e9/{n}/**", segments: { 'n': '[a-z'']+' }, caseInsensitive: true }`,
   ],
-  'the parent of its scopes': [
+  'another version': [
     JOBS,
-    'POST /jobs',
-    "{ path: '/jobs', methods: [POST], scope: '/' }",
+    'PUT /v2/jobs/17',
+    "{ path: '/v2/jobs/{id:int}/**', scope: '/jobs/{id}' }",
   ],
-  'an encoded slash': [JOBS, 'PUT /@org%2fui', ALL],
+  'a front controller, with the waits of the route': [
+    "{ path: '/jobs/{job:int}/**', settle: 10s }",
+    'PUT /index.php/jobs/17',
+    "{ path: '/index.php/jobs/{job:int}/**', scope: '/jobs/{job}', settle: '10s' }",
+  ],
+  'a path without the version': [
+    "{ path: '/v2/jobs/{id:int}/**' }",
+    'PUT /jobs/17',
+    "{ path: '/jobs/{id:int}/**', scope: '/v2/jobs/{id}' }",
+  ],
+  'another case': [JOBS, 'PUT /Jobs/17', "{ path: '/Jobs/{id:int}/**', scope: '/jobs/{id}' }"],
+  'another collection': [JOBS, 'PUT /orders/3', "{ path: '/orders/{id:int}/**' }"],
+  'an id beside the only scope': [
+    "{ path: '/api/**' }",
+    'PUT /jobs/17',
+    "{ path: '/**', scope: '/api' }",
+  ],
+  'an id beside declared scopes': [
+    "{ path: '/graphql', declare: ['nightly'], missingToken: pass }",
+    'PUT /jobs/17',
+    "{ path: '/**', declare: ['nightly'] }",
+  ],
 }
 for (const [name, [existing, writes, ...routes]] of Object.entries(ADDED)) {
   test(`beside a configured route, suggests routes for ${name}`, () => {
-    const { lines, unroutable, nested } = paste(parseWrites(writes), [existing])
+    const { lines, unroutable, nested, isReplacement } = paste(parseWrites(writes), [existing])
+    assert.equal(isReplacement, false)
     assert.deepEqual({ lines, unroutable, nested }, { lines: routes, unroutable: [], nested: [] })
   })
 }
 
-test('gives the kind of each route, and a scope', () => {
-  const { routes } = paste(parseWrites('POST /login, PUT /jobs/17/state, REPORT /jobs'))
+test('gives the kind of each route, a scope, and a pattern if that says the same', () => {
+  const { routes } = paste(parseWrites('PUT /jobs/17/state, PUT /v2/jobs/18'))
   assert.deepEqual(
-    routes.map(({ kind, scope }) => `${kind} ${scope}`),
-    ['pass undefined', 'narrow /jobs/17', 'wide /'],
+    routes.map(({ kind, scope, pattern }) => `${kind} ${scope} ${pattern}`),
+    ['narrow /jobs/17 /jobs/{id:int}/**', 'narrow /jobs/18 undefined'],
   )
 })
 
@@ -111,30 +137,88 @@ test('a write that no route accepts has its reason, and changes no suggestion', 
   assert.match(unroutable[0]?.detail ?? '', /read as "\." or "\.\."/)
 })
 
-test('suggests no second scope for a resource that is fenced already', () => {
-  const { lines, unroutable } = paste(parseWrites('PUT /Jobs/17, DELETE /jobs'), [JOBS])
-  assert.deepEqual(lines, [])
-  assert.match(unroutable[0]?.detail ?? '', /may fence the same resource/)
-  assert.match(unroutable[1]?.detail ?? '', /may delete resources/)
-})
-
-test('does not extend a route over the scopes below it', () => {
-  const existing = [
-    "{ path: '/jobs/{id:int}', methods: [PUT] }",
-    '{ path: /jobs, methods: [POST] }',
-  ]
-  assert.deepEqual(paste(parseWrites('PUT /jobs, DELETE /jobs/17'), existing).lines, [
-    "{ path: '/jobs/{id:int}/**', scope: '/jobs/{id}' }",
-  ])
-})
+const REPLACED: Record<string, [writes: string, ...existing: string[]]> = {
+  'a write without an id': ['PUT /orders/3, POST /login', JOBS],
+  'the parent of the scopes': ['POST /jobs', JOBS],
+  'a parent that has an id': ['DELETE /teams/3', "{ path: '/teams/{t:int}/jobs/{j:int}' }"],
+  'an id beside scopes without one': ['PUT /jobs/17', '{ path: /a/** }', '{ path: /b/** }'],
+}
+for (const [name, [writes, ...existing]] of Object.entries(REPLACED)) {
+  test(`replaces the routes instead of mixing scopes, for ${name}`, () => {
+    const { lines, isReplacement } = paste(parseWrites(writes), existing)
+    assert.deepEqual({ lines, isReplacement }, { lines: [ALL], isReplacement: true })
+  })
+}
 
 test('suggests no more routes than a configuration can have', () => {
   const config = load([JOBS])
   const routes = Array.from({ length: MAX_ROUTES }, () => config.routes).flat()
-  const writes = parseWrites('PUT /a/1, PUT /b/1')
-  const last = suggestRoutes(writes, { ...config, routes: routes.slice(1) })
-  assert.deepEqual(last.routes, [{ kind: 'wide', route: ALL, scope: '/' }])
-  const full = suggestRoutes(writes, { ...config, routes })
-  assert.deepEqual(full.routes, [])
-  assert.match(full.unroutable[0]?.detail ?? '', /more than 20000 routes/)
+  const writes = parseWrites('PUT /a/1')
+  assert.equal(suggestRoutes(writes, { ...config, routes: routes.slice(1) }).routes.length, 1)
+  assert.equal(suggestRoutes(writes, { ...config, routes }).replacement?.route, ALL)
 })
+
+test('only a name that says so counts as a read', () => {
+  const reading = [
+    'runs/search',
+    '_search',
+    'query?q=a/b',
+    'query_range',
+    'get-by-name',
+    'a.B/ListAll',
+    'a:list',
+    'find/',
+  ]
+  const writing = [
+    'experiments/create',
+    'search/delete',
+    'listings',
+    'get-or-create',
+    'findAndModify',
+    '_delete_by_query',
+    'a?x=/search',
+    'graphql',
+    '',
+  ]
+  const reads = (name: string) => readingWord('POST', `/api/${name}`) !== undefined
+  assert.deepEqual([...reading, ...writing].filter(reads), reading)
+  assert.equal(readingWord('PUT', '/search'), undefined)
+})
+
+const PASSING: [existing: string, read: string, hasToken: boolean, route: string | undefined][] = [
+  [ALL, 'POST /runs/17/search', false, "{ path: '/runs/*/search', methods: [POST], mode: pass }"],
+  [JOBS, 'PROPFIND /jobs/17', false, "{ path: '/**', methods: [PROPFIND], mode: pass }"],
+  [ALL, 'POST /query', true, "{ path: '/query', methods: [POST], scope: '/', missingToken: pass }"],
+  [
+    "{ path: '/**', declare: [a], settle: 5s }",
+    'POST /query',
+    true,
+    "{ path: '/query', methods: [POST], declare: ['a'], missingToken: pass, settle: '5s' }",
+  ],
+  [
+    JOBS,
+    'POST /jobs/17/query',
+    true,
+    "{ path: '/jobs/{id:int}/query', methods: [POST], scope: '/jobs/{id}', missingToken: pass }",
+  ],
+  [
+    JOBS,
+    'POST /jobs/search',
+    true,
+    "{ path: '/jobs/search', methods: [POST], declare: ['/jobs/{id:int}'], missingToken: pass }",
+  ],
+  ["{ path: '/{db}/{action}' }", 'POST /a/query', true, undefined],
+  ["{ path: '/{db}/query', methods: [POST] }", 'POST /7/query', false, undefined],
+  ["{ path: '/**', declare: [a], missingToken: pass }", 'POST /query', true, undefined],
+  [ALL, "POST /a/search',x", false, undefined],
+]
+for (const [existing, line, hasToken, route] of PASSING) {
+  test(`lets ${line} pass before ${existing}, ${hasToken ? 'but only without' : 'which never had'} a token`, () => {
+    const config = load([existing])
+    const suggested = parseWrites(line).map((read) =>
+      suggestPassing(read, hasToken, config, routesOf(config)),
+    )
+    assert.equal(suggested[0]?.route, route)
+    if (route !== undefined) load([route, existing])
+  })
+}

@@ -35,6 +35,8 @@ export interface Advice {
   readonly why: string
   /** What to type in a terminal. */
   readonly command?: string
+  /** It completes the advice before it. */
+  readonly isNextStep?: true
   /** It says that nothing needs to be done. Leave it out next to other advice that needs action. */
   readonly isNothing?: true
 }

@@ -1,6 +1,12 @@
 /** Findings about the store, the replicas, and whether anything is enforced. Pure. */
 import { maxBy, sumBy } from '../../base/lists.ts'
-import { DAY_MS, OVERLAPPED, type RouteRecord } from '../../telemetry/records/types.ts'
+import {
+  DAY_MS,
+  NIGHTLY_MS,
+  NO_ROUTE,
+  OVERLAPPED,
+  type RouteRecord,
+} from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, type Evidence, type Recorded } from './evidence.ts'
 import type { Finding } from './finding.ts'
 import { countWrites } from './route-table.ts'
@@ -46,6 +52,8 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
       .flatMap(({ rows }) => rows)
       .filter(({ handling, reason }) => handling === 'observed' && reason !== OVERLAPPED)
     const last = maxBy(refused, ({ until }) => until)
+    // No later write corrects one that still has no route.
+    const lacksRoute = refused.some((row) => row.route === NO_ROUTE && now - row.until < NIGHTLY_MS)
     const first = maxBy(observed, ({ since }) => -since)
     yield {
       kind: 'not_enforcing',
@@ -57,6 +65,7 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
       writes: sumBy(observed, (record) => record.observed),
       wouldRefuse: sumBy(refused, ({ count }) => count),
       until: last && isoTime(last.until),
+      isPassing: last && !lacksRoute && observed.some((one) => one.lastSuccessAt > last.until),
     }
   }
   const hasFenced = records.some(({ mode, lastFencedAt }) => mode === 'enforce' && lastFencedAt > 0)

@@ -140,6 +140,15 @@ interface Listed extends Judged {
   /** The first few senders, told apart by `User-Agent`. Absent in 0.3.0. */
   readonly writers?: readonly Writer[] | undefined
   readonly example: WriteExample
+  /** Those among them whose names say that they read. */
+  readonly reads?: readonly PossibleRead[] | undefined
+}
+
+export interface PossibleRead {
+  readonly method: string
+  readonly path: string
+  /** It belongs at the start of `routes`. */
+  readonly suggestion: Suggestion
 }
 
 /** Those of one route and one reason. The first two kinds were forwarded, and may have landed out of order. */
@@ -156,16 +165,24 @@ export interface NoRoute extends Listed {
   readonly kind: 'no_route'
   /** With these routes at the end of `routes`, the writes are accepted. */
   readonly suggestions: readonly Suggestion[]
+  /** If the present scopes cannot cover the writes: a route to replace all that fence. */
+  readonly replacement?: Suggestion | undefined
+  /** A route enforces, so new names of scopes would let old owners return. */
+  readonly isEnforcing?: boolean | undefined
+  /** Some of the writes have come with a token. */
+  readonly hasTokens?: boolean | undefined
   /** A write for which there is no suggestion, and why. */
   readonly unroutable?:
     { readonly method: string; readonly path: string; readonly detail: string } | undefined
 }
 
 export interface Suggestion {
-  /** `narrow`: a scope for each id. `wide`: one scope, which can be split. `pass`: for methods that only read. */
-  readonly kind: 'narrow' | 'wide' | 'pass'
+  /** `narrow`: a scope for each id. `wide`: one scope. `declared`: the workers name the scopes. `pass`: for requests that only read. `optional`: for those that write if they have a token. */
+  readonly kind: 'narrow' | 'wide' | 'declared' | 'pass' | 'optional'
   /** As YAML. */
   readonly route: string
+  /** As a value of `--scope`, if it has only a path. */
+  readonly pattern?: string | undefined
   /** The scope of one of its writes. */
   readonly scope?: string | undefined
 }
@@ -223,6 +240,8 @@ export interface NotEnforcing extends Judged {
   readonly wouldRefuse: number
   /** The last of those. */
   readonly until?: string | undefined
+  /** Writes have succeeded since `until`, and enforcing would have passed them all. */
+  readonly isPassing?: boolean | undefined
 }
 
 /** No write has passed the fence and succeeded under the current modes and upstream. */
@@ -247,6 +266,8 @@ export interface RouteView {
   /** Its path. `none` stands for writes without a route, and `others` for routes beyond the limit of the records. */
   readonly route: string
   readonly mode: 'enforce' | 'observe' | 'pass'
+  /** The patterns of the scopes that workers may name. */
+  readonly declare?: readonly string[] | undefined
   readonly writes: number
   /** How many passed the fence and succeeded. */
   readonly fenced: number

@@ -1,6 +1,8 @@
 /** Findings about the writes that were refused, or would be if their route enforced. Pure. */
 import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
-import { isReadOnly } from '../../base/methods.ts'
+import { isReadOnly, readingWord } from '../../base/methods.ts'
+import { MAX_SUGGESTIONS } from '../../routing/suggest/draft.ts'
+import { suggestPassing } from '../../routing/suggest/reads.ts'
 import { suggestRoutes } from '../../routing/suggest/suggest.ts'
 import { routeKey } from '../../telemetry/records/rows.ts'
 import {
@@ -13,7 +15,7 @@ import {
   type Row,
 } from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, writersOf, type Evidence } from './evidence.ts'
-import type { Finding, NoRoute, Refusals, Severity } from './finding.ts'
+import type { Finding, NoRoute, PossibleRead, Refusals, Severity } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
 import { withoutMisjudged } from './wrong-marks.ts'
 
@@ -33,7 +35,7 @@ export function* judgeRows(evidence: Evidence): Iterable<Finding> {
   )
   const keyOf = (row: Judged) => [routeKey(row), row.reason, row.handling, row.severity].join(' ')
   for (const group of groupBy(withoutMisjudged(rows, evidence.stale), keyOf))
-    yield group[0].reason === 'unmatched' ? noRoute(group, evidence) : refusals(group)
+    yield group[0].reason === 'unmatched' ? noRoute(group, evidence) : refusals(group, evidence)
 }
 
 /** A write needs action while it is let through that enforcing would stop. `streaks.ts` judges real refusals. */
@@ -46,7 +48,10 @@ function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Se
   return isStillForwarded ? 'action' : 'note'
 }
 
-function refusals(rows: Group): Refusals {
+/** A reader has no token, and its path need not name a scope. */
+const OF_READERS: ReadonlySet<string> = new Set(['missing', 'ambiguous', 'unscoped'])
+
+function refusals(rows: Group, evidence: Evidence): Refusals {
   const [{ route, reason }] = rows
   const kind =
     reason === 'stale'
@@ -55,22 +60,33 @@ function refusals(rows: Group): Refusals {
         ? 'writes_overlapped'
         : 'refusals'
   const readingMethods = unique(rows.map(({ example }) => example.method)).filter(isReadOnly)
-  return { kind, route, reason, readingMethods, ...factsOf(rows) }
+  // A token without its name is a writer's mistake.
+  const readers = rows.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
+  const reads = OF_READERS.has(reason) ? findReads(readers, evidence) : []
+  return { kind, route, reason, readingMethods, reads, ...factsOf(rows) }
 }
 
 /** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */
 const SUGGESTED_FOR = 60
 
-function noRoute(rows: Group, { config }: Evidence): NoRoute {
+function noRoute(rows: Group, evidence: Evidence): NoRoute {
+  const { config } = evidence
+  // The first routes cover every request. Whether one reads is asked afterwards.
+  const reads = config.routes.length > 0 ? findReads(rows, evidence) : []
   const examples = rows
     .toSorted((a, b) => b.count - a.count)
     .slice(0, SUGGESTED_FOR)
     .map(({ example }) => example)
-  const { routes, unroutable } = suggestRoutes(examples, config)
+    .filter(({ method }) => !isReadOnly(method) || reads.every((read) => read.method !== method))
+  const { routes, replacement, unroutable } = suggestRoutes(examples, config)
   const [first] = unroutable
   return {
     kind: 'no_route',
     suggestions: routes,
+    replacement,
+    isEnforcing: config.routes.some(({ mode }) => mode === 'enforce'),
+    hasTokens: rows.some(({ example }) => example.hasToken),
+    reads,
     unroutable: first && {
       method: first.write.method,
       path: first.write.path,
@@ -78,6 +94,27 @@ function noRoute(rows: Group, { config }: Evidence): NoRoute {
     },
     ...factsOf(rows),
   }
+}
+
+function findReads(rows: readonly Row[], { config, routes, reports }: Evidence): PossibleRead[] {
+  const withToken = new Set(reports.flatMap(({ records }) => records.readsWithToken ?? []))
+  const reads = rows
+    .map(({ example }) => ({ ...example, word: readingWord(example.method, example.path) }))
+    .filter(({ word, isUpgrade }) => word !== undefined && !isUpgrade)
+    .slice(0, SUGGESTED_FOR)
+    .flatMap((example) => {
+      const { method, path, word = '' } = example
+      const suggestion = suggestPassing(
+        example,
+        example.hasToken || withToken.has(word),
+        config,
+        routes,
+      )
+      return suggestion === undefined ? [] : { method, path, suggestion }
+    })
+  return groupBy(reads, ({ suggestion }) => suggestion.route)
+    .map(([first]) => first)
+    .slice(0, MAX_SUGGESTIONS)
 }
 
 function factsOf(rows: Group) {

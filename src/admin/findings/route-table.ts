@@ -36,7 +36,15 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
   )
   const placeOf = ({ route, mode }: RouteView) =>
     places.get(keyOf(route, mode)) ?? config.routes.length + Number(route === NO_ROUTE)
-  return table.sort((a, b) => placeOf(a) - placeOf(b))
+  const declared = new Map(
+    config.routes.flatMap(({ path, declare }) => (declare ? [[path, declare] as const] : [])),
+  )
+  return table
+    .sort((a, b) => placeOf(a) - placeOf(b))
+    .map((view) => ({
+      ...view,
+      declare: view.mode === 'pass' ? undefined : declared.get(view.route),
+    }))
 }
 
 function keyOf(route: string, mode: Mode): string {

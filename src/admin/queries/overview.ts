@@ -18,6 +18,7 @@ import type { Replies } from '../peers/local.ts'
 import { problemOf, type ProbeDependencies } from '../probes.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../views.ts'
 import { withHolders } from './compose.ts'
+import { describeLaunch, type Invocation } from './launch.ts'
 import { condense, MAX_RECENT } from './recent.ts'
 import type { Scopes } from './scopes.ts'
 
@@ -31,6 +32,7 @@ export interface OverviewDependencies extends Pick<
   /** The current configuration. */
   readonly config: () => Config
   readonly routes: () => Routes
+  readonly invocation: Invocation | undefined
 }
 
 /** Enough history for a diagnosis to name a scope's owners. */
@@ -49,7 +51,7 @@ const LEASE_ENDS: readonly HistoryEvent[] = ['lease_expired', 'lease_released', 
 
 /** The overall status, and the scopes that need attention. Resolves within two seconds, whatever hangs. */
 export async function overviewOf(dependencies: OverviewDependencies): Promise<Overview> {
-  const { marks, local, others, replica } = dependencies
+  const { marks, local, others, replica, invocation } = dependencies
   const [total, active, reported, lately] = await Promise.all([
     marks.count(),
     askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
@@ -109,6 +111,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     replicas: active.others,
     findings: conclude(evidence),
     routes: createRouteTable(evidence),
+    launch: invocation && describeLaunch(invocation, config),
   }
 }
 

@@ -9,7 +9,6 @@ import type {
   LeasesRefused,
   MarksLost,
   NoRoute,
-  NotEnforcing,
   NothingFencedYet,
   Refusals,
   ScopesAffected,
@@ -19,9 +18,11 @@ import type {
   WritesRefused,
 } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
+import { describeNotEnforcing } from './enforcing.ts'
 import { onlyObserved, unlessMarkIsWrong } from './mark-text.ts'
 import { namesConflict, unlistedProxy } from './name-text.ts'
-import { remedyNoRoute, remedyReason, remedyRefusals } from './remedies.ts'
+import { remedyNoRoute } from './no-route.ts'
+import { nameAllowed, remedyReason, remedyRefusals } from './remedies.ts'
 import {
   ago,
   countOf,
@@ -77,9 +78,9 @@ export function describeFinding(finding: Finding, overview: Overview): Described
     case 'writes_failing':
       return failing(finding, now)
     case 'writes_refused':
-      return writesRefused(finding, overview.leases, now)
+      return writesRefused(finding, overview, now)
     case 'leases_refused':
-      return leasesRefused(finding, now)
+      return leasesRefused(finding, overview, now)
     case 'response_timeout':
     case 'settle_too_short':
       return timeLimit(finding, now)
@@ -89,9 +90,9 @@ export function describeFinding(finding: Finding, overview: Overview): Described
     case 'writes_overlapped':
       return unordered(finding, now)
     case 'refusals':
-      return { ...listed(finding, now), advice: remedyRefusals(finding, overview.leases) }
+      return { ...listed(finding, now), advice: remedyRefusals(finding, overview) }
     case 'no_route':
-      return { ...listed(finding, now), advice: remedyNoRoute(finding) }
+      return { ...listed(finding, now), advice: remedyNoRoute(finding, overview) }
     case 'scopes_stuck':
     case 'mark_too_high':
     case 'locked_out':
@@ -113,7 +114,7 @@ export function describeFinding(finding: Finding, overview: Overview): Described
         ],
       }
     case 'not_enforcing':
-      return unlessMarkIsWrong(notEnforcing(finding, overview.findings, now), overview.findings)
+      return unlessMarkIsWrong(describeNotEnforcing(finding, overview), overview.findings)
     case 'nothing_fenced_yet':
       return nothingFencedYet(finding, now)
     default:
@@ -208,7 +209,7 @@ function failing({ count, routes, until, reason }: ApiFailing, now: number): Des
   }
 }
 
-function writesRefused(finding: WritesRefused, hasLeases: boolean, now: number): Described {
+function writesRefused(finding: WritesRefused, overview: Overview, now: number): Described {
   const { severity, route, count, until, reason } = finding
   return {
     title:
@@ -216,20 +217,21 @@ function writesRefused(finding: WritesRefused, hasLeases: boolean, now: number):
         ? 'Every write of a route is refused.'
         : 'Writes were told to try again.',
     text: `The last ${thousands(count)} writes to ${nameRoute(route)} were refused, the last ${ago(until, now)}: ${nameReason(reason)}.`,
-    advice: [remedyReason(reason, nameWriters(finding), hasLeases)],
+    advice: [remedyReason(finding, overview)],
   }
 }
 
-function leasesRefused({ count, until, reason, senders }: LeasesRefused, now: number): Described {
+function leasesRefused(finding: LeasesRefused, overview: Overview, now: number): Described {
+  const { count, until, reason, senders } = finding
   const who = nameSenders(senders)
   return {
     title: 'Every request for a lease is refused.',
     text: `The last ${thousands(count)} were refused, the last ${ago(until, now)}. They came from ${who}.`,
-    advice: [remedyLeases(reason, who)],
+    advice: [remedyLeases(reason, who, overview)],
   }
 }
 
-function remedyLeases(reason: string, who: string): Advice {
+function remedyLeases(reason: string, who: string, { routes }: Overview): Advice {
   if (reason === 'leases-off')
     return { what: 'Restart the proxy with --leases.', why: 'The lease service is off.' }
   if (reason === 'forbidden') {
@@ -238,10 +240,11 @@ function remedyLeases(reason: string, who: string): Advice {
       why: 'It needs an entry in the setting clients that covers the scope. The log lines lease_refused have the reason.',
     }
   }
-  return {
-    what: `Make ${who} ask for a scope that a route makes.`,
-    why: 'Or something else is wrong with its request. The response says what.',
-  }
+  const why = 'Or something else is wrong with its request. The response says what.'
+  const patterns = routes.find(({ route, declare }) => route === '/**' && declare)?.declare
+  return patterns === undefined
+    ? { what: `Make ${who} ask for a scope that a route makes.`, why }
+    : { what: `Make ${who} ask for an allowed name.`, why: `${nameAllowed(patterns)} ${why}` }
 }
 
 function timeLimit(finding: TimeLimit, now: number): Described {
@@ -383,54 +386,6 @@ function scopesAffected({ kind, scopes, isCut }: ScopesAffected, { busy }: Overv
       }
     default:
       return kind satisfies never
-  }
-}
-
-function notEnforcing(finding: NotEnforcing, all: readonly Finding[], now: number): Described {
-  const { enforcing, observing, byFlag, writes, wouldRefuse, until } = finding
-  if (observing === 0 && !byFlag) {
-    return {
-      title: 'Nothing is fenced.',
-      text: 'Every route has mode: pass, so no token is compared or recorded.',
-      advice: [
-        {
-          what: 'Remove mode: pass from the routes that write.',
-          why: 'To try that first, use mode: observe.',
-        },
-      ],
-    }
-  }
-  const title =
-    enforcing === 0
-      ? 'Not enforcing yet.'
-      : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
-  if (writes === 0) {
-    const what = 'Send the traffic of all workers through the proxy.'
-    const why = 'Then look here again, to see what enforcing would refuse.'
-    return { title, text: 'No write has been observed yet.', advice: [{ what, why }] }
-  }
-  const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'write')}`
-  const last = until === undefined ? '' : `, the last ${ago(until, now)}`
-  const since = zonedTime(Date.parse(finding.since), now)
-  const wouldBreak = all.some(
-    ({ kind, severity }) => severity === 'action' && (kind === 'refusals' || kind === 'no_route'),
-  )
-  const enforce = byFlag
-    ? 'restart the proxy without --observe'
-    : 'set mode: enforce on the routes that observe'
-  const advice = wouldBreak
-    ? {
-        what: `When these writes are corrected, ${enforce}.`,
-        why: 'Their counts then stop rising. They are reported for 26 hours more, because a nightly job may send them again.',
-      }
-    : {
-        what: `When every job has run once, ${enforce}.`,
-        why: 'The proxy knows nothing about a job that has not run yet.',
-      }
-  return {
-    title,
-    text: `Enforcing would have refused ${share} since ${since}${last}.`,
-    advice: [advice],
   }
 }
 

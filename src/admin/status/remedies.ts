@@ -2,41 +2,119 @@
 import { isReadOnly } from '../../base/methods.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { readable } from '../diagnosis/words.ts'
-import type { NoRoute, Refusals, Suggestion, WriteExample } from '../findings/finding.ts'
-import { nameRequest, nameRoute, nameWriters } from './wording.ts'
+import type {
+  Finding,
+  NoRoute,
+  Refusals,
+  WriteExample,
+  WritesRefused,
+} from '../findings/finding.ts'
+import type { Launch, Overview } from '../views.ts'
+import { adviseChange, runCommand } from './commands.ts'
+import { listNames, nameRequest, nameWriters } from './wording.ts'
 
-export function remedyRefusals(finding: Refusals, hasLeases: boolean): Advice[] {
-  const { route, reason, example, readingMethods } = finding
+export function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
   if (finding.handling === 'passed') return []
-  const forWrites = remedyReason(reason, nameWriters(finding), hasLeases, example)
-  if (readingMethods.length === 0 || !route.startsWith('/')) return [forWrites]
-  const methods = readingMethods.join(', ')
-  const forReads = {
-    what: `Let ${methods} pass, with a route before ${nameRoute(route)}.`,
-    why: `Such a request only reads. Give the new route the same path, methods: [${methods}] and mode: pass.`,
-  }
-  return isReadOnly(example.method) ? [forReads] : [forWrites, forReads]
+  const questions = askIfReads(finding, overview)
+  if (questions.length > 0 && isReadOnly(finding.example.method)) return questions
+  const remedy = remedyReason(finding, overview)
+  if (!seemsCorrected(finding, overview)) return [remedy, ...questions]
+  return [{ ...remedy, what: `If you have not done so yet: ${remedy.what}` }, ...questions]
 }
 
-export function remedyReason(
+/** Later writes would have passed. They may have been those of another job at the same address. */
+export function seemsCorrected(finding: Finding, { findings }: Overview): boolean {
+  if (finding.kind !== 'refusals' || finding.handling !== 'observed') return false
+  return findings.some((one) => one.kind === 'not_enforcing' && one.isPassing)
+}
+
+/** Only the user knows whether a request reads. */
+export function askIfReads({ reads = [] }: Refusals | NoRoute, { launch }: Overview): Advice[] {
+  if (reads.length === 0) return []
+  const requests = listNames(reads.map(nameRequest))
+  const fenced = reads.filter(({ suggestion }) => suggestion.kind === 'optional')
+  const why = [
+    'A write that passes this way is not fenced.',
+    reads.length > 1 && 'Leave out the line of any that can write.',
+    fenced.length > 0 &&
+      'Such a request has also come with a token, so it stays fenced if it has one.',
+  ]
+  const lead = `${reads.length > 1 ? 'Do' : 'Does'} ${requests} only read${fenced.length > 0 ? ' when sent without a token' : ''}? If so,`
+  const routes = reads.map(({ suggestion }) => suggestion)
+  return adviseChange({ lead, why: why.filter(Boolean).join(' '), place: 'start', routes }, launch)
+}
+
+/** Completes "make the worker send …". */
+export function nameHeaders(launch: Launch | undefined, name: string): string {
+  return `the headers "Fencing-Token-Scope: ${readable(name)}" and "${launch?.tokenHeader ?? 'Fencing-Token'}: TOKEN"`
+}
+
+export function nameAllowed(patterns: readonly string[]): string {
+  const shown = patterns.slice(0, 10).map((pattern) => readable(pattern))
+  const names = listNames(patterns.length > shown.length ? [...shown, 'others'] : shown)
+  return `The allowed ${patterns.length > 1 ? 'names are' : 'name is'} ${names}.`
+}
+
+export function remedyReason(refused: Refusals | WritesRefused, overview: Overview): Advice {
+  const { route, reason } = refused
+  const example = 'example' in refused ? refused.example : undefined
+  const who = nameWriters(refused)
+  const patterns = overview.routes.find((one) => one.route === route && one.declare)?.declare
+  return (
+    (patterns && remedyDeclared(reason, who, patterns, overview)) ??
+    remedyAny(reason, who, overview.leases, example)
+  )
+}
+
+/** For a route on which the workers name their scopes. */
+function remedyDeclared(
+  reason: string,
+  who: string,
+  patterns: readonly string[],
+  { launch, leases }: Overview,
+): Advice | undefined {
+  const [first = ''] = patterns
+  const name = patterns.length > 1 || first.includes('{') ? 'NAME' : first
+  const allowed = nameAllowed(patterns)
+  const headers = nameHeaders(launch, name)
+  switch (reason) {
+    case 'missing':
+      return {
+        what: `Make ${who} send a token, and the name of its lock.`,
+        why: leases
+          ? `${allowed} Start the program with run, and give it {url} in place of the URL of the API. Or acquire a lease in it, and send ${headers}.`
+          : `${allowed} Take TOKEN from your lock service, and send ${headers}, or let run add them. If you have no lock service, start the proxy with --leases.`,
+        ...(launch && { command: runCommand(launch, name, leases) }),
+      }
+    case 'unscoped':
+      return {
+        what: `Make ${who} send the name of its lock beside the token.`,
+        why: `${allowed} A write needs ${headers}. If it sends a name that is missing here, declare that name, too.`,
+      }
+    case 'unissued':
+      return {
+        what: `Make ${who} send the token of its lease, with the name that it has leased.`,
+        why: 'A token is valid for one name, and includes the seal after the ~. For tokens from another lock service, run the proxy without leases.',
+      }
+    default:
+      return undefined
+  }
+}
+
+function remedyAny(
   reason: string,
   who: string,
   hasLeases: boolean,
   example?: WriteExample,
 ): Advice {
   const request = example === undefined ? 'such a request' : nameRequest(example)
-  // Searches and queries often use POST.
-  const ifRead =
-    example?.method === 'POST'
-      ? ` If ${request} only reads, give it an earlier route with mode: pass.`
-      : ''
   switch (reason) {
     case 'missing':
       return {
         what: `Make ${who} send a token.`,
         why: hasLeases
-          ? `Start the program with fencing-proxy run, or acquire a lease in it.${ifRead}`
-          : `Take it from your lock service. Or start the proxy with --leases, and the program with fencing-proxy run.${ifRead}`,
+          ? 'Start the program with fencing-proxy run, or acquire a lease in it.'
+          : 'Take it from your lock service. Or start the proxy with --leases, and the program with fencing-proxy run.',
       }
     case 'malformed':
       return {
@@ -57,7 +135,7 @@ export function remedyReason(
     case 'unscoped':
       return {
         what: `Make the routes fit ${request}, or correct ${who}.`,
-        why: `fencing-proxy check with that path tells what does not fit.${ifRead}`,
+        why: 'fencing-proxy check with that path tells what does not fit.',
       }
     case 'repeated':
       return {
@@ -82,31 +160,5 @@ export function remedyReason(
       }
     default:
       return { what: `Check the responses that ${who} gets.`, why: 'Each says what to do.' }
-  }
-}
-
-const ADD = { observed: 'Add', passed: 'To fence them, add', refused: 'If they are yours, add' }
-
-export function remedyNoRoute({ suggestions, unroutable, handling }: NoRoute): Advice[] {
-  const advice = suggestions.map((suggestion) => ({
-    what: `${ADD[handling]} this at the end of routes in the configuration file, and reload.`,
-    why: explain(suggestion),
-    command: `- ${suggestion.route}`,
-  }))
-  if (unroutable === undefined) return advice
-  const what = `Write a route for ${nameRequest(unroutable)} yourself, or change that request.`
-  return [...advice, { what, why: readable(unroutable.detail, 400) }]
-}
-
-function explain({ kind, scope = '' }: Suggestion): string {
-  switch (kind) {
-    case 'narrow':
-      return `Each id gets a scope, such as ${readable(scope)}.`
-    case 'wide':
-      return `These writes share the one scope ${readable(scope)}, which is safe. You can split it, so that several workers can write at once.`
-    case 'pass':
-      return 'These methods only read.'
-    default:
-      return kind satisfies never
   }
 }

@@ -8,6 +8,7 @@ import { counted, zonedTime } from '../diagnosis/words.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { describeFinding, type Described } from './finding-text.ts'
+import { seemsCorrected } from './remedies.ts'
 import { describeRoutes, type RouteLines } from './route-text.ts'
 import { countOf } from './wording.ts'
 
@@ -57,19 +58,22 @@ export function describeAll(findings: readonly Finding[], overview: Overview): S
   })
 }
 
-/** Enforcing comes last, because everything else prepares it. */
+/** Enforcing comes last, because everything else prepares it. Only corrections that seem to be made already follow it. */
 export function adviceOn(findings: readonly Finding[], overview: Overview): Advice[] {
-  const isLast = ({ kind }: Finding) => Number(kind === 'not_enforcing')
-  const ordered = findings.toSorted((a, b) => isLast(a) - isLast(b))
+  const placeOf = (one: Finding) =>
+    seemsCorrected(one, overview) ? 2 : Number(one.kind === 'not_enforcing')
+  const ordered = findings.toSorted((a, b) => placeOf(a) - placeOf(b))
   const advice = describeAll(ordered, overview).flatMap((statement) => statement.advice)
-  return groupBy(advice, ({ what, command }) => `${what} ${command}`).map(([first]) => first)
+  const keyOf = ([i, { what, command, isNextStep }]: [number, Advice]) =>
+    `${what} ${command} ${isNextStep && advice[i - 1]?.command}`
+  return groupBy(advice.entries(), keyOf).map(([[, first]]) => first)
 }
 
 /** Whether a finding that all writes of a route are refused says the same already. */
 function isRepetition(finding: Finding, all: readonly Finding[]): boolean {
   if (finding.kind !== 'refusals' || finding.handling !== 'refused') return false
   // Only the note has the remedy for these.
-  if (finding.readingMethods.length > 0) return false
+  if (finding.reads !== undefined && finding.reads.length > 0) return false
   return all.some(
     (other) =>
       other.kind === 'writes_refused' &&

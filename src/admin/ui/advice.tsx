@@ -4,8 +4,8 @@ import type { Advice } from '../diagnosis/advice.ts'
 export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   return (
     <ol>
-      {advice.map(({ what, why, command }) => (
-        <li key={`${what} ${command}`}>
+      {advice.map(({ what, why, command }, i) => (
+        <li key={`${i} ${command}`}>
           <strong>{what}</strong> <span>{why}</span>
           {command !== undefined && <Command text={command} />}
         </li>

@@ -152,7 +152,7 @@ async function run(
     return value === undefined ? [] : [` --${flag} ${quoted(value)}`]
   })
   const again = (command: string) =>
-    command.replace(/^fencing-proxy [a-z]+/, (start) => start + place.join(''))
+    command.replace(/^fencing-proxy (?!serve|run)[a-z]+/, (start) => start + place.join(''))
   try {
     await use({ host, proxy: new AdminClient(foldersOf(flags, host.env)), again })
   } catch (error) {

@@ -5,6 +5,7 @@ import { StartError } from '../../server/errors.ts'
 import { serve, type Running } from '../../server/serve.ts'
 import { ConfigFile } from '../config-file.ts'
 import type { Host } from '../host.ts'
+import { invocationOf } from '../invocation.ts'
 import { openLog } from '../log.ts'
 import { loadSettings, reportConfigErrors, type SettingFlags } from '../settings.ts'
 
@@ -26,6 +27,7 @@ export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
       { log: (level) => openLog(host, level) },
       takeInheritedSockets(process.env, process.pid),
       async () => file.reload(await starting),
+      invocationOf(flags, process.env),
     )
     proxy = await starting
   } catch (error) {

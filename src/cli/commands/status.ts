@@ -6,7 +6,7 @@ import type { Screen } from '../output/layout.ts'
 import { sanitizedJson } from '../output/sanitize.ts'
 import { showStatus } from '../output/status.ts'
 
-export const STATUS_HELP = `Example, to learn when it is safe to enforce:
+export const STATUS_HELP = `Example, to learn what to fence, and when to enforce:
   fencing-proxy serve --upstream http://127.0.0.1:9000 --observe
   fencing-proxy status
 

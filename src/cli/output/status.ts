@@ -46,9 +46,8 @@ export function showAdvice(
   const show = ({ what, why, command }: Advice) => {
     const item = showItem([{ text: what, is: 'strong' }, ` ${why}`], screen, indent)
     // Never wrapped, so that it can be copied.
-    return command === undefined
-      ? item
-      : `${item}${indent}${INDENT}${sanitize(complete(command))}\n`
+    const lines = command === undefined ? [] : complete(command).split('\n')
+    return item + lines.map((line) => `${indent}${INDENT}${sanitize(line)}\n`).join('')
   }
   return advice.map(show).join('')
 }

@@ -1,68 +1,82 @@
 /** Routes as YAML text, and a router that loads that text as the configuration would. */
 import { parse } from 'yaml'
+import * as z from 'zod'
 import { memoize } from '../../base/memoize.ts'
 import type { Route } from '../../config/config.ts'
 import { hasOwnScope, routes as routesSchema, scopeOf } from '../../config/routes.ts'
 import { ONCE } from '../../config/values.ts'
 import { RequestHeaders } from '../../http/headers.ts'
 import { Routes, type Resolution } from '../route.ts'
-import type { CompiledRoute } from '../scope.ts'
 import { hasUnknownMethod, MAX_CACHED_WRITES, type UnroutedWrite } from './writes.ts'
 
 export interface RouteSuggestion {
-  /** One line of YAML in flow style. It belongs after "- " at the end of `routes`, in the order returned. */
-  readonly route: string
   /**
    * - `narrow`: a scope for each id.
-   * - `wide`: one scope for everything below a prefix, which is safe and can be split.
-   * - `pass`: methods that only read.
+   * - `wide`: one scope for everything.
+   * - `declared`: the scopes that the workers name.
+   * - `pass`: for requests that only read.
+   * - `optional`: for requests that write if they have a token.
    */
-  readonly kind: 'narrow' | 'wide' | 'pass'
-  /** The scope of one of its writes. Absent for `pass`. */
+  readonly kind: 'narrow' | 'wide' | 'declared' | 'pass' | 'optional'
+  /** One line of YAML in flow style. It belongs after "- " in `routes`. */
+  readonly route: string
+  /** The same route as a value of `--scope`, if it has only a path. */
+  readonly pattern?: string
+  /** The scope of one of its writes, if the route makes one. */
   readonly scope?: string
 }
 
-/** A suggestion that is not verified yet. */
-export type Draft = Omit<RouteSuggestion, 'scope'>
+/** A route in the keys and units of the file. */
+export type Settings = Readonly<Record<string, unknown>> & { readonly path: string }
 
 export const MAX_SUGGESTIONS = 6
 export const MAX_CACHED_ROUTERS = 16
 
-type Value = string | boolean | readonly string[] | Readonly<Record<string, string>>
-
-/** Leaves out the settings that are false or empty. */
-export function draft(kind: Draft['kind'], settings: Readonly<Record<string, Value>>): Draft {
-  const entries = Object.entries(settings)
-    .map(([key, value]) => `${key}: ${formatValue(value)}`)
-    .filter((entry) => !/: (?:false|\[\]|\{ {2}\})$/.test(entry))
-  return { kind, route: `{ ${entries.join(', ')} }` }
+/** The settings of a configured route, for a new route that is to treat its writes alike. */
+export function settingsOf(route: Route): Settings {
+  const [settings] = z.encode(routesSchema, [route] as z.output<typeof routesSchema>)
+  return { ...settings, path: route.path }
 }
 
-function formatValue(value: Value): string {
-  if (typeof value === 'boolean') return String(value)
+const DEFAULT =
+  /^(?:\w+: (?:false|\{ {2}\})|allow: \[\]|missingToken: reject|repeat: many|mode: enforce)$/
+
+/** Leaves out the settings that have their default. */
+export function draft(kind: RouteSuggestion['kind'], settings: Settings): RouteSuggestion {
+  const { path, scope, declare } = settings
+  const isImplied = declare === undefined && scope === scopeOf({ path })
+  const entries = Object.entries({ ...settings, scope: isImplied ? undefined : scope })
+    .filter(([, value]) => value !== undefined)
+    .map(([key, value]) => `${key}: ${formatValue(value)}`)
+    .filter((entry) => !DEFAULT.test(entry))
+  return {
+    kind,
+    route: `{ ${entries.join(', ')} }`,
+    ...(entries.length === 1 && { pattern: path }),
+  }
+}
+
+function formatValue(value: unknown): string {
   if (typeof value === 'string') return quote(value)
-  if (Array.isArray(value)) return `[${value.map(quote).join(', ')}]`
-  const entries = Object.entries(value).map(([key, text]) => `'${key}': ${quote(text)}`)
+  if (Array.isArray(value)) return `[${value.map(formatValue).join(', ')}]`
+  if (typeof value !== 'object' || value === null) return String(value)
+  const entries = Object.entries(value).map(([key, item]) => `'${key}': ${formatValue(item)}`)
   return `{ ${entries.join(', ')} }`
 }
 
 /** A YAML scalar in printable ASCII. */
 function quote(text: string): string {
-  if (/^(?:pass|(?!TRUE|FALSE|NULL)[A-Z]+)$/.test(text)) return text
+  if (/^(?:pass|reject|many|enforce|observe|(?!TRUE|FALSE|NULL)[A-Z]+)$/.test(text)) return text
   if (/^[ -~]*$/.test(text)) return `'${text.replaceAll("'", "''")}'`
   const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
   return JSON.stringify(text).replace(/[^ -~]/g, escape)
 }
 
-export function toYaml(drafts: readonly Draft[]): string {
+export function toYaml(drafts: readonly RouteSuggestion[]): string {
   return drafts.map(({ route }) => `- ${route}\n`).join('')
 }
 
-export interface Router {
-  /** The routes from the text. */
-  readonly added: readonly CompiledRoute[]
-  resolve(write: UnroutedWrite): Resolution
-}
+export type Router = (write: UnroutedWrite) => Resolution
 
 const NO_HEADERS = new RequestHeaders([])
 
@@ -79,10 +93,7 @@ export function createRouter(yaml: string, earlier: readonly Route[]): Router {
       ? routes.resolveUpgrade(path, NO_HEADERS)
       : routes.resolve(method, path, NO_HEADERS)
   })
-  return {
-    added: routes.all.slice(earlier.length),
-    resolve: (write) => resolve(`${hasUnknownMethod(write) ? '' : write.method} ${write.path}`),
-  }
+  return (write) => resolve(`${hasUnknownMethod(write) ? '' : write.method} ${write.path}`)
 }
 
 export const compileAlone = memoize(MAX_CACHED_ROUTERS, (yaml) => createRouter(yaml, []))

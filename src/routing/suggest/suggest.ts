@@ -1,98 +1,108 @@
 /**
  * Suggests routes for writes that matched none. Pure, but it caches, because the page asks once a second.
  *
- * A scope that is too wide only makes workers take turns, but two scopes for one resource let a stale write through.
- * So a write gets the first of these that applies:
- *
- * 1. The scope of a configured route that fences its resource for other methods or paths.
- * 2. A scope for its id, if all writes to its collection agree on that.
- * 3. The scope `/`. All wide routes share it, also those of later calls, because `/_bulk` and `/index/_doc/1` may
- *    write to one document.
+ * Paths do not tell which writes belong together, so no suggestion is known to be right. There is either a scope for
+ * each id or one scope for everything, and never both: `POST /silences` and `DELETE /silence/17` change one resource.
+ * Configured routes keep their scopes if they can, because a new name begins a new mark.
  */
-import { isReadOnly } from '../../base/methods.ts'
+import { groupBy, unique } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
 import { MAX_ROUTES } from '../../config/routes.ts'
-import { extendRoutes, summarize } from './configured.ts'
+import { routeById } from './by-id.ts'
+import { likeRoute, summarize, type Summary } from './configured.ts'
 import {
   compileAlone,
   draft,
   MAX_SUGGESTIONS,
   toYaml,
-  type Draft,
   type RouteSuggestion,
+  type Settings,
 } from './draft.ts'
-import { draftRoutes } from './new-routes.ts'
-import {
-  listMethods,
-  splitPath,
-  type Unroutable,
-  type UnroutedWrite,
-  type Write,
-} from './writes.ts'
+import type { UnroutedWrite } from './writes.ts'
 
 interface Suggestions {
+  /** They belong at the end of `routes`, in this order. */
   readonly routes: readonly RouteSuggestion[]
-  /** Writes that no route can accept, or none that is known to be safe. */
-  readonly unroutable: readonly Unroutable[]
+  /** If the configured scopes cannot cover the writes: a route to replace all that fence. */
+  readonly replacement?: RouteSuggestion
+  /** Writes that no route can accept. */
+  readonly unroutable: readonly { readonly write: UnroutedWrite; readonly detail: string }[]
 }
 
-const FULL = `The configuration cannot have more than ${MAX_ROUTES} routes. Merge some of them.`
+const EVERYTHING = { path: '/**' }
 
 /** `writes` must match no route of `config`. The first call with a configuration indexes its routes. */
 export function suggestRoutes(writes: readonly UnroutedWrite[], config: Config): Suggestions {
-  if (writes.length === 0) return { routes: [], unroutable: [] }
+  const resolve = compileAlone(toYaml([draft('wide', EVERYTHING)]))
+  const unroutable = writes.flatMap((write) => {
+    const resolution = resolve(write)
+    return 'detail' in resolution ? { write, detail: resolution.detail } : []
+  })
+  const valid = writes.filter((write) => resolve(write).kind === 'write')
+  if (valid.length === 0) return { routes: [], unroutable }
+
   const summary = summarize(config)
-  const { allow } = summary
-  const anything = compileAlone(toYaml([draft('wide', { path: '/**' })]))
-  const invalid: Unroutable[] = []
-  const valid: Write[] = []
-  for (const write of writes) {
-    const resolution = anything.resolve(write)
-    if ('detail' in resolution) invalid.push({ write, detail: resolution.detail })
-    else valid.push({ ...write, original: write, segments: splitPath(write.path) })
-  }
+  // Writes that pass today must not be refused before their senders have tokens.
+  const mode =
+    config.observe === undefined && config.unmatchedWrites === 'pass' ? 'observe' : undefined
+  const attempt = (kind: RouteSuggestion['kind'], routes: readonly Settings[] | undefined) =>
+    routes &&
+    verify(
+      routes.map((route) => draft(kind, { ...route, mode })),
+      valid,
+      config,
+    )
+  const forAll = (route: Settings | undefined) => route && valid.map(() => route)
+  const hasIds = summary.fencing.some(({ scope }) => scope?.includes('{'))
+  const byId = () =>
+    attempt(hasIds || summary.fencing.length === 0 ? 'narrow' : 'wide', routeById(valid, summary))
+  const routes =
+    summary.fencing.length === 0
+      ? (byId() ?? attempt('wide', forAll({ ...EVERYTHING, allow: summary.allow })))
+      : (attempt('declared', forAll(keepDeclared(summary))) ??
+        attempt('wide', forAll(keepOnlyScope(summary))) ??
+        byId())
+  if (routes !== undefined) return { routes, unroutable }
 
-  const reads = valid.filter(onlyReads)
-  const passing = { path: '/**', methods: listMethods(reads), mode: 'pass', allow }
-  const fencing = valid.filter((write) => !onlyReads(write))
-  const { extensions, unrelated, unsafe } = extendRoutes(fencing, summary)
-  const first = reads.length === 0 ? extensions : [draft('pass', passing), ...extensions]
-  const accepted = valid.filter(({ original }) => !unsafe.some(({ write }) => write === original))
-  const limit = Math.min(MAX_SUGGESTIONS, MAX_ROUTES - config.routes.length)
-  const attempt = (last: Draft[]) => verify([...first, ...last].slice(0, limit), accepted, config)
-
-  const { drafts, isComplete } = draftRoutes(unrelated, summary)
-  // A route for all paths would also accept the unsafe writes.
-  const canWiden = unsafe.length === 0
-  let result = isComplete || !canWiden ? attempt(drafts) : undefined
-  if (result === undefined || (canWiden && result.unroutable.length > 0))
-    result = attempt([draft('wide', { path: '/**', allow })])
-  return { routes: result.routes, unroutable: [...invalid, ...unsafe, ...result.unroutable] }
+  const isEnforcing = summary.fencing.some((route) => route.mode === 'enforce')
+  const observes = !isEnforcing && config.observe === undefined
+  const replacement = draft('wide', { ...EVERYTHING, mode: observes ? 'observe' : undefined })
+  return { routes: [], replacement: { ...replacement, scope: '/' }, unroutable }
 }
 
-function onlyReads({ method, isUpgrade }: UnroutedWrite): boolean {
-  return isReadOnly(method) && !isUpgrade
+/** If the workers name all scopes, they can do so for the other paths, too. */
+function keepDeclared({ fencing }: Summary): Settings | undefined {
+  const [first] = fencing
+  if (first === undefined || fencing.some(({ scope }) => scope !== undefined)) return undefined
+  if (fencing.some((route) => route.caseInsensitive !== first.caseInsensitive)) return undefined
+  const declare = unique(fencing.flatMap((route) => route.declare ?? []))
+  const segments = fencing
+    .flatMap((route) => Object.entries(route.segments ?? {}))
+    .filter(([name]) => declare.some((pattern) => pattern.includes(`{${name}}`)))
+  return { ...likeRoute(first, EVERYTHING.path), declare, segments: Object.fromEntries(segments) }
 }
 
-/** Keeps the drafts that accept a write, and lists the writes that none accepts. */
-function verify(drafts: readonly Draft[], writes: readonly Write[], config: Config): Suggestions {
-  const router = summarize(config).compile(toYaml(drafts))
-  const isFull = config.routes.length + drafts.length >= MAX_ROUTES
-  const results = writes.map(({ original: write }) => ({ write, ...router.resolve(write) }))
-  return {
-    routes: drafts.flatMap((one, i) => {
-      const route = router.added[i]
-      const example = results.find(
-        (result) => (result.kind === 'write' || result.kind === 'pass') && result.route === route,
-      )
-      if (example === undefined) return []
-      const scope = example.kind === 'write' ? example.scope : undefined
-      return scope === undefined ? one : { ...one, scope }
-    }),
-    unroutable: results.flatMap((result) => {
-      if (!('detail' in result)) return []
-      const detail = isFull && result.kind === 'unmatched' ? FULL : result.detail
-      return { write: result.write, detail }
-    }),
-  }
+function keepOnlyScope({ fencing, allow }: Summary): Settings | undefined {
+  const [first] = fencing
+  if (first?.scope === undefined || first.scope.includes('{')) return undefined
+  if (fencing.some(({ scope }) => scope !== first.scope)) return undefined
+  return { ...likeRoute(first, EVERYTHING.path), allow }
+}
+
+/** `drafts` has a route for each write. Returns the distinct ones, if they accept all writes. */
+function verify(
+  drafts: readonly RouteSuggestion[],
+  writes: readonly UnroutedWrite[],
+  config: Config,
+): RouteSuggestion[] | undefined {
+  const distinct = groupBy(drafts, ({ route }) => route).map(([first]) => first)
+  if (distinct.length > Math.min(MAX_SUGGESTIONS, MAX_ROUTES - config.routes.length))
+    return undefined
+  const results = writes.map(summarize(config).compile(toYaml(distinct)))
+  if (results.some(({ kind }) => kind !== 'write')) return undefined
+  return distinct.map((one) => {
+    const example = results[drafts.indexOf(one)]
+    const scope = example?.kind === 'write' ? example.scope : undefined
+    return scope === undefined ? one : { ...one, scope }
+  })
 }

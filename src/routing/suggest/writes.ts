@@ -10,16 +10,6 @@ export interface UnroutedWrite {
   readonly isUpgrade: boolean
 }
 
-export interface Unroutable {
-  readonly write: UnroutedWrite
-  readonly detail: string
-}
-
-export interface Write extends UnroutedWrite {
-  readonly original: UnroutedWrite
-  readonly segments: readonly string[]
-}
-
 export const MAX_CACHED_WRITES = 1000
 
 /** An upgrade, or a GET that names another method in a header. */
@@ -27,12 +17,17 @@ export function hasUnknownMethod({ method, isUpgrade }: UnroutedWrite): boolean 
   return isUpgrade || READS.has(method)
 }
 
-export function listMethods(writes: readonly UnroutedWrite[]): string[] {
-  const known = writes.filter((write) => !hasUnknownMethod(write))
-  return [...new Set(known.map(({ method }) => method))].sort()
+/** Only such a segment gets from a client's path into a pattern. It has no meaning there or in YAML. */
+export function isPlain(segment: string): boolean {
+  return /^[\w.~@:-]*[\w~-]$/.test(segment) && !segment.startsWith(':')
 }
 
 export const splitPath = memoize(MAX_CACHED_WRITES, (target): readonly string[] => {
   const path = readPath(target)
-  return 'detail' in path ? target.split('/').filter((text) => text !== '') : path.segments
+  return 'detail' in path ? splitPattern(target) : path.segments
 })
+
+/** The segments of a route's path, without a final `**`. */
+export function splitPattern(path: string): string[] {
+  return path.split('/').filter((text) => text !== '' && text !== '**')
+}

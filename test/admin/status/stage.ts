@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test'
 import type { Finding } from '../../../src/admin/findings/finding.ts'
 import type { Overview } from '../../../src/admin/views.ts'
 import { createLog } from '../../../src/base/log.ts'
+import { invocationOf } from '../../../src/cli/invocation.ts'
 import { loadConfig } from '../../../src/config/config.ts'
 import type { Flags } from '../../../src/config/sources.ts'
 import type { Builders } from '../../../src/server/builders.ts'
@@ -67,11 +68,13 @@ export async function stage(
   }
   const start = async (changes: object, given: Flags) => {
     const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
-    const started = await serve(configure(changes, given), {
-      ...WITHOUT_THREADS,
-      ...builders,
-      log: (level) => createLog(level, { write }),
-    })
+    const started = await serve(
+      configure(changes, given),
+      { ...WITHOUT_THREADS, ...builders, log: (level) => createLog(level, { write }) },
+      [],
+      undefined,
+      invocationOf({ config: '/etc/fencing.yaml', ...given }, {}),
+    )
     t.after(() => started.close())
     return started
   }

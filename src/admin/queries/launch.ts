@@ -1,0 +1,37 @@
+/** Says how the proxy was started, so that advice can print complete commands. Pure. */
+import { formatAddress } from '../../base/address.ts'
+import type { Config } from '../../config/config.ts'
+import { draft } from '../../routing/suggest/draft.ts'
+import type { Launch, RoutesGiven } from '../views.ts'
+
+/** What only the command line knows. */
+export interface Invocation extends Pick<Launch, 'serve' | 'file'> {
+  readonly given?: Pick<RoutesGiven, 'flag' | 'variable'> | undefined
+}
+
+export function describeLaunch({ serve, file, given }: Invocation, config: Config): Launch {
+  const { routes, token, leases } = config
+  const run = ['fencing-proxy', 'run', '--url', localUrlOf(config)]
+  if (leases !== undefined && leases.prefix !== '/_fencing') run.push('--prefix', leases.prefix)
+  if (token.header !== 'Fencing-Token') run.push('--token-header', token.header)
+  return {
+    serve,
+    observe: config.observe !== undefined,
+    file,
+    hasRoutes: routes.length > 0,
+    given: given && {
+      ...given,
+      patterns: routes.flatMap(({ path, declare }) => declare ?? path),
+      routes: routes.map(({ path, declare }) => draft('wide', { path, declare }).route),
+    },
+    run,
+    tokenHeader: token.header,
+  }
+}
+
+/** `run` cannot use a Unix socket, so only the user knows the URL in front of one. */
+function localUrlOf({ listen, tls }: Config): string {
+  if ('path' in listen) return 'URL'
+  const host = /^[0.:]+$/.test(listen.host) ? '127.0.0.1' : listen.host
+  return `${tls === undefined ? 'http' : 'https'}://${formatAddress({ ...listen, host })}`
+}

@@ -1,0 +1,89 @@
+/** Complete commands and settings, for a proxy that was started as `Launch` says. */
+import type { Advice } from '../diagnosis/advice.ts'
+import { quoted, readable } from '../diagnosis/words.ts'
+import type { Suggestion } from '../findings/finding.ts'
+import type { Launch, RoutesGiven } from '../views.ts'
+
+type Patterns = Pick<RoutesGiven, 'flag' | 'patterns'>
+
+/** Starts the proxy as before, but with these patterns. Without them, the routes come from the file. */
+export function serveCommand(launch: Launch, routes: Patterns | undefined): string {
+  const { serve, given } = launch
+  const line = (flags: readonly string[]) =>
+    shellWords([...serve, ...flags, ...(launch.observe ? ['--observe'] : [])])
+  const flags = routes?.patterns.flatMap((pattern) => [routes.flag, pattern]) ?? []
+  if (given?.variable === undefined) return line(flags)
+  // The variable would override the file, and is an error beside the other flag.
+  if (routes?.flag !== given.flag) return `unset ${given.variable}; ${line(flags)}`
+  return `${given.variable}=${quoted(routes.patterns.join(','))} ${line([])}`
+}
+
+/** Starts a job that holds `scope`, with a lease or with a token of its own. */
+export function runCommand({ run }: Launch, scope: string, hasLeases: boolean): string {
+  const token = hasLeases ? '' : ' --token TOKEN'
+  return `${shellWords([...run, '--scope', scope])}${token} -- COMMAND {url}`
+}
+
+function shellWords(words: readonly string[]): string {
+  return words.map((word) => (/^--[a-z-]*$/.test(word) ? word : quoted(word))).join(' ')
+}
+
+export const SAME_PLACE = 'Use the same directory and environment as before.'
+
+export interface RouteChange {
+  /** The words before the verb, such as "If so,". */
+  readonly lead: string
+  readonly why: string
+  /** `all`: the new routes replace those that fence. */
+  readonly place: 'start' | 'end' | 'all'
+  readonly routes: readonly Suggestion[]
+}
+
+const NEW_FILE = 'fencing-routes.yaml'
+
+/** The steps that give the proxy other routes. An older release does not say how it was started. */
+export function adviseChange(change: RouteChange, launch: Launch | undefined): Advice[] {
+  const { lead, why, place, routes } = change
+  const added = routes.map(({ route }) => route)
+  if (launch === undefined) return [editFile(change, 'the configuration file')]
+  const { file, given } = launch
+  if (file !== undefined && given === undefined && launch.hasRoutes)
+    return [editFile(change, readable(file, 200))]
+
+  const combine = <T>(old: readonly T[], fresh: readonly T[]) =>
+    ({ start: [...fresh, ...old], end: [...old, ...fresh], all: fresh })[place]
+  const patterns = routes.flatMap(({ pattern }) => pattern ?? [])
+  if (patterns.length === routes.length && given?.flag !== '--declare') {
+    const all = combine(given?.patterns ?? [], patterns)
+    const command = serveCommand(launch, { flag: '--scope', patterns: all })
+    return [{ what: `${lead} restart the proxy like this.`, why: `${why} ${SAME_PLACE}`, command }]
+  }
+
+  const lines = combine(given?.routes ?? [], added).map((route) => `  - ${route}`)
+  const serve = file === undefined ? [...launch.serve, '--config', NEW_FILE] : launch.serve
+  const save =
+    file === undefined
+      ? `save this as ${NEW_FILE} in the proxy's directory`
+      : `put this in ${readable(file, 200)}, in place of any routes there`
+  return [
+    { what: `${lead} ${save}.`, why, command: ['routes:', ...lines].join('\n') },
+    {
+      what: 'With that file, restart the proxy like this.',
+      why: SAME_PLACE,
+      command: serveCommand({ ...launch, serve }, undefined),
+      isNextStep: true,
+    },
+  ]
+}
+
+function editFile({ lead, why, place, routes }: RouteChange, file: string): Advice {
+  const edit =
+    place === 'all'
+      ? `replace the routes in ${file} with this, but keep those with mode: pass, and restart the proxy`
+      : `add this at the ${place} of routes in ${file}, and reload`
+  return {
+    what: `${lead} ${edit}.`,
+    why,
+    command: routes.map(({ route }) => `- ${route}`).join('\n'),
+  }
+}

@@ -1,0 +1,99 @@
+/** What to do about writes without a route. Only the user knows which writes belong together, so this offers choices. */
+import { unique } from '../../base/lists.ts'
+import type { Advice } from '../diagnosis/advice.ts'
+import { readable } from '../diagnosis/words.ts'
+import type { NoRoute, Suggestion } from '../findings/finding.ts'
+import type { Launch, Overview } from '../views.ts'
+import { adviseChange, runCommand, SAME_PLACE, serveCommand } from './commands.ts'
+import { askIfReads, nameHeaders } from './remedies.ts'
+import { listNames, nameRequest } from './wording.ts'
+
+/** It stands for the name of the user's lock, and also works as it is. */
+const LOCK = 'my-lock'
+
+export function remedyNoRoute(finding: NoRoute, overview: Overview): Advice[] {
+  const { unroutable } = finding
+  const advice = [...askIfReads(finding, overview), ...offerRoutes(finding, overview)]
+  if (unroutable === undefined) return advice
+  const what = `Write a route for ${nameRequest(unroutable)} yourself, or change that request.`
+  return [...advice, { what, why: readable(unroutable.detail, 400) }]
+}
+
+function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
+  const { suggestions, replacement, handling, isEnforcing = false } = finding
+  const { launch } = overview
+  const routes = replacement === undefined ? suggestions : [replacement]
+  if (routes.length === 0) return []
+  const place = replacement === undefined ? 'end' : 'all'
+  const why = explain(routes)
+  // Scanners send writes without a route, too.
+  const lead = handling === 'refused' ? 'If they are yours,' : 'To fence them,'
+  const keepsNames = isEnforcing && replacement === undefined
+  if (keepsNames || launch === undefined) {
+    const kept = keepsNames ? `The present scopes keep their names. ${why}` : why
+    return adviseChange({ lead, why: kept, place, routes }, launch)
+  }
+  const byPath = {
+    lead: 'Or, for the stricter scopes by path,',
+    why: `${why} A job then holds such a scope in place of ${LOCK}.`,
+    place,
+    routes,
+  } as const
+  return [
+    ...(isEnforcing ? prepareRenaming(lead, overview) : []),
+    ...offerDeclare(finding, launch, overview),
+    ...adviseChange(byPath, launch),
+  ]
+}
+
+function offerDeclare(finding: NoRoute, launch: Launch, { leases }: Overview): Advice[] {
+  const { isEnforcing = false, hasTokens = false } = finding
+  // Leases would refuse the tokens that workers have today.
+  const addsLeases = !leases && !hasTokens && !launch.hasRoutes
+  const serve = addsLeases ? [...launch.serve, '--leases'] : launch.serve
+  // Writes that pass today must not be refused before their senders have tokens.
+  const observe = launch.observe || !isEnforcing
+  const replaces = launch.hasRoutes ? ' It replaces all routes, and their settings.' : ''
+  const hasLeases = leases || addsLeases
+  const headers = nameHeaders(launch, LOCK)
+  return [
+    {
+      what: `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock, restart the proxy like this.`,
+      why: `Give --declare once for each name, in place of ${LOCK}. Jobs that change the same data must use the same name, which the proxy cannot check.${replaces} ${SAME_PLACE}`,
+      command: serveCommand({ ...launch, serve, observe }, { flag: '--declare', patterns: [LOCK] }),
+    },
+    {
+      what: 'Then start each job like this, with {url} in place of the URL of the API.',
+      why: hasLeases
+        ? `If your workers have tokens of their own, run the proxy without leases, and make them send ${headers}.`
+        : `Take TOKEN from your lock service. Or make the worker itself send ${headers}.`,
+      command: runCommand(launch, LOCK, hasLeases),
+    },
+  ]
+}
+
+/** The manual has these steps under "Changing scope names". */
+function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
+  const lockOut = leases
+    ? 'If a new name has ever been leased, lease it once there, with fencing-proxy run.'
+    : 'Give each new scope a mark above all old tokens, with fencing-proxy raise SCOPE TOKEN.'
+  return [
+    {
+      what: `${lead} first stop the workers and all proxies, because the scopes need new names.`,
+      why: 'The present scopes cannot cover these writes. New names have no marks, so an old owner that returns could pass.',
+    },
+    {
+      what: 'Lock out the old owners, before any worker reaches the new routes.',
+      why: `Keep the store, and make the first start below on a port that no worker knows, as with --listen 127.0.0.1:18080. ${lockOut} See "Changing scope names" in the manual.`,
+    },
+  ]
+}
+
+function explain(routes: readonly Suggestion[]): string {
+  const scopes = listNames(unique(routes.flatMap(({ scope }) => (scope ? readable(scope) : []))))
+  const [{ kind } = { kind: 'wide' }] = routes
+  if (kind === 'declared') return 'The workers name the scopes of these writes, too.'
+  if (kind !== 'narrow')
+    return `These writes share the scope ${scopes}, so all their workers need one lock, and take turns.`
+  return `Each id gets a scope, such as ${scopes}. Does each id have its own lock, and does no other path change it? If not, let the workers name their locks with --declare.`
+}
