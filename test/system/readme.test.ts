@@ -11,7 +11,10 @@ import { portOf, temporaryFolder, until } from '../support/harness.ts'
 const shellBlocks = (page: string) => captures(read(page), /^```sh\n(.*?)\n```$/gms)
 
 const [, START = '', WRITES = ''] = shellBlocks('README.md')
-const [STATUS = ''] = captures(read('README.md'), /^```console sample=observe\n\$ (.*?)\n```$/gms)
+const sample = (name: string) =>
+  captures(read('README.md'), new RegExp(`^\`{3}\\w+ sample=${name}\\n(.*?)\\n\`{3}$`, 'gms'))
+    .join()
+    .replaceAll(/^(\$ )?fencing-proxy/gm, '$1dist/cli.js')
 const [LEASE = ''] = shellBlocks('docs/workers/leases.md')
 
 /** The API for those who have none at hand. */
@@ -75,15 +78,25 @@ test('the first commands work: npm start in front of an API, and the two writes'
   assert.match(await ask(late, port), /^HTTP\/1\.1 409 [^]*Fencing-Result: stale[^]*a newer owner/i)
 })
 
-test('with --observe both writes pass, and status prints what the README shows', async (t) => {
-  const { port, folder } = await start(t, START.replace(/--scope \S+/, '--observe'))
-  for (const write of WRITES.split('\n')) assert.match(await ask(write, port), /^HTTP\/1\.1 200 /)
-  const [command = '', ...shown] = STATUS.split('\n')
-  assert.equal(command, 'dist/cli.js status')
-  const { stdout } = spawnSync('bash', ['-c', `${command} --data '${folder}'`], {
-    encoding: 'utf8',
-  })
-  assert.ok(shows(stdout, shown), stdout)
+test('with --declare and --observe, status leads from a write without a token to enforcing', async (t) => {
+  const { port, folder } = await start(t, sample('declare'))
+  const steps = sample('observe').split(/^\$ /m).slice(1)
+  assert.equal(steps.length, 4)
+  for (const step of steps) {
+    const [command = '', ...shown] = step.trimEnd().split('\n')
+    const { stdout } = spawnSync('bash', ['-c', command.replace('8080', String(port))], {
+      encoding: 'utf8',
+      env: { ...process.env, FENCING_PROXY_DATA: folder },
+    })
+    assert.ok(shows(stdout, shown.length > 0 ? shown : ['ok']), `${command} printed:\n${stdout}`)
+  }
+})
+
+test('with --declare, a worker with its own tokens is fenced by the name that it sends', async (t) => {
+  const { port } = await start(t, sample('declare').replace(/ --leases| --observe/g, ''))
+  const write = sample('own-token')
+  assert.match(await ask(write, port), /^HTTP\/1\.1 200 /)
+  assert.match(await ask(write.replace('42', '41'), port), /^HTTP\/1\.1 409 /)
 })
 
 test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
