@@ -49,7 +49,7 @@ test('without leases, beside a replica that has them', async (t) => {
 test('after a reload, while the other replicas have not been told of its new names', async (t) => {
   const { store, join } = replicasOf(t, (await startUpstream(t)).url)
   const enforcing = await join()
-  let announced: Promise<void> | undefined
+  let announced = Promise.resolve()
   let announce: () => void = () => undefined
   const observing = await join({ routes: [OBSERVED] }, () => announced)
   await write(enforcing.port, 42)

@@ -158,8 +158,9 @@ describe('a stop that has waited for a second forwards nothing new', { concurren
     ['a connection', '/jobs/18/state', 1],
   ] as const) {
     test(`not even a write that has waited for ${what}`, async (t) => {
-      const { api, proxy } = await start(t, {
-        leases: undefined,
+      const api = await startUpstream(t, () => undefined)
+      const proxy = await startProxy(t, api.url, {
+        ...PATIENT,
         upstream: { ...PATIENT.upstream, maxConnections },
         fence: { takeoverTimeoutMs: HOUR_MS },
       })

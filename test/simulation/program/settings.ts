@@ -63,6 +63,7 @@ export function drawLimits(random: Random, features: ReadonlySet<Feature>) {
     readTimeoutMs: random.pick([undefined, 20_000]),
     clientTimeoutMs: random.pick([1_500, 4_000]),
     idleTimeoutMs: random.pick([undefined, 5_000]),
+    shutdownDelayMs: random.pick([undefined, undefined, 700]),
     shutdownTimeoutMs: random.pick([500, 5_000, 30_000]),
     keepAliveMs: random.pick([0, 50, 1_000]),
     maxConnectionAgeMs: random.pick([2_000, 60_000]),
@@ -102,6 +103,7 @@ export function settingsOf(fixed: Fixed, version: Version, replica: number): Fil
     data: dataFolderOf(replica),
     clientTimeout: text(limits.clientTimeoutMs),
     idleTimeout: text(limits.idleTimeoutMs),
+    shutdownDelay: text(limits.shutdownDelayMs),
     shutdownTimeout: text(limits.shutdownTimeoutMs),
     upstream: {
       url: `http://127.0.0.1:${API_PORT}`,
