@@ -8,7 +8,13 @@ import type { Host } from './host.ts'
 import type { SettingFlags } from './settings.ts'
 
 const AFTER_HELP = `
-Example: in front of an HTTP API on port 9000, where each job is a scope:
+Example: in front of any HTTP API, with a lock that is called maintenance:
+  fencing-proxy serve --upstream http://127.0.0.1:9000 \\
+    --leases --declare maintenance
+  fencing-proxy run --url http://127.0.0.1:8080 --scope maintenance -- \\
+    curl -X DELETE {url}/silences/7
+
+Example: with your own tokens, where the path makes each job a scope:
   fencing-proxy serve --upstream http://127.0.0.1:9000 \\
     --scope '/jobs/{job:int}/**'
   curl -X PUT -H 'Fencing-Token: 42' http://127.0.0.1:8080/jobs/17 -d done

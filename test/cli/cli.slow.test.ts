@@ -43,7 +43,7 @@ describe('help and version', () => {
   test('serve --help names every flag, with the default that is in effect', () => {
     const { status, stdout } = run(['serve', '--help'])
     assert.equal(status, 0)
-    for (const flag of ['config', 'upstream', 'scope', 'listen', 'admin', 'data']) {
+    for (const flag of ['config', 'upstream', 'declare', 'scope', 'listen', 'admin', 'data']) {
       assert.match(stdout, new RegExp(`--${flag} <`))
     }
     assert.match(stdout, /--leases +grant leases/)
