@@ -35,3 +35,29 @@ export async function readText(response: Response, ending: AbortSignal): Promise
     cancel()
   }
 }
+
+/** How long to wait for the body of an error. */
+const ERROR_WITHIN_MS = 1_000
+
+/** The body of an error. Undefined if it does not arrive whole and soon, and empty if it is too long to be the proxy's. */
+export async function readError(response: Response): Promise<string | undefined> {
+  if (response.body === null) return undefined
+  const late = new AbortController()
+  const timer = setTimeout(() => late.abort(), ERROR_WITHIN_MS)
+  try {
+    return await readText(response, late.signal)
+  } catch (error) {
+    return error instanceof RangeError ? '' : undefined
+  } finally {
+    clearTimeout(timer)
+  }
+}
+
+/** Undefined if `text` is not JSON. */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text) as unknown
+  } catch {
+    return undefined
+  }
+}

@@ -2,7 +2,7 @@ import { acquire } from './acquire.ts'
 import { HeldGroup, acquireSorted } from './group.ts'
 import { isKey } from './headers.ts'
 import { HeldLease } from './lease.ts'
-import { Sidecar } from './sidecar.ts'
+import { DEFAULT_PREFIX, Sidecar } from './sidecar.ts'
 import { parseDuration } from './timing.ts'
 import type { ClientOptions, Lease, LeaseGroup, LeaseGroupTerms, LeaseTerms } from './types.ts'
 
@@ -35,7 +35,7 @@ export class FencingClient {
    *   `takeoverTimeout` is not a duration, or if `key` cannot be sent in a header.
    */
   constructor(baseUrl: string | URL, options: ClientOptions = {}) {
-    const { prefix = '/_fencing', tokenHeader = 'Fencing-Token', fetch } = options
+    const { prefix = DEFAULT_PREFIX, tokenHeader = 'Fencing-Token', fetch } = options
     const { takeoverTimeout = '70s', sendScope = !isBrowser(), releaseOnExpiry = true } = options
     const base = new URL(baseUrl)
     if (base.href !== `${base.origin}/`) {

@@ -36,10 +36,7 @@ export function isKey(text: string): boolean {
   return /^[ -~]+$/.test(text)
 }
 
-/**
- * Whether a `Fencing-Result` says that a write was refused because of a newer owner. The route chooses the
- * error status. In observe mode, a write that succeeded can have such a result too.
- */
+/** Whether an error's `Fencing-Result` reports a newer owner. It is a refusal only if `isFromProxy` says so. */
 export function isOvertaken(result: unknown, status: number): result is 'stale' | 'superseded' {
   return (result === 'stale' || result === 'superseded') && status >= 400
 }

@@ -1,6 +1,8 @@
+import { parseJson, readError } from './body.ts'
 import { LeaseLostError, type LossReason } from './errors.ts'
 import { decodeScope, isOvertaken, type ScopedToken } from './headers.ts'
-import { explanationOf, type Sidecar } from './sidecar.ts'
+import { isFromProxy, problemOf } from './refusal.ts'
+import type { Sidecar } from './sidecar.ts'
 
 interface Held extends ScopedToken {
   readonly signal: AbortSignal
@@ -16,6 +18,8 @@ export class Requests {
   readonly #pending = new Set<AbortController>()
   /** Aborts the bodies of responses that have begun. */
   readonly #bodies = new AbortController()
+  /** In some versions of Node, collecting a clone cancels the body of its original. */
+  readonly #clones = new WeakMap<Response, Response>()
   #isReadingRefusal = false
 
   constructor(sidecar: Sidecar, leases: readonly Held[]) {
@@ -39,12 +43,25 @@ export class Requests {
     if (!isOvertaken(result, response.status)) return response
     const lease = this.#refusedIn(response)
     if (lease === undefined) return response
-    // The headers prove that the lease is lost. The body only explains why, and may arrive late.
+    const isRefused = await isFromProxy({
+      header: (name) => response.headers.get(name) ?? undefined,
+      text: () => readError(this.#copy(response)),
+    })
+    this.#lost.signal.throwIfAborted()
+    if (!isRefused) return response
+    // The loss does not wait for the explanation, which may arrive late.
     this.#isReadingRefusal = true
     lease.lose(result)
-    const problem = await explanationOf(response)
+    const text = await readError(response)
+    const problem = text === undefined ? undefined : problemOf(parseJson(text))
     this.#bodies.abort(this.#lost.signal.reason)
     throw new LeaseLostError(lease, result, { problem })
+  }
+
+  #copy(response: Response): Response {
+    const clone = response.clone()
+    this.#clones.set(response, clone)
+    return clone
   }
 
   /** A single token may have been used for another scope. A refusal there does not end its lease. */

@@ -1,7 +1,8 @@
-import { readText } from './body.ts'
-import { LeaseHeldError, LeaseRequestError, LeaseUnavailableError, type Problem } from './errors.ts'
+import { parseJson, readText } from './body.ts'
+import { LeaseHeldError, LeaseRequestError, LeaseUnavailableError } from './errors.ts'
 import { KEY_HEADER, headersOf, type HeaderSettings, type ScopedToken } from './headers.ts'
 import { findHolder, refusesRetrySecret } from './old-proxies.ts'
+import { isObject, problemOf } from './refusal.ts'
 import { acquireTimeoutMs, parseDuration, parseRetryAfterMs, renewalTimeoutMs } from './timing.ts'
 
 /** The body of a request for a lease. */
@@ -30,6 +31,8 @@ export interface SidecarSettings extends HeaderSettings {
   readonly takeoverTimeoutMs: number
   readonly fetch: typeof globalThis.fetch
 }
+
+export const DEFAULT_PREFIX = '/_fencing'
 
 /** How long `retrySecret` is left out after a proxy has refused it. The proxy may be upgraded meanwhile. */
 const OMIT_SECRET_MS = 60_000
@@ -190,7 +193,7 @@ export class Sidecar {
       const reply: HttpResponse = {
         status,
         headers,
-        body: parse(await readText(response, ending.signal)),
+        body: parseJson(await readText(response, ending.signal)),
       }
       if (status < 500) return reply
       const problem = problemOf(reply.body)
@@ -249,37 +252,4 @@ function unusable(scope: string, status: number): LeaseUnavailableError {
     `Responded with ${status}, but not as a lease service does.`,
     status,
   )
-}
-
-/** How long to wait for the body of a refusal. */
-const EXPLAINED_WITHIN_MS = 1_000
-
-/** The explanation in a refusal's body; undefined if it does not arrive soon. */
-export async function explanationOf(response: Response): Promise<Problem | undefined> {
-  const late = new AbortController()
-  const timer = setTimeout(() => late.abort(), EXPLAINED_WITHIN_MS)
-  try {
-    return problemOf(parse(await readText(response, late.signal)))
-  } catch {
-    return undefined
-  } finally {
-    clearTimeout(timer)
-  }
-}
-
-function problemOf(body: unknown): Problem {
-  return isObject(body) ? body : {}
-}
-
-/** Undefined if `text` is not JSON. */
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text) as unknown
-  } catch {
-    return undefined
-  }
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null
 }

@@ -70,7 +70,8 @@ export interface Lease {
    *
    * @throws LeaseLostError if the lease is lost before the response arrives. This write itself may
    *   reveal the loss, by the result `stale` or `superseded` for the lease's own scope. For another scope
-   *   such a refusal is returned. TypeError if the target has another origin than the client.
+   *   such a refusal is returned, and so is the API's response in observe mode.
+   *   TypeError if the target has another origin than the client.
    */
   fetch(input: string | URL | Request, init?: RequestInit): Promise<Response>
   /**

@@ -16,8 +16,10 @@ import {
   type Lease,
   type LossReason,
 } from '../../src/client/client.ts'
+import { API_ERRORS, respondWithError } from '../support/forwarded.ts'
 import { freePort } from '../support/free-port.ts'
 import {
+  ROUTE,
   gate,
   request,
   startUpstream,
@@ -299,6 +301,52 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
     assert.equal(lease.signal.aborted, false)
     await lease.release()
   })
+
+  test("the API's error for a write that looks stale is returned whole, and the lease lasts", async (t) => {
+    const api = await startUpstream(t, respondWithError)
+    const { port } = await startProxy(t, api.url, {
+      leases: {},
+      routes: [{ ...ROUTE, mode: 'observe' }],
+    })
+    const client = new FencingClient(`http://127.0.0.1:${port}`)
+    const earlier = await client.withLease({ scope: SCOPE }, ({ token }) => token)
+    await using lease = await new FencingClient(`http://127.0.0.1:${port}`, {
+      fetch(url, init) {
+        if (init?.method === 'PUT') (init.headers as Headers).set('Fencing-Token', earlier)
+        return fetch(url, init)
+      },
+    }).acquire({ scope: SCOPE })
+    for (const [name, [status, , body]] of Object.entries(API_ERRORS)) {
+      const response = await lease.fetch(`${SCOPE}/${name}`, { method: 'PUT' })
+      assert.equal(response.headers.get('Fencing-Result'), 'stale')
+      await delay(0)
+      collectGarbage()
+      await delay(0)
+      assert.deepEqual([response.status, await response.text()], [status, body])
+    }
+    assert.equal(lease.signal.aborted, false)
+  })
+
+  for (const cacheControl of ['no-store', 'private']) {
+    test(`if a problem's body stalls, its head decides: ${cacheControl}`, async (t) => {
+      const lease = await grantedBy(t, SCOPE, ({ res }) => {
+        res.writeHead(409, {
+          'Content-Type': 'application/problem+json',
+          'Cache-Control': cacheControl,
+          'X-Request-Id': '1',
+          'Fencing-Result': 'stale',
+          'Fencing-Scope': SCOPE,
+        })
+        res.write('{')
+      })
+      const writing = lease.fetch('/', { method: 'PUT' })
+      if (cacheControl === 'no-store') return assert.rejects(writing, lost('stale'))
+      const reading = assert.rejects((await writing).text())
+      collectGarbage()
+      await lease.release()
+      await reading
+    })
+  }
 
   test('a write to another scope is refused, does not affect this lease, and the response is returned', async (t) => {
     const { client, proxy } = await startSite(t)

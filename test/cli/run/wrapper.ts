@@ -18,7 +18,7 @@ export interface Wrapper {
   exits(code: number | NodeJS.Signals): Promise<void>
 }
 
-/** Runs `command` for SCOPE. Text is a shell script. `launcher` is a command that executes its arguments. */
+/** Runs `command` under `run`. Text is a shell script. `launcher` is a command that executes its arguments. */
 export function startRun(
   t: TestContext,
   url: string,
@@ -26,9 +26,10 @@ export function startRun(
   command: string | readonly string[],
   env: NodeJS.ProcessEnv = {},
   launcher: readonly string[] = [],
+  scope = SCOPE,
 ): Wrapper {
   const words = typeof command === 'string' ? ['bash', '--norc', '-c', command] : command
-  const args = [CLI, 'run', '--url', url, '--scope', SCOPE, ...flags, '--', ...words]
+  const args = [CLI, 'run', '--url', url, '--scope', scope, ...flags, '--', ...words]
   const [program = '', ...rest] = [...launcher, process.execPath, ...args]
   const child = spawn(program, rest, { env: { PATH: process.env['PATH'], ...env } })
   t.after(() => child.kill('SIGKILL'))

@@ -4,8 +4,10 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { test, type TestContext } from 'node:test'
 import { FencingClient } from '../../../src/client/client.ts'
+import { startIdleRun } from '../../cli/run/wrapper.ts'
 import { CLI } from '../../support/built.ts'
-import { startProxy, startUpstream, until } from '../../support/harness.ts'
+import { API_ERRORS, respondWithError } from '../../support/forwarded.ts'
+import { startProxy, startUpstream, until, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
 import { RELEASES, releasedCli, type Release } from '../../support/releases.ts'
 
@@ -48,6 +50,25 @@ for (const release of RELEASES) {
     for (let i = 0; i < 2; i++) await client.withLease({ scope, ttl: '1m' }, () => undefined)
     assert.deepEqual(statuses, isEarly ? [400, 201, 204, 201, 204] : [201, 204, 201, 204])
     await assertNamesHolder(t, CLI, port)
+  })
+
+  test(`run tells the API's errors from the refusals of ${release}`, async (t) => {
+    const { url } = await startUpstream(t, respondWithError)
+    const routes = [
+      { path: '/jobs/{job}/observed/*', scope: '/jobs/{job}', mode: 'observe' as const },
+      { path: '/jobs/{job}/**' },
+    ]
+    const { port } = await startProgram(t, url, { cli, settings: { routes } })
+    await write(port, 42)
+    const { run, local } = await startIdleRun(t, `http://127.0.0.1:${port}`, ['--token', '41'])
+    for (const [name, [status, , body]] of Object.entries(API_ERRORS)) {
+      const response = await fetch(`${local.origin}${scope}/observed/${name}`, { method: 'PUT' })
+      assert.equal(response.headers.get('Fencing-Result'), 'stale')
+      assert.deepEqual([response.status, await response.text()], [status, body])
+    }
+    assert.equal(run.stderr, '')
+    await fetch(local.origin + scope, { method: 'PUT' })
+    await run.exits(76)
   })
 
   if (isEarly) continue

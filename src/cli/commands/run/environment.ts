@@ -1,5 +1,6 @@
 import { isIP } from 'node:net'
 import { SCOPE_HEADER } from '../../../client/headers.ts'
+import { RUNS_VARIABLE, listRuns } from './nesting.ts'
 import type { Ownership } from './ownership.ts'
 import type { RunSettings } from './settings.ts'
 import { hostnameOf } from './transport.ts'
@@ -8,9 +9,11 @@ import { hostnameOf } from './transport.ts'
 export function environmentOf(
   env: NodeJS.ProcessEnv,
   local: URL,
-  { leases, headers }: Ownership,
-  { url, host, isHttpProxy, client }: RunSettings,
+  ownership: Ownership,
+  settings: RunSettings,
 ): NodeJS.ProcessEnv {
+  const { leases, headers } = ownership
+  const { url, host, isHttpProxy, client } = settings
   const proxied = isHttpProxy
     ? [hostnameOf(url), host?.replace(/:\d+$/, '') ?? hostnameOf(url)]
     : []
@@ -26,6 +29,7 @@ export function environmentOf(
     FENCING_URL: local.origin,
     FENCING_TOKEN: headers[client.tokenHeader],
     FENCING_SCOPE: leases.length === 1 ? leases[0]?.scope : headers[SCOPE_HEADER],
+    [RUNS_VARIABLE]: listRuns(env, local, ownership, settings),
     FENCING_KEY: undefined,
     no_proxy: exempt(env['no_proxy'] ?? env['NO_PROXY']),
     NO_PROXY: exempt(env['NO_PROXY'] ?? env['no_proxy']),

@@ -3,15 +3,13 @@ import http from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import httpProxy from 'http-proxy'
-import { isReadOnly } from '../../../base/methods.ts'
-import { isOvertaken } from '../../../client/headers.ts'
 import { flushHead } from '../../../http/flush-head.ts'
 import { drop } from '../../../http/net/drop.ts'
 import { EXIT, RunError } from './exit.ts'
 import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
+import type { Outcomes } from './outcomes.ts'
 import type { Ownership } from './ownership.ts'
 import { findPeer, hasSocketTables } from './proc.ts'
-import { addNestingAdvice, adviseOn, describeFailure, readProblem } from './refusals.ts'
 import type { RunSettings } from './settings.ts'
 import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
 
@@ -25,25 +23,17 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   hasRequests = false
   readonly #settings: RunSettings
   readonly #ownership: Ownership
-  readonly #say: (message: string) => void
-  readonly #hasNestedUrl: boolean
+  readonly #outcomes: Outcomes
   readonly #proxy
   /** One for each connection of the command, because NTLM and Negotiate authenticate connections. */
   readonly #agents = new Map<Socket, http.Agent>()
-  readonly #reported = new Set<string>()
   #isStopped = false
 
-  constructor(
-    settings: RunSettings,
-    ownership: Ownership,
-    say: (message: string) => void,
-    hasNestedUrl: boolean,
-  ) {
+  constructor(settings: RunSettings, ownership: Ownership, outcomes: Outcomes) {
     super()
     this.#settings = settings
     this.#ownership = ownership
-    this.#say = say
-    this.#hasNestedUrl = hasNestedUrl
+    this.#outcomes = outcomes
     const { protocol, hostname } = settings.url
     const target = { protocol, hostname, host: hostname, port: portOf(settings.url) }
     this.#proxy = httpProxy.createProxyServer({
@@ -109,7 +99,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     const socket = await connect(this.#settings.url, waiting.signal, (error) => {
       failures++
       this.outage = new RunError(EXIT.unreachable, this.#describeOutage(reasonOf(error)))
-      this.#sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
+      this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
     })
     clearTimeout(timer)
     client.off('close', giveUp)
@@ -162,7 +152,10 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
 
   #tunnel(outgoing: http.ClientRequest, req: http.IncomingMessage, socket: Duplex): void {
     this.#prepare(outgoing, req, socket)
-    outgoing.once('upgrade', () => (this.outage = undefined))
+    outgoing.once('upgrade', (response) => {
+      this.outage = undefined
+      void this.#checkResult(req, response)
+    })
   }
 
   /** Completes the head of a request, and watches its outcome. */
@@ -181,7 +174,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       this.outage = undefined
       // A truncated response must not look complete.
       response.on('error', () => socket.resetAndDestroy())
-      this.#checkResult(req, response)
+      void this.#checkResult(req, response)
     })
     outgoing.once('error', (error) => {
       if (!hasResponse && !socket.destroyed) this.#fail(to, this.#describeOutage(reasonOf(error)))
@@ -197,35 +190,11 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     refuse(to, 502, message)
   }
 
-  #checkResult(req: http.IncomingMessage, response: http.IncomingMessage): void {
-    const { headers, statusCode: status = 0 } = response
-    if (status < 400) return
-    const result = headers['fencing-result'] ?? 'accepted'
-    const failure = describeFailure(req, response)
-    if (isOvertaken(result, status)) {
-      // `stop` spares this connection, so that the command can read why.
-      this.#agents.delete(req.socket)
-      this.emit('overtaken', new RunError(EXIT.lost, `${failure}: the scope has a newer owner`))
-      return
-    }
-    const { listen, host } = this.#settings
-    readProblem(response, (problem) => {
-      if (status === 400 && problem === undefined && (listen ?? host) === undefined) {
-        this.#sayOnce(
-          'host',
-          `${failure}. If the API checks the Host header, use --listen or --host.`,
-        )
-      } else if (result !== 'accepted') {
-        const topic = `${String(result)} ${isReadOnly(req.method ?? '')}`
-        const advice = adviseOn(response, problem, this.#ownership)
-        const full = this.#hasNestedUrl ? addNestingAdvice(response, advice) : advice
-        this.#sayOnce(topic, `${failure}. ${full}`.trim())
-      }
-    })
-  }
-
-  #sayOnce(topic: string, message: string): void {
-    if (!this.#reported.has(topic)) this.#say(message)
-    this.#reported.add(topic)
+  async #checkResult(req: http.IncomingMessage, response: http.IncomingMessage): Promise<void> {
+    const loss = await this.#outcomes.check(req, response)
+    if (loss === undefined) return
+    // `stop` spares this connection, so that the command can read why.
+    this.#agents.delete(req.socket)
+    this.emit('overtaken', loss)
   }
 }

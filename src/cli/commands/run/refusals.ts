@@ -1,47 +1,37 @@
 /** Explains failed requests, because many programs do not show the body of an error response. */
 import type http from 'node:http'
 import { isReadOnly } from '../../../base/methods.ts'
+import { MAX_BYTES } from '../../../client/body.ts'
 import type { Problem } from '../../../client/errors.ts'
 import { decodeScope } from '../../../client/headers.ts'
 import type { Ownership } from './ownership.ts'
-
-/** The proxy's own error responses are much shorter. */
-const MAX_PROBLEM_LENGTH = 64 * 1024
+import { repeatFlag } from './settings.ts'
 
 /** Leaves out the query, which can hold credentials. */
+export function describeRequest({ method = '', url = '' }: http.IncomingMessage): string {
+  return `${method} ${url.replace(/[?#].*/s, '')}`
+}
+
 export function describeFailure(
-  { method = '', url = '' }: http.IncomingMessage,
+  req: http.IncomingMessage,
   { statusCode = 0, headers }: http.IncomingMessage,
 ): string {
-  const result = headers['fencing-result']
-  const cause =
-    typeof result === 'string' && result !== 'accepted' ? ` (Fencing-Result: ${result})` : ''
-  return `${method} ${url.replace(/[?#].*/s, '')} failed with ${statusCode}${cause}`
+  return `${describeRequest(req)} failed with ${statusCode} (Fencing-Result: ${String(headers['fencing-result'])})`
 }
 
-/** Calls `then` with the proxy's explanation, or with undefined if the response has none. */
-export function readProblem(
+/** See `ErrorResponse.text`. The start of a long body is enough, because the proxy's own are short. */
+export function readBody(
+  { method }: http.IncomingMessage,
   response: http.IncomingMessage,
-  then: (problem: Problem | undefined) => void,
-): void {
-  if (response.headers['content-type'] !== 'application/problem+json') {
-    then(undefined)
-    return
-  }
-  let body = ''
-  response.on('data', (chunk: Buffer) => {
-    if (body.length < MAX_PROBLEM_LENGTH) body += chunk.toString()
+): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    let body = ''
+    response.on('data', (chunk: Buffer) => {
+      if (body.length < MAX_BYTES) body += chunk.toString()
+      else resolve(body)
+    })
+    response.once('close', () => resolve(response.complete && method !== 'HEAD' ? body : undefined))
   })
-  response.once('close', () => then(parseProblem(body)))
-}
-
-function parseProblem(body: string): Problem | undefined {
-  try {
-    const problem = JSON.parse(body) as Problem
-    return problem.type?.startsWith('urn:fencing-proxy:') ? problem : undefined
-  } catch {
-    return undefined
-  }
 }
 
 /** Node sets `req` on every response that a client receives, but its types omit it. */
@@ -50,7 +40,7 @@ type Response = http.IncomingMessage & { readonly req?: http.ClientRequest }
 /** The proxy's advice is for programs that handle tokens. The user of `run` has only its flags. */
 export function adviseOn(
   { headers, req }: Response,
-  problem: Problem | undefined,
+  { detail = '' }: Problem,
   { leases }: Ownership,
 ): string {
   const owned = leases.map(({ scope }) => scope)
@@ -58,16 +48,17 @@ export function adviseOn(
     .split(', ')
     .map(decodeScope)
   const result = String(headers['fencing-result'])
-  const needsScope = ['unissued', 'unscoped'].includes(result)
+  // A route that takes only declared names has no scope of its own, and its explanation lists the names.
+  const needsScope = ['unissued', 'unscoped'].includes(result) && scope !== ''
   const method = req?.method ?? ''
   if (isReadOnly(method) && (needsScope || result === 'unmatched'))
     return `${method} only reads, but the proxy treats it as a write. Add an earlier route to the proxy's configuration, with methods: [${method}] and mode: pass.`
-  if (needsScope && scope !== '' && !owned.includes(scope))
-    return `It writes to ${scope}, but this run owns only ${owned.join(', ')}. Add --scope ${scope}.`
+  if (needsScope && !owned.includes(scope))
+    return `It writes to ${scope}, but this run owns only ${owned.join(', ')}. Add ${repeatFlag('--scope', [scope])}.`
   // The proxy's own text may recommend `run`.
-  if (result === 'missing' && problem !== undefined)
+  if (result === 'missing')
     return "The proxy expects the token in another header. Name the proxy's token.header with --token-header."
-  return problem?.detail ?? ''
+  return detail
 }
 
 /** For a command with `{url}` in a nested run. A request for another scope or route was probably meant for that run. */

@@ -10,6 +10,8 @@ import { environmentOf } from './environment.ts'
 import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
 import { Forwarder } from './forwarder.ts'
 import { listen } from './listener.ts'
+import { describeNesting } from './nesting.ts'
+import { Outcomes } from './outcomes.ts'
 import { CANCEL_WITHIN_MS, describe, own, type Ownership } from './ownership.ts'
 import { PeerGuard } from './peer-guard.ts'
 import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
@@ -100,6 +102,8 @@ function takeSignals({ hooks, stopSignal }: Host): AbortSignal {
 
 async function runAsOwner(run: Run): Promise<Status> {
   const { settings, interrupted, say } = run
+  const warning = await describeNesting(process.env, settings)
+  if (warning !== undefined) say(warning)
   const ownership = await own(settings, interrupted, say)
   try {
     return await supervise(run, ownership)
@@ -115,7 +119,8 @@ async function supervise(
   { command, settings, watchdog, descriptors, interrupted, say }: Run,
   ownership: Ownership,
 ): Promise<Status> {
-  const forwarder = new Forwarder(settings, ownership, say, hasNestedUrl(command))
+  const outcomes = new Outcomes(settings, ownership, say, hasNestedUrl(command))
+  const forwarder = new Forwarder(settings, ownership, outcomes)
   const guard = settings.listen && new PeerGuard(say)
   const local = await listen(
     forwarder,
@@ -144,8 +149,10 @@ async function supervise(
   // The signals go first, because a full pipe blocks a message.
   const ended = child.processes.end(settings.graceMs)
   if (result instanceof RunError) say(result.message)
-  else if (!forwarder.hasRequests && !interrupted.aborted && result !== 'SIGINT')
-    say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
+  else if (!interrupted.aborted && result !== 'SIGINT') {
+    if (forwarder.hasRequests) outcomes.conclude(result !== 0)
+    else say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
+  }
   if (leftovers.length > 0) say(describeLeftovers(leftovers))
   if (await ended) await child.status
   else say('a process of the command could not be killed; its requests are no longer forwarded')

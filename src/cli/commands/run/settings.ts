@@ -1,5 +1,6 @@
 /** Validates the flags of `run`, and reads the files that they name. */
 import { hostname } from 'node:os'
+import { quoted } from '../../../admin/diagnosis/words.ts'
 import { MAX_DURATION_MS, formatDuration, parseDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
 import { readTextFile } from '../../../base/text-file.ts'
@@ -100,6 +101,11 @@ export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Pro
     isHttpProxy: flags.httpProxy ?? false,
     isSingleChild: flags.singleChild ?? false,
   }
+}
+
+/** Text for a shell that gives `flag` once for each value. */
+export function repeatFlag(flag: string, values: readonly string[]): string {
+  return values.map((value) => `${flag} ${quoted(value)}`).join(' ')
 }
 
 function parseListen(address: string): URL {
