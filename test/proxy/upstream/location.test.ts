@@ -152,7 +152,7 @@ async function startRedirects(t: TestContext, overrides: Overrides = {}) {
   const isMapped = async (url: string, { headers, ...ask }: Ask = {}, name = 'location') => {
     const all = Object.entries({ Host: 'front', 'X-To': url, ...headers })
     const sent = Object.fromEntries(
-      all.map(([key, value]) => [key, value.replace('PORT', String(api.port))]),
+      all.map(([key, value]) => [key, String(value).replace('PORT', String(api.port))]),
     )
     const response = await request(proxy.port, { path: '/start', headers: sent, ...ask })
     return !String(response.headers[name]).endsWith(sent['X-To'] ?? '')

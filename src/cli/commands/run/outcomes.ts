@@ -49,7 +49,8 @@ export class Outcomes {
     const header = (name: string) => headers[name]?.toString()
     const result = header('fencing-result')
     // An observed write may have a scope, but no result yet.
-    this.#hasRoutedWrite ||= result === undefined ? 'fencing-scope' in headers : result !== 'unmatched'
+    this.#hasRoutedWrite ||=
+      result === undefined ? 'fencing-scope' in headers : result !== 'unmatched'
     const body = status < 400 ? undefined : readBody(req, response)
     if (body === undefined || !(await isFromProxy({ header, text: () => body }))) {
       this.#noteForwarded(req, response, result)

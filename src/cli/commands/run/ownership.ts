@@ -4,10 +4,11 @@ import {
   LeaseError,
   LeaseHeldError,
   LeaseLostError,
+  LeaseRequestError,
 } from '../../../client/client.ts'
 import { headersOf, type ScopedToken } from '../../../client/headers.ts'
 import { EXIT, RunError } from './exit.ts'
-import type { RunSettings } from './settings.ts'
+import { repeatFlag, type RunSettings } from './settings.ts'
 import { createFetch, reasonOf } from './transport.ts'
 import { WaitNotices, explainingWaits } from './waits.ts'
 
@@ -56,8 +57,15 @@ export async function own(
     return await client.acquireLeases({ ...terms, signal, onWait })
   } catch (error) {
     if (!(error instanceof LeaseError)) throw error
-    throw new RunError(exitCodeFor(error, settings), describe(error))
+    throw new RunError(exitCodeFor(error, settings), describe(error) + adviceFor(error, settings))
   }
+}
+
+/** The explanation of a proxy without leases names neither the flag of `run` nor the scopes. */
+function adviceFor(error: LeaseError, { terms }: RunSettings): string {
+  const type = error instanceof LeaseRequestError ? error.problem.type : undefined
+  if (type !== 'urn:fencing-proxy:problem:leases-off') return ''
+  return ` Pass such a token with --token. If the proxy has no routes yet, it also needs ${repeatFlag('--declare', terms.scopes)}.`
 }
 
 /** The client repeats a failed cancel on a timer that lets the process exit. This keeps it alive until one succeeds. */
