@@ -2096,6 +2096,21 @@ components:
           items:
             $ref: '#/components/schemas/RefusalView'
           description: Of the last eight days.
+    NameView:
+      description: A declared name, and the writes that the fence has accepted under it, or would have.
+      type: object
+      required:
+        - writes
+        - until
+      properties:
+        name:
+          type: string
+          description: Absent in the one item that counts the writes under all further names.
+        writes:
+          type: number
+        until:
+          type: string
+          description: The last of them.
     RoutesGiven:
       description: Routes from a flag or its environment variable. They replace those of the file.
       type: object
@@ -2214,6 +2229,11 @@ components:
           items:
             $ref: '#/components/schemas/RouteView'
           description: The routes with writes, and the first of those without.
+        names:
+          type: array
+          items:
+            $ref: '#/components/schemas/NameView'
+          description: The declared names in use, the most recently used first. Absent if no route has `declare`.
         launch:
           $ref: '#/components/schemas/Launch'
     Problem:

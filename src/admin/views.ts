@@ -3,7 +3,7 @@
  * clock of the responding machine.
  */
 import type { HistoryEntry } from '../telemetry/history/history.ts'
-import type { Finding, RouteView } from './findings/finding.ts'
+import type { Finding, NameView, RouteView } from './findings/finding.ts'
 
 /** `GET /scopes`: a page of all scopes that have a mark, in the order of their names. */
 export interface ScopeList {
@@ -133,6 +133,8 @@ export interface Overview {
   readonly findings: readonly Finding[]
   /** The routes with writes, and the first of those without. */
   readonly routes: readonly RouteView[]
+  /** The declared names in use, the most recently used first. Absent if no route has `declare`. */
+  readonly names?: readonly NameView[] | undefined
   readonly launch?: Launch | undefined
 }
 

@@ -38,7 +38,8 @@ import { MAX_KEY_LENGTH } from '../../src/server/client-keys.ts'
 import { COMPARED_SCOPES } from '../../src/server/lost-marks.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
-import { MAX_ROUTE_RECORDS } from '../../src/telemetry/records/recorder.ts'
+import * as names from '../../src/telemetry/records/names.ts'
+import { MAX_ROUTE_RECORDS, MAX_USER_AGENT } from '../../src/telemetry/records/recorder.ts'
 import * as rows from '../../src/telemetry/records/rows.ts'
 import { QUIET } from '../store/session.ts'
 import { temporaryFolder } from '../support/harness.ts'
@@ -134,6 +135,13 @@ test('every number in the table of limits is that of the code', async (t) => {
     'History retention': [highest((n) => loads({ history: { keep: `${n}d` } }))],
     'Senders of refused writes in `status`, for each reason': [rows.MAX_SENDERS],
     'Paths of such a sender': [rows.MAX_PATHS_PER_SENDER, rows.FIRST_PATHS, rows.SHARED_PATHS],
+    'Programs of such a sender that are sure to get a path, by `User-Agent`': [
+      rows.FIRST_USER_AGENTS,
+    ],
+    '`User-Agent` in `status`': [MAX_USER_AGENT],
+    'Declared names in `status`': [names.MAX_NAMES],
+    'URLs in the sample that finds conflicts between names': [names.MAX_URLS, names.STORED_URLS],
+    'Conflicts between names in `status`': [names.MAX_CONFLICTS],
     'Routes with a record of their own': [MAX_ROUTE_RECORDS],
     'Scopes that a start compares with the history': [COMPARED_SCOPES],
     'Configuration, certificate or key file': [MAX_FILE_BYTES],

@@ -11,6 +11,7 @@ import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import { highMarkOf, suspectsIn } from '../diagnosis/high-mark.ts'
 import { conclude } from '../findings/conclude.ts'
 import type { Evidence } from '../findings/evidence.ts'
+import { listDeclaredNames } from '../findings/names.ts'
 import { createRouteTable } from '../findings/route-table.ts'
 import { classifyStale, isUndoneBy } from '../findings/wrong-marks.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
@@ -111,6 +112,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     replicas: active.others,
     findings: conclude(evidence),
     routes: createRouteTable(evidence),
+    names: listDeclaredNames(evidence),
     launch: invocation && describeLaunch(invocation, config),
   }
 }

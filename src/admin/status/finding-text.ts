@@ -114,7 +114,7 @@ export function describeFinding(finding: Finding, overview: Overview): Described
         ],
       }
     case 'not_enforcing':
-      return unlessMarkIsWrong(describeNotEnforcing(finding, overview), overview.findings)
+      return unlessMarkIsWrong(describeNotEnforcing(finding, overview), overview)
     case 'nothing_fenced_yet':
       return nothingFencedYet(finding, now)
     default:

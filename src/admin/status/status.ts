@@ -8,6 +8,7 @@ import { counted, zonedTime } from '../diagnosis/words.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { describeFinding, type Described } from './finding-text.ts'
+import { describeNames, type NameLine } from './name-text.ts'
 import { seemsCorrected } from './remedies.ts'
 import { describeRoutes, type RouteLines } from './route-text.ts'
 import { countOf } from './wording.ts'
@@ -22,6 +23,7 @@ export interface Status {
   /** The other findings that are no notes. */
   readonly problems: readonly Statement[]
   readonly routes: readonly RouteLines[]
+  readonly names: readonly NameLine[]
   readonly notes: readonly Statement[]
   /** For the headline and the problems. */
   readonly advice: readonly Advice[]
@@ -42,6 +44,7 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
     headline,
     problems,
     routes: describeRoutes(overview.routes, Date.parse(overview.now)),
+    names: describeNames(overview.names ?? [], Date.parse(overview.now)),
     notes: statements.filter((statement) => !isProblem(statement)),
     advice: adviceOn(advised, overview),
   }

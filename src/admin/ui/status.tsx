@@ -2,6 +2,7 @@
 import type { RouteLines } from '../status/route-text.ts'
 import type { Statement, Status } from '../status/status.ts'
 import { AdviceList } from './advice.tsx'
+import { Names } from './names.tsx'
 
 export function Statements({ statements }: { statements: readonly Statement[] }) {
   return statements.map(({ title, text }) => (
@@ -12,7 +13,7 @@ export function Statements({ statements }: { statements: readonly Statement[] })
 }
 
 export function Deployment({ status }: { status: Status }) {
-  const { routes, notes, advice } = status
+  const { routes, names, notes, advice } = status
   return (
     <div class="deployment">
       {routes.length > 0 && (
@@ -23,6 +24,7 @@ export function Deployment({ status }: { status: Status }) {
           ))}
         </section>
       )}
+      {names.length > 0 && <Names names={names} />}
       {advice.length > 0 && (
         <section class="todo">
           <h2>What to do</h2>
@@ -65,16 +67,18 @@ function Route({ route: { name, mode, text, rows } }: { route: RouteLines }) {
               </tr>
             </thead>
             <tbody>
-              {rows.map(({ count, handling, isRefused, reason, request, sender, last }, i) => (
-                <tr key={i}>
-                  <td>{count}</td>
-                  <td class={isRefused ? 'refused' : undefined}>{handling}</td>
-                  <td>{reason}</td>
-                  <td class="name">{request}</td>
-                  <td class="name">{sender}</td>
-                  <td>{last}</td>
-                </tr>
-              ))}
+              {rows.map(
+                ({ count, handling, isRefused, reason, request, sender, userAgent, last }, i) => (
+                  <tr key={i}>
+                    <td>{count}</td>
+                    <td class={isRefused ? 'refused' : undefined}>{handling}</td>
+                    <td>{reason}</td>
+                    <td class="name">{request}</td>
+                    <td class="name">{userAgent === '' ? sender : `${sender} (${userAgent})`}</td>
+                    <td>{last}</td>
+                  </tr>
+                ),
+              )}
             </tbody>
           </table>
         </div>

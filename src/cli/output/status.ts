@@ -1,5 +1,6 @@
 /** `fencing-proxy status`. Pure. */
 import type { Advice } from '../../admin/diagnosis/advice.ts'
+import type { NameLine } from '../../admin/status/name-text.ts'
 import type { RouteLines } from '../../admin/status/route-text.ts'
 import type { Statement, Status } from '../../admin/status/status.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
@@ -11,14 +12,15 @@ const INDENT = '  '
 type Complete = (command: string) => string
 
 export function showStatus(status: Status, complete: Complete, screen: Screen): string {
-  const { headline, problems, routes, notes, advice } = status
+  const { headline, problems, routes, names, notes, advice } = status
   const title = (text: string) => paragraph([{ text, is: 'strong' }], screen)
   const note = (statement: Statement) =>
-    showItem([`${statement.title} ${statement.text}`], screen) +
+    showItem(wordsOf(`${statement.title} ${statement.text}`), screen) +
     showAdvice(statement.advice, complete, screen, INDENT + INDENT)
   const sections = [
     showStatements([headline, ...problems], screen),
     routes.map((route) => showRoute(route, screen)).join(''),
+    names.length === 0 ? '' : title('Names in use') + showNames(names, screen),
     notes.length === 0 ? '' : title('Notes') + notes.map(note).join(''),
     advice.length === 0 ? '' : title('What to do') + showAdvice(advice, complete, screen),
   ]
@@ -32,7 +34,7 @@ export function showStatements(
 ): string {
   return statements
     .map(({ title, text }) =>
-      paragraph([{ text: title, is: 'strong' }, ` ${text}`], screen, indent),
+      paragraph([{ text: title, is: 'strong' }, ...wordsOf(` ${text}`)], screen, indent),
     )
     .join('')
 }
@@ -44,12 +46,17 @@ export function showAdvice(
   indent = INDENT,
 ): string {
   const show = ({ what, why, command }: Advice) => {
-    const item = showItem([{ text: what, is: 'strong' }, ` ${why}`], screen, indent)
+    const item = showItem([{ text: what, is: 'strong' }, ...wordsOf(` ${why}`)], screen, indent)
     // Never wrapped, so that it can be copied.
     const lines = command === undefined ? [] : complete(command).split('\n')
     return item + lines.map((line) => `${indent}${INDENT}${sanitize(line)}\n`).join('')
   }
   return advice.map(show).join('')
+}
+
+/** A paragraph shortens each long piece, as it must for a name. Sentences have to stay whole. */
+function wordsOf(text: string): string[] {
+  return text.split(/(?= )/)
 }
 
 function showItem(words: readonly Piece[], screen: Screen, indent = INDENT): string {
@@ -67,14 +74,25 @@ function showRoute({ name, mode, text, rows }: RouteLines, screen: Screen): stri
       { title: 'REASON', atLeast: 12 },
       { title: 'REQUEST', atLeast: 16 },
       { title: 'SENDER', atLeast: 9 },
+      { title: 'USER-AGENT', atLeast: 10 },
       { title: 'LAST', spare: 1 },
     ],
     screen,
     INDENT,
   )
-  const cells = rows.map(({ count, handling, isRefused, reason, request, sender, last }) => {
+  const cells = rows.map((row) => {
+    const { count, handling, isRefused, reason, request, sender, userAgent, last } = row
     const result: Piece = isRefused ? { text: handling, is: 'refused' } : handling
-    return [count, result, reason, request, sender, last]
+    return [count, result, reason, request, sender, userAgent, last]
   })
   return head + layOut(cells)
+}
+
+function showNames(names: readonly NameLine[], screen: Screen): string {
+  const layOut = table(
+    [{ title: 'WRITES', align: 'right' }, { title: 'NAME', atLeast: 16 }, { title: 'LAST' }],
+    screen,
+    INDENT,
+  )
+  return layOut(names.map(({ writes, name, last }) => [writes, name, last]))
 }

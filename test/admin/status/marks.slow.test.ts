@@ -73,9 +73,10 @@ test('it is still found the next morning, and after a restart that enforces', as
   await it.expect('warning nothing_fenced_yet')
 })
 
-test('forwarded and refused tokens add up', async (t) => {
+test('one token far below the mark asks for a look, and adds up with a refused one', async (t) => {
   const it = await stage(t, {}, OBSERVE)
   await send(it, [41, TIMESTAMP, 42])
+  assert.match((await it.run('status')).text, /Before you enforce, check the mark of \/jobs\/17/)
   assert.match((await it.run('show /jobs/17')).text, /fencing-proxy reset/)
   await it.restart({}, {})
   await send(it, [43])

@@ -6,7 +6,7 @@ import { getJson } from '../../admin/ask.ts'
 import { leased, release } from '../../lease/asks.ts'
 import { request, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
-import { REPLICA_RELEASES, releasedCli } from '../../support/releases.ts'
+import { RELEASES, REPLICA_RELEASES, releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
 const releases = await Promise.all(
@@ -30,7 +30,8 @@ for (const { commit, released } of releases)
         })
       }
       const { findings } = await getJson<Overview>(current, '/overview')
-      assert.match(JSON.stringify(findings), /replica_unreadable.*keeps no records/)
+      const lacksRecords = /replica_unreadable.*keeps no records/.test(JSON.stringify(findings))
+      assert.equal(lacksRecords, RELEASES.indexOf(commit) < RELEASES.indexOf('85e58d5'))
       const first = await leased(current.port, { scope: '/jobs/17' })
       assert.equal((await write(current.port, first.token)).status, 200)
       await release(current.port, first.lease)

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { sumBy } from '../../../src/base/lists.ts'
+import { RequestHeaders } from '../../../src/http/headers.ts'
 import { formatRecords } from '../../../src/telemetry/records/stored.ts'
 import { countAll, Recorded } from './recorded.ts'
 
@@ -39,3 +41,46 @@ for (const [name, senderOf] of Object.entries(SENDERS)) {
     assert.ok(formatRecords(records).length < 100_000)
   })
 }
+
+/** Only the start of a header is kept. */
+const PADDING = 'x'.repeat(500)
+
+test('a million distinct User-Agents leave memory flat, and hide no other sender', () => {
+  const it = new Recorded()
+  const flood = (from: number, to: number) => {
+    for (let i = from; i < to; i++) {
+      const headers = new RequestHeaders(['User-Agent', `agent/${i} ${PADDING}`])
+      it.record('PUT /jobs/17', 'missing', 'refused', { headers })
+    }
+  }
+  flood(0, WARM_UP)
+  const before = heapBytes()
+  flood(WARM_UP, WRITES)
+  const grown = heapBytes() - before
+  assert.ok(grown < 1_000_000, `the heap has grown by ${grown} bytes`)
+  it.record('PUT /jobs/17', 'missing', 'refused', { sender: '10.0.0.2' })
+  const records = it.recorder.read()
+  assert.deepEqual(countAll(records), { writes: WRITES + 1, listed: WRITES + 1 })
+  assert.equal(records.routes[0]?.rows.at(-1)?.rest, undefined)
+})
+
+test('a million distinct names, paths and conflicts leave memory flat and counts exact', () => {
+  const { recorder, now } = new Recorded()
+  const flood = (from: number, to: number) => {
+    for (let i = from; i < to; i++) {
+      recorder.names.count(`job-${i}`, 1, now)
+      recorder.names.compare('PUT', i % 10 === 0 ? '/shared' : `/x${i}`, [`job-${i}`], now + i)
+    }
+  }
+  flood(0, WARM_UP)
+  const before = heapBytes()
+  flood(WARM_UP, WRITES)
+  const grown = heapBytes() - before
+  assert.ok(grown < 1_000_000, `the heap has grown by ${grown} bytes`)
+  const records = recorder.read()
+  assert.equal(
+    sumBy(records.names?.uses ?? [], ({ writes }) => writes),
+    WRITES,
+  )
+  assert.ok(formatRecords(records).length < 100_000)
+})

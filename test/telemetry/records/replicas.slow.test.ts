@@ -71,3 +71,20 @@ test('a replica that does not respond is a finding', async (t) => {
   const { findings } = await expect(one, 'action replica_unreadable')
   assert.match(JSON.stringify(findings), new RegExp(`127.0.0.1:${silent.port}`))
 })
+
+test('two names that change one path at different replicas are found by both', async (t) => {
+  const api = await startUpstream(t)
+  const routes = [{ ...ROUTE, path: '/**', scope: undefined, declare: ['a', 'b'] }]
+  const { join } = replicasOf(t, api.url, { routes })
+  const [one, other] = [await join(), await join()]
+  const change = ({ port }: TestProxy, name: string, path: string) =>
+    write(port, 1, { path, headers: { 'Fencing-Token-Scope': name } })
+  for (const proxy of [other, one]) await change(proxy, 'a', '/jobs/17')
+  await expect(one)
+  await change(one, 'a', '/jobs/18')
+  await change(other, 'b', '/jobs/18')
+  for (const proxy of [one, other]) {
+    const { names = [] } = await expect(proxy, 'warning names_conflict')
+    assert.deepEqual(names.map(({ name, writes }) => `${name} ${writes}`).sort(), ['a 3', 'b 1'])
+  }
+})
