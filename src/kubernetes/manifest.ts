@@ -16,7 +16,7 @@ import {
 import { fixEgress, fixPolicy, fixService } from './audit/fixes.ts'
 import type { Denied } from './inject/denial.ts'
 import { decide } from './inject/patch.ts'
-import { patternWarnings } from './inject/patterns.ts'
+import { routeWarnings } from './inject/route-warnings.ts'
 import { takesOverName } from './inject/pod-fence.ts'
 import type { Injector } from './inject/settings.ts'
 import {
@@ -153,7 +153,7 @@ function injectObject(
   }
   if (decision.warning !== undefined) report.warnings.push(`${name}: ${decision.warning}`)
   const pod = decision.kind === 'injected' ? decision.pod : template.pod
-  report.warnings.push(...patternWarnings(pod).map((warning) => `${name}: ${warning}`))
+  report.warnings.push(...routeWarnings(pod).map((warning) => `${name}: ${warning}`))
   for (const { about, message } of warningsOf(object, template.pod, decision, injector)) {
     // Both are about the webhook, which has nothing to do for a Pod that is fenced here.
     if (about !== 'missing-label' && about !== 'refused')

@@ -11,7 +11,7 @@ import type { Log } from '../base/log.ts'
 import { addressOf, bindable } from '../http/net/sockets.ts'
 import { decide, refusalOf, risksOf } from './inject/patch.ts'
 import { fits, errorIn, readPod } from './model/pod.ts'
-import { patternWarnings } from './inject/patterns.ts'
+import { routeWarnings } from './inject/route-warnings.ts'
 import type { Injector } from './inject/settings.ts'
 import { findWarnings, readManifest } from './inject/workload.ts'
 
@@ -204,7 +204,7 @@ function mutate(request: AdmissionRequest, injector: Injector): AdmissionResult 
     case 'injected': {
       const refusal = refusalOf(decision, injector)
       if (refusal !== undefined) return refused(403, refusal.reason)
-      const warnings = [...risksOf(decision, injector), ...patternWarnings(decision.pod)]
+      const warnings = [...risksOf(decision, injector), ...routeWarnings(decision.pod)]
       return decision.patch.length === 0
         ? { result: 'unchanged', warnings }
         : { result: 'injected', patch: decision.patch, warnings: [decision.warning, ...warnings] }

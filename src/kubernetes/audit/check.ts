@@ -26,6 +26,7 @@ import type { Path } from '../model/jsonpatch.ts'
 import { fixEgress, fixPolicy, fixService, type EgressChange, type PolicyChange } from './fixes.ts'
 import { readObjects, type Input } from '../text/objects.ts'
 import { containersOf, findContainer, isTcp, type Container, type Pod } from '../model/pod.ts'
+import { OBSERVING } from '../inject/route-warnings.ts'
 import type { Injector } from '../inject/settings.ts'
 import { SIDECAR } from '../inject/sidecar.ts'
 import { SHARED, type Warning } from '../inject/workload.ts'
@@ -34,6 +35,7 @@ export interface Finding {
   readonly way:
     | Warning['about']
     | 'missing-sidecar'
+    | 'observing'
     | 'unfenced-endpoint'
     | 'numeric-target-port'
     | 'app-port-targeted'
@@ -60,7 +62,7 @@ export interface Finding {
 export type Checked =
   | {
       readonly kind: 'checked'
-      /** How many Pods and templates have a fence. */
+      /** How many Pods and templates have a fence that enforces. */
       readonly fenced: number
       /** How many have none yet, and get one where the injector is installed. */
       readonly asking: number
@@ -89,9 +91,10 @@ export function checkManifests(inputs: readonly Input[], injector: Injector): Ch
   }
   const fenced = cluster.subjects.filter(isFenced)
   for (const finding of findBypasses(cluster, fenced)) findings.push(finding)
-  const asking = fenced.filter(({ pendingInjection }) => pendingInjection).length
+  const enforcing = fenced.filter(({ observes }) => !observes)
+  const asking = enforcing.filter(({ pendingInjection }) => pendingInjection).length
   const warnings = cluster.notes
-  return { kind: 'checked', fenced: fenced.length - asking, asking, findings, warnings }
+  return { kind: 'checked', fenced: enforcing.length - asking, asking, findings, warnings }
 }
 
 function findBypasses(cluster: Cluster, fenced: readonly Fenced[]): Finding[] {
@@ -165,6 +168,7 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
     findings.push({ way, object: label, message })
   }
 
+  if (subject.observes) add('observing', OBSERVING)
   if (pod.spec.hostNetwork === true) {
     add('host-network', "the Pod's ports are open on the node: remove hostNetwork")
   }

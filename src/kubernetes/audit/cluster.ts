@@ -10,9 +10,9 @@ import {
   type Pod,
 } from '../model/pod.ts'
 import { decide, refusalOf, risksOf } from '../inject/patch.ts'
-import { patternWarnings } from '../inject/patterns.ts'
+import { patternWarnings } from '../inject/route-warnings.ts'
 import { asksForFence, type Injector } from '../inject/settings.ts'
-import { readFence, type PodFence } from '../inject/pod-fence.ts'
+import { observes, readFence, type PodFence } from '../inject/pod-fence.ts'
 import { findSidecar, SIDECAR } from '../inject/sidecar.ts'
 import type { Place } from '../text/objects.ts'
 import {
@@ -135,6 +135,8 @@ export interface Subject extends Read {
   /** Whether its annotations ask for a fence. */
   readonly asks: boolean
   readonly fence: PodFence | undefined
+  /** Whether its sidecar only observes, with or without the injector. */
+  readonly observes: boolean
 }
 
 export type Fenced = Subject & { readonly fence: PodFence }
@@ -233,6 +235,7 @@ export class Cluster {
       workload: isPod ? ownerOf(object) : `${object.kind} ${metadata?.name ?? ''}`,
       asks: prefix !== undefined && asksForFence(pod.metadata?.annotations ?? {}, prefix),
       fence,
+      observes: observes(pod) || observes(template.pod),
     })
     return undefined
   }

@@ -104,14 +104,29 @@ export const socketPath = z
   .max(100, valid('a path of at most 100 characters'))
   .regex(/^(\/(?!\.{1,2}(\/|$))[\w.@+-]+){2,}$/, SOCKET)
 
+/** Why the sidecar would refuse these routes. */
+function errorsInRoutes(given: readonly object[]): string[] {
+  const issues = routes.safeParse(given).error?.issues ?? []
+  return issues.map(({ path, message }) => `${formatPath(['routes', ...path])}: ${message}`)
+}
+
 export const scopes = list.superRefine((patterns, context) => {
-  const { error } = routes.safeParse(patterns.map((path) => ({ path })))
-  if (error === undefined) return
-  const reasons = error.issues.map(
-    ({ path, message }) => `${formatPath(['routes', ...path])}: ${message}`,
-  )
+  const reasons = errorsInRoutes(patterns.map((path) => ({ path })))
+  if (reasons.length === 0) return
   context.addIssue(
     `valid: path patterns such as /jobs/{job:int}/**, separated by commas; ${reasons.join('; ')}`,
+  )
+})
+
+export const lockNames = list.superRefine((patterns, context) => {
+  const reasons = [
+    ...errorsInRoutes([{ path: '/**', declare: patterns }]),
+    // Whatever reads the sidecar's arguments could take such a name for the flag.
+    ...patterns.filter((name) => name.startsWith('--')).map((name) => `${name} is a flag`),
+  ]
+  if (reasons.length === 0) return
+  context.addIssue(
+    `valid: names of locks such as maintenance or backup-{repo}, separated by commas; ${reasons.join('; ')}`,
   )
 })
 

@@ -23,6 +23,7 @@ import {
   type Placed,
   type Pod,
 } from '../model/pod.ts'
+import { observes } from './pod-fence.ts'
 import { readAnnotations, type Injector } from './settings.ts'
 import { findLegacySidecar, REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
 
@@ -246,5 +247,5 @@ function markFenced(draft: Draft, appContainer: string, prefix: string): void {
     draft.set(['metadata', 'annotations', DEFAULT_CONTAINER], appContainer)
   }
   draft.ensure(['metadata', 'labels'], {})
-  draft.set(['metadata', 'labels', `${prefix}/fenced`], 'true')
+  draft.set(['metadata', 'labels', `${prefix}/fenced`], String(!observes(draft.pod)))
 }

@@ -70,6 +70,11 @@ export function readFence(pod: Pod): PodFence | undefined {
   }
 }
 
+/** Whether the sidecar forwards every write. A `mode: observe` in its configuration file cannot be seen here. */
+export function observes(pod: Pod): boolean {
+  return findSidecar(pod)?.container.args?.includes('--observe') ?? false
+}
+
 /**
  * Whether the sidecar has taken over the name of the app's port, but not its number. With any other
  * steering, clients use the ports that they used before, or the user routes them.

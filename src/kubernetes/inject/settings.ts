@@ -13,6 +13,7 @@ import {
   choice,
   duration,
   image,
+  lockNames,
   number,
   objectName,
   quantity,
@@ -67,6 +68,9 @@ export const LOWEST_PORT = 1024
 /** Where the app listens, if it has left its port to the sidecar. */
 const MOVED = ['app-socket', 'port-variable', 'app-moved-to'] as const
 
+/** Each of these gives all routes. */
+const ROUTES = ['config', 'scope', 'declare'] as const
+
 /** The keys of a store that replicas share, and those of SQLite. */
 const NEEDED = ['store-name', 'store-secret', 'settle'] as const
 const SHARED_STORE = ['store-name', 'store-secret', 'store-ca'] as const
@@ -100,6 +104,8 @@ const Annotations = z
     config: objectName('the name of a ConfigMap').optional(),
     'client-keys': secretNames.optional(),
     scope: scopes.optional(),
+    declare: lockNames.optional(),
+    observe: choice('true', 'false').optional(),
     'native-sidecar': choice('auto', 'true', 'false').default('auto'),
     // docs/reference/benchmarks.md has the measurements behind these defaults.
     'cpu-request': quantity('100m').default('100m'),
@@ -173,13 +179,14 @@ const Annotations = z
         'keys alone restrict nobody; set config to a ConfigMap whose config.yaml lists the clients',
       )
     }
-    if (given.config !== undefined && given.scope !== undefined) {
-      refuse('scope', 'config is set too, and its ConfigMap has the routes; keep one of them')
+    const [source, ...others] = ROUTES.filter((key) => given[key] !== undefined)
+    for (const key of others) {
+      refuse(key, `${source ?? ''} is set too, and gives all routes; keep one of them`)
     }
-    if (given.config === undefined && given.scope === undefined) {
+    if (source === undefined && given.observe !== 'true') {
       refuse(
         'scope',
-        'nothing says what to fence; give path patterns such as /jobs/{job:int}/**, or set config to the name of a ConfigMap with config.yaml',
+        'nothing says what to fence; give path patterns such as /jobs/{job:int}/**, or set declare to the names of the locks that workers hold, or config to the name of a ConfigMap with config.yaml; to watch the writes first, set observe: "true"',
       )
     }
   })

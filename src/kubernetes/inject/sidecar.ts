@@ -68,14 +68,10 @@ export function sidecar(plan: SidecarPlan): Container {
     '--upstream': plan.upstream,
     '--data': DATA,
   }
-  const routes = wanted.scope?.flatMap((pattern) => ['--scope', escapeArgument(pattern)]) ?? [
-    '--config',
-    `${CONFIG}/config.yaml`,
-  ]
   return {
     name: SIDECAR,
     image: plan.image,
-    args: ['serve', ...Object.entries(flags).flat(), ...routes],
+    args: ['serve', ...Object.entries(flags).flat(), ...routeFlags(wanted)],
     env: [
       { name: 'FENCING_PROXY_SHUTDOWN_TIMEOUT', value: `${plan.shutdownSeconds}s` },
       ...settingsOf(wanted),
@@ -123,6 +119,16 @@ export function sidecar(plan: SidecarPlan): Container {
           },
         }),
   }
+}
+
+/** An image that lacks one of these flags refuses to start, so only a Pod that asks for it gets it. */
+function routeFlags({ scope = [], declare = [], config, observe }: PodSettings): string[] {
+  return [
+    ...scope.flatMap((pattern) => ['--scope', escapeArgument(pattern)]),
+    ...declare.flatMap((pattern) => ['--declare', escapeArgument(pattern)]),
+    ...(config === undefined ? [] : ['--config', `${CONFIG}/config.yaml`]),
+    ...(observe === 'true' ? ['--observe'] : []),
+  ]
 }
 
 /** Translates annotations into environment variables, which override the settings of a ConfigMap. */

@@ -59,7 +59,7 @@ export function steeringWarning(
   }
   const bypassPorts = findBypassPorts(app).map(({ name }) => name ?? '')
   return [
-    `port ${originalName || number} of ${container.name} is fenced`,
+    `port ${originalName || number} of ${container.name} is ${wanted.observe === 'true' ? 'observed' : 'fenced'}`,
     remaining[wanted.steering],
     wanted.steering === 'redirect' ? probeWarning(app) : '',
     bypassPorts.length === 0

@@ -4,7 +4,7 @@ import { parseBoolean } from '../../base/boolean.ts'
 import { decide, refusalOf, risksOf, type Decision } from './patch.ts'
 import { Metadata, fits, errorIn, readPod, type Pod } from '../model/pod.ts'
 import { isMapping } from '../model/values.ts'
-import { patternWarnings } from './patterns.ts'
+import { routeWarnings } from './route-warnings.ts'
 import { warnOfClass } from './resources.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
 import { findSidecar } from './sidecar.ts'
@@ -131,7 +131,7 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
   const messages = [
     ...warnings.map(({ message }) => message),
     ...risksOf(decision, injector),
-    ...patternWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
+    ...routeWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
   ]
   if (decision.kind !== 'injected' || refusalOf(decision, injector) !== undefined) return messages
   // The warnings for a Pod reach only its controller.

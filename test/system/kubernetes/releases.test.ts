@@ -6,11 +6,13 @@ import { test } from 'node:test'
 import { parse } from 'yaml'
 import { version } from '../../../src/base/version.ts'
 import { containersOf } from '../../../src/kubernetes/model/pod.ts'
+import { startContainer } from '../../deploy/container.ts'
 import { CHART, helm, lackingTools } from '../../deploy/tools.ts'
-import { containerOf, inject, INJECTOR, parsePod, podOf } from '../../kubernetes/inject/samples.ts'
+import { containerOf, inject, INJECTOR, parsePod, podOf, prefixed, without, type Annotations } from '../../kubernetes/inject/samples.ts'
 import { checkManifests } from '../../kubernetes/texts.ts'
 import { CLI } from '../../support/built.ts'
-import { RELEASES, releasedCli } from '../../support/releases.ts'
+import { startUpstream } from '../../support/harness.ts'
+import { RELEASES, releasedCli, type Release } from '../../support/releases.ts'
 
 function injectWith(cli: string, pod: object, flags: readonly string[]) {
   const options = { input: JSON.stringify(pod), encoding: 'utf8', stdio: 'pipe' } as const
@@ -18,6 +20,18 @@ function injectWith(cli: string, pod: object, flags: readonly string[]) {
     parse(execFileSync(process.execPath, [cli, 'inject', '-f', '-', ...flags], options)),
   )
 }
+
+test('an image that lacks declare or observe does not start', async (t) => {
+  const upstream = `http://127.0.0.1:${(await startUpstream(t)).port}`
+  const start = async (release: Release, more: Annotations) => {
+    const annotations = prefixed({ ...without('scope'), ...more })
+    const sidecar = containerOf(inject(podOf({ metadata: { annotations } })).pod, 'fencing-proxy')
+    return startContainer(t, sidecar, { upstream, cli: await releasedCli(release) })
+  }
+  await assert.rejects(start('85e58d5', { declare: 'a' }), /unknown option '--declare'/)
+  await assert.rejects(start('c92f462', { observe: 'true' }), /unknown option '--observe'/)
+  await start('c92f462', { scope: '/a', observe: 'false' })
+})
 
 for (const release of RELEASES) {
   test(`a Pod that ${release} injected counts as fenced, and gets the new sidecar`, async () => {

@@ -1,0 +1,73 @@
+/** Starts the proxy of a Pod's container as a process, as a kubelet would. */
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, symlink, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { createInterface } from 'node:readline'
+import type { Container } from '../../src/kubernetes/model/pod.ts'
+import { CLI } from '../support/built.ts'
+import { portOf, temporaryFolder, until, type Lifetime } from '../support/harness.ts'
+
+export interface Surroundings {
+  /** The URL that replaces the container's upstream. */
+  readonly upstream: string
+  /** The `config.yaml` of its ConfigMap. */
+  readonly config?: string
+  /** The file of another build's command line. */
+  readonly cli?: string
+}
+
+/**
+ * Resolves to the data port. Only the addresses and the folders differ from the container's.
+ * Rejects with the program's error output if it exits.
+ */
+export async function startContainer(
+  t: Lifetime,
+  container: Container,
+  { upstream, config, cli = CLI }: Surroundings,
+): Promise<number> {
+  const root = await temporaryFolder(t)
+  const mounts = container.volumeMounts ?? []
+  for (const { name, mountPath, subPath } of mounts) {
+    const folder = path.join(root, 'volumes', name, subPath ?? '')
+    await mkdir(folder, { recursive: true })
+    await mkdir(path.dirname(root + mountPath), { recursive: true })
+    await symlink(folder, root + mountPath)
+  }
+  if (config !== undefined) await writeFile(`${root}/etc/fencing-proxy/config.yaml`, config)
+
+  const localize = (value: string) => {
+    if (mounts.some(({ mountPath }) => value.startsWith(mountPath))) return root + value
+    if (value.startsWith('[::]:')) return '127.0.0.1:0'
+    return value.startsWith('http://') ? upstream : value
+  }
+  const env: Record<string, string> = {}
+  const expand = (text: string) =>
+    text.replace(/\$\$|\$\((\w+)\)/g, (found, name?: string) =>
+      name === undefined ? '$' : (env[name] ?? found),
+    )
+  for (const { name, value } of container.env ?? []) env[name] = localize(expand(value ?? ''))
+  const args = (container.args ?? []).map((argument) => {
+    const [, flag = '', value = ''] = /^(--\w+=)?(.*)$/s.exec(expand(argument)) ?? []
+    return flag + localize(value)
+  })
+
+  const child = spawn(process.execPath, [cli, ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] })
+  let hasEnded = false
+  const ended = once(child, 'close').then(() => (hasEnded = true))
+  t.after(async () => {
+    child.kill('SIGKILL')
+    await ended
+  })
+  let stderr = ''
+  child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
+  let address: string | undefined
+  createInterface(child.stdout).on('line', (line) => {
+    const { event, data } = JSON.parse(line) as { event: string; data: string }
+    if (event === 'started') address = data
+  })
+  await until(() => hasEnded || address !== undefined, 'the container starts', 60_000)
+  assert.ok(address, stderr)
+  return portOf(address)
+}
