@@ -1,3 +1,11 @@
+# false installs nothing. It is for the condition in a parent chart.
+# enabled: true
+
+# Replaces the chart's name in the label app.kubernetes.io/name, and in the names of the objects.
+nameOverride: ""
+# The whole name of the objects.
+fullnameOverride: ""
+
 # The image of the injector and of its sidecars.
 image:
   # Where your nodes can pull it from, such as registry.example.com/fencing-proxy. The default works
@@ -68,6 +76,7 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
+podLabels: {}
 podAnnotations: {}
 
 # On OpenShift each namespace assigns its own user to containers. Then neither the injector nor its

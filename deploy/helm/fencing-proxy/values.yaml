@@ -1,5 +1,14 @@
 # One release for each API, in the namespace of the API.
 
+# false installs nothing. Set it in a parent chart, for its condition. There, it also names the objects
+# RELEASE-CHART or RELEASE-ALIAS instead of RELEASE, so that they do not collide with those of the parent.
+# enabled: true
+
+# Replaces the chart's name in the label app.kubernetes.io/name, and names the objects RELEASE-NAME.
+nameOverride: ""
+# The whole name of the objects. An installed gateway must keep its name, or it loses its marks.
+fullnameOverride: ""
+
 image:
   # Required: where your nodes can pull it from, such as registry.example.com/fencing-proxy.
   repository: ""
@@ -11,13 +20,19 @@ imagePullSecrets: []
 
 # Required: the Pods of the API.
 api:
-  # Their labels, such as {app: jobs-api}.
+  # Their labels, such as {app: jobs-api}. A value may be a template, such as "{{ .Release.Name }}".
   selector: {}
   # The port on which they listen: its number, or its name in the Pods.
   port: ""
 
-# Required, unless config has routes: which paths to fence, such as ['/jobs/{job:int}/**'].
+# What to fence. Set one of scope, declare and config.routes.
+# Paths, such as ['/jobs/{job:int}/**'].
 scope: []
+# The names of the workers' locks, such as [maintenance, 'backup-{repo}']. Every write must name one of them.
+declare: []
+
+# Forwards every write, and records what it would refuse. It needs no routes.
+observe: false
 
 # Whether the gateway grants leases itself, under /_fencing.
 leases: false
@@ -29,7 +44,7 @@ config: {}
 # /run/client-keys. A changed key needs no restart.
 clientKeys: []
 
-# How long a stop waits for writes to end.
+# How long a stop waits for writes to end. The Pod's grace period also covers config.shutdownDelay.
 shutdownSeconds: 30
 
 # Parallel lets an upgrade or a rollback replace a Pod that is not ready. Kubernetes cannot change it afterwards.
@@ -66,6 +81,8 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
+podLabels: {}
+podAnnotations: {}
 
 # On OpenShift each namespace assigns its own user to containers. Then the gateway does not ask for one.
 # auto: true if the server is OpenShift, which only `helm install` can see.

@@ -13,9 +13,13 @@ import {
   until,
   write,
 } from '../../support/harness.ts'
+import { assertFencesByName, assertObserves, NAMES } from '../../deploy/behaviour.ts'
+import { startContainer } from '../../deploy/container.ts'
 import { at, ofKind, readObjects, type KubernetesObject } from '../../deploy/objects.ts'
 import { assertValid } from '../../deploy/schema.ts'
 import { helm, lackingTools } from '../../deploy/tools.ts'
+import { containerOf, parsePod } from '../../kubernetes/inject/samples.ts'
+import { runInjectCheck } from '../../kubernetes/texts.ts'
 import { CLI } from '../../support/built.ts'
 
 const skip = lackingTools()
@@ -121,6 +125,31 @@ describe('the chart of the gateway', { skip }, () => {
     )
   })
 
+  test('leaves time for shutdownDelay in the grace period', async () => {
+    for (const [delay, grace] of Object.entries({ 0: 45, '20s': 65, '1m0.5s': 106 })) {
+      const set = ofKind(await render(`config.shutdownDelay=${delay}`), 'StatefulSet')
+      assert.equal(at(set, 'spec.template.spec.terminationGracePeriodSeconds'), grace, delay)
+    }
+  })
+
+  test('starts a gateway that fences by name, or observes, which the audit reports', async (t) => {
+    const upstream = `http://127.0.0.1:${(await startUpstream(t)).port}`
+    const start = async (...settings: string[]) => {
+      const set = ofKind(await render('scope=null', ...settings), 'StatefulSet')
+      const container = containerOf(parsePod(at(set, 'spec.template')), 'fencing-proxy')
+      const { output } = runInjectCheck(JSON.stringify(set), { image: 'fencing-proxy' })
+      return { port: await startContainer(t, container, { upstream }), findings: output }
+    }
+    const fencing = await start(...NAMES.map((name, i) => `declare[${i}]=${name}`))
+    await assertFencesByName(fencing.port)
+    assert.equal(fencing.findings, '')
+    for (const routes of [[], ['declare={maintenance}']]) {
+      const observing = await start('observe=true', ...routes)
+      await assertObserves(observing.port)
+      assert.match(observing.findings, /^observing: StatefulSet /)
+    }
+  })
+
   test('asks for no user on OpenShift, which would refuse it', async () => {
     const userOf = async (...settings: string[]) =>
       at(ofKind(await render(...settings), 'StatefulSet'), 'spec.template.spec.securityContext')
@@ -137,6 +166,14 @@ describe('the chart of the gateway', { skip }, () => {
       ['api.selector=null', /api\.selector is not set/],
       ['scope=null', /scope is not set/],
       ['config.routes[0].path=/a', /scope and config\.routes are both set/],
+      ['declare={a}', /scope and declare are both set/],
+      ['scope=null,declare={a},config.routes[0].path=/a', /declare and config\.routes are both/],
+      ['scope=null,observe=false', /scope is not set[^]*declare[^]*observe/],
+      ['config.shutdownDelay=5 seconds', /config\.shutdownDelay .* such as 5s/],
+      ['podLabels.app=jobs-api', /also selects the gateway/],
+      ['podLabels.app\\.kubernetes\\.io/name=a', /podLabels has app\.kubernetes\.io\/name/],
+      ['podAnnotations.checksum/config=a', /podAnnotations has checksum\/config/],
+      ['fullnameOverride=Jobs_API', /fullnameOverride.* does not match pattern/],
       ['config.store.type=postgres', /you need no gateway/],
       ['config.shutdownTimeout=60s', /look at the value shutdownSeconds/],
       ['replicas=2', /'replicas' not allowed/],

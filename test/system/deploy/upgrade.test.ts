@@ -7,6 +7,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test } from 'node:test'
 import { at } from '../../deploy/objects.ts'
+import { parentChart } from '../../deploy/parent-chart.ts'
 import { helm, kubectl, lackingTools, provide } from '../../deploy/tools.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
@@ -14,7 +15,8 @@ import { releasedCli, REPLICA_RELEASES, type Release } from '../../support/relea
 import { startControlPlane } from '../cluster/control-plane.ts'
 
 const CHART = 'deploy/helm/fencing-proxy'
-const NEEDED = ['--set', 'image.repository=x,api.selector.app=a,api.port=80,scope={/a}']
+const NEEDED_VALUES = ['image.repository=x', 'api.selector.app=a', 'api.port=80', 'scope={/a}']
+const NEEDED = ['--set', NEEDED_VALUES.join()]
 const PARALLEL = ['--set', 'podManagementPolicy=Parallel']
 
 /** Helm has installed the charts of these releases with OrderedReady. Both have the version 0.1.0. */
@@ -89,6 +91,58 @@ test('in a real control plane', { skip, concurrency: 2 }, async (t) => {
       const two = await it.service('two')
       await assert.rejects(route('two'), /request is invalid/)
       assert.deepEqual(await it.service('two'), two)
+    }),
+    t.test('an upgrade that would rename the gateway, and lose its marks, is refused', async () => {
+      const it = await createNamespace('shop')
+      const released = await parentChart(t, await fileIn('85e58d5', CHART), ['gateway'])
+      const parent = await parentChart(t, CHART, ['gateway', 'gateway-b'])
+      const values = (alias: string, ...more: string[]) =>
+        [...NEEDED_VALUES, ...more].flatMap((value) => ['--set', `${alias}.${value}`])
+      const upgrade = (second: string, ...first: string[]) =>
+        it.helm(
+          'upgrade',
+          'shop',
+          parent,
+          ...values('gateway', ...first),
+          ...values('gateway-b', second),
+        )
+      await it.helm('install', 'shop', released, ...values('gateway'))
+      await upgrade('enabled=false')
+      for (const value of ['enabled=true', 'nameOverride=a', 'fullnameOverride=a']) {
+        await assert.rejects(upgrade('enabled=false', value), /gateway\.fullnameOverride=shop\n/)
+      }
+      await upgrade('enabled=true', 'enabled=true', 'fullnameOverride=shop')
+      await upgrade('enabled=true', 'enabled=true', 'storage.existingClaim=marks-shop-0')
+      assert.equal(
+        await it.kubectl('get', 'statefulsets', '-o', 'jsonpath={.items[*].metadata.name}'),
+        'shop-gateway shop-gateway-b',
+      )
+    }),
+    t.test('a second API with a gateway can join a chart of charts', async () => {
+      const it = await createNamespace('shop')
+      const api = await parentChart(t, CHART, ['gateway'])
+      const shop = await parentChart(t, api, ['jobs', 'bills'], 'shop')
+      const values = ['jobs', 'bills'].flatMap((alias) =>
+        [...NEEDED_VALUES, `nameOverride=${alias}-fence`].map((one) => `${alias}.gateway.${one}`),
+      )
+      await it.helm('install', 'shop', shop, '--set', `${values.join()},bills.enabled=false`)
+      await it.helm('upgrade', 'shop', shop, '--set', values.join())
+      assert.equal((await it.service('shop-bills-fence')).kind, 'Service')
+    }),
+    t.test("the chart installs beside its parent's Service of the release's name", async () => {
+      const it = await createNamespace('jobs-api-gateway')
+      const values = [...NEEDED_VALUES, 'enabled=true', 'image.tag=new'].map(
+        (one) => `gateway.${one}`,
+      )
+      await it.helm(
+        'install',
+        'jobs-api',
+        await parentChart(t, CHART, ['gateway']),
+        '--set',
+        values.join(),
+      )
+      await it.whenPodHas('x:new')
+      assert.equal(at(await it.service('jobs-api'), 'spec.ports.0.targetPort'), 'http')
     }),
   ]
 

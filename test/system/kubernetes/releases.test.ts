@@ -8,7 +8,16 @@ import { version } from '../../../src/base/version.ts'
 import { containersOf } from '../../../src/kubernetes/model/pod.ts'
 import { startContainer } from '../../deploy/container.ts'
 import { CHART, helm, lackingTools } from '../../deploy/tools.ts'
-import { containerOf, inject, INJECTOR, parsePod, podOf, prefixed, without, type Annotations } from '../../kubernetes/inject/samples.ts'
+import {
+  containerOf,
+  inject,
+  INJECTOR,
+  parsePod,
+  podOf,
+  prefixed,
+  without,
+  type Annotations,
+} from '../../kubernetes/inject/samples.ts'
 import { checkManifests } from '../../kubernetes/texts.ts'
 import { CLI } from '../../support/built.ts'
 import { startUpstream } from '../../support/harness.ts'

@@ -1,22 +1,23 @@
+{{- if ne (toString .Values.enabled) "false" }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "injector.name" . }}
+  name: {{ include "fencing-proxy-injector.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 # The injector never calls the API server, so it has neither permissions nor a token.
 automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "injector.name" . }}
+  name: {{ include "fencing-proxy-injector.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
-    matchLabels: {{- include "injector.selector" . | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy-injector.selector" . | nindent 6 }}
   strategy:
     {{- if .Values.hostNetwork }}
     # A new Pod may find no node where the port is free until an old one has stopped.
@@ -26,12 +27,12 @@ spec:
     {{- end }}
   template:
     metadata:
-      labels: {{- include "injector.labels" . | nindent 8 }}
+      labels: {{- include "fencing-proxy-injector.podLabels" . | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: {{ include "injector.name" . }}
+      serviceAccountName: {{ include "fencing-proxy-injector.name" . }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
@@ -46,7 +47,7 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
-        {{- if not (include "injector.isOpenShift" .) }}
+        {{- if not (include "fencing-proxy-injector.isOpenShift" .) }}
         runAsUser: 65532
         runAsGroup: 65532
         # Makes the mounted key readable for the group.
@@ -55,15 +56,15 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: injector
-          image: {{ include "injector.image" . | quote }}
+          image: {{ include "fencing-proxy-injector.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy | default "IfNotPresent" }}
           args:
             - inject
             - serve
-            - --listen=[::]:{{ include "injector.port" . }}
+            - --listen=[::]:{{ include "fencing-proxy-injector.port" . }}
             - --tls-cert=/etc/fencing-proxy/tls/tls.crt
             - --tls-key=/etc/fencing-proxy/tls/tls.key
-            - --image={{ include "injector.image" . }}
+            - --image={{ include "fencing-proxy-injector.image" . }}
             - --prefix={{ .Values.prefix }}
             - --kubernetes-version={{ .Values.kubernetesVersion | default .Capabilities.KubeVersion.Version }}
             {{- $sidecar := .Values.sidecar | default dict }}
@@ -75,7 +76,7 @@ spec:
             {{- range $sidecar.imagePullSecrets }}
             - --image-pull-secret={{ .name }}
             {{- end }}
-            {{- if include "injector.isOpenShift" . }}
+            {{- if include "fencing-proxy-injector.isOpenShift" . }}
             - --openshift
             {{- end }}
             {{- with .Values.redirectImage }}
@@ -85,7 +86,7 @@ spec:
             - --strict
             {{- end }}
           ports:
-            - { name: https, containerPort: {{ include "injector.port" . }}, protocol: TCP }
+            - { name: https, containerPort: {{ include "fencing-proxy-injector.port" . }}, protocol: TCP }
           startupProbe:
             httpGet: { path: /healthz, port: https, scheme: HTTPS }
             periodSeconds: 1
@@ -112,7 +113,7 @@ spec:
       volumes:
         - name: tls
           secret:
-            secretName: {{ include "injector.certificateSecret" . }}
+            secretName: {{ include "fencing-proxy-injector.certificateSecret" . }}
             defaultMode: 0440
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
@@ -128,17 +129,17 @@ spec:
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "injector.selector" . | nindent 14 }}
+            matchLabels: {{- include "fencing-proxy-injector.selector" . | nindent 14 }}
       {{- end }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "injector.name" . }}
+  name: {{ include "fencing-proxy-injector.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
-  selector: {{- include "injector.selector" . | nindent 4 }}
+  selector: {{- include "fencing-proxy-injector.selector" . | nindent 4 }}
   ports:
     # TCP is the default, but older servers require the field in a server-side apply.
     - { name: https, port: 443, targetPort: https, protocol: TCP }
@@ -147,13 +148,13 @@ spec:
 apiVersion: {{ if semverCompare ">=1.21-0" .Capabilities.KubeVersion.Version }}policy/v1{{ else }}policy/v1beta1{{ end }}
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "injector.name" . }}
+  name: {{ include "fencing-proxy-injector.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "injector.selector" . | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy-injector.selector" . | nindent 6 }}
 {{- end }}
 {{- /* A NetworkPolicy does not apply to the network of a node. */}}
 {{- if and (.Values.networkPolicy).enabled (not .Values.hostNetwork) }}
@@ -161,12 +162,12 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "injector.name" . }}
+  name: {{ include "fencing-proxy-injector.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "injector.selector" . | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy-injector.selector" . | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
     # From everywhere, since the API server has no label to select it by.
@@ -180,23 +181,23 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "injector.name" . }}
+  name: {{ include "fencing-proxy-injector.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- merge (include "injector.labels" . | fromYaml) (.Values.serviceMonitor.labels | default dict) | toYaml | nindent 4 }}
+  labels: {{- merge (include "fencing-proxy-injector.labels" . | fromYaml) (.Values.serviceMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   selector:
-    matchLabels: {{- include "injector.selector" . | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy-injector.selector" . | nindent 6 }}
   endpoints:
     - port: https
       scheme: https
       interval: {{ .Values.serviceMonitor.interval }}
       tlsConfig:
-        serverName: {{ include "injector.name" . }}.{{ .Release.Namespace }}.svc
+        serverName: {{ include "fencing-proxy-injector.name" . }}.{{ .Release.Namespace }}.svc
         ca:
           {{- if eq .Values.certificate.source "secret" }}
-          configMap: { name: {{ include "injector.name" . }}-ca, key: ca.crt }
+          configMap: { name: {{ include "fencing-proxy-injector.name" . }}-ca, key: ca.crt }
           {{- else }}
-          secret: { name: {{ include "injector.certificateSecret" . }}, key: ca.crt }
+          secret: { name: {{ include "fencing-proxy-injector.certificateSecret" . }}, key: ca.crt }
           {{- end }}
 {{- if eq .Values.certificate.source "secret" }}
 ---
@@ -204,10 +205,11 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "injector.name" . }}-ca
+  name: {{ include "fencing-proxy-injector.name" . }}-ca
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 data:
   ca.crt: {{ .Values.certificate.caBundle | quote }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,16 +1,17 @@
-{{- $name := include "injector.name" . }}
+{{- if ne (toString .Values.enabled) "false" }}
+{{- $name := include "fencing-proxy-injector.name" . }}
 {{- $prefix := .Values.prefix }}
 {{- $source := .Values.certificate.source }}
-{{- $byLabel := eq (include "injector.selection" .) "label" }}
+{{- $byLabel := eq (include "fencing-proxy-injector.selection" .) "label" }}
 {{- $namespaces := append (.Values.excludedNamespaces | default list) .Release.Namespace | uniq }}
 {{- $caBundle := "" }}
 {{- if eq $source "secret" }}
 {{- $caBundle = b64enc .Values.certificate.caBundle }}
 {{- else if eq $source "helm" }}
-{{- $secret := (lookup "v1" "Secret" .Release.Namespace (include "injector.certificateSecret" .)).data }}
+{{- $secret := (lookup "v1" "Secret" .Release.Namespace (include "fencing-proxy-injector.certificateSecret" .)).data }}
 {{- if not $secret }}
 {{- $ca := genCA (printf "%s-ca" $name) 3650 }}
-{{- $names := include "injector.serverNames" . | fromYamlArray }}
+{{- $names := include "fencing-proxy-injector.serverNames" . | fromYamlArray }}
 {{- $pair := genSignedCert (first $names) nil $names 3650 $ca }}
 {{- $secret = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
 {{- end }}
@@ -18,9 +19,9 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "injector.certificateSecret" . }}
+  name: {{ include "fencing-proxy-injector.certificateSecret" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 type: kubernetes.io/tls
 data: {{- pick $secret "ca.crt" "tls.crt" "tls.key" | toYaml | nindent 2 }}
 ---
@@ -33,7 +34,7 @@ kind: Issuer
 metadata:
   name: {{ $name }}-root
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   selfSigned: {}
 ---
@@ -42,7 +43,7 @@ kind: Certificate
 metadata:
   name: {{ $name }}-ca
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   secretName: {{ $name }}-ca
   isCA: true
@@ -57,7 +58,7 @@ kind: Issuer
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   ca: { secretName: {{ $name }}-ca }
 ---
@@ -67,10 +68,10 @@ kind: Certificate
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
-  secretName: {{ include "injector.certificateSecret" . }}
-  dnsNames: {{- include "injector.serverNames" . | nindent 4 }}
+  secretName: {{ include "fencing-proxy-injector.certificateSecret" . }}
+  dnsNames: {{- include "fencing-proxy-injector.serverNames" . | nindent 4 }}
   privateKey: { algorithm: ECDSA, rotationPolicy: Always }
   issuerRef: {{- .Values.certificate.issuerRef | default (dict "name" $name "kind" "Issuer") | toYaml | nindent 4 }}
 ---
@@ -79,7 +80,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
   name: {{ $name }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
   {{- if eq $source "cert-manager" }}
   annotations:
     cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/{{ $name }}
@@ -118,14 +119,14 @@ webhooks:
     matchConditions:
       - name: asks-for-a-fence
         expression: >-
-          {{- include "injector.asks" . | nindent 10 }}
+          {{- include "fencing-proxy-injector.asks" . | nindent 10 }}
     {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
   name: {{ $name }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
   {{- if eq $source "cert-manager" }}
   annotations:
     cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/{{ $name }}
@@ -163,7 +164,7 @@ webhooks:
     matchConditions:
       - name: mentions-the-fence
         expression: >-
-          {{- include "injector.mentions" . | nindent 10 }}
+          {{- include "fencing-proxy-injector.mentions" . | nindent 10 }}
     {{- end }}
 {{- if and (.Values.admissionPolicy).enabled (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
 ---
@@ -171,7 +172,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
   # In all namespaces: in those that the webhook leaves out, such a Pod would start unfenced.
@@ -185,7 +186,7 @@ spec:
   matchConditions:
     - name: asks-for-a-fence
       expression: >-
-        {{- include "injector.asks" . | nindent 8 }}
+        {{- include "fencing-proxy-injector.asks" . | nindent 8 }}
     # A static Pod runs whatever the API server says.
     - name: is-no-mirror
       expression: >-
@@ -209,8 +210,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $name }}
-  labels: {{- include "injector.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy-injector.labels" . | nindent 4 }}
 spec:
   policyName: {{ $name }}
   validationActions: [Deny]
+{{- end }}
 {{- end }}

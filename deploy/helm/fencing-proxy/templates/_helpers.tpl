@@ -1,38 +1,101 @@
-{{/* A Pod of a StatefulSet has a label with this name and eleven more characters, 63 at the most. */}}
-{{- define "gateway.name" -}}
-{{ .Release.Name | trunc 52 | trimSuffix "-" }}
+{{/* A parent chart shares the names of templates, and its own win. So these begin with the chart's name. */}}
+
+{{/* The path of this chart's values in those of the release: "gateway." in a dependency of that name, else "". */}}
+{{- define "fencing-proxy.valuesPath" -}}
+{{- range splitList "/charts/" (dir .Template.BasePath) | rest }}{{ . }}.{{ end }}
 {{- end }}
 
-{{- define "gateway.selector" -}}
-app.kubernetes.io/name: {{ .Chart.Name }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+{{/*
+The name of the objects. It is also in that of the claim, so a new name would lose the marks.
+
+A parent chart often gives the release's name to its own Service, so a dependency adds its name. Up to 0.3.0 it did
+not. The schema of those versions refuses `enabled`, so only a dependency with that value is surely not one of theirs.
+
+A Pod of a StatefulSet has a label with this name and eleven more characters, 63 at the most.
+*/}}
+{{- define "fencing-proxy.name" -}}
+{{- $own := .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" }}
+{{- $addsOwn := and .Values.nameOverride (not (contains $own .Release.Name)) }}
+{{- if include "fencing-proxy.valuesPath" . }}
+{{- $addsOwn = or .Values.nameOverride .Values.enabled }}
+{{- end }}
+{{- $name := .Release.Name }}
+{{- if $addsOwn }}
+{{- $name = printf "%s-%s" $name $own }}
+{{- /* Truncation alone could remove what was added. */}}
+{{- if gt (len $name) 52 }}{{ $name = printf "%s-%s" (trunc 43 $name | trimSuffix "-") (sha256sum $name | trunc 8) }}{{ end }}
+{{- end }}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" }}
 {{- end }}
 
-{{- define "gateway.labels" -}}
-{{ include "gateway.selector" . }}
+{{- define "fencing-proxy.selector" -}}
+app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "fencing-proxy.podLabels" -}}
+{{- $selector := include "fencing-proxy.selector" . | fromYaml }}
+{{- range $key, $_ := .Values.podLabels }}
+{{- if hasKey $selector $key }}
+{{- fail (printf "\n\npodLabels has %s, by which the chart selects its Pod. Remove it.\n" $key) }}
+{{- end }}
+{{- end }}
+{{- merge $selector (.Values.podLabels | default dict) | toYaml }}
+{{- end }}
+
+{{- define "fencing-proxy.podAnnotations" -}}
+{{- $all := .Values.podAnnotations | default dict | deepCopy }}
+{{- if hasKey $all "checksum/config" }}
+{{- fail "\n\npodAnnotations has checksum/config, with which the chart restarts its Pod after a change of config. Use another key.\n" }}
+{{- end }}
+{{- with .Values.config }}{{ $_ := set $all "checksum/config" (toJson . | sha256sum) }}{{ end }}
+{{- with $all }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{/* The values are templates, because those of a parent chart have no other way to name the release. */}}
+{{- define "fencing-proxy.apiSelector" -}}
+{{- $selector := dict }}
+{{- range $key, $value := .Values.api.selector }}
+{{- $_ := set $selector $key (tpl $value $) }}
+{{- end }}
+{{- toYaml $selector }}
+{{- end }}
+
+{{/* config.shutdownDelay in seconds, rounded up. Helm parses a duration only to add it to a date. */}}
+{{- define "fencing-proxy.delaySeconds" -}}
+{{- $delay := .Values.config.shutdownDelay | default "0s" | toString }}
+{{- if not (regexMatch `^(0|(\d*\.?\d+(h|m|s|ms))+)$` $delay) }}
+{{- fail (printf "\n\nconfig.shutdownDelay is %q, which the chart cannot add to the grace period. Write a duration such as 5s or 1m30s.\n" $delay) }}
+{{- end }}
+{{- toDate "2006-01-02Z07" "1970-01-01Z" | mustDateModify $delay | mustDateModify "999ms" | unixEpoch }}
+{{- end }}
+
+{{- define "fencing-proxy.labels" -}}
+{{ include "fencing-proxy.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end }}
 
 {{/* Whether the cluster assigns users to containers, and refuses any other: "true" or "". */}}
-{{- define "gateway.isOpenShift" -}}
+{{- define "fencing-proxy.isOpenShift" -}}
 {{- if kindIs "bool" .Values.openshift | ternary .Values.openshift (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}true{{ end }}
 {{- end }}
 
 {{/* Rejects invalid values with an explanation. */}}
-{{- define "gateway.check" -}}
+{{- define "fencing-proxy.check" -}}
+{{- $path := include "fencing-proxy.valuesPath" . }}
 {{- if not .Values.image.repository }}
-{{- fail "\n\nimage.repository is not set. Build the image, push it to a registry that your nodes can pull from, and name it:\n  --set image.repository=registry.example.com/fencing-proxy\n" }}
+{{- fail (printf "\n\nimage.repository is not set. Build the image, push it to a registry that your nodes can pull from, and name it:\n  --set %simage.repository=registry.example.com/fencing-proxy\n" $path) }}
 {{- end }}
-{{- $selector := .Values.api.selector }}
+{{- $selector := include "fencing-proxy.apiSelector" . | fromYaml }}
 {{- if not $selector }}
-{{- fail "\n\napi.selector is not set. Name the labels of the API's Pods, which are in the selector of its Service:\n  --set api.selector.app=jobs-api\n" }}
+{{- fail (printf "\n\napi.selector is not set. Name the labels of the API's Pods, which are in the selector of its Service:\n  --set %sapi.selector.app=jobs-api\n" $path) }}
 {{- end }}
 {{- if not .Values.api.port }}
-{{- fail "\n\napi.port is not set. Name the port on which the API's Pods listen, which is the targetPort of its Service:\n  --set api.port=9000\n" }}
+{{- fail (printf "\n\napi.port is not set. Name the port on which the API's Pods listen, which is the targetPort of its Service:\n  --set %sapi.port=9000\n" $path) }}
 {{- end }}
-{{- $own := include "gateway.selector" . | fromYaml }}
+{{- $own := include "fencing-proxy.podLabels" . | fromYaml }}
 {{- $isOther := false }}
 {{- range $key, $value := $selector }}
 {{- if ne (get $own $key) $value }}{{ $isOther = true }}{{ end }}
@@ -40,10 +103,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- if not $isOther }}
 {{- fail "\n\napi.selector also selects the gateway, which would send requests to itself. Add a label that only the API's Pods have.\n" }}
 {{- end }}
-{{- if and .Values.scope .Values.config.routes }}
-{{- fail "\n\nscope and config.routes are both set, and only one can count. Leave one of them out.\n" }}
-{{- else if not (or .Values.scope .Values.config.routes) }}
-{{- fail "\n\nscope is not set. Say which paths to fence, such as each job:\n  --set 'scope={/jobs/\\{job:int\\}/**}'\n" }}
+{{- $routes := list }}
+{{- range $key, $value := dict "scope" .Values.scope "declare" .Values.declare "config.routes" .Values.config.routes }}
+{{- if $value }}{{ $routes = prepend $routes $key }}{{ end }}
+{{- end }}
+{{- if gt (len $routes) 1 }}
+{{- fail (printf "\n\n%s and %s are both set, and only one can count. Leave one of them out.\n" (index $routes 0) (index $routes 1)) }}
+{{- else if not (or $routes .Values.observe) }}
+{{- fail (printf "\n\nscope is not set. Say which paths to fence, such as each job:\n  --set '%[1]sscope={/jobs/\\{job:int\\}/**}'\nOr name the locks that the workers hold:\n  --set '%[1]sdeclare={maintenance}'\nOr fence nothing yet, and watch the writes:\n  --set %[1]sobserve=true\n" $path) }}
 {{- end }}
 {{- range $key, $instead := dict "listen" "service.port" "admin" "podMonitor" "data" "storage" "shutdownTimeout" "shutdownSeconds" }}
 {{- if hasKey $.Values.config $key }}
@@ -63,12 +130,33 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end }}
 {{- end }}
 
+{{/* Refuses to rename an installed gateway, whose marks would stay in its old claim. Only works with a cluster. */}}
+{{- define "fencing-proxy.checkName" -}}
+{{- $name := include "fencing-proxy.name" . }}
+{{- $path := include "fencing-proxy.valuesPath" . }}
+{{- $ours := include "fencing-proxy.selector" . | fromYaml }}
+{{- /* nameOverride may have changed. But in dependencies of dependencies, only it tells two gateways apart. */}}
+{{- if not (regexMatch `\..+\.` $path) }}{{ $ours = omit $ours "app.kubernetes.io/name" }}{{ end }}
+{{- if not (or .Values.storage.existingClaim (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $labels := .metadata.labels | default dict }}
+{{- $isOurs := regexMatch (printf `^%s-\d+\.` $.Chart.Name) (get $labels "helm.sh/chart") }}
+{{- range $key, $value := $ours }}
+{{- if ne (get $labels $key) $value }}{{ $isOurs = false }}{{ end }}
+{{- end }}
+{{- if $isOurs }}
+{{- fail (printf "\n\nThe gateway is installed as %[1]s, and would be renamed to %[2]s, which has none of its marks. Keep the name:\n  --set %[3]sfullnameOverride=%[1]s\nTo rename it, name the claim with its marks in storage.existingClaim.\n" .metadata.name $name $path) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/*
 Whether the StatefulSet is Parallel: "true" or "". The field is immutable, so an installed one keeps its policy. Without
 a cluster, lookup returns not even an empty list. It is then unknown whether one is installed, and only the value counts.
 */}}
-{{- define "gateway.isParallel" -}}
-{{- $name := include "gateway.name" . }}
+{{- define "fencing-proxy.isParallel" -}}
+{{- $name := include "fencing-proxy.name" . }}
 {{- $policy := .Values.podManagementPolicy }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and $policy (ne $policy .spec.podManagementPolicy) }}

@@ -1,12 +1,14 @@
-{{- include "gateway.check" . }}
-{{- $name := include "gateway.name" . }}
+{{- if ne (toString .Values.enabled) "false" }}
+{{- include "fencing-proxy.check" . }}
+{{- include "fencing-proxy.checkName" . }}
+{{- $name := include "fencing-proxy.name" . }}
 {{- with .Values.config }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "gateway.labels" $ | nindent 4 }}
+  labels: {{- include "fencing-proxy.labels" $ | nindent 4 }}
 data:
   config.yaml: {{ toYaml . | quote }}
 ---
@@ -17,9 +19,9 @@ kind: Service
 metadata:
   name: {{ $name }}-backend
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "gateway.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy.labels" . | nindent 4 }}
 spec:
-  selector: {{- toYaml .Values.api.selector | nindent 4 }}
+  selector: {{- include "fencing-proxy.apiSelector" . | nindent 4 }}
   ports:
     - { name: http, port: 80, targetPort: {{ .Values.api.port }}, protocol: TCP }
 ---
@@ -29,13 +31,13 @@ kind: Service
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "gateway.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
-  selector: {{- include "gateway.selector" . | nindent 4 }}
+  selector: {{- include "fencing-proxy.selector" . | nindent 4 }}
   ports:
     - { name: http, port: {{ .Values.service.port }}, targetPort: fence-http, protocol: TCP }
 ---
@@ -45,31 +47,29 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "gateway.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy.labels" . | nindent 4 }}
 spec:
   serviceName: {{ $name }}
   # Two gateways would know only their own marks, and together would not be a fence.
   replicas: 1
-  {{- if include "gateway.isParallel" . }}
+  {{- if include "fencing-proxy.isParallel" . }}
   # Otherwise a Pod that never becomes ready is not replaced, not even by a rollback.
   podManagementPolicy: Parallel
   {{- end }}
   selector:
-    matchLabels: {{- include "gateway.selector" . | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "gateway.selector" . | nindent 8 }}
-      {{- with .Values.config }}
-      annotations:
-        # A change of the configuration restarts the gateway.
-        checksum/config: {{ toJson . | sha256sum }}
+      labels: {{- include "fencing-proxy.podLabels" . | nindent 8 }}
+      {{- with include "fencing-proxy.podAnnotations" . }}
+      annotations: {{- nindent 8 . }}
       {{- end }}
     spec:
       automountServiceAccountToken: false
       # Variables for a Service with the name fencing-proxy would look like settings.
       enableServiceLinks: false
-      # Longer than shutdownTimeout. Otherwise a stop is not clean, and the next start settles.
-      terminationGracePeriodSeconds: {{ add .Values.shutdownSeconds 15 }}
+      # Longer than shutdownDelay plus shutdownTimeout. Otherwise a stop is not clean, and the next start settles.
+      terminationGracePeriodSeconds: {{ add (include "fencing-proxy.delaySeconds" .) .Values.shutdownSeconds 15 }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -78,7 +78,7 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
-        {{- if not (include "gateway.isOpenShift" .) }}
+        {{- if not (include "fencing-proxy.isOpenShift" .) }}
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
@@ -94,9 +94,15 @@ spec:
             - --config=/etc/fencing-proxy/config.yaml
             {{- end }}
             - --upstream=http://{{ $name }}-backend
-            {{- range .Values.scope }}
             {{- /* Kubernetes would expand $(NAME). */}}
+            {{- range .Values.scope }}
             - {{ printf "--scope=%s" . | replace "$" "$$" | quote }}
+            {{- end }}
+            {{- range .Values.declare }}
+            - {{ printf "--declare=%s" . | replace "$" "$$" | quote }}
+            {{- end }}
+            {{- if .Values.observe }}
+            - --observe
             {{- end }}
             {{- if .Values.leases }}
             - --leases
@@ -183,15 +189,15 @@ kind: NetworkPolicy
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "gateway.labels" . | nindent 4 }}
+  labels: {{- include "fencing-proxy.labels" . | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- toYaml .Values.api.selector | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy.apiSelector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{- include "gateway.selector" . | nindent 14 }}
+            matchLabels: {{- include "fencing-proxy.selector" . | nindent 14 }}
       ports:
         - { port: {{ .Values.api.port }}, protocol: TCP }
     {{- with .Values.networkPolicy.alsoAllow }}
@@ -205,10 +211,11 @@ kind: PodMonitor
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- merge (include "gateway.labels" . | fromYaml) .Values.podMonitor.labels | toYaml | nindent 4 }}
+  labels: {{- merge (include "fencing-proxy.labels" . | fromYaml) .Values.podMonitor.labels | toYaml | nindent 4 }}
 spec:
   selector:
-    matchLabels: {{- include "gateway.selector" . | nindent 6 }}
+    matchLabels: {{- include "fencing-proxy.selector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: fence-admin
+{{- end }}
 {{- end }}
