@@ -8,6 +8,7 @@ import { MAX_UNREAD } from '../../src/base/log.ts'
 import { MAX_FILE_BYTES } from '../../src/base/regular-file.ts'
 import { MAX_PART } from '../../src/base/token.ts'
 import { CONNECT_WITHIN_MS } from '../../src/cli/commands/run/forwarder.ts'
+import { MAX_KEPT_BYTES, RESEND_WITHIN_MS } from '../../src/cli/commands/run/resend.ts'
 import { MAX_HEADER_BYTES } from '../../src/cli/commands/run/messages.ts'
 import { MAX_KEY_FILE_BYTES } from '../../src/cli/commands/run/settings.ts'
 import { MAX_BYTES as MAX_LEASE_RESPONSE } from '../../src/client/body.ts'
@@ -125,6 +126,7 @@ test('every number in the table of limits is that of the code', async (t) => {
     'Headers at the URL of `run`': [MAX_HEADER_BYTES],
     'Wait of `run --token` for a connection to the proxy': [CONNECT_WITHIN_MS],
     'Key file of `run`': [MAX_KEY_FILE_BYTES],
+    'A request that `run` sends again during a stop': [RESEND_WITHIN_MS, MAX_KEPT_BYTES],
     'Body of an admin request': [MAX_ADMIN_BODY],
     'Scopes or history entries in a response': [
       highest((limit) => fits(LIST.querystring, { limit })),

@@ -9,7 +9,14 @@ import { startRelay } from '../../client/relay.ts'
 import { leased, release } from '../../lease/asks.ts'
 import { CLI } from '../../support/built.ts'
 import { freePort } from '../../support/free-port.ts'
-import { startProxy, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
+import {
+  request,
+  startProxy,
+  startUpstream,
+  temporaryFolder,
+  until,
+  write,
+} from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
 import { startProgram } from '../../support/program.ts'
 import { isStopped } from '../../support/stopped.ts'
@@ -201,6 +208,61 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
       upstream.seen.map((seen) => seen.body === body),
       [true],
     )
+  })
+
+  test('requests outlast a stop that waits for a slow one, and so does the lease', async (t) => {
+    const upstream = await startUpstream(t, ({ url, res }) => url === '/slow' || res.end('done'))
+    const port = await freePort()
+    const folder = await temporaryFolder(t)
+    const overrides = {
+      leases: {},
+      listen: { host: '127.0.0.1', port },
+      shutdownTimeoutMs: 600_000,
+      upstream: { responseTimeoutMs: 600_000 },
+      unmatchedWrites: 'pass',
+    } as const
+    const first = await startProxy(t, upstream.url, overrides, {}, folder)
+    const { run, local } = await startIdleRun(t, `http://127.0.0.1:${port}`, ['--ttl', '5m'])
+    const slow = request(port, { method: 'POST', path: '/slow' })
+    await until(() => upstream.seen.length === 1)
+    const stopped = first.close()
+    await until(async () => (await request(port, { path: '/' })).status === 503)
+    upstream.seen.splice(1)
+
+    const refusals = () => first.metric('fencing_requests_total', { result: 'unavailable' })
+    const leaving = net.connect(Number(local.port), local.hostname)
+    leaving.write(`DELETE ${SCOPE} HTTP/1.1\r\nHost: a\r\n\r\n`)
+    await until(async () => (await refusals()) > 0)
+    leaving.destroy()
+    const bodies = ['', 'short', 'y'.repeat(1_000_000)]
+    const waiting = [
+      ...bodies.map((body) => fetch(local.origin + SCOPE, { method: 'PUT', body })),
+      fetch(local.origin + SCOPE),
+    ]
+    const isRefusedTwice = async () => (await refusals()) > 2 * bodies.length
+    await Promise.race([...waiting, until(isRefusedTwice)])
+    upstream.seen[0]?.res.end()
+    await Promise.all([slow, stopped])
+    await startProxy(t, upstream.url, overrides, {}, folder)
+    for (const { status } of await Promise.all(waiting)) assert.equal(status, 200)
+    run.child.stdin.end()
+    await run.exits(0)
+    assert.match(run.stderr, /^fencing-proxy: waiting for the proxy[^\n]*stopping[^\n]*\n$/)
+    const received = upstream.seen.slice(1).map(({ method, body }) => `${method} ${body}`)
+    assert.deepEqual(received.sort(), ['GET ', ...bodies.map((body) => `PUT ${body}`)])
+  })
+
+  test("the API's own 503 reaches the command, even if it looks like that of a stop", async (t) => {
+    const upstream = await startUpstream(t, ({ res }) => {
+      const type = 'application/problem+json'
+      const headers = { Connection: 'close', 'Content-Type': type, 'Fencing-Result': 'unavailable' }
+      res.writeHead(503, headers).end('{}')
+    })
+    const { port } = await startProxy(t, upstream.url, { leases: {} })
+    const { local } = await startIdleRun(t, `http://127.0.0.1:${port}`)
+    for (const method of ['PUT', 'GET'])
+      assert.equal((await fetch(local.origin + SCOPE, { method })).status, 503)
+    assert.equal(upstream.seen.length, 2)
   })
 
   test('a write waits for the proxy no longer than the lease lasts', async (t) => {

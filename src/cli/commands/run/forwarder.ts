@@ -3,6 +3,7 @@ import http from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import httpProxy from 'http-proxy'
+import { pause } from '../../../client/timers.ts'
 import { flushHead } from '../../../http/flush-head.ts'
 import { drop } from '../../../http/net/drop.ts'
 import { EXIT, RunError } from './exit.ts'
@@ -10,13 +11,17 @@ import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } fro
 import type { Outcomes } from './outcomes.ts'
 import type { Ownership } from './ownership.ts'
 import { findPeer, hasSocketTables } from './proc.ts'
+import { Resend } from './resend.ts'
 import type { RunSettings } from './settings.ts'
 import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
 
 /** How long a request waits for the proxy if no lease limits that. It equals the default TTL. */
 export const CONNECT_WITHIN_MS = 15_000
 
-/** Adds the tokens to the command's requests, and streams them to the proxy. It never repeats a request. */
+/** The `Retry-After` of a proxy that is stopping. */
+const RESEND_AFTER_MS = 1_000
+
+/** Adds the tokens to the command's requests, and streams them to the proxy. The API never gets a write twice. */
 export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   /** Set while the latest request got no response from the proxy. */
   outage: RunError | undefined
@@ -27,6 +32,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   readonly #proxy
   /** One for each connection of the command, because NTLM and Negotiate authenticate connections. */
   readonly #agents = new Map<Socket, http.Agent>()
+  readonly #resends = new WeakMap<http.IncomingMessage, Resend>()
   #isStopped = false
 
   constructor(settings: RunSettings, ownership: Ownership, outcomes: Outcomes) {
@@ -103,8 +109,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     })
     clearTimeout(timer)
     client.off('close', giveUp)
-    // Node does not notice a disconnect behind a body that it has not read.
-    if (failures > 0 && findPeer(client) === undefined && hasSocketTables()) client.destroy()
+    if (failures > 0) closeIfGone(client)
     if (!client.destroyed) return socket
     socket?.destroy()
     return undefined
@@ -127,6 +132,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     req: http.IncomingMessage,
     res: http.ServerResponse,
   ): void {
+    const resend = this.#resends.get(req) ?? new Resend(req)
+    this.#resends.set(req, resend)
     this.#prepare(outgoing, req, res)
     copyTrailers(req, outgoing)
     if (outgoing.hasHeader('expect')) {
@@ -134,7 +141,18 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       outgoing.socket?.setDefaultEncoding('latin1')
       outgoing.once('continue', () => res.writeContinue()).flushHeaders()
     }
+    resend.writeTo(outgoing)
+    // Many clients read an early response only after they have sent their whole body.
+    const discardBody = () => req.unpipe().resume()
+    outgoing.once('close', discardBody)
     outgoing.once('response', (response) => {
+      if (resend.follows(response)) {
+        req.unpipe()
+        outgoing.off('close', discardBody).destroy()
+        void this.#forwardAgain(req, res)
+        return
+      }
+      this.#watch(req, response)
       res.writeHead(
         response.statusCode ?? 502,
         response.statusMessage,
@@ -146,19 +164,28 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       response.pipe(res)
       response.once('end', () => outgoing.writableEnded || outgoing.destroy())
     })
-    // Many clients read an early response only after they have sent their whole body.
-    outgoing.once('close', () => req.unpipe().resume())
+  }
+
+  async #forwardAgain(req: http.IncomingMessage, res: http.ServerResponse): Promise<void> {
+    this.outage = new RunError(EXIT.unreachable, `${this.#settings.url.origin} is stopping`)
+    this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
+    // http-proxy adds listeners to both for each attempt.
+    for (const emitter of [req, res]) emitter.setMaxListeners(0)
+    await pause(RESEND_AFTER_MS, this.#ownership.signal)
+    closeIfGone(req.socket)
+    if (!req.socket.destroyed) await this.forward(req, res)
   }
 
   #tunnel(outgoing: http.ClientRequest, req: http.IncomingMessage, socket: Duplex): void {
     this.#prepare(outgoing, req, socket)
+    outgoing.once('response', (response) => this.#watch(req, response))
     outgoing.once('upgrade', (response) => {
       this.outage = undefined
       void this.#checkResult(req, response)
     })
   }
 
-  /** Completes the head of a request, and watches its outcome. */
+  /** Completes the head of a request, and responds if the proxy does not. */
   #prepare(
     outgoing: http.ClientRequest,
     req: http.IncomingMessage,
@@ -169,16 +196,19 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     for (const [name, value] of Object.entries(this.#ownership.headers))
       outgoing.setHeader(name, value)
     let hasResponse = false
-    outgoing.once('response', (response) => {
-      hasResponse = true
-      this.outage = undefined
-      // A truncated response must not look complete.
-      response.on('error', () => socket.resetAndDestroy())
-      void this.#checkResult(req, response)
-    })
+    outgoing.once('response', () => (hasResponse = true))
     outgoing.once('error', (error) => {
       if (!hasResponse && !socket.destroyed) this.#fail(to, this.#describeOutage(reasonOf(error)))
     })
+  }
+
+  /** For a response that the command gets. */
+  #watch(req: http.IncomingMessage, response: http.IncomingMessage): void {
+    const { socket } = req
+    this.outage = undefined
+    // A truncated response must not look complete.
+    response.on('error', () => socket.resetAndDestroy())
+    void this.#checkResult(req, response)
   }
 
   #describeOutage(reason: string): string {
@@ -197,4 +227,9 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     this.#agents.delete(req.socket)
     this.emit('overtaken', loss)
   }
+}
+
+/** Node does not notice a disconnect behind a body that it has not read. */
+function closeIfGone(client: Socket): void {
+  if (findPeer(client) === undefined && hasSocketTables()) client.destroy()
 }

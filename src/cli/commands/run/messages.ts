@@ -47,8 +47,10 @@ export function copyHead(
 }
 
 export function copyTrailers(from: http.IncomingMessage, to: http.OutgoingMessage): void {
+  const copy = () => to.addTrailers(from.trailers)
+  if (from.readableEnded) copy()
   // This has to run before the pipe ends `to`.
-  from.prependOnceListener('end', () => to.addTrailers(from.trailers))
+  else from.prependOnceListener('end', copy)
 }
 
 /** The headers for the command, as alternating names and values. A redirect leads back to the local URL. */
