@@ -6,6 +6,7 @@ import { setImmediate as afterReading, setTimeout as sleep } from 'node:timers/p
 import type { SecureContextOptions } from 'node:tls'
 import type { ServerTls } from '../http/net/certificate.ts'
 import { drop } from '../http/net/drop.ts'
+import { pauseAccepting } from '../http/net/pause.ts'
 import type { Proxy } from './proxy.ts'
 import { REPLICA, contextForReplicas } from '../http/net/replica-tls.ts'
 import {
@@ -30,9 +31,12 @@ export interface Listener {
   setLimits(limits: ListenerLimits): void
   /** Stops accepting connections. Requests on open connections are still handled. */
   closePort(): void
+  /** For an inherited socket: like `closePort`, until `resume`. */
+  pause(): void
+  resume(): void
   /**
    * From now on, each response closes its connection. Resolves when no idle connection remains, or closes those after
-   * `graceMs`. If the port is still open, connections that open meanwhile do not count.
+   * `graceMs`. If it still accepts, connections that open meanwhile do not count.
    */
   readonly drain: (graceMs: number) => Promise<void>
   /** Resolves when the kernel has all output. A response can still wait for a slow client after its request has ended. */
@@ -141,6 +145,8 @@ export function createListener(
   })
 
   let isDraining = false
+  /** Defined while it is paused. */
+  let resumeAccepting: (() => void) | undefined
   const onRequest = (req: IncomingMessage, res: ServerResponse) => {
     const connection = connections.get(req.socket)
     // Requests that follow a closing response must not be processed (RFC 9112, 9.6). The client may
@@ -212,6 +218,11 @@ export function createListener(
     },
     // http.Server's own `close` also closes idle connections, which loses requests in transit.
     closePort: () => void net.Server.prototype.close.call(server),
+    pause: () => void (resumeAccepting = pauseAccepting(server)),
+    resume() {
+      resumeAccepting?.()
+      resumeAccepting = undefined
+    },
     async drain(graceMs) {
       isDraining = true
       // Responses that have not begun can still carry `Connection: close`.
@@ -219,7 +230,8 @@ export function createListener(
         if (newest?.headersSent === false) newest.shouldKeepAlive = false
       }
       const earlier = new Set<Duplex>([...connections.keys(), ...handshakes.values()])
-      const counts = (socket: Duplex) => !server.listening || earlier.has(socket)
+      const isAccepting = server.listening && resumeAccepting === undefined
+      const counts = (socket: Duplex) => !isAccepting || earlier.has(socket)
       const idle = () =>
         [...connections.values()].filter(({ isIdle, socket }) => isIdle && counts(socket))
       const opening = () => [...handshakes.values()].filter(counts)

@@ -95,10 +95,10 @@ export class Proxy {
     void endOpenReads(this.#upstreams)
   }
 
-  /** Refuses the requests that wait for a connection to the upstream. */
-  refuseWaits(): void {
+  /** Refuses the requests that wait for a connection to the upstream, or for their body. */
+  refuseWaits(awaited: 'connection' | 'body'): void {
     for (const upstream of this.#upstreams)
-      for (const exchange of upstream.openExchanges()) exchange.stopWaiting()
+      for (const exchange of upstream.openExchanges()) exchange.stopWaiting(awaited)
   }
 
   /** Like `whenIdle`, but without the requests to the proxy's own endpoints. */

@@ -1,7 +1,7 @@
 /**
  * What a stop waits for before it closes the components.
  *
- * After one grace period, a stop forwards nothing new. So each request that the upstream works on has nearly all of
+ * After one grace period, a stop admits nothing new. So each request that it has admitted has most of
  * `shutdownTimeout`. All other waits share the grace period. If an app has used its Pod's whole grace period, the
  * kubelet kills the sidecar two seconds after its SIGTERM, and the stop has to be recorded by then.
  *
@@ -17,7 +17,8 @@ import type { Components } from './assemble.ts'
 
 /**
  * The time for the next leader, idle connections, relayed requests, waiting writes and settle times. A busy client
- * uses each of its connections within it, and so receives `Connection: close` on each.
+ * uses each of its connections within it, and so receives `Connection: close` on each. It is at most a quarter of
+ * `shutdownTimeout`.
  */
 const GRACE_MS = 1_000
 
@@ -26,6 +27,12 @@ const LEAST_STEP_MS = 200
 
 /** How long clients may take to read the end of finished responses. */
 const FLUSH_MS = 5_000
+
+/**
+ * The port stays open this long after the last response, because its client may reconnect at once. A connection that
+ * the kernel has accepted is reset when the port closes, and its client cannot know that nothing was forwarded.
+ */
+const RECONNECT_MS = 50
 
 /** How often a stop checks whether the upstream has gone. */
 const POLL_MS = 100
@@ -37,38 +44,55 @@ export function closesPortLast({ isShared, leasing }: Components): boolean {
 
 /** Waits for the requests in progress, for `shutdownTimeout` at most. Calls `onClosing` before it closes the port. */
 export async function drain(components: Components, onClosing: () => void): Promise<void> {
-  const { replica, listeners, leasing, proxy, barrier, clock } = components
+  const { barrier, clock } = components
   const time = new StopTime(components)
-  const drainConnections = () =>
-    time.wait(whenAll(listeners.map((listener) => listener.drain(time.stepMs))))
-  const closePort = async () => {
-    for (const listener of listeners) listener.closePort()
-    await drainConnections()
-    leasing?.endpoint.stop()
-  }
-
   if (closesPortLast(components)) {
-    await drainConnections()
-    // At a moment without requests, the port can close before any is refused.
-    await time.wait(proxy.whenUpstreamIdle(), time.stepMs)
-    proxy.stop()
-    await finishRequests(components, time, proxy.whenUpstreamIdle())
+    await finishWithPortOpen(components, time)
     onClosing()
-    await closePort()
-    await time.wait(proxy.whenIdle(), LEAST_STEP_MS)
+    await closePort(components, time)
+    await time.wait(components.proxy.whenIdle(), LEAST_STEP_MS)
   } else {
     onClosing()
-    // First, or holders could not renew their leases until the last read here has ended.
-    if (leasing?.leases.isLeading === true)
-      await handOver(components, leasing.leases, time.graceEnd)
-    replica.resign()
-    await closePort()
-    proxy.stop()
-    await time.wait(proxy.whenIdle(), time.stepMs)
-    await finishRequests(components, time, proxy.whenIdle())
+    await finishWithPortClosed(components, time)
   }
   const leftMs = time.graceEnd - clock.now()
   if (barrier.settlingMs <= leftMs) await time.wait(barrier.whenIdle(), leftMs)
+}
+
+async function finishWithPortClosed(components: Components, time: StopTime): Promise<void> {
+  const { replica, leasing, proxy } = components
+  // First, or holders could not renew their leases until the last read here has ended.
+  if (leasing?.leases.isLeading === true) await handOver(components, leasing.leases, time.graceEnd)
+  replica.resign()
+  await closePort(components, time)
+  proxy.stop()
+  await time.wait(proxy.whenIdle(), time.stepMs)
+  await finishRequests(components, time, proxy.whenIdle())
+}
+
+/** Renews and releases leases until the other requests have ended. */
+async function finishWithPortOpen(components: Components, time: StopTime): Promise<void> {
+  const { listeners, leasing, proxy, clock } = components
+  // If the stop is quick, systemd keeps new connections for the next start, and nobody is refused.
+  const paused = listeners.filter(({ address }) => 'fd' in address)
+  for (const listener of paused) listener.pause()
+  await drainConnections(components, time)
+  proxy.stop()
+  leasing?.leases.stop()
+  const hasEnded = await time.wait(proxy.whenUpstreamIdle(), time.stepMs)
+  if (!hasEnded) for (const listener of paused) listener.resume()
+  await finishRequests(components, time, proxy.whenUpstreamIdle())
+  await new Promise<void>((resolve) => clock.after(RECONNECT_MS, resolve))
+}
+
+async function closePort(components: Components, time: StopTime): Promise<void> {
+  for (const listener of components.listeners) listener.closePort()
+  await drainConnections(components, time)
+  components.leasing?.endpoint.stop()
+}
+
+async function drainConnections({ listeners }: Components, time: StopTime): Promise<void> {
+  await time.wait(whenAll(listeners.map((listener) => listener.drain(time.stepMs))))
 }
 
 /** Refuses the requests that wait, and lets the others end. */
@@ -79,12 +103,14 @@ async function finishRequests(
 ): Promise<void> {
   const { listeners, leasing, proxy, barrier } = components
   barrier.refuseWaits()
-  proxy.refuseWaits()
+  proxy.refuseWaits('connection')
   void leasing?.relay?.close()
   const ended = whenEnded.then(async () => {
     await time.wait(whenAll(listeners.map(({ flush }) => flush())), FLUSH_MS)
   })
   while (!(await time.wait(ended, POLL_MS)) && !time.isOver) {
+    // The upstream must have time for a body that is still being buffered.
+    if (time.isHalfOver) proxy.refuseWaits('body')
     // The rest cannot be forwarded any more, such as uploads that are still being buffered.
     if (await hasUpstreamGone(components)) break
   }
@@ -93,18 +119,25 @@ async function finishRequests(
 /** The limits of a stop that begins now. */
 class StopTime {
   readonly graceEnd: number
+  readonly #half: number
   readonly #deadline: number
   readonly #clock: Clock
 
   constructor({ settings, clock }: Components) {
-    this.graceEnd = clock.now() + GRACE_MS
-    this.#deadline = clock.now() + settings.current.config.shutdownTimeoutMs
+    const { shutdownTimeoutMs } = settings.current.config
+    this.graceEnd = clock.now() + Math.min(GRACE_MS, shutdownTimeoutMs / 4)
+    this.#half = clock.now() + shutdownTimeoutMs / 2
+    this.#deadline = clock.now() + shutdownTimeoutMs
     this.#clock = clock
   }
 
   /** The time for a step that shares the grace period. */
   get stepMs(): number {
     return Math.max(this.graceEnd - this.#clock.now(), LEAST_STEP_MS)
+  }
+
+  get isHalfOver(): boolean {
+    return this.#clock.now() >= this.#half
   }
 
   get isOver(): boolean {

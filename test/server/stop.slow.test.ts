@@ -1,7 +1,8 @@
 /** After its first second, a stop forwards nothing new. With SQLite and leases, it closes the port last. */
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import { acquire, leased, renew } from '../lease/asks.ts'
+import { codeOf } from '../../src/base/errors.ts'
+import { acquire, leased, release, renew } from '../lease/asks.ts'
 import { startPair } from '../lease/pair.ts'
 import {
   connect,
@@ -189,7 +190,35 @@ test('a worker whose slow writes follow each other cannot prolong a stop', async
   const stopped = proxy.close()
   await whenRefusing(proxy).finally(() => api.seen[0]?.res.end())
   assert.equal((await first).headers.connection, 'close')
-  await assert.rejects(slow(), { code: 'ECONNREFUSED' })
+  // It must learn that nothing was forwarded, which a reset would not tell.
+  const next = await slow().then(
+    ({ status }) => status,
+    (error: unknown) => codeOf(error),
+  )
+  assert.ok(next === 503 || next === 'ECONNREFUSED', String(next))
+  assert.equal((await stopped).clean, true)
+})
+
+test('a stop refuses a body that is still being buffered after half of its time', async (t) => {
+  const { api, proxy } = await start(t, { shutdownTimeoutMs: 4_000, fence: { bufferBytes: 1e6 } })
+  const { client } = await beginUpload(t, proxy, await tokenFor(proxy))
+  assert.equal((await proxy.close()).clean, true)
+  await until(() => client.received !== '' || client.closed)
+  assert.match(client.received, /^HTTP\/1.1 503.*Nothing was forwarded/s)
+  assert.equal(api.seen.length, 0)
+})
+
+test('a stop grants no lease, and still releases one', async (t) => {
+  const { proxy } = await start(t)
+  const lease = await otherLease(proxy)
+  const upload = await beginUpload(t, proxy, await tokenFor(proxy))
+  const stopped = proxy.close()
+  const ask = async () => {
+    await whenRefusing(proxy)
+    assert.equal((await release(proxy.port, lease)).status, 204)
+    assert.equal((await acquire(proxy.port, { scope: '/jobs/1' })).status, 503)
+  }
+  await ask().finally(upload.finish)
   assert.equal((await stopped).clean, true)
 })
 

@@ -90,8 +90,8 @@ export interface OpenRead {
 
 /** An exchange, as a stop sees it. */
 export interface OpenExchange {
-  /** Aborts the exchange if it waits for a connection. Nothing has been sent then. */
-  stopWaiting(): void
+  /** Aborts the exchange if it has sent nothing, because it waits for that. */
+  stopWaiting(awaited: 'connection' | 'body'): void
   /** Undefined if a stop has to wait for it. */
   asOpenRead(): OpenRead | undefined
 }

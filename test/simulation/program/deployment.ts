@@ -30,6 +30,7 @@ export interface Setup {
   readonly settle?: number
   readonly sessionTtl?: number
   readonly takeoverTimeout?: number
+  readonly shutdownTimeout?: number
   readonly buffer?: string
   readonly maxConnections?: number
   /** They come before the route of the jobs. */
@@ -227,6 +228,7 @@ export class Deployment {
       listen: `127.0.0.1:${portOf(replica)}`,
       admin: `127.0.0.1:${portOf(replica) + 100}`,
       data: dataFolderOf(replica),
+      shutdownTimeout: text(this.#setup.shutdownTimeout),
       upstream: {
         url: `http://127.0.0.1:${API_PORT}`,
         responseTimeout: text(responseTimeout),

@@ -8,7 +8,8 @@ import { createInterface } from 'node:readline'
 import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { loadConfig } from '../../../src/config/config.ts'
-import { portOf, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
+import { leased, renew } from '../../lease/asks.ts'
+import { portOf, request, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { CLI } from '../../support/built.ts'
 
@@ -46,9 +47,10 @@ test('the service has a store that outlives it, and time for a clean stop', () =
 })
 
 /** The program with sockets from systemd, such as `http=0,admin=0`: see systemd.py. */
-async function startWithSockets(t: TestContext, sockets: string) {
+async function startWithSockets(t: TestContext, sockets: string, more: object = {}) {
   const folder = await temporaryFolder(t)
-  const upstream = await startUpstream(t)
+  // The test responds to a read.
+  const upstream = await startUpstream(t, ({ method, res }) => method === 'GET' || res.end('done'))
   const config = path.join(folder, 'config.json')
   const settings = {
     // Would fail, because nobody may listen there.
@@ -57,6 +59,7 @@ async function startWithSockets(t: TestContext, sockets: string) {
     upstream: { url: upstream.url },
     routes: [{ path: '/jobs/{job:int}/**' }],
     data: folder,
+    ...more,
   }
   writeFileSync(config, JSON.stringify(settings))
   const command = [process.execPath, CLI, 'serve', '--config', config]
@@ -75,6 +78,7 @@ async function startWithSockets(t: TestContext, sockets: string) {
       .map((line) => JSON.parse(line) as Record<string, unknown>)
       .filter(({ event }) => event === name)
   return {
+    upstream,
     events,
     stderr: () => stderr,
     restart: () => child.stdin.write('\n'),
@@ -91,12 +95,12 @@ async function startWithSockets(t: TestContext, sockets: string) {
 }
 
 /** Writes again and again to a scope of its own. */
-function keepWriting(job: number, place: http.RequestOptions) {
+function keepWriting(job: number, place: http.RequestOptions, token = '1') {
   const writer = { accepted: 0, wrong: [] as string[], stop }
   let going = true
   const write = () =>
     new Promise<void>((resolve) => {
-      const headers = { 'Fencing-Token': 1 }
+      const headers = { 'Fencing-Token': token }
       const req = http.request({ ...place, method: 'PUT', path: `/jobs/${job}`, headers })
       req.on('error', (error) => {
         const connection = req.reusedSocket ? 'a kept connection' : 'a new connection'
@@ -121,9 +125,9 @@ function keepWriting(job: number, place: http.RequestOptions) {
 }
 
 describe('sockets from systemd', { skip: lacking(['/usr/bin/python3'], 'python3') }, () => {
-  test('take the place of listen and admin, and no request is refused while the program restarts', async (t) => {
+  async function restartUnderLoad(t: TestContext, leases: boolean): Promise<void> {
     const file = path.join(await temporaryFolder(t), 'fence.sock')
-    const program = await startWithSockets(t, `http=0,http=${file},admin=0`)
+    const program = await startWithSockets(t, `http=0,http=${file},admin=0`, { leases })
     await program.hasStarted(1)
     const [started = {}] = program.events('started')
     const [tcp = '', unix] = String(started['data']).split(', ')
@@ -132,9 +136,12 @@ describe('sockets from systemd', { skip: lacking(['/usr/bin/python3'], 'python3'
     const port = portOf(tcp)
     const keepAlive = new http.Agent({ keepAlive: true })
     t.after(() => keepAlive.destroy())
+    const tokenOf = async (job: number) =>
+      leases ? (await leased(port, { scope: `/jobs/${job}`, ttl: '10m' })).token : undefined
+    const tokens = await Promise.all([0, 1, 2, 3].map(tokenOf))
     const writers = [{ port }, { socketPath: file }].flatMap((place, i) => [
-      keepWriting(2 * i, { ...place, agent: false }),
-      keepWriting(2 * i + 1, { ...place, agent: keepAlive }),
+      keepWriting(2 * i, { ...place, agent: false }, tokens[2 * i]),
+      keepWriting(2 * i + 1, { ...place, agent: keepAlive }, tokens[2 * i + 1]),
     ])
     t.after(() => writers.forEach((writer) => void writer.stop()))
     for (let starts = 1; starts <= 3; starts++) {
@@ -158,6 +165,28 @@ describe('sockets from systemd', { skip: lacking(['/usr/bin/python3'], 'python3'
     )
     assert.ok(program.events('stopped').every(({ clean }) => clean === true))
     assert.ok(existsSync(file))
+  }
+
+  test('take the place of listen and admin, and no request is refused while the program restarts', (t) =>
+    restartUnderLoad(t, false))
+
+  test('refuse no request in a restart with leases either', (t) => restartUnderLoad(t, true))
+
+  test('serve renewals while a stop waits for a slow request', async (t) => {
+    const program = await startWithSockets(t, 'http=0,admin=0', { leases: true })
+    await program.hasStarted(1)
+    const port = portOf(String(program.events('started')[0]?.['data']))
+    const { lease } = await leased(port, { scope: '/jobs/1', ttl: '10m' })
+    const download = request(port, { path: '/export' })
+    await until(() => program.upstream.seen.length === 1)
+    const { res } = program.upstream.seen[0] ?? assert.fail()
+    res.writeHead(200, { 'Content-Length': 4 }).write('do')
+    program.restart()
+    await until(() => program.events('stopping').length === 1)
+    assert.equal((await renew(port, lease).finally(() => res.end('ne'))).status, 200)
+    assert.equal((await download).body, 'done')
+    await program.hasStarted(2)
+    assert.equal(program.events('stopped')[0]?.['clean'], true)
   })
 
   test('that take no connections are refused with an explanation', async (t) => {

@@ -247,8 +247,8 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     this.abortFor('unavailable')
   }
 
-  stopWaiting(): void {
-    if (this.#phase === 'borrowing') this.abortFor('stopping')
+  stopWaiting(awaited: 'connection' | 'body'): void {
+    if (this.#phase === (awaited === 'body' ? 'collecting' : 'borrowing')) this.abortFor('stopping')
   }
 
   /** Undefined if a stop has to wait for it. A POST that counts as a read may be a write, until it has a response. */

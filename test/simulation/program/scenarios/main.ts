@@ -11,6 +11,7 @@ import { MOVES } from './moves.ts'
 import { ONCE } from './once.ts'
 import type { Scenario } from './scenario.ts'
 import { SETTLE } from './settle.ts'
+import { STOP } from './stop.ts'
 import { UNFENCED } from './unfenced.ts'
 
 export interface Result {
@@ -41,7 +42,7 @@ async function run(scenario: Scenario): Promise<string | undefined> {
 }
 
 const results: Result[] = []
-for (const scenarios of [SETTLE, MOVES, ONCE, LEASES, UNFENCED, FINDINGS]) {
+for (const scenarios of [SETTLE, MOVES, ONCE, LEASES, STOP, UNFENCED, FINDINGS]) {
   for (const [name, scenario] of Object.entries(scenarios))
     results.push({ name, failure: await run(scenario) })
 }
