@@ -298,7 +298,7 @@ function incomplete(path: string, what: string): StoreFileError {
 function mismatched(path: string): StoreFileError {
   return new StoreFileError(
     'mismatched',
-    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. If you know that ${path} is the latest, and was copied after a stop, move every -wal file out of its folder`,
+    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. If you know that ${path} is the latest, and was copied after a stop, move its -wal away, and that of history.db too`,
   )
 }
 
