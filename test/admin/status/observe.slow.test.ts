@@ -52,3 +52,23 @@ test('one nightly write is still listed after a flood with the same reason, and 
   assert.equal(code, 1)
   it.assertOutput('nightly')
 })
+
+test('with --declare, status says what each writer lacks, asks about reads, and says when to enforce', async (t) => {
+  const it = await stage(t, { routes: undefined }, { ...OBSERVE, declare: ['nightly', 'backup-{repo}'] })
+  const named = { headers: { 'Fencing-Token-Scope': 'nightly' } }
+  await it.send('POST /api/v2/silences')
+  await it.send('DELETE /api/v2/silence/7', 5, '10.0.0.2')
+  await it.send('POST /query', 5, '10.0.0.3', named)
+  await it.restart()
+  await it.send('POST /query', undefined, '10.0.0.4')
+  await it.send('POST /runs/search', undefined, '10.0.0.4')
+  const { text } = await it.run('status')
+  assert.match(text, /'\/query', methods: \[POST\], declare: .*, missingToken: pass/)
+  assert.match(text, /'\/runs\/search', methods: \[POST\], mode: pass/)
+  assert.doesNotMatch(text, /without --observe/)
+
+  it.pass(10 * MINUTE)
+  await it.send('POST /api/v2/silences', 5, '10.0.0.1', named)
+  assert.match((await it.run('status')).text, /What to do\n {2}- When every job .* without --observe/)
+  it.assertOutput('declared')
+})
