@@ -19,7 +19,7 @@ function parseWrites(text: string): UnroutedWrite[] {
 }
 
 const NEW: Record<string, [writes: string, ...routes: string[]]> = {
-  'the tutorial': ['PUT /jobs/17/state, POST /jobs/17/result', JOBS],
+  'a collection of jobs': ['PUT /jobs/17/state, POST /jobs/17/result', JOBS],
   'two collections': [
     `PUT /api/v1/jobs/17, DELETE /api/v1/orders/${UUID}/items/3`,
     "{ path: '/api/v1/jobs/{id:int}/**' }",
@@ -149,6 +149,17 @@ for (const [name, [writes, ...existing]] of Object.entries(REPLACED)) {
     assert.deepEqual({ lines, isReplacement }, { lines: [ALL], isReplacement: true })
   })
 }
+
+test('a route for writes that pass today only observes, unless --observe does that', () => {
+  const config = { ...load([JOBS]), unmatchedWrites: 'pass' } as const
+  const writes = parseWrites('PUT /orders/3')
+  const [passing, byFlag] = [
+    config,
+    { ...config, observe: { unmatchedWrites: 'reject' } } as const,
+  ].map((one) => suggestRoutes(writes, one).routes[0]?.route)
+  assert.equal(passing, "{ path: '/orders/{id:int}/**', mode: observe }")
+  assert.equal(byFlag, "{ path: '/orders/{id:int}/**' }")
+})
 
 test('suggests no more routes than a configuration can have', () => {
   const config = load([JOBS])

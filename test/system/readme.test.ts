@@ -99,6 +99,15 @@ test('with --declare, a worker with its own tokens is fenced by the name that it
   assert.match(await ask(write.replace('42', '41'), port), /^HTTP\/1\.1 409 /)
 })
 
+test('reload says that a proxy without a file has nothing to read', async (t) => {
+  const { folder } = await start(t, sample('declare'))
+  const { stdout } = spawnSync('dist/cli.js', ['reload', '--data', folder], { encoding: 'utf8' })
+  assert.match(
+    stdout,
+    /started without a configuration file, so no route or other setting has changed/,
+  )
+})
+
 test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
   const { port } = await start(t, `${START} --leases`)
   const response = await ask(LEASE, port)

@@ -83,7 +83,7 @@ function editFile({ lead, why, place, routes }: RouteChange, file: string): Advi
       : `add this at the ${place} of routes in ${file}, and reload`
   return {
     what: `${lead} ${edit}.`,
-    why,
+    why: file.endsWith('.json') ? `${why} This is YAML, so convert it to JSON.` : why,
     command: routes.map(({ route }) => `- ${route}`).join('\n'),
   }
 }

@@ -25,7 +25,7 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   const routes = replacement === undefined ? suggestions : [replacement]
   if (routes.length === 0) return []
   const place = replacement === undefined ? 'end' : 'all'
-  const why = explain(routes)
+  const why = explain(routes, isEnforcing)
   // Scanners send writes without a route, too.
   const lead = handling === 'refused' ? 'If they are yours,' : 'To fence them,'
   const keepsNames = isEnforcing && replacement === undefined
@@ -89,11 +89,12 @@ function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
   ]
 }
 
-function explain(routes: readonly Suggestion[]): string {
+function explain(routes: readonly Suggestion[], isEnforcing: boolean): string {
   const scopes = listNames(unique(routes.flatMap(({ scope }) => (scope ? readable(scope) : []))))
   const [{ kind } = { kind: 'wide' }] = routes
   if (kind === 'declared') return 'The workers name the scopes of these writes, too.'
   if (kind !== 'narrow')
     return `These writes share the scope ${scopes}, so all their workers need one lock, and take turns.`
-  return `Each id gets a scope, such as ${scopes}. Does each id have its own lock, and does no other path change it? If not, let the workers name their locks with --declare.`
+  const steps = isEnforcing ? ', after the steps under "Changing scope names" in the manual' : ''
+  return `Each id gets a scope, such as ${scopes}. Does each id have its own lock, and does no other path change it? If not, let the workers name their locks with --declare${steps}.`
 }

@@ -54,7 +54,11 @@ test('one nightly write is still listed after a flood with the same reason, and 
 })
 
 test('with --declare, status says what each writer lacks, asks about reads, and says when to enforce', async (t) => {
-  const it = await stage(t, { routes: undefined }, { ...OBSERVE, declare: ['nightly', 'backup-{repo}'] })
+  const it = await stage(
+    t,
+    { routes: undefined },
+    { ...OBSERVE, declare: ['nightly', 'backup-{repo}'] },
+  )
   const named = { headers: { 'Fencing-Token-Scope': 'nightly' } }
   await it.send('POST /api/v2/silences')
   await it.send('DELETE /api/v2/silence/7', 5, '10.0.0.2')
@@ -69,6 +73,9 @@ test('with --declare, status says what each writer lacks, asks about reads, and 
 
   it.pass(10 * MINUTE)
   await it.send('POST /api/v2/silences', 5, '10.0.0.1', named)
-  assert.match((await it.run('status')).text, /What to do\n {2}- When every job .* without --observe/)
+  assert.match(
+    (await it.run('status')).text,
+    /What to do\n {2}- When every job .* without --observe/,
+  )
   it.assertOutput('declared')
 })
