@@ -3,7 +3,7 @@
  * must not be reported as late, neither before the reset nor after it. Pure.
  */
 import { groupBy, sumBy } from '../../base/lists.ts'
-import { parseToken, type Token } from '../../base/token.ts'
+import { parseToken } from '../../base/token.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import type { Row } from '../../telemetry/records/types.ts'
 import { OBSERVED } from '../diagnosis/entries.ts'
@@ -34,7 +34,8 @@ export function classifyStale(
     const mark = tokenOf(entry.mark)
     if (resets.some((reset) => isUndoneBy(entry, reset))) return true
     // One client may have raised more marks than were examined.
-    if (hasHighMark && isOutlier(mark, tokenOf(entry.token))) return true
+    if (hasHighMark && isOutlier(parseToken(entry.mark ?? ''), parseToken(entry.token ?? '')))
+      return true
     return mark > (bounds.get(entry.scope ?? '') ?? mark)
   }
   const forwarded = stale.filter(({ result }) => result === OBSERVED)
@@ -84,6 +85,6 @@ export function withoutMisjudged<T extends Row>(
   })
 }
 
-function tokenOf(text = ''): Token {
+function tokenOf(text = ''): bigint {
   return parseToken(text) ?? 0n
 }

@@ -102,7 +102,8 @@ test('writes that were late under any mark are still reported, also after the re
   await send(it, [41, 40, TIMESTAMP, 42, 43, 44, 42])
   const countLate = async () => {
     const { findings } = await it.overview()
-    return findings.find((finding) => finding.kind === 'stale_forwarded')?.count
+    const late = findings.find(({ kind }) => kind === 'stale_forwarded')
+    return late !== undefined && 'count' in late ? late.count : 0
   }
   // The history has merged both writes with the token 42.
   assert.equal(await countLate(), 4)
