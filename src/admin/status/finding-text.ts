@@ -34,14 +34,8 @@ import {
   nameSenders,
   nameWriter,
   nameWriters,
+  type Described,
 } from './wording.ts'
-
-export interface Described {
-  /** One short sentence. */
-  readonly title: string
-  readonly text: string
-  readonly advice: readonly Advice[]
-}
 
 export function describeFinding(finding: Finding, overview: Overview): Described {
   const now = Date.parse(overview.now)

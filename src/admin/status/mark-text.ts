@@ -5,7 +5,7 @@ import { wasLetThrough } from '../diagnosis/entries.ts'
 import { isOutlier } from '../diagnosis/high-mark.ts'
 import { command, readable } from '../diagnosis/words.ts'
 import type { Overview, RecentEntry, ScopeView } from '../views.ts'
-import type { Described } from './finding-text.ts'
+import type { Described } from './wording.ts'
 
 const KEEP_OBSERVING: Advice = {
   what: 'Keep observing until the mark is corrected.',

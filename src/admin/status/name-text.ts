@@ -2,8 +2,7 @@
 import { sumBy } from '../../base/lists.ts'
 import { andOthers, readable, thousands } from '../diagnosis/words.ts'
 import type { NamedWrite, NamesConflict, NameView, UnlistedProxy } from '../findings/finding.ts'
-import type { Described } from './finding-text.ts'
-import { ago, countOf, listNames } from './wording.ts'
+import { ago, countOf, listNames, type Described } from './wording.ts'
 
 export interface NameLine {
   readonly writes: string

@@ -7,11 +7,11 @@ import type { Advice } from '../diagnosis/advice.ts'
 import { counted, zonedTime } from '../diagnosis/words.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
-import { describeFinding, type Described } from './finding-text.ts'
+import { describeFinding } from './finding-text.ts'
 import { describeNames, type NameLine } from './name-text.ts'
 import { seemsCorrected } from './remedies.ts'
 import { describeRoutes, type RouteLines } from './route-text.ts'
-import { countOf } from './wording.ts'
+import { countOf, type Described } from './wording.ts'
 
 export interface Statement extends Described {
   readonly severity: Severity

@@ -1,7 +1,15 @@
 /** Phrases that several findings share. Paths and senders are untrusted client input. */
+import type { Advice } from '../diagnosis/advice.ts'
 import { senderOf } from '../diagnosis/owners.ts'
 import { duration, readable, thousands } from '../diagnosis/words.ts'
 import type { WriteExample, Writer } from '../findings/finding.ts'
+
+export interface Described {
+  /** One short sentence. */
+  readonly title: string
+  readonly text: string
+  readonly advice: readonly Advice[]
+}
 
 /** `1 write`, `1,264 writes`. With a verb: `1 write was`, `2 writes were`. */
 export function countOf(count: number, thing: string, singular?: string, plural?: string): string {
