@@ -5,7 +5,7 @@ import { getJson } from '../../admin/ask.ts'
 import { assertCommand, command, stop } from '../../cli/operator.ts'
 import { request, startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
-import { releasedCli, REPLICA_RELEASES } from '../../support/releases.ts'
+import { releasedCli, RELEASES, REPLICA_RELEASES } from '../../support/releases.ts'
 
 for (const release of REPLICA_RELEASES) {
   test(`the history of ${release} opens whole, and reveals a wrong mark`, async (t) => {
@@ -13,7 +13,8 @@ for (const release of REPLICA_RELEASES) {
     const released = await startProgram(t, url, { folder, cli: await releasedCli(release) })
     for (const token of [41, 1_700_000_000, 42, 42, 43]) await write(released.port, token)
     const entries = await getJson<HistoryEntry[]>(released, '/history?scope=/jobs/17')
-    await assertCommand(released, 'status', 1, /older release/)
+    const keepsRecords = RELEASES.indexOf(release) >= RELEASES.indexOf('85e58d5')
+    await assertCommand(released, 'status', 1, keepsRecords ? /seems too high/ : /older release/)
     await stop(released)
     const proxy = await startProgram(t, url, { folder })
     assert.deepEqual(await getJson(proxy, '/history?scope=/jobs/17'), entries)
