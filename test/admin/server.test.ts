@@ -213,7 +213,8 @@ test('every metric exists after one request of each kind, and none shows a scope
     NAMES.filter((name) => !present.has(name)),
     [],
   )
-  assert.doesNotMatch(response.body, /hidden|704[12]/)
+  // A measured value can have any digits.
+  assert.doesNotMatch(response.body, /hidden|(?<![\d.])704[12]\b/)
   const routes = new Set([...response.body.matchAll(/route="([^"]*)"/g)].map(([, route]) => route))
   assert.deepEqual([...routes].sort(), ['/jobs/{job}/**', 'none'])
   const results = Object.entries({
