@@ -60,7 +60,7 @@ function nextStep(finding: NotEnforcing, passing: string | undefined, overview: 
   if (finding.observing === 0) return SEND_TRAFFIC
   const when = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}`
   const why =
-    'The proxy knows nothing about a job that has not run yet. Observed writes do not settle, so first pause the workers until the API has finished them.'
+    'The proxy knows nothing about a job that has not run yet. Observed writes do not settle, so first pause the workers for as long as the API may still apply one: settle, or 5 seconds if that is not set, or responseTimeout if a write has just failed.'
   if (!finding.byFlag)
     return { what: `${when}, set mode: enforce on the routes that observe, and reload.`, why }
   const what = `${when}, restart the proxy without --observe.`
