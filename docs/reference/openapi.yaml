@@ -1859,7 +1859,7 @@ components:
         at:
           type: string
     NamesConflict:
-      description: PUT, PATCH or DELETE changed one URL under names that do not fence each other. It comes from a sample of the writes.
+      description: Two writes changed one URL under names that do not fence each other. It comes from a sample of the writes.
       type: object
       required:
         - severity

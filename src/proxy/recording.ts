@@ -21,8 +21,8 @@ export function recordWrite(
   if ('route' in plan && plan.route.declared.items.length > 0) recordNames(recorder, request, plan)
 }
 
-/** These methods change what their URL names. A POST may create something else, or only read. */
-const CHANGING: ReadonlySet<string> = new Set(['PUT', 'PATCH', 'DELETE'])
+/** These methods may change what their URL names. */
+const CHANGING: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE'])
 
 /** Only the fence's acceptance shows that the sender holds the names. */
 function recordNames(

@@ -195,7 +195,7 @@ export interface ScopesAffected extends Judged {
   readonly isCut: boolean
 }
 
-/** PUT, PATCH or DELETE changed one URL under names that do not fence each other. It comes from a sample of the writes. */
+/** Two writes changed one URL under names that do not fence each other. It comes from a sample of the writes. */
 export interface NamesConflict extends Judged {
   readonly kind: 'names_conflict'
   /** Without its query, which was the same in both writes. */

@@ -52,6 +52,8 @@ export class DeclaredNames {
       last.at = at
       return
     }
+    // A POST may only read, so it must not hide a certain change.
+    if (method === 'POST' && last !== undefined && last.method !== 'POST') return
     if (names.join('').length > MAX_NAMES_LENGTH) {
       this.#changes.delete(url)
       return
@@ -118,6 +120,9 @@ export class DeclaredNames {
 
 /** Whether two changes of one URL had no name in common. After a longer pause, the URL may have a new owner. */
 export function areInConflict(earlier: Change, later: Change): boolean {
+  // Many jobs may POST to one collection. Only a DELETE suggests that the POST has created what its URL names.
+  if (later.method === 'POST' || (earlier.method === 'POST' && later.method !== 'DELETE'))
+    return false
   return (
     later.at - earlier.at < NIGHTLY_MS && !earlier.names.some((name) => later.names.includes(name))
   )

@@ -177,7 +177,7 @@ export interface NameUse {
   until: number
 }
 
-/** A PUT, PATCH or DELETE that the fence has accepted, and that has succeeded. */
+/** A POST, PUT, PATCH or DELETE that the fence has accepted, and that has succeeded. */
 export interface Change {
   readonly method: string
   /** Its path. If it has a query or is too long, a `?` and a digest of the whole target follow. */

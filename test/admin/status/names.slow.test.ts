@@ -61,6 +61,18 @@ test('writes that do not change one URL under two names raise no alarm', async (
   await it.expect()
 })
 
+test('a POST counts only if another name deletes its URL, as with the snapshots of restic', async (t) => {
+  const it = await stage(t, DECLARED)
+  await send(it, 'POST /snapshots/1f', WEB1)
+  await send(it, 'POST /items', WEB1)
+  await send(it, 'PUT /items', WEB2)
+  await send(it, 'POST /items', WEB1)
+  await send(it, 'DELETE /items', WEB2)
+  await it.expect()
+  await send(it, 'DELETE /snapshots/1f', WEB2)
+  await it.expect('warning names_conflict')
+})
+
 test('a stale write that was only forwarded is no use of its name', async (t) => {
   const it = await stage(t, DECLARED, { observe: true })
   await send(it, 'PUT /a', WEB1)
