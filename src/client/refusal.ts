@@ -11,7 +11,7 @@ const TYPE_PREFIX = 'urn:fencing-proxy:problem:'
 export interface ErrorResponse {
   /** Takes a name in lower case. */
   header(name: string): string | undefined
-  /** Undefined if the body did not arrive whole, or the request was a HEAD. */
+  /** Undefined if the body did not arrive whole, cannot be decoded, or the request was a HEAD. */
   text(): Promise<string | undefined>
 }
 

@@ -7,6 +7,8 @@ import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { gzipSync } from 'node:zlib'
 import { WebSocket, WebSocketServer } from 'ws'
 import { selfSigned, selfSignedBy } from '../../support/certificate.ts'
 import { freePort } from '../../support/free-port.ts'
@@ -34,6 +36,7 @@ function send(
 }
 
 const TOKEN = ['--token', '7']
+const STOPPING = { Connection: 'close', 'Fencing-Result': 'unavailable' }
 
 describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
   test('keeps header bytes, after a length and before a late body', async (t) => {
@@ -52,6 +55,60 @@ describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
       const response = await send(local, 'PUT /', ['Content-Length: 1', header, ...more], 'a')
       for (const head of [heads.at(-1), response]) assert.ok(head?.includes(header), head)
     }
+  })
+
+  test('sends the whole body again, if a stop refuses an upload that it has not read', async (t) => {
+    const lengths: number[] = []
+    let attempts = 0
+    const respond = async (req: http.IncomingMessage, res: http.ServerResponse) => {
+      if (attempts++ === 0) {
+        // As on a slow network, the buffers are full when the refusal arrives.
+        await sleep(500)
+        res.writeHead(503, STOPPING).flushHeaders()
+      } else {
+        lengths.push((await text(req)).length)
+        res.end()
+      }
+    }
+    const server = http.createServer((req, res) => void respond(req, res))
+    t.after(() => server.close().closeAllConnections())
+    const { local } = await startIdleRun(t, `http://127.0.0.1:${await listenOn(server)}`, TOKEN)
+    const upload = http.request(local, { method: 'PUT', agent: false })
+    upload.on('error', () => undefined).write(Buffer.alloc(20_000_000))
+    const [{ statusCode }] = (await once(upload.end(), 'response')) as [http.IncomingMessage]
+    upload.destroy()
+    // A kernel with large buffers takes more than `run` keeps.
+    assert.deepEqual([statusCode, lengths], attempts === 1 ? [503, []] : [200, [20_000_000]])
+  })
+
+  test('says once that it waits, however many requests a stop refuses', async (t) => {
+    const refused = new Set<string>()
+    const { url } = await startUpstream(t, ({ res, url }) => {
+      if (!refused.has(url)) res.writeHead(503, STOPPING)
+      refused.add(url)
+      res.end()
+    })
+    const { run, local } = await startIdleRun(t, url, TOKEN)
+    const writes = Array.from({ length: 20 }, (_, i) => send(local, `DELETE /${i}`))
+    for (const response of await Promise.all(writes)) assert.match(response, /^HTTP\/1.1 200/)
+    assert.match(run.stderr, /^fencing-proxy: waiting for the proxy[^\n]*\n$/)
+  })
+
+  test('recognizes a refusal that an ingress has compressed', async (t) => {
+    const { url } = await startUpstream(t, ({ res }) => {
+      res.writeHead(409, {
+        'Content-Type': 'application/problem+json',
+        'Content-Encoding': 'gzip',
+        'Cache-Control': 'no-store',
+        'X-Request-Id': 'a',
+        'Fencing-Result': 'stale',
+      })
+      res.end(gzipSync('{"type":"urn:fencing-proxy:problem:stale"}'))
+    })
+    const { run, local } = await startIdleRun(t, url, TOKEN)
+    await send(local, `DELETE ${SCOPE}`, ['Accept-Encoding: gzip'])
+    run.child.stdin.end()
+    await run.exits(76)
   })
 
   test('passes on that the upstream is unreachable, also to an upload, and connects again', async (t) => {

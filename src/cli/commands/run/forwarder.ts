@@ -2,8 +2,8 @@ import { EventEmitter } from 'node:events'
 import http from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import httpProxy from 'http-proxy'
-import { pause } from '../../../client/timers.ts'
 import { flushHead } from '../../../http/flush-head.ts'
 import { drop } from '../../../http/net/drop.ts'
 import { EXIT, RunError } from './exit.ts'
@@ -147,7 +147,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     outgoing.once('close', discardBody)
     outgoing.once('response', (response) => {
       if (resend.follows(response)) {
-        req.unpipe()
+        // If the pipe was waiting for `drain`, `unpipe` lets the body flow on, beyond what can be kept.
+        req.unpipe().pause()
         outgoing.off('close', discardBody).destroy()
         void this.#forwardAgain(req, res)
         return
@@ -171,7 +172,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
     // http-proxy adds listeners to both for each attempt.
     for (const emitter of [req, res]) emitter.setMaxListeners(0)
-    await pause(RESEND_AFTER_MS, this.#ownership.signal)
+    await sleep(RESEND_AFTER_MS, undefined, { ref: false })
     closeIfGone(req.socket)
     if (!req.socket.destroyed) await this.forward(req, res)
   }

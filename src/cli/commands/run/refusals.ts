@@ -30,7 +30,9 @@ export function readBody(
       if (body.length < MAX_BYTES) body += chunk.toString()
       else resolve(body)
     })
-    response.once('close', () => resolve(response.complete && method !== 'HEAD' ? body : undefined))
+    // An ingress may have compressed the body.
+    const isReadable = method !== 'HEAD' && response.headers['content-encoding'] === undefined
+    response.once('close', () => resolve(response.complete && isReadable ? body : undefined))
   })
 }
 

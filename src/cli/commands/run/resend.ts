@@ -28,9 +28,11 @@ export class Resend {
     })
   }
 
-  /** Writes what earlier attempts have read of the body. */
+  /** Writes what earlier attempts have read of the body. Without that, the rest must not pass for the whole. */
   writeTo(outgoing: http.ClientRequest): void {
-    for (const chunk of this.#chunks ?? []) outgoing.write(chunk)
+    if (this.#chunks === undefined)
+      outgoing.destroy(new Error('the body is too long to send again'))
+    else for (const chunk of this.#chunks) outgoing.write(chunk)
   }
 
   /** Whether to send the request again after this response. If not, it forgets the body. */
