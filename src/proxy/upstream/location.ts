@@ -25,6 +25,7 @@ const PATTERNS = new Map([
 ])
 
 const REDIRECTS = new Set([301, 302, 303, 307, 308])
+const KEEP_METHOD = new Set([307, 308])
 const LOOPBACK = ['localhost', '127.0.0.1', '[::1]']
 
 type Api = Pick<Config['upstream'], 'url' | 'socketPath' | 'host' | 'rewritePort'>
@@ -37,6 +38,8 @@ interface Link {
   readonly headers: RequestHeaders
   /** The client goes there by itself. */
   readonly isFollowed: boolean
+  /** It sends its write there again, with the same method and body. */
+  readonly repeatsWrite: boolean
 }
 
 export class Locations implements LocationMapper {
@@ -101,7 +104,9 @@ export class Locations implements LocationMapper {
     const target = urlAt(origin, name === 'refresh' ? rest.replace(/['"].*/s, '') : rest)
     const source = urlAt(`${own}//${host ?? ''}`, path)
     const isRedirect = name === 'location' && REDIRECTS.has(status)
-    const link = { target, source, headers, isFollowed: isRedirect || name === 'refresh' }
+    const isFollowed = isRedirect || name === 'refresh'
+    const repeatsWrite = isRedirect && isSafe !== true && KEEP_METHOD.has(status)
+    const link = { target, source, headers, isFollowed, repeatsWrite }
     if (!this.#origins.has(origin) && !this.#namesApiByPort(link)) return undefined
     if (isRedirect && isSafe === true && targetOf(target) === targetOf(source)) {
       this.#warn?.(loopWarning(origin))
@@ -111,7 +116,7 @@ export class Locations implements LocationMapper {
     return before + (host === undefined ? rest.replace(/^[/\\]*/, '/') : `${own}//${host}${rest}`)
   }
 
-  #namesApiByPort({ target, source, headers, isFollowed }: Link): boolean {
+  #namesApiByPort({ target, source, headers, isFollowed, repeatsWrite }: Link): boolean {
     if (this.#address === undefined) return false
     const { scheme, port, aliases } = this.#address
     const mayBeApi =
@@ -122,8 +127,9 @@ export class Locations implements LocationMapper {
     const isTarget = (host: string) => parseOrigin(target.protocol, host) === target.origin
     if (gatewayHosts(headers, source.hostname).some(isTarget)) return false
     if (isFollowed && addsSlash(source, target)) return true
-    if (!this.#rewritesPort || (isFollowed && isLoginStep(source, target))) return false
-    return this.#isFenced(target.pathname)
+    // An API may use the same names for its parameters, so they must not take a write past the fence.
+    const isLogin = isFollowed && !repeatsWrite && isLoginStep(source, target)
+    return this.#rewritesPort && !isLogin && this.#isFenced(target.pathname)
   }
 
   /** Whether a route fences or observes some write to `path`. If the path is ambiguous, one may. */

@@ -208,6 +208,22 @@ test('a step of a login is kept, even if a route covers every path', async (t) =
   assert.equal(await isMapped(`http://front:PORT/new${query}`, { path: `/old${query}` }), true)
 })
 
+test('a redirect that repeats a write is mapped, whatever its parameters are', async (t) => {
+  const { isMapped } = await startRedirects(t, { routes: [EVERY_PATH] })
+  const ask = (method: string, status: string) => ({
+    method,
+    headers: { 'Fencing-Token': '1', 'X-Status': status },
+  })
+  for (const url of ['http://front:PORT/a?code=a&state=b', 'http://localhost:PORT/a?code=a']) {
+    for (const status of ['307', '308']) {
+      assert.equal(await isMapped(url, ask('POST', status)), true, url)
+      assert.equal(await isMapped(url, ask('GET', status)), false, url)
+    }
+    for (const status of ['302', '303'])
+      assert.equal(await isMapped(url, ask('POST', status)), false, url)
+  }
+})
+
 test("a gateway's public port is kept, even on a fenced path", async (t) => {
   const { isMapped } = await startRedirects(t, { routes: [EVERY_PATH] })
   for (const headers of [
