@@ -61,7 +61,8 @@ upstream:
   # host: api.example.org
 
   # A redirect to the client's host name with the API's port could bypass the proxy, so it is rewritten.
-  # Turn this off if another service has that name and port.
+  # If the API is on loopback, the other loopback names count too.
+  # Turn this off if another service has such a name and that port.
   rewritePort: true
 
   # If the upstream is silent for this long, the client gets a 504, and a write's outcome is unknown.

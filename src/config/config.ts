@@ -418,7 +418,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
       tls: upstream.tls,
       /** Replaces the client's Host header. */
       host: upstream.host,
-      /** Whether a URL with the client's host name and the upstream's port may name the upstream. */
+      /** Whether a URL with the upstream's port may name it by the client's host name, or by another loopback name. */
       rewritePort: upstream.rewritePort,
       responseTimeoutMs: upstream.responseTimeout,
       readTimeoutMs: upstream.readTimeout ?? upstream.responseTimeout,
