@@ -289,7 +289,8 @@ function reserve(store: string): void {
 
 /**
  * Replaces a store that cannot be opened with the draft, and moves the old files aside. Returns whether there
- * were any. After a crash at any step, the proxy either opens the new store or refuses the old one.
+ * were any. After a crash at any step, the proxy either opens the new store or refuses the old one. The exception is
+ * an old main file that is complete by itself: it opens once its `-wal` has been moved.
  */
 function replace(store: string, draft: string, aside: string): boolean {
   const folder = dirname(store)

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { execSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { before, describe, test } from 'node:test'
@@ -182,4 +183,17 @@ test('a marker counts only for the main file that it was written for', async () 
   // The marker of 0.3.0, or of a disk that stayed full.
   await assertOpensWith(withMarker(readFileSync(path), ''), '42')
   await assertOpensWith(path, '42')
+})
+
+test("the manual's command copies a store, whether or not the new directory exists", async () => {
+  const manual = readFileSync('docs/operate/operations.md', 'utf8')
+  const command = /`(cp -a data\S*) \/mnt\/new\/data`/.exec(manual)?.[1]
+  assert.ok(command !== undefined)
+  const cwd = dirname(storeOf())
+  for (const name of ['data', 'empty']) mkdirSync(join(cwd, name))
+  writeFileSync(join(cwd, 'data/fence.db'), run.stopped47)
+  for (const target of ['missing', 'empty']) {
+    execSync(`${command} ${target}`, { cwd })
+    await assertOpensWith(join(cwd, target, 'fence.db'), '47')
+  }
 })
