@@ -79,9 +79,10 @@ async function finishWithPortOpen(components: Components, time: StopTime): Promi
   await drainConnections(components, time)
   proxy.stop()
   leasing?.leases.stop()
-  const hasEnded = await time.wait(proxy.whenUpstreamIdle(), time.stepMs)
-  if (!hasEnded) for (const listener of paused) listener.resume()
+  const cancelResume = clock.after(time.stepMs, () => paused.forEach((one) => one.resume()))
+  await time.wait(proxy.whenUpstreamIdle(), time.stepMs)
   await finishRequests(components, time, proxy.whenUpstreamIdle())
+  cancelResume()
   await new Promise<void>((resolve) => clock.after(RECONNECT_MS, resolve))
 }
 
