@@ -1,6 +1,7 @@
 import type { Reloaded } from '../admin/views.ts'
 import type { Config } from '../config/config.ts'
 import { expiryOf } from '../http/net/certificate.ts'
+import { namingWithoutNewPatterns } from '../routing/naming.ts'
 import type { Components } from './assemble.ts'
 import type { Builders } from './builders.ts'
 import { readCertificates, watchCertificates, type Certificates } from './certificates.ts'
@@ -47,7 +48,8 @@ export class Reloader {
     const config = withFixed(wanted, settings.current.config)
     const certificates = await readCertificates(config)
     if (this.#isStopped) throw new StartError('the proxy is stopping')
-    this.#hadScopes ||= settings.current.config.routes.some(({ mode }) => mode !== 'pass')
+    const before = settings.current
+    this.#hadScopes ||= before.config.routes.some(({ mode }) => mode !== 'pass')
     this.#replace(config, certificates)
     recorder.follow()
     const { settleMs, names } = settings.current.announced
@@ -59,7 +61,8 @@ export class Reloader {
     logReload(log, renamed, needRestart)
     logWarnings(log, settings.current)
     history.note({ event: 'reloaded' })
-    return { needRestart, renamed: this.#hadScopes ? renamed : [] }
+    const mayRename = this.#hadScopes && !keepsNames(before, config)
+    return { needRestart, renamed: mayRename ? renamed : [] }
   }
 
   #watch(): () => void {
@@ -98,4 +101,10 @@ export class Reloader {
       if (cert !== undefined) metrics.certificateExpires.set({ setting }, expiryOf(cert))
     }
   }
+}
+
+/** Whether the routes name their scopes as before, apart from further patterns at the end of `declare`. */
+function keepsNames(before: Snapshot, { routes, leases }: Config): boolean {
+  const names = namingWithoutNewPatterns(routes, before.config.routes, leases !== undefined)
+  return Object.entries(before.announced.names).every(([route, digest]) => names[route] === digest)
 }

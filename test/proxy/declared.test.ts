@@ -275,6 +275,12 @@ test('a reload counts other patterns as a rename, but not the other keys', async
   assert.deepEqual(await renamed({ declare: ['/tasks/{job:int}'] }), ['/bulk'])
 })
 
+test('a reload that only appends a name reports no rename', async (t) => {
+  const { running, config } = await start(t)
+  const routes = [ROUTE, { ...BULK, declare: [...(BULK.declare ?? []), 'nightly'] }]
+  assert.deepEqual((await running.reload({ ...config, routes })).renamed, [])
+})
+
 const EVERY_PATH = { path: '/**', declare: ['maintenance', 'backup-{repo}'] }
 const ALLOWED = 'The allowed names are maintenance, backup-{repo}.'
 
