@@ -46,7 +46,8 @@ export function showAdvice(
   indent = INDENT,
 ): string {
   const show = ({ what, why, command }: Advice) => {
-    const item = showItem([{ text: what, is: 'strong' }, ...wordsOf(` ${why}`)], screen, indent)
+    const strong = wordsOf(what).map((text) => ({ text, is: 'strong' as const }))
+    const item = showItem([...strong, ...wordsOf(` ${why}`)], screen, indent)
     // Never wrapped, so that it can be copied.
     const lines = command === undefined ? [] : complete(command).split('\n')
     return item + lines.map((line) => `${indent}${INDENT}${sanitize(line)}\n`).join('')
