@@ -1747,6 +1747,11 @@ components:
           items:
             type: string
           description: Their methods that only read, such as PROPFIND.
+        uncorrected:
+          type: array
+          items:
+            $ref: '#/components/schemas/WriteExample'
+          description: Up to 20 observed ones whose method, path and `User-Agent` have not come since in a write that would pass. Absent if they were not observed, and in 0.3.0.
     NoRoute:
       description: Those that match no route.
       type: object
@@ -1952,6 +1957,16 @@ components:
         isPassing:
           type: boolean
           description: Writes have succeeded since `until`, and enforcing would have passed them all.
+        withoutSuccess:
+          type: object
+          required:
+            - count
+          properties:
+            count:
+              type: number
+            status:
+              type: number
+          description: 'Present until a write that would have passed gets a status below 400: how many got another, and the lowest.'
     NothingFencedYet:
       description: No write has passed the fence and succeeded under the current modes and upstream.
       type: object
@@ -2118,6 +2133,7 @@ components:
         - flag
         - patterns
         - routes
+        - replacesFile
       properties:
         flag:
           anyOf:
@@ -2135,6 +2151,9 @@ components:
           items:
             type: string
           description: The same routes as YAML.
+        replacesFile:
+          type: boolean
+          description: The file has routes, too. They have no effect.
     Launch:
       description: How the responding proxy was started. It has no credential.
       type: object

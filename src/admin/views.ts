@@ -160,6 +160,8 @@ export interface RoutesGiven {
   readonly patterns: readonly string[]
   /** The same routes as YAML. */
   readonly routes: readonly string[]
+  /** The file has routes, too. They have no effect. */
+  readonly replacesFile: boolean
 }
 
 /** Merged history entries, with the sender of the newest. */

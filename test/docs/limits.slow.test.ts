@@ -40,6 +40,7 @@ import { COMPARED_SCOPES } from '../../src/server/lost-marks.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
 import * as names from '../../src/telemetry/records/names.ts'
+import { MAX_UNLISTED } from '../../src/telemetry/records/passed.ts'
 import { MAX_ROUTE_RECORDS, MAX_USER_AGENT } from '../../src/telemetry/records/recorder.ts'
 import * as rows from '../../src/telemetry/records/rows.ts'
 import { QUIET } from '../store/session.ts'
@@ -140,6 +141,7 @@ test('every number in the table of limits is that of the code', async (t) => {
     'Programs of such a sender that are sure to get a path, by `User-Agent`': [
       rows.FIRST_USER_AGENTS,
     ],
+    'Observed requests that would pass, remembered for other replicas': [MAX_UNLISTED],
     '`User-Agent` in `status`': [MAX_USER_AGENT],
     'Declared names in `status`': [names.MAX_NAMES],
     'URLs in the sample that finds conflicts between names': [names.MAX_URLS, names.STORED_URLS],

@@ -8,7 +8,7 @@ import {
   type RouteRecord,
 } from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, type Evidence, type Recorded } from './evidence.ts'
-import type { Finding } from './finding.ts'
+import type { Finding, NotEnforcing } from './finding.ts'
 import { countWrites } from './route-table.ts'
 
 export function* judgeSources(evidence: Evidence): Iterable<Finding> {
@@ -66,12 +66,20 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
       wouldRefuse: sumBy(refused, ({ count }) => count),
       until: last && isoTime(last.until),
       isPassing: last && !lacksRoute && observed.some((one) => one.lastSuccessAt > last.until),
+      withoutSuccess: withoutSuccess(observed),
     }
   }
   const hasFenced = records.some(({ mode, lastFencedAt }) => mode === 'enforce' && lastFencedAt > 0)
   if (enforcing === 0 || hasFenced) return
   const writes = sumBy(records, countWrites)
   yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(recordingSince), writes }
+}
+
+function withoutSuccess(observed: readonly RouteRecord[]): NotEnforcing['withoutSuccess'] {
+  const answers = observed.flatMap((record) => record.answers ?? [])
+  const status = maxBy(answers, ({ best }) => -best)?.best
+  if (status !== undefined && status < 400) return undefined
+  return { count: sumBy(answers, ({ count }) => count), status }
 }
 
 /** While no route enforces, even a `pass` route forwards writes that it would otherwise refuse as ambiguous. */

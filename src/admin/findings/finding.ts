@@ -158,6 +158,8 @@ export interface Refusals extends Listed {
   readonly reason: string
   /** Their methods that only read, such as PROPFIND. */
   readonly readingMethods: readonly string[]
+  /** Up to 20 observed ones whose method, path and `User-Agent` have not come since in a write that would pass. Absent if they were not observed, and in 0.3.0. */
+  readonly uncorrected?: readonly WriteExample[] | undefined
 }
 
 /** Those that match no route. */
@@ -242,6 +244,9 @@ export interface NotEnforcing extends Judged {
   readonly until?: string | undefined
   /** Writes have succeeded since `until`, and enforcing would have passed them all. */
   readonly isPassing?: boolean | undefined
+  /** Present until a write that would have passed gets a status below 400: how many got another, and the lowest. */
+  readonly withoutSuccess?:
+    { readonly count: number; readonly status?: number | undefined } | undefined
 }
 
 /** No write has passed the fence and succeeded under the current modes and upstream. */

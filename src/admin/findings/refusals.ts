@@ -4,6 +4,7 @@ import { isReadOnly, readingWord } from '../../base/methods.ts'
 import { MAX_SUGGESTIONS } from '../../routing/suggest/draft.ts'
 import { suggestPassing } from '../../routing/suggest/reads.ts'
 import { suggestRoutes } from '../../routing/suggest/suggest.ts'
+import { requestKey } from '../../telemetry/records/passed.ts'
 import { routeKey } from '../../telemetry/records/rows.ts'
 import {
   CHECK_FAILED,
@@ -15,7 +16,7 @@ import {
   type Row,
 } from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, writersOf, type Evidence } from './evidence.ts'
-import type { Finding, NoRoute, PossibleRead, Refusals, Severity } from './finding.ts'
+import type { Finding, NoRoute, PossibleRead, Refusals, Severity, WriteExample } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
 import { withoutMisjudged } from './wrong-marks.ts'
 
@@ -52,7 +53,7 @@ function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Se
 const OF_READERS: ReadonlySet<string> = new Set(['missing', 'ambiguous', 'unscoped'])
 
 function refusals(rows: Group, evidence: Evidence): Refusals {
-  const [{ route, reason }] = rows
+  const [{ route, reason, handling }] = rows
   const kind =
     reason === 'stale'
       ? 'stale_forwarded'
@@ -63,7 +64,29 @@ function refusals(rows: Group, evidence: Evidence): Refusals {
   // A token without its name is a writer's mistake.
   const readers = rows.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
   const reads = OF_READERS.has(reason) ? findReads(readers, evidence) : []
-  return { kind, route, reason, readingMethods, reads, ...factsOf(rows) }
+  const isCorrectable = kind === 'refusals' && handling === 'observed'
+  const uncorrected = isCorrectable ? findUncorrected(rows, evidence) : undefined
+  return { kind, route, reason, readingMethods, reads, uncorrected, ...factsOf(rows) }
+}
+
+const MAX_UNCORRECTED = 20
+
+/** A write may have been corrected at any replica. */
+function findUncorrected(rows: Group, { reports }: Evidence): WriteExample[] {
+  const passed = reports.flatMap(({ records }) => records.passed ?? [])
+  const passedAt = new Map(passed.sort((a, b) => a[1] - b[1]))
+  const open = rows.filter(
+    ({ example, until }) => (passedAt.get(requestKey(example)) ?? 0) <= until,
+  )
+  const distinct = groupBy(open, ({ example }) => `${example.sender}\n${requestKey(example)}`).map(
+    ([row]) => row.example,
+  )
+  // The programs take turns, so that one with many paths hides no other.
+  return groupBy(distinct, ({ sender, userAgent }) => `${sender}\n${userAgent}`)
+    .flatMap((ofProgram) => ofProgram.map((example, turn) => ({ example, turn })))
+    .sort((a, b) => a.turn - b.turn)
+    .slice(0, MAX_UNCORRECTED)
+    .map(({ example }) => showExample(example))
 }
 
 /** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */

@@ -47,8 +47,8 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
   const added = routes.map(({ route }) => route)
   if (launch === undefined) return [editFile(change, 'the configuration file')]
   const { file, given } = launch
-  if (file !== undefined && given === undefined && launch.hasRoutes)
-    return [editFile(change, readable(file, 200))]
+  const edited = fileWithRoutes(launch)
+  if (edited !== undefined) return [editFile(change, edited)]
 
   const combine = <T>(old: readonly T[], fresh: readonly T[]) =>
     ({ start: [...fresh, ...old], end: [...old, ...fresh], all: fresh })[place]
@@ -59,27 +59,55 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
     return [{ what: `${lead} restart the proxy like this.`, why: `${why} ${SAME_PLACE}`, command }]
   }
 
+  if (given?.replacesFile) return moveIntoFile(launch)
+
   const lines = combine(given?.routes ?? [], added).map((route) => `  - ${route}`)
   const serve = file === undefined ? [...launch.serve, '--config', NEW_FILE] : launch.serve
   const save =
     file === undefined
       ? `save this as ${NEW_FILE} in the proxy's directory`
-      : `put this in ${readable(file, 200)}, in place of any routes there`
+      : `put this in ${readable(file, 200)}, which has no routes yet`
   return [
     { what: `${lead} ${save}.`, why, command: ['routes:', ...lines].join('\n') },
-    {
-      what: 'With that file, restart the proxy like this.',
-      why: SAME_PLACE,
-      command: serveCommand({ ...launch, serve }, undefined),
-      isNextStep: true,
-    },
+    restartWithFile({ ...launch, serve }),
   ]
+}
+
+/** If a flag or a variable replaces the routes of the file: the steps that make both apply. */
+export function moveIntoFile(launch: Launch | undefined): Advice[] {
+  if (launch?.file === undefined || !launch.given?.replacesFile) return []
+  const { flag, variable = flag, routes } = launch.given
+  return [
+    {
+      what: `Move what ${variable} says into the file: add this at the end of routes in ${readable(launch.file, 200)}, and keep the others.`,
+      why: `${variable} replaces the routes of that file, so they have no effect now. If one has the same path, merge the two. If they name scopes differently, see "Changing scope names" in the manual.`,
+      command: routes.map((route) => `- ${route}`).join('\n'),
+    },
+    restartWithFile(launch),
+  ]
+}
+
+function restartWithFile(launch: Launch): Advice {
+  const command = serveCommand(launch, undefined)
+  return {
+    what: 'With that file, restart the proxy like this.',
+    why: SAME_PLACE,
+    command,
+    isNextStep: true,
+  }
+}
+
+/** The file, if the routes come from it. */
+export function fileWithRoutes(launch: Launch | undefined): string | undefined {
+  if (launch?.file === undefined || launch.given !== undefined || !launch.hasRoutes)
+    return undefined
+  return readable(launch.file, 200)
 }
 
 function editFile({ lead, why, place, routes }: RouteChange, file: string): Advice {
   const edit =
     place === 'all'
-      ? `replace the routes in ${file} with this, but keep those with mode: pass, and restart the proxy`
+      ? `replace the routes in ${file} with this, but keep those with mode: pass before it, and restart the proxy`
       : `add this at the ${place} of routes in ${file}, and reload`
   return {
     what: `${lead} ${edit}.`,

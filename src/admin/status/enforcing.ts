@@ -1,11 +1,15 @@
 /** What is observed, and when to enforce. */
+import { unique } from '../../base/lists.ts'
 import { capitalized } from '../../base/text.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { counted, thousands, zonedTime } from '../diagnosis/words.ts'
 import type { Finding, NotEnforcing } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { SAME_PLACE, serveCommand } from './commands.ts'
-import { ago, countOf } from './wording.ts'
+import { ago, countOf, listFirst, nameRequest, nameUserAgent } from './wording.ts'
+
+/** An API that checks the Host header responds with one of these. */
+const HOST_REJECTIONS = [400, 403, 421]
 
 const NOTHING_FENCED = {
   title: 'Nothing is fenced.',
@@ -23,6 +27,16 @@ const SEND_TRAFFIC = {
   why: 'Then look here again, to see what enforcing would refuse.',
 }
 
+const ONE_CHANGE = {
+  what: 'Make one change at a time, run the jobs, and look here again.',
+  why: 'When the writes would pass, this says how to enforce.',
+}
+
+const SEND_TOKEN = {
+  what: 'Run a job with a token, and look here again.',
+  why: 'Enforce only after a write that would pass has succeeded at the API.',
+}
+
 export function describeNotEnforcing(finding: NotEnforcing, overview: Overview) {
   const { enforcing, observing, byFlag, writes, wouldRefuse, until, isPassing } = finding
   if (observing === 0 && !byFlag) return NOTHING_FENCED
@@ -36,31 +50,73 @@ export function describeNotEnforcing(finding: NotEnforcing, overview: Overview) 
   const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'write')}`
   const last = until === undefined ? '' : `, the last ${ago(until, now)}`
   const passing = isPassing && until !== undefined ? zonedTime(Date.parse(until), now) : undefined
-  const since =
-    passing === undefined ? '' : ` Every write since then, ${passing}, would have passed.`
+  const warnings = warnOfUncorrected(overview)
+  const isCorrected = passing !== undefined && warnings.length === 0
+  const since = isCorrected ? ` Every write since then, ${passing}, would have passed.` : ''
+  const obstacle = findObstacle(finding, overview)
   return {
     title,
     text: `Enforcing would have refused ${share} since ${zonedTime(Date.parse(finding.since), now)}${last}.${since}`,
-    advice: [nextStep(finding, passing, overview)],
+    advice: obstacle
+      ? [obstacle]
+      : [...warnings, enforce(finding, passing, warnings.length > 0, overview)],
   }
 }
 
-/** `passing` is the time since which every write would have passed, after some that would not. */
-function nextStep(finding: NotEnforcing, passing: string | undefined, overview: Overview): Advice {
-  const { findings, launch } = overview
+/** The step that must come before the advice to enforce. */
+function findObstacle(finding: NotEnforcing, { findings }: Overview): Advice | undefined {
+  const { observing, isPassing, withoutSuccess } = finding
   const needsAction = (kind: Finding['kind']) =>
     findings.some((one) => one.kind === kind && one.severity === 'action')
-  if (needsAction('no_route') || (needsAction('refusals') && passing === undefined)) {
+  if (needsAction('no_route')) return ONE_CHANGE
+  if (withoutSuccess?.status !== undefined) {
+    const { count, status } = withoutSuccess
+    const host = HOST_REJECTIONS.includes(status)
+      ? ' If the API checks the Host header, give run the flag --host.'
+      : ''
     return {
-      what: 'Make one change at a time, run the jobs, and look here again.',
-      why: 'When the writes would pass, this says how to enforce.',
+      what: 'Before you enforce, find out why the API rejects the writes that have a token.',
+      why: `${countOf(count, 'write')} would have passed, but the API has answered none below 400. Its lowest status was ${status}.${host}`,
     }
   }
+  if (needsAction('refusals') && !isPassing) return ONE_CHANGE
   // Without a route, the proxy starts only with --observe.
-  if (finding.observing === 0) return SEND_TRAFFIC
-  const when = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}`
+  if (observing === 0) return SEND_TRAFFIC
+  return withoutSuccess && SEND_TOKEN
+}
+
+function warnOfUncorrected({ findings }: Overview): Advice[] {
+  return findings.flatMap((finding) => {
+    if (finding.kind !== 'refusals' || finding.severity !== 'action') return []
+    const requests = unique(
+      (finding.uncorrected ?? []).map(({ userAgent, ...request }) =>
+        userAgent === undefined
+          ? nameRequest(request)
+          : `${nameRequest(request)} (${nameUserAgent(userAgent)})`,
+      ),
+    )
+    if (requests.length === 0) return []
+    const how =
+      finding.reason === 'missing' ? 'with a token since' : 'since in a form that would pass'
+    const isOne = requests.length === 1
+    return {
+      what: `${listFirst(requests)} ${isOne ? 'has' : 'have'} not come ${how}.`,
+      why: `Enforcing refuses ${isOne ? 'it if it comes' : 'them if they come'} again.`,
+    }
+  })
+}
+
+/** `passing` is the time since which every write would have passed, after some that would not. */
+function enforce(
+  finding: NotEnforcing,
+  passing: string | undefined,
+  hasWarnings: boolean,
+  { launch }: Overview,
+): Advice {
+  const also = hasWarnings ? ', and you have corrected or moved those writers' : ''
+  const when = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}${also}`
   const why =
-    'The proxy knows nothing about a job that has not run yet. Observed writes do not settle, so first pause the workers for as long as the API may still apply one: settle, or 5 seconds if that is not set, or responseTimeout if a write has just failed.'
+    'The proxy knows nothing about a job that has not run yet. It will not wait for writes that it has only observed, so first pause the workers until the API has finished those: for the time in settle, or 5 seconds if that is not set, or responseTimeout if a write has just failed.'
   if (!finding.byFlag)
     return { what: `${when}, set mode: enforce on the routes that observe, and reload.`, why }
   const what = `${when}, restart the proxy without --observe.`

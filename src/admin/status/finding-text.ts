@@ -211,7 +211,7 @@ function writesRefused(finding: WritesRefused, overview: Overview, now: number):
         ? 'Every write of a route is refused.'
         : 'Writes were told to try again.',
     text: `The last ${thousands(count)} writes to ${nameRoute(route)} were refused, the last ${ago(until, now)}: ${nameReason(reason)}.`,
-    advice: [remedyReason(finding, overview)],
+    advice: remedyReason(finding, overview),
   }
 }
 

@@ -38,8 +38,8 @@ export function namesConflict({ path, earlier, later }: NamesConflict, now: numb
     text: `${readable(path, 80)} got ${describe(earlier)}, and ${describe(later)}. Writes under different names are not fenced against each other. This comes from a sample of the writes, so there may be more such paths.`,
     advice: [
       {
-        what: `Keep ${nameAll(later)} and ${nameAll(earlier)} away from each other's paths, or make both jobs hold and send a common name.`,
-        why: 'This finding ends 26 hours after the last such write. If a body or header says what the request changes, put a route with that exact path and the same declare first.',
+        what: `If the jobs of ${nameAll(later)} and ${nameAll(earlier)} change the same data, use one name for both, or repeat --scope so that one job holds both names.`,
+        why: "Otherwise keep them away from each other's paths. This finding ends 26 hours after the last such write.",
       },
     ],
   }

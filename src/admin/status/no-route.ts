@@ -4,7 +4,7 @@ import type { Advice } from '../diagnosis/advice.ts'
 import { readable } from '../diagnosis/words.ts'
 import type { NoRoute, Suggestion } from '../findings/finding.ts'
 import type { Launch, Overview } from '../views.ts'
-import { adviseChange, runCommand, SAME_PLACE, serveCommand } from './commands.ts'
+import { adviseChange, fileWithRoutes, runCommand, SAME_PLACE, serveCommand } from './commands.ts'
 import { askIfReads, nameHeaders } from './remedies.ts'
 import { listNames, nameRequest } from './wording.ts'
 
@@ -28,14 +28,14 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   const why = explain(routes, isEnforcing)
   // Scanners send writes without a route, too.
   const lead = handling === 'refused' ? 'If they are yours,' : 'To fence them,'
-  const keepsNames = isEnforcing && replacement === undefined
+  const keepsNames = replacement === undefined && (isEnforcing || routes[0]?.kind === 'declared')
   if (keepsNames || launch === undefined) {
     const kept = keepsNames ? `The present scopes keep their names. ${why}` : why
     return adviseChange({ lead, why: kept, place, routes }, launch)
   }
   const byPath = {
     lead: 'Or, for the stricter scopes by path,',
-    why: `${why} A job then holds such a scope in place of ${LOCK}.`,
+    why: `${why} A job then holds such a scope in place of a name.`,
     place,
     routes,
   } as const
@@ -46,30 +46,45 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   ]
 }
 
-function offerDeclare(finding: NoRoute, launch: Launch, { leases }: Overview): Advice[] {
+function offerDeclare(finding: NoRoute, launch: Launch, overview: Overview): Advice[] {
   const { isEnforcing = false, hasTokens = false } = finding
   // Leases would refuse the tokens that workers have today.
-  const addsLeases = !leases && !hasTokens && !launch.hasRoutes
-  const serve = addsLeases ? [...launch.serve, '--leases'] : launch.serve
+  const addsLeases = !overview.leases && !hasTokens && !launch.hasRoutes
+  const hasLeases = overview.leases || addsLeases
+  const lead = `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock,`
+  const names = `in place of ${LOCK}. Jobs that change the same data must use the same name, which the proxy cannot check.`
   // Writes that pass today must not be refused before their senders have tokens.
   const observe = launch.observe || !isEnforcing
-  const replaces = launch.hasRoutes ? ' It replaces all routes, and their settings.' : ''
-  const hasLeases = leases || addsLeases
-  const headers = nameHeaders(launch, LOCK)
-  return [
-    {
-      what: `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock, restart the proxy like this.`,
-      why: `Give --declare once for each name, in place of ${LOCK}. Jobs that change the same data must use the same name, which the proxy cannot check.${replaces} ${SAME_PLACE}`,
-      command: serveCommand({ ...launch, serve, observe }, { flag: '--declare', patterns: [LOCK] }),
-    },
-    {
-      what: 'Then start each job like this, with {url} in place of the URL of the API.',
-      why: hasLeases
-        ? `If your workers have tokens of their own, run the proxy without leases, and make them send ${headers}.`
-        : `Take TOKEN from your lock service. Or make the worker itself send ${headers}.`,
-      command: runCommand(launch, LOCK, hasLeases),
-    },
-  ]
+  const withLease = {
+    what: 'Then start each job like this, with {url} in place of the URL of the API.',
+    why: 'It takes a lease from the proxy.',
+    command: runCommand(launch, LOCK, true),
+  }
+  const withToken = {
+    what: hasLeases
+      ? 'Or, if your workers have tokens of their own, run the proxy without leases, and start each job like this.'
+      : withLease.what,
+    why: `Take TOKEN from your lock service. Or make the worker itself send ${nameHeaders(launch, LOCK)}.`,
+    command: runCommand(launch, LOCK, false),
+  }
+  const jobs = hasLeases ? [withLease, withToken] : [withToken]
+
+  // The flag would replace all routes of the file, even those for readers.
+  if (fileWithRoutes(launch) !== undefined) {
+    const mode = observe && !launch.observe ? ', mode: observe' : ''
+    const route = `{ path: '/**', declare: ['${LOCK}']${mode} }`
+    const routes = [{ kind: 'declared', route }] as const
+    const why = `List your names ${names}`
+    return [...adviseChange({ lead, why, place: 'all', routes }, launch), ...jobs]
+  }
+  const serve = addsLeases ? [...launch.serve, '--leases'] : launch.serve
+  const replaces = launch.hasRoutes ? ' It replaces all routes.' : ''
+  const restart = {
+    what: `${lead} restart the proxy like this.`,
+    why: `Give --declare once for each name, ${names}${replaces} ${SAME_PLACE}`,
+    command: serveCommand({ ...launch, serve, observe }, { flag: '--declare', patterns: [LOCK] }),
+  }
+  return [restart, ...jobs]
 }
 
 /** The manual has these steps under "Changing scope names". */

@@ -1,47 +1,46 @@
 /** What to do about writes that are refused, or would be. */
-import { isReadOnly } from '../../base/methods.ts'
+import { isReadOnly, readingWord } from '../../base/methods.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { readable } from '../diagnosis/words.ts'
 import type {
-  Finding,
   NoRoute,
+  PossibleRead,
   Refusals,
   WriteExample,
   WritesRefused,
 } from '../findings/finding.ts'
 import type { Launch, Overview } from '../views.ts'
-import { adviseChange, runCommand } from './commands.ts'
-import { listNames, nameRequest, nameWriters } from './wording.ts'
+import { adviseChange, fileWithRoutes, moveIntoFile, runCommand } from './commands.ts'
+import { listFirst, listNames, nameRequest, nameWriter, nameWriters } from './wording.ts'
 
 export function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
   if (finding.handling === 'passed') return []
   const questions = askIfReads(finding, overview)
   if (questions.length > 0 && isReadOnly(finding.example.method)) return questions
-  const remedy = remedyReason(finding, overview)
-  if (!seemsCorrected(finding, overview)) return [remedy, ...questions]
-  return [{ ...remedy, what: `If you have not done so yet: ${remedy.what}` }, ...questions]
-}
-
-/** Later writes would have passed. They may have been those of another job at the same address. */
-export function seemsCorrected(finding: Finding, { findings }: Overview): boolean {
-  if (finding.kind !== 'refusals' || finding.handling !== 'observed') return false
-  return findings.some((one) => one.kind === 'not_enforcing' && one.isPassing)
+  if (finding.uncorrected?.length === 0) return questions
+  return [...remedyReason(finding, overview), ...questions]
 }
 
 /** Only the user knows whether a request reads. */
 export function askIfReads({ reads = [] }: Refusals | NoRoute, { launch }: Overview): Advice[] {
   if (reads.length === 0) return []
   const requests = listNames(reads.map(nameRequest))
-  const fenced = reads.filter(({ suggestion }) => suggestion.kind === 'optional')
+  const fenced = reads.find(({ suggestion }) => suggestion.kind === 'optional')
   const why = [
-    'A write that passes this way is not fenced.',
+    'Without a token, such a request then passes unfenced.',
     reads.length > 1 && 'Leave out the line of any that can write.',
-    fenced.length > 0 &&
-      'Such a request has also come with a token, so it stays fenced if it has one.',
+    fenced &&
+      `With missingToken: pass, one that has a token is still fenced. That is offered because ${nameAlike(fenced)} has come with a token.`,
   ]
-  const lead = `${reads.length > 1 ? 'Do' : 'Does'} ${requests} only read${fenced.length > 0 ? ' when sent without a token' : ''}? If so,`
+  const lead = `${reads.length > 1 ? 'Do' : 'Does'} ${requests} only read${fenced ? ' when sent without a token' : ''}? If so,`
   const routes = reads.map(({ suggestion }) => suggestion)
   return adviseChange({ lead, why: why.filter(Boolean).join(' '), place: 'start', routes }, launch)
+}
+
+/** The records know only the word by which a request with a token said that it reads. */
+function nameAlike({ method, path }: PossibleRead): string {
+  if (isReadOnly(method)) return `a ${method} request`
+  return `a request with "${readingWord(method, path) ?? ''}" in its last path segment`
 }
 
 /** Completes "make the worker send …". */
@@ -50,20 +49,30 @@ export function nameHeaders(launch: Launch | undefined, name: string): string {
 }
 
 export function nameAllowed(patterns: readonly string[]): string {
-  const shown = patterns.slice(0, 10).map((pattern) => readable(pattern))
-  const names = listNames(patterns.length > shown.length ? [...shown, 'others'] : shown)
+  const names = listFirst(
+    patterns.map((pattern) => readable(pattern)),
+    10,
+  )
   return `The allowed ${patterns.length > 1 ? 'names are' : 'name is'} ${names}.`
 }
 
-export function remedyReason(refused: Refusals | WritesRefused, overview: Overview): Advice {
+const NEEDS_NO_FENCE: Advice = {
+  what: 'If a writer without a token holds no lock: does it change anything that a job under a lock changes? If not, it needs no fence, so point it at the API directly.',
+  why: 'If that is impossible, see "Writers that need no fence" in the manual.',
+}
+
+export function remedyReason(refused: Refusals | WritesRefused, overview: Overview): Advice[] {
   const { route, reason } = refused
-  const example = 'example' in refused ? refused.example : undefined
-  const who = nameWriters(refused)
+  const { uncorrected, example }: Partial<Refusals> = 'example' in refused ? refused : {}
+  const who = uncorrected ? listFirst(uncorrected.map(nameWriter)) : nameWriters(refused)
   const patterns = overview.routes.find((one) => one.route === route && one.declare)?.declare
-  return (
+  const remedy =
     (patterns && remedyDeclared(reason, who, patterns, overview)) ??
-    remedyAny(reason, who, overview.leases, example)
-  )
+    remedyAny(reason, who, overview.leases, uncorrected?.[0] ?? example)
+  // The routes of the file may be meant for these requests.
+  return reason === 'missing'
+    ? [...moveIntoFile(overview.launch), remedy, NEEDS_NO_FENCE]
+    : [remedy]
 }
 
 /** For a route on which the workers name their scopes. */
@@ -86,11 +95,16 @@ function remedyDeclared(
           : `${allowed} Take TOKEN from your lock service, and send ${headers}, or let run add them. If you have no lock service, start the proxy with --leases.`,
         ...(launch && { command: runCommand(launch, name, leases) }),
       }
-    case 'unscoped':
+    case 'unscoped': {
+      const file = fileWithRoutes(launch)
+      const allow = file
+        ? `add it to declare in ${file}, and reload`
+        : `add it to ${launch?.given?.variable ?? '--declare'}`
       return {
-        what: `Make ${who} send the name of its lock beside the token.`,
-        why: `${allowed} A write needs ${headers}. If it sends a name that is missing here, declare that name, too.`,
+        what: `Make ${who} send an allowed name beside the token.`,
+        why: `Its name is missing or not allowed. ${allowed} Check the spelling first, because each name is a lock of its own. Only if it is a new lock, ${allow}. A write needs ${headers}.`,
       }
+    }
     case 'unissued':
       return {
         what: `Make ${who} send the token of its lease, with the name that it has leased.`,

@@ -9,7 +9,6 @@ import type { Finding, Severity } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { describeFinding } from './finding-text.ts'
 import { describeNames, type NameLine } from './name-text.ts'
-import { seemsCorrected } from './remedies.ts'
 import { describeRoutes, type RouteLines } from './route-text.ts'
 import { countOf, type Described } from './wording.ts'
 
@@ -61,10 +60,9 @@ export function describeAll(findings: readonly Finding[], overview: Overview): S
   })
 }
 
-/** Enforcing comes last, because everything else prepares it. Only corrections that seem to be made already follow it. */
+/** Enforcing comes last, because everything else prepares it. */
 export function adviceOn(findings: readonly Finding[], overview: Overview): Advice[] {
-  const placeOf = (one: Finding) =>
-    seemsCorrected(one, overview) ? 2 : Number(one.kind === 'not_enforcing')
+  const placeOf = ({ kind }: Finding) => Number(kind === 'not_enforcing')
   const ordered = findings.toSorted((a, b) => placeOf(a) - placeOf(b))
   const advice = describeAll(ordered, overview).flatMap((statement) => statement.advice)
   const keyOf = ([i, { what, command, isNextStep }]: [number, Advice]) =>

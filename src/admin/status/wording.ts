@@ -1,4 +1,5 @@
 /** Phrases that several findings share. Paths and senders are untrusted client input. */
+import { unique } from '../../base/lists.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { senderOf } from '../diagnosis/owners.ts'
 import { duration, readable, thousands } from '../diagnosis/words.ts'
@@ -39,6 +40,12 @@ export function nameSender(sender: string): string {
 export function listNames(names: readonly string[]): string {
   const last = names.at(-1) ?? 'somebody'
   return names.length < 2 ? last : `${names.slice(0, -1).join(', ')} and ${last}`
+}
+
+/** The first few different ones: `a, b and others` */
+export function listFirst(names: readonly string[], limit = 5): string {
+  const all = unique(names)
+  return listNames(all.length > limit ? [...all.slice(0, limit), 'others'] : all)
 }
 
 export function nameSenders(senders: readonly string[]): string {

@@ -8,8 +8,10 @@ import type { RequestHeaders } from '../../http/headers.ts'
 import { REFUSALS } from '../../http/problems.ts'
 import { readablePath } from '../../http/target.ts'
 import { DeclaredNames } from './names.ts'
+import { PassedRequests, requestKey } from './passed.ts'
 import { carryOver, placementText, type RecordSettings } from './placement.ts'
 import {
+  addAnswers,
   addEarlier,
   addSlowWrite,
   continueStreak,
@@ -71,7 +73,7 @@ const FAILED: ReadonlySet<string> = new Set(['unreachable', 'unknown'])
  * Keeps a bounded record of all writes. Unlike the history, it drops nothing in a flood. It draws no conclusion:
  * `src/admin/findings/` does that.
  *
- * An ordinary accepted write only updates counters and times. Its sender is described only if the write is the
+ * An ordinary enforced write only updates counters and times. Its sender is described only if the write is the
  * slowest of its hour.
  */
 export class Recorder<Write extends RecordedWrite = RecordedWrite> {
@@ -86,6 +88,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #fencing = new Map<string, RouteRecord>()
   readonly #passing = new Map<string, RouteRecord>()
   readonly #rows = new Rows()
+  readonly #passed = new PassedRequests(() => this.#rows.all())
   readonly #readsWithToken = new Set<string>()
   #since: number
   #upstream: string
@@ -136,6 +139,8 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     record.lastForwardedAt = now
     record.refusals = undefined
     if (this.#isCurrentUpstream(settings)) recordOutcome(record, outcome, handling, now)
+    if (handling === 'observed' && result === 'accepted')
+      this.#recordPassing(record, write, outcome, settings, now)
     // The time limits of a fenced route do not apply to the writes that it lets pass.
     if (handling !== 'passed' || record.mode === 'pass')
       this.#recordTimes(record, write, outcome, settings, now)
@@ -197,6 +202,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       leases: { ...this.#leases },
       lostMarks: this.#lostMarks,
       readsWithToken: [...this.#readsWithToken],
+      passed: this.#passed.read(this.#now()),
       names: this.names.read(this.#now()),
     }
   }
@@ -231,6 +237,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
         this.#rows.add({ ...row, route: record.route, isPass: record.isPass })
     }
     for (const row of later) this.#rows.add(row)
+    for (const [key, at] of earlier.passed ?? []) this.#passed.add(key, at)
     this.follow()
   }
 
@@ -342,6 +349,19 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     })
   }
 
+  /** Enforcing would have passed this observed write. */
+  #recordPassing(
+    record: RouteRecord,
+    write: Write,
+    outcome: Outcome,
+    settings: RecordSettings,
+    at: number,
+  ): void {
+    this.#passed.add(requestKey(this.#exampleOf(write, settings)), at)
+    if (outcome.kind === 'responded' && this.#isCurrentUpstream(settings))
+      record.answers = addAnswers(record.answers, { count: 1, best: outcome.status })
+  }
+
   #recordTimes(
     record: RouteRecord,
     write: Write,
@@ -450,6 +470,7 @@ function recordOutcome(
 /** What one upstream has done says nothing about another. */
 function forgetUpstream(record: RouteRecord): void {
   record.failures = undefined
+  record.answers = undefined
   record.lastFencedAt = 0
 }
 

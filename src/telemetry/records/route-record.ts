@@ -2,6 +2,7 @@
 import {
   DAY_MS,
   HOUR_MS,
+  type Answers,
   type Mode,
   type RouteKey,
   type RouteRecord,
@@ -27,6 +28,7 @@ export function createRouteRecord(
     lastSuccessAt: 0,
     lastFailureAt: 0,
     lastFencedAt: 0,
+    answers: undefined,
     refusals: undefined,
     failures: undefined,
     slowest: [],
@@ -40,6 +42,11 @@ export function createRouteRecord(
 /** Damaged records may have rows that their counts do not cover, so the result is at least 0. */
 export function countResult({ results }: RouteRecord, result: string, count: number): void {
   results[result] = Math.max(0, (results[result] ?? 0) + count)
+}
+
+export function addAnswers(known: Answers | undefined, more: Answers): Answers {
+  if (known === undefined) return more
+  return { count: known.count + more.count, best: Math.min(known.best, more.best) }
 }
 
 export function extendStreak(streak: Streak | undefined, reason: string, now: number): Streak {
@@ -67,6 +74,7 @@ export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   for (const [result, count] of Object.entries(earlier.results)) countResult(record, result, count)
   record.observed += earlier.observed
   record.fenced += earlier.fenced
+  if (earlier.answers !== undefined) record.answers = addAnswers(record.answers, earlier.answers)
   record.slowest = record.slowest.reduce(addSlowWrite, earlier.slowest)
   record.overdue = record.overdue.reduce(addSlowWrite, earlier.overdue)
   record.timeout ??= earlier.timeout

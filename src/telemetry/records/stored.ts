@@ -59,6 +59,7 @@ function schema(): z.ZodType<Records> {
     lastSuccessAt: time,
     lastFailureAt: time,
     lastFencedAt: time,
+    answers: maybe(z.object({ count, best: z.int() })),
     refusals: streak,
     failures: streak,
     slowest: z.array(slow),
@@ -87,6 +88,7 @@ function schema(): z.ZodType<Records> {
     leases: z.object({ lastValidAt: time, refusals: streak, senders: z.array(z.string()) }),
     lostMarks: maybe(z.object({ at: time, scopes: count, scope: z.string(), token: z.string() })),
     readsWithToken: z.array(z.string()).optional(),
+    passed: z.array(z.tuple([z.string(), time])).optional(),
     names: maybe(names),
   })
 }

@@ -15,6 +15,8 @@ export interface Records {
   lostMarks: LostMarks | undefined
   /** The `readingWord` of each request that has come with a token. Older releases do not record them. */
   readsWithToken?: string[] | undefined
+  /** By `requestKey`: the last observed write that would have passed. Absent in the records of 0.3.0. */
+  passed?: [key: string, at: number][] | undefined
   /** Absent if no write has declared a name, and in the records of 0.3.0. */
   names?: NameRecord | undefined
 }
@@ -45,6 +47,8 @@ export interface RouteRecord extends RouteKey {
   lastFailureAt: number
   /** 0 again after the route has observed, or the upstream has changed. */
   lastFencedAt: number
+  /** The upstream's responses to observed writes that would have passed. Absent if it has sent none. */
+  answers?: Answers | undefined
   /** Refused writes since the last that was forwarded. Stale writes do not count. */
   refusals: Streak | undefined
   /** Writes that got a 5xx or no response, since the last that succeeded. */
@@ -58,6 +62,12 @@ export interface RouteRecord extends RouteKey {
   /** The last 202 and the last 504, after which the upstream may still be working. */
   unfinished: UnfinishedWrite[]
   rows: Row[]
+}
+
+export interface Answers {
+  readonly count: number
+  /** The lowest status. */
+  readonly best: number
 }
 
 /** Events of one kind in a row. */

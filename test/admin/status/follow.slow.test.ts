@@ -36,6 +36,10 @@ const STARTS: Record<string, [start: string, file?: string]> = {
     'export FENCING_PROXY_CONFIG=own.yaml; serve',
     `unmatchedWrites: pass\nroutes:\n  - { path: '${JOBS}', mode: observe }\n`,
   ],
+  '--declare beside a file with routes': [
+    'serve --config own.yaml --declare nightly --observe',
+    'routes:\n  - { path: /runs/search, methods: [POST], mode: pass }\n',
+  ],
 }
 
 const WITH_ID = [
@@ -156,7 +160,7 @@ async function change(user: User, { text, command }: Step, next: Step | undefine
   const old = await readFile(file, 'utf8').catch(() => '')
   const [head = '', routes = ''] = old.split('routes:\n')
   const lines = `${command.replace(/^/gm, '  ')}\n`
-  if (/save this as|in place of any routes/.test(text)) {
+  if (/save this as|which has no routes yet/.test(text)) {
     await writeFile(file, `${head}${command}\n`)
     assert.match(next?.text ?? '', /^With that file, restart/)
     return user.start(next?.command ?? '')
@@ -170,7 +174,7 @@ async function change(user: User, { text, command }: Step, next: Step | undefine
   ]
   const edited = edits.find(([words]) => words.test(text))?.[1] ?? assert.fail(text)
   await writeFile(file, `${head}routes:\n${edited}`)
-  return user.reload()
+  return next?.text.startsWith('With that file') ? user.start(next.command) : user.reload()
 }
 
 function scopeOf(config: Config, line: string): string | undefined {
@@ -249,10 +253,10 @@ async function follow(t: TestContext, [start, file]: [string, string?], story: S
       (prefersPaths ? find(/^Or, for the stricter/) : undefined) ??
       find(/name of its worker's lock|^(If they are yours|To fence them), (?!first)/) ??
       (asksToken || undefined) ??
-      (reads.length > 0 ? find(/only read.*\? If so/) : undefined) ??
+      (reads.length > 0 ? find(/^Move what|only read.*\? If so/) : undefined) ??
       find(/^When every job has run once/) ??
       assert.fail(`no next step:\n${status}`)
-    if (run !== undefined && (step === asksToken || step.command.includes('--declare my-lock'))) {
+    if (run !== undefined && (step === asksToken || step.command.includes('my-lock'))) {
       const { args } = user.type(run.command)
       assert.deepEqual(args.slice(0, 4), [
         'run',

@@ -88,3 +88,20 @@ test('two names that change one path at different replicas are found by both', a
     assert.deepEqual(names.map(({ name, writes }) => `${name} ${writes}`).sort(), ['a 3', 'b 1'])
   }
 })
+
+test('a write that lacked a token at one replica is corrected by one at another', async (t) => {
+  const api = await startUpstream(t)
+  const { join } = replicasOf(t, api.url, { routes: [{ ...ROUTE, mode: 'observe' }] })
+  const [one, other] = [await join(), await join()]
+  await withoutToken(one)
+  await request(one.port, { method: 'PUT', path: '/jobs/17/y' })
+  await write(other.port, 1, { method: 'PUT', path: '/jobs/18/x' })
+  for (const proxy of [one, other]) {
+    const { findings } = await expect(proxy, 'warning not_enforcing', 'action refusals')
+    const open = findings.flatMap((found) => (found.kind === 'refusals' && found.uncorrected) || [])
+    assert.deepEqual(
+      open.map(({ path }) => path),
+      ['/jobs/17/y'],
+    )
+  }
+})

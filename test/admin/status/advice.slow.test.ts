@@ -1,0 +1,120 @@
+/** What `status` advises on the way from `--declare --observe` to enforcing. */
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { test, type TestContext } from 'node:test'
+import { parse } from 'yaml'
+import { stage, type Stage } from './stage.ts'
+
+const NAMES = ['maintenance', 'backup-{repo}']
+const FLAGS = { observe: true, declare: NAMES }
+const READER = { path: '/runs/search', methods: ['POST'], mode: 'pass' }
+
+const observe = (t: TestContext) => stage(t, { routes: undefined }, FLAGS)
+const status = async (it: Stage) => (await it.run('status')).text
+
+/** With a name, the write has a token. */
+function send(it: Stage, line: string, userAgent: string, name?: string) {
+  const headers = { 'User-Agent': userAgent, ...(name && { 'Fencing-Token-Scope': name }) }
+  return it.send(line, name && 5, '10.0.0.1', { headers })
+}
+
+test('a writer without a token may need no fence, and is never offered a route that passes', async (t) => {
+  const it = await observe(t)
+  await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0')
+  const text = await status(it)
+  assert.match(text, /anything that a job under a lock changes\? If not, .* at the API directly/)
+  assert.match(text, /"Writers that need no fence"/)
+  assert.doesNotMatch(text, /: pass/)
+})
+
+test("the manual's file for such a writer lets only its request pass", async (t) => {
+  const manual = readFileSync('docs/routes/declared-scopes.md', 'utf8')
+  const [, file = ''] = /## Writers that need no fence\n.*?```yaml\n(.*?)```/s.exec(manual) ?? []
+  const { upstream, ...settings } = parse(file) as { upstream: string }
+  assert.match(upstream, /^http:/)
+  const it = await stage(t, settings)
+  assert.equal((await it.send('POST /api/v2/alerts')).status, 200)
+  assert.equal((await it.send('DELETE /api/v2/alerts')).status, 428)
+  assert.equal((await it.send('POST /api/v2/silences')).status, 428)
+})
+
+test('before the step to enforce, status names the requests that have not come with a token', async (t) => {
+  const it = await observe(t)
+  await send(it, 'DELETE /api/v2/silence/7', 'amtool')
+  await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0')
+  await it.restart()
+  await send(it, 'DELETE /api/v2/silence/8', 'amtool', 'maintenance')
+  await send(it, 'POST /api/v2/alerts', 'amtool', 'maintenance')
+  await it.restart()
+  const text = await status(it)
+  assert.match(
+    text,
+    /- POST \/api\/v2\/alerts \(Prometheus\/2.42.0\) has not come with a token since.*\n.*without --observe/,
+  )
+  assert.doesNotMatch(text, /Every write since|\(amtool\)/)
+
+  await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0', 'maintenance')
+  assert.match(await status(it), /would have passed[^]*What to do\n {2}- When every job .*\n.*\n$/)
+
+  await send(it, 'DELETE /api/v2/silence/9', 'amtool')
+  assert.match(await status(it), /Make 10.0.0.1 \(amtool\) send a token/)
+})
+
+test('status does not advise to enforce while the API rejects every write with a token', async (t) => {
+  const it = await observe(t)
+  await send(it, 'POST /runs/create', 'job')
+  await send(it, 'POST /runs/status500', 'job', 'maintenance')
+  assert.doesNotMatch(await status(it), /--host|without --observe/)
+  for (let i = 0; i < 2; i++) await send(it, 'POST /runs/status403', 'job', 'maintenance')
+  await it.restart()
+  await send(it, 'POST /runs/status403', 'job', 'maintenance')
+  const text = await status(it)
+  assert.match(text, /4 writes would have passed, but the API has answered none below 400.*--host/)
+  assert.doesNotMatch(text, /without --observe/)
+
+  await send(it, 'POST /runs/create', 'job', 'maintenance')
+  assert.match(await status(it), /without --observe/)
+})
+
+test('a token on one search is not reported for another', async (t) => {
+  const it = await observe(t)
+  await send(it, 'POST /runs/search', 'job', 'maintenance')
+  await send(it, 'POST /experiments/search', 'reader')
+  assert.match(await status(it), /a request with "search" in its last path segment has come with/)
+})
+
+test('if a flag replaces the routes of the file, status says so, and keeps them', async (t) => {
+  const it = await stage(t, { routes: [READER] }, { declare: NAMES })
+  for (const line of ['POST /graphql', 'POST /runs/search']) {
+    assert.equal((await send(it, line, 'reader')).status, 428)
+    const text = await status(it)
+    assert.match(text, /at the end of routes in \/etc\/fencing.yaml.*--declare replaces the routes/)
+    assert.match(text, /declare: \['maintenance', .*\n.*\n.* serve --config \/etc\/fencing.yaml\n/)
+    assert.doesNotMatch(text, /routes:/)
+  }
+})
+
+test('a file with routes gets its names in the file, and keeps those that it has', async (t) => {
+  const it = await stage(t, { routes: [READER] }, { observe: true })
+  await send(it, 'POST /models/create', 'job')
+  assert.doesNotMatch(await status(it), /--declare my-lock/)
+
+  await it.reload({ routes: [READER, { path: '/runs/**', declare: ['train'] }] })
+  const text = await status(it)
+  assert.match(text, /To fence them, add this at the end.*\n.*'\/\*\*', declare: \['train'\]/)
+  assert.doesNotMatch(text, /my-lock|by path/)
+})
+
+test('a name that is not allowed may be a typo', async (t) => {
+  const it = await observe(t)
+  await send(it, 'POST /silences', 'job', 'maintenence')
+  assert.match(await status(it), /missing or not allowed.*maintenance and .*spelling.*--declare/)
+  await it.restart({ routes: [{ path: '/**', declare: NAMES }] }, { observe: true })
+  assert.match(await status(it), /spelling.*add it to declare in \/etc\/fencing.yaml/)
+})
+
+test('bare --observe prints the command of a job for leases and for its own tokens', async (t) => {
+  const it = await stage(t, { routes: undefined }, { observe: true })
+  await send(it, 'POST /silences', 'job')
+  assert.match(await status(it), /my-lock -- COMMAND[^]*my-lock --token TOKEN -- COMMAND/)
+})
