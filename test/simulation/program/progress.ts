@@ -90,7 +90,8 @@ export async function checkPromptness(simulation: Simulation): Promise<void> {
     for (let i = 0; i <= fixed.maxConnections; i++) void subscribe(simulation, slot, 60_000)
     await machine.sleep(100)
     await expectPrompt(simulation, 12, slot, 'beside subscribers')
-    const began = machine.now
+    const delayMs = simulation.onSlowestClock(cluster.version.limits.shutdownDelayMs ?? 0)
+    const began = machine.now + delayMs
     await cluster.stop(slot)
     const tookMs = Math.round(machine.now - began)
     trace.check(12, tookMs < PROMPT_STOP_MS, `subscribers made a stop last ${tookMs} ms`)
