@@ -2,7 +2,7 @@
 import type { Refusal } from '../http/problems.ts'
 import { pathNamesResource } from '../routing/resource-path.ts'
 import type { Recorder } from '../telemetry/records/recorder.ts'
-import type { Handling } from '../telemetry/records/types.ts'
+import type { Disposition } from '../telemetry/records/types.ts'
 import { unfencedTraffic, type Compare, type Plan } from './plan.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
@@ -49,14 +49,14 @@ export function recordIfEndless(
   { recording }: ProxySettings,
   route: string,
   refusal: Refusal,
-  handling: Handling,
+  handling: Disposition,
 ): void {
   if (unfencedTraffic(request) !== 'read') return
   request.isRecorded = true
   recorder.record(request, route, refusal, handling, recording)
 }
 
-function handlingOf({ verdict, outcome }: Request, plan: Plan): Handling {
+function handlingOf({ verdict, outcome }: Request, plan: Plan): Disposition {
   const isSent = outcome !== undefined && outcome.kind !== 'unsent'
   if (!isSent && verdict === undefined) return 'refused'
   if (plan.kind === 'fence') return 'fenced'

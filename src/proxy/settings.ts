@@ -2,7 +2,7 @@ import type { Config } from '../config/config.ts'
 import type { Cors } from '../http/cors.ts'
 import type { Permissions } from '../http/permissions.ts'
 import type { Routes } from '../routing/route.ts'
-import type { RecordSettings } from '../telemetry/records/placement.ts'
+import type { RecordSettings } from '../telemetry/records/reclassify.ts'
 import type { Upstream } from './forward.ts'
 import type { Planner } from './plan.ts'
 

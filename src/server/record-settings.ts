@@ -3,7 +3,7 @@ import { formatUpstream, type Config } from '../config/config.ts'
 import { resolveExample } from '../routing/example.ts'
 import { fencingModes, unmatchedMode } from '../routing/modes.ts'
 import type { Routes } from '../routing/route.ts'
-import type { Placement, RecordSettings } from '../telemetry/records/placement.ts'
+import type { RouteMatch, RecordSettings } from '../telemetry/records/reclassify.ts'
 import { OTHER_ROUTES } from '../telemetry/records/recorder.ts'
 import { NO_ROUTE, type Example } from '../telemetry/records/types.ts'
 
@@ -21,11 +21,11 @@ export function createRecordSettings(config: Config, routes: Routes): RecordSett
       if (route === OTHER_ROUTES) return observes ? 'observe' : 'enforce'
       return fencing.get(route)
     },
-    place: (example) => place(config, routes, example),
+    match: (example) => match(config, routes, example),
   }
 }
 
-function place(config: Config, routes: Routes, example: Example): Placement | undefined {
+function match(config: Config, routes: Routes, example: Example): RouteMatch | undefined {
   const resolution = resolveExample(routes, example)
   if (resolution.kind === 'read') return undefined
   if (resolution.kind === 'unmatched') {

@@ -4,13 +4,15 @@
  * Each rule looks at the evidence on its own, so no finding can hide another. The proxy is healthy only if all
  * findings are notes. That takes evidence too: without a fenced write that has succeeded, there is a warning.
  */
-import { judgeEnforcement, judgeSources } from './deployment.ts'
+import { judgeEnforcement } from './deployment.ts'
 import type { Evidence } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
+import { judgeLostMarks } from './lost-marks.ts'
 import { judgeNames } from './names.ts'
 import { judgeProxies } from './proxies.ts'
-import { judgeRows } from './refusals.ts'
+import { judgeRefusals } from './refusals.ts'
 import { judgeScopes } from './scopes.ts'
+import { judgeSources } from './sources.ts'
 import { judgeStreaks } from './streaks.ts'
 import { judgeTimes } from './times.ts'
 
@@ -18,10 +20,11 @@ import { judgeTimes } from './times.ts'
 export function conclude(evidence: Evidence): Finding[] {
   const findings = [
     ...judgeSources(evidence),
+    ...judgeLostMarks(evidence),
     ...judgeStreaks(evidence),
     ...judgeTimes(evidence),
     ...judgeScopes(evidence),
-    ...judgeRows(evidence),
+    ...judgeRefusals(evidence),
     ...judgeNames(evidence),
     ...judgeProxies(evidence),
     ...judgeEnforcement(evidence),

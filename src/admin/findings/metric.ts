@@ -1,7 +1,7 @@
 /** The findings that an alert needs, and that no other metric shows. Each replica judges its own records. Pure. */
-import { judgeLostMarks } from './deployment.ts'
 import type { Recorded } from './evidence.ts'
 import type { Finding } from './finding.ts'
+import { judgeLostMarks } from './lost-marks.ts'
 import { judgeStreaks } from './streaks.ts'
 import { judgeTimes } from './times.ts'
 

@@ -6,7 +6,7 @@ import { isoTime, routeRecords, type Recorded } from './evidence.ts'
 import type { Finding } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
 
-/** Only the writes whose sender was recorded are known: those in the rows, and the slowest of each hour. */
+/** Only the writes whose sender was recorded are known: those in the groups, and the slowest of each hour. */
 export function* judgeProxies(evidence: Recorded): Iterable<Finding> {
   const clients = new Clients(() => evidence.config.trustedProxies)
   const seen = routeRecords(evidence)

@@ -5,7 +5,7 @@ import { MAX_SUGGESTIONS } from '../../routing/suggest/draft.ts'
 import { suggestPassing } from '../../routing/suggest/reads.ts'
 import { suggestRoutes } from '../../routing/suggest/suggest.ts'
 import { requestKey } from '../../telemetry/records/passed.ts'
-import { routeKey } from '../../telemetry/records/rows.ts'
+import { routeKey } from '../../telemetry/records/refusal-table.ts'
 import {
   CHECK_FAILED,
   NIGHTLY_MS,
@@ -13,73 +13,74 @@ import {
   STALE,
   TRANSIENT,
   type Mode,
-  type Row,
+  type RefusalGroup,
 } from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, writersOf, type Evidence } from './evidence.ts'
 import type { Finding, NoRoute, PossibleRead, Refusals, Severity, WriteExample } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
 import { withoutMisjudged } from './wrong-marks.ts'
 
-type Judged = Row & { readonly severity: Severity }
-type Group = readonly [Judged, ...Judged[]]
+type Judged = RefusalGroup & { readonly severity: Severity }
+type Alike = readonly [Judged, ...Judged[]]
 
-export function* judgeRows(evidence: Evidence): Iterable<Finding> {
+export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
   const modes = new Set(evidence.config.routes.map(({ mode }) => mode))
   const onlyObserves =
     evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
-  const rows = routeRecords(evidence).flatMap(({ rows, mode }) =>
+  const groups = routeRecords(evidence).flatMap(({ rows, mode }) =>
     rows
       .filter(({ until }) => evidence.now - until < NIGHTLY_MS)
       // A refused stale write is the product at work.
       .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
-      .map((row) => ({ ...row, severity: severityOf(row, mode, onlyObserves) })),
+      .map((group) => ({ ...group, severity: severityOf(group, mode, onlyObserves) })),
   )
-  const keyOf = (row: Judged) => [routeKey(row), row.reason, row.handling, row.severity].join(' ')
-  for (const group of groupBy(withoutMisjudged(rows, evidence.stale), keyOf))
-    yield group[0].reason === 'unmatched' ? noRoute(group, evidence) : refusals(group, evidence)
+  const keyOf = (group: Judged) =>
+    [routeKey(group), group.reason, group.handling, group.severity].join(' ')
+  for (const alike of groupBy(withoutMisjudged(groups, evidence.stale), keyOf))
+    yield alike[0].reason === 'unmatched' ? noRoute(alike, evidence) : refusals(alike, evidence)
 }
 
 /** A write needs action while it is let through that enforcing would stop. `streaks.ts` judges real refusals. */
-function severityOf(row: Row, mode: Mode | undefined, onlyObserves: boolean): Severity {
+function severityOf(group: RefusalGroup, mode: Mode | undefined, onlyObserves: boolean): Severity {
   // The write was refused, but a proxy with such a bug must not say that all is well.
-  if (row.reason === CHECK_FAILED) return 'warning'
-  if (row.handling !== 'observed' || TRANSIENT.has(row.reason)) return 'note'
+  if (group.reason === CHECK_FAILED) return 'warning'
+  if (group.handling !== 'observed' || TRANSIENT.has(group.reason)) return 'note'
   // An ambiguous write is forwarded on any route, as long as none enforces.
-  const isStillForwarded = mode === 'observe' || (onlyObserves && row.reason !== 'unmatched')
+  const isStillForwarded = mode === 'observe' || (onlyObserves && group.reason !== 'unmatched')
   return isStillForwarded ? 'action' : 'note'
 }
 
 /** A reader has no token, and its path need not name a scope. */
 const OF_READERS: ReadonlySet<string> = new Set(['missing', 'ambiguous', 'unscoped'])
 
-function refusals(rows: Group, evidence: Evidence): Refusals {
-  const [{ route, reason, handling }] = rows
+function refusals(groups: Alike, evidence: Evidence): Refusals {
+  const [{ route, reason, handling }] = groups
   const kind =
     reason === 'stale'
       ? 'stale_forwarded'
       : reason === OVERLAPPED
         ? 'writes_overlapped'
         : 'refusals'
-  const readingMethods = unique(rows.map(({ example }) => example.method)).filter(isReadOnly)
+  const readingMethods = unique(groups.map(({ example }) => example.method)).filter(isReadOnly)
   // A token without its name is a writer's mistake.
-  const readers = rows.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
+  const readers = groups.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
   const reads = OF_READERS.has(reason) ? findReads(readers, evidence) : []
   const isCorrectable = kind === 'refusals' && handling === 'observed'
-  const uncorrected = isCorrectable ? findUncorrected(rows, evidence) : undefined
-  return { kind, route, reason, readingMethods, reads, uncorrected, ...factsOf(rows) }
+  const uncorrected = isCorrectable ? findUncorrected(groups, evidence) : undefined
+  return { kind, route, reason, readingMethods, reads, uncorrected, ...factsOf(groups) }
 }
 
 const MAX_UNCORRECTED = 20
 
 /** A write may have been corrected at any replica. */
-function findUncorrected(rows: Group, { reports }: Evidence): WriteExample[] {
+function findUncorrected(groups: Alike, { reports }: Evidence): WriteExample[] {
   const passed = reports.flatMap(({ records }) => records.passed ?? [])
   const passedAt = new Map(passed.sort((a, b) => a[1] - b[1]))
-  const open = rows.filter(
+  const open = groups.filter(
     ({ example, until }) => (passedAt.get(requestKey(example)) ?? 0) <= until,
   )
   const distinct = groupBy(open, ({ example }) => `${example.sender}\n${requestKey(example)}`).map(
-    ([row]) => row.example,
+    ([group]) => group.example,
   )
   // The programs take turns, so that one with many paths hides no other.
   return groupBy(distinct, ({ sender, userAgent }) => `${sender}\n${userAgent}`)
@@ -92,11 +93,11 @@ function findUncorrected(rows: Group, { reports }: Evidence): WriteExample[] {
 /** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */
 const SUGGESTED_FOR = 60
 
-function noRoute(rows: Group, evidence: Evidence): NoRoute {
+function noRoute(groups: Alike, evidence: Evidence): NoRoute {
   const { config } = evidence
   // The first routes cover every request. Whether one reads is asked afterwards.
-  const reads = config.routes.length > 0 ? findReads(rows, evidence) : []
-  const examples = rows
+  const reads = config.routes.length > 0 ? findReads(groups, evidence) : []
+  const examples = groups
     .toSorted((a, b) => b.count - a.count)
     .slice(0, SUGGESTED_FOR)
     .map(({ example }) => example)
@@ -108,20 +109,23 @@ function noRoute(rows: Group, evidence: Evidence): NoRoute {
     suggestions: routes,
     replacement,
     isEnforcing: config.routes.some(({ mode }) => mode === 'enforce'),
-    hasTokens: rows.some(({ example }) => example.hasToken),
+    hasTokens: groups.some(({ example }) => example.hasToken),
     reads,
     unroutable: first && {
       method: first.write.method,
       path: first.write.path,
       detail: first.detail,
     },
-    ...factsOf(rows),
+    ...factsOf(groups),
   }
 }
 
-function findReads(rows: readonly Row[], { config, routes, reports }: Evidence): PossibleRead[] {
+function findReads(
+  groups: readonly RefusalGroup[],
+  { config, routes, reports }: Evidence,
+): PossibleRead[] {
   const withToken = new Set(reports.flatMap(({ records }) => records.readsWithToken ?? []))
-  const reads = rows
+  const reads = groups
     .map(({ example }) => ({ ...example, word: readingWord(example.method, example.path) }))
     .filter(({ word, isUpgrade }) => word !== undefined && !isUpgrade)
     .slice(0, SUGGESTED_FOR)
@@ -140,17 +144,17 @@ function findReads(rows: readonly Row[], { config, routes, reports }: Evidence):
     .slice(0, MAX_SUGGESTIONS)
 }
 
-function factsOf(rows: Group) {
+function factsOf(groups: Alike) {
   // Methods that only read have a remedy of their own.
-  const writes = rows.filter(({ example }) => !isReadOnly(example.method))
-  const named = writes.length > 0 ? writes : rows
-  const { severity, handling, example } = writes[0] ?? rows[0]
+  const writes = groups.filter(({ example }) => !isReadOnly(example.method))
+  const named = writes.length > 0 ? writes : groups
+  const { severity, handling, example } = writes[0] ?? groups[0]
   return {
     severity,
     handling,
-    count: sumBy(rows, ({ count }) => count),
-    until: isoTime(maxBy(rows, ({ until }) => until).until),
-    senders: unique(named.map((row) => row.example.sender)).slice(0, NAMED_SENDERS),
+    count: sumBy(groups, ({ count }) => count),
+    until: isoTime(maxBy(groups, ({ until }) => until).until),
+    senders: unique(named.map((group) => group.example.sender)).slice(0, NAMED_SENDERS),
     writers: writersOf(named).slice(0, NAMED_SENDERS),
     example: showExample(example),
   }

@@ -1,12 +1,12 @@
 /** Merges the records of all replicas into the table of routes. Pure. */
 import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
-import { routeKey, shapeOf } from '../../telemetry/records/rows.ts'
+import { routeKey, shapeOf } from '../../telemetry/records/refusal-table.ts'
 import {
   LISTED_MS,
   NO_ROUTE,
   type Mode,
   type RouteRecord,
-  type Row,
+  type RefusalGroup,
 } from '../../telemetry/records/types.ts'
 import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { RefusalView, RouteView } from './finding.ts'
@@ -75,7 +75,7 @@ function mergeRoute(records: readonly [Current, ...Current[]], now: number): Rou
     records.flatMap((record) => record.slowest),
     (write) => write.durationMs,
   )
-  const rows = records
+  const groups = records
     .flatMap((record) => record.rows)
     .filter(({ until }) => now - until < LISTED_MS)
   return {
@@ -88,22 +88,22 @@ function mergeRoute(records: readonly [Current, ...Current[]], now: number): Rou
     lastSuccessAt: last('lastSuccessAt'),
     lastFailureAt: last('lastFailureAt'),
     slowest: slowest && { durationMs: slowest.durationMs, example: showExample(slowest.example) },
-    refusals: groupBy(rows, rowKey).map(mergeRows),
+    refusals: groupBy(groups, groupKey).map(mergeGroups),
   }
 }
 
-function rowKey({
+function groupKey({
   reason,
   handling,
   rest,
   example: { method, path, sender, userAgent },
-}: Row): string {
+}: RefusalGroup): string {
   const what = rest === undefined ? [method, shapeOf(path), userAgent] : []
   return JSON.stringify([reason, handling, rest, rest === 'senders' ? '' : sender, what])
 }
 
-function mergeRows(rows: readonly [Row, ...Row[]]): RefusalView {
-  const { reason, handling, rest, example, until } = maxBy(rows, (row) => row.until)
+function mergeGroups(groups: readonly [RefusalGroup, ...RefusalGroup[]]): RefusalView {
+  const { reason, handling, rest, example, until } = maxBy(groups, (group) => group.until)
   return {
     reason,
     handling,
@@ -112,8 +112,8 @@ function mergeRows(rows: readonly [Row, ...Row[]]): RefusalView {
     sender: example.sender,
     userAgent: example.userAgent,
     isRest: rest !== undefined,
-    count: sumBy(rows, ({ count }) => count),
-    since: isoTime(maxBy(rows, ({ since }) => -since).since),
+    count: sumBy(groups, ({ count }) => count),
+    since: isoTime(maxBy(groups, ({ since }) => -since).since),
     until: isoTime(until),
   }
 }

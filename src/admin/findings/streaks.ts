@@ -1,7 +1,7 @@
 /** Findings about requests that fail, or are refused, one after the other. Pure. */
 import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
 import { longestWaitMs } from '../../config/settle.ts'
-import { routeKey } from '../../telemetry/records/rows.ts'
+import { routeKey } from '../../telemetry/records/refusal-table.ts'
 import {
   DAY_MS,
   NO_ROUTE,
@@ -62,7 +62,7 @@ function* judgeRefusals(
   const unbroken = findUnbroken(streaks, lastForwardedAt, REFUSALS_IN_A_ROW)
   if (unbroken === undefined) return
   const facts = factsOf(unbroken)
-  const rows = records
+  const groups = records
     .flatMap(({ rows }) => rows)
     .filter(({ handling, reason }) => handling === 'refused' && reason === facts.reason)
     .filter(({ until }) => until >= Date.parse(facts.since))
@@ -70,8 +70,8 @@ function* judgeRefusals(
     kind: 'writes_refused',
     severity: severityOfRefusals(facts, evidence),
     route: records[0].route,
-    senders: unique(rows.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS),
-    writers: writersOf(rows).slice(0, NAMED_SENDERS),
+    senders: unique(groups.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS),
+    writers: writersOf(groups).slice(0, NAMED_SENDERS),
     ...facts,
   }
 }

@@ -5,7 +5,7 @@
 import { groupBy, sumBy } from '../../base/lists.ts'
 import { parseToken } from '../../base/token.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import type { Row } from '../../telemetry/records/types.ts'
+import type { RefusalGroup } from '../../telemetry/records/types.ts'
 import { OBSERVED } from '../diagnosis/entries.ts'
 import { highMarkOf, isOutlier } from '../diagnosis/high-mark.ts'
 import type { ScopeView } from '../views.ts'
@@ -63,11 +63,11 @@ function keepInOrder(entries: readonly HistoryEntry[]): HistoryEntry[] {
 }
 
 /** If a wrong mark explains stale writes of a sender, only those of its writes count that the history shows as late. */
-export function withoutMisjudged<T extends Row>(
-  rows: readonly T[],
+export function withoutMisjudged<T extends RefusalGroup>(
+  groups: readonly T[],
   stale: ForwardedStale | undefined,
 ): readonly T[] {
-  if (stale === undefined || stale.misjudged.size === 0) return rows
+  if (stale === undefined || stale.misjudged.size === 0) return groups
   const keyOf = ({ route, client, remote }: HistoryEntry) => `${route} ${client ?? remote}`
   const remaining = new Map([...stale.misjudged].map((entry) => [keyOf(entry), 0]))
   for (const entries of groupBy(stale.late, keyOf)) {
@@ -75,13 +75,14 @@ export function withoutMisjudged<T extends Row>(
     const count = sumBy(entries, (entry) => entry.count)
     if (remaining.has(key)) remaining.set(key, count)
   }
-  return rows.flatMap((row) => {
-    const key = `${row.route} ${row.example.sender}`
+  return groups.flatMap((group) => {
+    const key = `${group.route} ${group.example.sender}`
     const late = remaining.get(key)
-    if (late === undefined || row.reason !== 'stale' || row.handling !== 'observed') return row
-    const count = Math.min(row.count, late)
+    if (late === undefined || group.reason !== 'stale' || group.handling !== 'observed')
+      return group
+    const count = Math.min(group.count, late)
     remaining.set(key, late - count)
-    return count === 0 ? [] : { ...row, count }
+    return count === 0 ? [] : { ...group, count }
   })
 }
 

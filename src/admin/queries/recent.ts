@@ -4,7 +4,7 @@ import { READS, type Config } from '../../config/config.ts'
 import { resolveExample } from '../../routing/example.ts'
 import type { Routes } from '../../routing/route.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { shapeOf } from '../../telemetry/records/rows.ts'
+import { shapeOf } from '../../telemetry/records/refusal-table.ts'
 import { senderOf } from '../diagnosis/owners.ts'
 import type { RecentEntry } from '../views.ts'
 

@@ -1,8 +1,8 @@
 import { ownCopy } from '../../base/text.ts'
-import { shapeOf } from './rows.ts'
-import { NIGHTLY_MS, type Example, type Row } from './types.ts'
+import { shapeOf } from './refusal-table.ts'
+import { NIGHTLY_MS, type Example, type RefusalGroup } from './types.ts'
 
-/** So many requests are kept without a row, because another replica may have one. */
+/** So many requests are kept without a group, because another replica may have one. */
 export const MAX_UNLISTED = 100
 
 /** Tells the programs apart, but not their addresses, because a job may run elsewhere each time. */
@@ -10,15 +10,15 @@ export function requestKey({ method, path, userAgent = '' }: Example): string {
   return `${method} ${shapeOf(path)} ${userAgent}`
 }
 
-/** When each observed request has last come in a form that enforcing would pass. This shows which rows are corrected. */
+/** When each observed request has last come in a form that enforcing would pass. This shows which groups are corrected. */
 export class PassedRequests {
-  readonly #rows: () => readonly Row[]
+  readonly #refusals: () => readonly RefusalGroup[]
   /** By `requestKey`. */
   readonly #times = new Map<string, number>()
   #pruneAt = 2 * MAX_UNLISTED
 
-  constructor(rows: () => readonly Row[]) {
-    this.#rows = rows
+  constructor(groups: () => readonly RefusalGroup[]) {
+    this.#refusals = groups
   }
 
   add(key: string, at: number): void {
@@ -27,13 +27,13 @@ export class PassedRequests {
     if (this.#times.size >= this.#pruneAt) this.#prune()
   }
 
-  /** Older rows cause no finding, so older times are not needed. */
+  /** Older groups cause no finding, so older times are not needed. */
   read(now: number): [key: string, at: number][] {
     return [...this.#times].filter(([, at]) => now - at < NIGHTLY_MS)
   }
 
   #prune(): void {
-    const listed = new Set(this.#rows().map(({ example }) => requestKey(example)))
+    const listed = new Set(this.#refusals().map(({ example }) => requestKey(example)))
     const unlisted = [...this.#times].filter(([key]) => !listed.has(key))
     for (const [key] of unlisted.sort((a, b) => b[1] - a[1]).slice(MAX_UNLISTED))
       this.#times.delete(key)

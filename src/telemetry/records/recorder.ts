@@ -9,7 +9,7 @@ import { REFUSALS } from '../../http/problems.ts'
 import { readablePath } from '../../http/target.ts'
 import { DeclaredNames } from './names.ts'
 import { PassedRequests, requestKey } from './passed.ts'
-import { carryOver, placementText, type RecordSettings } from './placement.ts'
+import { reclassify, matchText, type RecordSettings } from './reclassify.ts'
 import {
   addAnswers,
   addEarlier,
@@ -20,7 +20,7 @@ import {
   extendStreak,
   isSlowest,
 } from './route-record.ts'
-import { routeKey, Rows } from './rows.ts'
+import { routeKey, RefusalTable } from './refusal-table.ts'
 import {
   CHECK_FAILED,
   DAY_MS,
@@ -30,13 +30,13 @@ import {
   OVERLAPPED,
   STALE,
   type Example,
-  type Handling,
+  type Disposition,
   type LeaseRecord,
   type LostMarks,
   type Records,
   type RouteKey,
   type RouteRecord,
-  type Row,
+  type RefusalGroup,
   type Streak,
 } from './types.ts'
 
@@ -87,8 +87,8 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** By label. */
   readonly #fencing = new Map<string, RouteRecord>()
   readonly #passing = new Map<string, RouteRecord>()
-  readonly #rows = new Rows()
-  readonly #passed = new PassedRequests(() => this.#rows.all())
+  readonly #refusals = new RefusalTable()
+  readonly #passed = new PassedRequests(() => this.#refusals.all())
   readonly #readsWithToken = new Set<string>()
   #since: number
   #upstream: string
@@ -117,7 +117,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     write: Write,
     route: string,
     result: string,
-    handling: Handling,
+    disposition: Disposition,
     settings: RecordSettings,
   ): void {
     const now = this.#now()
@@ -125,24 +125,24 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.hasChanged = true
     record.until = now
     countResult(record, result, 1)
-    if (handling === 'observed') record.observed++
+    if (disposition === 'observed') record.observed++
     const word = readingWord(write.method, write.target)
     if (word !== undefined && write.headers.has(settings.tokenHeader))
       this.#readsWithToken.add(word)
-    if (handling !== 'fenced' && isRefusal(result)) {
-      this.#addRow(record, result, handling, write, settings)
-      if (handling === 'refused' && !STALE.has(result))
+    if (disposition !== 'fenced' && isRefusal(result)) {
+      this.#addRefusal(record, result, disposition, write, settings)
+      if (disposition === 'refused' && !STALE.has(result))
         record.refusals = extendStreak(record.refusals, result, now)
     }
     const { outcome } = write
     if (outcome === undefined || outcome.kind === 'unsent') return
     record.lastForwardedAt = now
     record.refusals = undefined
-    if (this.#isCurrentUpstream(settings)) recordOutcome(record, outcome, handling, now)
-    if (handling === 'observed' && result === 'accepted')
+    if (this.#isCurrentUpstream(settings)) recordOutcome(record, outcome, disposition, now)
+    if (disposition === 'observed' && result === 'accepted')
       this.#recordPassing(record, write, outcome, settings, now)
     // The time limits of a fenced route do not apply to the writes that it lets pass.
-    if (handling !== 'passed' || record.mode === 'pass')
+    if (disposition !== 'passed' || record.mode === 'pass')
       this.#recordTimes(record, write, outcome, settings, now)
   }
 
@@ -150,7 +150,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   recordOverlap(write: Write, route: string, settings: RecordSettings): void {
     const record = this.#recordOf(route, false, this.#now())
     this.hasChanged = true
-    this.#addRow(record, OVERLAPPED, 'observed', write, settings)
+    this.#addRefusal(record, OVERLAPPED, 'observed', write, settings)
   }
 
   /** Call it after each exchange with the upstream, also for reads. */
@@ -193,7 +193,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   read(): Records {
     this.follow()
     const routes = new Map(this.#records.map((one) => [routeKey(one), structuredClone(one)]))
-    for (const row of this.#rows.all()) routes.get(routeKey(row))?.rows.push({ ...row })
+    for (const group of this.#refusals.all()) routes.get(routeKey(group))?.rows.push({ ...group })
     return {
       since: this.#since,
       upstream: this.#upstream,
@@ -226,22 +226,22 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
         senders: firstSenders([...earlier.leases.senders, ...senders]),
       }
     }
-    // The earlier rows come first, because a full table keeps its oldest rows.
-    const later = this.#rows.take()
+    // The earlier groups come first, because a full table keeps its oldest groups.
+    const later = this.#refusals.take()
     for (const one of earlier.routes) {
       this.#followMode(one)
       const record = this.#recordOf(one.route, one.isPass, one.until)
       addEarlier(record, one)
       // The route may have found no room in this run.
-      for (const row of one.rows)
-        this.#rows.add({ ...row, route: record.route, isPass: record.isPass })
+      for (const group of one.rows)
+        this.#refusals.add({ ...group, route: record.route, isPass: record.isPass })
     }
-    for (const row of later) this.#rows.add(row)
+    for (const group of later) this.#refusals.add(group)
     for (const [key, at] of earlier.passed ?? []) this.#passed.add(key, at)
     this.follow()
   }
 
-  /** Applies the current settings, and frees the room of old rows. Call it after a reload. */
+  /** Applies the current settings, and frees the room of old groups. Call it after a reload. */
   follow(): void {
     const settings = this.#settings()
     const now = this.#now()
@@ -250,12 +250,13 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#unreachable = undefined
       this.#records.forEach(forgetUpstream)
     }
-    const isOld = (row: Row) => now - row.until > (this.#rows.isFull(row) ? NIGHTLY_MS : LISTED_MS)
-    const old = new Set(this.#rows.all().filter(isOld))
-    for (const row of this.#rows.take()) {
-      const carried = this.#carryOver(row, settings)
-      if (carried === undefined) continue
-      this.#rows.add(old.has(row) ? { ...carried, rest: 'senders' } : carried)
+    const isOld = (group: RefusalGroup) =>
+      now - group.until > (this.#refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
+    const old = new Set(this.#refusals.all().filter(isOld))
+    for (const group of this.#refusals.take()) {
+      const reclassified = this.#reclassify(group, settings)
+      if (reclassified === undefined) continue
+      this.#refusals.add(old.has(group) ? { ...reclassified, rest: 'senders' } : reclassified)
     }
     for (const record of this.#records) {
       this.#followMode(record)
@@ -264,24 +265,24 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     }
   }
 
-  /** The counts follow the row, so that a route's rows are always among its writes. */
-  #carryOver(row: Row, settings: RecordSettings): Row | undefined {
-    if (row.route === OTHER_ROUTES) return row
-    const carried = carryOver(row, settings)
-    if (carried === row) return row
+  /** The counts follow the group, so that a route's groups are always among its writes. */
+  #reclassify(group: RefusalGroup, settings: RecordSettings): RefusalGroup | undefined {
+    if (group.route === OTHER_ROUTES) return group
+    const reclassified = reclassify(group, settings)
+    if (reclassified === group) return group
     this.hasChanged = true
-    this.#count(row, -row.count).refusals = undefined
-    if (carried === undefined) return undefined
-    return { ...carried, route: this.#count(carried, carried.count).route }
+    this.#count(group, -group.count).refusals = undefined
+    if (reclassified === undefined) return undefined
+    return { ...reclassified, route: this.#count(reclassified, reclassified.count).route }
   }
 
-  #count(row: Row, count: number): RouteRecord {
-    const record = this.#recordOf(row.route, row.isPass, row.until)
-    if (row.reason === OVERLAPPED) return record
-    countResult(record, row.reason, count)
-    if (row.handling === 'observed') record.observed = Math.max(0, record.observed + count)
-    record.since = Math.min(record.since, row.since)
-    record.until = Math.max(record.until, row.until)
+  #count(group: RefusalGroup, count: number): RouteRecord {
+    const record = this.#recordOf(group.route, group.isPass, group.until)
+    if (group.reason === OVERLAPPED) return record
+    countResult(record, group.reason, count)
+    if (group.handling === 'observed') record.observed = Math.max(0, record.observed + count)
+    record.since = Math.min(record.since, group.since)
+    record.until = Math.max(record.until, group.until)
     return record
   }
 
@@ -323,19 +324,19 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     return record
   }
 
-  #addRow(
+  #addRefusal(
     { route, isPass }: RouteKey,
     reason: string,
-    handling: Row['handling'],
+    disposition: RefusalGroup['handling'],
     write: Write,
     settings: RecordSettings,
   ): void {
     const now = this.#now()
-    const row = {
+    const group = {
       route,
       isPass,
       reason,
-      handling,
+      handling: disposition,
       rest: undefined,
       example: this.#exampleOf(write, settings),
       placement: '',
@@ -343,9 +344,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       since: now,
       until: now,
     }
-    this.#rows.add(row, () => {
-      const example = withOwnTexts(row.example)
-      return { ...row, example, placement: placementText(settings, example) }
+    this.#refusals.add(group, () => {
+      const example = withOwnTexts(group.example)
+      return { ...group, example, placement: matchText(settings, example) }
     })
   }
 
@@ -450,13 +451,13 @@ function describeCause(cause: Error | undefined): string {
 function recordOutcome(
   record: RouteRecord,
   outcome: Exclude<Outcome, { kind: 'unsent' }>,
-  handling: Handling,
+  disposition: Disposition,
   now: number,
 ): void {
   if (outcome.kind === 'responded' && outcome.status < 500) {
     record.lastSuccessAt = now
     record.failures = undefined
-    if (handling !== 'fenced') return
+    if (disposition !== 'fenced') return
     record.fenced++
     record.lastFencedAt = now
     return

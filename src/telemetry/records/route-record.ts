@@ -39,7 +39,7 @@ export function createRouteRecord(
   }
 }
 
-/** Damaged records may have rows that their counts do not cover, so the result is at least 0. */
+/** Damaged records may have groups that their counts do not cover, so the result is at least 0. */
 export function countResult({ results }: RouteRecord, result: string, count: number): void {
   results[result] = Math.max(0, (results[result] ?? 0) + count)
 }
@@ -65,7 +65,7 @@ export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): S
   return [...slower.filter(({ at }, i) => i === 0 || write.at - at < DAY_MS), write]
 }
 
-/** Adds the record of an earlier run to `record`. Rows are not added. */
+/** Adds the record of an earlier run to `record`. Groups are not added. */
 export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.refusals = continueStreak(earlier.refusals, record.refusals, record.lastForwardedAt > 0)
   record.failures = continueStreak(earlier.failures, record.failures, record.lastSuccessAt > 0)

@@ -38,7 +38,7 @@ function schema(): z.ZodType<Records> {
     destination: z.string().optional(),
   })
   const slow = z.object({ example, at: time, durationMs: z.number() })
-  const row = z.object({
+  const group = z.object({
     ...key,
     ...period,
     reason: z.string(),
@@ -66,7 +66,7 @@ function schema(): z.ZodType<Records> {
     overdue: z.array(slow).default([]),
     timeout: maybe(slow.extend({ limitMs: z.number() })),
     unfinished: z.array(z.object({ example, at: time, status: z.int() })),
-    rows: z.array(row),
+    rows: z.array(group),
   })
   const change = z.object({
     method: z.string(),

@@ -1,6 +1,9 @@
 /**
  * What one proxy has seen of its writes. These values are JSON: they are stored in `history.db`, and sent to other
  * replicas. All times are ms since 1970.
+ *
+ * The names of the fields are a format that other releases read. So `rows`, `handling`, `rest` and `placement` keep
+ * their names, although the code speaks of groups, dispositions, others and matches.
  */
 
 export interface Records {
@@ -61,7 +64,7 @@ export interface RouteRecord extends RouteKey {
   timeout: TimedOutWrite | undefined
   /** The last 202 and the last 504, after which the upstream may still be working. */
   unfinished: UnfinishedWrite[]
-  rows: Row[]
+  rows: RefusalGroup[]
 }
 
 export interface Answers {
@@ -120,18 +123,18 @@ export interface UnfinishedWrite {
  * - `observed`: it was forwarded, because its route does not enforce.
  * - `passed`: it was forwarded, because a setting with the value `pass` asks for that.
  */
-export type Handling = 'fenced' | 'refused' | 'observed' | 'passed'
+export type Disposition = 'fenced' | 'refused' | 'observed' | 'passed'
 
 /** Writes that were refused, or would be, with the same reason, method, path shape, sender and `User-Agent`. */
-export interface Row extends RouteKey {
+export interface RefusalGroup extends RouteKey {
   /** A result, or `OVERLAPPED`. */
   readonly reason: string
-  readonly handling: Exclude<Handling, 'fenced'>
-  /** The row stands for all further paths of its sender, or for all further senders. */
+  readonly handling: Exclude<Disposition, 'fenced'>
+  /** The group stands for all further paths of its sender, or for all further senders. */
   readonly rest: 'paths' | 'senders' | undefined
-  /** The first of the writes. In a row with `rest`, the last. */
+  /** The first of the writes. In a group with `rest`, the last. */
   example: Example
-  /** Where the settings put the example when it was recorded. */
+  /** The `matchText` of the example when it was recorded. */
   placement: string
   count: number
   since: number
@@ -205,5 +208,5 @@ export const DAY_MS = 24 * HOUR_MS
 /** A nightly job comes again within this time, so its last write still says what the next will do. */
 export const NIGHTLY_MS = DAY_MS + 2 * HOUR_MS
 
-/** Rows are listed for this long after their last write, so that a weekly job stays visible. */
+/** Groups are listed for this long after their last write, so that a weekly job stays visible. */
 export const LISTED_MS = 8 * DAY_MS

@@ -11,7 +11,7 @@ import { resolveExample } from '../../../src/routing/example.ts'
 import { Routes } from '../../../src/routing/route.ts'
 import { createRecordSettings } from '../../../src/server/record-settings.ts'
 import { Recorder, type RecordedWrite } from '../../../src/telemetry/records/recorder.ts'
-import { NO_ROUTE, type Handling, type Records } from '../../../src/telemetry/records/types.ts'
+import { NO_ROUTE, type Disposition, type Records } from '../../../src/telemetry/records/types.ts'
 
 export const JOBS = '/jobs/{job}/**'
 export const OK: Outcome = { kind: 'responded', status: 200 }
@@ -79,7 +79,7 @@ export class Recorded {
   }
 
   /** `line` is a request such as `PUT /jobs/17`. */
-  record(line: string, result: string, handling: Handling, details: Details = {}): void {
+  record(line: string, result: string, handling: Disposition, details: Details = {}): void {
     const { sender = '10.0.0.1', upstreamMs, settings = this.settings } = details
     const { headers = result === 'missing' ? NO_TOKEN : TOKEN } = details
     const { outcome = handling === 'refused' ? undefined : OK } = details

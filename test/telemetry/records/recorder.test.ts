@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { MAX_ROUTE_RECORDS, OTHER_ROUTES } from '../../../src/telemetry/records/recorder.ts'
-import { MAX_SENDERS } from '../../../src/telemetry/records/rows.ts'
+import { MAX_SENDERS } from '../../../src/telemetry/records/refusal-table.ts'
 import { DAY_MS, NIGHTLY_MS } from '../../../src/telemetry/records/types.ts'
 import { countAll, JOBS, NO_TOKEN, Recorded } from './recorded.ts'
 

@@ -1,0 +1,159 @@
+import type { RouteKey, RefusalGroup } from './types.ts'
+
+/** Limits for each reason. A sender counts once for each route that it uses. */
+export const MAX_SENDERS = 100
+export const MAX_PATHS_PER_SENDER = 20
+
+/** Each sender is certain to get this many groups. Further ones come from a share that all senders use. */
+export const FIRST_PATHS = 2
+export const SHARED_PATHS = 100
+
+/** So many programs of one sender are certain to get a group each, however many paths the others have. */
+export const FIRST_USER_AGENTS = 5
+
+/** Finishes a group that is kept, and not only counted. In a flood, few are. */
+type Keep = (group: RefusalGroup) => RefusalGroup
+
+interface Sender {
+  readonly paths: Map<string, RefusalGroup>
+  /** Those of its first groups. */
+  readonly userAgents: Set<string | undefined>
+  others: RefusalGroup | undefined
+}
+
+interface Reason {
+  readonly senders: Map<string, Sender>
+  /** By route: the writes of senders that found no room. */
+  readonly others: Map<string, RefusalGroup>
+  sharedPaths: number
+}
+
+/**
+ * A bounded table of refused writes. Each reason has its own limits, and each sender its own share of those. No group is
+ * displaced by a later one. So a flood cannot hide a job that writes once a night. Writes that find no room are still
+ * counted exactly, in a group with `rest`.
+ */
+export class RefusalTable {
+  readonly #reasons = new Map<string, Reason>()
+
+  /** Takes ownership of `group`. */
+  add(group: RefusalGroup, keep: Keep = (same) => same): void {
+    const reason = this.#reasonOf(group)
+    const sender = group.rest === 'senders' ? undefined : findSender(reason, group)
+    if (sender === undefined) {
+      const key = routeKey(group)
+      reason.others.set(key, addToOthers(reason.others.get(key), group, 'senders', keep))
+    } else if (group.rest !== undefined || !addToPaths(reason, sender, group, keep)) {
+      sender.others = addToOthers(sender.others, group, 'paths', keep)
+    }
+  }
+
+  /** Removes and returns all groups. */
+  take(): RefusalGroup[] {
+    const groups = this.all()
+    this.#reasons.clear()
+    return groups
+  }
+
+  /** Each sender's groups are in the order in which they were added. */
+  all(): RefusalGroup[] {
+    return [...this.#reasons.values()].flatMap(({ senders, others }) => [
+      ...[...senders.values()].flatMap((sender) => [
+        ...sender.paths.values(),
+        ...(sender.others === undefined ? [] : [sender.others]),
+      ]),
+      ...others.values(),
+    ])
+  }
+
+  /** Whether a new sender with the reason of `group` would find no room. */
+  isFull(group: RefusalGroup): boolean {
+    return this.#reasonOf(group).senders.size >= MAX_SENDERS
+  }
+
+  #reasonOf(group: RefusalGroup): Reason {
+    const key = `${group.reason} ${group.handling}`
+    let reason = this.#reasons.get(key)
+    if (reason === undefined) {
+      reason = { senders: new Map(), others: new Map(), sharedPaths: 0 }
+      this.#reasons.set(key, reason)
+    }
+    return reason
+  }
+}
+
+export function routeKey({ route, isPass }: RouteKey): string {
+  return `${isPass} ${route}`
+}
+
+/** Undefined if the sender is new, and there is no room for it. */
+function findSender({ senders }: Reason, group: RefusalGroup): Sender | undefined {
+  // A sender's name has no control characters.
+  const key = `${group.example.sender}\n${routeKey(group)}`
+  const known = senders.get(key)
+  if (known !== undefined || senders.size >= MAX_SENDERS) return known
+  const sender: Sender = { paths: new Map(), userAgents: new Set(), others: undefined }
+  senders.set(key, sender)
+  return sender
+}
+
+/** Returns false if the path is new, and there is no room for it. */
+function addToPaths(
+  reason: Reason,
+  { paths, userAgents }: Sender,
+  group: RefusalGroup,
+  keep: Keep,
+): boolean {
+  const known = paths.get(pathKey(group))
+  if (known !== undefined) {
+    addCounts(known, group)
+    return true
+  }
+  const isNewProgram =
+    userAgents.size < FIRST_USER_AGENTS && !userAgents.has(group.example.userAgent)
+  if (paths.size >= FIRST_PATHS && !isNewProgram) {
+    if (paths.size >= MAX_PATHS_PER_SENDER || reason.sharedPaths >= SHARED_PATHS) return false
+    reason.sharedPaths++
+  }
+  const kept = keep(group)
+  paths.set(pathKey(kept), kept)
+  if (isNewProgram) userAgents.add(kept.example.userAgent)
+  return true
+}
+
+function pathKey({ example }: RefusalGroup): string {
+  const { method, path, isUpgrade, hasToken, proxy, userAgent = '' } = example
+  return `${method} ${isUpgrade} ${hasToken} ${proxy} ${shapeOf(path)} ${userAgent}`
+}
+
+function addToOthers(
+  known: RefusalGroup | undefined,
+  group: RefusalGroup,
+  rest: RefusalGroup['rest'],
+  keep: Keep,
+): RefusalGroup {
+  if (known === undefined) return { ...keep(group), rest }
+  if (group.until > known.until) {
+    const { example, placement } = keep(group)
+    known.example = example
+    known.placement = placement
+  }
+  addCounts(known, group)
+  return known
+}
+
+function addCounts(group: RefusalGroup, other: RefusalGroup): void {
+  group.count += other.count
+  group.since = Math.min(group.since, other.since)
+  group.until = Math.max(group.until, other.until)
+}
+
+const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi
+const HEX = /(?<![0-9a-z%])[0-9a-f]{20,}(?![0-9a-z])/gi
+/** A number with leading zeros stays, because routes treat it differently. */
+const NUMBER = /(?<![0-9a-z%.])(?:0|[1-9][0-9]*)(?![0-9a-z])/gi
+
+/** The path without its ids: `/jobs/{n}/state`. */
+export function shapeOf(path: string): string {
+  return path.replace(UUID, '{uuid}').replace(HEX, '{hex}').replace(NUMBER, '{n}')
+}
