@@ -27,6 +27,11 @@ export function parseDays(text: string): number | undefined {
   return Number.isInteger(days) && days >= 1 && days <= 9999 ? days * DAY_MS : undefined
 }
 
+/** Milliseconds in `30s`, `10m`, `2h` or `3d`. */
+export function parseSpan(text: string): number | undefined {
+  return parseDuration(text) ?? parseDays(text)
+}
+
 export function formatDays(ms: number): string {
   return `${ms / DAY_MS}d`
 }

@@ -5,7 +5,7 @@
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { quoted } from '../admin/diagnosis/words.ts'
+import { quoted } from '../admin/words.ts'
 import type { Reloaded } from '../admin/views.ts'
 import { asError } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'

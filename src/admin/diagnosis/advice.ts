@@ -4,6 +4,16 @@
  */
 import { parseToken } from '../../base/token.ts'
 import { MOST_ENTRIES } from '../views.ts'
+import {
+  HOUR,
+  MINUTE,
+  andOthers,
+  command,
+  duration,
+  readable,
+  timeLeft,
+  zonedTime,
+} from '../words.ts'
 import { MAX_REASONS, remedyFor, type ClientErrors } from './client-errors.ts'
 import { isOutlier } from './high-mark.ts'
 import {
@@ -19,16 +29,6 @@ import {
   type Situation,
   type Waiting,
 } from './situation.ts'
-import {
-  HOUR,
-  MINUTE,
-  andOthers,
-  command,
-  duration,
-  readable,
-  timeLeft,
-  zonedTime,
-} from './words.ts'
 
 export interface Advice {
   readonly what: string

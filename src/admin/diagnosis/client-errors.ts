@@ -1,8 +1,8 @@
 /** Writes to which the proxy objected for a reason other than a stale token, and the remedy for each reason. */
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { andOthers, readable } from '../words.ts'
 import { wasLetThrough, wouldBeRefused } from './entries.ts'
 import { senderOf } from './owners.ts'
-import { andOthers, readable } from './words.ts'
 
 export interface ClientError {
   readonly who: string

@@ -5,17 +5,17 @@
  * `situation.ts` works out who waits for what. The other files turn that into text.
  */
 import type { ScopeView, Settings } from '../views.ts'
+import { readable, type RichText } from '../words.ts'
 import { adviceOn, type Advice } from './advice.ts'
 import { eventsOf, type DiagnosisEvent } from './events.ts'
 import { lanesOf, type Lane } from './lanes.ts'
 import { situationOf } from './situation.ts'
 import { verdictOf } from './verdict.ts'
-import { readable, type RichText } from './words.ts'
 
 export type { Advice } from './advice.ts'
 export type { DiagnosisEvent } from './events.ts'
 export type { Lane } from './lanes.ts'
-export type { Tone, RichText } from './words.ts'
+export type { Tone, RichText } from '../words.ts'
 
 /** The state of one scope, and what to do about it. All times are ms since 1970. */
 export interface Diagnosis {

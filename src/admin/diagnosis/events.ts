@@ -1,14 +1,4 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { describeClientError } from './client-errors.ts'
-import {
-  hasVerifiedToken,
-  isOverlapped,
-  wasLetThrough,
-  withoutDoubles,
-  wouldBeRefused,
-} from './entries.ts'
-import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
-import { LONG, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
 import {
   HOUR,
   MINUTE,
@@ -19,7 +9,17 @@ import {
   thousands,
   type Tone,
   type RichText,
-} from './words.ts'
+} from '../words.ts'
+import { describeClientError } from './client-errors.ts'
+import {
+  hasVerifiedToken,
+  isOverlapped,
+  wasLetThrough,
+  withoutDoubles,
+  wouldBeRefused,
+} from './entries.ts'
+import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
+import { LONG, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
 
 export interface DiagnosisEvent {
   readonly at: number

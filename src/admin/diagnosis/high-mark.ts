@@ -9,8 +9,8 @@ import { parseToken, splitToken, type Token } from '../../base/token.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import type { ScopeView } from '../views.ts'
+import { HOUR, MINUTE } from '../words.ts'
 import { OBSERVED } from './entries.ts'
-import { HOUR, MINUTE } from './words.ts'
 
 /** Tokens that have never owned the scope, and were stale in ascending order. */
 export interface HighMark {

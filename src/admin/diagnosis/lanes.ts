@@ -1,8 +1,8 @@
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
+import { MINUTE, clockTime, duration, readable, thousands, type Tone } from '../words.ts'
 import { OBSERVED } from './entries.ts'
 import { isOlder, type Owner } from './owners.ts'
 import { LONG, isUnowned, urgencyOf, type Situation } from './situation.ts'
-import { MINUTE, clockTime, duration, readable, thousands, type Tone } from './words.ts'
 
 export interface Lane {
   readonly name: string

@@ -1,8 +1,8 @@
 import type { AskView, ScopeView } from '../views.ts'
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
 import { parseToken } from '../../base/token.ts'
+import { readable } from '../words.ts'
 import { hasVerifiedToken } from './entries.ts'
-import { readable } from './words.ts'
 
 /** A current or former owner of the scope. */
 export interface Owner {

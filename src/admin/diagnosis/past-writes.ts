@@ -1,7 +1,5 @@
 /** Describes the writes of the last hour that went wrong: one sentence for each kind, all in the past tense. */
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { MAX_REASONS, type ClientErrors } from './client-errors.ts'
-import { lateWriter, sendersOf, type Late, type Situation } from './situation.ts'
 import {
   andOthers,
   counted,
@@ -10,7 +8,9 @@ import {
   strong,
   thousands,
   type RichText,
-} from './words.ts'
+} from '../words.ts'
+import { MAX_REASONS, type ClientErrors } from './client-errors.ts'
+import { lateWriter, sendersOf, type Late, type Situation } from './situation.ts'
 
 export function describePastWrites(situation: Situation): RichText[] {
   const { errors, highMark, now } = situation

@@ -1,10 +1,10 @@
 import type { AskView, LeaseView, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
+import { HOUR, MINUTE, andOthers, readable } from '../words.ts'
 import { groupClientErrors, type ClientErrors } from './client-errors.ts'
 import { OBSERVED, isOverlapped } from './entries.ts'
 import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
 import { SOMEBODY, grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
-import { HOUR, MINUTE, andOthers, readable } from './words.ts'
 
 /** Facts derived from the view of a scope. All times are ms since 1970. */
 export interface Situation {

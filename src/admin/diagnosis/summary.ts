@@ -1,6 +1,7 @@
 /** The lists of scopes on the page. The overall status is in `../status/`. */
 import { groupBy } from '../../base/lists.ts'
 import type { Overview, RecentEntry } from '../views.ts'
+import { andOthers, clockTime, duration, readable, thousands, type Tone } from '../words.ts'
 import { describeClientError } from './client-errors.ts'
 import { wasLetThrough } from './entries.ts'
 import { senderOf } from './owners.ts'
@@ -12,7 +13,6 @@ import {
   type Situation,
   type Urgency,
 } from './situation.ts'
-import { andOthers, clockTime, duration, readable, thousands, type Tone } from './words.ts'
 
 export interface Group {
   readonly title: string

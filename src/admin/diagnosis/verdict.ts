@@ -1,6 +1,17 @@
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { formatToken } from '../../base/token.ts'
 import type { ScopeView } from '../views.ts'
+import {
+  MINUTE,
+  pastTime,
+  counted,
+  duration,
+  readable,
+  strong,
+  plainText,
+  timeLeft,
+  type RichText,
+} from '../words.ts'
 import { MAX_REASONS, groupClientErrors, remedyFor } from './client-errors.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
 import { senderOf, type LeaseEnd } from './owners.ts'
@@ -15,17 +26,6 @@ import {
   type Situation,
   type Waiting,
 } from './situation.ts'
-import {
-  MINUTE,
-  pastTime,
-  counted,
-  duration,
-  readable,
-  strong,
-  plainText,
-  timeLeft,
-  type RichText,
-} from './words.ts'
 
 /** Says briefly who owns a scope, whether it is blocked, and what went wrong there in the last hour. */
 export function verdictOf(situation: Situation): RichText {

@@ -4,10 +4,10 @@ import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import type { MarkRow } from '../../store/store.ts'
 import { formatToken, highest, parseToken } from '../../base/token.ts'
 import { hasVerifiedToken, namesHolder } from '../diagnosis/entries.ts'
-import { readable } from '../diagnosis/words.ts'
 import type { Live } from '../peers/live.ts'
 import type { Reply } from '../peers/client.ts'
 import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../views.ts'
+import { readable } from '../words.ts'
 
 /**
  * One view for each scope of which anything is known. `rows` is undefined if the store does not respond. Then the

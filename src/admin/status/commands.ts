@@ -1,8 +1,8 @@
 /** Complete commands and settings, for a proxy that was started as `Launch` says. */
 import type { Advice } from '../diagnosis/advice.ts'
-import { quoted, readable } from '../diagnosis/words.ts'
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
+import { quoted, readable } from '../words.ts'
 
 type Patterns = Pick<RoutesGiven, 'flag' | 'patterns'>
 

@@ -1,15 +1,13 @@
 /** What is observed, and when to enforce. */
 import { unique } from '../../base/lists.ts'
+import { mayRejectHost } from '../../base/statuses.ts'
 import { capitalized } from '../../base/text.ts'
 import type { Advice } from '../diagnosis/advice.ts'
-import { counted, thousands, zonedTime } from '../diagnosis/words.ts'
 import type { Finding, NotEnforcing } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
+import { ago, countOf, counted, listFirst, thousands, zonedTime } from '../words.ts'
 import { SAME_PLACE, serveCommand } from './commands.ts'
-import { ago, countOf, listFirst, nameRequest, nameUserAgent } from './wording.ts'
-
-/** An API that checks the Host header responds with one of these. */
-const HOST_REJECTIONS = [400, 403, 421]
+import { nameRequest, nameUserAgent } from './wording.ts'
 
 const NOTHING_FENCED = {
   title: 'Nothing is fenced.',
@@ -71,7 +69,7 @@ function findObstacle(finding: NotEnforcing, { findings }: Overview): Advice | u
   if (needsAction('no_route')) return ONE_CHANGE
   if (withoutSuccess?.status !== undefined) {
     const { count, status } = withoutSuccess
-    const host = HOST_REJECTIONS.includes(status)
+    const host = mayRejectHost(status)
       ? ' If the API checks the Host header, give run the flag --host.'
       : ''
     return {

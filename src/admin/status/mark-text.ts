@@ -1,11 +1,25 @@
-/** What a mark that shuts the owners out means for the switch to enforcing. */
+/** The words for lost marks, and what a mark that is too high means for the switch to enforcing. */
 import { parseToken } from '../../base/token.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import { wasLetThrough } from '../diagnosis/entries.ts'
 import { isOutlier } from '../diagnosis/high-mark.ts'
-import { command, readable } from '../diagnosis/words.ts'
+import type { MarksLost } from '../findings/finding.ts'
 import type { Overview, RecentEntry, ScopeView } from '../views.ts'
+import { command, counted, readable, zonedTime } from '../words.ts'
 import type { Described } from './wording.ts'
+
+export function marksLost({ at, count, scope, token }: MarksLost, now: number): Described {
+  return {
+    title: 'The store has lost marks.',
+    text: `At the start at ${zonedTime(Date.parse(at), now)}, the history knew higher tokens than the store in at least ${counted(count, 'scope')}, such as ${readable(token)} in ${readable(scope)}. No reset or prune explains that. Stale tokens can pass again.`,
+    advice: [
+      {
+        what: 'Stop the proxy, and put the right fence.db back.',
+        why: 'If it is gone, stop all workers that were running, or raise the generation of the tokens.',
+      },
+    ],
+  }
+}
 
 const KEEP_OBSERVING: Advice = {
   what: 'Keep observing until the mark is corrected.',

@@ -1,8 +1,8 @@
 /** The words about declared names, and about proxies in front. Names are untrusted client input. */
 import { sumBy } from '../../base/lists.ts'
-import { andOthers, readable, thousands } from '../diagnosis/words.ts'
 import type { NamedWrite, NamesConflict, NameView, UnlistedProxy } from '../findings/finding.ts'
-import { ago, countOf, listNames, type Described } from './wording.ts'
+import { ago, andOthers, countOf, listNames, readable, thousands } from '../words.ts'
+import type { Described } from './wording.ts'
 
 export interface NameLine {
   readonly writes: string

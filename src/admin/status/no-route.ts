@@ -1,12 +1,12 @@
 /** What to do about writes without a route. Only the user knows which writes belong together, so this offers choices. */
 import { unique } from '../../base/lists.ts'
 import type { Advice } from '../diagnosis/advice.ts'
-import { readable } from '../diagnosis/words.ts'
 import type { NoRoute, Suggestion } from '../findings/finding.ts'
 import type { Launch, Overview } from '../views.ts'
+import { listNames, readable } from '../words.ts'
 import { adviseChange, fileWithRoutes, runCommand, SAME_PLACE, serveCommand } from './commands.ts'
 import { askIfReads, nameHeaders } from './remedies.ts'
-import { listNames, nameRequest } from './wording.ts'
+import { nameRequest } from './wording.ts'
 
 /** It stands for the name of the user's lock, and also works as it is. */
 const LOCK = 'my-lock'

@@ -1,7 +1,6 @@
 /** What to do about writes that are refused, or would be. */
 import { isReadOnly, readingWord } from '../../base/methods.ts'
 import type { Advice } from '../diagnosis/advice.ts'
-import { readable } from '../diagnosis/words.ts'
 import type {
   NoRoute,
   PossibleRead,
@@ -10,8 +9,9 @@ import type {
   WritesRefused,
 } from '../findings/finding.ts'
 import type { Launch, Overview } from '../views.ts'
+import { listFirst, listNames, readable } from '../words.ts'
 import { adviseChange, fileWithRoutes, moveIntoFile, runCommand } from './commands.ts'
-import { listFirst, listNames, nameRequest, nameWriter, nameWriters } from './wording.ts'
+import { nameRequest, nameWriter, nameWriters } from './wording.ts'
 
 export function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
   if (finding.handling === 'passed') return []

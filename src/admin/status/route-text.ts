@@ -1,16 +1,8 @@
 /** The table of routes in words. It stays short, whatever clients have sent. */
 import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
-import { readable, thousands } from '../diagnosis/words.ts'
 import type { RefusalView, RouteView } from '../findings/finding.ts'
-import {
-  ago,
-  countOf,
-  exactDuration,
-  nameReason,
-  nameRequest,
-  nameSender,
-  nameUserAgent,
-} from './wording.ts'
+import { ago, countOf, duration, readable, thousands } from '../words.ts'
+import { nameReason, nameRequest, nameSender, nameUserAgent } from './wording.ts'
 
 export interface RouteLines {
   readonly name: string
@@ -82,7 +74,9 @@ function describeWrites(route: RouteView, now: number): string {
   if (mode === 'observe' && accepted !== undefined)
     parts.push(`${thousands(accepted.count)} with a current token`)
   if (slowest !== undefined)
-    parts.push(`the slowest ${exactDuration(slowest.durationMs)} (${nameRequest(slowest.example)})`)
+    parts.push(
+      `the slowest ${duration(slowest.durationMs, 'exact')} (${nameRequest(slowest.example)})`,
+    )
   if (lastFailureAt !== undefined) parts.push(`the last failure ${ago(lastFailureAt, now)}`)
   return parts.join(', ')
 }

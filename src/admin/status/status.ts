@@ -4,13 +4,13 @@
  */
 import { groupBy, sumBy } from '../../base/lists.ts'
 import type { Advice } from '../diagnosis/advice.ts'
-import { counted, zonedTime } from '../diagnosis/words.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
+import { countOf, counted, zonedTime } from '../words.ts'
 import { describeFinding } from './finding-text.ts'
 import { describeNames, type NameLine } from './name-text.ts'
 import { describeRoutes, type RouteLines } from './route-text.ts'
-import { countOf, type Described } from './wording.ts'
+import type { Described } from './wording.ts'
 
 export interface Statement extends Described {
   readonly severity: Severity

@@ -1,9 +1,8 @@
-/** Phrases that several findings share. Paths and senders are untrusted client input. */
-import { unique } from '../../base/lists.ts'
+/** Names the requests, senders, routes and reasons of findings. Paths and senders are untrusted client input. */
 import type { Advice } from '../diagnosis/advice.ts'
 import { senderOf } from '../diagnosis/owners.ts'
-import { duration, readable, thousands } from '../diagnosis/words.ts'
 import type { WriteExample, Writer } from '../findings/finding.ts'
+import { listNames, readable } from '../words.ts'
 
 export interface Described {
   /** One short sentence. */
@@ -12,20 +11,8 @@ export interface Described {
   readonly advice: readonly Advice[]
 }
 
-/** `1 write`, `1,264 writes`. With a verb: `1 write was`, `2 writes were`. */
-export function countOf(count: number, thing: string, singular?: string, plural?: string): string {
-  const verb = count === 1 ? singular : plural
-  return `${thousands(count)} ${thing}${count === 1 ? '' : 's'}${verb === undefined ? '' : ` ${verb}`}`
-}
-
-export function ago(at: string, now: number): string {
-  return `${duration(now - Date.parse(at))} ago`
-}
-
-/** `14 ms`, `2.2 s`, `1 min 20 s` */
-export function exactDuration(ms: number): string {
-  if (ms < 1_000) return `${ms} ms`
-  return ms < 60_000 ? `${Number((ms / 1_000).toFixed(1))} s` : duration(ms)
+export function atReplica({ replica }: { readonly replica?: string | undefined }): string {
+  return replica === undefined ? '' : `At ${readable(replica)}, `
 }
 
 export function nameRequest({ method, path }: Pick<WriteExample, 'method' | 'path'>): string {
@@ -34,18 +21,6 @@ export function nameRequest({ method, path }: Pick<WriteExample, 'method' | 'pat
 
 export function nameSender(sender: string): string {
   return senderOf({ remote: sender })
-}
-
-/** `a`, `a and b`, `a, b and c` */
-export function listNames(names: readonly string[]): string {
-  const last = names.at(-1) ?? 'somebody'
-  return names.length < 2 ? last : `${names.slice(0, -1).join(', ')} and ${last}`
-}
-
-/** The first few different ones: `a, b and others` */
-export function listFirst(names: readonly string[], limit = 5): string {
-  const all = unique(names)
-  return listNames(all.length > limit ? [...all.slice(0, limit), 'others'] : all)
 }
 
 export function nameSenders(senders: readonly string[]): string {

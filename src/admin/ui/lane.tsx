@@ -1,5 +1,5 @@
 import type { Lane } from '../diagnosis/diagnosis.ts'
-import { clockTime } from '../diagnosis/words.ts'
+import { clockTime } from '../words.ts'
 import type { View } from './glide.ts'
 import { Refused, Unknown } from './marks.tsx'
 

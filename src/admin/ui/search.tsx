@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { ScopeList } from '../views.ts'
-import { readable } from '../diagnosis/words.ts'
+import { readable } from '../words.ts'
 import { get } from './live.ts'
 
 const MOST = 8

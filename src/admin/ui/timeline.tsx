@@ -1,7 +1,7 @@
 import { scaleTime } from 'd3-scale'
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Lane } from '../diagnosis/diagnosis.ts'
-import { clockTime } from '../diagnosis/words.ts'
+import { clockTime } from '../words.ts'
 import { useGlide } from './glide.ts'
 import { Key } from './key.tsx'
 import { LaneRow, type Scale } from './lane.tsx'

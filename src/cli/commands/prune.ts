@@ -2,7 +2,7 @@
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { thousands } from '../../admin/diagnosis/words.ts'
+import { thousands } from '../../admin/words.ts'
 import type { PruneLine } from '../../admin/prune.ts'
 import { parsePeriod } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'

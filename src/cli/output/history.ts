@@ -2,7 +2,7 @@
 import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
 import { table, type Piece, type Screen, type Tone } from './layout.ts'
 import { wasLetThrough, withoutDoubles, wouldBeRefused } from '../../admin/diagnosis/entries.ts'
-import { duration } from '../../admin/diagnosis/words.ts'
+import { duration } from '../../admin/words.ts'
 
 /** Every event, with its colour if it has one. */
 const TONES: Readonly<Record<HistoryEvent, Tone | undefined>> = {

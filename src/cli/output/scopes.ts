@@ -1,9 +1,8 @@
 /** `fencing-proxy scopes`. Pure. */
 import type { ScopeRow } from '../../admin/views.ts'
 import { ownerName, type Situation } from '../../admin/diagnosis/situation.ts'
-import { duration } from '../../admin/diagnosis/words.ts'
+import { ago, ahead, duration } from '../../admin/words.ts'
 import { table, type Screen } from './layout.ts'
-import { ago, ahead } from './time.ts'
 
 /** Returns a formatter for successive pages. */
 export function scopeTable(screen: Screen): (rows: readonly ScopeRow[], now: number) => string {

@@ -6,8 +6,7 @@ import { resetOf } from '../../admin/diagnosis/high-mark.ts'
 import type { ScopeStatus } from '../../admin/status/of-scope.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { showAdvice, showStatements } from './status.ts'
-import { ago, ahead } from './time.ts'
-import { duration } from '../../admin/diagnosis/words.ts'
+import { ago, ahead, duration } from '../../admin/words.ts'
 
 const RECENT = 10
 const INDENT = '  '

@@ -3,7 +3,7 @@ import { describe, it, test } from 'node:test'
 import type { ScopeView } from '../../../src/admin/views.ts'
 import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
 import { diagnosisOf, type Diagnosis } from '../../../src/admin/diagnosis/diagnosis.ts'
-import { plainText } from '../../../src/admin/diagnosis/words.ts'
+import { plainText } from '../../../src/admin/words.ts'
 import {
   BLOCKED,
   BLOCKED_WITHOUT_LEASES,

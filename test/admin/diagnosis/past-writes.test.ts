@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { diagnosisOf } from '../../../src/admin/diagnosis/diagnosis.ts'
-import { plainText } from '../../../src/admin/diagnosis/words.ts'
+import { plainText } from '../../../src/admin/words.ts'
 import type { ScopeView } from '../../../src/admin/views.ts'
 import { historyTable } from '../../../src/cli/output/history.ts'
 import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'

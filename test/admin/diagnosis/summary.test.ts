@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { zonedTime } from '../../../src/admin/diagnosis/words.ts'
+import { zonedTime } from '../../../src/admin/words.ts'
 import type { Overview } from '../../../src/admin/views.ts'
 import { concluded, summaryOf } from './concluded.ts'
 import { BLOCKED, CALM, INCIDENT, LATE, NOW, QUIET, SILENT, entry, iso } from './fixtures.ts'

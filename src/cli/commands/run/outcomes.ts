@@ -1,6 +1,7 @@
 /** Watches the responses to the command's requests, and tells the user what they mean. */
 import type http from 'node:http'
 import { isReadOnly } from '../../../base/methods.ts'
+import { mayRejectHost } from '../../../base/statuses.ts'
 import { parseJson } from '../../../client/body.ts'
 import { isOvertaken } from '../../../client/headers.ts'
 import { isFromProxy, problemOf } from '../../../client/refusal.ts'
@@ -14,9 +15,6 @@ import {
   readBody,
 } from './refusals.ts'
 import { repeatFlag, type RunSettings } from './settings.ts'
-
-/** How servers reject a `Host` that they do not know. */
-const HOST_REJECTIONS = [400, 403, 421]
 
 export class Outcomes {
   readonly #settings: RunSettings
@@ -106,8 +104,7 @@ export class Outcomes {
 
   get #mayRejectHost(): boolean {
     const statuses = [...this.#apiStatuses]
-    const areRejections =
-      statuses.length > 0 && statuses.every((one) => HOST_REJECTIONS.includes(one))
+    const areRejections = statuses.length > 0 && statuses.every(mayRejectHost)
     return areRejections && this.#settings.host === undefined
   }
 

@@ -1,13 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
-import {
-  clockTime,
-  command,
-  duration,
-  readable,
-  timeLeft,
-} from '../../../src/admin/diagnosis/words.ts'
+import { clockTime, command, duration, readable, timeLeft } from '../../src/admin/words.ts'
 import { NOW, clock } from './fixtures.ts'
 
 describe('words', () => {

@@ -1,4 +1,6 @@
-/** Formats names, times and numbers for display. Names are untrusted client input. */
+/** Formats names, times, numbers and lists for the page and the commands. Names are untrusted client input. */
+import { unique } from '../base/lists.ts'
+import { capitalized } from '../base/text.ts'
 
 /** Styled text. `strong` is for names and emphasis. */
 export type RichText = readonly (string | { readonly text: string; readonly is: 'strong' | Tone })[]
@@ -36,13 +38,22 @@ export function readable(name: string, limit = 60): string {
   return `${characters.slice(0, limit - tail - 1).join('')}…${characters.slice(-tail).join('')}`
 }
 
+export function sentence(text: string): string {
+  return capitalized(/[.!?…]$/.test(text) ? text : `${text}.`)
+}
+
 const SECOND = 1_000
 export const MINUTE = 60 * SECOND
 export const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
-/** Formats a duration in at most two units: `6 min 20 s`, `2 h`, `3 days`. */
-export function duration(ms: number): string {
+/**
+ * Formats a duration in at most two units: `6 min 20 s`, `2 h`, `3 days`. An `exact` one keeps fractions of a second:
+ * `14 ms`, `2.2 s`.
+ */
+export function duration(ms: number, precision?: 'exact'): string {
+  if (precision === 'exact' && ms < SECOND) return `${ms} ms`
+  if (precision === 'exact' && ms < MINUTE) return `${Number((ms / SECOND).toFixed(1))} s`
   if (ms < MINUTE) return `${Math.max(1, Math.floor(ms / SECOND))} s`
   if (ms < 10 * MINUTE) return inTwo(ms, MINUTE, 'min', SECOND, 's')
   if (ms < HOUR) return `${Math.floor(ms / MINUTE)} min`
@@ -67,6 +78,16 @@ export function clockTime(at: number, now: number): string {
 /** For sentences, which people copy and read elsewhere: `03:16 UTC`, `01:10 UTC+5:30 tomorrow`. */
 export function zonedTime(at: number, now: number): string {
   return timeAndDay(at, now, ` ${zoneAt(at)}`)
+}
+
+/** `2 min ago`. `at` is ISO 8601. */
+export function ago(at: string, now: number): string {
+  return `${duration(now - Date.parse(at))} ago`
+}
+
+/** `in 2 min`, or nothing without a time. */
+export function ahead(at: string | null | undefined, now: number): string {
+  return at == null ? '' : `in ${duration(Date.parse(at) - now)}`
 }
 
 /** `03:10 UTC (2 min ago)` */
@@ -112,6 +133,24 @@ const NUMBERS = 'no one two three four five six seven eight nine ten'.split(' ')
 /** `two scopes`, `1,202 scopes`. The plural has an s. */
 export function counted(count: number, thing: string): string {
   return `${NUMBERS[count] ?? thousands(count)} ${thing}${count === 1 ? '' : 's'}`
+}
+
+/** `1 write`, `1,264 writes`. With a verb: `1 write was`, `2 writes were`. */
+export function countOf(count: number, thing: string, singular?: string, plural?: string): string {
+  const verb = count === 1 ? singular : plural
+  return `${thousands(count)} ${thing}${count === 1 ? '' : 's'}${verb === undefined ? '' : ` ${verb}`}`
+}
+
+/** `a`, `a and b`, `a, b and c` */
+export function listNames(names: readonly string[]): string {
+  const last = names.at(-1) ?? 'somebody'
+  return names.length < 2 ? last : `${names.slice(0, -1).join(', ')} and ${last}`
+}
+
+/** The first few different ones: `a, b and others` */
+export function listFirst(names: readonly string[], limit = 5): string {
+  const all = unique(names)
+  return listNames(all.length > limit ? [...all.slice(0, limit), 'others'] : all)
 }
 
 /** `10.0.0.1`, or `10.0.0.1 and three others` if there are four in all. */
