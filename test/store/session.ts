@@ -17,14 +17,15 @@ import { parseToken, type Token } from '../../src/base/token.ts'
 /** A replica as its store sees it: one session. */
 export class Replica {
   readonly store: Store
-  readonly session: string = randomUUID()
+  readonly session: string
   /** Of the last commit that was drafted. */
   number = 0n
   /** The number of the last commit that was acknowledged. */
   acknowledged = 0n
 
-  constructor(store: Store) {
+  constructor(store: Store, session: string = randomUUID()) {
     this.store = store
+    this.session = session
   }
 
   /** The session's next commit. */
