@@ -4,7 +4,6 @@ import { loadConfig, type Config } from '../../../src/config/config.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import { StartError } from '../../../src/server/errors.ts'
 import { serve, type Running } from '../../../src/server/serve.ts'
-import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { MemoryStore } from '../../store/memory.ts'
 import type { Defect } from './defects.ts'
 import { Disk } from './disk.ts'
@@ -39,8 +38,8 @@ export class Cluster {
   /** The single proxy's SQLite store. If it is defined, `store` is unused. */
   readonly disk: Disk | undefined
   isStoreSlow = false
-  /** Without it, a restart forgets the records. */
-  records: RecordFile | undefined
+  /** Called in the replica's process. By default, it keeps no history, and a restart forgets the records. */
+  openHistory: Builders['history'] = () => NO_HISTORY
   /** Called with the `event` of each log line. */
   onEvent: (event: string) => void = () => undefined
   /** Called when a replica has applied a reload. */
@@ -54,7 +53,6 @@ export class Cluster {
 
   constructor(machine: Machine, trace: Trace, fixed: Fixed, first: Version, defect: Defect) {
     this.#defect = defect
-    this.records = defect.records
     this.#machine = machine
     this.#trace = trace
     this.#fixed = fixed
@@ -101,7 +99,7 @@ export class Cluster {
       serve(config, {
         ...this.#defect.builders,
         store: openStore,
-        history: () => (this.records ? { ...NO_HISTORY, records: this.records } : NO_HISTORY),
+        history: this.openHistory,
         log: (level) => createLog(level, { write: (line) => this.#onLog(slot, line) }),
       }),
     )

@@ -9,7 +9,6 @@ import { ReadAhead, Upload } from '../../../src/proxy/upstream/upload.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import { formatSessionInfo, type SessionInfo } from '../../../src/store/metadata.ts'
 import type { Store } from '../../../src/store/store.ts'
-import type { RecordFile } from '../../../src/telemetry/history/history.ts'
 import { withCalls } from '../../support/store.ts'
 import * as stores from '../torture/broken/stores.ts'
 import { BROKEN, withFacts } from '../torture/broken/variants.ts'
@@ -18,9 +17,6 @@ export interface Defect {
   readonly builders?: Partial<Builders>
   /** Wraps the store of each replica. */
   readonly store?: (store: Store) => Store
-  readonly records?: RecordFile
-  /** Only the history of `findings.ts` is run. */
-  readonly isInFindings?: true
 }
 
 const withoutBuffer: Builders['forwarder'] = (settings) => {
@@ -96,20 +92,4 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'short-settle': { builders: { barrier: (...args) => new SettlingTooBriefly(...args) } },
   'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
   'new-ttl-forgotten': { store: forgettingNewTtl },
-  'slow-writes-unseen': {
-    isInFindings: true,
-    builders: withFacts((facts) => ({ ...facts, lastSentAt: performance.now() })),
-  },
-  'failures-unseen': {
-    isInFindings: true,
-    builders: withFacts((facts) => ({ ...facts, status: facts.status && 204 })),
-  },
-  'all-writes-slow': {
-    isInFindings: true,
-    builders: withFacts((facts) => ({ ...facts, lastSentAt: 0 })),
-  },
-  'records-forgotten': {
-    isInFindings: true,
-    records: { load: () => Promise.resolve(undefined), save: () => Promise.resolve() },
-  },
 }

@@ -2,7 +2,6 @@
 import { playAimedOrders } from './aimed.ts'
 import { drawClockRates, inflictFaults } from './faults.ts'
 import type { Feature } from './features.ts'
-import { NOT_IN_FINDINGS, playFindings } from './findings.ts'
 import { checkMerge } from './merge.ts'
 import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
@@ -36,27 +35,9 @@ const FAULTS_MS = 15_000
 /** A history that lasts longer is stuck. */
 const MAX_MS = 1_000_000
 
-/** One seed in this many also has a history for the findings. */
-const FINDINGS_EVERY = 3
-
 export async function runHistory(seed: number, options: Options): Promise<History> {
-  const runFindings = () =>
-    run(new Simulation(seed, { ...options, without: NOT_IN_FINDINGS }), playFindings)
-  if (options.findingsOnly === true || options.defect?.isInFindings === true) return runFindings()
-  if (options.aimedOnly === true) return run(new Simulation(seed, options), begin)
-  const first = await run(new Simulation(seed, options), play)
-  if (first.violation !== undefined || options.defect !== undefined) return first
-  if (seed % FINDINGS_EVERY !== 0) return first
-  const { violation, checks, digest } = await runFindings()
-  return {
-    ...first,
-    violation,
-    checks: new Map([...checks, ...first.checks]),
-    digest: `${first.digest}${digest}`,
-  }
-}
-
-async function run(simulation: Simulation, script: typeof play): Promise<History> {
+  const simulation = new Simulation(seed, options)
+  const script = options.aimedOnly === true ? begin : play
   const { machine, trace, checker, exercised } = simulation
   let isOver = false
   const main = () => {

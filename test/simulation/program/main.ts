@@ -16,7 +16,6 @@ const USAGE = `Usage: npm run simulate -- [options]
   --seconds N      how long to run (default: 60)
   --histories N    how many histories to run, instead of --seconds
   --seeds LIST     run only these seeds, with commas between
-  --findings       run only the history that checks the findings, for every seed
   --aimed          run only the aimed orders with which each history begins
   --keep-going     do not stop at the first violation
   --trace          print every event, and the logs of the replicas
@@ -43,7 +42,6 @@ function readOptions() {
       seeds: string,
       defect: string,
       'keep-going': boolean,
-      findings: boolean,
       aimed: boolean,
       trace: boolean,
       digests: boolean,
@@ -56,8 +54,6 @@ function readOptions() {
   }
   if (values.seeds !== undefined && (values.seed ?? values.histories) !== undefined)
     throw new Error('--seeds excludes --seed and --histories')
-  if (values.aimed === true && values.findings === true)
-    throw new Error('--aimed excludes --findings')
   if (values.defect !== undefined && !Object.hasOwn(DEFECTS, values.defect))
     throw new Error(`--defect must be one of ${Object.keys(DEFECTS).join(', ')}`)
   const seeds = values.seeds?.split(',').map((text) => number('seeds', text))
@@ -93,7 +89,6 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     const history = await runHistory(seed, {
       print: options.trace === true ? print : undefined,
       defect: DEFECTS[options.defect ?? ''],
-      findingsOnly: options.findings,
       aimedOnly: options.aimed,
     })
     coverage.add(history)
@@ -101,11 +96,7 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     if (history.violation !== undefined) {
       violations++
       const defect = options.defect === undefined ? '' : ` --defect ${options.defect}`
-      printViolation(
-        seed,
-        history.violation,
-        options.findings === true ? `${defect} --findings` : defect,
-      )
+      printViolation(seed, history.violation, defect)
       if (options['keep-going'] !== true) break
     }
     if (elapsed() < progressAt) continue
@@ -113,8 +104,7 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     print(totals())
   }
   if (violations === 0 && coverage.histories > 1) print(`\n${coverage.report().join('\n')}\n`)
-  const isPartial = options.findings === true || options.aimed === true
-  const gaps = coverage.histories < LONG_RUN || isPartial ? [] : coverage.gaps
+  const gaps = coverage.histories < LONG_RUN || options.aimed === true ? [] : coverage.gaps
   if (gaps.length > 0) print(`Never exercised: ${gaps.join(', ')}`)
   print(totals())
   return violations === 0 && gaps.length === 0

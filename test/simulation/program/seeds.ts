@@ -26,7 +26,4 @@ export const FOUND_DEFECTS: Readonly<Record<string, number>> = {
   'short-settle': 2,
   'last-settle-at-stop': 3,
   'new-ttl-forgotten': 9,
-  'slow-writes-unseen': 5,
-  'failures-unseen': 3,
-  'records-forgotten': 3,
 }

@@ -15,12 +15,8 @@ export interface Options {
   /** Gets every event, and the logs of the replicas. */
   readonly print?: ((line: string) => void) | undefined
   readonly defect?: Defect | undefined
-  /** Skips the main history. */
-  readonly findingsOnly?: boolean | undefined
   /** Ends the history after its aimed orders. */
   readonly aimedOnly?: boolean | undefined
-  /** Features that the history must not have. */
-  readonly without?: readonly Feature[]
 }
 
 export class Simulation {
@@ -32,7 +28,6 @@ export class Simulation {
   readonly checker: Checker
   /** The features that have occurred, as opposed to those that were drawn. */
   readonly exercised = new Set<Feature>()
-  /** The history of the findings has another. */
   readonly api = new Api(this)
   /** The workers' kept-alive connections. */
   readonly pool: Pool = new Map()
@@ -44,10 +39,10 @@ export class Simulation {
   isCalm = false
   #names = 0
 
-  constructor(seed: number, { print, defect = {}, without = [] }: Options) {
+  constructor(seed: number, { print, defect = {} }: Options) {
     const random = (this.random = createRandom(seed))
     const machine = (this.machine = new Machine(random))
-    const features = new Set([...drawFeatures(random)].filter((one) => !without.includes(one)))
+    const features = drawFeatures(random)
     this.trace = new Trace(() => machine.now, print)
     this.fixed = drawFixed(random, features)
     this.checker = new Checker(this.trace, () => machine.now)

@@ -12,9 +12,6 @@ export const RULES = {
   15: 'a takeover closes older WebSockets at once, and older responses within responseTimeout',
   16: 'a newer owner waits for as long as the manual says, even if the API has finished',
   17: 'the last check of the proxy before it sends a write never fails',
-  18: 'evidence of an unordered write is a finding that needs action',
-  19: 'while no write gets through, a finding needs action',
-  20: 'no finding needs action without a fault, or after its cause has ended',
 } as const
 
 export type Rule = keyof typeof RULES

@@ -1,0 +1,163 @@
+/**
+ * Says where the ledger is clearly bad, and where it is clearly good. Everything between is left to the proxy, so
+ * none of these numbers is one of its thresholds.
+ */
+import {
+  CATCH_ALL,
+  hasApiFailed,
+  isOwners,
+  isRefused,
+  isStale,
+  isWrite,
+  NONE,
+  works,
+  type Entry,
+  type Ledger,
+} from './ledger.ts'
+import { HOUR, MINUTE, SECOND } from './site.ts'
+
+/** Evidence counts for 26 hours. */
+const SURELY_COUNTS_MS = 26 * HOUR - 5 * MINUTE
+export const SURELY_ENDED_MS = 26 * HOUR + 5 * MINUTE
+
+/** So many writes are more than a handful, and enough to judge a route. */
+export const MANY = 30
+const HANDFUL = 3
+
+/** So many writes that work contradict all failures before them. */
+const CONTRADICTING = 60
+
+/** A former owner may retry so often after the owner's last write. */
+const RETRIES = 30
+
+/** A failure of the API that is as short as this has not gone on. */
+const BRIEF_MS = 5 * SECOND
+
+export class Evidence {
+  readonly ledger: Ledger
+  /** The visible requests that surely still count, and those that may. */
+  readonly fresh: readonly Entry[]
+  readonly unexpired: readonly Entry[]
+  readonly #visible: readonly Entry[]
+
+  constructor(ledger: Ledger, now: number) {
+    this.ledger = ledger
+    this.#visible = ledger.visible
+    this.fresh = this.#visible.filter(({ at }) => now - at < SURELY_COUNTS_MS)
+    this.unexpired = this.#visible.filter(({ at }) => now - at < SURELY_ENDED_MS)
+  }
+
+  // Clearly bad
+
+  /** For each route, the writes that surely count for or against it under the present settings. */
+  get judged(): Entry[][] {
+    const counts = (entry: Entry) => works(entry) || this.#surelyFails(entry)
+    return byRoute(this.fresh.filter((entry) => this.ledger.isCurrent(entry) && counts(entry)))
+  }
+
+  hasEverWorked(route: string): boolean {
+    return this.ledger.entries.some((entry) => entry.route === route && works(entry))
+  }
+
+  #surelyFails(entry: Entry): boolean {
+    if (!isWrite(entry) || entry.isObserved || isScanners(entry)) return false
+    if (!isStale(entry)) return true
+    const ofScope = this.ledger.entries.filter(({ scope }) => scope === entry.scope)
+    const lastOwners = ofScope.findLastIndex((other) => isOwners(other) && other.route !== NONE)
+    return (
+      ofScope
+        .slice(lastOwners + 1)
+        .filter(isStale)
+        .indexOf(entry) >= RETRIES
+    )
+  }
+
+  // Clearly good
+
+  /** The requests that could keep the proxy from being calm. */
+  get doubts(): Entry[] {
+    const suspects = this.unexpired.filter((entry) => this.#isSuspect(entry))
+    return byRoute(suspects).flatMap((ofRoute) =>
+      this.#isHandful(ofRoute) ? [] : ofRoute.filter((entry) => !this.#isContradicted(entry)),
+    )
+  }
+
+  /** The requests that did not simply work, and that the rules do not exempt. */
+  get suspects(): Entry[] {
+    return this.unexpired.filter((entry) => this.#isSuspect(entry))
+  }
+
+  /** Whether these are failures of the API within a few seconds. */
+  isBriefOutage(entries: readonly Entry[]): boolean {
+    const isOutage = (entry: Entry) => hasApiFailed(entry) && !this.isTooSlow(entry)
+    const spanMs =
+      Math.max(...entries.map(({ at }) => at)) - Math.min(...entries.map(({ at }) => at))
+    return entries.length <= MANY && entries.every(isOutage) && spanMs <= BRIEF_MS
+  }
+
+  /** It has outlasted a limit of the settings that it came under. */
+  isTooSlow({ answer, hasArrived, version }: Entry): boolean {
+    if (!hasArrived || this.ledger.versions[version]?.isPatient === true) return false
+    return answer === 'hang' || (answer === 'slow' && this.ledger.sequence.hasSettle)
+  }
+
+  #isSuspect(entry: Entry): boolean {
+    const { ledger } = this
+    if (entry.answer === 'slow' || entry.answer === 'hang') {
+      if (entry.hasArrived && !ledger.settings.isPatient) return true
+    }
+    if (works(entry) || isScanners(entry)) return false
+    if (entry.who === 'reader') return hasApiFailed(entry)
+    if (entry.isObserved) return isRefused(entry) || entry.status >= 400
+    if (isOwners(entry) && entry.route === NONE) return ledger.routeOf(entry.to) === NONE
+    return !(entry.who === 'former' && isStale(entry) && this.#isBesideOwner(entry))
+  }
+
+  /** Writes of the scope's owner have worked shortly before and after it. */
+  #isBesideOwner({ scope, at }: Entry): boolean {
+    const gaps = this.#visible
+      .filter((one) => one.scope === scope && works(one))
+      .map((one) => one.at - at)
+    return [-1, 1].every((side) => gaps.some((ms) => side * ms >= 0 && side * ms < MINUTE))
+  }
+
+  /** A few 4xx of the API or retries of a former owner, after a success, and no earlier failures. */
+  #isHandful(ofRoute: readonly [Entry, ...Entry[]]): boolean {
+    const [{ route, at }] = ofRoute
+    const all = this.#visible.filter((entry) => entry.route === route)
+    const since = all.findLastIndex((entry) => works(entry) && entry.at <= at)
+    const success = all[since]
+    if (success === undefined || !this.fresh.includes(success)) return false
+    const isMinor = (entry: Entry) =>
+      !entry.isObserved &&
+      (entry.who === 'former' || (isOwners(entry) && entry.status < 500 && !works(entry)))
+    const isSound = ofRoute.every((entry) => isMinor(entry) && this.ledger.isCurrent(entry))
+    return ofRoute.length <= HANDFUL && isSound && this.ledger.isCurrent(success)
+  }
+
+  #isContradicted(entry: Entry): boolean {
+    // Later successes do not undo a write that may have landed out of order, or correct a sender or a mark.
+    const isLasting = entry.isObserved || ['reset', 'invalid'].includes(entry.who)
+    if (isLasting || entry.answer === 'slow' || entry.answer === 'hang') return false
+    const later = this.#visible.slice(this.#visible.indexOf(entry) + 1).filter(works)
+    // Each replica has its own way to the API.
+    if (hasApiFailed(entry) && !later.some(({ replica }) => replica === entry.replica)) return false
+    if (entry.who === 'reader') return true
+    const ofRoute = later.filter((one) => one.route === entry.route && this.ledger.isCurrent(one))
+    return ofRoute.length >= CONTRADICTING
+  }
+}
+
+/** It has neither token nor route, or comes from a stranger to the route that covers every path. */
+function isScanners({ who, route }: Entry): boolean {
+  if (who === 'scanner') return route === NONE || route === CATCH_ALL
+  return who === 'tokenless' && route === NONE
+}
+
+function byRoute(entries: readonly Entry[]): [Entry, ...Entry[]][] {
+  const routes = new Map<string, [Entry, ...Entry[]]>()
+  for (const entry of entries) {
+    if (routes.get(entry.route)?.push(entry) === undefined) routes.set(entry.route, [entry])
+  }
+  return [...routes.values()]
+}

@@ -1,0 +1,244 @@
+/** What `status` must say of a ledger. Each claim has a premise, and a run fails if one never held. */
+import type { Finding } from '../../../../src/admin/findings/finding.ts'
+import { Evidence, MANY, SURELY_ENDED_MS } from './evidence.ts'
+import {
+  CATCH_ALL,
+  hasApiFailed,
+  isOwners,
+  isRefused,
+  isStale,
+  isTokenless,
+  isWrite,
+  NONE,
+  works,
+  type Entry,
+  type Ledger,
+} from './ledger.ts'
+import { DAY, HOUR, MINUTE, type View } from './site.ts'
+import type { Step } from './steps.ts'
+
+export const CLAIMS = {
+  unproven: 'not calm before a write has worked with this upstream, or while a route observes',
+  failing: 'not calm while the recent writes of a route mostly fail',
+  failingStale: 'not calm while all recent writes of a route are stale',
+  failingUnrouted: 'not calm while writes with a token have no route',
+  failingYesterday: 'not calm for almost 26 hours after the writes of a route have mostly failed',
+  neverWorked: 'not calm while a route is used, and none of its writes has worked',
+  apiFails: 'an API that goes on failing every write needs action',
+  tokensMissing: 'a route by path that refuses every write for lack of a token needs action',
+  tooSlow: 'a write that outlasted its limit needs action until the limit is raised',
+  staleForwarded: 'a stale write that was forwarded needs action while its route observes',
+  counts: 'the counts that a finding states are true',
+  calm: 'calm while writes work',
+  calmWithScanner: 'calm although a scanner is refused',
+  calmWithFormerOwner: 'calm although a former owner is refused while the owner writes',
+  calmAgain: 'calm after a handful of failures, or when newer writes contradict more',
+  calmAfterRemedy: 'calm when writes have got their route, or the time that they need',
+  briefOutage: 'a failure of the API that has not gone on needs no action',
+  ended: 'every finding from the records has ended 26 hours after its last evidence',
+  listed: 'every request that is refused, or would be, is listed or counted',
+  listedBeyondLimits: 'that also holds for over 100 paths or senders, and after a reload',
+  invalidListed: 'every request that is not valid HTTP is counted',
+  totals: 'the totals are true',
+  totalsKept: 'no total shrinks, also when its rows are gone',
+  wouldRefuse: 'the advice to enforce counts every observed write that would be refused',
+} as const
+
+export type Claim = keyof typeof CLAIMS
+
+/** What one replica has said after a step. */
+export interface Look extends View {
+  readonly step: Step
+  readonly alerts: readonly string[]
+  readonly ledger: Ledger
+  readonly now: number
+}
+
+/** A claim whose premise holds, whether it is true, and the facts that it rests on. */
+type Verdict = readonly [Claim, boolean, string]
+
+/** Returns the first claim that is false. Adds those whose premise holds to `tested`. */
+export function checkRules(look: Look, previous: Look | undefined, tested: Set<Claim>) {
+  const evidence = new Evidence(look.ledger, look.now)
+  const verdicts = [
+    ...calmNeedsEvidence(look, evidence),
+    ...faultsNeedAction(look, evidence),
+    ...countsAreTrue(look),
+    ...ordinaryWorkIsCalm(look, evidence),
+    ...findingsEnd(look, evidence),
+    ...refusalsAreCounted(look),
+    ...totalsAreKept(look, previous),
+  ]
+  for (const [claim] of verdicts) tested.add(claim)
+  const broken = verdicts.find(([, holds]) => !holds)
+  return broken && { claim: broken[0], message: broken[2] }
+}
+
+function* calmNeedsEvidence({ isCalm, ledger, now }: Look, evidence: Evidence): Iterable<Verdict> {
+  const { upstream, observesJobs } = ledger.settings
+  const isProof = (entry: Entry) =>
+    works(entry) && ledger.versions[entry.version]?.upstream === upstream
+  if (observesJobs || !ledger.visible.some(isProof)) yield ['unproven', !isCalm, '']
+
+  for (const writes of evidence.judged) {
+    const recent = writes.slice(-MANY)
+    const { route, at } = recent.at(-1) as Entry
+    const working = recent.filter(works).length
+    const facts = `${working} of the last ${recent.length} writes to ${route} have worked`
+    if (!evidence.hasEverWorked(route))
+      yield [route === NONE ? 'failingUnrouted' : 'neverWorked', !isCalm, facts]
+    if (recent.length < MANY || working > MANY / 10) continue
+    if (recent.slice(-MANY / 3).filter(works).length > 1) continue
+    yield [recent.every(isStale) ? 'failingStale' : 'failing', !isCalm, facts]
+    if (now - at > 25 * HOUR) yield ['failingYesterday', !isCalm, facts]
+  }
+}
+
+function* faultsNeedAction(look: Look, evidence: Evidence): Iterable<Verdict> {
+  const { ledger, overview, needsAction, now } = look
+  const needs = (...kinds: Finding['kind'][]) =>
+    overview.findings.some(({ kind, severity }) => kinds.includes(kind) && severity === 'action')
+  const current = evidence.fresh.filter((entry) => ledger.isCurrent(entry))
+
+  const last = evidence.fresh.slice(-MANY)
+  const isFailure = (entry: Entry) =>
+    isWrite(entry) && hasApiFailed(entry) && current.includes(entry)
+  if (last.length === MANY && last.every(isFailure)) {
+    const [sinceMs, untilMs] = [now - (last[0] as Entry).at, now - (last.at(-1) as Entry).at]
+    const isSteady = last.every(({ at }, i) => at - (last[i - 1]?.at ?? at) < 2 * MINUTE)
+    if (isSteady && sinceMs > 20 * MINUTE && untilMs < MINUTE) yield ['apiFails', needsAction, '']
+  }
+
+  for (const writes of evidence.judged) {
+    const recent = writes.slice(-MANY)
+    const { route } = recent[0] as Entry
+    if (recent.length === MANY && recent.every(isTokenless) && route !== CATCH_ALL)
+      yield ['tokensMissing', needs('writes_refused'), route]
+  }
+
+  const hasSameLimits = (entry: Entry) => ledger.hasKept(entry, ({ isPatient }) => isPatient)
+  if (current.some((entry) => evidence.isTooSlow(entry) && hasSameLimits(entry)))
+    yield ['tooSlow', needs('response_timeout', 'settle_too_short'), '']
+
+  if (current.some((entry) => entry.who === 'former' && entry.isObserved && entry.hasArrived))
+    yield ['staleForwarded', needs('stale_forwarded', 'mark_too_high'), '']
+}
+
+/** The proxy records a request a moment before its client has the response. */
+const LATENCY_MS = 50
+
+function* countsAreTrue({ overview, ledger }: Look): Iterable<Verdict> {
+  for (const finding of overview.findings) {
+    if (!('count' in finding && 'until' in finding)) continue
+    const since = 'since' in finding ? Date.parse(finding.since) : 0
+    const until = Date.parse(finding.until) + LATENCY_MS
+    const most = ledger.visible.filter((one) => !works(one) && one.at >= since && one.at <= until)
+    const facts = `${most.length} requests have failed in the time of ${JSON.stringify(finding)}`
+    yield ['counts', finding.count > 0 && finding.count <= most.length, facts]
+  }
+}
+
+function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> {
+  const { ledger, isCalm, needsAction, now } = look
+  const { doubts, suspects, fresh } = evidence
+  if (doubts.length > 0 && evidence.isBriefOutage(suspects))
+    yield ['briefOutage', !needsAction, `${suspects.length} requests have failed`]
+  if (doubts.length > 0) return
+
+  const isProof = (entry: Entry) =>
+    works(entry) &&
+    now - entry.at < 7 * DAY &&
+    ledger.hasKept(entry, (one) => `${one.upstream} ${one.observesJobs} ${one.hasV2}`)
+  if (ledger.settings.observesJobs || !ledger.visible.some(isProof)) {
+    yield ['calm', !needsAction, 'nothing needs action']
+    return
+  }
+  yield [suspects.length > 0 ? 'calmAgain' : 'calm', isCalm, '']
+  if (fresh.some(({ who }) => who === 'scanner')) yield ['calmWithScanner', isCalm, '']
+  if (fresh.filter(isStale).length >= MANY && !suspects.some(isStale))
+    yield ['calmWithFormerOwner', isCalm, '']
+  if (fresh.some((one) => (isOwners(one) && one.route === NONE) || evidence.isTooSlow(one)))
+    yield ['calmAfterRemedy', isCalm, '']
+}
+
+/** These describe the settings, or that evidence is lacking. */
+const LIVE: readonly Finding['kind'][] = ['not_enforcing', 'nothing_fenced_yet']
+
+function* findingsEnd(look: Look, evidence: Evidence): Iterable<Verdict> {
+  const { overview, ledger, alerts, now } = look
+  const isEvidence = (entry: Entry) => !works(entry) || entry.answer === 'slow'
+  if (!ledger.visible.some((entry) => isEvidence(entry) && !evidence.unexpired.includes(entry)))
+    return
+  const recent = evidence.unexpired.filter(isEvidence)
+  for (const finding of overview.findings.filter(({ kind }) => !LIVE.includes(kind))) {
+    const last = 'until' in finding ? finding.until : 'at' in finding ? finding.at : undefined
+    const isOld = last !== undefined && now - Date.parse(last) > SURELY_ENDED_MS
+    yield ['ended', recent.length > 0 && !isOld, JSON.stringify(finding)]
+  }
+  if (recent.length === 0) yield ['ended', alerts.length === 0, alerts.join('\n')]
+}
+
+function* refusalsAreCounted({ overview, ledger, step, now }: Look): Iterable<Verdict> {
+  const { visible } = ledger
+  const rows = overview.routes.flatMap(({ refusals }) => refusals)
+  const listed = sum(rows.map(({ count }) => count))
+  // A new route is the remedy for a write that had none.
+  const isRemedied = (entry: Entry) =>
+    entry.route === NONE && !isTokenless(entry) && !ledger.hasKeptRoute(entry)
+  const due = visible.filter(
+    (one) => isWrite(one) && isRefused(one) && now - one.at < 7 * DAY && !isRemedied(one),
+  )
+  const most = visible.filter((one) => one.who !== 'reader' && (isRefused(one) || !one.hasArrived))
+  const facts = `${listed} are listed or counted, of at least ${due.length} and at most ${most.length}`
+  const holds = listed >= due.length && listed <= most.length
+  if (most.length > 0 || !holds) yield ['listed', holds, facts]
+  if (step.kind === 'reload' && rows.some(({ isRest }) => isRest))
+    yield ['listedBeyondLimits', holds, facts]
+
+  const advice = overview.findings.find((one) => one.kind === 'not_enforcing')
+  const observed = visible.filter(
+    (one) => one.isObserved && ledger.hasKept(one, ({ observesJobs }) => observesJobs),
+  )
+  if (observed.length === 0) return
+  const refused = observed.filter((one) => isRefused(one) && now - one.at < DAY).length
+  const isCounted =
+    advice !== undefined && advice.writes >= observed.length && advice.wouldRefuse >= refused
+  yield [
+    'wouldRefuse',
+    isCounted,
+    `${refused} of ${observed.length}, but ${JSON.stringify(advice)}`,
+  ]
+}
+
+function* totalsAreKept(look: Look, previous: Look | undefined): Iterable<Verdict> {
+  const { ledger, overview, step } = look
+  const { visible } = ledger
+  const total = sum(overview.routes.map(({ writes }) => writes))
+  const least = visible.filter((one) => isWrite(one) && ledger.hasKeptRoute(one)).length
+  const most = visible.filter(({ who }) => who !== 'reader').length
+  yield ['totals', total >= least && total <= most, `${total} writes, of ${least} to ${most}`]
+  for (const { route, fenced } of overview.routes) {
+    const worked = visible.filter((one) => one.route === route && works(one))
+    const kept = worked.filter((one) => ledger.hasKeptRoute(one))
+    const facts = `${fenced} writes to ${route} are said to have worked, of ${worked.length}`
+    yield ['totals', fenced >= kept.length && fenced <= worked.length, facts]
+  }
+
+  const stale = Number(
+    /([\d,]+) stale writes? w\w+ refused/.exec(look.text)?.[1]?.replaceAll(',', '') ?? 0,
+  )
+  if (look.isCalm) {
+    const refused = visible.filter((one) => isStale(one) && !one.isObserved)
+    const kept = refused.filter((one) => ledger.hasKeptRoute(one))
+    const facts = `${stale} stale writes are said to be refused, of ${refused.length}`
+    yield ['totals', stale >= kept.length && stale <= refused.length, facts]
+  }
+
+  if (previous === undefined || step.kind !== 'wait' || step.ms < 8 * DAY) return
+  const earlier = sum(previous.overview.routes.map(({ writes }) => writes))
+  yield ['totalsKept', total >= earlier, `${earlier} writes have become ${total}`]
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((all, one) => all + one, 0)
+}
