@@ -1,6 +1,7 @@
 /** The argument and the result of the stored function `commit`. Older versions share it, so its names are fixed. */
 import type { Token } from '../../base/token.ts'
 import type { Commit, Committed, LeaseRow, Raise, Refused } from '../store.ts'
+import { DOES, EVICTED, KEYS, LEADER } from './commit-names.ts'
 import { decode, encode } from './text.ts'
 
 /** Empty lists are null. Revision 0 has neither `revision` nor `blockers`. */
@@ -12,11 +13,11 @@ export type CommitResponse =
       readonly wanted: readonly WantedRow[] | null
       readonly sessions: readonly SessionRow[] | null
       readonly revision?: number
-      readonly master: string | null
+      readonly [LEADER]: string | null
     }
 
 interface RefusedResponse {
-  readonly refused: 'buried' | 'lost' | 'halted'
+  readonly refused: typeof EVICTED | 'lost' | 'halted'
 }
 
 type RaisedRow = readonly [
@@ -30,12 +31,12 @@ type WantedRow = readonly [scope: string, mark: string]
 type SessionRow = readonly [session: string, number: string, about: string]
 
 export function readRefusal({ refused }: RefusedResponse): Refused {
-  return { refused: refused === 'buried' ? 'evicted' : refused }
+  return { refused: refused === EVICTED ? 'evicted' : refused }
 }
 
 export function readResponse(
   { raises }: Commit,
-  { raised, wanted, sessions, master }: Extract<CommitResponse, { refused?: undefined }>,
+  { raised, wanted, sessions, [LEADER]: leader }: Extract<CommitResponse, { refused?: undefined }>,
 ): Committed {
   const blockers = new Map<string, string[]>()
   for (const [i, { scope }] of raises.entries()) {
@@ -59,7 +60,7 @@ export function readResponse(
       number: BigInt(number),
       about: decode(about),
     })),
-    leader: master === null ? undefined : decode(master),
+    leader: leader === null ? undefined : decode(leader),
   }
 }
 
@@ -78,15 +79,15 @@ export function writeCommit(commit: Commit, assumeDurable: boolean): string {
   return JSON.stringify({
     session: encode(commit.session),
     number: String(commit.number),
-    answered: String(commit.acknowledged),
+    [KEYS.acknowledged]: String(commit.acknowledged),
     assumeDurable: assumeDurable || undefined,
     opens: opens === undefined ? undefined : encode(opens),
-    tells: metadata === undefined ? undefined : encode(metadata),
-    buries: filled(commit.evicts.map(writeSession)),
+    [KEYS.metadata]: metadata === undefined ? undefined : encode(metadata),
+    [KEYS.evicts]: filled(commit.evicts.map(writeSession)),
     leads: leads === undefined ? undefined : writeLead(leads),
     steps: filled(steps),
-    forgets: filled(commit.leaseDeletes.map(writeLeaseDelete)),
-    keeps: filled(commit.leasePuts.map(writeLease)),
+    [KEYS.leaseDeletes]: filled(commit.leaseDeletes.map(writeLeaseDelete)),
+    [KEYS.leasePuts]: filled(commit.leasePuts.map(writeLease)),
   })
 }
 
@@ -103,11 +104,11 @@ function writeLead({ over }: NonNullable<Commit['leads']>) {
 }
 
 function writePresenceDelete(scope: string) {
-  return { does: 'leave', scope: encode(scope) }
+  return { does: DOES.presenceDelete, scope: encode(scope) }
 }
 
 function writeReturn({ scope, by }: Commit['returns'][number]) {
-  return { does: 'return', scope: encode(scope), spender: encode(by) }
+  return { does: DOES.return, scope: encode(scope), spender: encode(by) }
 }
 
 function writeLeaseDelete({ scope, token }: Commit['leaseDeletes'][number]) {
@@ -116,7 +117,7 @@ function writeLeaseDelete({ scope, token }: Commit['leaseDeletes'][number]) {
 
 function writeRaise({ scope, to, oldest, rises, spentBy, by }: Raise, place: number) {
   return {
-    does: 'raise',
+    does: DOES.raise,
     scope: encode(scope),
     place,
     ...(typeof to === 'bigint'

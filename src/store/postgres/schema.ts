@@ -50,7 +50,7 @@ ${noteLoss(s)}
 CREATE TABLE IF NOT EXISTS ${s}.fence (
   one boolean PRIMARY KEY DEFAULT true CHECK (one),
   version integer NOT NULL,
-  master text,                        -- the session that may change leases
+  master text,                        -- the leader: the session that may change leases
   halted text,                        -- why nobody may commit
   floor numeric(38)                   -- no mark counts as lower
 );
@@ -60,8 +60,8 @@ CREATE TABLE IF NOT EXISTS ${s}.sessions (
   session text COLLATE "C" PRIMARY KEY,
   number bigint NOT NULL,             -- of its last commit
   about text NOT NULL,
-  buried_at timestamptz,
-  swept boolean NOT NULL DEFAULT false -- it was buried, and its presences are deleted
+  buried_at timestamptz,              -- when it was evicted
+  swept boolean NOT NULL DEFAULT false -- it was evicted, and its presences are deleted
 );
 CREATE INDEX IF NOT EXISTS sessions_unswept ON ${s}.sessions (session) WHERE NOT swept;
 

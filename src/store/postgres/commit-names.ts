@@ -1,0 +1,25 @@
+/**
+ * The names in the stored format that differ from the contract's (store.ts). Replicas of all releases share the
+ * tables and the function `commit`, so these names are fixed.
+ */
+
+/** The column of `sessions` that is null until the session is evicted. */
+export const EVICTED_AT = 'buried_at'
+
+/** The column of `fence`, and the key of the result, with the session that may change leases. */
+export const LEADER = 'master'
+
+/** The result's word for the refusal `evicted`. */
+export const EVICTED = 'buried'
+
+/** The keys of the argument, by their names in `Commit`. */
+export const KEYS = {
+  acknowledged: 'answered',
+  metadata: 'tells',
+  evicts: 'buries',
+  leasePuts: 'keeps',
+  leaseDeletes: 'forgets',
+} as const
+
+/** The argument has one list, `steps`, for all changes to scopes. Their key `does` has one of these values. */
+export const DOES = { presenceDelete: 'leave', return: 'return', raise: 'raise' } as const
