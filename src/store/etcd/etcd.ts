@@ -30,10 +30,11 @@ import {
   buildIssue,
   buildRaise,
   deletePresence,
+  readRaises,
   refuseIssue,
-  wantLater,
   type RaiseOp,
   type RaiseContext,
+  type RaisesOutcome,
   type Seen,
 } from './raise.ts'
 import { atLeast, digits, is, Keys, numberIn, putEvicted, tokenIn, writeLease } from './records.ts'
@@ -41,12 +42,14 @@ import { EtcdReader } from './reader.ts'
 import { EtcdRecovery } from './recovery.ts'
 import { stateOf, writeState, type State } from './state.ts'
 import {
+  byName,
   equals,
   found,
   get,
   getAll,
   inGroups,
   inner,
+  inOrder,
   isAbove,
   isBelow,
   noneSince,
@@ -59,6 +62,7 @@ import {
   unchanged,
   ungrouped,
   type Op,
+  type Replies,
 } from './txn.ts'
 import {
   MAX_STEPS,
@@ -103,6 +107,21 @@ const MAX_TRIES = 5
 
 const BUSY = 'too many conflicts with concurrent changes to the same records'
 
+/** The operations of a part, in their order. Only the first commit to a store has the last two. */
+const SUCCESS = [
+  'putSession',
+  'writes',
+  'raises',
+  'sessions',
+  'metadata',
+  'wanted',
+  'leader',
+  'putState',
+  'newState',
+] as const
+/** What is read instead if a comparison fails. */
+const FAILURE = ['state', 'leader', 'session', 'eviction'] as const
+
 interface Part {
   readonly session: string
   /** The commit number and part index, as stored. */
@@ -118,10 +137,7 @@ interface Part {
 interface Done {
   readonly refused?: undefined
   readonly committed: Omit<Committed, 'raised'>
-  readonly raised: ReadonlyMap<Raise, Raised>
-  readonly blockers: ReadonlyMap<string, readonly string[]>
-  /** Raises to retry, because the mark changed after it was read. */
-  readonly again: readonly RaiseStep[]
+  readonly outcome: RaisesOutcome
 }
 
 /** Values cached from the last response. Each part checks that they are still current. */
@@ -190,13 +206,14 @@ class EtcdStore implements SharedStore {
         if (index === 0) return done
         throw new StoreError(`a part of the commit was refused: ${done.refused}`)
       }
-      for (const [raise, response] of done.raised) raised.set(raise, response)
-      for (const [scope, sessions] of done.blockers) blockers.set(scope, sessions)
-      if (done.again.length > 0 && ++moved === MAX_TRIES) throw new StoreError(BUSY)
-      steps.unshift(...done.again)
+      const { committed, outcome } = done
+      for (const [raise, response] of outcome.raised) raised.set(raise, response)
+      for (const [scope, sessions] of outcome.blockers) blockers.set(scope, sessions)
+      if (outcome.again.length > 0 && ++moved === MAX_TRIES) throw new StoreError(BUSY)
+      steps.unshift(...outcome.again)
       if (steps.length > 0) continue
       return {
-        ...done.committed,
+        ...committed,
         blockers,
         raised: raises.flatMap((raise) => raised.get(raise) ?? []),
       }
@@ -342,6 +359,7 @@ class EtcdStore implements SharedStore {
     const keys = this.#keys
     const { stateRevision, leaderRevision } = this.#view
     const me = keys.sessions + session
+    const isFirst = stateRevision === 0n
     const ends = steps.some(({ kind }) => kind === 'end')
     const writes = [
       ...(about === undefined ? [] : [put(keys.about + session, about)]),
@@ -354,21 +372,28 @@ class EtcdStore implements SharedStore {
         ...(opens ? [unchanged(me, 0n)] : [isAbove(me, digits(since)), isBelow(me, stamp)]),
         ...(steps.some(needsLeader) ? [unchanged(keys.leader, leaderRevision)] : []),
       ],
-      success: [
+      success: inOrder(SUCCESS, {
         // This put is at the top level, because etcd's quota check ignores writes in nested transactions.
-        ends ? putEvicted(keys, session) : put(me, stamp),
-        txn([], writes),
-        txn([], raiseOps),
-        getAll(keys.sessions),
-        about === undefined
-          ? txn([noneSince(keys.about, this.#about.revision)], [], [getAll(keys.about)])
-          : txn([], [getAll(keys.about)]),
+        putSession: ends ? putEvicted(keys, session) : put(me, stamp),
+        writes: txn([], writes),
+        raises: txn([], raiseOps),
+        sessions: getAll(keys.sessions),
+        metadata:
+          about === undefined
+            ? txn([noneSince(keys.about, this.#about.revision)], [], [getAll(keys.about)])
+            : txn([], [getAll(keys.about)]),
         wanted,
-        get(keys.leader),
+        leader: get(keys.leader),
         // The first commit records the version of the layout.
-        ...(stateRevision === 0n ? [put(keys.state, writeState({})), get(keys.state)] : []),
-      ],
-      failure: [get(keys.state), get(keys.leader), get(me), get(keys.evicted + session)],
+        putState: isFirst ? put(keys.state, writeState({})) : undefined,
+        newState: isFirst ? get(keys.state) : undefined,
+      }),
+      failure: inOrder(FAILURE, {
+        state: get(keys.state),
+        leader: get(keys.leader),
+        session: get(me),
+        eviction: get(keys.evicted + session),
+      }),
     }
   }
 
@@ -418,85 +443,75 @@ class EtcdStore implements SharedStore {
     return [txn([unchanged(sessions + leader, 0n)], lead, otherwise)]
   }
 
-  /** Reads the response to a part that succeeded. */
+  /** Reads the response to a part that succeeded, and does the work that follows from it. */
   async #finish(
-    { session, opens, steps }: Part,
+    part: Part,
     raises: ReadonlyMap<RaiseStep, RaiseOp>,
     wantedRead: WantedRead,
     { header, responses }: TxnResponse,
   ): Promise<Done> {
-    const keys = this.#keys
-    const [, , raiseResponses, sessionRows, aboutRows, wantedRows, leaderRows, , stateRows] =
-      responses
-    if (stateRows !== undefined) this.#view = { ...this.#view, ...stateOf(found(stateRows)[0]) }
+    const { session } = part
     const revision = header?.revision ?? 0n
-    const [changed] = inner(aboutRows).responses
-    if (changed !== undefined)
-      this.#about = { revision, bySession: new Map(rowsBelow(keys.about, changed)) }
+    const replies = byName(SUCCESS, responses)
+    const numbers = new Map(rowsBelow(this.#keys.sessions, replies.sessions))
+    this.#updateCache(replies, revision, [...numbers.keys()])
     const about = this.#about.bySession
-    const numbers = new Map(rowsBelow(keys.sessions, sessionRows))
-    const [leaderSession] = found(leaderRows)
-    this.#view = { ...this.#view, ...leaderOf(leaderSession) }
-    this.#living = [...numbers.keys()]
-    if (opens) {
-      this.#wanted.opened(session)
-      this.#present.set(session, new Set())
-    }
-    const present = this.#present.get(session)
+    const outcome = readRaises(this.#keys, raises, inner(replies.raises), numbers)
+    this.#trackScopes(part, outcome)
+    if (outcome.notifications.length > 0) await this.#notify(outcome.notifications)
+    await this.#cleanUp(part)
 
-    const raised = new Map<Raise, Raised>()
-    const blockers = new Map<string, readonly string[]>()
-    const again: RaiseStep[] = []
-    const notifications: Op[] = []
-    const replies = inner(raiseResponses).responses
-    for (const [i, [step, raiseOp]] of [...raises].entries()) {
-      const response = raiseOp.read(inner(replies[i]))
-      if (response === undefined) {
-        again.push(step)
-        continue
-      }
-      const { mark, from, spent } = response
-      const older = response.older.filter((other) => numbers.has(other))
-      raised.set(step.raise, { mark, from, older: older.length > 0, spent })
-      if (needsLeader(step) || mark === step.raise.to) present?.add(step.scope)
-      if (older.length > 0) blockers.set(step.scope, older)
-      else this.#wanted.waiting.delete(step.scope)
-      for (const other of older) {
-        if (mark !== undefined && !response.notified.includes(other)) {
-          notifications.push(wantLater(keys, step.scope, other, mark))
-        }
-      }
-    }
-    for (const { scope } of steps.filter((step) => step.kind === 'deletePresence')) {
-      this.#wanted.waiting.delete(scope)
-      present?.delete(scope)
-    }
-    if (notifications.length > 0) await this.#notify(notifications)
-    if (opens) void this.#maintain(true)
-    else if (steps.some(({ kind }) => kind === 'evict')) void this.#maintain(false)
-    else if (steps.some(({ kind }) => kind === 'end')) await this.#sweepOwn(session)
-
-    const { floor } = this.#view.state
+    const { state, leader } = this.#view
     const sessions = [...numbers].flatMap(([other, stamp]) =>
       other === session
         ? []
         : [{ session: other, number: numberIn(stamp), about: about.get(other) ?? '' }],
     )
-    const wanted = wantedRead.rows(wantedRows, revision).map(({ key, value }) => ({
-      scope: text(key).slice(keys.wantedOf(session).length),
-      mark: atLeast(tokenIn(text(value)), floor),
+    const wanted = wantedRead.rows(replies.wanted, revision).map(({ key, value }) => ({
+      scope: text(key).slice(this.#keys.wantedOf(session).length),
+      mark: atLeast(tokenIn(text(value)), state.floor),
     }))
-    const leader = this.#view.leader
-    return {
-      committed: {
-        wanted,
-        sessions,
-        leader: leader !== undefined && numbers.has(leader) ? leader : undefined,
-      },
-      raised,
-      blockers,
-      again,
+    const hasLeader = leader !== undefined && numbers.has(leader)
+    return { committed: { wanted, sessions, leader: hasLeader ? leader : undefined }, outcome }
+  }
+
+  /** Keeps what the next part assumes: the state, the leader, the sessions and their metadata. */
+  #updateCache(
+    replies: Replies<typeof SUCCESS>,
+    revision: bigint,
+    living: readonly string[],
+  ): void {
+    if (replies.newState !== undefined)
+      this.#view = { ...this.#view, ...stateOf(found(replies.newState)[0]) }
+    this.#view = { ...this.#view, ...leaderOf(found(replies.leader)[0]) }
+    this.#living = living
+    const [changed] = inner(replies.metadata).responses
+    if (changed !== undefined)
+      this.#about = { revision, bySession: new Map(rowsBelow(this.#keys.about, changed)) }
+  }
+
+  /** Notes in which scopes the session may be present, and in which it no longer waits. */
+  #trackScopes({ session, opens, steps }: Part, { raised }: RaisesOutcome): void {
+    if (opens) {
+      this.#wanted.opened(session)
+      this.#present.set(session, new Set())
     }
+    const present = this.#present.get(session)
+    for (const [{ scope, to }, { mark, older }] of raised) {
+      if (typeof to !== 'bigint' || mark === to) present?.add(scope)
+      if (!older) this.#wanted.waiting.delete(scope)
+    }
+    for (const { scope } of steps.filter((step) => step.kind === 'deletePresence')) {
+      this.#wanted.waiting.delete(scope)
+      present?.delete(scope)
+    }
+  }
+
+  /** Deletes what ended sessions have left. Only a session's last commit waits for that. */
+  async #cleanUp({ session, opens, steps }: Part): Promise<void> {
+    if (opens) void this.#maintain(true)
+    else if (steps.some(({ kind }) => kind === 'evict')) void this.#maintain(false)
+    else if (steps.some(({ kind }) => kind === 'end')) await this.#sweepOwn(session)
   }
 
   /** Handles a failed comparison. Returns the reason for a refusal, or undefined if the view was only outdated. */
@@ -504,14 +519,16 @@ class EtcdStore implements SharedStore {
     { opens, since, stamp }: Part,
     { responses }: TxnResponse,
   ): Refused['refused'] | undefined {
-    const [state, leader, me, evicted] = responses.map((response) => found(response)[0])
-    const view = { ...stateOf(state), ...leaderOf(leader) }
+    const replies = byName(FAILURE, responses)
+    const [state] = found(replies.state)
+    const view = { ...stateOf(state), ...leaderOf(found(replies.leader)[0]) }
     if (view.state.halted !== undefined) return 'halted'
+    const [me] = found(replies.session)
     const last = me && text(me.value)
     if (opens) {
       if (last !== undefined) throw new StoreError('the session is open already')
     } else {
-      if (last === undefined) return evicted === undefined ? 'lost' : 'evicted'
+      if (last === undefined) return found(replies.eviction).length === 0 ? 'lost' : 'evicted'
       const { floor, issueFloor } = this.#view.state
       const hasLostFloors = state === undefined && (floor ?? issueFloor) !== undefined
       if (numberIn(last) < since || hasLostFloors) return 'lost'

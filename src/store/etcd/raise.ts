@@ -46,6 +46,16 @@ export interface RaiseResponse extends Omit<Raised, 'older'> {
   readonly notified: readonly string[]
 }
 
+/** What became of the raises of one transaction. */
+export interface RaisesOutcome {
+  readonly raised: ReadonlyMap<Raise, Raised>
+  readonly blockers: ReadonlyMap<string, readonly string[]>
+  /** Raises to retry, because the mark changed after it was read. */
+  readonly again: readonly RaiseStep[]
+  /** The operations that notify the blockers which the transaction has not notified. */
+  readonly notifications: readonly Op[]
+}
+
 export interface RaiseContext extends Floors {
   readonly keys: Keys
   readonly session: string
@@ -192,9 +202,38 @@ function want(keys: Keys, scope: string, session: string, mark: Text): Op {
 }
 
 /** Like `want`, in a later transaction. The key may hold a higher mark by then, which is kept. */
-export function wantLater(keys: Keys, scope: string, session: string, mark: Token): Op {
+function wantLater(keys: Keys, scope: string, session: string, mark: Token): Op {
   const notified = keys.wantedOf(session) + scope
   return txn([isAbove(notified, digits(mark))], [], [want(keys, scope, session, digits(mark))])
+}
+
+/** Reads the responses to `raises`. Only the presences of `sessions` count, because all others are evicted. */
+export function readRaises(
+  keys: Keys,
+  raises: ReadonlyMap<RaiseStep, RaiseOp>,
+  { responses }: TxnResponse,
+  sessions: ReadonlyMap<string, unknown>,
+): RaisesOutcome {
+  const raised = new Map<Raise, Raised>()
+  const blockers = new Map<string, readonly string[]>()
+  const again: RaiseStep[] = []
+  const notifications: Op[] = []
+  for (const [i, [step, raiseOp]] of [...raises].entries()) {
+    const response = raiseOp.read(inner(responses[i]))
+    if (response === undefined) {
+      again.push(step)
+      continue
+    }
+    const { mark, from, spent, notified } = response
+    const older = response.older.filter((other) => sessions.has(other))
+    raised.set(step.raise, { mark, from, older: older.length > 0, spent })
+    if (mark === undefined || older.length === 0) continue
+    blockers.set(step.scope, older)
+    for (const other of older) {
+      if (!notified.includes(other)) notifications.push(wantLater(keys, step.scope, other, mark))
+    }
+  }
+  return { raised, blockers, again, notifications }
 }
 
 function readPresent(

@@ -63,6 +63,26 @@ export function txn(compare: Comparison[], success: Op[], failure: Op[] = []): O
   return { request: { case: 'requestTxn', value: { compare, success, failure } } }
 }
 
+/** Lists named operations, so that `byName` can find their responses. Only the last ones may be undefined. */
+export function inOrder<Name extends string>(
+  names: readonly Name[],
+  ops: Record<NoInfer<Name>, Op | undefined>,
+): Op[] {
+  return names.map((name): Op | undefined => ops[name]).filter((op) => op !== undefined)
+}
+
+export type Replies<Names extends readonly string[]> = Partial<
+  Record<Names[number], ResponseOp | undefined>
+>
+
+/** The responses to `inOrder`. */
+export function byName<Names extends readonly string[]>(
+  names: Names,
+  responses: readonly ResponseOp[],
+): Replies<Names> {
+  return Object.fromEntries(names.map((name, i) => [name, responses[i]])) as Replies<Names>
+}
+
 /** Up to 2,000 operations, in transactions of 100. */
 export function inGroups(ops: readonly Op[]): Op[] {
   const groups: Op[] = []
