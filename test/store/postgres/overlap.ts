@@ -51,7 +51,7 @@ export async function overlappingPostgres(t: Lifetime, url: string, schema: stri
       body(current()),
     ),
   ]
-  t.after(() => redirects.forEach((redirect) => redirect.mock.restore()))
+  for (const redirect of redirects) t.after(() => redirect.mock.restore())
 
   const isBlocked = async ({ pid }: Running) =>
     (await query(observer, "SELECT WHERE pg_blocking_pids($1) <> '{}'", [pid])).length > 0
