@@ -1441,6 +1441,37 @@ components:
           description: One of them, and the token that it had.
         token:
           type: string
+    LastingCondition:
+      description: A problem that a replica has logged, and that still lasts.
+      type: object
+      required:
+        - severity
+        - kind
+        - event
+        - summary
+        - cause
+        - remedy
+        - since
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: condition
+        replica:
+          type: string
+          description: Absent for the responding replica.
+        event:
+          type: string
+          description: That of the log line.
+        summary:
+          type: string
+          description: These three are for people, and their words may change.
+        cause:
+          type: string
+        remedy:
+          type: string
+        since:
+          type: string
     SourceUnreadable:
       description: The history or another replica cannot be read, so other findings may be missing.
       type: object
@@ -1990,6 +2021,7 @@ components:
       anyOf:
         - $ref: '#/components/schemas/StoreFailing'
         - $ref: '#/components/schemas/MarksLost'
+        - $ref: '#/components/schemas/LastingCondition'
         - $ref: '#/components/schemas/SourceUnreadable'
         - $ref: '#/components/schemas/ModesDiffer'
         - $ref: '#/components/schemas/ApiFailing'

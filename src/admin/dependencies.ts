@@ -1,4 +1,5 @@
 import type { Clock } from '../base/clock.ts'
+import type { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { Pruner } from '../lease/pruner.ts'
@@ -26,6 +27,7 @@ export interface AdminDependencies extends Pick<
   readonly pruner: Pruner | undefined
   readonly metrics: Metrics
   readonly log: Log
+  readonly conditions: Conditions
   readonly clock: Clock
   /** Whether a stop wants load balancers to send nothing more. */
   readonly unready: () => boolean

@@ -1,6 +1,7 @@
 import { access, constants } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import { within, type Clock } from '../base/clock.ts'
+import { asError } from '../base/errors.ts'
 import { PAGE } from '../base/paths.ts'
 import { largestBufferBytes } from '../config/buffer.ts'
 import { withoutOrigin } from '../http/target.ts'
@@ -22,7 +23,7 @@ export interface Admin {
 
 /** The admin port and the admin socket. */
 export function createAdmin(dependencies: AdminDependencies): Admin {
-  const { store, log, clock } = dependencies
+  const { store, log, conditions, clock } = dependencies
   const marks = new Marks(store, clock)
   const probes = createProbes({ ...dependencies, marks })
   const listeners = new AdminListeners((req, res) => {
@@ -55,11 +56,16 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         await removeStaleBackups(data)
       } catch (error) {
         const failsBuffers = largestBufferBytes(config) > 0 && !(await isWritable(data, clock))
-        log.warn(
+        const message = failsBuffers
+          ? `${NO_COMMANDS}, and large uploads with buffer get 503, because the data directory cannot be written: make ${data} writable for this user, or set data to another directory`
+          : NO_COMMANDS
+        conditions.raise(
+          'adminSocketMissing',
           { event: 'admin_socket_missing', err: error },
-          failsBuffers
-            ? `${NO_COMMANDS}, and large uploads with buffer get 503, because the data directory cannot be written: make ${data} writable for this user, or set data to another directory`
-            : NO_COMMANDS,
+          message,
+          {
+            cause: `${message} (${asError(error).message})`,
+          },
         )
       }
     },

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { quoted } from '../admin/words.ts'
 import type { Reloaded } from '../admin/views.ts'
+import type { Conditions } from '../base/conditions.ts'
 import { asError } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import type { Config } from '../config/config.ts'
@@ -31,6 +32,8 @@ export class ConfigFile {
   /** The text that was last compared with `#applied`, and what it has loaded as. */
   #compared: { readonly text: string; readonly content: Config | string[] } | undefined
   #lastRead: string | undefined
+  /** The text with which the last reload has failed. */
+  #rejected: string | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
   constructor(flags: SettingFlags, config: Config) {
@@ -66,11 +69,14 @@ export class ConfigFile {
     const text = path === undefined ? undefined : await readRegularFile(path).catch(asError)
     const loaded = loadSettings(this.#flags, text)
     const mistakes = loaded.ok ? [] : loaded.errors.map(formatConfigError)
+    const { conditions, log } = proxy
     try {
       if (loaded.ok) {
         const applied = await proxy.reload(loaded.config)
         this.#applied = loaded.config
-        this.#compared = undefined
+        this.#compared = this.#rejected = undefined
+        conditions.clear('reloadFailed')
+        conditions.clear('configChanged')
         const [warning] = path === undefined ? [NO_FILE] : replacedRoutes(loaded.config)
         return { mistakes, ...applied, ...(warning !== undefined && { warning }) }
       }
@@ -78,29 +84,49 @@ export class ConfigFile {
       if (!(error instanceof StartError)) throw error
       mistakes.push(error.message)
     }
-    proxy.log.error(
+    this.#rejected = typeof text === 'string' ? text : ''
+    conditions.raise(
+      'reloadFailed',
       { event: 'reload_failed', mistakes },
       'the configuration could not be reloaded; nothing was changed',
+      {
+        cause: `the earlier settings stay in use: ${mistakes.join(' ')}`,
+        write: log.error.bind(log),
+      },
     )
     return { mistakes, needRestart: [], renamed: [] }
   }
 
-  async #compare(file: string, { log }: Running): Promise<void> {
+  async #compare(file: string, { conditions }: Running): Promise<void> {
     // A file that cannot be read again, such as a pipe, has no other settings to apply.
     const text = await readRegularFile(file).catch(() => undefined)
     // A change counts when two reads agree, because a file may be empty or cut while it is written.
     const isStable = text === this.#lastRead
     this.#lastRead = text
-    if (text === undefined || !isStable || text === this.#compared?.text) return
+    if (text === undefined || !isStable) return
+    if (text !== this.#compared?.text) this.#compareText(file, text, conditions)
+    if (this.#rejected === undefined || text === this.#rejected) return
+    // The change that made the reload fail may have been undone.
+    if (isDeepStrictEqual(this.#compared?.content, this.#applied)) conditions.clear('reloadFailed')
+  }
+
+  #compareText(file: string, text: string, conditions: Conditions): void {
     const loaded = loadSettings(this.#flags, text)
     const content = loaded.ok ? loaded.config : loaded.errors.map(formatConfigError)
-    const known = [this.#applied, this.#compared?.content]
+    const previous = this.#compared?.content
     this.#compared = { text, content }
-    if (known.some((each) => isDeepStrictEqual(each, content))) return
+    if (isDeepStrictEqual(content, this.#applied)) {
+      conditions.clear('configChanged')
+      return
+    }
+    if (isDeepStrictEqual(content, previous)) return
     const remedy = loaded.ok ? 'to apply it,' : 'correct its errors, then'
-    log.warn(
+    const errors = loaded.ok ? '' : ', and has errors'
+    conditions.raise(
+      'configChanged',
       { event: 'config_changed', file, ...(!loaded.ok && { mistakes: content }) },
       `the configuration file differs from the settings in use; ${remedy} run: ${this.#command}`,
+      { cause: `the file ${file} differs from the settings in use${errors}` },
     )
   }
 }

@@ -10,7 +10,7 @@ import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'
 const NO_CLIENTS =
   'clients is empty, so nobody may own a scope. Remove the setting to allow everybody.'
 
-const OBSERVE =
+export const OBSERVE =
   '--observe is on, so nothing is fenced: every write is forwarded. "fencing-proxy status" shows what enforcing would refuse. To enforce, restart without the flag.'
 
 /** Printed by `check`, and logged at each start and reload. */

@@ -7,6 +7,7 @@ import fastify, { type FastifyInstance } from 'fastify'
 import { Counter, Gauge, Registry, collectDefaultMetrics } from 'prom-client'
 import * as z from 'zod'
 import { CertificateError, expiryOf, readPem, watchPem } from '../http/net/certificate.ts'
+import { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
 import { addressOf, bindable } from '../http/net/sockets.ts'
 import { decide, refusalOf, risksOf } from './inject/patch.ts'
@@ -80,7 +81,13 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
     app.server.setSecureContext({ cert, key, minVersion: 'TLSv1.2' })
     metrics.expiresAt.set(expiryOf(cert))
   }
-  const stopWatching = watchPem(files, certificate, log, use, settings.certificateCheckMs)
+  const stopWatching = watchPem(
+    files,
+    certificate,
+    new Conditions(log),
+    use,
+    settings.certificateCheckMs,
+  )
   const address = addressOf(app.server)
   log.info({ event: 'started', address, image: injector.image }, 'injecting')
   const stop = async () => {

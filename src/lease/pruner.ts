@@ -1,4 +1,5 @@
 import type { Clock } from '../base/clock.ts'
+import type { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
 import type { Token } from '../base/token.ts'
 import { FIRST_PRUNE, prune, type PruneProgress, type PruneRequest } from '../store/prune.ts'
@@ -13,6 +14,7 @@ export interface PrunerDependencies {
   readonly maxToken: () => Token | undefined
   readonly metrics: Metrics
   readonly log: Log
+  readonly conditions: Conditions
   readonly clock: Clock
 }
 
@@ -70,9 +72,12 @@ export class Pruner {
   }
 
   async #passIfDue(): Promise<void> {
-    const { isLeading, pruneAfterMs, clock, log } = this.#deps
+    const { isLeading, pruneAfterMs, clock, log, conditions } = this.#deps
     const unusedForMs = pruneAfterMs()
-    if (unusedForMs === undefined || !isLeading()) return
+    if (unusedForMs === undefined || !isLeading()) {
+      conditions.clear('pruneFailing')
+      return
+    }
     const maxMs = this.#lastPass.hasFailed ? MAX_RETRY_MS : MAX_INTERVAL_MS
     if (clock.now() < this.#lastPass.at + Math.min(unusedForMs / PASSES, maxMs)) return
     try {
@@ -84,10 +89,12 @@ export class Pruner {
         if (!isLeading() || pruneAfterMs() !== unusedForMs) return
       }
       this.#lastPass = { at: clock.now(), hasFailed: false }
+      conditions.clear('pruneFailing')
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
       this.#lastPass = { at: clock.now(), hasFailed: true }
-      if (!this.#isStopped) log.warn({ event: 'prune_warning' }, `cannot prune: ${error.message}`)
+      if (this.#isStopped) return
+      conditions.raise('pruneFailing', { event: 'prune_warning' }, `cannot prune: ${error.message}`)
     }
   }
 }

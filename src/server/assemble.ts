@@ -10,6 +10,7 @@ import { createAdmin } from '../admin/server.ts'
 import type { Invocation } from '../admin/queries/launch.ts'
 import type { Reloaded } from '../admin/views.ts'
 import { within, type Clock } from '../base/clock.ts'
+import { Conditions } from '../base/conditions.ts'
 import type { Config } from '../config/config.ts'
 import { Fence } from '../fence/fence.ts'
 import { createMarkLookup } from '../fence/mark-lookup.ts'
@@ -31,7 +32,7 @@ import { reportLeases } from '../lease/report.ts'
 import { createListener } from '../proxy/listener.ts'
 import { Proxy } from '../proxy/proxy.ts'
 import { Report } from '../proxy/report.ts'
-import type { ReportDependencies as Telemetry } from '../proxy/report/dependencies.ts'
+import type { ReportDependencies } from '../proxy/report/dependencies.ts'
 import { describeSender } from '../proxy/report/sender.ts'
 import type { Request } from '../proxy/request.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
@@ -48,7 +49,7 @@ import { listenAddressesOf } from './addresses.ts'
 import type { Builders } from './builders.ts'
 import { readCertificates } from './certificates.ts'
 import { startErrorOf } from './errors.ts'
-import { reportReplica, reportTakeovers } from './events.ts'
+import { reportHistory, reportReplica, reportTakeovers } from './events.ts'
 import { Recording } from './recording.ts'
 import { Settings } from './settings.ts'
 
@@ -66,6 +67,10 @@ interface Host {
   readonly die: (error: Error) => void
 }
 
+interface Telemetry extends ReportDependencies {
+  readonly conditions: Conditions
+}
+
 export type Components = Awaited<ReturnType<typeof assemble>>
 
 /** Opens the store, but no port. Rejects with a `StartError`. */
@@ -73,15 +78,18 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const addresses = listenAddressesOf(config, host.inheritedSockets)
   const certificates = await readCertificates(config)
   const log = build.log(config.log.level)
-  const settings = new Settings(config, certificates, build, log)
+  const conditions = new Conditions(log)
+  const settings = new Settings(config, certificates, build, conditions)
   const refusals = new ThrottledLog(log)
   const metrics = createMetrics({
     ready: (): boolean => core.replica.status.hasBegun,
     scopes: countScopes(() => store, build.clock),
-    findings: (): Record<string, number> => {
+    findings: async (): Promise<Record<string, number>> => {
+      await conditions.refresh(COUNT_WITHIN_MS)
       const { config, routes } = settings.current
-      const reports = [{ records: recorder.read(), modes: '' }]
-      return countFindings({ now: Date.now(), config, routes, reports })
+      const reports = [{ ...recording.known(), storeTrouble: storeTroubleOf(replica) }]
+      const { settlingMs } = replica.status
+      return countFindings({ now: Date.now(), config, routes, reports, settlingMs })
     },
     settlingScopes: (): number => core.barrier.settlingScopes,
     blockingWriteAgeMs: (): number => core.barrier.blockingWriteAgeMs,
@@ -93,14 +101,14 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const { store, isDeferred = false } = await openStore(
     config,
     build,
-    { metrics, log, refusals },
+    { metrics, log, refusals, conditions },
     host,
   )
-  const tracing = await createTracing(config, log, refusals)
+  const tracing = await createTracing(config, conditions, refusals)
   const history = build.history({
     folder: config.data,
     ...config.history,
-    warned: (message) => log.warn({ event: 'history_warning' }, message),
+    ...reportHistory(conditions),
   })
   const clients = new Clients(() => settings.current.config.trustedProxies)
   const accessLog = new AccessLog(log, clients, () => settings.current.config.log.access)
@@ -114,6 +122,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const telemetry: Telemetry = {
     metrics,
     log,
+    conditions,
     refusals,
     accessLog,
     history,
@@ -250,11 +259,11 @@ function createAdminApi(
   listening: () => boolean,
 ) {
   const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
-  const { metrics, log, history, recorder } = telemetry
+  const { metrics, log, conditions, history, recorder } = telemetry
   const config = () => settings.current.config
   const { leases, pruner } = leasing ?? {}
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
-  const recording = new Recording({ recorder, history, store, log, clock, config })
+  const recording = new Recording({ recorder, history, store, conditions, clock, config })
   const report = async () => ({
     ...(await recording.report()),
     storeTrouble: storeTroubleOf(replica),
@@ -268,6 +277,7 @@ function createAdminApi(
     replica,
     metrics,
     log,
+    conditions,
     clock,
     local,
     others: peerClient,
@@ -287,13 +297,21 @@ function createAdminApi(
 async function openStore(
   config: Config,
   build: Builders,
-  { metrics, log, refusals }: Pick<Telemetry, 'metrics' | 'log' | 'refusals'>,
+  {
+    metrics,
+    log,
+    refusals,
+    conditions,
+  }: Pick<Telemetry, 'metrics' | 'log' | 'refusals' | 'conditions'>,
   { die }: Host,
 ): Promise<OpenedStore> {
   const events: StoreEvents = {
     failed: reportReplica(metrics, log, refusals).failed,
     died: die,
-    warned: (message) => log.warn({ event: 'store_warning' }, message),
+    warned(subject, isNote) {
+      const code = isNote ? 'storeSetting' : 'storeAtRisk'
+      conditions.raise(code, { event: 'store_warning' }, subject, { subject })
+    },
   }
   // The replacement of a deleted Pod starts while that Pod still stops. An exit would add the kubelet's back-off.
   const isInPod = (process.env['KUBERNETES_SERVICE_HOST'] ?? '') !== ''
@@ -301,7 +319,8 @@ async function openStore(
     throw startErrorOf(error)
   })
   const { store } = opened
-  if ('usage' in store) addStoreUsage(metrics.registry, store.usage.bind(store), build.clock)
+  if ('usage' in store)
+    addStoreUsage(metrics.registry, store.usage.bind(store), build.clock, conditions)
   if (opened.created && config.store.type === 'sqlite') {
     log.warn({ event: 'store_created', path: config.store.path }, IS_NEW)
   }
@@ -309,12 +328,17 @@ async function openStore(
 }
 
 /** OpenTelemetry takes time and memory to load, so it is loaded only if it is configured. */
-async function createTracing({ telemetry }: Config, log: Telemetry['log'], refusals: ThrottledLog) {
-  const warn = (message: string) => log.warn({ event: 'config_warning' }, message)
+async function createTracing(
+  { telemetry }: Config,
+  conditions: Conditions,
+  refusals: ThrottledLog,
+) {
+  const warn = (subject: string) =>
+    conditions.raise('doubtfulVariable', { event: 'config_warning' }, subject, { subject })
   const collector = collectorOf(telemetry?.otlp, process.env, warn)
   if (collector === undefined) return undefined
   const { Tracing } = await import('../telemetry/tracing.ts')
-  return new Tracing(collector, refusals)
+  return new Tracing(collector, conditions, refusals)
 }
 
 /** Falls back to the last count if the store fails or is slow: metrics matter most when the disk hangs. */

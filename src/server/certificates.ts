@@ -1,5 +1,5 @@
 /** Reads and watches the PEM files and key files that the configuration names. */
-import type { Log } from '../base/log.ts'
+import type { Conditions } from '../base/conditions.ts'
 import type { Config } from '../config/config.ts'
 import { CertificateError, readPem, type Pem, type ServerTls } from '../http/net/certificate.ts'
 import type { ClientKeys } from '../http/permissions.ts'
@@ -37,15 +37,15 @@ export function watchCertificates(
   { tls, upstream }: Config,
   current: Certificates,
   { watchPem }: Builders,
-  log: Log,
+  conditions: Conditions,
   renewed: (changed: Partial<Certificates>) => void,
 ): () => void {
   const stops = [
-    tls && current.port && watchPem(tls, current.port, log, (port) => renewed({ port })),
+    tls && current.port && watchPem(tls, current.port, conditions, (port) => renewed({ port })),
     upstream.tls &&
       current.upstream &&
-      watchPem(upstream.tls, current.upstream, log, (upstream) => renewed({ upstream })),
-    watchClientKeys(current.clientKeys, log, (clientKeys) => renewed({ clientKeys })),
+      watchPem(upstream.tls, current.upstream, conditions, (upstream) => renewed({ upstream })),
+    watchClientKeys(current.clientKeys, conditions, (clientKeys) => renewed({ clientKeys })),
   ]
   return () => stops.forEach((stop) => stop?.())
 }

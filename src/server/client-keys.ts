@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
+import type { Conditions } from '../base/conditions.ts'
 import { asError, codeOf } from '../base/errors.ts'
-import type { Log } from '../base/log.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import type { Config } from '../config/config.ts'
 import { digestOf, type ClientKeys } from '../http/permissions.ts'
@@ -76,7 +76,7 @@ function parseKeys(text: string): KeyFile {
 /** Calls `changed` when the keys differ from `current`. Returns a function that stops watching. */
 export function watchClientKeys(
   current: ClientKeys,
-  log: Log,
+  conditions: Conditions,
   changed: (keys: ClientKeys) => void,
 ): () => void {
   const keys = new Map(current)
@@ -84,10 +84,21 @@ export function watchClientKeys(
     const found: KeyFile = { digests }
     return { file, lastRead: found, applied: found }
   })
-  const warnOf = (file: string, { digests, error = 'has no key' }: KeyFile) => {
+  const clear = (file?: string) => {
+    conditions.clear('keysUnreadable', file)
+    conditions.clear('keysRevoked', file)
+  }
+  const warnOf = (file: string, { digests, error }: KeyFile) => {
+    clear(file)
     if (digests !== undefined && digests.length > 0) return
     const effect = digests === undefined ? 'its previous keys stay valid' : 'its client is refused'
-    log.warn({ event: 'keys_unusable', file }, `the key file ${error}; ${effect}`)
+    const problem = `${error ?? 'has no key'}; ${effect}`
+    conditions.raise(
+      error === undefined ? 'keysRevoked' : 'keysUnreadable',
+      { event: 'keys_unusable', file },
+      `the key file ${problem}`,
+      { subject: file, cause: `the key file ${file} ${problem}` },
+    )
   }
   const end = new AbortController()
   const poll = async (state: (typeof states)[number]) => {
@@ -100,7 +111,8 @@ export function watchClientKeys(
     warnOf(file, found)
     if (found.digests === undefined) return
     changed(new Map(keys.set(file, found.digests)))
-    log.info({ event: 'keys_read', file, count: found.digests.length }, 'a key file changed')
+    const count = found.digests.length
+    conditions.log.info({ event: 'keys_read', file, count }, 'a key file changed')
   }
   const watch = async () => {
     while (!end.signal.aborted) {
@@ -111,5 +123,8 @@ export function watchClientKeys(
   }
   for (const { file, applied } of states) warnOf(file, applied)
   if (states.length > 0) void watch()
-  return () => end.abort()
+  return () => {
+    end.abort()
+    clear()
+  }
 }

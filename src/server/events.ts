@@ -1,6 +1,9 @@
+import type { Conditions } from '../base/conditions.ts'
+import { OBSERVE } from '../config/warnings.ts'
 import type { FenceEvents } from '../fence/fence.ts'
 import { startWarnings } from '../routing/warnings.ts'
 import type { History } from '../telemetry/history/history.ts'
+import type { HistorySettings } from '../telemetry/history/open.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
@@ -68,16 +71,34 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
   }
 }
 
-export function logWarnings(log: Log, { config, routes }: Snapshot): void {
-  for (const warning of startWarnings(config, routes))
-    log.warn({ event: 'config_warning' }, warning)
+export function reportHistory(
+  conditions: Conditions,
+): Pick<HistorySettings, 'warned' | 'recovered'> {
+  return {
+    warned: (message, trouble) => conditions.raise(trouble, { event: 'history_warning' }, message),
+    recovered() {
+      conditions.clear('historyUnwritable')
+      conditions.clear('diskFull')
+    },
+  }
+}
+
+/** Replaces the warnings about the previous configuration. */
+export function logWarnings(conditions: Conditions, { config, routes }: Snapshot): void {
+  conditions.clear('doubtfulSetting')
+  conditions.clear('doubtfulRequest')
+  for (const subject of startWarnings(config, routes))
+    conditions.raise('doubtfulSetting', { event: 'config_warning' }, subject, { subject })
+  // The finding `not_enforcing` says the same.
+  conditions.clear('doubtfulSetting', OBSERVE)
 }
 
 export function logReload(
-  log: Log,
+  conditions: Conditions,
   held: readonly string[],
   needsRestart: readonly string[],
 ): void {
+  const { log } = conditions
   log.info({ event: 'reloaded' }, 'the configuration was reloaded')
   if (held.length > 0) {
     log.warn(
@@ -85,10 +106,12 @@ export function logReload(
       'these routes have changed, so their writes wait until older ones have ended; if a scope has a new name now, its old mark and lease do not apply',
     )
   }
-  if (needsRestart.length > 0) {
-    log.warn(
-      { event: 'restart_needed', settings: needsRestart },
-      'these settings have changed, but take effect only after a restart',
-    )
+  if (needsRestart.length === 0) {
+    conditions.clear('restartNeeded')
+    return
   }
+  const message = 'these settings have changed, but take effect only after a restart'
+  conditions.raise('restartNeeded', { event: 'restart_needed', settings: needsRestart }, message, {
+    cause: `${message}: ${needsRestart.join(', ')}`,
+  })
 }

@@ -186,7 +186,7 @@ function logSettling({ replica, log }: Components): void {
   }
 }
 
-function logStart({ settings, log, history }: Components, addresses: Addresses): void {
+function logStart({ settings, log, conditions, history }: Components, addresses: Addresses): void {
   const { config } = settings.current
   log.info(
     {
@@ -198,6 +198,6 @@ function logStart({ settings, log, history }: Components, addresses: Addresses):
     },
     config.observe === undefined ? 'fencing' : 'observing; nothing is fenced',
   )
-  logWarnings(log, settings.current)
+  logWarnings(conditions, settings.current)
   history.note({ event: 'started' })
 }

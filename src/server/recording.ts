@@ -3,7 +3,7 @@ import { digestModes } from '../routing/modes.ts'
 import type { ReplicaReport } from '../admin/findings/evidence.ts'
 import { formatAddress } from '../base/address.ts'
 import { within, type Clock } from '../base/clock.ts'
-import type { Log } from '../base/log.ts'
+import type { Conditions } from '../base/conditions.ts'
 import type { Config } from '../config/config.ts'
 import type { Store } from '../store/store.ts'
 import type { History } from '../telemetry/history/history.ts'
@@ -15,7 +15,7 @@ interface Dependencies {
   readonly recorder: Pick<Recorder, 'hasChanged' | 'read' | 'restore' | 'lostMarks'>
   readonly history: History
   readonly store: Store
-  readonly log: Log
+  readonly conditions: Conditions
   readonly clock: Clock
   readonly config: () => Config
 }
@@ -33,8 +33,9 @@ export class Recording {
   #starting: Promise<void> | undefined
 
   constructor(dependencies: Dependencies) {
-    const { recorder, history, log, config } = (this.#dependencies = dependencies)
-    const warned = (message: string) => log.warn({ event: 'history_warning' }, message)
+    const { recorder, history, conditions, config } = (this.#dependencies = dependencies)
+    const warned = (message: string) =>
+      conditions.raise('historyReset', { event: 'history_warning' }, message)
     const { store, listen } = config()
     // Only one proxy at a time has an SQLite store. Replicas on one machine differ in their address.
     const name = store.type === 'sqlite' ? 'sqlite' : formatAddress(listen)
@@ -58,19 +59,26 @@ export class Recording {
 
   /** What this replica has seen. Waits a moment for the records of earlier runs. */
   async report(): Promise<ReplicaReport> {
-    const { recorder, clock, config } = this.#dependencies
-    const isComplete =
-      this.#starting === undefined || (await within(clock, READ_WITHIN_MS, this.#starting))
-    return {
-      records: recorder.read(),
-      modes: digestModes(config()),
-      historyTrouble: isComplete ? this.#keeper?.trouble : SLOW,
-    }
+    const { conditions, clock } = this.#dependencies
+    const [isComplete] = await Promise.all([
+      this.#starting === undefined || within(clock, READ_WITHIN_MS, this.#starting),
+      conditions.refresh(READ_WITHIN_MS),
+    ])
+    return { ...this.known(), historyTrouble: isComplete ? this.#keeper?.trouble : SLOW }
+  }
+
+  /** The part of the report that is in memory. */
+  known(): ReplicaReport {
+    const { recorder, conditions, config } = this.#dependencies
+    return { records: recorder.read(), modes: digestModes(config()), conditions: conditions.list() }
   }
 
   /** A shared store notices lost marks itself, and its resets are in the history of only one replica. */
   async #checkMarks(): Promise<void> {
     if (this.#dependencies.config().store.type === 'sqlite')
-      await checkMarks(this.#dependencies, this.#startedAt)
+      await checkMarks(
+        { ...this.#dependencies, log: this.#dependencies.conditions.log },
+        this.#startedAt,
+      )
   }
 }

@@ -44,7 +44,8 @@ export class Reloader {
   }
 
   async #reload(wanted: Config): Promise<Applied> {
-    const { settings, renames, settleTime, replica, log, history, recorder } = this.#components
+    const { settings, renames, settleTime, replica, conditions, history, recorder } =
+      this.#components
     const config = withFixed(wanted, settings.current.config)
     const certificates = await readCertificates(config)
     if (this.#isStopped) throw new StartError('the proxy is stopping')
@@ -58,17 +59,17 @@ export class Reloader {
     this.#stopWatching()
     this.#stopWatching = this.#watch()
     const needRestart = needingRestart(wanted, config)
-    logReload(log, renamed, needRestart)
-    logWarnings(log, settings.current)
+    logReload(conditions, renamed, needRestart)
+    logWarnings(conditions, settings.current)
     history.note({ event: 'reloaded' })
     const mayRename = this.#hadScopes && !keepsNames(before, config)
     return { needRestart, renamed: mayRename ? renamed : [] }
   }
 
   #watch(): () => void {
-    const { settings, log } = this.#components
+    const { settings, conditions } = this.#components
     const { config, certificates } = settings.current
-    return watchCertificates(config, certificates, this.#build, log, (renewed) => {
+    return watchCertificates(config, certificates, this.#build, conditions, (renewed) => {
       // A read of the files may finish after a stop or a reload has ended this watch.
       if (this.#isStopped || settings.current.config !== config) return
       this.#replace(config, { ...settings.current.certificates, ...renewed })

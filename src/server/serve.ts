@@ -1,5 +1,6 @@
 import type { Invocation } from '../admin/queries/launch.ts'
 import type { Reloaded } from '../admin/views.ts'
+import type { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import type { InheritedSocket } from '../http/net/sockets.ts'
@@ -10,6 +11,7 @@ import { Reloader, type Applied } from './reload.ts'
 
 export interface Running {
   readonly log: Log
+  readonly conditions: Conditions
   readonly addresses: Addresses
   /** Resolves on a fatal error. */
   readonly died: Promise<Error>
@@ -75,6 +77,7 @@ export async function serve(
   }
   return {
     log: components.log,
+    conditions: components.conditions,
     addresses,
     died,
     reload: (next) => reloader.reload(next),

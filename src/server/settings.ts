@@ -1,4 +1,4 @@
-import type { Log } from '../base/log.ts'
+import type { Conditions } from '../base/conditions.ts'
 import type { Config } from '../config/config.ts'
 import { crashSettleMs } from '../config/settle.ts'
 import type { FenceSettings } from '../fence/fence.ts'
@@ -51,14 +51,14 @@ export interface Snapshot extends ProxySettings {
 /** Holds the one immutable snapshot that all components read. */
 export class Settings {
   readonly #build: Builders
-  readonly #log: Log
+  readonly #conditions: Conditions
   /** Pinned connections belong to their clients, so they outlive a snapshot. */
   readonly #pins = new Pins()
   #current: Snapshot
 
-  constructor(config: Config, certificates: Certificates, build: Builders, log: Log) {
+  constructor(config: Config, certificates: Certificates, build: Builders, conditions: Conditions) {
     this.#build = build
-    this.#log = log
+    this.#conditions = conditions
     this.#current = this.#snapshotOf(config, certificates)
   }
 
@@ -75,7 +75,7 @@ export class Settings {
     const { fence, leases, store, clientTimeoutMs, legacy } = config
     const { takeoverTimeoutMs } = fence
     const tokenHeader = tokenHeaderOf(config)
-    const routes = routesOf(config, this.#log)
+    const routes = routesOf(config, this.#conditions)
     const permissions = config.clients && new Permissions(config.clients, certificates.clientKeys)
     const forwarding = {
       ...config.upstream,
@@ -97,7 +97,8 @@ export class Settings {
         tokenHeader,
         config.upstream,
         routes,
-        (message) => this.#log.warn({ event: 'config_warning' }, message),
+        (message) =>
+          this.#conditions.raise('doubtfulRequest', { event: 'config_warning' }, message),
       ),
       fence: {
         maxWaiting: fence.maxWaiting,
@@ -124,14 +125,20 @@ export class Settings {
   }
 }
 
-function routesOf({ routes, token }: Config, log: Log): Routes {
+function routesOf({ routes, token }: Config, conditions: Conditions): Routes {
   return new Routes({
     routes,
     tokenHeader: token.header.toLowerCase(),
     onLooseName({ label }, name, text) {
-      log.warn(
+      const message = `{${name}} takes any text, and many frameworks find the same resource under several spellings; if it is a number, write {${name}:int}`
+      conditions.raise(
+        'doubtfulRequest',
         { event: 'loose_name', route: label, name, text },
-        `{${name}} takes any text, and many frameworks find the same resource under several spellings; if it is a number, write {${name}:int}`,
+        message,
+        {
+          subject: label,
+          cause: `in the route ${label}, ${message}`,
+        },
       )
     },
   })

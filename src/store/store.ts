@@ -311,8 +311,8 @@ export interface LeaseRow extends LeaseTerms {
 export interface StoreEvents {
   /** A background operation failed. */
   failed(error: StoreError): void
-  /** The store is degraded. The message tells an operator what to do. */
-  warned(message: string): void
+  /** The store is degraded. The message tells an operator what to do. `isNote`: the operator may have chosen this. */
+  warned(message: string, isNote?: boolean): void
   /** The store has terminated unexpectedly. No later call can succeed. */
   died(error: StoreError): void
 }

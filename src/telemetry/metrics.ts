@@ -77,7 +77,7 @@ export interface Gauges {
   readonly blockingWriteAgeMs: () => number
   readonly scopes: () => Promise<number>
   /** By kind. */
-  readonly findings: () => Readonly<Record<string, number>>
+  readonly findings: () => Promise<Readonly<Record<string, number>>>
   /** Undefined if leases are off. Their metrics are then left out. */
   readonly leases: { readonly active: () => number; readonly oldestMs: () => number } | undefined
 }
@@ -116,8 +116,8 @@ export function createMetrics(gauges: Gauges) {
     help: 'Findings of this replica that need action. "fencing-proxy status" explains them.',
     labelNames: ['kind'],
     registers,
-    collect() {
-      for (const [kind, count] of Object.entries(gauges.findings())) this.set({ kind }, count)
+    async collect() {
+      for (const [kind, count] of Object.entries(await gauges.findings())) this.set({ kind }, count)
     },
   })
 

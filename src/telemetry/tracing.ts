@@ -29,13 +29,15 @@ import type { Collector } from './collector.ts'
 import type { ThrottledLog } from './throttled-log.ts'
 import { readablePath } from '../http/target.ts'
 import { parentOf, replaceTrace } from '../http/trace.ts'
+import type { Conditions } from '../base/conditions.ts'
+import { codeOf } from '../base/errors.ts'
 import { formatToken } from '../base/token.ts'
 
 export class Tracing {
   readonly #provider: BasicTracerProvider
   readonly #spans = new WeakMap<IncomingMessage, Span>()
 
-  constructor({ otlp, url, protocol }: Collector, refusals: ThrottledLog) {
+  constructor({ otlp, url, protocol }: Collector, conditions: Conditions, refusals: ThrottledLog) {
     const exporter =
       protocol === 'http/json' ? new JsonExporter({ url }) : new ProtobufExporter({ url })
     this.#provider = new BasicTracerProvider({
@@ -46,9 +48,14 @@ export class Tracing {
         new BatchSpanProcessor({
           export(spans, done) {
             exporter.export(spans, (result) => {
-              if (result.error !== undefined) {
+              if (result.error === undefined) conditions.clear('tracesLost')
+              else {
                 const line = { event: 'telemetry_failed', otlp, err: result.error }
-                refusals.warn(line, 'the collector did not accept spans, and they are lost')
+                const message = 'the collector did not accept spans, and they are lost'
+                conditions.raise('tracesLost', line, message, {
+                  cause: `${message} (${result.error.message || codeOf(result.error)})`,
+                  write: refusals.warn.bind(refusals),
+                })
               }
               done(result)
             })

@@ -7,6 +7,8 @@ import { REFUSALS, problemOf, type Problem } from '../../src/http/problems.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { STORE_TYPES } from '../../src/config/store.ts'
 import { monotonicClock } from '../../src/base/clock.ts'
+import { Conditions } from '../../src/base/conditions.ts'
+import { createLog } from '../../src/base/log.ts'
 import { createMetrics } from '../../src/telemetry/metrics.ts'
 import { addStoreUsage } from '../../src/telemetry/store-usage.ts'
 import { CLI } from '../support/built.ts'
@@ -124,12 +126,13 @@ test('the telemetry reference lists every metric, and no others', async () => {
   const { registry } = createMetrics({
     ready: () => true,
     scopes: () => Promise.resolve(0),
-    findings: () => ({}),
+    findings: () => Promise.resolve({}),
     blockingWriteAgeMs: () => 0,
     settlingScopes: () => 0,
     leases: { active: () => 0, oldestMs: () => 0 },
   })
-  addStoreUsage(registry, () => Promise.resolve(undefined), monotonicClock)
+  const conditions = new Conditions(createLog('silent', { write: () => undefined }))
+  addStoreUsage(registry, () => Promise.resolve(undefined), monotonicClock, conditions)
   const names = (await registry.getMetricsAsJSON()).map(({ name }) => name)
   const listed = tableEntries(section(TELEMETRY, 'Metrics')).map(([name]) =>
     name.replace(/\{.*/, ''),

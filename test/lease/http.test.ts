@@ -592,7 +592,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     blockingWriteAgeMs: () => 0,
     settlingScopes: () => 0,
     scopes: () => store.count(),
-    findings: () => ({}),
+    findings: () => Promise.resolve({}),
   }
   const log = createLog('silent', { write: ignore })
   const routes = new Routes({ routes: [ROUTE], tokenHeader: 'fencing-token' })

@@ -1,6 +1,7 @@
 /** When the leader prunes by itself. `test/store/` has the rules for which marks may go. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
+import { Conditions } from '../../src/base/conditions.ts'
 import type { Log } from '../../src/base/log.ts'
 import { Pruner } from '../../src/lease/pruner.ts'
 import type { Metrics } from '../../src/telemetry/metrics.ts'
@@ -53,6 +54,8 @@ async function start(t: TestContext, pruneAfterMs: number | undefined) {
   const events: string[] = []
   const note = ({ event }: { event: string }) => events.push(event)
   const clock = new WatchedClock()
+  const log = partial<Log>({ info: note, warn: note })
+  const conditions = new Conditions(log)
   const pruner = new Pruner({
     store,
     clock,
@@ -62,7 +65,8 @@ async function start(t: TestContext, pruneAfterMs: number | undefined) {
     metrics: partial<Metrics>({
       prunedMarks: { inc: (count: number) => (state.counted += count) },
     }),
-    log: partial<Log>({ info: note, warn: note }),
+    log,
+    conditions,
   })
   pruner.start()
   /** Moves to the end of `ms`, and resolves to the number of passes once the pruner waits again. */

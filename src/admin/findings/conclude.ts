@@ -4,6 +4,7 @@
  * Each rule looks at the evidence on its own, so no finding can hide another. The proxy is healthy only if all
  * findings are notes. That takes evidence too: without a fenced write that has succeeded, there is a warning.
  */
+import { judgeConditions } from './conditions.ts'
 import { judgeEnforcement } from './deployment.ts'
 import type { Evidence } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
@@ -21,6 +22,7 @@ export function conclude(evidence: Evidence): Finding[] {
   const findings = [
     ...judgeSources(evidence),
     ...judgeLostMarks(evidence),
+    ...judgeConditions(evidence),
     ...judgeStreaks(evidence),
     ...judgeTimes(evidence),
     ...judgeScopes(evidence),
@@ -36,6 +38,7 @@ export function conclude(evidence: Evidence): Finding[] {
 const URGENCY: readonly Finding['kind'][] = [
   'store_failing',
   'marks_lost',
+  'condition',
   'api_unreachable',
   'writes_failing',
   'writes_refused',

@@ -1,4 +1,5 @@
 /** All that findings are drawn from. */
+import type { Condition } from '../../base/conditions.ts'
 import { groupBy } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
 import type { Routes } from '../../routing/route.ts'
@@ -16,6 +17,8 @@ export interface ReplicaReport {
   readonly storeTrouble?: string | undefined
   /** Why the records of its earlier runs are missing, if they are. */
   readonly historyTrouble?: string | undefined
+  /** Absent in 0.3.0. */
+  readonly conditions?: readonly Condition[] | undefined
 }
 
 /** The records, and the settings to judge them by. Times are ms since 1970. */

@@ -10,6 +10,7 @@ export type Severity = 'action' | 'warning' | 'note'
 export type Finding =
   | StoreFailing
   | MarksLost
+  | LastingCondition
   | SourceUnreadable
   | ModesDiffer
   | ApiFailing
@@ -47,6 +48,20 @@ export interface MarksLost extends Judged {
   /** One of them, and the token that it had. */
   readonly scope: string
   readonly token: string
+}
+
+/** A problem that a replica has logged, and that still lasts. */
+export interface LastingCondition extends Judged {
+  readonly kind: 'condition'
+  /** Absent for the responding replica. */
+  readonly replica?: string | undefined
+  /** That of the log line. */
+  readonly event: string
+  /** These three are for people, and their words may change. */
+  readonly summary: string
+  readonly cause: string
+  readonly remedy: string
+  readonly since: string
 }
 
 /** The history or another replica cannot be read, so other findings may be missing. */

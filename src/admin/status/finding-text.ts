@@ -2,6 +2,7 @@
 import type { Finding } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { readable } from '../words.ts'
+import { lastingCondition } from './condition-text.ts'
 import { describeNotEnforcing } from './enforcing.ts'
 import { marksLost, unlessMarkIsWrong } from './mark-text.ts'
 import { namesConflict, unlistedProxy } from './name-text.ts'
@@ -27,6 +28,8 @@ export function describeFinding(finding: Finding, overview: Overview): Described
       return storeFailing(finding)
     case 'marks_lost':
       return marksLost(finding, now)
+    case 'condition':
+      return lastingCondition(finding, now)
     case 'history_unreadable':
     case 'replica_unreadable':
       return unreadable(finding)

@@ -85,7 +85,11 @@ async function resetAndRecord(
 ): Promise<Token> {
   const file = join(config.data, 'history.db')
   const isNew = !existsSync(file)
-  const history = openHistory({ folder: config.data, ...config.history, warned: host.say })
+  const history = openHistory({
+    folder: config.data,
+    ...config.history,
+    warned: (message) => host.say(message),
+  })
   try {
     const by = userOf(process.env)
     const request = {

@@ -7,7 +7,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
 import { codeOf } from '../../base/errors.ts'
-import type { Log } from '../../base/log.ts'
+import type { Conditions } from '../../base/conditions.ts'
 import { readRegularFile } from '../../base/regular-file.ts'
 
 /** The paths of PEM files, or their contents. The names are those of the settings. */
@@ -132,10 +132,12 @@ const POLL_MS = 10_000
 export function watchPem<F extends Pem>(
   files: F,
   current: F,
-  log: Log,
+  conditions: Conditions,
   changed: (renewed: F) => void,
   everyMs = POLL_MS,
 ): () => void {
+  const subject = files.cert ?? files.ca ?? ''
+  const end = new AbortController()
   let known = current
   let lastReason = ''
   let loggedReason = ''
@@ -143,55 +145,76 @@ export function watchPem<F extends Pem>(
   const poll = async () => {
     try {
       const renewed = await readPem(files)
+      if (end.signal.aborted) return
       lastReason = loggedReason = ''
+      conditions.clear('certificateUnreadable', subject)
       if (SETTINGS.every((setting) => renewed[setting] === known[setting])) return
       changed(renewed)
       known = renewed
-      loggedAge = 'young'
-      log.info(
-        { event: 'certificate_read', file: files.cert ?? files.ca },
-        'the certificate changed',
-      )
+      forgetAge()
+      conditions.log.info({ event: 'certificate_read', file: subject }, 'the certificate changed')
     } catch (error) {
       const reason = messageOf(error)
       // A single failure may come from a file that was being written.
-      if (reason === lastReason && reason !== loggedReason) {
+      if (reason === lastReason && reason !== loggedReason && !end.signal.aborted) {
         loggedReason = reason
-        log.warn(
+        const message = 'the previous certificate stays in use'
+        conditions.raise(
+          'certificateUnreadable',
           { event: 'certificate_unreadable', err: error },
-          'the previous certificate stays in use',
+          message,
+          { subject, cause: `${reason}; ${message}` },
         )
       }
       lastReason = reason
     }
   }
-  const warn = () => {
+  const forgetAge = () => {
+    loggedAge = 'young'
+    for (const { code } of Object.values(WARNINGS)) conditions.clear(code, subject)
+  }
+  const checkAge = () => {
     if (known.cert === undefined) return
     const age = ageOf(known.cert)
-    if (age !== loggedAge && age !== 'young') {
-      const expires = new Date(expiryOf(known.cert) * 1000).toISOString()
-      log.warn({ event: 'certificate_expires', file: files.cert, expires }, WARNINGS[age])
-    }
+    if (age === loggedAge) return
+    forgetAge()
     loggedAge = age
+    if (age === 'young') return
+    const expires = new Date(expiryOf(known.cert) * 1000).toISOString()
+    const { code, message } = WARNINGS[age]
+    conditions.raise(code, { event: 'certificate_expires', file: files.cert, expires }, message, {
+      subject,
+      cause: `the certificate ${subject} is valid until ${expires}`,
+    })
   }
-  const end = new AbortController()
   const watch = async () => {
-    for (;;) {
-      warn()
+    while (!end.signal.aborted) {
+      checkAge()
       await sleep(everyMs, undefined, { ref: false })
-      if (end.signal.aborted) return
       await poll()
     }
   }
+  const removeCheck = conditions.addCheck(checkAge)
   void watch()
-  return () => end.abort()
+  return () => {
+    end.abort()
+    removeCheck()
+    forgetAge()
+    conditions.clear('certificateUnreadable', subject)
+  }
 }
 
 type Age = 'young' | 'old' | 'expired'
 
 const WARNINGS = {
-  old: 'the certificate expires soon, and has not been renewed',
-  expired: 'the certificate has expired: peers will reject it',
+  old: {
+    code: 'certificateOld',
+    message: 'the certificate expires soon, and has not been renewed',
+  },
+  expired: {
+    code: 'certificateExpired',
+    message: 'the certificate has expired: peers will reject it',
+  },
 } as const
 
 /** A certificate is old in the last tenth of its validity period. Timely renewals happen earlier. */

@@ -78,7 +78,7 @@ class PostgresStore implements SharedStore {
     this.#schema = pg.escapeIdentifier(settings.schema)
     this.#channels = new Channels(settings.schema)
     this.#assumeDurable = settings.assumeDurable ?? false
-    this.#gate = new UpgradeGate(settings, (message) => this.#warn(message))
+    this.#gate = new UpgradeGate(settings, (message, isNote) => this.#warn(message, isNote))
     this.#commits = new Connection(settings, this.#gate, (client) => this.#checkStandbys(client))
     this.#reader = new Connection(settings, this.#gate, (client) => this.#subscribe(client))
     this.maintenance = new PostgresMaintenance(this.#reader, settings.schema)
@@ -328,9 +328,9 @@ class PostgresStore implements SharedStore {
     for (const notify of this.#listeners) notify(notice)
   }
 
-  #warn(message: string): void {
+  #warn(message: string, isNote = true): void {
     if (this.#warned.has(message)) return
     this.#warned.add(message)
-    this.#events.warned(message)
+    this.#events.warned(message, isNote)
   }
 }

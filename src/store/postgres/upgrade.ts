@@ -8,7 +8,7 @@ import { loginAtAny } from './login.ts'
 import { isMerged, Merge } from './merge.ts'
 import { prepareSession } from './session.ts'
 import { formatDatabase, readEndpoints, type Endpoint, type PostgresSettings } from './settings.ts'
-import { StoreError } from '../store.ts'
+import { StoreError, type StoreEvents } from '../store.ts'
 
 /** How long a caller waits for a check in progress. */
 const WAIT_MS = 5_000
@@ -32,7 +32,7 @@ const OPT_OUT =
  */
 export class UpgradeGate {
   readonly #settings: PostgresSettings
-  readonly #warn: (message: string) => void
+  readonly #warn: StoreEvents['warned']
   #isOpen = false
   #check: { readonly done: Promise<void>; readonly abort: AbortController } | undefined
   /** What the check in progress waits for. */
@@ -42,7 +42,7 @@ export class UpgradeGate {
   #recheckMs = RECHECK_MS
   #isStopped = false
 
-  constructor(settings: PostgresSettings, warn: (message: string) => void) {
+  constructor(settings: PostgresSettings, warn: StoreEvents['warned']) {
     this.#settings = settings
     this.#warn = warn
   }
@@ -126,6 +126,7 @@ export class UpgradeGate {
       if (source.state === 'inaccessible') {
         this.#warn(
           `${context}. If it kept marks there, they are missing until access is restored: ${source.reason}. ${OPT_OUT}`,
+          false,
         )
       }
       if (source.state !== 'found') return false

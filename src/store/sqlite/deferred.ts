@@ -94,7 +94,7 @@ export class DeferredStore implements EmbeddedStore {
         await store.close()
         return
       }
-      if (store.created) this.#events.warned(IS_NEW)
+      if (store.created) this.#events.warned(IS_NEW, true)
       store.listen(() => this.#notify())
       this.#store = store
       this.#notify()

@@ -2,7 +2,12 @@ import { chmodSync, closeSync, openSync, renameSync, rmSync, statSync, statfsSyn
 import { join } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
-import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts'
+import {
+  HistoryError,
+  type HistoryEntry,
+  type HistoryQuery,
+  type HistoryTrouble,
+} from './history.ts'
 import { NEW_TABLE, Table, type RowUpdate, type NewRow } from './table.ts'
 
 /**
@@ -41,11 +46,17 @@ const CHECK_EVERY_MS = 1_000
 /** How long entries may outlive `keepMs`. Deleting them in batches saves disk writes. */
 const LATE_MS = 60_000
 
+/** A single failure may be transient, and loses nothing. */
+const WARN_AFTER = 2
+
+export type Warned = (message: string, trouble: HistoryTrouble) => void
+
 /** After an error of any method, call `recover`. */
 export class HistoryFile {
   readonly #limits: Limits
   readonly #path: string
-  readonly #warned: (message: string) => void
+  readonly #warned: Warned
+  readonly #recovered: () => void
   /** Undefined while the file cannot be opened. Each use tries again. */
   #opened: Table | undefined
   /** Detects that the file was replaced or deleted. */
@@ -59,17 +70,18 @@ export class HistoryFile {
   /** Failures since the last successful write. */
   #failures = 0
 
-  constructor(limits: Limits, warned: (message: string) => void) {
+  constructor(limits: Limits, warned: Warned, recovered: () => void = () => undefined) {
     this.#limits = limits
     this.#path = join(limits.folder, 'history.db')
     this.#warned = warned
+    this.#recovered = recovered
   }
 
   /** Returns the ids of the new entries. */
   write(fresh: readonly NewRow[], changed: readonly RowUpdate[]): number[] {
     if (this.#isShort) throw new HistoryError(ALMOST_FULL)
     const ids = this.#table.write(fresh, changed)
-    this.#failures = 0
+    this.#noteSuccess()
     return ids
   }
 
@@ -96,7 +108,7 @@ export class HistoryFile {
     if (table.oldest < since - LATE_MS) deleted = table.deleteBefore(since)
     else if (table.size > this.#allowed) deleted = table.deleteSome()
     if (deleted > 0) table.shrink()
-    else if (this.#isShort) this.#reportFailure(ALMOST_FULL)
+    else if (this.#isShort) this.#reportFailure(ALMOST_FULL, 'diskFull')
     return deleted > 0
   }
 
@@ -114,7 +126,7 @@ export class HistoryFile {
     if (/^SQLITE_(CORRUPT|NOTADB)/.test(code)) return this.#replace(why)
     if (/^(SQLITE_FULL|ENOSPC|EDQUOT)/.test(code)) {
       this.#freeSpace()
-      return this.#reportFailure(`the disk is full; free some space (${why})`)
+      return this.#reportFailure(`the disk is full; free some space (${why})`, 'diskFull')
     }
     if (/^(SQLITE_BUSY|SQLITE_IOERR(?!_SHM)|EIO)/.test(code)) {
       return this.#reportFailure(`the file cannot be used now (${why})`)
@@ -145,7 +157,9 @@ export class HistoryFile {
     // The rest of `maxBytes` is for the `-wal`.
     this.#allowed = Math.min(maxBytes * 0.8, size + free - reserve)
     // Below `reserve`, or a history that has grown to its limit would keep stopping.
+    const wasShort = this.#isShort
     this.#isShort = free < reserve / 2
+    if (wasShort && !this.#isShort) this.#noteSuccess()
   }
 
   /** Deleting entries needs space too. If there is none, deletes the whole file. */
@@ -174,7 +188,7 @@ export class HistoryFile {
       return this.#stayInMemory(codeOf(error) ?? 'unexpected')
     }
     const message = `the history was damaged or belonged to another program, and was reset; the old file is ${aside} (${why})`
-    this.#warned(message)
+    this.#warned(message, 'historyReset')
     return message
   }
 
@@ -183,15 +197,19 @@ export class HistoryFile {
     this.close()
     this.#isInMemory = true
     const message = `the history is kept in memory only, and is lost with a restart, because ${this.#path} cannot be written (${why})`
-    this.#warned(message)
+    this.#warned(message, 'historyOff')
     return message
   }
 
-  #reportFailure(why: string): string {
+  #reportFailure(why: string, trouble: HistoryTrouble = 'historyUnwritable'): string {
     const message = `no history is written to ${this.#path}: ${why}`
-    // A single failure may be transient, and loses nothing.
-    if (++this.#failures === 2) this.#warned(message)
+    if (++this.#failures === WARN_AFTER) this.#warned(message, trouble)
     return message
+  }
+
+  #noteSuccess(): void {
+    if (this.#failures >= WARN_AFTER) this.#recovered()
+    this.#failures = 0
   }
 }
 

@@ -32,6 +32,9 @@ export interface RecordFile {
   save(name: string, text: string): Promise<void>
 }
 
+/** How the history is impaired. `historyUnwritable` and `diskFull` end with the next successful write. */
+export type HistoryTrouble = 'historyUnwritable' | 'diskFull' | 'historyOff' | 'historyReset'
+
 /** The history cannot be read. `message` tells an operator why. */
 export class HistoryError extends Error {
   override readonly name = 'HistoryError'

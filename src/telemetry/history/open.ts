@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads'
 import { monotonicClock, within } from '../../base/clock.ts'
 import type { Sender } from '../../base/sender.ts'
-import type { Limits } from './file.ts'
+import type { Limits, Warned } from './file.ts'
 import {
   HistoryError,
   type NewEvent,
@@ -18,7 +18,9 @@ import type { Responses, Requests, FromThread, ToThread } from './worker.ts'
 
 export interface HistorySettings extends Limits {
   /** Receives warnings for the operator, such as a fallback to memory. */
-  readonly warned: (message: string) => void
+  readonly warned: Warned
+  /** Writing works again after a warning. */
+  readonly recovered?: () => void
   /** The time in ms since 1970. */
   readonly now?: () => number
   readonly startThread?: (limits: Limits) => Worker
@@ -87,18 +89,26 @@ class SqliteHistory implements History {
   }
 
   #start(): Worker {
-    const { warned, folder, keepMs, maxBytes, startThread = startWorker } = this.#settings
+    const {
+      warned,
+      recovered,
+      folder,
+      keepMs,
+      maxBytes,
+      startThread = startWorker,
+    } = this.#settings
     const thread = startThread({ folder, keepMs, maxBytes })
     let cause: unknown
     thread.on('message', (message: FromThread) => {
-      if (message.kind === 'warned') warned(message.message)
+      if (message.kind === 'warned') warned(message.message, message.trouble)
+      else if (message.kind === 'recovered') recovered?.()
       else this.#onMessage(message)
     })
     thread.on('error', (error) => (cause = error))
     thread.on('exit', (code) => {
       const why = cause instanceof Error ? cause.message : `exit code ${code}`
       const death = `there is no history until the next start, because its thread died (${why})`
-      if (this.#closing === undefined) warned(death)
+      if (this.#closing === undefined) warned(death, 'historyOff')
       this.#end(death)
     })
     return thread
@@ -199,7 +209,7 @@ class SqliteHistory implements History {
     })
   }
 
-  #onMessage(message: Exclude<FromThread, { kind: 'warned' }>): void {
+  #onMessage(message: Exclude<FromThread, { kind: 'warned' | 'recovered' }>): void {
     const first = this.#waiting.shift()
     if (message.kind === 'response') first?.resolve(message.response as never)
     else first?.reject(new HistoryError(message.why))

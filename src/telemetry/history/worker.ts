@@ -1,7 +1,12 @@
 import { parentPort, workerData, type MessagePort } from 'node:worker_threads'
 import { preloadSqliteDriver } from '../../base/sqlite-driver.ts'
 import { HistoryFile, findAmong, type Limits } from './file.ts'
-import { HistoryError, type HistoryEntry, type HistoryQuery } from './history.ts'
+import {
+  HistoryError,
+  type HistoryEntry,
+  type HistoryQuery,
+  type HistoryTrouble,
+} from './history.ts'
 import type { RowUpdate, NewRow } from './table.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
@@ -34,13 +39,19 @@ export type FromThread =
   | { readonly kind: 'response'; readonly response: Responses[keyof Responses] }
   | { readonly kind: 'failed'; readonly why: string }
   /** A warning for the operator. Not a response to a request. */
-  | { readonly kind: 'warned'; readonly message: string }
+  | { readonly kind: 'warned'; readonly message: string; readonly trouble: HistoryTrouble }
+  /** Writing works again after a warning. Not a response either. */
+  | { readonly kind: 'recovered' }
 
 const TIDY_EVERY_MS = 1_000
 
 export function run(port: MessagePort, limits: Limits): void {
   const post = (message: FromThread) => port.postMessage(message)
-  const file = new HistoryFile(limits, (message) => post({ kind: 'warned', message }))
+  const file = new HistoryFile(
+    limits,
+    (message, trouble) => post({ kind: 'warned', message, trouble }),
+    () => post({ kind: 'recovered' }),
+  )
   let timer: NodeJS.Timeout
   const tidy = () => {
     let isMore = false

@@ -163,7 +163,7 @@ test('ten forbidden requests for a lease need action', async (t) => {
   const it = await stage(t, { leases: true, clients: [] })
   for (let i = 0; i < 10; i++)
     assert.equal((await acquire(it.port, { scope: '/jobs/17' })).status, 403)
-  await it.expect('action leases_refused', 'warning nothing_fenced_yet')
+  await it.expect('action leases_refused', 'warning nothing_fenced_yet', 'note condition')
   assert.equal(await metric(it, 'leases_refused'), 1)
   await it.run('status')
   await it.run('show /jobs/17')

@@ -6,6 +6,7 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { readPem, watchPem, type Pem } from '../../../src/http/net/certificate.ts'
+import { Conditions } from '../../../src/base/conditions.ts'
 import { createLog } from '../../../src/base/log.ts'
 import { selfSigned, type Certificate } from '../../support/certificate.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
@@ -75,7 +76,13 @@ async function startWatch(t: TestContext, first: Certificate) {
   }
   const used: string[] = []
   const use = ({ cert }: Pem) => void used.push(cert ?? '')
-  const stop = watchPem(files, await readPem(files), createLog('info', { write }), use, 1)
+  const stop = watchPem(
+    files,
+    await readPem(files),
+    new Conditions(createLog('info', { write })),
+    use,
+    1,
+  )
   t.after(stop)
   const events = (name: string) => log.filter(({ event }) => event === name)
   return { files, put, used, events, stop }

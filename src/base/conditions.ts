@@ -1,0 +1,263 @@
+/**
+ * Problems that last. Each is raised and cleared here, which feeds the log, the findings and `fencing_findings`.
+ * `test/server/log-events.slow.test.ts` accounts for the warnings that are logged in another way.
+ */
+import { monotonicClock, within } from './clock.ts'
+import type { Log } from './log.ts'
+
+/** A raised condition, as replicas report it to each other. All values are JSON, and times are ms since 1970. */
+export interface Condition extends Definition {
+  /** The event of its log line. */
+  readonly event: string
+  readonly cause: string
+  readonly since: number
+}
+
+interface Definition {
+  readonly severity: 'action' | 'warning' | 'note'
+  /** One short sentence. */
+  readonly summary: string
+  /** What to do, in one sentence, and then what else to know. */
+  readonly remedy: string
+}
+
+interface Rule extends Definition {
+  /** It is not checked again, so it ends `EXPIRES_AFTER_MS` after it was last raised. */
+  readonly expires?: true
+}
+
+export const EXPIRES_AFTER_MS = 26 * 3_600_000
+
+const CHECKED_AT_START = 'Correct it, and restart the proxy. Otherwise this ends after 26 hours.'
+
+/**
+ * A condition needs action if requests fail, if marks are at risk, or if the proxy could not start again. What the user
+ * may have chosen on purpose is a note.
+ */
+const CONDITIONS = {
+  storeFileChanged: {
+    severity: 'action',
+    summary: 'A file of the store was deleted or replaced.',
+    remedy:
+      'Do not restart the proxy yet. Run "fencing-proxy backup FILE", stop the proxy, run "fencing-proxy restore FILE", and start it. Pause the workers before the backup.',
+  },
+  scopesRenamed: {
+    severity: 'action',
+    summary: 'Scopes have new names, and old owners can write again.',
+    remedy:
+      'Restore the earlier routes, or raise each new scope to the old mark with "fencing-proxy raise SCOPE TOKEN". See "Changing scope names" in the manual.',
+  },
+  storeAtRisk: {
+    severity: 'warning',
+    summary: 'The store needs attention.',
+    remedy: CHECKED_AT_START,
+    expires: true,
+  },
+  storeSetting: {
+    severity: 'note',
+    summary: 'The store works, with a reservation.',
+    remedy: 'If you have chosen this, do nothing. This note ends after 26 hours.',
+    expires: true,
+  },
+  storeNearQuota: {
+    severity: 'warning',
+    summary: 'The store is nearly full.',
+    remedy:
+      'Compact and defragment etcd, prune finished scopes, or raise its quota. The runbook has the steps.',
+  },
+  pruneFailing: {
+    severity: 'warning',
+    summary: 'The automatic prune fails.',
+    remedy:
+      'Correct the cause, or remove leases.pruneAfter. The proxy tries again within a minute.',
+  },
+  certificateExpired: {
+    severity: 'action',
+    summary: 'A certificate has expired.',
+    remedy: 'Replace the certificate. The proxy loads it within ten seconds.',
+  },
+  certificateOld: {
+    severity: 'warning',
+    summary: 'A certificate expires soon.',
+    remedy: 'Renew the certificate. The proxy loads it within ten seconds.',
+  },
+  certificateUnreadable: {
+    severity: 'action',
+    summary: 'The TLS files cannot be used.',
+    remedy: 'Correct the TLS files. Until then, the proxy cannot start again.',
+  },
+  keysUnreadable: {
+    severity: 'action',
+    summary: 'A key file cannot be used.',
+    remedy:
+      'Correct the key file, or empty it to revoke its keys. Until then, the proxy cannot start again.',
+  },
+  keysRevoked: {
+    severity: 'note',
+    summary: 'A client has no key.',
+    remedy:
+      'Add a key to the file, or remove the client from the configuration. If it is revoked on purpose, do nothing.',
+  },
+  reloadFailed: {
+    severity: 'action',
+    summary: 'The last reload has failed.',
+    remedy:
+      'Correct the configuration, and run "fencing-proxy reload". Until then, the proxy cannot start again.',
+  },
+  configChanged: {
+    severity: 'warning',
+    summary: 'The configuration file is not in use.',
+    remedy: 'Run "fencing-proxy reload", or undo the change. The proxy never reloads by itself.',
+  },
+  restartNeeded: {
+    severity: 'warning',
+    summary: 'Some settings need a restart.',
+    remedy:
+      'Restart the proxy, or undo the change and reload. Until then, the earlier values apply.',
+  },
+  doubtfulSetting: {
+    severity: 'note',
+    summary: 'A setting may be wrong.',
+    remedy: 'Check the setting. If you have chosen this, do nothing.',
+  },
+  doubtfulVariable: {
+    severity: 'note',
+    summary: 'A tracing variable may be wrong.',
+    remedy: 'Correct the variable, and restart the proxy. Fencing is not affected.',
+  },
+  doubtfulRequest: {
+    severity: 'note',
+    summary: 'A request suggests that a setting is wrong.',
+    remedy: 'Correct the setting, and reload. Otherwise this note ends after 26 hours.',
+    expires: true,
+  },
+  diskFull: {
+    severity: 'action',
+    summary: 'The disk has run out of space.',
+    remedy:
+      'Free some space on the disk of the data directory. An SQLite store on a full disk refuses new owners.',
+  },
+  historyUnwritable: {
+    severity: 'warning',
+    summary: 'The history cannot be written.',
+    remedy:
+      'Check the disk of the data directory, and that no other program holds history.db. Fencing is not affected.',
+  },
+  historyOff: {
+    severity: 'warning',
+    summary: 'The history is not being saved.',
+    remedy:
+      'Make the data directory and history.db writable, and restart the proxy. Fencing is not affected.',
+  },
+  historyReset: {
+    severity: 'note',
+    summary: 'Earlier history is missing.',
+    remedy:
+      'If this happens again, check the disk of the data directory. This note ends after 26 hours.',
+    expires: true,
+  },
+  adminSocketMissing: {
+    severity: 'warning',
+    summary: 'The admin socket is missing.',
+    remedy:
+      'Give this proxy a writable data directory of its own, and restart it. Fencing is not affected.',
+  },
+  tracesLost: {
+    severity: 'warning',
+    summary: 'Traces cannot be exported.',
+    remedy: 'Check the collector, and its address. This ends with the next successful export.',
+    expires: true,
+  },
+} as const satisfies Record<string, Rule>
+
+export type ConditionCode = keyof typeof CONDITIONS
+
+/** The fields of a log line. */
+interface Line {
+  readonly event: string
+  readonly [field: string]: unknown
+}
+
+interface Details {
+  /** Tells apart the conditions with one code, such as those of two files. */
+  readonly subject?: string | undefined
+  /** What `status` says, if the message is incomplete without the fields of the line. */
+  readonly cause?: string
+  /** By default, the time when it was raised. */
+  readonly since?: number
+  /** Writes the line. By default, it is a plain warning. */
+  readonly write?: (line: Line, message: string) => void
+}
+
+/** For `write`, if the log has the line already. */
+export const ALREADY_LOGGED = (): void => undefined
+
+/** Raises and clears conditions. It must not reject. */
+type Check = () => void | Promise<void>
+
+interface Raised {
+  readonly code: ConditionCode
+  readonly condition: Condition
+  readonly endsAt: number
+}
+
+export class Conditions {
+  readonly log: Log
+  readonly #raised = new Map<string, Raised>()
+  /** Each with its run, while that lasts. A check that hangs is not started again. */
+  readonly #checks = new Map<Check, Promise<void> | undefined>()
+
+  constructor(log: Log) {
+    this.log = log
+  }
+
+  /** Logs the line, and reports the condition until it is cleared. */
+  raise(code: ConditionCode, line: Line, message: string, details: Details = {}): void {
+    const { subject = '', cause = message, write } = details
+    if (write === undefined) this.log.warn(line, message)
+    else write(line, message)
+    const { expires, ...definition }: Rule = CONDITIONS[code]
+    const [key, now] = [`${code} ${subject}`, Date.now()]
+    const since = details.since ?? this.#raised.get(key)?.condition.since ?? now
+    const condition = { event: line.event, ...definition, cause, since }
+    this.#raised.set(key, { code, condition, endsAt: expires ? now + EXPIRES_AFTER_MS : Infinity })
+  }
+
+  /** Without a subject, it clears all conditions with this code. */
+  clear(code: ConditionCode, subject?: string): void {
+    if (subject !== undefined) this.#raised.delete(`${code} ${subject}`)
+    else
+      for (const [key, raised] of this.#raised) if (raised.code === code) this.#raised.delete(key)
+  }
+
+  /** Runs `check` at each `refresh`, until the returned function is called. */
+  addCheck(check: Check): () => void {
+    this.#checks.set(check, undefined)
+    return () => void this.#checks.delete(check)
+  }
+
+  /** Runs the checks, and waits for them at most `withinMs`. */
+  async refresh(withinMs: number): Promise<void> {
+    const runs = [...this.#checks].map(([check, running]) => running ?? this.#run(check))
+    await within(
+      monotonicClock,
+      withinMs,
+      Promise.all(runs).then(() => undefined),
+    )
+  }
+
+  #run(check: Check): Promise<void> {
+    const running = Promise.resolve(check()).finally(() => {
+      if (this.#checks.has(check)) this.#checks.set(check, undefined)
+    })
+    this.#checks.set(check, running)
+    return running
+  }
+
+  list(): Condition[] {
+    const now = Date.now()
+    return [...this.#raised.values()].flatMap(({ condition, endsAt }) =>
+      now < endsAt ? condition : [],
+    )
+  }
+}
