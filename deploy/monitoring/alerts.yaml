@@ -3,6 +3,8 @@
 # Most evaluate the last five minutes, and fire once that window has shown the fault for eight minutes. So a fault
 # that is over within three minutes, such as a restart of the API, wakes nobody.
 #
+# Each kind of fencing_findings fires one alert. FencingProxyNeedsAction takes the kinds that no other alert names.
+#
 # The first two find the proxies by the scrape job "fencing-proxy", or by the port "fence-admin" of any PodMonitor.
 #
 # Each runbook_url is a place in this repository. docs/operate/monitoring.md says how to make it a link.
@@ -52,6 +54,7 @@ groups:
           sum without (route, result) (increase(fencing_requests_total{result="unavailable"}[5m])) > 0
           or increase(fencing_store_errors_total[5m]) > 0
           or fencing_ready == 0
+          or max without (kind) (fencing_findings{kind="store_failing"}) > 0
         for: 8m
         labels: { severity: critical }
         annotations:
@@ -65,7 +68,9 @@ groups:
             lines write_refused: the store may be too slow, or the replicas may disagree about a route.
 
       - alert: FencingProxyBackendUnreachable
-        expr: sum without (route, code) (increase(fencing_upstream_seconds_count{code="unreachable"}[5m])) > 0
+        expr: >-
+          sum without (route, code) (increase(fencing_upstream_seconds_count{code="unreachable"}[5m])) > 0
+          or max without (kind) (fencing_findings{kind="api_unreachable"}) > 0
         for: 8m
         labels: { severity: critical }
         annotations:
@@ -106,23 +111,40 @@ groups:
             The last ten were refused ({{ $labels.kind }}), for example because they had no token or no permission.
             "fencing-proxy status" names the route, the reason and the clients.
 
+      # What enforcing would refuse or hold back is less urgent: the route still observes, so no write fails.
+      - alert: FencingProxyNeedsAction
+        expr: >-
+          fencing_findings{kind!~"store_failing|api_unreachable|writes_refused|leases_refused|response_timeout|settle_too_short"} > 0
+        for: 5m
+        labels:
+          severity: >-
+            {{ if match "^(stale_forwarded|writes_overlapped|refusals|no_route)$" $labels.kind }}warning{{ else }}critical{{ end }}
+        annotations:
+          runbook_url: docs/runbook.md#fencingproxyneedsaction
+          summary: The fencing proxy {{ $labels.instance }} reports {{ $labels.kind }}
+          description: >-
+            Run "fencing-proxy status" at this proxy. It says what has happened, and what to do. Do not restart the
+            proxy before you have read that.
+
       # One such write is enough: it may have landed after a newer owner's.
       - alert: FencingProxyResponseTimeoutTooShort
-        expr: max by (namespace, job) (fencing_findings{kind="response_timeout"}) > 0
+        expr: max without (kind) (fencing_findings{kind="response_timeout"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           runbook_url: docs/runbook.md#fencingproxyresponsetimeouttooshort
-          summary: A write has outlasted upstream.responseTimeout on a route without settle
+          summary: A write at {{ $labels.instance }} has outlasted upstream.responseTimeout on a route without settle
           description: >-
             The API may have applied it after a newer owner's write. "fencing-proxy status" names the write. Raise
             upstream.responseTimeout, or set settle above the longest write, and reload.
 
-      # One in a thousand is more than deployments of the API and broken connections cause.
+      # One in a thousand is more than deployments of the API and broken connections cause. If every write fails,
+      # FencingProxyNeedsAction fires instead.
       - alert: FencingProxyOutcomesUnknown
         expr: >-
           sum without (route, reason) (increase(fencing_unknown_outcomes_total{reason=~"reset|timeout"}[5m]))
           > 0.001 * sum without (route, result) (increase(fencing_requests_total{result="accepted"}[5m]))
+          unless ignoring (kind) fencing_findings{kind="writes_failing"} > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -133,38 +155,51 @@ groups:
             "fencing-proxy history --event outcome_unknown" names them. With the reason "reset", the API closed the
             connection: look for crashes and restarts. With "timeout", it took longer than upstream.responseTimeout.
 
-      # One such write is enough: it shows that the guarantee would not survive a crash.
+      # One such write is enough: it shows that the guarantee would not survive a crash. The counter names the
+      # route. The finding lasts until settle is long enough.
       - alert: FencingProxySettleTooShort
-        expr: sum by (namespace, job, route) (increase(fencing_settle_exceeded_total[1h])) > 0
+        expr: >-
+          increase(fencing_settle_exceeded_total[1h]) > 0
+          or ignoring (route, kind) fencing_findings{kind="settle_too_short"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           runbook_url: docs/runbook.md#fencingproxysettletooshort
-          summary: Writes to {{ $labels.route }} take longer than settle
+          summary: Writes{{ with $labels.route }} to {{ . }}{{ end }} at {{ $labels.instance }} take longer than settle
           description: >-
-            After a crash or a store outage, such a write can land after a newer owner's. The log lines
-            settle_too_short have the durations. Set settle above the longest write, including its time in the
+            After a crash or a store outage, such a write can land after a newer owner's. "fencing-proxy status"
+            names the slowest. Set settle above the longest write, including its time in the
             API's queue, and reload.
 
-      # Replicas are added up, because the old owner and the new one may use different ones.
+      # Replicas are added up, because the old owner and the new one may use different ones. Those that got
+      # stale writes fire, unless they forwarded them and so fire FencingProxyNeedsAction.
       - alert: FencingProxyStaleWrites
         expr: >-
+          sum without (mode) (
+            increase(fencing_stale_writes_total{mode="enforce"}[15m])
+            or increase(fencing_stale_writes_total[15m])
+            unless ignoring (route, mode, kind) fencing_findings{kind="stale_forwarded"} > 0) > 0
+          and on (namespace, job, route)
           sum by (namespace, job, route) (increase(fencing_stale_writes_total[5m]))
           > 0.01 * sum by (namespace, job, route) (increase(fencing_requests_total{result="accepted"}[5m]))
         for: 15m
         labels: { severity: warning }
         annotations:
           runbook_url: docs/runbook.md#fencingproxystalewrites
-          summary: Workers keep writing to {{ $labels.route }} after they have lost their scope
+          summary: Workers keep writing to {{ $labels.route }} at {{ $labels.instance }} after they have lost their scope
           description: >-
             More than one write in a hundred comes from an old owner. The fence refuses these writes, unless the
             route is in mode observe. "fencing-proxy history --event stale_write" names the clients. If it is always
             the same one, it does not stop when it gets a 409. If there are many, they pause for longer than their
             leases last. If the tokens of one scope keep rising, its mark may be too high: see "fencing-proxy show SCOPE".
 
-      # Most certificates are renewed weeks before. If yours live for days only, choose less than seven.
+      # Most certificates are renewed weeks before. If yours live for days only, choose less than seven. Once
+      # the proxy reports the expiry as a condition, FencingProxyNeedsAction fires instead.
       - alert: FencingProxyCertificateExpiring
-        expr: fencing_certificate_expires_seconds - time() < 7 * 24 * 3600
+        expr: >-
+          fencing_certificate_expires_seconds - time() < 7 * 24 * 3600
+          unless (fencing_certificate_expires_seconds <= time()
+            and ignoring (setting, kind) fencing_findings{kind="condition"} > 0)
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -175,14 +210,14 @@ groups:
             the file: the proxy reloads it automatically. If it has been replaced, look for certificate_unreadable in the
             log.
 
-      # Only etcd has a quota. All replicas report the same cluster.
+      # Only etcd has a quota. Each of its replicas fires, because one job may scrape those of several clusters.
       - alert: FencingProxyStoreNearQuota
-        expr: max by (namespace, job) (fencing_store_size_bytes / fencing_store_quota_bytes) > 0.8
+        expr: fencing_store_size_bytes / fencing_store_quota_bytes > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
           runbook_url: docs/runbook.md#fencingproxystorenearquota
-          summary: etcd has used {{ $value | humanizePercentage }} of its space quota
+          summary: The etcd of {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its space quota
           description: >-
             At the quota, all fenced writes stop. Prune finished scopes with "fencing-proxy prune", then compact and
             defragment etcd. Or raise its quota.

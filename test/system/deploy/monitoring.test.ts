@@ -189,6 +189,14 @@ const FAULTS: Readonly<
       return record(adminPort, () => write(port, 1))
     },
   },
+  'failing-api': {
+    alert: 'FencingProxyNeedsAction',
+    async minute(t) {
+      const upstream = await startUpstream(t, ({ res }) => void res.writeHead(500).end())
+      const { port, adminPort } = await start(t, upstream.url)
+      return record(adminPort, () => tenTimes(() => write(port, 1)))
+    },
+  },
   'no-tokens': {
     alert: 'FencingProxyAllRefused',
     async minute(t) {
@@ -337,7 +345,9 @@ function checkQuery(expr: string, known: readonly string[]): Set<string> {
     }
   }
   const all = new Set(left)
-  for (const [, how, list = ''] of expr.matchAll(/\b(by|without) \((.*?)\)/g)) {
+  // What follows `and` only filters the result.
+  const [result = ''] = expr.split(' and ')
+  for (const [, how, list = ''] of result.matchAll(/\b(by|without) \((.*?)\)/g)) {
     const labels = list.split(', ')
     for (const label of labels) assert.ok(all.has(label), `no label ${label}: ${expr}`)
     for (const label of left) if (labels.includes(label) === (how === 'without')) left.delete(label)
