@@ -40,8 +40,18 @@ export class Peers {
     this.#clock = clock
   }
 
-  /** Records the sessions of a commit response. Returns false if a commit number has decreased. */
-  meet(sessions: readonly Session[]): boolean {
+  /** By session. Later responses do not change this map. */
+  get snapshot(): ReadonlyMap<string, Peer> {
+    return this.#all
+  }
+
+  /**
+   * Records the sessions of a commit response. Returns false if a commit number has decreased.
+   *
+   * @param announced this session's metadata, if that commit has stored it
+   */
+  meet(sessions: readonly Session[], announced?: SessionInfo): boolean {
+    if (announced !== undefined) this.#announce(announced)
     if (sessions.length === 0 && this.#all.size === 0 && !this.#justAnnounced) return true
     const now = this.#clock.now()
     const met = new Map<string, Peer>()
@@ -100,13 +110,7 @@ export class Peers {
       .filter(([, silentMs]) => silentMs >= ms)
   }
 
-  /** Whether a known session is missing in `sessions`. */
-  anyHasEnded(sessions: readonly Session[]): boolean {
-    return sessions.filter(({ session }) => this.#all.has(session)).length < this.#all.size
-  }
-
-  /** The store now has this metadata. Call it before passing that commit's response to `meet`. */
-  told(about: SessionInfo): void {
+  #announce(about: SessionInfo): void {
     for (const [route, name] of Object.entries(this.#me.names)) {
       if (about.names[route] !== name) this.#predecessors.delete(route)
     }

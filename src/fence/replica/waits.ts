@@ -1,4 +1,5 @@
 import type { Committed, Raise } from '../../store/store.ts'
+import { isDue, type Due } from './next-action.ts'
 import type { Peer, Peers } from './peers.ts'
 
 interface Blocker {
@@ -19,17 +20,22 @@ export class Waits {
   readonly #blockers = new Map<string, readonly Blocker[]>()
   /** The scopes that the last commit found blocked. */
   readonly #justAsked = new Set<string>()
+  /** When all waits are checked next, in case a notification was lost. */
+  #checkAt: Due = 'now'
 
   constructor(peers: Peers) {
     this.#peers = peers
   }
 
-  /** Call it before `Peers.meet`: the numbers in a response may be newer than what its raises saw. */
-  record(raises: readonly Raise[], { raised, blockers, sessions }: Committed): void {
+  /** `before` has the peers from before the commit. The numbers in its response may be newer than what its raises saw. */
+  record(raises: readonly Raise[], response: Committed, before: ReadonlyMap<string, Peer>): void {
+    const { raised, blockers, sessions } = response
+    const hasAnyEnded = sessions.filter(({ session }) => before.has(session)).length < before.size
+    if (hasAnyEnded) this.checkSoon()
     if (this.#justAsked.size > 0) this.#justAsked.clear()
     const describe = (session: string): Blocker => ({
       session,
-      number: this.#peers.find(session)?.number,
+      number: before.get(session)?.number,
       numberAfter: sessions.find((other) => other.session === session)?.number,
     })
     for (const [i, { scope, to }] of raises.entries()) {
@@ -69,8 +75,15 @@ export class Waits {
     return numberAfter !== undefined && this.#peers.find(session)?.number === numberAfter
   }
 
-  /** The scopes whose blockers have all committed or ended since. */
-  mayHaveCleared(): string[] {
+  /** Makes the check due after the next commit. */
+  checkSoon(): void {
+    this.#checkAt = 'now'
+  }
+
+  /** The scopes whose blockers have all committed or ended since. Undefined if no check is due. */
+  checkIfDue(now: number, nextCheck: Due): string[] | undefined {
+    if (!isDue(this.#checkAt, now)) return undefined
+    this.#checkAt = nextCheck
     const hasChanged = ({ session, number }: Blocker) =>
       number === undefined || this.#peers.find(session)?.number !== number
     return [...this.#blockers]

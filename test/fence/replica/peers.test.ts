@@ -79,11 +79,9 @@ test('of two replicas that rename a route at the same time, the first one goes o
   const [first, second] = [new Peers(OLD, new ManualClock()), new Peers(OLD, new ManualClock())]
   first.meet([session('second', OLD)])
   second.meet([session('first', OLD)])
-  first.told(NEW)
-  first.meet([session('second', OLD)])
+  first.meet([session('second', OLD)], NEW)
   // It learns of the first one's change by the same response that has its own.
-  second.told(third)
-  second.meet([session('first', NEW, 2n)])
+  second.meet([session('first', NEW, 2n)], third)
   first.meet([session('second', third, 2n)])
   const waits = [first, second].map((peers) => peers.disputes('/jobs/{job}'))
   assert.deepEqual(waits, [false, true])
@@ -144,8 +142,7 @@ class Renaming {
     const sessions = this.#sessions.commit(this.#session, about)
     if (isLost) return
     this.#response = () => {
-      this.#peers.told(about)
-      assert.ok(this.#peers.meet(sessions))
+      assert.ok(this.#peers.meet(sessions, about))
       this.#free = about.names
     }
   }

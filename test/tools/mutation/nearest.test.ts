@@ -3,8 +3,13 @@ import { existsSync, readdirSync } from 'node:fs'
 import { test } from 'node:test'
 import { NEAREST_TESTS } from './nearest.ts'
 
-/** Two have only data, and mutation runs turn the last check off. */
-const NOT_MUTATED = ['src/fence/decision.ts', 'src/fence/last-check.ts', 'src/fence/write.ts']
+/** Mutation runs turn the last check off. The others have only data or types. */
+const NOT_MUTATED = [
+  'src/fence/decision.ts',
+  'src/fence/last-check.ts',
+  'src/fence/replica/dependencies.ts',
+  'src/fence/write.ts',
+]
 
 test('npm run mutate covers every file of the fence', () => {
   const files = readdirSync('src/fence', { recursive: true, encoding: 'utf8' })
