@@ -173,8 +173,13 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
     if (walBytes !== undefined) truncateSync(`${draft}-wal`, walBytes)
   }
   if (existsSync(file + MARKER_SUFFIX)) copyWritable(file + MARKER_SUFFIX, draft + MARKER_SUFFIX)
-  const { db, earlier } = openCopy(file, draft)
+  const { db } = openCopy(file, draft)
   try {
+    // The run that made the backup is among the earlier runs only if it had writes in flight at that moment.
+    const runs = db
+      .prepare<[], string | null>('SELECT about FROM run UNION SELECT about FROM earlier_runs')
+      .pluck()
+      .all()
     const [marks, newest] = db
       .prepare<[], [number, number | null]>('SELECT count(*), max(raised_at) FROM marks')
       .raw()
@@ -189,7 +194,7 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
       UPDATE run SET about = NULL;
       COMMIT;
     `)
-    const silenceMs = Math.max(0, ...earlier.map(({ about }) => maxSilenceMsOf(about ?? '')))
+    const silenceMs = Math.max(...runs.map((about) => maxSilenceMsOf(about ?? '')))
     return { marks, newest: newest ?? undefined, silenceMs }
   } finally {
     closeStore(db)
