@@ -50,7 +50,10 @@ for (const [who, about] of [
     await replicaOf(store, { sessionTtlMs: 1 })
     const running = await replicaOf(store, about)
     onInspection(store, 3, () => running.commit())
-    await assert.rejects(resume(store, REQUEST, ignore), new RegExp(`in use by ${about.address}\\.`))
+    await assert.rejects(
+      resume(store, REQUEST, ignore),
+      new RegExp(`in use by ${about.address}\\.`),
+    )
     assert.deepEqual([(await store.inspect()).isHalted, await floorOf(store)], [false, undefined])
   })
 }

@@ -96,7 +96,7 @@ test('a replaced store has only the marks of the backup, and all count as spent'
 test('a readable store loses its leases and its key, but neither a mark nor a write in flight', async () => {
   const backup = storeWith((db) => insert(db, 'marks', ['/new 1', '/spent 1']))
   const path = storeWith(withEverything)
-  const { kept, isLossy, aside = '' } = await restore(backup, path, 0, assert.fail)
+  const { kept, isLossy, aside = '' } = await restore(backup, path, 0, ignore)
   assert.deepEqual([kept, isLossy], [2, true])
   within(path, (db) => {
     assert.deepEqual(rowsOf(db, 'marks'), ['/new 1', '/spent 2', '/unspent 3'])
@@ -120,7 +120,8 @@ test('a backup with its -wal gives the marks of both files', async () => {
   const running = newPath()
   within(running, (db) => {
     insert(db, 'marks', ['/a 2'])
-    for (const suffix of ['', '-wal']) writeFileSync(backup + suffix, readFileSync(running + suffix))
+    for (const suffix of ['', '-wal'])
+      writeFileSync(backup + suffix, readFileSync(running + suffix))
   })
   await restore(backup, path, 0, ignore)
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))

@@ -1,10 +1,10 @@
 /** `npm run mutate`. Exit codes: 0 the run is complete, 1 it has failed, 2 a wrong argument. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { chmodSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { NEAREST_TESTS } from './nearest.ts'
-import { digestTest, isKilled, resultsFile } from './results.ts'
+import { digestTest, resultsFile, verdictOf, type Verdict } from './results.ts'
 import { runStryker, type Job, type Mutant } from './stryker.ts'
 
 const USAGE = `Usage: npm run mutate -- [--jobs N] [FILE…]
@@ -15,6 +15,12 @@ const USAGE = `Usage: npm run mutate -- [--jobs N] [FILE…]
 A run continues where the last one has ended. Delete build/mutation to start anew.`
 
 const EXCERPT_LENGTH = 70
+
+const NOTES: Readonly<Record<string, string>> = {
+  NoCoverage: '  (no test reaches it)',
+  Timeout: '  (undecided: a test hangs)',
+  RuntimeError: '  (undecided: a test crashes)',
+}
 
 const print = (line: string) => void process.stdout.write(`${line}\n`)
 
@@ -49,25 +55,23 @@ function createJob(source: string): Job {
 
 function printSurvivors(source: string, mutants: readonly Mutant[]): void {
   const lines = readFileSync(source, 'utf8').split('\n')
-  const survivors = mutants.filter((mutant) => !isKilled(mutant))
+  const survivors = mutants.filter((mutant) => verdictOf(mutant) !== 'killed')
   survivors.sort((one, other) => Number(one.id) - Number(other.id))
   for (const { location, replacement, status } of survivors) {
     const { start, end } = location
     const spanned = lines.slice(start.line - 1, end.line).join('\n')
     const rest = (lines[end.line - 1] ?? '').length - (end.column - 1)
     const original = spanned.slice(start.column - 1, spanned.length - rest)
-    const note = status === 'NoCoverage' ? '  (no test reaches it)' : ''
+    const note = NOTES[status] ?? ''
     print(`${source}:${start.line}  ${excerpt(original)}  →  ${excerpt(replacement)}${note}`)
   }
 }
 
 function printCounts(source: string, mutants: readonly Mutant[]): void {
-  const killed = mutants.filter(isKilled)
-  const unclear = killed.filter(({ status }) => status !== 'Killed').length
-  const kills = `${killed.length} killed (${unclear} by a timeout or crash)`
-  print(
-    `${source}: ${mutants.length} mutants, ${kills}, ${mutants.length - killed.length} survived`,
-  )
+  const count = (verdict: Verdict) =>
+    `${mutants.filter((mutant) => verdictOf(mutant) === verdict).length} ${verdict}`
+  const counts = [count('killed'), count('survived'), count('undecided')]
+  print(`${source}: ${mutants.length} mutants, ${counts.join(', ')}`)
 }
 
 function excerpt(code: string): string {
@@ -79,8 +83,11 @@ async function mutate({ sources, concurrency }: ReturnType<typeof readArguments>
   // Tests that are killed leave their temporary files behind.
   const scratch = mkdtempSync(path.join(tmpdir(), 'mutate-'))
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true, maxRetries: 3 }))
+  // Under root, PostgreSQL runs as another user.
+  chmodSync(scratch, 0o711)
+  // With CI, a test fails if its server is not installed. If it were skipped, all mutants would survive.
+  Object.assign(process.env, { TMPDIR: scratch, CI: 'true' })
   // As in .ci/test.js.
-  Object.assign(process.env, { TMPDIR: scratch, TEST_TIER: 'node' })
   delete process.env['NODE_EXTRA_CA_CERTS']
   for (const source of sources) {
     print(`\nMutating ${source}`)

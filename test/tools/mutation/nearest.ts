@@ -7,8 +7,35 @@ const REPLICA_TESTS = [
   'fence/replica/replica',
 ]
 
+const SQLITE_TESTS = ['store/sqlite/sqlite.slow', 'store/maintenance.slow']
+
+const POSTGRES_TESTS = [
+  'system/store/postgres/postgres.slow',
+  'system/store/postgres/damage',
+  'system/store/postgres/faults.slow',
+]
+
+const ETCD_TESTS = ['system/store/etcd/etcd.newest', 'system/store/etcd/faults.slow']
+
+const STOP_TESTS = [
+  'server/readiness',
+  'server/stop.slow',
+  'server/serve.slow',
+  'server/unclean.slow',
+]
+
+const FINDINGS_TESTS = [
+  'admin/status/observe',
+  'admin/status/marks.slow',
+  'admin/status/names.slow',
+  'admin/status/enforce.slow',
+  'admin/status/follow.slow',
+]
+
+const RUN_TESTS = ['cli/run/run.slow']
+
 /**
- * The files of the core, most important first, each with its nearest tests. The tests run in this order until one
+ * The files to mutate, most important first, each with its nearest tests. The tests run in this order until one
  * fails, and a surviving mutant runs them all. So list few, and the cheapest first. `x` stands for `test/x.test.ts`.
  */
 export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
@@ -25,6 +52,9 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/open-writes.ts': ['fence/several-scopes'],
 
   'src/fence/replica/replica.ts': REPLICA_TESTS,
+  'src/fence/replica/protocol.ts': REPLICA_TESTS,
+  'src/fence/replica/loop.ts': REPLICA_TESTS,
+  'src/fence/replica/renewal.ts': ['fence/replica/renewal'],
   'src/fence/replica/next-action.ts': REPLICA_TESTS,
   'src/fence/replica/session.ts': REPLICA_TESTS,
   'src/fence/replica/election.ts': REPLICA_TESTS,
@@ -58,4 +88,73 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/scope-renames.ts': ['fence/reloads'],
   'src/fence/settle-time.ts': ['fence/reloads'],
   'src/fence/unsealed.ts': ['fence/seal'],
+
+  'src/store/sqlite/restore.ts': ['store/sqlite/restore', 'store/sqlite/restore.slow'],
+  'src/store/sqlite/merge.ts': ['store/sqlite/merge', 'store/sqlite/location.slow'],
+  'src/store/sqlite/merge-marks.ts': ['store/sqlite/merge', 'store/maintenance.slow'],
+  'src/store/sqlite/worker.ts': SQLITE_TESTS,
+  'src/store/reset.ts': ['store/reset', 'store/maintenance.slow'],
+  'src/store/resume.ts': ['store/resume', 'store/unfinished'],
+  'src/store/migrate.ts': ['store/unfinished', 'store/migrate.slow', 'store/maintenance.slow'],
+  'src/store/command-session.ts': ['store/reset', 'store/migrate.slow'],
+  'src/store/migration-marker.ts': ['store/unfinished'],
+  'src/store/sessions.ts': ['store/resume'],
+  'src/store/maintenance.ts': ['store/sqlite/merge', 'store/maintenance.slow'],
+  'src/store/prune.ts': ['store/maintenance.slow', 'cli/prune.slow'],
+  'src/store/sqlite/maintenance.ts': ['store/sqlite/merge', 'store/maintenance.slow'],
+  'src/store/sqlite/sqlite.ts': SQLITE_TESTS,
+  'src/store/sqlite/file.ts': ['store/sqlite/refusals.slow', 'store/sqlite/sqlite.slow'],
+  'src/store/sqlite/complete.ts': ['store/sqlite/refusals.slow', 'store/sqlite/sqlite.slow'],
+  'src/store/sqlite/wal.ts': ['store/sqlite/wal.slow', 'store/sqlite/stamp.slow'],
+  'src/store/sqlite/stamp.ts': ['store/sqlite/stamp.slow'],
+  'src/store/sqlite/location.ts': ['store/sqlite/location.slow'],
+  'src/store/sqlite/backup.ts': ['store/sqlite/backup-sync', 'store/sqlite/backup'],
+
+  'src/store/postgres/postgres.ts': POSTGRES_TESTS,
+  'src/store/postgres/commit-json.ts': POSTGRES_TESTS,
+  'src/store/postgres/session.ts': POSTGRES_TESTS,
+  'src/store/postgres/recovery.ts': [...POSTGRES_TESTS, 'system/store/migrate'],
+  'src/store/postgres/seals.ts': [...POSTGRES_TESTS, 'system/store/migrate'],
+  'src/store/postgres/maintenance.ts': ['system/store/maintenance'],
+  'src/store/postgres/upgrade.ts': ['system/store/postgres/upgrade'],
+  'src/store/postgres/merge.ts': ['system/store/postgres/upgrade'],
+  'src/store/postgres/merge-floor.ts': ['system/store/postgres/upgrade'],
+
+  'src/store/etcd/etcd.ts': ETCD_TESTS,
+  'src/store/etcd/raise.ts': ETCD_TESTS,
+  'src/store/etcd/steps.ts': ETCD_TESTS,
+  'src/store/etcd/txn.ts': ETCD_TESTS,
+  'src/store/etcd/wanted.ts': ETCD_TESTS,
+  'src/store/etcd/reader.ts': ETCD_TESTS,
+  'src/store/etcd/records.ts': ETCD_TESTS,
+  'src/store/etcd/recovery.ts': ETCD_TESTS,
+  'src/store/etcd/upkeep.ts': ETCD_TESTS,
+  'src/store/etcd/maintenance.ts': ['system/store/maintenance'],
+
+  'src/server/reload.ts': ['server/reload', 'lease/renames', 'server/reload.slow'],
+  'src/server/fixed-settings.ts': ['server/reload', 'server/reload.slow'],
+  'src/server/certificates.ts': ['server/reload', 'proxy/transports.slow'],
+  'src/server/client-keys.ts': ['server/reload', 'http/permissions.slow'],
+  'src/server/lifecycle.ts': STOP_TESTS,
+  'src/server/drain.ts': ['server/drain.slow', 'server/stop.slow'],
+
+  // Never list the files that choose which processes get a signal: proc.ts, processes.ts and the watchdog's.
+  // Their mutants could end any process of the user.
+  'src/cli/commands/run/run.ts': RUN_TESTS,
+  'src/cli/commands/run/ownership.ts': RUN_TESTS,
+  'src/cli/commands/run/child.ts': RUN_TESTS,
+  'src/cli/commands/run/resend.ts': ['cli/run/forwarder.slow', ...RUN_TESTS],
+  'src/cli/commands/run/forwarder.ts': ['cli/run/forwarder.slow', ...RUN_TESTS],
+
+  'src/admin/findings/conclude.ts': FINDINGS_TESTS,
+  'src/admin/findings/deployment.ts': FINDINGS_TESTS,
+  'src/admin/findings/metric.ts': FINDINGS_TESTS,
+  'src/admin/findings/names.ts': FINDINGS_TESTS,
+  'src/admin/findings/proxies.ts': FINDINGS_TESTS,
+  'src/admin/findings/refusals.ts': FINDINGS_TESTS,
+  'src/admin/findings/route-table.ts': FINDINGS_TESTS,
+  'src/admin/findings/scopes.ts': FINDINGS_TESTS,
+  'src/admin/findings/streaks.ts': FINDINGS_TESTS,
+  'src/admin/findings/times.ts': FINDINGS_TESTS,
+  'src/admin/findings/wrong-marks.ts': FINDINGS_TESTS,
 }

@@ -3,7 +3,7 @@
  * incremental mode would test every mutant again that a changed test file has killed.
  */
 import { importStryker, type Job, type Mutant } from './stryker.ts'
-import { appendResult, readResults } from './results.ts'
+import { appendResult, readResults, verdictOf } from './results.ts'
 
 interface MutantRun {
   readonly activeMutant: { readonly id: string }
@@ -20,6 +20,8 @@ interface Tap {
   readonly strykerValidationSchema: object
 }
 
+const REASON_LENGTH = 200
+
 const tap = await importStryker<Tap>('tap-runner')
 
 function createRunner(options: { job: Job }, log: object): TapRunner {
@@ -29,10 +31,8 @@ function createRunner(options: { job: Job }, log: object): TapRunner {
   const run = runner.mutantRun.bind(runner)
   runner.mutantRun = async (mutant) => {
     const before = known.get(mutant.activeMutant.id)
-    // An error is tried again, because the machine may have caused it.
-    if (before?.status === 'Timeout') return { status: 'timeout' }
-    if (before?.status === 'Killed') {
-      return { status: 'killed', killedBy: [], nrOfTests: 0, failureMessage: 'in an earlier run' }
+    if (before !== undefined && verdictOf(before) === 'killed') {
+      return { status: 'killed', killedBy: [], nrOfTests: 0, failureMessage: before.statusReason }
     }
     const reaching = tests.filter(({ file }) => mutant.testFilter?.includes(file) ?? true)
     const untried = reaching.filter(({ digest }) => !before?.passed.includes(digest))
@@ -45,8 +45,9 @@ createRunner.inject = ['options', 'logger']
 function createReporter({ job }: { job: Job }) {
   const passed = job.tests.map(({ digest }) => digest)
   return {
-    onMutantTested({ id, status }: Mutant) {
-      appendResult(job.results, { id, status, passed: status === 'Survived' ? passed : [] })
+    onMutantTested({ id, status, statusReason }: Mutant) {
+      const result = { id, status, statusReason: statusReason?.slice(0, REASON_LENGTH) }
+      appendResult(job.results, { ...result, passed: status === 'Survived' ? passed : [] })
     },
   }
 }

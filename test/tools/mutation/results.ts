@@ -3,10 +3,17 @@ import { createHash } from 'node:crypto'
 import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 
-export interface Result {
+export type Verdict = 'killed' | 'survived' | 'undecided'
+
+interface Outcome {
+  readonly status: string
+  /** For a kill: the failure of the test. */
+  readonly statusReason?: string | undefined
+}
+
+export interface Result extends Outcome {
   /** Stryker numbers the mutants of a source text in the same way in each run. */
   readonly id: string
-  readonly status: string
   /** For a survivor: the digests of the test files that have passed with it. */
   readonly passed: readonly string[]
 }
@@ -51,7 +58,11 @@ export function appendResult(file: string, result: Result): void {
   appendFileSync(file, `${JSON.stringify(result)}\n`)
 }
 
-/** A mutant that hangs or crashes a test file counts as killed. */
-export function isKilled({ status }: { readonly status: string }): boolean {
-  return status !== 'Survived' && status !== 'NoCoverage'
+/**
+ * A busy machine can cause a timeout or a crash too, so these decide nothing. The exception is an endless loop,
+ * which Stryker finds by counting.
+ */
+export function verdictOf({ status, statusReason = '' }: Outcome): Verdict {
+  if (status === 'Survived' || status === 'NoCoverage') return 'survived'
+  return status === 'Killed' || statusReason.startsWith('Hit limit') ? 'killed' : 'undecided'
 }

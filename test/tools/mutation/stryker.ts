@@ -20,6 +20,8 @@ interface Position {
 export interface Mutant {
   readonly id: string
   readonly status: string
+  /** For a kill: the failure of the test. */
+  readonly statusReason?: string
   readonly replacement: string
   readonly location: { readonly start: Position; readonly end: Position }
 }
@@ -28,7 +30,13 @@ interface Core {
   readonly Stryker: new (options: object) => { runMutationTest(): Promise<Mutant[]> }
 }
 
-const COPIED = ['package.json', 'config/*', 'build/src/**', 'build/test/**']
+export const SQLITE_THREAD = 'src/store/sqlite/worker.ts'
+
+const COPIED = ['package.json', 'config/*', 'build/src/**', 'build/test/**', SQLITE_THREAD]
+
+const PRELOADED = ['fail-fast', 'children'].map(
+  (name) => `--import=./build/test/tools/mutation/${name}.js`,
+)
 
 const besideThis = (file: string) => fileURLToPath(new URL(file, import.meta.url))
 
@@ -45,7 +53,7 @@ export async function runStryker(
   concurrency: number,
 ): Promise<Mutant[]> {
   const { Stryker } = await importStryker<Core>('core')
-  const nodeArgs = ['--test-reporter=tap', '--import=./build/test/tools/mutation/fail-fast.js']
+  const nodeArgs = ['--test-reporter=tap', ...PRELOADED]
   const stryker = new Stryker({
     job,
     mutate: [job.source],
@@ -54,6 +62,8 @@ export async function runStryker(
     testRunner: 'resumable',
     reporters: ['resumable', 'progress-append-only'],
     tap: { testFiles: job.tests.map(({ file }) => file), nodeArgs },
+    // Stryker sees what a test reaches only in the test's own thread.
+    coverageAnalysis: runsApart(job) ? 'off' : 'perTest',
     // What is not copied, and the exceptions.
     ignorePatterns: ['**', ...COPIED.map((pattern) => `!/${pattern}`), `!/${job.source}`],
     tempDirName: scratch,
@@ -63,11 +73,18 @@ export async function runStryker(
     // Stryker would need TypeScript to rewrite this file, which the compiled tests do not read.
     tsconfigFile: '',
     concurrency,
-    // A timeout counts as a kill, so a busy machine must not cause one.
+    // A timeout decides nothing, so a busy machine should not cause one.
     timeoutFactor: 2,
     timeoutMS: 20_000,
+    dryRunTimeoutMinutes: 20,
     logLevel: 'warn',
     warnings: { unknownOptions: false },
   })
   return (await stryker.runMutationTest()).filter(({ status }) => status !== 'Ignored')
+}
+
+/** Whether the tests may run the source in another thread or process. */
+function runsApart({ source, tests }: Job): boolean {
+  if (!/^src\/(store\/sqlite|server|cli|admin)\//.test(source)) return false
+  return tests.some(({ file }) => /\.slow\.test\.js$|^build\/test\/system\//.test(file))
 }
