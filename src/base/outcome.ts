@@ -7,6 +7,11 @@ export interface Facts {
   readonly sent: 'nothing' | 'part' | 'all' | 'messages'
   /** When its last bytes were sent, by `performance.now()`. */
   readonly lastSentAt?: number | undefined
+  /**
+   * The whole milliseconds from then until the end. Undefined for a WebSocket, which is open for as long as its client
+   * likes, and if that time may have been spent waiting for the client's body.
+   */
+  readonly upstreamMs?: number | undefined
   /** The status of the response, if that is complete. A WebSocket's is complete when the upstream closes it. */
   readonly status?: number | undefined
   /** Whether that response has `WWW-Authenticate`. Needed only if `sent` is `part`. */
@@ -63,16 +68,4 @@ export function outcomeOf({ sent, status, endedBy, cause, detail }: Facts): Outc
   }
   const why = endedBy === 'upstream' || endedBy === 'busy' ? 'reset' : endedBy
   return { kind: 'unknown', why, cause }
-}
-
-/**
- * The whole milliseconds from the last byte of a request until `now`. Undefined if that time may have been spent
- * waiting for the client's body.
- */
-export function upstreamMs(
-  { lastSentAt, status, endedBy }: Facts,
-  now: number,
-): number | undefined {
-  const hasWaited = status !== undefined || endedBy === 'timeout' || endedBy === 'unavailable'
-  return hasWaited && lastSentAt !== undefined ? Math.ceil(now - lastSentAt) : undefined
 }

@@ -20,6 +20,10 @@ export interface WriteInfo {
   readonly once?: boolean
   /** The newer token that has taken the scope over. */
   readonly overtakenBy?: Token | undefined
+  /** It is observed, and was still open when a newer owner's write began. */
+  readonly isOverlapped?: boolean
+  /** Describes its sender on demand. */
+  readonly sender?: (() => Sender) | undefined
   /** If the request has several scopes: its write in each. */
   readonly parts?: readonly WritePart[] | undefined
 }

@@ -10,8 +10,7 @@ import { formatToken, type Token } from '../base/token.ts'
  * what to do next.
  */
 
-/** The fence's decision on a write: the value of the `Fencing-Result` header and of a metric label. */
-export type Result = 'accepted' | Refusal
+/** The value of the `Fencing-Result` header, unless that is `accepted`. */
 export type Refusal = keyof typeof REFUSALS
 /** An error that is not a fencing decision. Its response has no `Fencing-Result`. */
 export type Problem = keyof typeof PROBLEMS
@@ -29,7 +28,7 @@ interface Entry {
   readonly closes?: true
 }
 
-/** A refusal's response, and its events in each scope that caused it. `src/proxy/report/refusal.ts` applies this. */
+/** A refusal's response, and its events in each scope that caused it. `src/proxy/report/` applies this. */
 export interface RefusalEntry extends Entry {
   readonly history: RefusalEvent | undefined
   readonly log: RefusalEvent | undefined
@@ -164,10 +163,6 @@ export const REFUSALS = {
     log: undefined,
   },
 } as const satisfies Record<string, RefusalEntry>
-
-/** The detail of `unknown` on a `repeat: once` route, where the token cannot be used again. */
-export const UNKNOWN_ONCE =
-  'The write was sent at least in part, and no complete response arrived. It may or may not have been applied. This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'
 
 const PROBLEMS = {
   'bad-request': { status: 400, title: 'The request is not well formed', detail: 'See RFC 9112.' },
@@ -355,7 +350,7 @@ export function rawFailure(problem: Problem, details: ResponseDetails): string {
 
 /** The response headers `Fencing-Result` and `Fencing-Scope`, if known: alternating names and values. */
 export function fencingHeaders(
-  result: Result | undefined,
+  result: 'accepted' | Refusal | undefined,
   scope: string | readonly string[] | undefined,
 ): string[] {
   if (scope === undefined) return result === undefined ? [] : ['Fencing-Result', result]

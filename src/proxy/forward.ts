@@ -3,7 +3,7 @@ import { formatToken } from '../base/token.ts'
 import { WaitGroup } from '../base/wait-group.ts'
 import type { Config } from '../config/config.ts'
 import { sendContinue } from '../http/endpoint.ts'
-import { encodeScope, encodeScopes, fencingHeaders, type Result } from '../http/problems.ts'
+import { encodeScope, encodeScopes, fencingHeaders, type Refusal } from '../http/problems.ts'
 import type { Routes } from '../routing/route.ts'
 import type { Request } from './request.ts'
 import type { TokenHeader } from './token-header.ts'
@@ -18,7 +18,7 @@ export interface SendOptions
   /** Undefined for a read. */
   readonly write?: WriteInfo
   /** For `Fencing-Result`. Undefined if the fence has not decided yet. */
-  readonly result?: Result | undefined
+  readonly result?: 'accepted' | Refusal | undefined
 }
 
 /** The connections to the upstream that belong to one settings snapshot. */

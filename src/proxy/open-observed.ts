@@ -7,8 +7,6 @@ export interface Observed {
   readonly request: Request
   /** Whether enforcing would have accepted it. */
   readonly isAccepted: Promise<boolean>
-  /** It was still open when a newer owner's write began. */
-  isOverlapped: boolean
 }
 
 /** The observed writes that are open at this replica. They skip the barrier, which knows the fenced ones. */

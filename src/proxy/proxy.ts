@@ -3,6 +3,7 @@ import { WaitGroup } from '../base/wait-group.ts'
 import { preflightHeaders } from '../http/cors.ts'
 import type { Endpoint } from '../http/endpoint.ts'
 import { drop } from '../http/net/drop.ts'
+import { refused, type WriteEvent } from '../telemetry/write-event.ts'
 import type { Fencing, WriteDependencies } from './dependencies.ts'
 import type { Upstream } from './forward.ts'
 import { observeWrite } from './observe.ts'
@@ -90,6 +91,7 @@ export class Proxy {
   /** Refuses every new request for the upstream, and ends those that might last forever. */
   stop(): void {
     this.#isStopping = true
+    this.#report.stop()
     // Upgraded connections would not end by themselves.
     for (const upstream of this.#upstreams) void upstream.closeTunnels()
     void endOpenReads(this.#upstreams)
@@ -139,35 +141,34 @@ export class Proxy {
       const plan = settings.planner.plan(request)
       settings.upstream.requests.add()
       try {
-        if ((await this.#follow(request, settings, plan)) === 'replan') continue
+        const event = await this.#follow(request, settings, plan)
+        if (event === 'replan') continue
+        if (event !== undefined) this.#report.writeEnded(request, settings, plan, event)
+        return
       } finally {
         settings.upstream.requests.done()
       }
-      // The refusals of a stop say nothing about the next run.
-      if (!this.#isStopping || request.result !== 'unavailable')
-        this.#report.record(request, settings, plan)
-      return
     }
   }
 
+  /** Yields the end of a write, and undefined for a read. */
   #follow(
     request: Request,
     settings: ProxySettings,
     plan: Plan,
-  ): Promise<'replan' | undefined> | undefined {
+  ): WriteEvent | Promise<WriteEvent | 'replan' | undefined> | undefined {
     const { req, res, id } = request
     request.rules = plan.rules
     if (this.#isStopping) {
       res.shouldKeepAlive = false
-      const isRead = plan.kind === 'forward' && plan.info === undefined
-      if (isRead) this.#report.reject(req, res, 'stopping', { requestId: id })
-      else this.#report.refuse(request, 'unavailable', UNROUTED)
+      if (plan.kind !== 'forward' || plan.info !== undefined)
+        return refused(UNROUTED.route, UNROUTED, 'unavailable')
+      this.#report.reject(req, res, 'stopping', { requestId: id })
       return undefined
     }
     switch (plan.kind) {
       case 'refuse':
-        this.#report.refuse(request, plan.result, plan.info, { detail: plan.detail })
-        return undefined
+        return refused(plan.info.route, plan.info, plan.result, plan)
       case 'forward':
         return this.#unfenced.forward(request, settings, plan)
       case 'observe':

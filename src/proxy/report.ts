@@ -1,46 +1,119 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Legacy } from '../base/legacy.ts'
-import type { Facts, Outcome } from '../base/outcome.ts'
+import type { Outcome } from '../base/outcome.ts'
 import type { Sender, WriteInfo } from '../base/sender.ts'
-import { formatToken } from '../base/token.ts'
-import type { Decision } from '../fence/decision.ts'
-import type { TokenRejection } from '../fence/seal.ts'
-import type { WaitResult, Write } from '../fence/write.ts'
+import type { Write } from '../fence/write.ts'
 import type { EndpointReport } from '../http/endpoint.ts'
-import { fail, type Problem, type Refusal, type ResponseDetails } from '../http/problems.ts'
+import { fail, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { logFailure } from '../telemetry/failure.ts'
-import { CHECK_FAILED } from '../telemetry/records/types.ts'
+import { OVERLAPPED } from '../telemetry/records/types.ts'
+import type { Result, Unenforced, WriteEvent } from '../telemetry/write-event.ts'
 import { UNROUTED, type Plan } from './plan.ts'
-import { recordWrite } from './recording.ts'
-import { count, type Counted } from './report/count.ts'
-import type { ReportDependencies, ResponseDependencies } from './report/dependencies.ts'
-import { reportExchange, reportUnknownOutcome, respondToOutcome } from './report/exchange.ts'
-import { dropWrite, refuseWrite, type RefusalDetails } from './report/refusal.ts'
+import type { ReportDependencies } from './report/dependencies.ts'
+import { noteUnenforced, noteWrite } from './report/history.ts'
+import { logUnenforced, logWrite } from './report/log.ts'
+import { recordIfEndless, recordWrite } from './report/records.ts'
+import { describeRefusal, refusalOf } from './report/refusal.ts'
+import { respondToRead, respondToWrite } from './report/response.ts'
 import { describeSender } from './report/sender.ts'
-import { UnfencedReport } from './report/unfenced.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import { SettleWarnings } from './settle-warnings.ts'
 
-export type NotAdmitted = Exclude<Decision, { verdict: 'admitted' }> | TokenRejection
-
-const OUT_OF_ORDER =
-  'The proxy could not confirm that this write is in order, because of a bug that its operator should report. Nothing was forwarded. Try again.'
-
-/**
- * Reports the result of a request to the client, the log, the metrics, the history and the records. The
- * decisions are made in `plan.ts` and `write.ts`. The table `REFUSALS` says how each refusal is reported.
- */
+/** Reports requests to their clients, the metrics, the log, the history, the records and the trace. */
 export class Report {
   readonly settle: SettleWarnings
-  readonly unfenced: UnfencedReport
-  readonly #deps: ResponseDependencies
+  readonly #deps: ReportDependencies
+  readonly #legacy: () => readonly Legacy[]
+  #isStopping = false
 
   constructor(deps: ReportDependencies, legacy: () => readonly Legacy[]) {
-    this.#deps = { ...deps, legacy }
+    this.#deps = deps
+    this.#legacy = legacy
     this.settle = new SettleWarnings(deps)
-    this.unfenced = new UnfencedReport(this.#deps)
   }
+
+  /** From now on, `unavailable` is not recorded, because the refusals of a stop say nothing about the next run. */
+  stop(): void {
+    this.#isStopping = true
+  }
+
+  // The end of a write
+
+  /** Every write ends here, whatever its mode and result are. */
+  writeEnded(request: Request, settings: ProxySettings, plan: Plan, event: WriteEvent): void {
+    const deps = this.#deps
+    const refusal = refusalOf(request, event)
+    this.#countWrite(request, event)
+    noteWrite(deps, request, event, refusal)
+    logWrite(deps, request, event, refusal)
+    respondToWrite(request, event, refusal, this.#legacy)
+    if (!this.#isStopping || event.result !== 'unavailable')
+      recordWrite(deps.recorder, request, settings, plan, event)
+  }
+
+  #countWrite({ req }: Request, event: WriteEvent): void {
+    const { metrics } = this.#deps
+    const { route } = event.write
+    this.count(req, event.write, event.result)
+    if (event.kind === 'refused' && event.result === 'stale')
+      metrics.staleWrites.inc({ route, mode: 'enforce' })
+    else if (event.kind === 'left' && event.at === 'barrier') metrics.abandonedWaits.inc()
+    else if (event.kind === 'fenced' && event.outcome.kind === 'unknown')
+      metrics.unknownOutcomes.inc({ route, reason: event.outcome.why })
+  }
+
+  // While a write is open
+
+  /** A write begins to wait. Call the returned function when the wait is over. */
+  waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
+    const { metrics, tracing } = this.#deps
+    const meter = metrics.of(route)
+    const since = performance.now()
+    const endSpan = tracing?.wait(req, where)
+    meter.waiting++
+    return () => {
+      meter.waiting--
+      endSpan?.()
+      if (where === 'barrier') metrics.barrierWait.observe((performance.now() - since) / 1000)
+    }
+  }
+
+  inFlight({ route }: Write, change: 1 | -1): void {
+    this.#deps.metrics.of(route).inFlight += change
+  }
+
+  unenforced(request: Request, settings: ProxySettings, unenforced: Unenforced): void {
+    const deps = this.#deps
+    const { write, decision, explanation } = unenforced
+    const refusal = describeRefusal(write, decision, explanation)
+    if (decision === 'stale') deps.metrics.staleWrites.inc({ route: write.route, mode: 'observe' })
+    noteUnenforced(deps, request, write, refusal)
+    logUnenforced(deps, request, refusal)
+    recordIfEndless(deps.recorder, request, settings, unenforced)
+  }
+
+  /** An observed write is still open, and a newer owner's write has begun. */
+  overlapped(request: Request, { recording }: ProxySettings, write: Write): void {
+    const { history, recorder } = this.#deps
+    const { route, scope, token, sender, parts = [write] } = write
+    history.note({ event: 'write', route, scope, token, result: OVERLAPPED }, sender)
+    // The history has an entry for each scope, and the records count writes.
+    if (parts.filter((part) => part.isOverlapped).length === 1)
+      recorder.recordOverlap(request, route, recording)
+  }
+
+  /** Sends the response of `writeEnded` ahead of it. */
+  respond(request: Request, event: WriteEvent): void {
+    respondToWrite(request, event, refusalOf(request, event), this.#legacy)
+  }
+
+  /** See `describeSender`. */
+  senderOf(request: Request): Sender {
+    return describeSender(this.#deps.clients, request)
+  }
+
+  // Every request
 
   /** Records the client's identity, which Node forgets when the connection closes. */
   received(req: IncomingMessage): void {
@@ -53,6 +126,42 @@ export class Report {
 
   identified(req: IncomingMessage, requestId: string): void {
     this.#deps.accessLog.begin(req, requestId)
+  }
+
+  /** An exchange with the upstream has ended. `began` is a `performance.now()` time. */
+  exchanged(
+    { req, id }: Request,
+    { recording }: ProxySettings,
+    route: string,
+    began: number,
+    outcome: Outcome,
+  ): void {
+    const { recorder, refusals, clients, metrics } = this.#deps
+    recorder.recordExchange(outcome, recording)
+    if (outcome.kind === 'unsent' && outcome.why === 'unreachable') {
+      refusals.warn(
+        { event: 'backend_unreachable', route, requestId: id, err: outcome.cause },
+        'no connection to the upstream',
+        () => clients.of(req),
+      )
+    }
+    const code = outcome.kind === 'responded' ? outcome.status.toString() : outcome.why
+    metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
+  }
+
+  /**
+   * Gives a request's result to the metrics, its span and the access log. Besides the results of a write, a request
+   * can be for the `lease` service, `refused` before it has a plan, or `answered` by the proxy, as `OPTIONS *` is.
+   */
+  count(
+    req: IncomingMessage,
+    info: WriteInfo,
+    result: Result | 'lease' | 'refused' | 'answered',
+  ): void {
+    const { metrics, tracing, accessLog } = this.#deps
+    metrics.of(info.route).count(result)
+    tracing?.recordResult(req, info, result)
+    accessLog.recordResult(req, info, result)
   }
 
   end(req: IncomingMessage, res: ServerResponse): void {
@@ -69,9 +178,11 @@ export class Report {
     )
   }
 
-  /** Every planned request ends here, whatever its mode and result are. */
-  record(request: Request, settings: ProxySettings, plan: Plan): void {
-    recordWrite(this.#deps.recorder, request, settings, plan)
+  // Requests that are no writes
+
+  readEnded(request: Request, outcome: Outcome): void {
+    this.count(request.req, UNROUTED, 'read')
+    respondToRead(request, outcome)
   }
 
   forEndpoint({ req, res, id }: Request): EndpointReport {
@@ -84,33 +195,6 @@ export class Report {
         this.reject(req, res, problem, { requestId: id })
       },
     }
-  }
-
-  inFlight({ route }: Write, change: 1 | -1): void {
-    this.#deps.metrics.of(route).inFlight += change
-  }
-
-  /** A write begins to wait. Call the returned function when the wait is over. */
-  waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
-    const { metrics, tracing } = this.#deps
-    const meter = metrics.of(route)
-    const since = performance.now()
-    const endSpan = tracing?.wait(req, where)
-    meter.waiting++
-    return () => {
-      meter.waiting--
-      endSpan?.()
-      if (where === 'barrier') metrics.barrierWait.observe((performance.now() - since) / 1000)
-    }
-  }
-
-  /** See `describeSender`. */
-  senderOf(request: Request): Sender {
-    return describeSender(this.#deps.clients, request)
-  }
-
-  count(req: IncomingMessage, info: WriteInfo, result: Counted): void {
-    count(this.#deps, req, info, result)
   }
 
   /** Rejects a request before the fence. The path is not logged, because it may contain a lease id. */
@@ -134,68 +218,5 @@ export class Report {
       () => clients.of(req),
     )
     fail(req, res, problem, details)
-  }
-
-  /** Refuses a write. If one token is at fault, `info` is its part. */
-  refuse(request: Request, refusal: Refusal, info: WriteInfo, details?: RefusalDetails): void {
-    refuseWrite(this.#deps, request, refusal, info, details)
-  }
-
-  /** Responds to a write that the fence did not admit. */
-  notAdmitted(request: Request, write: Write, decision: NotAdmitted): void {
-    if (decision.verdict === 'left') dropWrite(this.#deps, request, write)
-    else this.refuse(request, decision.verdict, write, 'highest' in decision ? decision : {})
-  }
-
-  /** Responds to an admitted write that did not pass the barrier. */
-  refusedAtBarrier(request: Request, write: Write, turn: Exclude<WaitResult, 'go'>): void {
-    if (turn === 'left') this.abandonedWait(request, write)
-    else this.refuse(request, turn, write, turn === 'busy' ? { event: 'barrier_timeout' } : {})
-  }
-
-  /** The client disconnected while its write waited for older ones. */
-  abandonedWait(request: Request, write: Write): void {
-    const { metrics, history } = this.#deps
-    metrics.abandonedWaits.inc()
-    for (const { route, scope, token, sender } of write.parts ?? [write])
-      history.note({ event: 'barrier_timeout', route, scope, token, result: 'left' }, sender)
-    dropWrite(this.#deps, request, write)
-  }
-
-  /** Responds to a write whose `part` has failed the last check. */
-  outOfOrder(request: Request, part: Write): void {
-    const { refusals, clients } = this.#deps
-    const { route, scope } = part
-    const about = { route, scope, token: formatToken(part.token), requestId: request.id }
-    refusals.error(
-      { event: 'guarantee_check_failed', ...about, ...clients.of(request.req) },
-      'a write has passed the barrier, but failed the last check of its order, and was not sent; this is a bug in fencing-proxy, please report it',
-    )
-    this.refuse(request, 'unavailable', part, { detail: OUT_OF_ORDER })
-    // The records keep these writes apart from those that the store has caused.
-    request.result = CHECK_FAILED
-  }
-
-  /** See `reportExchange`. */
-  exchanged(
-    request: Request,
-    settings: ProxySettings,
-    route: string,
-    began: number,
-    facts: Facts,
-  ): Outcome {
-    return reportExchange(this.#deps, request, settings, route, began, facts)
-  }
-
-  /** Reports the end of an admitted write, and responds if the upstream did not. */
-  writeEnded(request: Request, write: Write, outcome: Outcome): void {
-    if (outcome.kind === 'responded') {
-      this.count(request.req, write, 'accepted')
-      for (const { route, scope, token, sender } of write.parts ?? [write])
-        this.#deps.history.note({ event: 'write', route, scope, token }, sender)
-      return
-    }
-    if (outcome.kind === 'unknown') reportUnknownOutcome(this.#deps, request, write, outcome)
-    respondToOutcome(this.#deps, request, write, outcome)
   }
 }

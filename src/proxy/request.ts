@@ -1,11 +1,10 @@
 /** Validates the head of a request. */
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Outcome } from '../base/outcome.ts'
 import type { Sender } from '../base/sender.ts'
 import { checkHead, type Framing } from '../http/framing.ts'
 import { RequestHeaders } from '../http/headers.ts'
-import type { Problem, Refusal, ResponseDetails } from '../http/problems.ts'
+import type { Problem, ResponseDetails } from '../http/problems.ts'
 import type { Rules } from '../routing/rules.ts'
 import type { RequestHead } from './plan.ts'
 import type { Outgoing } from './upstream/exchange.ts'
@@ -29,17 +28,6 @@ export interface Request extends RequestHead {
   rules: Rules | undefined
   /** Set by `describeSender`. */
   sender: Sender | undefined
-
-  // What has become of a write, for `recording.ts`.
-
-  /** Set if the upstream has not responded. */
-  result: Refusal | 'left' | 'guarantee_check_failed' | undefined
-  /** Set if it is forwarded although the fence has not accepted it. */
-  verdict: Refusal | 'skipped' | undefined
-  outcome: Outcome | undefined
-  /** See `RecordedWrite`. */
-  upstreamMs: number | undefined
-  isRecorded: boolean
 }
 
 interface Invalid {
@@ -86,11 +74,6 @@ export function readRequest(
     isNew: true,
     rules: undefined,
     sender: undefined,
-    result: undefined,
-    verdict: undefined,
-    outcome: undefined,
-    upstreamMs: undefined,
-    isRecorded: false,
   }
 }
 

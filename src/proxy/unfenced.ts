@@ -1,5 +1,5 @@
-import type { Facts, Outcome } from '../base/outcome.ts'
-import type { WriteInfo } from '../base/sender.ts'
+import { outcomeOf } from '../base/outcome.ts'
+import { forwarded, type Forwarded } from '../telemetry/write-event.ts'
 import type { SendOptions } from './forward.ts'
 import { UNROUTED, type Forward, type Plan } from './plan.ts'
 import type { Report } from './report.ts'
@@ -17,34 +17,46 @@ export class Unfenced {
     this.#report = report
   }
 
-  async forward(request: Request, settings: ProxySettings, plan: Forward): Promise<undefined> {
-    const { path, traffic, info = UNROUTED, result } = plan
-    if (result !== undefined) {
-      const handling = plan.isExempt === true ? 'passed' : 'observed'
-      this.#report.unfenced.letThrough(request, settings, info, result, handling)
-      const outcome = await this.write(request, settings, path, { traffic, write: info, result })
-      if (outcome.kind === 'responded') this.#report.count(request.req, info, result)
-      return
+  /** Resolves to the end of a write, and to undefined for a read. */
+  async forward(
+    request: Request,
+    settings: ProxySettings,
+    plan: Forward,
+  ): Promise<Forwarded | undefined> {
+    const { path, traffic, info: write, result } = plan
+    if (write === undefined) {
+      const began = performance.now()
+      const outcome = outcomeOf(await settings.upstream.send(request, path, plan).ended)
+      this.#report.exchanged(request, settings, UNROUTED.route, began, outcome)
+      this.#report.readEnded(request, outcome)
+      return undefined
     }
-    const began = performance.now()
-    const exchange = settings.upstream.send(request, path, plan)
-    const facts = await (plan.info === undefined ? exchange.ended : this.#track(request, exchange))
-    const outcome = this.#report.exchanged(request, settings, info.route, began, facts)
-    this.#report.unfenced.readEnded(request, info.route, outcome)
+    const { route } = write
+    const kind = plan.isExempt === true ? 'passed' : 'observed'
+    if (result !== undefined)
+      this.#report.unenforced(request, settings, { kind, route, write, decision: result })
+    const options = result === undefined ? plan : { traffic, write, result }
+    const { outcome, upstreamMs } = await this.write(request, settings, route, path, options)
+    return forwarded(kind, route, write, result ?? 'read', outcome, upstreamMs)
   }
 
-  /** Forwards a write. If the upstream responds, the caller has to count the request. */
+  /** Forwards a write. `route` is its label in the metrics. */
   async write(
     request: Request,
     settings: ProxySettings,
+    route: string,
     path: string,
-    options: SendOptions & { readonly write: WriteInfo },
-  ): Promise<Outcome> {
+    options: SendOptions,
+  ): Promise<Pick<Forwarded, 'outcome' | 'upstreamMs'>> {
     const began = performance.now()
-    const facts = await this.#track(request, settings.upstream.send(request, path, options))
-    const outcome = this.#report.exchanged(request, settings, options.write.route, began, facts)
-    if (outcome.kind !== 'responded') this.#report.unfenced.failed(request, options.write, outcome)
-    return outcome
+    const exchange = settings.upstream.send(request, path, options)
+    this.#open.set(exchange, { request })
+    const facts = await exchange.ended
+    clearTimeout(this.#open.get(exchange)?.timer)
+    this.#open.delete(exchange)
+    const outcome = outcomeOf(facts)
+    this.#report.exchanged(request, settings, route, began, outcome)
+    return { outcome, upstreamMs: facts.upstreamMs }
   }
 
   /**
@@ -60,14 +72,6 @@ export class Unfenced {
         open.timer = undefined
       }
     }
-  }
-
-  async #track(request: Request, exchange: Exchange): Promise<Facts> {
-    this.#open.set(exchange, { request })
-    const facts = await exchange.ended
-    clearTimeout(this.#open.get(exchange)?.timer)
-    this.#open.delete(exchange)
-    return facts
   }
 }
 

@@ -8,6 +8,7 @@ import { outcomeOf, type Facts } from '../base/outcome.ts'
 import { settleMsAfter } from '../base/settle.ts'
 import { Admission } from '../fence/admission.ts'
 import { onDisconnect } from '../http/disconnect.ts'
+import { forwarded, left, refused, type WriteEvent } from '../telemetry/write-event.ts'
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
 import { holdOf } from './hold.ts'
@@ -17,23 +18,22 @@ import type { ProxySettings } from './settings.ts'
 import { withBuffer } from './upstream/buffered-upload.ts'
 import { partsOf, verifyThen } from './verify.ts'
 
-/** Resolves when the write is over, or to `replan` if a reload may have changed its plan. */
+/** Resolves to what has become of the write, or to `replan` if a reload may have changed its plan. */
 export async function handleWrite(
   deps: WriteDependencies,
   settings: ProxySettings,
   request: Request,
   plan: Compare,
-): Promise<'replan' | undefined> {
+): Promise<WriteEvent | 'replan'> {
   const { fence, barrier, openWrites, report, mayContinue } = deps
   const { path, claims, rules, labels } = plan
+  const route = plan.route.label
 
   // 1. Check that the client may send these tokens.
   const unauthorized = authorize(settings, deps.clients, request, claims)
   if (unauthorized !== undefined) {
-    const { result, detail, claim } = unauthorized
-    const info = { route: plan.route.label, scope: claim.scope, token: claim.token }
-    report.refuse(request, result, info, { detail })
-    return
+    const { scope, token } = unauthorized.claim
+    return refused(route, { route, scope, token }, unauthorized.result, unauthorized)
   }
   const parts = partsOf(plan, report, request)
   const admission = new Admission(fence, barrier, parts, {
@@ -49,10 +49,8 @@ export async function handleWrite(
   if (hold !== undefined) {
     const released = hold.whenReleased?.()
     const isReleased = released && (await wait(deps, request, admission, 'barrier', released))
-    if (write.left) report.abandonedWait(request, write)
-    else if (isReleased === true) return 'replan'
-    else report.refuse(request, hold.refusal, write, hold)
-    return
+    if (write.left) return left(route, write, 'barrier')
+    return isReleased === true ? 'replan' : refused(route, write, hold.refusal, hold)
   }
 
   openWrites.add(admission)
@@ -65,8 +63,9 @@ export async function handleWrite(
       rejected = await wait(deps, request, admission, 'commit', rejected)
     }
     if (rejected !== undefined) {
-      report.notAdmitted(request, rejected.write, rejected.reason)
-      return
+      const { write: part, reason } = rejected
+      if (reason.verdict === 'left') return left(route, part, 'commit')
+      return refused(route, part, reason.verdict, 'highest' in reason ? reason : undefined)
     }
 
     // 4. Wait at the barrier until older writes have ended, in every scope.
@@ -74,8 +73,8 @@ export async function handleWrite(
     if (turn instanceof Promise) turn = await wait(deps, request, admission, 'barrier', turn)
     if (turn !== 'go') {
       await fence.giveBack(write)
-      report.refusedAtBarrier(request, write, turn)
-      return
+      if (turn === 'left') return left(route, write, 'barrier')
+      return refused(route, write, turn, undefined, turn === 'busy' ? 'barrier_timeout' : undefined)
     }
 
     // 5. Forward once, unless a mark has risen since the barrier opened. With `buffer`, the exchange first
@@ -103,15 +102,19 @@ export async function handleWrite(
       admission.end(settleMs)
       report.inFlight(write, -1)
     }
-    const outcome =
-      facts === OVERTAKEN
-        ? outcomeOf(facts)
-        : report.exchanged(request, settings, write.route, sentAt, facts)
-    report.settle.observe(write.route, admission.settle, facts.status, request.upstreamMs)
+    const outcome = outcomeOf(facts)
+    if (facts !== OVERTAKEN) report.exchanged(request, settings, write.route, sentAt, outcome)
+    report.settle.observe(write.route, admission.settle, facts.status, facts.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
-    if (admission.outOfOrder === undefined) report.writeEnded(request, write, outcome)
-    else report.outOfOrder(request, admission.outOfOrder)
-    return
+    if (admission.outOfOrder !== undefined)
+      return refused(
+        route,
+        admission.outOfOrder,
+        'unavailable',
+        undefined,
+        'guarantee_check_failed',
+      )
+    return forwarded('fenced', route, write, 'accepted', outcome, facts.upstreamMs)
   } finally {
     openWrites.end(admission, settleMs)
   }

@@ -82,6 +82,20 @@ export interface Unenforced extends Identified {
   readonly explanation?: Explanation | undefined
 }
 
+export function refused(
+  route: string,
+  write: WriteInfo,
+  result: Refusal,
+  explanation?: Explanation,
+  cause?: Refused['cause'],
+): Refused {
+  return { kind: 'refused', route, write, result, explanation, cause }
+}
+
+export function left(route: string, write: WriteInfo, at: Left['at']): Left {
+  return { kind: 'left', route, write, result: 'left', at }
+}
+
 export function forwarded(
   kind: Forwarded['kind'],
   route: string,

@@ -5,15 +5,24 @@ import { outcomeOf, type Facts } from '../../src/base/outcome.ts'
 import type { Token } from '../../src/base/token.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { Refusal } from '../../src/http/problems.ts'
+import type { Plan } from '../../src/proxy/plan.ts'
 import { Report } from '../../src/proxy/report.ts'
 import type { ReportDependencies } from '../../src/proxy/report/dependencies.ts'
 import type { Request } from '../../src/proxy/request.ts'
 import type { ProxySettings } from '../../src/proxy/settings.ts'
 import { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
+import {
+  forwarded,
+  left,
+  refused,
+  type Explanation,
+  type WriteEvent,
+} from '../../src/telemetry/write-event.ts'
 import { assertSnapshot } from '../support/snapshot.ts'
 
 const ROUTE = '/jobs/{job}'
 const SETTINGS = {} as ProxySettings
+const PLAN = {} as Plan
 const TOKEN = 7n as Token
 const MARK = 9n as Token
 const ISSUED = 3n as Token
@@ -38,6 +47,7 @@ interface Staged {
 function outputOf(end: (staged: Staged) => void, variant: Variant): string {
   const { scopes = ['/jobs/1'], once = false, staleStatus, legacy = [] } = variant
   const lines: string[] = []
+  let recorded = 'nothing'
   const print = (to: string, ...values: unknown[]) => {
     const plain = (_: string, value: unknown) => (typeof value === 'bigint' ? Number(value) : value)
     lines.push(`  ${to} ${values.map((value) => JSON.stringify(value, plain)).join(' ')}\n`)
@@ -63,7 +73,10 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
       note: (entry: object, sender: () => { requestId: string }) =>
         print('history', entry, sender().requestId),
     },
-    recorder: { recordExchange: () => undefined, recordOverlap: () => undefined },
+    recorder: {
+      recordExchange: () => undefined,
+      record: (_: unknown, __: unknown, result: string) => (recorded = result),
+    },
     accessLog: { recordResult: () => undefined },
     clients: { of: () => ({ remote: '10.0.0.7' }) },
     tracing: undefined,
@@ -73,7 +86,8 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
     id: 'r1',
     method: 'PUT',
     target: '/jobs/1?secret',
-    headers: { all: () => [] },
+    // A subscription is recorded as soon as it is known that the fence would refuse it.
+    headers: { all: () => ['text/event-stream'] },
     rules: { mode: 'enforce', staleStatus, settle: { afterEndMs: 5000 } },
     req: { headers: {}, socket: { destroy: () => print('response', 'closed') } },
     res: {
@@ -92,40 +106,52 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
   // The order matters only for one destination.
   const destinationOf = (line: string) => line.trim().replace(/ .*/s, '')
   lines.sort((one, other) => destinationOf(one).localeCompare(destinationOf(other)))
-  return `${lines.join('')}  recorded as ${request.verdict ?? request.result ?? 'accepted'}\n`
+  return `${lines.join('')}  recorded as ${recorded}\n`
 }
 
 type Ends = Record<string, (staged: Staged) => void>
 
-const refusedAs =
-  (result: Refusal) =>
-  ({ report, request }: Staged) =>
-    report.refuse(request, result, { route: ROUTE, scope: '/jobs/1' }, { detail: 'Why.' })
+function end({ report, request }: Staged, event: WriteEvent): void {
+  report.writeEnded(request, SETTINGS, PLAN, event)
+}
 
-const notAdmitted =
-  (verdict: 'unavailable' | 'busy' | 'left') =>
-  ({ report, request, write }: Staged) =>
-    report.notAdmitted(request, write, { verdict })
+const refusedAs = (result: Refusal) => (staged: Staged) =>
+  end(staged, refused(ROUTE, { route: ROUTE, scope: '/jobs/1' }, result, { detail: 'Why.' }))
 
-const atBarrier =
-  (turn: 'stale' | 'unavailable' | 'busy' | 'left') =>
-  ({ report, request, write, last }: Staged) => {
-    if (turn === 'stale') last.overtakenBy = MARK
-    report.refusedAtBarrier(request, write, turn)
+const badToken = (result: Refusal, explanation: Explanation) => (staged: Staged) => {
+  if (result === 'stale') staged.last.overtakenBy = MARK
+  end(staged, refused(ROUTE, staged.last, result, explanation))
+}
+
+const afterWait =
+  (at: 'commit' | 'barrier', result: 'stale' | 'unavailable' | 'busy' | 'left') =>
+  (staged: Staged) => {
+    const { write, last } = staged
+    if (result === 'stale') last.overtakenBy = MARK
+    const cause = at === 'barrier' && result === 'busy' ? 'barrier_timeout' : undefined
+    end(
+      staged,
+      result === 'left' ? left(ROUTE, write, at) : refused(ROUTE, write, result, {}, cause),
+    )
   }
 
-const exchanged =
-  (facts: Facts) =>
-  ({ report, request, write, last }: Staged) => {
-    if (facts.endedBy === 'overtaken') last.overtakenBy = MARK
-    report.writeEnded(request, write, report.exchanged(request, SETTINGS, ROUTE, 0, facts))
-  }
+const exchanged = (facts: Facts) => (staged: Staged) => {
+  const { report, request, write, last } = staged
+  if (facts.endedBy === 'overtaken') last.overtakenBy = MARK
+  const outcome = outcomeOf(facts)
+  report.exchanged(request, SETTINGS, ROUTE, 0, outcome)
+  end(staged, forwarded('fenced', ROUTE, write, 'accepted', outcome, undefined))
+}
 
-const unfenced =
-  (facts: Facts) =>
-  ({ report, request, write }: Staged) => {
-    const outcome = outcomeOf(facts)
-    if (outcome.kind !== 'responded') report.unfenced.failed(request, write, outcome)
+const unfenced = (facts: Facts) => (staged: Staged) =>
+  end(staged, forwarded('observed', ROUTE, staged.write, 'accepted', outcomeOf(facts), undefined))
+
+const observed =
+  (decision: Refusal, highest: Token) =>
+  ({ report, request, last: write }: Staged) => {
+    if (decision === 'stale') write.overtakenBy = MARK
+    const about = { route: ROUTE, write, decision, explanation: { highest } }
+    report.unenforced(request, SETTINGS, { kind: 'observed', ...about })
   }
 
 const BEFORE_THE_FENCE: readonly Refusal[] = [
@@ -141,34 +167,16 @@ const SENT = ['upstream', 'timeout', 'overtaken', 'left', 'client-timeout', 'sto
 
 const ENDS: Ends = {
   accepted: exchanged({ sent: 'all', status: 200, endedBy: 'upstream' }),
-  stale({ report, request, last }) {
-    last.overtakenBy = MARK
-    report.notAdmitted(request, last, { verdict: 'stale', highest: MARK })
-  },
-  repeated({ report, request, last }) {
-    report.notAdmitted(request, last, { verdict: 'repeated', highest: last.token })
-  },
-  unissued({ report, request, last }) {
-    report.notAdmitted(request, last, { verdict: 'unissued', highest: ISSUED })
-  },
-  'unissued, by its seal'({ report, request, last }) {
-    const reason = { verdict: 'unissued', highest: undefined, detail: 'Why.', hint: 'H.' } as const
-    report.notAdmitted(request, last, reason)
-  },
-  'observed and stale'({ report, request, last }) {
-    last.overtakenBy = MARK
-    report.unfenced.letThrough(request, SETTINGS, last, 'stale', 'observed', { highest: MARK })
-  },
-  'observed and unissued'({ report, request, last }) {
-    report.unfenced.letThrough(request, SETTINGS, last, 'unissued', 'observed', { highest: ISSUED })
-  },
-  'observed and repeated'({ report, request, last }) {
-    report.unfenced.letThrough(request, SETTINGS, last, 'repeated', 'observed', {
-      highest: last.token,
-    })
-  },
+  stale: badToken('stale', { highest: MARK }),
+  repeated: badToken('repeated', { highest: TOKEN }),
+  unissued: badToken('unissued', { highest: ISSUED }),
+  'unissued, by its seal': badToken('unissued', { detail: 'Why.', hint: 'H.' }),
+  'observed and stale': observed('stale', MARK),
+  'observed and unissued': observed('unissued', ISSUED),
+  'observed and repeated': observed('repeated', TOKEN),
   'passed without a token'({ report, request }) {
-    report.unfenced.letThrough(request, SETTINGS, { route: ROUTE }, 'missing', 'passed')
+    const about = { route: ROUTE, write: { route: ROUTE }, decision: 'missing' } as const
+    report.unenforced(request, SETTINGS, { kind: 'passed', ...about })
   },
   'unfenced, unreachable': unfenced({ sent: 'nothing', endedBy: 'upstream' }),
   'unfenced, reset': unfenced({ sent: 'all', endedBy: 'upstream' }),
@@ -176,9 +184,9 @@ const ENDS: Ends = {
 }
 for (const result of BEFORE_THE_FENCE) ENDS[result] = refusedAs(result)
 for (const verdict of ['unavailable', 'busy', 'left'] as const)
-  ENDS[`${verdict}, at the fence`] = notAdmitted(verdict)
+  ENDS[`${verdict}, at the fence`] = afterWait('commit', verdict)
 for (const turn of ['stale', 'unavailable', 'busy', 'left'] as const)
-  ENDS[`${turn}, at the barrier`] = atBarrier(turn)
+  ENDS[`${turn}, at the barrier`] = afterWait('barrier', turn)
 for (const endedBy of UNSENT) ENDS[`unsent, ${endedBy}`] = exchanged({ sent: 'nothing', endedBy })
 for (const endedBy of SENT) ENDS[`sent in part, ${endedBy}`] = exchanged({ sent: 'part', endedBy })
 

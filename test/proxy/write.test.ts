@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
 import { test } from 'node:test'
-import type { Facts, Outcome } from '../../src/base/outcome.ts'
+import type { Facts } from '../../src/base/outcome.ts'
 import type { Token } from '../../src/base/token.ts'
 import { OpenWrites } from '../../src/fence/open-writes.ts'
 import type { WriteDependencies } from '../../src/proxy/dependencies.ts'
@@ -36,7 +36,6 @@ async function start(overrides: object = {}) {
   const openWrites = new OpenWrites(world.clock)
   /** The exchanges that have begun. Call one to end it. */
   const sent: ((facts: Facts) => void)[] = []
-  const reported: string[] = []
   const upstream = {
     send() {
       const ended = new Promise((resolve) => sent.push(resolve))
@@ -53,11 +52,7 @@ async function start(overrides: object = {}) {
     waiting: () => ignore,
     inFlight: ignore,
     settle: { observe: ignore },
-    exchanged: () => ({ kind: 'exchanged' }),
-    refuse: (_: unknown, refusal: string) => reported.push(refusal),
-    abandonedWait: () => reported.push('left'),
-    writeEnded: (_: unknown, __: unknown, outcome: Outcome) =>
-      reported.push('why' in outcome ? `${outcome.kind} ${outcome.why}` : outcome.kind),
+    exchanged: ignore,
   }
   const deps: object = {
     fence,
@@ -79,32 +74,37 @@ async function start(overrides: object = {}) {
       route: { label: 'source' },
       labels: ROUTES,
     }
-    const handling = handleWrite(
+    const ending = handleWrite(
       deps as WriteDependencies,
       settings as object as ProxySettings,
       request as Request,
       plan as Compare,
     )
-    const result = watch(handling.catch((error: unknown) => (error as Error).message))
+    const result = watch(
+      ending.then(
+        (event) => (event === 'replan' ? event : `${event.kind}: ${event.result}`),
+        (error: unknown) => (error as Error).message,
+      ),
+    )
     await world.pass(0)
     return { result, disconnect: () => res.emit('close') }
   }
 
   const hasMark = () => world.store.markOf(SCOPE) !== undefined
-  return { world, barrier, openWrites, upstream, sent, reported, write, hasMark }
+  return { world, barrier, openWrites, upstream, sent, write, hasMark }
 }
 
 test('a token that the client may not send raises no mark', async () => {
-  const { write, reported, hasMark } = await start()
-  await write(101)
-  assert.deepEqual([reported, hasMark()], [['malformed'], false])
+  const { write, hasMark } = await start()
+  const { result } = await write(101)
+  assert.deepEqual([await result(), hasMark()], ['refused: malformed', false])
 })
 
 test('a write is refused if replicas disagree about any of its routes', async () => {
   const isDisputed = (route: string) => route === 'destination'
-  const { write, reported, hasMark } = await start({ isDisputed })
-  await write(1)
-  assert.deepEqual([reported, hasMark()], [['unavailable'], false])
+  const { write, hasMark } = await start({ isDisputed })
+  const { result } = await write(1)
+  assert.deepEqual([await result(), hasMark()], ['refused: unavailable', false])
 })
 
 const HOLDS = [
@@ -126,19 +126,19 @@ for (const { cause, refusal, hold } of HOLDS) {
   test(`a write that is held for ${cause} is planned again, refused or dropped, but not sent`, async () => {
     const releases: ((isReleased: boolean) => void)[] = []
     const wait = () => new Promise<boolean>((resolve) => releases.push(resolve))
-    const { write, reported, hasMark } = await start(hold(wait))
+    const { write, hasMark } = await start(hold(wait))
     const [released, timedOut, gone] = [await write(1), await write(1), await write(1)]
     gone.disconnect()
     for (const [i, isReleased] of [true, false, true].entries()) releases[i]?.(isReleased)
     const results = [await released.result(), await timedOut.result(), await gone.result()]
-    assert.deepEqual(results, ['replan', undefined, undefined])
-    assert.deepEqual([reported, hasMark()], [[refusal, 'left'], false])
+    assert.deepEqual(results, ['replan', `refused: ${refusal}`, 'left: left'])
+    assert.equal(hasMark(), false)
   })
 }
 
 test('a write that is overtaken just after its turn is not sent, and does not settle', async () => {
-  const { barrier, write, sent, reported } = await start()
-  await write(1)
+  const { barrier, write, sent } = await start()
+  const older = await write(1)
   const waiting = await write(2)
   const end = barrier.end.bind(barrier)
   barrier.end = (...args) => {
@@ -146,9 +146,9 @@ test('a write that is overtaken just after its turn is not sent, and does not se
     barrier.overtake(SCOPE, 3n as Token)
   }
   sent[0]?.(RESPONDED)
-  assert.equal(await waiting.result(), undefined)
+  assert.equal(await waiting.result(), 'fenced: superseded')
   assert.deepEqual([sent.length, barrier.idle], [1, true])
-  assert.deepEqual(reported.toSorted(), ['exchanged', 'unsent overtaken'])
+  assert.equal(await older.result(), 'fenced: accepted')
 })
 
 test('if the transport throws, the write settles, and then blocks nobody', async () => {
@@ -170,5 +170,5 @@ test('a write in flight follows a longer settle time, and keeps it if its route 
   plan = { rules: undefined }
   openWrites.extendSettleRules()
   sent[0]?.({ ...RESPONDED, status: 504 })
-  assert.deepEqual([await result(), barrier.settlingMs], [undefined, 80])
+  assert.deepEqual([await result(), barrier.settlingMs], ['fenced: accepted', 80])
 })

@@ -1,4 +1,3 @@
-import type { Legacy } from '../../base/legacy.ts'
 import type { Log } from '../../base/log.ts'
 import type { Clients } from '../../http/client.ts'
 import type { AccessLog } from '../../telemetry/access-log.ts'
@@ -18,9 +17,4 @@ export interface ReportDependencies {
   readonly recorder: Recorder<Request>
   readonly clients: Clients
   readonly tracing: Tracing | undefined
-}
-
-/** For the functions that also respond to the client. */
-export interface ResponseDependencies extends ReportDependencies {
-  readonly legacy: () => readonly Legacy[]
 }

@@ -1,93 +1,95 @@
-/** Turns a refusal into history entries, log lines and a response, as its row of `REFUSALS` says. */
-import { LEGACY_HINTS } from '../../base/legacy.ts'
+/** What the response, the log and the history say about a refusal, and in which scopes of the write. Pure. */
+import { formatDuration } from '../../base/duration.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { isOvertaken } from '../../fence/admission.ts'
+import { REFUSALS, type Refusal, type RefusalEntry } from '../../http/problems.ts'
 import {
-  REFUSALS,
-  UNKNOWN_ONCE,
-  refuse,
-  type Refusal,
-  type RefusalEntry,
-  type ResponseDetails,
-} from '../../http/problems.ts'
+  failureOf,
+  type Explanation,
+  type Forwarded,
+  type Refused,
+  type WriteEvent,
+} from '../../telemetry/write-event.ts'
 import type { Request } from '../request.ts'
-import { count } from './count.ts'
-import type { ReportDependencies, ResponseDependencies } from './dependencies.ts'
-import { logCause, noteCause, reportOtherScope, type Refused } from './events.ts'
 
-export type RefusalDetails = Pick<ResponseDetails, 'detail' | 'status' | 'highest' | 'hint'> &
-  Pick<Refused, 'event'>
-
-/** If one token is at fault, `info` is its part of the write. */
-export function refuseWrite(
-  deps: ResponseDependencies,
-  request: Request,
-  refusal: Refusal,
-  info: WriteInfo,
-  details: RefusalDetails = {},
-): void {
-  const { event, detail, highest } = details
-  const refused: Refused = { request, refusal, mode: 'enforce', event, detail, highest }
-  request.result = refusal
-  count(deps, request.req, info, refusal)
-  const causes = reportCauses(deps, refused, info)
-  if (info.parts !== undefined)
-    for (const part of info.parts) if (!causes.includes(part)) reportOtherScope(deps, refused, part)
-  // Discards the buffered body. `refuse` handles the unread rest.
-  request.upload?.destroy()
-  respond(deps, refused, info, causes, details)
+export interface RefusalReport extends Explanation {
+  readonly result: Refusal
+  /** The parts of the write that have caused it. */
+  readonly causes: readonly WriteInfo[]
+  /** Replaces the event `write_refused`. */
+  readonly event?: 'barrier_timeout' | undefined
+  /** Replaces the status in `REFUSALS`. */
+  readonly status?: number | undefined
 }
 
-/** Reports a refusal in the scopes that caused it, and returns the write's parts there. */
-export function reportCauses(
-  deps: ReportDependencies,
-  refused: Refused,
-  info: WriteInfo,
-): readonly WriteInfo[] {
-  const { refusal, mode } = refused
-  const { history, log, causedBy }: RefusalEntry = REFUSALS[refusal]
-  if (refusal === 'stale') deps.metrics.staleWrites.inc({ route: info.route, mode })
-  const causes = findCauses(info, causedBy)
-  for (const part of causes) {
-    if (history !== undefined) noteCause(deps, history, refused, part)
-    if (log !== undefined) logCause(deps, log, refused, part)
+/** Undefined if the client gets no refusal. */
+export function refusalOf(request: Request, event: WriteEvent): RefusalReport | undefined {
+  if (event.kind === 'left') return undefined
+  if (event.kind === 'refused')
+    return describeRefusal(event.write, event.result, event.explanation, event.cause)
+  const { outcome, write } = event
+  if (outcome.kind === 'responded' || event.decision === 'read') return undefined
+  const result = failureOf(outcome)
+  if (result === 'left') return undefined
+  const causes = causesOf(write, result)
+  if (outcome.kind === 'unsent') {
+    const detail = result === 'busy' ? (outcome.detail ?? NO_CONNECTION) : undefined
+    return { result, causes, detail }
   }
-  return causes
+  if (result !== 'unknown') return { result, causes }
+  const isSpent = event.kind === 'fenced' && write.once === true
+  if (outcome.why === 'timeout')
+    return { result, causes, status: 504, detail: timeoutDetail(request, event, isSpent) }
+  const status = outcome.why === 'client-timeout' ? 408 : undefined
+  return { result, causes, status, detail: isSpent ? UNKNOWN_ONCE : undefined }
 }
 
-function findCauses(info: WriteInfo, causedBy: RefusalEntry['causedBy']): readonly WriteInfo[] {
-  if (info.parts === undefined || causedBy === 'token') return [info]
-  return causedBy === 'takeover' ? info.parts.filter(isOvertaken) : info.parts
+export function describeRefusal(
+  write: WriteInfo,
+  result: Refusal,
+  explanation: Explanation | undefined,
+  cause?: Refused['cause'],
+): RefusalReport {
+  return {
+    result,
+    causes: causesOf(write, result),
+    event: cause === 'barrier_timeout' ? cause : undefined,
+    detail: cause === 'guarantee_check_failed' ? OUT_OF_ORDER : explanation?.detail,
+    highest: explanation?.highest,
+    hint: explanation?.hint,
+  }
 }
 
-function respond(
-  { legacy }: ResponseDependencies,
-  { request, refusal }: Refused,
-  info: WriteInfo,
-  causes: readonly WriteInfo[],
-  { detail, status, highest, hint }: RefusalDetails,
-): void {
-  const { req, res, id, rules } = request
-  const { scope, token, overtakenBy } = causes[0] ?? info
-  const isConflict = REFUSALS[refusal].status === 409
-  const showsMark = legacy().includes('marks-in-errors')
-  refuse(req, res, refusal, {
-    requestId: id,
-    scope,
-    scopes: info.parts && causes.flatMap((part) => part.scope ?? []),
-    token,
-    detail: detail ?? (refusal === 'unknown' && info.once === true ? UNKNOWN_ONCE : undefined),
-    status: status ?? (isConflict ? rules?.staleStatus : undefined),
-    highest: showsMark ? (highest ?? (isConflict ? overtakenBy : undefined)) : undefined,
-    hint: isConflict && !showsMark ? LEGACY_HINTS['marks-in-errors'] : hint,
-  })
+function causesOf(write: WriteInfo, result: Refusal): readonly WriteInfo[] {
+  const { causedBy }: RefusalEntry = REFUSALS[result]
+  if (write.parts === undefined || causedBy === 'token') return [write]
+  return causedBy === 'takeover' ? write.parts.filter(isOvertaken) : write.parts
 }
 
-/** The client disconnected and gets no response. Closes the socket, which may be only half-closed. */
-export function dropWrite(deps: ReportDependencies, request: Request, info: WriteInfo): void {
-  const { req, upload } = request
-  request.result = 'left'
-  count(deps, req, info, 'left')
-  upload?.destroy()
-  req.socket.destroy()
+/** For the log, if a write has outlasted `responseTimeout`. */
+export function timeoutMessage(request: Request, event: Forwarded): string {
+  return `a write has outlasted upstream.responseTimeout; it may still land, and ${describeWait(request, event)}; ${TIMEOUT_REMEDY}`
 }
+
+function timeoutDetail(request: Request, event: Forwarded, isSpent: boolean): string {
+  const retry = isSpent ? SPENT : 'A retry with the same token can run beside it.'
+  return `The API has not responded within upstream.responseTimeout. The write may still land, and ${describeWait(request, event)}. ${retry} If the API needs this long, the operator must ${TIMEOUT_REMEDY}.`
+}
+
+function describeWait({ rules }: Request, { kind }: Forwarded): string {
+  return kind === 'fenced' && rules !== undefined
+    ? `newer owners wait only ${formatDuration(rules.settle.afterEndMs)} more for it`
+    : 'nobody waits for it, because it is not fenced'
+}
+
+const TIMEOUT_REMEDY = 'raise upstream.responseTimeout, or set settle above the longest write'
+
+const SPENT =
+  'This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'
+
+const UNKNOWN_ONCE = `The write was sent at least in part, and no complete response arrived. It may or may not have been applied. ${SPENT}`
+
+const NO_CONNECTION = 'No connection to the upstream was free in time. Nothing was sent. Try again.'
+
+const OUT_OF_ORDER =
+  'The proxy could not confirm that this write is in order, because of a bug that its operator should report. Nothing was forwarded. Try again.'

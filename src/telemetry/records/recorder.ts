@@ -49,9 +49,9 @@ export interface RecordedWrite {
   /** Undefined without a route. */
   readonly rules: { readonly mode: string; readonly settle: SettleRule } | undefined
   /** Undefined if there was no exchange with the upstream. */
-  readonly outcome: Outcome | undefined
+  readonly outcome?: Outcome | undefined
   /** From its last byte to the end of the response. Undefined if it did not wait for the upstream. */
-  readonly upstreamMs: number | undefined
+  readonly upstreamMs?: number | undefined
 }
 
 /** See `Example` for `proxy`. */

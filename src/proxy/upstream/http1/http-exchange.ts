@@ -317,6 +317,11 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
 
   // The end.
 
+  get #upstreamMs(): number | undefined {
+    const { lastSentAt } = this.#request
+    return lastSentAt === undefined ? undefined : Math.ceil(performance.now() - lastSentAt)
+  }
+
   /** Ends the exchange after a complete response. */
   #complete(isSent: boolean, keepsAlive = true): void {
     const { lastSentAt } = this.#request
@@ -324,6 +329,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     this.#finish({
       sent: isSent ? 'all' : 'part',
       lastSentAt,
+      upstreamMs: this.#upstreamMs,
       status: head?.status,
       hasChallenge: !isSent && head && hasChallenge(head),
       grpcStatuses: head && readGrpcStatuses(head, trailers),
@@ -345,11 +351,14 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
         this.#finish({ sent, lastSentAt, endedBy, cause, detail })
         this.#pool?.cancel(this)
         break
-      case 'connected':
-        this.#finish({ sent, lastSentAt, endedBy, cause, detail })
+      case 'connected': {
+        const hasWaited = endedBy === 'timeout' || endedBy === 'unavailable'
+        const upstreamMs = hasWaited ? this.#upstreamMs : undefined
+        this.#finish({ sent, lastSentAt, upstreamMs, endedBy, cause, detail })
         if (this.#treatment.outlivesClient) this.#connection?.drop()
         else this.#connection?.close()
         break
+      }
       case 'sending-rest':
         this.#complete(false)
         break

@@ -1,0 +1,79 @@
+/** Passes each write to the records, once. */
+import { pathNamesResource } from '../../routing/resource-path.ts'
+import type { Recorder } from '../../telemetry/records/recorder.ts'
+import { CHECK_FAILED } from '../../telemetry/records/types.ts'
+import type { Forwarded, Unenforced, WriteEvent } from '../../telemetry/write-event.ts'
+import { unfencedTraffic, type Compare, type Plan } from '../plan.ts'
+import type { Request } from '../request.ts'
+import type { ProxySettings } from '../settings.ts'
+
+export function recordWrite(
+  recorder: Recorder<Request>,
+  request: Request,
+  settings: ProxySettings,
+  plan: Plan,
+  event: WriteEvent,
+): void {
+  if (isUnenforced(event) && isEndless(request)) return
+  record(recorder, request, settings, event)
+  if ('decision' in event && 'route' in plan && plan.route.declared.items.length > 0)
+    recordNames(recorder, request, plan, event)
+}
+
+/** If enforcing would refuse a write that can stay open for days, that is recorded now, and not at its end. */
+export function recordIfEndless(
+  recorder: Recorder<Request>,
+  request: Request,
+  { recording }: ProxySettings,
+  { kind, route, decision }: Unenforced,
+): void {
+  if (isEndless(request)) recorder.record(request, route, decision, kind, recording)
+}
+
+/** A WebSocket or a subscription. */
+function isEndless(request: Request): boolean {
+  return unfencedTraffic(request) === 'read'
+}
+
+function isUnenforced(event: WriteEvent): boolean {
+  if (event.kind !== 'observed' && event.kind !== 'passed') return false
+  return event.decision !== 'accepted' && event.decision !== 'skipped' && event.decision !== 'read'
+}
+
+function record(
+  recorder: Recorder<Request>,
+  request: Request,
+  { recording }: ProxySettings,
+  event: WriteEvent,
+): void {
+  if (event.kind === 'refused' || event.kind === 'left') {
+    const hasFailedCheck = event.kind === 'refused' && event.cause === CHECK_FAILED
+    const result = hasFailedCheck ? CHECK_FAILED : event.result
+    recorder.record(request, event.route, result, 'refused', recording)
+    return
+  }
+  const { kind, route, decision, outcome, upstreamMs } = event
+  const result = decision === 'accepted' ? event.result : decision === 'read' ? 'passed' : decision
+  const isRefused = outcome.kind === 'unsent' && (decision === 'accepted' || decision === 'read')
+  const write = { ...request, outcome, upstreamMs }
+  recorder.record(write, route, result, isRefused ? 'refused' : kind, recording)
+}
+
+/** These methods may change what their URL names. */
+const CHANGING: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE'])
+
+/** Only the fence's acceptance shows that the sender holds the names. */
+function recordNames(
+  { names }: Recorder<Request>,
+  { method }: Request,
+  { claims, route, path }: Compare,
+  { decision, outcome }: Forwarded,
+): void {
+  if (decision !== 'accepted' || outcome.kind === 'unsent') return
+  const now = Date.now()
+  const scopes = claims.map(({ scope }) => scope)
+  for (const scope of scopes) names.count(scope, 1, now)
+  const hasSucceeded = outcome.kind === 'responded' && outcome.status >= 200 && outcome.status < 300
+  if (hasSucceeded && CHANGING.has(method) && pathNamesResource(route))
+    names.compare(method, path, scopes, now)
+}
