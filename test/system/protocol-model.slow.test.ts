@@ -12,6 +12,9 @@ for (const name of [
   'late-issues-apply',
   'prune',
   'prune-without-floor',
+  'floor-admits-its-token',
+  'prune-below',
+  'floor-ignores-histories',
 ]) {
   test(`the protocol model gives the expected verdict for ${name}`, () => {
     const chosen = CASES.find((known) => known.name === name)

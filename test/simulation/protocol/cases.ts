@@ -2,6 +2,7 @@
 import { explore, type Result } from './explore.ts'
 import { leaderModel, type LeaderDefect } from './leader.ts'
 import { protocolModel } from './protocol.ts'
+import { FLOOR_DEFECTS, floorModel, type FloorDefect } from './prune-floor.ts'
 import { PRUNE_DEFECTS, pruneModel, type PruneDefect } from './prune.ts'
 import { severalModel, type SeveralDefect, type Tokens } from './several.ts'
 import type { Defect, Faults, Options } from './state.ts'
@@ -55,6 +56,11 @@ function prune(defect?: PruneDefect): Case {
   return { name: defect ?? 'prune', expected, run: () => explore(pruneModel(defect)) }
 }
 
+function floor(defect?: FloorDefect): Case {
+  const expected = defect === undefined ? 'holds' : 'unsafe'
+  return { name: defect ?? 'prune-below', expected, run: () => explore(floorModel(defect)) }
+}
+
 export const CASES: readonly Case[] = [
   protocol('crash-and-stop', { crashes: 1, stops: 1 }),
   protocol('pause', { pauses: 1 }),
@@ -93,6 +99,8 @@ export const CASES: readonly Case[] = [
   leader('read-before-election'),
   prune(),
   ...PRUNE_DEFECTS.map(prune),
+  floor(),
+  ...FLOOR_DEFECTS.map(floor),
 ]
 
 /** These run only when they are named. */

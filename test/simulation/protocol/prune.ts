@@ -2,8 +2,11 @@
  * Pruning as a model of one scope. It relies on sessions and the barrier as `protocol.ts` checks them. Every
  * token that was ever issued keeps a valid seal, and may arrive at any replica at any time.
  *
- * The properties: no token is issued twice, and no write begins after a write with a newer token. The
- * holder of a lease is never refused.
+ * With leases off, tokens come from outside, and any unused mark may be pruned. So these properties hold whichever
+ * floor `prune --below` chooses. `prune-floor.ts` models that choice.
+ *
+ * The properties: no token is issued twice, no write begins after a write with a newer token, and no token is
+ * spent twice. The holder of a lease is never refused.
  */
 import type { Model, Step } from './explore.ts'
 import { at } from './state.ts'
@@ -16,6 +19,7 @@ export const PRUNE_DEFECTS = [
   'prune-checks-beforehand',
   'floor-only-with-leases',
   'floor-in-living-scopes',
+  'floor-admits-its-token',
 ] as const
 
 export type PruneDefect = (typeof PRUNE_DEFECTS)[number]
@@ -25,6 +29,8 @@ const TOKENS = 3
 /** 0 stands for no token. */
 interface State {
   mark: number
+  /** Whether the mark's token is spent, for `repeat: once`. */
+  isSpent: boolean
   floor: number
   isLeased: boolean
   areLeasesOn: boolean
@@ -32,6 +38,8 @@ interface State {
   issued: number
   /** The highest token with which a write has begun. */
   written: number
+  /** The highest token that was ever spent. */
+  spent: number
   /** The mark that the pruner has read, and found unused. */
   candidate: number
   /** Only with `floor-in-second-commit`: the floor that is still to be stored. */
@@ -53,11 +61,13 @@ export function pruneModel(defect?: PruneDefect): Model<State> {
   return {
     initial: {
       mark: 0,
+      isSpent: false,
       floor: 0,
       isLeased: false,
       areLeasesOn: true,
       issued: 0,
       written: 0,
+      spent: 0,
       candidate: 0,
       owed: 0,
       replicas: [replica(), replica()],
@@ -86,27 +96,29 @@ function* leaseSteps({ mark, floor, isLeased, areLeasesOn, issued }: State): Ite
     const violation = token <= issued ? 'an old seal fits again' : undefined
     yield step(
       `lease ${token} is issued`,
-      { mark: token, issued: token, isLeased: true },
+      { mark: token, isSpent: false, issued: token, isLeased: true },
       violation,
     )
   }
 }
 
 function* pruneSteps(state: State, defect?: PruneDefect): Iterable<Step<State>> {
-  const { mark, floor, isLeased, issued, candidate, owed, replicas } = state
+  const { mark, floor, isLeased, areLeasesOn, issued, candidate, owed, replicas } = state
   if (floor < TOKENS) yield step('another scope is pruned', { floor: floor + 1 })
   if (owed > floor) yield step('the floor rises', { floor: owed, owed: 0 })
 
   const isUnused =
     (!isLeased || defect === 'prune-ignores-leases') &&
     (replicas.every(({ presence }) => presence === 0) || defect === 'prune-ignores-presences')
-  if (isUnused && mark === issued) yield step(`the pruner reads ${mark}`, { candidate: mark })
+  const isPrunable = mark === issued || !areLeasesOn
+  if (isUnused && isPrunable) yield step(`the pruner reads ${mark}`, { candidate: mark })
   if (mark === 0 || candidate !== mark) return
   if (!isUnused && defect !== 'prune-checks-beforehand') return
   yield {
     label: `mark ${mark} is pruned`,
     apply(next) {
       next.mark = next.candidate = 0
+      next.isSpent = false
       // In SQLite, the presence is a column of the mark.
       for (const replica of next.replicas) replica.presence = 0
       if (defect === 'floor-in-second-commit') next.owed = mark
@@ -116,7 +128,7 @@ function* pruneSteps(state: State, defect?: PruneDefect): Iterable<Step<State>> 
 }
 
 function* replicaSteps(state: State, id: number, defect?: PruneDefect): Iterable<Step<State>> {
-  const { mark, floor, isLeased, areLeasesOn, issued, written, replicas } = state
+  const { mark, isSpent, floor, isLeased, areLeasesOn, issued, written, spent, replicas } = state
   const { cached, clear } = at(replicas, id)
   const own = (label: string, mine: Partial<Replica>, stored: Partial<State> = {}) => ({
     label: `replica ${id} ${label}`,
@@ -131,11 +143,16 @@ function* replicaSteps(state: State, id: number, defect?: PruneDefect): Iterable
     const violation = clear < written ? `a write with ${written} has begun` : undefined
     yield step(`replica ${id} writes with ${clear}`, { written: clear }, violation)
   }
+  if (clear !== 0 && clear === mark && !isSpent) {
+    const violation = clear === spent ? 'it was spent before' : undefined
+    yield step(`replica ${id} spends ${clear}`, { isSpent: true, spent: clear }, violation)
+  }
 
   const hasFloor =
     (mark === 0 || defect === 'floor-in-living-scopes') &&
     (areLeasesOn || defect !== 'floor-only-with-leases')
-  const lowest = Math.max(cached, mark, hasFloor ? floor + 1 : 0)
+  const implied = defect === 'floor-admits-its-token' ? floor : floor + 1
+  const lowest = Math.max(cached, mark, hasFloor ? implied : 0)
   // This includes tokens that were never issued, as `legacy: [bare-tokens]` allows.
   for (let token = 1; token <= TOKENS; token++) {
     if (token < lowest) {
@@ -145,7 +162,7 @@ function* replicaSteps(state: State, id: number, defect?: PruneDefect): Iterable
       const { presence: other } = at(replicas, 1 - id)
       const waits = other !== 0 && other < token
       const joined = { cached: token, presence: token, clear: waits ? 0 : token }
-      yield own(`raises to ${token}`, joined, { mark: token })
+      yield own(`raises to ${token}`, joined, { mark: token, isSpent: isSpent && token === mark })
     }
   }
 }
