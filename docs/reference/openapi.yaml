@@ -831,7 +831,11 @@ paths:
                 unusedForMs:
                   type: integer
                   minimum: 0
-                  description: How long ago the last lease was granted.
+                  description: How long ago the mark last rose.
+                below:
+                  type: string
+                  maxLength: 64
+                  description: 'Required with leases off, and refused with leases on: a token, such that no present or future owner of any scope has a lower one.'
                 dryRun:
                   type: boolean
                   default: false
@@ -2400,6 +2404,7 @@ components:
       properties:
         scanned:
           type: number
+          description: With `below`, it first counts all marks of the store, and begins again when `limitedBy` appears.
         pruned:
           type: number
         kept:
@@ -2411,7 +2416,7 @@ components:
           properties:
             external:
               type: number
-              description: Not known to be issued by a lease, or close to the highest token.
+              description: 'Not known to be issued by a lease, or close to the highest token. With `below`: above the floor.'
             recent:
               type: number
             inUse:
@@ -2422,6 +2427,24 @@ components:
             - type: string
             - type: 'null'
           description: Null until a store's first mark is pruned.
+        limitedBy:
+          anyOf:
+            - type: object
+              required:
+                - scope
+                - token
+              properties:
+                scope:
+                  type: string
+                token:
+                  type: string
+            - type: 'null'
+          description: 'With `below`, after the first pass: the lowest token in use. Null if none is lower than `below`.'
+        warnings:
+          type: array
+          items:
+            type: string
+          description: 'With `below`, after the first pass: which histories may lack a token that is in use.'
     PruneLine:
       description: One line of the response to `POST /prune`. The last one has `done` or `error`.
       anyOf:

@@ -23,8 +23,7 @@ export interface AdminDependencies extends Pick<
   readonly others: PeerClient | undefined
   /** The scopes that routes can make. */
   readonly leasable: LeasableScopes
-  /** Undefined if leases are off. */
-  readonly pruner: Pruner | undefined
+  readonly pruner: Pruner
   readonly metrics: Metrics
   readonly log: Log
   readonly conditions: Conditions

@@ -12,7 +12,6 @@ import { formatToken, parseToken } from '../base/token.ts'
 import { acceptJson, schemaError } from '../http/json-api.ts'
 import { HistoryError, type HistoryQuery } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
-import { NEEDS_LEASES, type PruneRequest } from '../store/prune.ts'
 import { StoreError } from '../store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { createBackup } from './backup.ts'
@@ -26,7 +25,7 @@ import type { Marks } from './queries/marks.ts'
 import { overviewOf } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
-import { streamPrune } from './prune.ts'
+import { startPrune, type PruneBody } from './prune.ts'
 import { Scopes, type ListQuery } from './queries/scopes.ts'
 import {
   HISTORY,
@@ -186,13 +185,14 @@ export async function createRoutes(
       return refuse(reply, { title: 'The token is above token.max', status: 400, detail })
     },
   )
-  app.post<{ Body: PruneRequest & { readonly by: string } }>(
+  app.post<{ Body: PruneBody }>(
     '/prune',
     { onRequest: onlySocket, schema: PRUNE },
     ({ body }, reply) => {
-      if (dependencies.pruner === undefined) return refuse(reply, NO_PRUNE)
-      const lines = streamPrune(dependencies.pruner.run(body, body.by))
-      return reply.type('application/x-ndjson').send(lines)
+      const lines = startPrune(dependencies, body)
+      return 'status' in lines
+        ? refuse(reply, lines)
+        : reply.type('application/x-ndjson').send(lines)
     },
   )
   app.post('/reload', { onRequest: onlySocket, schema: RELOAD }, (_request, reply) =>
@@ -311,12 +311,6 @@ const NO_LEADER: Problem = {
   status: 503,
   detail:
     'The leader has not responded, so it is unknown whether anything was changed. Check the scope, and try again.',
-}
-
-const NO_PRUNE: Problem = {
-  title: 'Nothing can be pruned',
-  status: 409,
-  detail: `${capitalized(NEEDS_LEASES)}.`,
 }
 
 const NO_RELOAD: Problem = {

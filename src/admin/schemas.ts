@@ -77,8 +77,12 @@ export const PRUNE = {
       unusedForMs: {
         type: 'integer',
         minimum: 0,
-        description: 'How long ago the last lease was granted.',
+        description: 'How long ago the mark last rose.',
       },
+      below: text(
+        'Required with leases off, and refused with leases on: a token, such that no present or future owner of any scope has a lower one.',
+        64,
+      ),
       dryRun: flag('Only counts.'),
       by: { ...OVERRIDE.by, description: "The operator's name, for the log." },
     },

@@ -134,7 +134,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const core = createCore(settings, store, build, telemetry)
   const { leaseEndpoint } = settings.current
   const leasing = leaseEndpoint && createLeasing(core, leaseEndpoint, telemetry)
-  const { admin, peerClient, peerEndpoints, recording } = createAdminApi(
+  const { admin, pruner, peerClient, peerEndpoints, recording } = createAdminApi(
     core,
     leasing,
     telemetry,
@@ -165,6 +165,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     ...core,
     ...telemetry,
     leasing,
+    pruner,
     recording,
     admin,
     adminAddress: addresses.admin,
@@ -240,15 +241,18 @@ function createLeasing(core: Core, atStart: LeaseEndpointSettings, telemetry: Te
     { ...telemetry, leases, scopes, whenNamed: (scope) => whenNamed(naming, scope), seals, relay },
     () => settings.current.leaseEndpoint ?? atStart,
   )
-  const pruner = new Pruner({
+  return { leases, relay, endpoint }
+}
+
+function createPruner({ settings, store, replica, clock }: Core, telemetry: Telemetry): Pruner {
+  return new Pruner({
     ...telemetry,
-    store: core.store,
+    store,
     clock,
     isLeading: () => replica.isLeading,
     maxToken: () => settings.current.config.token.max,
     pruneAfterMs: () => settings.current.config.leases?.pruneAfterMs,
   })
-  return { leases, relay, endpoint, pruner }
 }
 
 function createAdminApi(
@@ -261,7 +265,8 @@ function createAdminApi(
   const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
   const { metrics, log, conditions, history, recorder } = telemetry
   const config = () => settings.current.config
-  const { leases, pruner } = leasing ?? {}
+  const leases = leasing?.leases
+  const pruner = createPruner(core, telemetry)
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
   const recording = new Recording({ recorder, history, store, conditions, clock, config })
   const report = async () => ({
@@ -291,7 +296,7 @@ function createAdminApi(
     reload: host.reloadConfig,
     invocation: host.invocation,
   })
-  return { admin, peerClient, peerEndpoints, recording }
+  return { admin, pruner, peerClient, peerEndpoints, recording }
 }
 
 async function openStore(

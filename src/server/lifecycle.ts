@@ -66,7 +66,7 @@ export async function start(components: Components): Promise<Addresses> {
     const leader = leasing && reportLeader(leasing.leases, components.log)
     void replica.start(fence, leader, advertised(components.settings.current.config, data))
   }
-  leasing?.pruner.start()
+  if (leasing !== undefined) components.pruner.start()
   const addresses = { data, admin: addressOf(admin.server) }
   logStart(components, addresses)
   return addresses
@@ -75,7 +75,7 @@ export async function start(components: Components): Promise<Addresses> {
 /** Closes in the reverse order of `start`. Every component has begun to close when this returns. */
 async function closeAll(components: Components): Promise<void> {
   const { proxy, listeners, admin, peerClient, leasing, fence } = components
-  leasing?.pruner.stop()
+  components.pruner.stop()
   const closing = [
     // First, because it resets the clients whose responses it truncates. After an ordinary close, such a
     // response would look complete in HTTP/1.0.

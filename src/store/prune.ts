@@ -4,6 +4,7 @@ import { formatToken, highest, joinToken, MAX_PART, type Token } from '../base/t
 import { OLDER_VERSION, PRUNE_BATCH, type Maintenance, type StoredMark } from './maintenance.ts'
 import { isByHand } from './metadata.ts'
 import { batches } from './pages.ts'
+import { FloorChoice, type Histories } from './prune-floor.ts'
 import { StoreError } from './store.ts'
 
 export interface PruneRequest {
@@ -11,14 +12,23 @@ export interface PruneRequest {
   /** How long ago the mark must have last risen. The wall clock only selects marks: pruning any is safe. */
   readonly unusedForMs: number
   readonly dryRun: boolean
+  /** For tokens from outside. Without it, only marks that leases issued are deleted. */
+  readonly external?: ExternalTokens | undefined
+}
+
+export interface ExternalTokens {
+  /** The operator says that no present or future owner of any scope has a lower token. */
+  readonly below: Token
+  readonly histories: Histories
 }
 
 /** The totals so far. All values are JSON. A dry run reports what a real one would. */
 export interface PruneProgress {
+  /** With `below`, it first counts all marks of the store, and begins again when `limitedBy` appears. */
   readonly scanned: number
   readonly pruned: number
   readonly kept: {
-    /** Not known to be issued by a lease, or close to the highest token. */
+    /** Not known to be issued by a lease, or close to the highest token. With `below`: above the floor. */
     readonly external: number
     readonly recent: number
     /** With a lease or a presence. */
@@ -26,6 +36,10 @@ export interface PruneProgress {
   }
   /** Null until a store's first mark is pruned. */
   readonly issueFloor: string | null
+  /** With `below`, after the first pass: the lowest token in use. Null if none is lower than `below`. */
+  readonly limitedBy?: { readonly scope: string; readonly token: string } | null
+  /** With `below`, after the first pass: which histories may lack a token that is in use. */
+  readonly warnings?: readonly string[]
 }
 
 const SPARE_TOKENS = 1_000_000_000n
@@ -33,8 +47,8 @@ const SPARE_TOKENS = 1_000_000_000n
 export const FIRST_PRUNE =
   'this store was never pruned. Once a mark is deleted, older releases of fencing-proxy refuse the store, so you cannot roll back'
 
-export const NEEDS_LEASES =
-  'leases are off, so the tokens are external. Only marks that leases issued can be pruned, because the proxy cannot make another source continue above a deleted mark'
+export const NEEDS_BELOW =
+  'leases are off, so the tokens are external. The proxy cannot make their source continue above a deleted mark, so pass --below TOKEN to a running proxy, with the token of the oldest lock that is still held'
 
 /**
  * Yields before the first change, after each transaction, and at the end. The caller may stop at any of these.
@@ -44,35 +58,56 @@ export const NEEDS_LEASES =
  */
 export async function* prune(
   store: Maintenance,
-  { prefix, unusedForMs, dryRun }: PruneRequest,
+  { prefix, unusedForMs, dryRun, external }: PruneRequest,
   maxToken: Token = joinToken(MAX_PART, MAX_PART),
 ): AsyncGenerator<PruneProgress> {
   const status = await store.status()
   if (status.hasOlderVersion) throw new StoreError(OLDER_VERSION)
-  const raisedBefore = Date.now() - unusedForMs
+  const since = Date.now() - unusedForMs
+  const maxFloor = maxFloorBelow(maxToken)
   const kept = { external: 0, recent: 0, inUse: 0 }
   let pruned = 0
   let floor: Token | undefined = status.issueFloor
+  let choice: FloorChoice | undefined
   const progress = (): PruneProgress => ({
     scanned: pruned + kept.external + kept.recent + kept.inUse,
     pruned,
     kept: { ...kept },
     issueFloor: floor === undefined ? null : formatToken(floor),
+    ...choice?.describe(),
   })
   yield progress()
 
-  // Only a wrong token brings a mark near the maximum. As the floor, it would leave new scopes without tokens.
-  const maxFloor = maxToken > 2n * SPARE_TOKENS ? maxToken - SPARE_TOKENS : maxToken / 2n
   const pause = pacer()
+  if (external !== undefined) {
+    const { histories, below } = external
+    const choosing = new FloorChoice(histories, { prefix, below, since, maxFloor })
+    for await (const scanned of choosing.firstPass(store, status)) {
+      yield { ...progress(), scanned }
+      await pause()
+    }
+    choice = choosing
+    yield progress()
+  }
+
+  const reasonToKeep = (row: StoredMark): keyof typeof kept | undefined => {
+    if (choice === undefined && (!isIssued(row) || row.mark > maxFloor)) return 'external'
+    if (row.raisedAt > since) return 'recent'
+    return choice !== undefined && row.mark > (choice.floor ?? -1n) ? 'external' : undefined
+  }
   for await (const page of store.scan(prefix)) {
-    const issued = page.filter((row) => isIssued(row) && row.mark <= maxFloor)
-    const old = issued.filter(({ raisedAt }) => raisedAt <= raisedBefore)
-    kept.external += page.length - issued.length
-    kept.recent += issued.length - old.length
+    await choice?.update()
+    const old: StoredMark[] = []
+    for (const row of page) {
+      const reason = reasonToKeep(row)
+      if (reason === undefined) old.push(row)
+      else kept[reason]++
+    }
     for (const batch of batches(old, PRUNE_BATCH)) {
       const unused = await store.unused(batch)
-      floor = highest(floor, ...unused.map(({ mark }) => mark))
       let deleted = unused.length
+      // A chosen floor covers all batches. So only the first locks the row or key on which all commits depend.
+      if (deleted > 0) floor = highest(floor, choice?.floor, ...unused.map(({ mark }) => mark))
       if (!dryRun && deleted > 0 && floor !== undefined) deleted = await store.prune(unused, floor)
       pruned += deleted
       kept.inUse += batch.length - deleted
@@ -83,6 +118,11 @@ export async function* prune(
     yield progress()
     await pause()
   }
+}
+
+/** Only a wrong token brings a mark near the maximum. As the floor, it would leave new scopes without tokens. */
+function maxFloorBelow(maxToken: Token): Token {
+  return (maxToken > 2n * SPARE_TOKENS ? maxToken - SPARE_TOKENS : maxToken / 2n) as Token
 }
 
 function isIssued({ mark, lastGrant, raisedBy }: StoredMark): boolean {

@@ -79,7 +79,7 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
   if (mayBePruned(to, floors)) {
     const lowest = formatToken(impliedMark(to, floors) ?? to)
     throw refusal(
-      `${scope} may have had leases whose mark was pruned, so its mark cannot go below ${lowest}`,
+      `${scope} may have had a mark that was pruned, so its mark cannot go below ${lowest}. If fresh tokens are lower, begin a new generation`,
     )
   }
   if (stored.raisedBy === undefined && request.areLeasesOn) {

@@ -285,10 +285,11 @@ export function createMetrics(gauges: Gauges) {
       'Leases that were not granted because an older write did not end in time.',
     ),
     tokensIssued: leaseCounter('fencing_tokens_issued_total', 'Tokens issued, each for one lease.'),
-    prunedMarks: leaseCounter(
-      'fencing_pruned_marks_total',
-      'Marks of finished scopes that were deleted.',
-    ),
+    prunedMarks: new Counter({
+      name: 'fencing_pruned_marks_total',
+      help: 'Marks of finished scopes that were deleted.',
+      registers,
+    }),
     storeErrors: new Counter({
       name: 'fencing_store_errors_total',
       help: 'Commits and reads that failed in the store.',

@@ -48,10 +48,10 @@ test('a stopped proxy can be pruned, and the floor counts after leases are turne
   await assertCommand(stopped, 'prune / --unused-for 0s --json', 0, /"pruned":1,.*"issueFloor":"2"/)
   const proxy = await start({})
   assert.equal(await resultsOf(proxy, '1', '2', '3'), 'stale stale accepted')
-  await assertCommand(proxy, 'prune / --unused-for 0s', 1, /tokens are external/)
+  await assertCommand(proxy, 'prune / --unused-for 0s', 1, /tokens are external.*--below TOKEN/)
   await stop(proxy)
   assert.deepEqual(proxy.events('unclean_start'), [])
-  await assertCommand(proxy, 'prune / --unused-for 0s', 1, /tokens are external/)
+  await assertCommand(proxy, 'prune / --unused-for 0s', 1, /tokens are external.*--below TOKEN/)
 })
 
 test('keeps a mark that, as the floor, would leave new scopes no tokens below token.max', async (t) => {
@@ -89,4 +89,14 @@ test('reset frees a scope that a wrong token has locked', async (t) => {
   assert.equal(await resultsOf(proxy, '42', '43'), 'stale accepted')
   await assertCommand(proxy, 'history /jobs/17', 0, /reset_by_hand\s+43\s+1700000000/)
   await assertCommand(proxy, 'show /jobs/17', 0, /lowers the mark from 1700000000 to 43/)
+})
+
+test('--below needs a token, a running proxy and leases off, and is never ignored', async (t) => {
+  const { start, stopped } = await afterTwoJobs(t)
+  const prune = 'prune / --unused-for 0s --below'
+  await assertCommand(stopped, `${prune} 4x`, 2, /--below must be a token, N or G.N.*not "4x"/)
+  await assertCommand(stopped, `${prune} 9`, 1, /--below needs a running proxy/)
+  const proxy = await start({ leases: {} })
+  await assertCommand(proxy, `${prune} 9`, 1, /Leases are on.*Nothing was deleted/)
+  await assertCommand(proxy, 'prune / --unused-for 0s --dry-run', 0, /Would prune 1 of 1/)
 })

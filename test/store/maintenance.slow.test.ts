@@ -16,12 +16,17 @@ import {
   sharedMaintenanceContract,
 } from './maintenance.ts'
 import { ignore, marksIn } from './migration.ts'
+import { pruneBelowContract } from './prune-below.ts'
 import { terms, token } from './session.ts'
 
-describe('in memory', () => sharedMaintenanceContract(() => new MemoryStore()))
+describe('in memory', () => {
+  sharedMaintenanceContract(() => new MemoryStore())
+  pruneBelowContract(() => new MemoryStore())
+})
 
 describe('in SQLite', () => {
   maintenanceContract(openSqlite)
+  pruneBelowContract(openSqlite)
 
   test('keeps the marks of a crashed run until that is evicted', async (t) => {
     const file = path.join(await temporaryFolder(t), 'fence.db')

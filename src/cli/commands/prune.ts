@@ -3,18 +3,13 @@ import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { thousands } from '../../admin/words.ts'
-import type { PruneLine } from '../../admin/prune.ts'
+import type { PruneBody, PruneLine } from '../../admin/prune.ts'
 import { parsePeriod } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
-import {
-  FIRST_PRUNE,
-  NEEDS_LEASES,
-  prune,
-  type PruneProgress,
-  type PruneRequest,
-} from '../../store/prune.ts'
+import { parseToken } from '../../base/token.ts'
+import { FIRST_PRUNE, NEEDS_BELOW, prune, type PruneProgress } from '../../store/prune.ts'
 import { StoreError } from '../../store/store.ts'
-import { AdminClient, CommandError, NotRunningError } from '../admin-client.ts'
+import { AdminClient, CommandError, NotRunningError, RefusedError } from '../admin-client.ts'
 import { foldersOf, isDataDir, type DataDirFlags } from '../data-dir.ts'
 import type { Host } from '../host.ts'
 import { withInstalledData, withStore } from '../local-store.ts'
@@ -24,18 +19,27 @@ import { userOf } from '../user.ts'
 
 interface Flags extends DataDirFlags {
   readonly unusedFor: string
+  readonly below?: string
   readonly dryRun?: true
   readonly json?: true
 }
 
+type PruneRequest = Omit<PruneBody, 'by'>
 type Pruning = (request: PruneRequest) => AsyncIterable<PruneProgress>
 
 const HELP = `
-Example:
+Examples, with leases and with external tokens:
   fencing-proxy prune /jobs/ --unused-for 30d --dry-run
+  fencing-proxy prune /jobs/ --unused-for 30d --below 4200 --dry-run
 
-Old tokens of a pruned scope stay stale, and it can be leased again.
+For --below, take the token of the oldest lock that is still held. All scopes
+must share one counter. A token that is too high can lock owners out for good.
+
+Old tokens of a pruned scope stay stale, and it can have a new owner.
 After the first prune, older releases refuse the store.`
+
+const TOO_OLD =
+  'the running proxy is of a release without --below. Upgrade and restart it. Nothing was deleted'
 
 /** How long a person at a terminal can cancel a store's first prune. */
 const CANCEL_MS = 3_000
@@ -43,9 +47,10 @@ const CANCEL_MS = 3_000
 export function addPruneCommand(program: Command, host: Host): void {
   program
     .command('prune')
-    .description('delete the marks of finished scopes, if leases issued them')
+    .description('delete the marks of finished scopes')
     .argument('<prefix>', "only scopes that begin with this, such as /jobs/ or backup-; '' for all")
-    .requiredOption('--unused-for <time>', 'how long ago the last lease was granted, such as 30d')
+    .requiredOption('--unused-for <time>', 'how long ago the mark last rose, such as 30d')
+    .option('--below <token>', 'for external tokens: no present or future owner has a lower one')
     .option('--dry-run', 'only count')
     .option('--json', 'print the result as JSON')
     .option('--data <directory>', 'the data directory (default: as for serve)')
@@ -71,7 +76,14 @@ async function runPrune(host: Host, prefix: string, flags: Flags): Promise<void>
       true,
     )
   }
-  const request = { prefix, unusedForMs, dryRun: flags.dryRun === true }
+  const { below } = flags
+  if (below !== undefined && parseToken(below) === undefined) {
+    throw new CommandError(
+      `--below must be a token, N or G.N, such as 4200, not "${below}". Nothing was deleted`,
+      true,
+    )
+  }
+  const request = { prefix, unusedForMs, below, dryRun: flags.dryRun === true }
   const run = async (pruning: Pruning) => {
     await warnOfFirstPrune(host, pruning, request)
     const result = await showProgress(pruning(request), request)
@@ -84,16 +96,27 @@ async function runPrune(host: Host, prefix: string, flags: Flags): Promise<void>
     const proxy = new AdminClient(used === undefined ? folders : [used])
     await run((each) => pruneAt(proxy, each))
   } catch (error) {
+    if (below !== undefined) throw explainWithBelow(error)
     if (!(error instanceof NotRunningError)) throw error
     const config = loadStoreSettings(host, flags.config, flags.data)
     if (config === undefined) return
     if (config.leases === undefined) {
-      throw flags.config === undefined ? error : new CommandError(NEEDS_LEASES)
+      throw flags.config === undefined ? error : new CommandError(NEEDS_BELOW)
     }
     await withStore(withInstalledData(config).store, host.say, ({ maintenance }) =>
       run((each) => prune(maintenance, each, config.token.max)),
     )
   }
+}
+
+function explainWithBelow(error: unknown): unknown {
+  if (error instanceof NotRunningError) {
+    return new CommandError(`--below needs a running proxy, but ${error.message}`)
+  }
+  // Every release refuses unknown keys in this request, so none takes it for a plain prune.
+  const isUnknown =
+    error instanceof RefusedError && error.detail.includes('"below", which is unknown')
+  return isUnknown ? new CommandError(TOO_OLD) : error
 }
 
 async function* pruneAt(proxy: AdminClient, request: PruneRequest): AsyncGenerator<PruneProgress> {
@@ -130,13 +153,12 @@ async function warnOfFirstPrune(host: Host, pruning: Pruning, request: PruneRequ
 const CLEAR_LINE = '\r\x1b[K'
 
 /** Returns the final totals. */
-async function showProgress(pruning: AsyncIterable<PruneProgress>, { dryRun }: PruneRequest) {
+async function showProgress(pruning: AsyncIterable<PruneProgress>, request: PruneRequest) {
   const show = (text: string) => process.stderr.isTTY && process.stderr.write(CLEAR_LINE + text)
-  const outcome = dryRun ? 'to prune' : 'pruned'
   let last: PruneProgress | undefined
   try {
     for await (last of pruning) {
-      show(`${thousands(last.scanned)} scanned, ${thousands(last.pruned)} ${outcome}`)
+      show(describeProgress(last, request))
     }
   } finally {
     show('')
@@ -144,23 +166,56 @@ async function showProgress(pruning: AsyncIterable<PruneProgress>, { dryRun }: P
   return last
 }
 
+function describeProgress({ scanned, pruned, limitedBy }: PruneProgress, request: PruneRequest) {
+  const isFirstPass = request.below !== undefined && limitedBy === undefined
+  if (isFirstPass) return `${thousands(scanned)} read to choose the floor`
+  return `${thousands(scanned)} scanned, ${thousands(pruned)} ${request.dryRun ? 'to prune' : 'pruned'}`
+}
+
 const NO_SLASH = "A name need not begin with a slash; the prefix '' covers all scopes."
 
-function describe(result: PruneProgress | undefined, { prefix, dryRun }: PruneRequest): string {
+function describe(result: PruneProgress | undefined, request: PruneRequest): string {
+  const { prefix, below, dryRun } = request
   if (!result?.scanned) {
     const hint = prefix.startsWith('/') ? ` ${NO_SLASH}` : ''
     return `No scope begins with "${sanitize(prefix)}".${hint}`
   }
-  const { scanned, pruned, kept, issueFloor } = result
-  const keptFor = (count: number, why: string) =>
-    count === 0 ? [] : [`Kept ${thousands(count)}: ${why}.`]
   return [
-    `${dryRun ? 'Would prune' : 'Pruned'} ${thousands(pruned)} of ${thousands(scanned)} marks.`,
+    `${dryRun ? 'Would prune' : 'Pruned'} ${thousands(result.pruned)} of ${thousands(result.scanned)} marks.`,
+    ...(below === undefined
+      ? describeIssued(result, dryRun)
+      : describeExternal(result, below, dryRun)),
+  ].join('\n')
+}
+
+function describeIssued({ pruned, kept, issueFloor }: PruneProgress, dryRun: boolean): string[] {
+  return [
     ...keptFor(kept.recent, 'leased too recently'),
     ...keptFor(kept.inUse, 'leased now, or used within the last few minutes'),
     ...keptFor(kept.external, 'external tokens, of unknown origin, or close to token.max'),
     ...(pruned === 0
       ? []
       : [`Scopes without a mark ${dryRun ? 'would' : 'now'} get tokens above ${issueFloor}.`]),
-  ].join('\n')
+  ]
+}
+
+function describeExternal(result: PruneProgress, below: string, dryRun: boolean): string[] {
+  const { pruned, kept, issueFloor, limitedBy, warnings = [] } = result
+  const limit = limitedBy
+    ? `${limitedBy.token}, which was recently used in ${sanitize(limitedBy.scope)}`
+    : `${below}, as --below says`
+  return [
+    ...keptFor(kept.recent, 'raised too recently'),
+    ...keptFor(kept.inUse, 'used within the last few minutes'),
+    ...keptFor(kept.external, 'not below the limit, or close to token.max'),
+    `The limit for the floor is the token ${limit}.`,
+    ...(pruned === 0
+      ? []
+      : [`Scopes without a mark ${dryRun ? 'would' : 'now'} refuse tokens up to ${issueFloor}.`]),
+    ...warnings.map((warning) => `Warning: ${sanitize(warning)}.`),
+  ]
+}
+
+function keptFor(count: number, why: string): string[] {
+  return count === 0 ? [] : [`Kept ${thousands(count)}: ${why}.`]
 }

@@ -1,0 +1,137 @@
+/** Reads which tokens were used from the histories of all replicas. It sends only queries that 0.2.0 knows too. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { highest, parseToken, type Token } from '../../base/token.ts'
+import type { Histories, RecordedUses, Use } from '../../store/prune-floor.ts'
+import { StoreError } from '../../store/store.ts'
+import {
+  HistoryError,
+  type HistoryEntry,
+  type HistoryEvent,
+  type HistoryQuery,
+} from '../../telemetry/history/history.ts'
+import { askAll, type PeerClient, type Reply } from '../peers/client.ts'
+import type { Replies } from '../peers/local.ts'
+import { readable } from '../words.ts'
+import { joinTroubles, troublesOf } from './compose.ts'
+
+interface Replicas {
+  readonly local: Replies
+  /** The other replicas, if the store is shared. */
+  readonly others: PeerClient | undefined
+  /** Only a replica with a valid session knows all others. */
+  readonly replica: { readonly isValid: boolean }
+}
+
+/** The fence admitted the writes of these entries. Stale writes do not count, or a former owner could stop every prune. */
+const USES: readonly HistoryEvent[] = ['takeover', 'write', 'outcome_unknown', 'barrier_timeout']
+
+/** The most entries that a history returns. */
+const PAGE = 1_000
+
+/** One slow response should not end a long prune. A replica that was slow is not asked again for a second. */
+const MAX_TRIES = 3
+const RETRY_MS = 1_100
+
+export function createHistories(replicas: Replicas): Histories {
+  return {
+    usesSince: (since, noMark) => findUses(replicas, since, noMark),
+    gapsSince: async (since) => [
+      ...(await findShortHistories(replicas, since)),
+      ...(await findDroppedUses(replicas, since)),
+    ],
+  }
+}
+
+async function findUses(
+  replicas: Replicas,
+  since: number,
+  noMark: Token | undefined,
+): Promise<RecordedUses> {
+  let lowest: Use | undefined
+  let highestFirst: Token | undefined
+  for await (const entry of entriesSince(replicas, USES, since)) {
+    const { event, scope } = entry
+    const token = parseToken(entry.token ?? '')
+    if (scope === undefined || token === undefined) continue
+    if (lowest === undefined || token < lowest.token) lowest = { scope, token }
+    const from = parseToken(entry.mark ?? '')
+    const isFirst = event === 'takeover' && (from === undefined || from === noMark)
+    if (isFirst) highestFirst = highest(highestFirst, token)
+  }
+  return { lowest, highestFirst }
+}
+
+/** A full history deletes its most frequent event first, so only an earlier write shows that it has all later ones. */
+async function findShortHistories(replicas: Replicas, since: number): Promise<string[]> {
+  const replies = await ask(replicas, { events: ['write'], before: Math.max(0, since), limit: 1 })
+  return replies
+    .filter(({ response }) => response.length === 0)
+    .map(
+      ({ replica }) =>
+        `${nameHistory(replica)} has no write from before the period, so it may be shorter than the period, and lack owners that write seldom`,
+    )
+}
+
+async function findDroppedUses(replicas: Replicas, since: number): Promise<string[]> {
+  const flooded = new Set<string | undefined>()
+  for await (const { result, replica } of entriesSince(replicas, ['left_out'], since)) {
+    if (result === undefined || USES.some((event) => event === result)) flooded.add(replica)
+  }
+  return [...flooded].map(
+    (replica) =>
+      `${nameHistory(replica)} has left out entries within the period, so it may lack owners that write seldom`,
+  )
+}
+
+function nameHistory(replica: string | undefined): string {
+  return replica === undefined ? 'the history' : `the history of the replica ${readable(replica)}`
+}
+
+/** Holds one page of each replica at a time. May yield an entry more than once. */
+async function* entriesSince(
+  replicas: Replicas,
+  events: readonly HistoryEvent[],
+  since: number,
+): AsyncGenerator<HistoryEntry> {
+  // One event at a time, because the rate limit of an event keeps the entries of a millisecond within one page.
+  for (const event of events) {
+    for (let before = Infinity; before > -Infinity;) {
+      const query = { events: [event], since, ...(before < Infinity && { before }), limit: PAGE }
+      const replies = await ask(replicas, query)
+      for (const { replica, response } of replies) {
+        for (const entry of response) yield replica === undefined ? entry : { ...entry, replica }
+      }
+      // A full page may end within a millisecond, so the next one repeats that.
+      const ends = replies.flatMap(({ response }) => response[PAGE - 1] ?? [])
+      before = Math.min(before - 1, Math.max(...ends.map(({ at }) => Date.parse(at) + 1)))
+    }
+  }
+}
+
+/** Rejects with a `StoreError` unless every replica responds. */
+async function ask(
+  replicas: Replicas,
+  query: HistoryQuery,
+): Promise<readonly Reply<HistoryEntry[]>[]> {
+  for (let tries = 1; ; tries++) {
+    const { replies, trouble } = await tryAsk(replicas, query)
+    if (trouble === undefined) return replies
+    if (tries === MAX_TRIES) {
+      throw new StoreError(
+        `a history cannot be read, so it is unknown which tokens are in use: ${trouble}. Nothing is deleted until every replica responds, or has been evicted`,
+      )
+    }
+    await sleep(RETRY_MS)
+  }
+}
+
+async function tryAsk({ local, others, replica }: Replicas, query: HistoryQuery) {
+  if (!replica.isValid) return { replies: [], trouble: 'this replica has no session in the store' }
+  try {
+    const asked = await askAll(local, others, 'history', query)
+    return { replies: asked.replies, trouble: joinTroubles(troublesOf(asked.others)) }
+  } catch (error) {
+    if (!(error instanceof HistoryError)) throw error
+    return { replies: [], trouble: error.message }
+  }
+}

@@ -1,0 +1,146 @@
+/** `POST /prune` with `below`, on real histories. `test/store/prune-below.ts` has the rules of the floor. */
+import assert from 'node:assert/strict'
+import { test, type TestContext } from 'node:test'
+import type { Token } from '../../src/base/token.ts'
+import type { Builders } from '../../src/server/builders.ts'
+import type { PruneProgress } from '../../src/store/prune.ts'
+import { HistoryError, type History } from '../../src/telemetry/history/history.ts'
+import { MAX_PER_EVENT } from '../../src/telemetry/history/tally.ts'
+import {
+  ROUTE,
+  startProxy,
+  startUpstream,
+  temporaryFolder,
+  write,
+  type Overrides,
+} from '../support/harness.ts'
+import { WITHOUT_THREADS } from '../support/threads.ts'
+import { refused, requestSocket } from './ask.ts'
+
+const HOUR_MS = 3_600_000
+
+/** A proxy whose jobs 1 to 5 wrote with the tokens 10 to 50, two hours ago. */
+async function afterFiveJobs(t: TestContext, overrides: Overrides = {}) {
+  const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
+  const realNow = Date.now
+  const clock = { offsetMs: -2 * HOUR_MS }
+  t.mock.method(Date, 'now', () => realNow() + clock.offsetMs)
+  const histories: History[] = []
+  const openHistory: Builders['history'] = (settings) => {
+    const history = WITHOUT_THREADS.history(settings)
+    histories.push(history)
+    return history
+  }
+  const start = () => startProxy(t, url, overrides, { history: openHistory }, folder)
+  let proxy = await start()
+  const send = async (job: number | string, token: number) =>
+    (await write(proxy.port, token, { path: `/jobs/${job}` })).headers['fencing-result']
+  /** A stop ends the presences. */
+  const restart = async () => {
+    await proxy.close()
+    proxy = await start()
+  }
+  for (let job = 1; job <= 5; job++) await send(job, 10 * job)
+  await restart()
+  clock.offsetMs = 0
+
+  const post = (body: object) =>
+    requestSocket(proxy, '/prune', { prefix: '', unusedForMs: HOUR_MS, by: 'root', ...body })
+  /** The last totals, or the error. */
+  const prune = async (body: object = {}) => {
+    const lines = (await post({ below: '999', ...body })).body.trim().split('\n')
+    const last = lines.findLast((line) => line !== '{"done":true}') ?? ''
+    return JSON.parse(last) as Partial<PruneProgress> & { error?: string }
+  }
+  const history = () => histories.at(-1) as History
+  return { clock, send, restart, post, prune, history, proxy: () => proxy }
+}
+
+test('a recorded write limits the floor, and a stale one does not', async (t) => {
+  const { send, restart, prune, proxy } = await afterFiveJobs(t)
+  await send(6, 60)
+  await send(3, 30)
+  await send(2, 15)
+  await restart()
+  assert.deepEqual(await prune(), {
+    scanned: 6,
+    pruned: 2,
+    kept: { external: 3, recent: 1, inUse: 0 },
+    issueFloor: '20',
+    limitedBy: { scope: '/jobs/3', token: '30' },
+    warnings: [],
+  })
+  assert.deepEqual(
+    [await send(2, 15), await send(2, 20), await send(7, 30), await send(2, 21)],
+    ['stale', 'stale', 'accepted', 'accepted'],
+  )
+  assert.equal(await proxy().metric('fencing_pruned_marks_total'), 2)
+  assert.equal(proxy().events('pruned').length, 1)
+})
+
+test('nothing is deleted until a scope has got its first mark within the period', async (t) => {
+  const { send, prune } = await afterFiveJobs(t)
+  await send(5, 60)
+  assert.match((await prune()).error ?? '', /no scope that got its first mark.*Nothing was deleted/)
+  await send(6, 70)
+  assert.equal((await prune()).pruned, 4)
+})
+
+test('with a counter for each scope, the history shows a first token that was overtaken since', async (t) => {
+  const { send, prune } = await afterFiveJobs(t)
+  await send(6, 1)
+  await send(6, 70)
+  const { pruned, issueFloor, limitedBy } = await prune()
+  assert.deepEqual([pruned, issueFloor, limitedBy], [0, null, { scope: '/jobs/6', token: '1' }])
+})
+
+test('observed writes count as uses', async (t) => {
+  const routes = [{ ...ROUTE, mode: 'observe' as const }]
+  const { send, restart, prune } = await afterFiveJobs(t, { routes })
+  await send(6, 60)
+  await send(2, 20)
+  await restart()
+  assert.equal((await prune()).issueFloor, '10')
+})
+
+test('reads every page of a history, and says if it is short or has left out entries', async (t) => {
+  const { clock, send, prune, history } = await afterFiveJobs(t)
+  const note = (scope: string, token: number) =>
+    history().note({ event: 'write', scope, token: BigInt(token) as Token })
+  note('/jobs/3', 30)
+  for (let round = 1; round <= 5; round++) {
+    clock.offsetMs += 10_000
+    for (let i = 0; i < MAX_PER_EVENT; i++) note(`/other/${round}/${i}`, 100)
+  }
+  clock.offsetMs += 10_000
+  await send(6, 60)
+  const { limitedBy, warnings } = await prune({ dryRun: true })
+  assert.deepEqual([limitedBy, warnings], [{ scope: '/jobs/3', token: '30' }, []])
+
+  for (let i = 0; i <= MAX_PER_EVENT; i++) note(`/flood/${i}`, 100)
+  assert.match(
+    String((await prune({ dryRun: true })).warnings),
+    /^the history has left out entries/,
+  )
+  const longer = await prune({ dryRun: true, unusedForMs: 3 * HOUR_MS })
+  assert.match(String(longer.warnings), /^the history .* shorter than the period/)
+})
+
+test('nothing is deleted if the history cannot be read', async (t) => {
+  const { send, prune, history, proxy } = await afterFiveJobs(t)
+  await send(6, 60)
+  t.mock.method(history(), 'find', () => Promise.reject(new HistoryError('its disk has failed')))
+  assert.match((await prune()).error ?? '', /^a history cannot be read.*its disk has failed/)
+  assert.equal(await proxy().metric('fencing_scopes'), 6)
+})
+
+test('a bad token, and a token with leases on, are refused', async (t) => {
+  const { post } = await afterFiveJobs(t)
+  for (const below of ['', 'x', '-1', '007', '1.2.3', '5~seal', null, 1.1])
+    refused(await post({ below }), 400)
+  assert.match(refused(await post({}), 409).detail, /--below TOKEN/)
+
+  const leasing = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
+  const body = { prefix: '', unusedForMs: 0, below: '5', by: 'root' }
+  assert.match(refused(await requestSocket(leasing, '/prune', body), 409).detail, /^Leases are on/)
+})
