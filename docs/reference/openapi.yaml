@@ -1511,7 +1511,7 @@ components:
           items:
             type: string
     ApiFailing:
-      description: No connection to the API since its last response, or three or more failed writes since the last success.
+      description: No connection to the API since its last response, or recent writes that mostly fail there.
       type: object
       required:
         - severity
@@ -1532,13 +1532,33 @@ components:
           type: string
         reason:
           type: string
-          description: 'That of the last: a result, a status or an error.'
+          description: A result, a status or an error.
+        replica:
+          type: string
+          description: Present if all came to this other replica.
+        writes:
+          type: number
+          description: '`count` of so many recent writes have not worked.'
+        reasons:
+          type: array
+          items:
+            type: object
+            required:
+              - reason
+              - count
+            properties:
+              reason:
+                type: string
+              count:
+                type: number
+          description: Each is a result, a status of the API, `reset` or `timeout`. The most frequent comes first.
+        isLocal:
+          type: boolean
+          description: There are several replicas, and all these writes came to the responding one.
         kind:
           anyOf:
             - const: api_unreachable
             - const: writes_failing
-        replica:
-          type: string
         routes:
           type: array
           items:
@@ -1555,7 +1575,7 @@ components:
         userAgent:
           type: string
     WritesRefused:
-      description: The last ten or more writes of a route were refused, and not as stale.
+      description: The recent writes of a route are mostly refused.
       type: object
       required:
         - severity
@@ -1577,11 +1597,34 @@ components:
           type: string
         reason:
           type: string
-          description: 'That of the last: a result, a status or an error.'
+          description: A result, a status or an error.
+        replica:
+          type: string
+          description: Present if all came to this other replica.
+        writes:
+          type: number
+          description: '`count` of so many recent writes have not worked.'
+        reasons:
+          type: array
+          items:
+            type: object
+            required:
+              - reason
+              - count
+            properties:
+              reason:
+                type: string
+              count:
+                type: number
+          description: Each is a result, a status of the API, `reset` or `timeout`. The most frequent comes first.
+        isLocal:
+          type: boolean
+          description: There are several replicas, and all these writes came to the responding one.
         kind:
           const: writes_refused
         route:
           type: string
+          description: '`none` stands for writes that have a token, but no route.'
         senders:
           type: array
           items:
@@ -1614,7 +1657,10 @@ components:
           type: string
         reason:
           type: string
-          description: 'That of the last: a result, a status or an error.'
+          description: A result, a status or an error.
+        replica:
+          type: string
+          description: Present if all came to this other replica.
         kind:
           const: leases_refused
         senders:
@@ -1989,6 +2035,9 @@ components:
         until:
           type: string
           description: The last of those.
+        unlistedUntil:
+          type: string
+          description: The last write that enforcing may still refuse, and that was only counted. Absent after 26 hours.
         isPassing:
           type: boolean
           description: Writes have succeeded since `until`, and enforcing would have passed them all.
@@ -2003,7 +2052,7 @@ components:
               type: number
           description: 'Present until a write that would have passed gets a status below 400: how many got another, and the lowest.'
     NothingFencedYet:
-      description: No write has passed the fence and succeeded under the current modes and upstream.
+      description: No write has passed the fence and succeeded under the current routes and upstream.
       type: object
       required:
         - severity
@@ -2074,7 +2123,7 @@ components:
           type: string
         isRest:
           type: boolean
-          description: There was no room to list these writes. The fields above describe only the last of them.
+          description: There was no room to list these writes. The fields above describe only the last of them, and are empty if the writes are old, or the routes have changed.
         count:
           type: number
         since:
@@ -2094,7 +2143,7 @@ components:
       properties:
         route:
           type: string
-          description: Its path. `none` stands for writes without a route, and `others` for routes beyond the limit of the records.
+          description: Its path. `none` stands for writes without a route, and `others` for removed routes and those beyond the limit of the records.
         mode:
           anyOf:
             - const: enforce
@@ -2146,7 +2195,6 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/RefusalView'
-          description: Of the last eight days.
     NameView:
       description: A declared name, and the writes that the fence has accepted under it, or would have.
       type: object

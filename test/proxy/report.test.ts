@@ -11,6 +11,7 @@ import type { ReportDependencies } from '../../src/proxy/report/dependencies.ts'
 import type { Request } from '../../src/proxy/request.ts'
 import type { ProxySettings } from '../../src/proxy/settings.ts'
 import { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
+import { resultOf } from '../../src/telemetry/records/result.ts'
 import {
   forwarded,
   left,
@@ -75,7 +76,7 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
     },
     recorder: {
       recordExchange: () => undefined,
-      record: (_: unknown, __: unknown, result: string) => (recorded = result),
+      record: (_: unknown, event: WriteEvent) => (recorded = resultOf(event)),
     },
     accessLog: { recordResult: () => undefined },
     clients: { of: () => ({ remote: '10.0.0.7' }) },

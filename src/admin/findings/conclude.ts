@@ -11,6 +11,7 @@ import type { Finding, Severity } from './finding.ts'
 import { judgeLostMarks } from './lost-marks.ts'
 import { judgeNames } from './names.ts'
 import { judgeProxies } from './proxies.ts'
+import { judgeRecentWrites } from './recent-writes.ts'
 import { judgeRefusals } from './refusals.ts'
 import { judgeScopes } from './scopes.ts'
 import { judgeSources } from './sources.ts'
@@ -24,6 +25,7 @@ export function conclude(evidence: Evidence): Finding[] {
     ...judgeLostMarks(evidence),
     ...judgeConditions(evidence),
     ...judgeStreaks(evidence),
+    ...judgeRecentWrites(evidence),
     ...judgeTimes(evidence),
     ...judgeScopes(evidence),
     ...judgeRefusals(evidence),
@@ -64,6 +66,15 @@ const URGENCY: readonly Finding['kind'][] = [
   'unlisted_proxy',
 ]
 
+/** While these need no action, they are more likely effects than causes. */
+const OF_FAILURES: readonly Finding['kind'][] = [
+  'api_unreachable',
+  'writes_failing',
+  'writes_refused',
+]
+
 function rank({ kind, severity }: { kind: Finding['kind']; severity: Severity }): number {
+  const isMinor = severity === 'warning' && OF_FAILURES.includes(kind)
+  if (isMinor) return URGENCY.indexOf('settling_after_restart') + 0.5
   return URGENCY.indexOf(kind) + (severity === 'note' ? URGENCY.length : 0)
 }

@@ -1,50 +1,72 @@
 /** Findings about whether anything is enforced. Pure. */
 import { maxBy, sumBy } from '../../base/lists.ts'
+import { hasUnlisted } from '../../telemetry/records/refusal-table.ts'
 import {
-  NIGHTLY_MS,
   NO_ROUTE,
   OVERLAPPED,
+  STALE,
+  TRANSIENT,
   type RouteRecord,
 } from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, type Recorded } from './evidence.ts'
+import { isoTime, isRecent, latest, routeRecords, type Recorded } from './evidence.ts'
 import type { Finding, NotEnforcing } from './finding.ts'
 import { countWrites } from './route-table.ts'
 
 export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
   const { config, reports, now } = evidence
-  const records = routeRecords(evidence).filter(({ mode }) => mode !== undefined)
-  const recordingSince = Math.min(now, ...reports.map(({ records }) => records.since))
+  const since = Math.min(now, ...reports.map(({ records }) => records.since))
   const enforcing = config.routes.filter(({ mode }) => mode === 'enforce').length
   const observing = config.routes.filter(({ mode }) => mode === 'observe').length
   if (observing > 0 || enforcing === 0) {
-    const observed = records.filter((record) => isObserved(record, enforcing))
-    const refused = observed
-      .flatMap(({ rows }) => rows)
-      .filter(({ handling, reason }) => handling === 'observed' && reason !== OVERLAPPED)
-    const last = maxBy(refused, ({ until }) => until)
-    // No later write corrects one that still has no route.
-    const lacksRoute = refused.some(
-      (group) => group.route === NO_ROUTE && now - group.until < NIGHTLY_MS,
-    )
-    const first = maxBy(observed, ({ since }) => -since)
-    yield {
-      kind: 'not_enforcing',
-      severity: 'warning',
-      enforcing,
-      observing,
-      byFlag: config.observe !== undefined,
-      since: isoTime(first?.since ?? recordingSince),
-      writes: sumBy(observed, (record) => record.observed),
-      wouldRefuse: sumBy(refused, ({ count }) => count),
-      until: last && isoTime(last.until),
-      isPassing: last && !lacksRoute && observed.some((one) => one.lastSuccessAt > last.until),
-      withoutSuccess: withoutSuccess(observed),
-    }
+    const byFlag = config.observe !== undefined
+    const facts = { enforcing, observing, byFlag, ...factsOfObserved(evidence, since) }
+    yield { kind: 'not_enforcing', severity: 'warning', ...facts }
   }
-  const hasFenced = records.some(({ mode, lastFencedAt }) => mode === 'enforce' && lastFencedAt > 0)
-  if (enforcing === 0 || hasFenced) return
-  const writes = sumBy(records, countWrites)
-  yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(recordingSince), writes }
+  // 0.3.0 has no digest. It also takes a 401 for a success.
+  const hasWorked = reports.some(
+    ({ records }) =>
+      records.digest !== undefined && records.routes.some(({ lastFencedAt }) => lastFencedAt > 0),
+  )
+  if (enforcing === 0 || hasWorked) return
+  const writes = sumBy(routeRecords(evidence), countWrites)
+  yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(since), writes }
+}
+
+function factsOfObserved(evidence: Recorded, recordingSince: number) {
+  const { now } = evidence
+  // Only a route that now enforces takes its observed writes out of the totals.
+  const observed = routeRecords(evidence).filter(
+    ({ route, mode, observed }) => observed > 0 && (mode !== 'enforce' || route === NO_ROUTE),
+  )
+  const listed = observed.flatMap(({ rows }) => rows).filter(wouldBeRefused)
+  const dropped = observed.flatMap((record) => record.dropped ?? []).filter(wouldBeRefused)
+  const last = maxBy([...listed, ...dropped], ({ until }) => until)
+  // No later write corrects one that still has no route.
+  const lacksRoute = listed.some(({ route, until }) => route === NO_ROUTE && isRecent(until, now))
+  const unlistedUntil = latest([
+    ...listed
+      .filter(needsCorrection)
+      .filter(hasUnlisted)
+      .map(({ until }) => until),
+    ...dropped.filter(needsCorrection).map(({ openUntil }) => openUntil),
+  ])
+  return {
+    since: isoTime(maxBy(observed, ({ since }) => -since)?.since ?? recordingSince),
+    writes: sumBy(observed, (record) => record.observed),
+    wouldRefuse: sumBy([...listed, ...dropped], ({ count }) => count),
+    until: last && isoTime(last.until),
+    unlistedUntil: isRecent(unlistedUntil, now) ? isoTime(unlistedUntil) : undefined,
+    isPassing: last && !lacksRoute && observed.some((one) => one.lastSuccessAt > last.until),
+    withoutSuccess: withoutSuccess(observed.filter(({ mode }) => mode === 'observe')),
+  }
+}
+
+function wouldBeRefused({ handling, reason }: { handling: string; reason: string }): boolean {
+  return handling === 'observed' && reason !== OVERLAPPED
+}
+
+function needsCorrection({ reason }: { reason: string }): boolean {
+  return !STALE.has(reason) && !TRANSIENT.has(reason)
 }
 
 function withoutSuccess(observed: readonly RouteRecord[]): NotEnforcing['withoutSuccess'] {
@@ -52,9 +74,4 @@ function withoutSuccess(observed: readonly RouteRecord[]): NotEnforcing['without
   const status = maxBy(answers, ({ best }) => -best)?.best
   if (status !== undefined && status < 400) return undefined
   return { count: sumBy(answers, ({ count }) => count), status }
-}
-
-/** While no route enforces, even a `pass` route forwards writes that it would otherwise refuse as ambiguous. */
-function isObserved({ mode, observed }: RouteRecord, enforcing: number): boolean {
-  return observed > 0 && (mode === 'observe' || (mode === 'pass' && enforcing === 0))
 }

@@ -1,9 +1,14 @@
 /** All that findings are drawn from. */
 import type { Condition } from '../../base/conditions.ts'
-import { groupBy } from '../../base/lists.ts'
+import { groupBy, maxBy } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
 import type { Routes } from '../../routing/route.ts'
-import type { Example, Records, RouteRecord } from '../../telemetry/records/types.ts'
+import {
+  NIGHTLY_MS,
+  type Example,
+  type Records,
+  type RouteRecord,
+} from '../../telemetry/records/types.ts'
 import type { ReplicaView, ScopeView, Settings } from '../views.ts'
 import type { WriteExample, Writer } from './finding.ts'
 import type { ForwardedStale } from './wrong-marks.ts'
@@ -44,6 +49,21 @@ export interface Evidence extends Recorded {
 /** The records of all replicas. Those of routes that were removed are included. */
 export function routeRecords({ reports }: Pick<Recorded, 'reports'>): RouteRecord[] {
   return reports.flatMap(({ records }) => records.routes)
+}
+
+/** A finding that is not checked live ends when its last evidence is no longer recent. */
+export function isRecent(at: number, now: number): boolean {
+  return now - at < NIGHTLY_MS
+}
+
+/** 0 if there are no times. */
+export function latest(times: readonly number[]): number {
+  return maxBy(times, (time) => time) ?? 0
+}
+
+/** The latest time of each key. */
+export function lastTimes<Key>(times: readonly (readonly [Key, number])[]): Map<Key, number> {
+  return new Map(times.toSorted((a, b) => a[1] - b[1]))
 }
 
 export function isoTime(at: number): string {

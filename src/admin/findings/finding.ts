@@ -77,26 +77,38 @@ export interface ModesDiffer extends Judged {
   readonly replicas: readonly string[]
 }
 
-/** Requests that have all failed or were all refused. */
-interface InARow extends Judged {
+/** Requests that have failed or were refused. */
+interface Failed extends Judged {
   readonly count: number
   readonly since: string
   readonly until: string
-  /** That of the last: a result, a status or an error. */
+  /** A result, a status or an error. */
   readonly reason: string
+  /** Present if all came to this other replica. */
+  readonly replica?: string | undefined
 }
 
-/** No connection to the API since its last response, or three or more failed writes since the last success. */
-export interface ApiFailing extends InARow {
+/** The recent writes do not mostly work. These fields are absent in `api_unreachable`, and in 0.3.0. */
+interface FailedWrites extends Failed {
+  /** `count` of so many recent writes have not worked. */
+  readonly writes?: number | undefined
+  /** Each is a result, a status of the API, `reset` or `timeout`. The most frequent comes first. */
+  readonly reasons?: readonly { readonly reason: string; readonly count: number }[] | undefined
+  /** There are several replicas, and all these writes came to the responding one. */
+  readonly isLocal?: boolean | undefined
+}
+
+/** No connection to the API since its last response, or recent writes that mostly fail there. */
+export interface ApiFailing extends FailedWrites {
   readonly kind: 'api_unreachable' | 'writes_failing'
-  readonly replica?: string | undefined
   /** Those of the failed writes. */
   readonly routes: readonly string[]
 }
 
-/** The last ten or more writes of a route were refused, and not as stale. */
-export interface WritesRefused extends InARow {
+/** The recent writes of a route are mostly refused. */
+export interface WritesRefused extends FailedWrites {
   readonly kind: 'writes_refused'
+  /** `none` stands for writes that have a token, but no route. */
   readonly route: string
   /** The first few. */
   readonly senders: readonly string[]
@@ -105,7 +117,7 @@ export interface WritesRefused extends InARow {
 }
 
 /** The last ten or more requests for a lease were invalid or forbidden. */
-export interface LeasesRefused extends InARow {
+export interface LeasesRefused extends Failed {
   readonly kind: 'leases_refused'
   readonly senders: readonly string[]
 }
@@ -257,6 +269,8 @@ export interface NotEnforcing extends Judged {
   readonly wouldRefuse: number
   /** The last of those. */
   readonly until?: string | undefined
+  /** The last write that enforcing may still refuse, and that was only counted. Absent after 26 hours. */
+  readonly unlistedUntil?: string | undefined
   /** Writes have succeeded since `until`, and enforcing would have passed them all. */
   readonly isPassing?: boolean | undefined
   /** Present until a write that would have passed gets a status below 400: how many got another, and the lowest. */
@@ -264,7 +278,7 @@ export interface NotEnforcing extends Judged {
     { readonly count: number; readonly status?: number | undefined } | undefined
 }
 
-/** No write has passed the fence and succeeded under the current modes and upstream. */
+/** No write has passed the fence and succeeded under the current routes and upstream. */
 export interface NothingFencedYet extends Judged {
   readonly kind: 'nothing_fenced_yet'
   readonly since: string
@@ -283,7 +297,7 @@ export interface NameView {
 
 /** A route, and the writes that all replicas have recorded for it. */
 export interface RouteView {
-  /** Its path. `none` stands for writes without a route, and `others` for routes beyond the limit of the records. */
+  /** Its path. `none` stands for writes without a route, and `others` for removed routes and those beyond the limit of the records. */
   readonly route: string
   readonly mode: 'enforce' | 'observe' | 'pass'
   /** The patterns of the scopes that workers may name. */
@@ -300,7 +314,6 @@ export interface RouteView {
   readonly lastFailureAt?: string | undefined
   /** From its last byte to the end of the response. */
   readonly slowest?: { readonly durationMs: number; readonly example: WriteExample } | undefined
-  /** Of the last eight days. */
   readonly refusals: readonly RefusalView[]
 }
 
@@ -314,7 +327,7 @@ export interface RefusalView {
   readonly path: string
   readonly sender: string
   readonly userAgent?: string | undefined
-  /** There was no room to list these writes. The fields above describe only the last of them. */
+  /** There was no room to list these writes. The fields above describe only the last of them, and are empty if the writes are old, or the routes have changed. */
   readonly isRest: boolean
   readonly count: number
   readonly since: string

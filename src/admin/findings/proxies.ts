@@ -1,8 +1,7 @@
 /** Finds proxies in front of this one that hide the senders. Pure. */
 import { maxBy, unique } from '../../base/lists.ts'
 import { Clients } from '../../http/client.ts'
-import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, type Recorded } from './evidence.ts'
+import { isoTime, isRecent, routeRecords, type Recorded } from './evidence.ts'
 import type { Finding } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
 
@@ -15,7 +14,7 @@ export function* judgeProxies(evidence: Recorded): Iterable<Finding> {
       ...slowest,
     ])
     .flatMap(({ example: { proxy }, at }) => (proxy === undefined ? [] : { proxy, at }))
-    .filter(({ proxy, at }) => evidence.now - at < NIGHTLY_MS && !clients.trusts(proxy))
+    .filter(({ proxy, at }) => isRecent(at, evidence.now) && !clients.trusts(proxy))
   const last = maxBy(seen, ({ at }) => at)
   if (last === undefined) return
   const addresses = unique(seen.map(({ proxy }) => proxy)).slice(0, NAMED_SENDERS)

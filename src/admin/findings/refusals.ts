@@ -4,34 +4,50 @@ import { isReadOnly, readingWord } from '../../base/methods.ts'
 import { MAX_SUGGESTIONS } from '../../routing/suggest/draft.ts'
 import { suggestPassing } from '../../routing/suggest/reads.ts'
 import { suggestRoutes } from '../../routing/suggest/suggest.ts'
-import { requestKey } from '../../telemetry/records/passed.ts'
-import { routeKey } from '../../telemetry/records/refusal-table.ts'
+import { requestKey, senderKey } from '../../telemetry/records/passed.ts'
+import { hasUnlisted, routeKey } from '../../telemetry/records/refusal-table.ts'
 import {
   CHECK_FAILED,
-  NIGHTLY_MS,
   OVERLAPPED,
   STALE,
   TRANSIENT,
   type Mode,
   type RefusalGroup,
 } from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, showExample, writersOf, type Evidence } from './evidence.ts'
+import {
+  isoTime,
+  isRecent,
+  lastTimes,
+  routeRecords,
+  showExample,
+  writersOf,
+  type Evidence,
+} from './evidence.ts'
 import type { Finding, NoRoute, PossibleRead, Refusals, Severity, WriteExample } from './finding.ts'
 import { NAMED_SENDERS } from './streaks.ts'
 import { withoutMisjudged } from './wrong-marks.ts'
 
-type Judged = RefusalGroup & { readonly severity: Severity }
+type Judged = RefusalGroup & {
+  readonly severity: Severity
+  /** The same request has since come in a form that would pass, from any sender. */
+  readonly hasPassed: boolean
+}
 type Alike = readonly [Judged, ...Judged[]]
 
 export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
   const modes = new Set(evidence.config.routes.map(({ mode }) => mode))
   const onlyObserves =
     evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
+  const passedAt = lastTimes(evidence.reports.flatMap(({ records }) => records.passed ?? []))
+  const hasPassed = (group: RefusalGroup, key: string) =>
+    isCorrectable(group) && (passedAt.get(key) ?? 0) > group.until
   const groups = routeRecords(evidence).flatMap(({ rows, mode }) =>
     rows
-      .filter(({ until }) => evidence.now - until < NIGHTLY_MS)
-      // A refused stale write is the product at work.
+      .filter(({ until }) => isRecent(until, evidence.now))
+      // `recent-writes.ts` judges whether refused stale writes are the fence at work.
       .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
+      .filter((group) => hasUnlisted(group) || !hasPassed(group, senderKey(group.example)))
+      .map((group) => ({ ...group, hasPassed: hasPassed(group, requestKey(group.example)) }))
       .map((group) => ({ ...group, severity: severityOf(group, mode, onlyObserves) })),
   )
   const keyOf = (group: Judged) =>
@@ -40,21 +56,35 @@ export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
     yield alike[0].reason === 'unmatched' ? noRoute(alike, evidence) : refusals(alike, evidence)
 }
 
-/** A write needs action while it is let through that enforcing would stop. `streaks.ts` judges real refusals. */
-function severityOf(group: RefusalGroup, mode: Mode | undefined, onlyObserves: boolean): Severity {
+/** A stale or overlapping write may have done harm, which no later write undoes. */
+function isCorrectable({ handling, reason }: RefusalGroup): boolean {
+  return handling === 'observed' && reason !== 'stale' && reason !== OVERLAPPED
+}
+
+/** A write needs action while it is let through that enforcing would stop. `recent-writes.ts` judges real refusals. */
+function severityOf(
+  group: Omit<Judged, 'severity'>,
+  mode: Mode | undefined,
+  onlyObserves: boolean,
+): Severity {
   // The write was refused, but a proxy with such a bug must not say that all is well.
   if (group.reason === CHECK_FAILED) return 'warning'
+  // Its sender expects a fence.
+  if (group.handling === 'passed' && group.reason === 'unmatched' && group.example.hasToken)
+    return 'warning'
   if (group.handling !== 'observed' || TRANSIENT.has(group.reason)) return 'note'
   // An ambiguous write is forwarded on any route, as long as none enforces.
   const isStillForwarded = mode === 'observe' || (onlyObserves && group.reason !== 'unmatched')
-  return isStillForwarded ? 'action' : 'note'
+  if (!isStillForwarded) return 'note'
+  // The job may run elsewhere each time, or the other sender may be another job.
+  return group.hasPassed && !hasUnlisted(group) ? 'warning' : 'action'
 }
 
 /** A reader has no token, and its path need not name a scope. */
 const OF_READERS: ReadonlySet<string> = new Set(['missing', 'ambiguous', 'unscoped'])
 
 function refusals(groups: Alike, evidence: Evidence): Refusals {
-  const [{ route, reason, handling }] = groups
+  const [{ route, reason }] = groups
   const kind =
     reason === 'stale'
       ? 'stale_forwarded'
@@ -65,20 +95,14 @@ function refusals(groups: Alike, evidence: Evidence): Refusals {
   // A token without its name is a writer's mistake.
   const readers = groups.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
   const reads = OF_READERS.has(reason) ? findReads(readers, evidence) : []
-  const isCorrectable = kind === 'refusals' && handling === 'observed'
-  const uncorrected = isCorrectable ? findUncorrected(groups, evidence) : undefined
+  const uncorrected = isCorrectable(groups[0]) ? findUncorrected(groups) : undefined
   return { kind, route, reason, readingMethods, reads, uncorrected, ...factsOf(groups) }
 }
 
 const MAX_UNCORRECTED = 20
 
-/** A write may have been corrected at any replica. */
-function findUncorrected(groups: Alike, { reports }: Evidence): WriteExample[] {
-  const passed = reports.flatMap(({ records }) => records.passed ?? [])
-  const passedAt = new Map(passed.sort((a, b) => a[1] - b[1]))
-  const open = groups.filter(
-    ({ example, until }) => (passedAt.get(requestKey(example)) ?? 0) <= until,
-  )
+function findUncorrected(groups: Alike): WriteExample[] {
+  const open = groups.filter(({ hasPassed }) => !hasPassed)
   const distinct = groupBy(open, ({ example }) => `${example.sender}\n${requestKey(example)}`).map(
     ([group]) => group.example,
   )

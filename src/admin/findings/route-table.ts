@@ -1,9 +1,11 @@
 /** Merges the records of all replicas into the table of routes. Pure. */
 import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
+import { modeOfOtherRoutes } from '../../telemetry/records/route-record.ts'
 import { routeKey, shapeOf } from '../../telemetry/records/refusal-table.ts'
 import {
   LISTED_MS,
   NO_ROUTE,
+  OTHER_ROUTES,
   type Mode,
   type RouteRecord,
   type RefusalGroup,
@@ -14,14 +16,21 @@ import type { RefusalView, RouteView } from './finding.ts'
 /** Routes without a write are listed only until the table has this many. */
 export const MAX_IDLE_ROUTES = 20
 
+type Listed = Omit<RefusalGroup, 'route' | 'isPass' | 'placement'>
 type Current = RouteRecord & { readonly mode: Mode }
 
 /** In the order of the configuration. Writes without a route come last. */
 export function createRouteTable(evidence: Recorded): RouteView[] {
   const { config, now } = evidence
-  const records = routeRecords(evidence).filter(isListed)
+  const records = routeRecords(evidence)
+    .filter((record) => countWrites(record) + record.rows.length > 0)
+    .map((record): Current => {
+      const { mode, isPass } = record
+      if (mode !== undefined) return { ...record, mode }
+      return { ...record, route: OTHER_ROUTES, mode: modeOfOtherRoutes(config.routes, isPass) }
+    })
   const used = groupBy(records, (record) => `${record.mode} ${routeKey(record)}`)
-  const table = used.map((group) => mergeRoute(group, now))
+  const table = used.map((group) => mergeRoute(group, now, config.history.keepMs))
   const listed = new Set(records.map(routeKey))
   for (const { path: route, mode } of config.routes) {
     if (table.length >= MAX_IDLE_ROUTES) break
@@ -55,11 +64,12 @@ export function countWrites({ results }: RouteRecord): number {
   return sumBy(Object.values(results), (count) => count)
 }
 
-function isListed(record: RouteRecord): record is Current {
-  return record.mode !== undefined && countWrites(record) + record.rows.length > 0
-}
-
-function mergeRoute(records: readonly [Current, ...Current[]], now: number): RouteView {
+/** A replica of 0.3.0 sends details that are older than `keepMs`. */
+function mergeRoute(
+  records: readonly [Current, ...Current[]],
+  now: number,
+  keepMs: number,
+): RouteView {
   const [{ route, mode }] = records
   const results = groupBy(
     records.flatMap((record) => Object.entries(record.results)),
@@ -72,12 +82,15 @@ function mergeRoute(records: readonly [Current, ...Current[]], now: number): Rou
     return at === 0 ? undefined : isoTime(at)
   }
   const slowest = maxBy(
-    records.flatMap((record) => record.slowest),
+    records.flatMap((record) => record.slowest).filter(({ at }) => now - at <= keepMs),
     (write) => write.durationMs,
   )
-  const groups = records
-    .flatMap((record) => record.rows)
-    .filter(({ until }) => now - until < LISTED_MS)
+  const groups = records.flatMap(({ rows, dropped = [] }) => [
+    ...rows.map((group) =>
+      now - group.until > Math.min(keepMs, LISTED_MS) ? withoutDetails(group) : group,
+    ),
+    ...dropped.map(withoutDetails),
+  ])
   return {
     route,
     mode,
@@ -92,17 +105,22 @@ function mergeRoute(records: readonly [Current, ...Current[]], now: number): Rou
   }
 }
 
+function withoutDetails(refusals: Omit<Listed, 'rest' | 'example'>): Listed {
+  const example = { method: '', path: '', sender: '', isUpgrade: false, hasToken: false }
+  return { ...refusals, rest: 'senders', example }
+}
+
 function groupKey({
   reason,
   handling,
   rest,
   example: { method, path, sender, userAgent },
-}: RefusalGroup): string {
+}: Listed): string {
   const what = rest === undefined ? [method, shapeOf(path), userAgent] : []
   return JSON.stringify([reason, handling, rest, rest === 'senders' ? '' : sender, what])
 }
 
-function mergeGroups(groups: readonly [RefusalGroup, ...RefusalGroup[]]): RefusalView {
+function mergeGroups(groups: readonly [Listed, ...Listed[]]): RefusalView {
   const { reason, handling, rest, example, until } = maxBy(groups, (group) => group.until)
   return {
     reason,

@@ -1,16 +1,9 @@
-/** Findings about requests that fail, or are refused, one after the other. Pure. */
-import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
-import { longestWaitMs } from '../../config/settle.ts'
-import { routeKey } from '../../telemetry/records/refusal-table.ts'
-import {
-  DAY_MS,
-  NO_ROUTE,
-  TRANSIENT,
-  type RouteRecord,
-  type Streak,
-} from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, writersOf, type Recorded } from './evidence.ts'
-import type { Finding, Severity } from './finding.ts'
+/** Findings about requests in a row that have found no API, or were refused a lease. Pure. */
+import { maxBy, sumBy, unique } from '../../base/lists.ts'
+import { recentOf } from '../../telemetry/records/recent.ts'
+import type { Records, Streak } from '../../telemetry/records/types.ts'
+import { isoTime, isRecent, latest, type Recorded } from './evidence.ts'
+import type { Finding } from './finding.ts'
 
 export const REFUSALS_IN_A_ROW = 10
 export const FAILURES_IN_A_ROW = 3
@@ -18,116 +11,82 @@ export const FAILURES_IN_A_ROW = 3
 /** Clients that are told to try again do so within this time. */
 const RETRY_WITHIN_MS = 5 * 60_000
 
+/** A shorter outage may be a restart of the API. */
+const RESTART_MS = 30_000
+
 /** How many senders a finding names. */
 export const NAMED_SENDERS = 5
 
+type Period = Omit<Streak, 'reason'>
+
 export function* judgeStreaks(evidence: Recorded): Iterable<Finding> {
-  for (const { replica, records } of evidence.reports) {
-    if (records.unreachable === undefined) continue
-    const facts = factsOf([records.unreachable])
-    yield { kind: 'api_unreachable', severity: 'action', replica, routes: [], ...facts }
-  }
-  const records = routeRecords(evidence)
-  yield* judgeFailures(records, evidence.now)
-  // Scanners send writes without a route.
-  const routed = records.filter(({ route }) => route !== NO_ROUTE)
-  for (const ofRoute of groupBy(routed, routeKey)) yield* judgeRefusals(ofRoute, evidence)
+  yield* judgeUnreachable(evidence)
   yield* judgeLeaseRefusals(evidence)
 }
 
-function* judgeFailures(records: readonly RouteRecord[], now: number): Iterable<Finding> {
-  const lastSuccessAt = latest(records.map((record) => record.lastSuccessAt))
-  // While other writes succeed, a route that nobody uses any more says little about the API.
-  const streaks = records.flatMap(({ route, mode, failures }) => {
-    if (failures === undefined) return []
-    const isInUse = mode !== undefined && now - failures.until < DAY_MS
-    return isInUse || failures.until >= lastSuccessAt ? { ...failures, route } : []
-  })
-  const unbroken = findUnbroken(streaks, lastSuccessAt, FAILURES_IN_A_ROW)
-  if (unbroken === undefined) return
-  const routes = unique(unbroken.map(({ route }) => route))
-  yield { kind: 'writes_failing', severity: 'action', routes, ...factsOf(unbroken) }
-}
-
-/** `records` are those of one route, from all replicas. */
-function* judgeRefusals(
-  records: readonly [RouteRecord, ...RouteRecord[]],
-  evidence: Recorded,
-): Iterable<Finding> {
-  const lastForwardedAt = latest(records.map((record) => record.lastForwardedAt))
-  // A replica that no longer gets the route's writes cannot end its streak.
-  const streaks = records
-    .flatMap(({ refusals }) => refusals ?? [])
-    .filter(({ until }) => until >= lastForwardedAt || evidence.now - until < DAY_MS)
-  const unbroken = findUnbroken(streaks, lastForwardedAt, REFUSALS_IN_A_ROW)
-  if (unbroken === undefined) return
-  const facts = factsOf(unbroken)
-  const groups = records
-    .flatMap(({ rows }) => rows)
-    .filter(({ handling, reason }) => handling === 'refused' && reason === facts.reason)
-    .filter(({ until }) => until >= Date.parse(facts.since))
-  yield {
-    kind: 'writes_refused',
-    severity: severityOfRefusals(facts, evidence),
-    route: records[0].route,
-    senders: unique(groups.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS),
-    writers: writersOf(groups).slice(0, NAMED_SENDERS),
-    ...facts,
-  }
-}
-
-/** A 503 needs action only while it goes on. A new owner also gets `busy` during the waits that the settings allow. */
-function severityOfRefusals(
-  facts: ReturnType<typeof factsOf>,
-  { config, now }: Recorded,
-): Severity {
-  if (!TRANSIENT.has(facts.reason)) return 'action'
-  const [since, until] = [Date.parse(facts.since), Date.parse(facts.until)]
-  const mayBeWaiting = facts.reason === 'busy' && until - since <= longestWaitMs(config)
-  return mayBeWaiting || now - until > RETRY_WITHIN_MS ? 'warning' : 'action'
-}
-
-function* judgeLeaseRefusals({ reports, config, now }: Recorded): Iterable<Finding> {
-  const all = reports.map(({ records }) => records.leases)
-  const streaks = all.flatMap(({ refusals, senders }) => {
-    if (refusals === undefined || now - refusals.until > DAY_MS) return []
-    // A restart may have turned the leases on or off.
-    const isCurrent = (refusals.reason === 'leases-off') === (config.leases === undefined)
-    return isCurrent ? { ...refusals, senders } : []
-  })
-  const lastValidAt = latest(all.map((leases) => leases.lastValidAt))
-  const unbroken = findUnbroken(streaks, lastValidAt, REFUSALS_IN_A_ROW)
-  if (unbroken === undefined) return
-  const senders = unique(unbroken.flatMap((streak) => streak.senders)).slice(0, NAMED_SENDERS)
-  yield { kind: 'leases_refused', severity: 'action', senders, ...factsOf(unbroken) }
-}
-
-/**
- * The streaks that count, if they reach the length `needed`. One that is long enough counts on its own. Shorter ones,
- * of several replicas or routes, add up if nothing has gone well anywhere since they began.
- */
-function findUnbroken<T extends Streak>(
-  streaks: readonly T[],
-  lastGoodAt: number,
-  needed: number,
-): [T, ...T[]] | undefined {
-  const long = streaks.filter(({ count }) => count >= needed)
-  const recent = streaks.filter(({ since }) => since >= lastGoodAt)
-  const isEnough = sumBy(recent, ({ count }) => count) >= needed
-  const [first, ...others] = unique([...long, ...(isEnough ? recent : [])])
-  return first && [first, ...others]
-}
-
-function factsOf(streaks: readonly [Streak, ...Streak[]]) {
-  const last = maxBy(streaks, ({ until }) => until)
+export function streakOf(parts: readonly Period[]): Period {
   return {
-    count: sumBy(streaks, ({ count }) => count),
-    since: isoTime(maxBy(streaks, ({ since }) => -since).since),
-    until: isoTime(last.until),
-    reason: last.reason,
+    count: sumBy(parts, ({ count }) => count),
+    since: maxBy(parts, ({ since }) => -since)?.since ?? 0,
+    until: latest(parts.map(({ until }) => until)),
   }
 }
 
-function latest(times: readonly number[]): number {
-  return maxBy(times, (time) => time) ?? 0
+export function hasLasted({ count, since, until }: Period): boolean {
+  return count >= FAILURES_IN_A_ROW && until - since >= RESTART_MS
+}
+
+export function isOngoing(until: number, now: number): boolean {
+  return now - until <= RETRY_WITHIN_MS
+}
+
+function* judgeUnreachable({ reports, now }: Recorded): Iterable<Finding> {
+  for (const { replica, records } of reports) {
+    const streak = records.unreachable
+    if (streak === undefined || !isRecent(streak.until, now)) continue
+    const alike = reports
+      .map((other) => other.records)
+      .filter(({ upstream }) => upstream === records.upstream)
+    // The same address may lead to another API at each replica, so a response there does not end a current outage.
+    const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
+    if (!isCurrent && latest(alike.map(respondedAt)) > streak.until) continue
+    const writes = alike
+      .flatMap(({ routes }) => routes.flatMap((record) => recentOf(record).counted))
+      .filter(
+        ({ result, until }) => result === 'unreachable' && until >= latest(alike.map(respondedAt)),
+      )
+    const failsEveryWrite =
+      streakOf(writes).count >= REFUSALS_IN_A_ROW && isOngoing(streak.until, now)
+    const severity = hasLasted(streak) || failsEveryWrite ? 'action' : 'warning'
+    yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(streak) }
+  }
+}
+
+function respondedAt(records: Records): number {
+  return records.respondedAt ?? latest(records.routes.map(({ lastSuccessAt }) => lastSuccessAt))
+}
+
+/** The streaks of the replicas add up, and a valid request at any of them ends all. */
+function* judgeLeaseRefusals({ reports, now }: Recorded): Iterable<Finding> {
+  const lastValidAt = latest(reports.map(({ records }) => records.leases.lastValidAt))
+  const streaks = reports
+    .flatMap(({ replica, records: { leases } }) =>
+      leases.refusals === undefined ? [] : { ...leases.refusals, senders: leases.senders, replica },
+    )
+    .filter(({ until }) => until >= lastValidAt && isRecent(until, now))
+    .filter(({ since, count }) => since >= lastValidAt || count >= REFUSALS_IN_A_ROW)
+  const last = maxBy(streaks, ({ until }) => until)
+  const all = streakOf(streaks)
+  if (last === undefined || all.count < REFUSALS_IN_A_ROW) return
+  yield {
+    kind: 'leases_refused',
+    severity: 'action',
+    senders: unique(streaks.flatMap(({ senders }) => senders)).slice(0, NAMED_SENDERS),
+    ...(streaks.length === 1 && { replica: last.replica }),
+    ...factsOf({ ...all, reason: last.reason }),
+  }
+}
+
+function factsOf({ count, since, until, reason }: Streak) {
+  return { count, since: isoTime(since), until: isoTime(until), reason }
 }

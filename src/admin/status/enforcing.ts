@@ -62,8 +62,8 @@ export function describeNotEnforcing(finding: NotEnforcing, overview: Overview) 
 }
 
 /** The step that must come before the advice to enforce. */
-function findObstacle(finding: NotEnforcing, { findings }: Overview): Advice | undefined {
-  const { observing, isPassing, withoutSuccess } = finding
+function findObstacle(finding: NotEnforcing, { findings, now }: Overview): Advice | undefined {
+  const { observing, isPassing, unlistedUntil, withoutSuccess } = finding
   const needsAction = (kind: Finding['kind']) =>
     findings.some((one) => one.kind === kind && one.severity === 'action')
   if (needsAction('no_route')) return ONE_CHANGE
@@ -78,6 +78,12 @@ function findObstacle(finding: NotEnforcing, { findings }: Overview): Advice | u
     }
   }
   if (needsAction('refusals') && !isPassing) return ONE_CHANGE
+  if (unlistedUntil !== undefined) {
+    return {
+      what: 'Keep observing, and look here again after every job has run.',
+      why: `Some writes that would be refused are only counted, as "others", so the proxy cannot tell whether you have corrected them. The last was ${ago(unlistedUntil, Date.parse(now))}, and this step ends 26 hours after it.`,
+    }
+  }
   // Without a route, the proxy starts only with --observe.
   if (observing === 0) return SEND_TRAFFIC
   return withoutSuccess && SEND_TOKEN

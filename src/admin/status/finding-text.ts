@@ -36,7 +36,7 @@ export function describeFinding(finding: Finding, overview: Overview): Described
     case 'modes_differ':
       return modesDiffer(finding)
     case 'api_unreachable':
-      return unreachable(finding, overview.upstream, now)
+      return unreachable(finding, overview, now)
     case 'writes_failing':
       return failing(finding, now)
     case 'writes_refused':

@@ -43,9 +43,9 @@ export function listed(finding: Refusals | NoRoute, now: number): Omit<Described
   if (handling === 'passed')
     return {
       title: `${writes} passed unfenced${reason}.`,
-      text: `The settings ask for that. ${text}`,
+      text: `${severity === 'note' ? 'The settings ask for that.' : 'A token came with such a write, but no route compares it.'} ${text}`,
     }
-  if (severity === 'action') return { title: `${writes} would be refused${reason}.`, text }
+  if (severity !== 'note') return { title: `${writes} would be refused${reason}.`, text }
   return {
     title: `${writes} would be refused now${reason}.`,
     text: `${text} The proxy did not enforce then.`,

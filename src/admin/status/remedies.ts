@@ -151,6 +151,18 @@ function remedyAny(
         what: `Make the routes fit ${request}, or correct ${who}.`,
         why: 'fencing-proxy check with that path tells what does not fit.',
       }
+    case 'stale':
+    case 'superseded':
+      return {
+        what: `Find out why ${who} has an old token, while no newer owner writes.`,
+        why: 'Stop a former owner that still retries. If the tokens of your lock service have begun again, raise their generation, or reset the marks.',
+        command: 'fencing-proxy history --event stale_write',
+      }
+    case 'unmatched':
+      return {
+        what: `Correct the URL that ${who} uses, or add a route for it.`,
+        why: 'Its paths are listed under "(no route)".',
+      }
     case 'repeated':
       return {
         what: `Make ${who} use a new token for each write.`,

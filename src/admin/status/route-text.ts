@@ -99,11 +99,11 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
     .slice(0, limit)
     .map(({ row }) => row)
     .sort((a, b) => b.count - a.count)
-  const rest = rows.filter((row) => !shown.includes(row))
-  const last = maxBy(rest, ({ until }) => Date.parse(until))
+  const others = rows.filter((row) => !shown.includes(row))
+  const last = maxBy(others, ({ until }) => Date.parse(until))
   if (last === undefined) return shown
-  const count = sumBy(rest, (row) => row.count)
-  return [...shown, { ...last, count, isRest: count > 1 && (last.isRest || rest.length > 1) }]
+  const count = sumBy(others, (row) => row.count)
+  return [...shown, { ...last, count, isRest: count > 1 && (last.isRest || others.length > 1) }]
 }
 
 /** The programs of one sender take turns, too. */
@@ -115,21 +115,25 @@ function byProgram(rows: readonly RefusalView[]): RefusalView[] {
 }
 
 function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLine {
-  const { count, reason, handling, isRest, sender, until } = row
+  const { count, reason, handling, isRest, method, sender, until } = row
+  const hasExample = method !== ''
   return {
     count: thousands(count),
-    handling: describeHandling(row, mode),
+    handling: describeDisposition(row, mode),
     isRefused: handling !== 'passed',
     reason: nameReason(reason),
-    request: `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}`,
-    sender: nameSender(sender),
+    request: hasExample ? `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}` : 'others',
+    sender: hasExample ? nameSender(sender) : '',
     userAgent: nameUserAgent(row.userAgent),
     last: ago(until, now),
   }
 }
 
-function describeHandling({ handling, reason }: RefusalView, mode: RouteView['mode']): string {
+function describeDisposition(
+  { handling, reason, method }: RefusalView,
+  mode: RouteView['mode'],
+): string {
   if (handling !== 'observed') return handling
-  if (mode === 'enforce') return 'let through earlier'
+  if (mode === 'enforce' || method === '') return 'let through earlier'
   return reason === 'overlapped' ? 'let through' : 'would be refused'
 }

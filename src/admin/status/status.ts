@@ -70,8 +70,10 @@ export function adviceOn(findings: readonly Finding[], overview: Overview): Advi
   return groupBy(advice.entries(), keyOf).map(([[, first]]) => first)
 }
 
-/** Whether a finding that all writes of a route are refused says the same already. */
+/** Whether another finding says the same already. */
 function isRepetition(finding: Finding, all: readonly Finding[]): boolean {
+  if (finding.kind === 'writes_failing' && finding.reason === 'unreachable')
+    return all.some(({ kind }) => kind === 'api_unreachable')
   if (finding.kind !== 'refusals' || finding.handling !== 'refused') return false
   // Only the note has the remedy for these.
   if (finding.reads !== undefined && finding.reads.length > 0) return false

@@ -1,4 +1,5 @@
 /** The words for findings about requests that keep failing, or keep being refused. */
+import { sumBy } from '../../base/lists.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import type {
   ApiFailing,
@@ -20,50 +21,92 @@ import {
 import { nameAllowed, remedyReason } from './remedies.ts'
 import { atReplica, nameReason, nameRoute, nameSenders, type Described } from './wording.ts'
 
-export function unreachable(finding: ApiFailing, upstream: string, now: number): Described {
-  const { count, until, reason, replica } = finding
+export function unreachable(finding: ApiFailing, overview: Overview, now: number): Described {
+  const { severity, count, until, reason, replica } = finding
+  const { upstream, replicas } = overview
   // Each replica may have an API of its own.
   const api = replica === undefined ? readable(upstream, 100) : 'the API'
   return {
-    title: 'The API cannot be reached.',
-    text: `${atReplica(finding)}${countOf(count, 'request')} found no connection to ${api}, the last ${ago(until, now)}, and no response has come since. ${sentence(readable(reason, 300))}`,
+    title: severity === 'action' ? 'The API cannot be reached.' : 'The API could not be reached.',
+    text: `${atOneReplica({ replica, isLocal: replicas.length > 0 })}${countOf(count, 'request')} found no connection to ${api}, the last ${ago(until, now)}, and no response has come since. ${sentence(`${severity === 'action' ? '' : 'The error then was: '}${readable(reason, 300)}`)}`,
     advice: [
       {
-        what: 'Start the API, or correct upstream.url.',
+        what:
+          severity === 'action'
+            ? 'Start the API, or correct upstream.url.'
+            : 'Send a request through the proxy, to see whether the API is back.',
         why: 'This finding ends with the next response.',
       },
     ],
   }
 }
 
-const FAILURES: ReadonlyMap<string, string> = new Map([
-  ['reset', 'the API closed the connection'],
-  ['timeout', 'the API did not respond in time'],
-])
+function atOneReplica({ replica, isLocal }: Pick<ApiFailing, 'replica' | 'isLocal'>): string {
+  return replica === undefined && isLocal === true ? 'At this replica, ' : atReplica({ replica })
+}
 
-export function failing({ count, routes, until, reason }: ApiFailing, now: number): Described {
+export function failing(finding: ApiFailing, now: number): Described {
+  const { routes, reason } = finding
   const where =
     routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
-  const last = FAILURES.get(reason) ?? `the API responded ${readable(reason)}`
+  const what =
+    reason === 'unreachable' ? 'Check that the API is running.' : 'Check the log of the API.'
   return {
     title: 'Writes fail at the API.',
-    text: `The last ${thousands(count)} writes to ${where} have failed, the last ${ago(until, now)}: ${last}.`,
-    advice: [
-      { what: 'Check the log of the API.', why: 'This finding ends when such a write succeeds.' },
-    ],
+    text: describeCounts(finding, `to ${where}`, now),
+    advice: [{ what, why: 'This finding ends when such writes work again.' }],
   }
 }
 
 export function writesRefused(finding: WritesRefused, overview: Overview, now: number): Described {
-  const { severity, route, count, until, reason } = finding
+  const { route, reason, count, writes = count } = finding
+  const which = route === 'none' ? 'with a token but without a route' : `to ${nameRoute(route)}`
+  const isRetried = reason === 'busy' || reason === 'unavailable'
   return {
-    title:
-      severity === 'action'
-        ? 'Every write of a route is refused.'
-        : 'Writes were told to try again.',
-    text: `The last ${thousands(count)} writes to ${nameRoute(route)} were refused, the last ${ago(until, now)}: ${nameReason(reason)}.`,
+    title: isRetried
+      ? 'Writes were told to try again.'
+      : `${count < writes ? 'Many writes' : 'Writes'} are refused.`,
+    text: describeCounts(finding, which, now),
     advice: remedyReason(finding, overview),
   }
+}
+
+/** `None of the last 200 writes to /jobs has worked: 200 were stale.` 0.3.0 counts only failures in a row. */
+function describeCounts(finding: ApiFailing | WritesRefused, which: string, now: number): string {
+  const { count, until, reason, writes = count, reasons = [{ reason, count }] } = finding
+  const last = `the last ${thousands(writes)} writes ${which}`
+  const share =
+    writes === 1
+      ? `the last write ${which} has not worked`
+      : count === writes
+        ? `none of ${last} has worked`
+        : `${thousands(count)} of ${last} have not worked`
+  const others = sumBy(reasons.slice(MAX_REASONS), (one) => one.count)
+  const parts = [
+    ...reasons
+      .slice(0, MAX_REASONS)
+      .map((one) => `${thousands(one.count)} ${describeFailure(one.reason, one.count)}`),
+    ...(others > 0 ? [`${thousands(others)} failed otherwise`] : []),
+  ]
+  const when = `${count === 1 ? 'That' : 'The last of these'} was ${ago(until, now)}.`
+  return `${sentence(`${atOneReplica(finding)}${share}: ${listNames(parts)}`)} ${when}`
+}
+
+const MAX_REASONS = 4
+
+const FAILURES: ReadonlyMap<string, string> = new Map([
+  ['reset', 'lost the connection to the API'],
+  ['timeout', 'got no response in time'],
+  ['unreachable', 'found no connection to the API'],
+  ['missing', 'had no token'],
+])
+
+/** Completes "3 …". */
+function describeFailure(reason: string, count: number): string {
+  const were = count === 1 ? 'was' : 'were'
+  if (reason === 'stale') return `${were} stale`
+  if (Number(reason) > 0) return `got ${readable(reason)} from the API`
+  return FAILURES.get(reason) ?? `${were} refused (${nameReason(reason)})`
 }
 
 export function leasesRefused(finding: LeasesRefused, overview: Overview, now: number): Described {
@@ -71,7 +114,7 @@ export function leasesRefused(finding: LeasesRefused, overview: Overview, now: n
   const who = nameSenders(senders)
   return {
     title: 'Every request for a lease is refused.',
-    text: `The last ${thousands(count)} were refused, the last ${ago(until, now)}. They came from ${who}.`,
+    text: `${sentence(`${atReplica(finding)}the last ${thousands(count)} were refused, the last ${ago(until, now)}`)} They came from ${who}.`,
     advice: [remedyLeases(reason, who, overview)],
   }
 }
@@ -101,8 +144,8 @@ export function nothingFencedYet({ since, writes }: NothingFencedYet, now: numbe
       advice: [],
     }
   return {
-    title: 'No write has passed the fence yet.',
-    text: `${countOf(writes, 'write', 'has', 'have')} come since ${time}. None was fenced and succeeded under the current modes and upstream.`,
+    title: 'No write is known to work with these settings.',
+    text: `${countOf(writes, 'write', 'has', 'have')} come since ${time}. This ends when one passes the fence with the present routes and upstream, and the API answers below 400.`,
     advice: [],
   }
 }

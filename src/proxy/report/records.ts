@@ -1,7 +1,6 @@
 /** Passes each write to the records, once. */
 import { pathNamesResource } from '../../routing/resource-path.ts'
 import type { Recorder } from '../../telemetry/records/recorder.ts'
-import { CHECK_FAILED } from '../../telemetry/records/types.ts'
 import type { Forwarded, Unenforced, WriteEvent } from '../../telemetry/write-event.ts'
 import { unfencedTraffic, type Compare, type Plan } from '../plan.ts'
 import type { Request } from '../request.ts'
@@ -15,7 +14,7 @@ export function recordWrite(
   event: WriteEvent,
 ): void {
   if (isUnenforced(event) && isEndless(request)) return
-  record(recorder, request, settings, event)
+  recorder.record(request, event, settings.recording)
   if ('decision' in event && 'route' in plan && plan.route.declared.items.length > 0)
     recordNames(recorder, request, plan, event)
 }
@@ -25,9 +24,9 @@ export function recordIfEndless(
   recorder: Recorder<Request>,
   request: Request,
   { recording }: ProxySettings,
-  { kind, route, decision }: Unenforced,
+  event: Unenforced,
 ): void {
-  if (isEndless(request)) recorder.record(request, route, decision, kind, recording)
+  if (isEndless(request)) recorder.record(request, event, recording)
 }
 
 /** A WebSocket or a subscription. */
@@ -38,25 +37,6 @@ function isEndless(request: Request): boolean {
 function isUnenforced(event: WriteEvent): boolean {
   if (event.kind !== 'observed' && event.kind !== 'passed') return false
   return event.decision !== 'accepted' && event.decision !== 'skipped' && event.decision !== 'read'
-}
-
-function record(
-  recorder: Recorder<Request>,
-  request: Request,
-  { recording }: ProxySettings,
-  event: WriteEvent,
-): void {
-  if (event.kind === 'refused' || event.kind === 'left') {
-    const hasFailedCheck = event.kind === 'refused' && event.cause === CHECK_FAILED
-    const result = hasFailedCheck ? CHECK_FAILED : event.result
-    recorder.record(request, event.route, result, 'refused', recording)
-    return
-  }
-  const { kind, route, decision, outcome, upstreamMs } = event
-  const result = decision === 'accepted' ? event.result : decision === 'read' ? 'passed' : decision
-  const isRefused = outcome.kind === 'unsent' && (decision === 'accepted' || decision === 'read')
-  const write = { ...request, outcome, upstreamMs }
-  recorder.record(write, route, result, isRefused ? 'refused' : kind, recording)
 }
 
 /** These methods may change what their URL names. */

@@ -8,6 +8,9 @@ const SAVE_EVERY_MS = 1_000
 /** Large records are stored less often, so that storing them stays cheap. */
 const BYTES_PER_MS = 50
 
+/** Details expire also while no write comes. */
+const READ_EVERY_MS = 60_000
+
 const DAMAGED =
   'the records of earlier runs are damaged, or from a newer version; "fencing-proxy status" counts from now'
 
@@ -23,6 +26,9 @@ export class RecordKeeper {
   #trouble: string | undefined
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
+  #readAt = 0
+  /** What the file has. */
+  #saved: string | undefined
 
   /** `name` tells apart the proxies that share a data directory. */
   constructor(recorder: Kept, file: RecordFile, name: string, warned: (message: string) => void) {
@@ -75,11 +81,14 @@ export class RecordKeeper {
 
   /** Returns the size of the records, or 0 if they have not changed. */
   async #save(): Promise<number> {
-    if (!this.#recorder.hasChanged) return 0
+    if (!this.#recorder.hasChanged && Date.now() - this.#readAt < READ_EVERY_MS) return 0
     const text = formatRecords(this.#recorder.read())
+    this.#readAt = Date.now()
     this.#recorder.hasChanged = false
+    if (text === this.#saved) return 0
     try {
       await this.#file.save(this.#name, text)
+      this.#saved = text
     } catch (error) {
       // The history has warned.
       if (!(error instanceof HistoryError)) throw error

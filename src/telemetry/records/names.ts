@@ -63,11 +63,14 @@ export class DeclaredNames {
     this.#addChange(change)
   }
 
-  /** Undefined if no name was declared. Also frees the room of names that are no longer in use. */
-  read(now: number): NameRecord | undefined {
+  /** Undefined if no name was declared. Also drops the names that are no longer in use, and all older than `keepMs`. */
+  read(now: number, keepMs: number): NameRecord | undefined {
+    for (const [url, { at }] of this.#changes) if (now - at > keepMs) this.#changes.delete(url)
+    for (const [key, [{ at }]] of this.#conflicts)
+      if (now - at > keepMs) this.#conflicts.delete(key)
     const isFull = this.#uses.size >= MAX_NAMES
     for (const [name, { writes, until }] of this.#uses) {
-      if (now - until < (isFull ? NIGHTLY_MS : LISTED_MS)) continue
+      if (now - until < Math.min(keepMs, isFull ? NIGHTLY_MS : LISTED_MS)) continue
       this.#uses.delete(name)
       if (isFull) this.count(undefined, writes, until)
     }

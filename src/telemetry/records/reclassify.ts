@@ -2,11 +2,22 @@
  * Classifies refusals again after a change of the settings. A write that had no route may have one now, and then still lack a
  * token. Its next run may be a day away, so its group says now what will happen to it. Pure.
  */
+import { hasUnlisted } from './refusal-table.ts'
 import { OVERLAPPED, type Example, type Mode, type RouteKey, type RefusalGroup } from './types.ts'
 
 /** What the records need to know of the settings. */
 export interface RecordSettings {
   readonly upstream: string
+  /** Of the upstream, the routes and the source of the tokens. When it changes, earlier successes prove nothing. */
+  readonly digest: string
+  /** The same, without the other routes. */
+  digestOf(route: RouteKey): string
+  /** Of the setting `clients`. */
+  readonly clientsDigest: string
+  /** The labels of the routes that cover every path. */
+  readonly catchAll: ReadonlySet<string>
+  /** `history.keep`. No path, sender or name is kept for longer. */
+  readonly keepMs: number
   readonly responseTimeoutMs: number
   /** In lower case. */
   readonly tokenHeader: string
@@ -31,7 +42,7 @@ export function matchText(settings: RecordSettings, example: Example): string {
 /** These reasons lie in the route, so they say nothing about another one. */
 const OF_ROUTE: ReadonlySet<string> = new Set(['unmatched', 'ambiguous', 'unscoped', OVERLAPPED])
 
-/** Returns the same group, a changed one, or undefined if the settings have resolved it. */
+/** Returns the same group, a changed one, or undefined if it says nothing about these settings. */
 export function reclassify(
   group: RefusalGroup,
   settings: RecordSettings,
@@ -43,7 +54,7 @@ export function reclassify(
   if (match === undefined || group.handling === 'refused') return undefined
   const isSameRoute = match.route === group.route && match.isPass === group.isPass
   // The other writes of such a group are unknown, and may belong anywhere.
-  if (group.rest !== undefined && !isSameRoute) return undefined
+  if (hasUnlisted(group) && !isSameRoute) return undefined
   const reason = reasonAt(match, group, isSameRoute)
   if (reason === undefined) return undefined
   const handling = match.passes.includes(reason) ? 'passed' : 'observed'

@@ -5,32 +5,39 @@ import type { Client, Sender } from '../../base/sender.ts'
 import type { SettleRule } from '../../base/settle.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
-import { REFUSALS } from '../../http/problems.ts'
 import { readablePath } from '../../http/target.ts'
+import type { Forwarded, Unenforced, WriteEvent } from '../write-event.ts'
+import { LastSeen } from './last-seen.ts'
+import { adapt, forgetGroup } from './adapt.ts'
 import { DeclaredNames } from './names.ts'
-import { PassedRequests, requestKey } from './passed.ts'
+import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
+import { recentOf, RecentRecorder } from './recent.ts'
 import { reclassify, matchText, type RecordSettings } from './reclassify.ts'
 import {
   addAnswers,
   addEarlier,
   addSlowWrite,
+  addTotals,
   continueStreak,
+  countOutcome,
   countResult,
   createRouteRecord,
   extendStreak,
   isSlowest,
 } from './route-record.ts'
-import { routeKey, RefusalTable } from './refusal-table.ts'
+import { hasUnlisted, RefusalTable, routeKey } from './refusal-table.ts'
+import { dispositionOf, isRefusal, resultOf } from './result.ts'
+import { dropDetails, dropGroup } from './retention.ts'
 import {
-  CHECK_FAILED,
   DAY_MS,
+  isLaterMinute,
   LISTED_MS,
   NIGHTLY_MS,
   NO_ROUTE,
+  OTHER_ROUTES,
   OVERLAPPED,
   STALE,
   type Example,
-  type Disposition,
   type LeaseRecord,
   type LostMarks,
   type Records,
@@ -40,7 +47,7 @@ import {
   type Streak,
 } from './types.ts'
 
-/** A request, with what has become of it. */
+/** The request of a write. */
 export interface RecordedWrite {
   readonly method: string
   readonly target: string
@@ -48,10 +55,6 @@ export interface RecordedWrite {
   readonly isUpgrade: boolean
   /** Undefined without a route. */
   readonly rules: { readonly mode: string; readonly settle: SettleRule } | undefined
-  /** Undefined if there was no exchange with the upstream. */
-  readonly outcome?: Outcome | undefined
-  /** From its last byte to the end of the response. Undefined if it did not wait for the upstream. */
-  readonly upstreamMs?: number | undefined
 }
 
 /** See `Example` for `proxy`. */
@@ -59,22 +62,17 @@ type Describe<Write> = (write: Write) => Sender & Pick<Example, 'proxy'>
 
 /** Further routes with writes share one record. */
 export const MAX_ROUTE_RECORDS = 500
-export const OTHER_ROUTES = 'others'
 
 export const MAX_USER_AGENT = 120
 
 const MAX_PATH = 300
 const MAX_LEASE_SENDERS = 5
 
-/** These are failures of the upstream. */
-const FAILED: ReadonlySet<string> = new Set(['unreachable', 'unknown'])
-
 /**
  * Keeps a bounded record of all writes. Unlike the history, it drops nothing in a flood. It draws no conclusion:
  * `src/admin/findings/` does that.
  *
- * An ordinary enforced write only updates counters and times. Its sender is described only if the write is the
- * slowest of its hour.
+ * An ordinary enforced write only updates counters and times, and joins the recent writes of its route.
  */
 export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** Whether there is something new to store. */
@@ -88,12 +86,22 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #fencing = new Map<string, RouteRecord>()
   readonly #passing = new Map<string, RouteRecord>()
   readonly #refusals = new RefusalTable()
-  readonly #passed = new PassedRequests(() => this.#refusals.all())
+  readonly #recent = new RecentRecorder<Write>(
+    () => this.#records,
+    (write) => {
+      const { client, remote } = this.#describe(write)
+      return client ?? remote
+    },
+  )
+  readonly #passed = new LastSeen<string>(2 * MAX_UNLISTED, () =>
+    this.#refusals.all().flatMap(({ example }) => [requestKey(example), senderKey(example)]),
+  )
   readonly #readsWithToken = new Set<string>()
   #since: number
-  #upstream: string
+  /** The settings that the records refer to. */
+  #applied: RecordSettings
   #unreachable: Streak | undefined
-  #hasResponded = false
+  #respondedAt = 0
   #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
   #lostMarks: LostMarks | undefined
 
@@ -106,44 +114,40 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#describe = describe
     this.#now = now
     this.#since = now()
-    this.#upstream = settings().upstream
+    this.#applied = settings()
   }
 
-  /**
-   * Call it once for each write. `result` is what the fence has decided, or would have. `settings` are those that the
-   * write began with.
-   */
-  record(
-    write: Write,
-    route: string,
-    result: string,
-    disposition: Disposition,
-    settings: RecordSettings,
-  ): void {
+  /** Call it once for each write. `settings` are those that the write began with. */
+  record(write: Write, event: WriteEvent | Unenforced, settings: RecordSettings): void {
     const now = this.#now()
-    const record = this.#recordOf(route, write.rules?.mode === 'pass', now)
+    const record = this.#recordOf(event.route, write.rules?.mode === 'pass', now)
+    const [result, disposition] = [resultOf(event), dispositionOf(event)]
+    const hasToken = write.headers.has(settings.tokenHeader)
+    // A write can outlast the reload that has replaced its route or upstream.
+    const isCurrent = settings.digest === this.#applied.digest
     this.hasChanged = true
     record.until = now
     countResult(record, result, 1)
     if (disposition === 'observed') record.observed++
+    if (isCurrent)
+      this.#recent.add(record, write, event, hasToken, settings.catchAll.has(event.route), now)
     const word = readingWord(write.method, write.target)
-    if (word !== undefined && write.headers.has(settings.tokenHeader))
-      this.#readsWithToken.add(word)
+    if (word !== undefined && hasToken) this.#readsWithToken.add(word)
     if (disposition !== 'fenced' && isRefusal(result)) {
       this.#addRefusal(record, result, disposition, write, settings)
       if (disposition === 'refused' && !STALE.has(result))
         record.refusals = extendStreak(record.refusals, result, now)
     }
-    const { outcome } = write
-    if (outcome === undefined || outcome.kind === 'unsent') return
+    if (!('outcome' in event) || event.outcome.kind === 'unsent') return
+    const { outcome } = event
     record.lastForwardedAt = now
     record.refusals = undefined
-    if (this.#isCurrentUpstream(settings)) recordOutcome(record, outcome, disposition, now)
+    if (isCurrent) countOutcome(record, outcome, disposition === 'fenced', now)
     if (disposition === 'observed' && result === 'accepted')
       this.#recordPassing(record, write, outcome, settings, now)
     // The time limits of a fenced route do not apply to the writes that it lets pass.
     if (disposition !== 'passed' || record.mode === 'pass')
-      this.#recordTimes(record, write, outcome, settings, now)
+      this.#recordTimes(record, write, event, settings, now)
   }
 
   /** An observed write was still open when a newer owner's write began. */
@@ -157,7 +161,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   recordExchange(outcome: Outcome, settings: RecordSettings): void {
     if (!this.#isCurrentUpstream(settings)) return
     if (outcome.kind === 'responded') {
-      this.#hasResponded = true
+      this.#respondedAt = this.#now()
       if (this.#unreachable === undefined) return
       this.#unreachable = undefined
       this.hasChanged = true
@@ -176,6 +180,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   recordRefusedLeaseRequest(reason: string, { client, remote }: Client): void {
     const leases = this.#leases
     leases.refusals = extendStreak(leases.refusals, reason, this.#now())
+    if (leases.senders.length === 0) leases.sendersSince = this.#now()
     leases.senders = firstSenders([...leases.senders, client ?? remote])
     this.hasChanged = true
   }
@@ -192,44 +197,53 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** A copy of the records, under the current settings. */
   read(): Records {
     this.follow()
+    const now = this.#now()
+    const { upstream, digest, clientsDigest, keepMs } = this.#applied
     const routes = new Map(this.#records.map((one) => [routeKey(one), structuredClone(one)]))
     for (const group of this.#refusals.all()) routes.get(routeKey(group))?.rows.push({ ...group })
     return {
       since: this.#since,
-      upstream: this.#upstream,
+      upstream,
+      digest,
+      clientsDigest,
       routes: [...routes.values()],
       unreachable: this.#unreachable,
+      respondedAt: this.#respondedAt,
+      ...this.#recent.read(now - Math.min(keepMs, LISTED_MS)),
       leases: { ...this.#leases },
       lostMarks: this.#lostMarks,
       readsWithToken: [...this.#readsWithToken],
-      passed: this.#passed.read(this.#now()),
-      names: this.names.read(this.#now()),
+      passed: this.#passed.read(now - Math.min(keepMs, NIGHTLY_MS)),
+      names: this.names.read(now, keepMs),
     }
   }
 
   /** Adds the records of an earlier run. This one may have seen writes already. */
   restore(earlier: Records): void {
-    if (earlier.upstream !== this.#upstream) {
-      earlier.unreachable = undefined
-      earlier.routes.forEach(forgetUpstream)
-    }
+    this.follow()
+    adapt(earlier, earlier, this.#applied)
     this.#since = Math.min(this.#since, earlier.since)
-    this.#unreachable = continueStreak(earlier.unreachable, this.#unreachable, this.#hasResponded)
+    this.#unreachable = continueStreak(
+      earlier.unreachable,
+      this.#unreachable,
+      this.#respondedAt > 0,
+    )
+    this.#respondedAt ||= earlier.respondedAt ?? 0
     this.#lostMarks ??= earlier.lostMarks
     for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
     if (earlier.names !== undefined) this.names.restore(earlier.names)
     if (this.#leases.lastValidAt === 0) {
-      const { refusals, senders } = this.#leases
+      const { refusals, senders, sendersSince } = this.#leases
       this.#leases = {
         lastValidAt: earlier.leases.lastValidAt,
         refusals: continueStreak(earlier.leases.refusals, refusals, false),
         senders: firstSenders([...earlier.leases.senders, ...senders]),
+        sendersSince: earlier.leases.sendersSince ?? earlier.leases.refusals?.since ?? sendersSince,
       }
     }
     // The earlier groups come first, because a full table keeps its oldest groups.
     const later = this.#refusals.take()
     for (const one of earlier.routes) {
-      this.#followMode(one)
       const record = this.#recordOf(one.route, one.isPass, one.until)
       addEarlier(record, one)
       // The route may have found no room in this run.
@@ -238,42 +252,57 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     }
     for (const group of later) this.#refusals.add(group)
     for (const [key, at] of earlier.passed ?? []) this.#passed.add(key, at)
+    this.#recent.restore(earlier)
     this.follow()
   }
 
-  /** Applies the current settings, and frees the room of old groups. Call it after a reload. */
+  /** Applies the current settings, and drops old details. Call it after a reload. */
   follow(): void {
     const settings = this.#settings()
-    const now = this.#now()
-    if (settings.upstream !== this.#upstream) {
-      this.#upstream = settings.upstream
-      this.#unreachable = undefined
-      this.#records.forEach(forgetUpstream)
+    if (settings !== this.#applied) {
+      const state = { routes: this.#records, unreachable: this.#unreachable, leases: this.#leases }
+      adapt(state, this.#applied, settings)
+      this.#unreachable = state.unreachable
+      this.#applied = settings
+      this.hasChanged = true
     }
+    const now = this.#now()
+    const keptSince = now - settings.keepMs
     const isOld = (group: RefusalGroup) =>
-      now - group.until > (this.#refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
+      now - group.until >
+      Math.min(settings.keepMs, this.#refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
     const old = new Set(this.#refusals.all().filter(isOld))
     for (const group of this.#refusals.take()) {
-      const reclassified = this.#reclassify(group, settings)
-      if (reclassified === undefined) continue
-      this.#refusals.add(old.has(group) ? { ...reclassified, rest: 'senders' } : reclassified)
+      if (old.has(group))
+        dropGroup(this.#recordOf(group.route, group.isPass, group.until), group, true)
+      else this.#reclassify(group, settings)
     }
     for (const record of this.#records) {
-      this.#followMode(record)
-      if (record.mode === undefined && now - record.until > NIGHTLY_MS)
-        this.#recordsOf(record.isPass).delete(record.route)
+      dropDetails(record, keptSince)
+      this.#recent.compact(recentOf(record))
+      if (record.mode !== undefined || now - record.until <= NIGHTLY_MS) continue
+      this.#recordsOf(record.isPass).delete(record.route)
+      addTotals(this.#recordOf(OTHER_ROUTES, record.isPass, record.since), record)
     }
+    if ((this.#leases.sendersSince ?? now) < keptSince) this.#leases.senders = []
+    if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
   }
 
-  /** The counts follow the group, so that a route's groups are always among its writes. */
-  #reclassify(group: RefusalGroup, settings: RecordSettings): RefusalGroup | undefined {
-    if (group.route === OTHER_ROUTES) return group
-    const reclassified = reclassify(group, settings)
-    if (reclassified === group) return group
-    this.hasChanged = true
-    this.#count(group, -group.count).refusals = undefined
-    if (reclassified === undefined) return undefined
-    return { ...reclassified, route: this.#count(reclassified, reclassified.count).route }
+  /** Lists the group where the settings put it. Its counts move too, so that a route's groups are among its writes. */
+  #reclassify(group: RefusalGroup, settings: RecordSettings): void {
+    const next = group.route === OTHER_ROUTES ? group : reclassify(group, settings)
+    if (next === group) {
+      this.#refusals.add(group)
+      return
+    }
+    const record = this.#recordOf(group.route, group.isPass, group.until)
+    forgetGroup(record, group)
+    if (next === undefined) {
+      dropGroup(record, group, hasUnlisted(group))
+    } else {
+      this.#count(group, -group.count)
+      this.#refusals.add({ ...next, route: this.#count(next, next.count).route })
+    }
   }
 
   #count(group: RefusalGroup, count: number): RouteRecord {
@@ -286,21 +315,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     return record
   }
 
-  #followMode(record: RouteRecord): void {
-    const mode = this.#modeOf(record)
-    if (mode === record.mode) return
-    record.mode = mode
-    record.refusals = undefined
-    if (mode !== 'enforce') record.lastFencedAt = 0
-  }
-
   /** A request can outlast the reload that has replaced its upstream. */
   #isCurrentUpstream({ upstream }: RecordSettings): boolean {
-    return upstream === this.#upstream
-  }
-
-  #modeOf(key: RouteKey): RouteRecord['mode'] {
-    return this.#settings().modeOf(key)
+    return upstream === this.#applied.upstream
   }
 
   get #records(): RouteRecord[] {
@@ -319,7 +336,12 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     if (isFull && route !== OTHER_ROUTES && route !== NO_ROUTE)
       return this.#recordOf(OTHER_ROUTES, isPass, now)
     const key = { route, isPass }
-    const record = createRouteRecord(key, this.#modeOf(key), now)
+    const record = createRouteRecord(
+      key,
+      this.#applied.modeOf(key),
+      this.#applied.digestOf(key),
+      now,
+    )
     records.set(route, record)
     return record
   }
@@ -358,7 +380,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     settings: RecordSettings,
     at: number,
   ): void {
-    this.#passed.add(requestKey(this.#exampleOf(write, settings)), at)
+    const example = this.#exampleOf(write, settings)
+    for (const key of [requestKey(example), senderKey(example)])
+      this.#passed.add(this.#passed.get(key) > 0 ? key : ownCopy(key), at)
     if (outcome.kind === 'responded' && this.#isCurrentUpstream(settings))
       record.answers = addAnswers(record.answers, { count: 1, best: outcome.status })
   }
@@ -366,11 +390,10 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   #recordTimes(
     record: RouteRecord,
     write: Write,
-    outcome: Outcome,
+    { outcome, upstreamMs: durationMs }: Forwarded,
     settings: RecordSettings,
     at: number,
   ): void {
-    const durationMs = write.upstreamMs
     if (durationMs === undefined) return
     const settle = write.rules?.settle
     const hasSettle = settle?.isConfigured === true
@@ -400,10 +423,13 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     at: number,
   ): void {
     const known = unfinished.find((one) => one.status === status)
-    // Some APIs respond to every write with 202, and describing each would cost too much.
-    if (known === undefined)
+    if (known === undefined) {
       unfinished.push({ example: this.#timedExampleOf(write, settings), at, status })
-    else known.at = at
+      return
+    }
+    // Some APIs respond to every write with 202, and describing each would cost too much.
+    if (isLaterMinute(at, known.at)) known.example = this.#timedExampleOf(write, settings)
+    known.at = at
   }
 
   #timedExampleOf(write: Write, settings: RecordSettings): Example {
@@ -428,10 +454,6 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   }
 }
 
-function isRefusal(result: string): boolean {
-  return result === CHECK_FAILED || (result in REFUSALS && !FAILED.has(result))
-}
-
 function withOwnTexts(example: Example): Example {
   const { path, userAgent } = example
   return { ...example, path: shorten(path), ...(userAgent && { userAgent: ownCopy(userAgent) }) }
@@ -445,34 +467,6 @@ function describeCause(cause: Error | undefined): string {
   if (cause === undefined) return 'no connection in time'
   // If a name has several addresses, Node's error has only a code.
   return cause.message === '' ? (codeOf(cause) ?? cause.name) : shorten(cause.message)
-}
-
-/** A write that its client or a takeover has interrupted is neither a success nor a failure. */
-function recordOutcome(
-  record: RouteRecord,
-  outcome: Exclude<Outcome, { kind: 'unsent' }>,
-  disposition: Disposition,
-  now: number,
-): void {
-  if (outcome.kind === 'responded' && outcome.status < 500) {
-    record.lastSuccessAt = now
-    record.failures = undefined
-    if (disposition !== 'fenced') return
-    record.fenced++
-    record.lastFencedAt = now
-    return
-  }
-  if (outcome.kind === 'unknown' && outcome.why !== 'reset' && outcome.why !== 'timeout') return
-  const reason = outcome.kind === 'responded' ? String(outcome.status) : outcome.why
-  record.lastFailureAt = now
-  record.failures = extendStreak(record.failures, reason, now)
-}
-
-/** What one upstream has done says nothing about another. */
-function forgetUpstream(record: RouteRecord): void {
-  record.failures = undefined
-  record.answers = undefined
-  record.lastFencedAt = 0
 }
 
 function firstSenders(senders: readonly string[]): string[] {

@@ -1,4 +1,4 @@
-import type { RouteKey, RefusalGroup } from './types.ts'
+import { isLaterMinute, type RefusalGroup, type RouteKey } from './types.ts'
 
 /** Limits for each reason. A sender counts once for each route that it uses. */
 export const MAX_SENDERS = 100
@@ -82,6 +82,11 @@ export class RefusalTable {
   }
 }
 
+/** Whether the group has writes that its example says nothing about. */
+export function hasUnlisted({ rest, count }: RefusalGroup): boolean {
+  return rest !== undefined && count > 1
+}
+
 export function routeKey({ route, isPass }: RouteKey): string {
   return `${isPass} ${route}`
 }
@@ -106,6 +111,7 @@ function addToPaths(
 ): boolean {
   const known = paths.get(pathKey(group))
   if (known !== undefined) {
+    if (isLaterMinute(group.until, known.until)) replaceExample(known, keep(group))
     addCounts(known, group)
     return true
   }
@@ -133,13 +139,14 @@ function addToOthers(
   keep: Keep,
 ): RefusalGroup {
   if (known === undefined) return { ...keep(group), rest }
-  if (group.until > known.until) {
-    const { example, placement } = keep(group)
-    known.example = example
-    known.placement = placement
-  }
+  if (group.until > known.until) replaceExample(known, keep(group))
   addCounts(known, group)
   return known
+}
+
+function replaceExample(group: RefusalGroup, { example, placement }: RefusalGroup): void {
+  group.example = example
+  group.placement = placement
 }
 
 function addCounts(group: RefusalGroup, other: RefusalGroup): void {

@@ -1,4 +1,7 @@
 /** Creates, updates and combines the record of one route. */
+import type { Outcome } from '../../base/outcome.ts'
+import { createRecentWrites, recentOf } from './recent.ts'
+import { addDropped } from './retention.ts'
 import {
   DAY_MS,
   HOUR_MS,
@@ -13,12 +16,15 @@ import {
 export function createRouteRecord(
   { route, isPass }: RouteKey,
   mode: Mode | undefined,
+  digest: string,
   now: number,
 ): RouteRecord {
   return {
     route,
     isPass,
     mode,
+    digest,
+    recent: createRecentWrites(),
     since: now,
     until: now,
     results: {},
@@ -39,9 +45,43 @@ export function createRouteRecord(
   }
 }
 
+/** The mode of the record `OTHER_ROUTES`. */
+export function modeOfOtherRoutes(
+  routes: readonly { readonly mode: Mode }[],
+  isPass: boolean,
+): Mode {
+  if (isPass) return 'pass'
+  return routes.some(({ mode }) => mode === 'enforce') &&
+    routes.every(({ mode }) => mode !== 'observe')
+    ? 'enforce'
+    : 'observe'
+}
+
 /** Damaged records may have groups that their counts do not cover, so the result is at least 0. */
 export function countResult({ results }: RouteRecord, result: string, count: number): void {
   results[result] = Math.max(0, (results[result] ?? 0) + count)
+}
+
+/** A write that its client or a takeover has interrupted is neither a success nor a failure. */
+export function countOutcome(
+  record: RouteRecord,
+  outcome: Outcome,
+  isFenced: boolean,
+  now: number,
+): void {
+  if (outcome.kind === 'responded' && outcome.status < 500) {
+    record.failures = undefined
+    if (outcome.status >= 400) return
+    record.lastSuccessAt = now
+    if (!isFenced) return
+    record.fenced++
+    record.lastFencedAt = now
+    return
+  }
+  if (outcome.kind !== 'responded' && outcome.why !== 'reset' && outcome.why !== 'timeout') return
+  const reason = outcome.kind === 'responded' ? String(outcome.status) : outcome.why
+  record.lastFailureAt = now
+  record.failures = extendStreak(record.failures, reason, now)
 }
 
 export function addAnswers(known: Answers | undefined, more: Answers): Answers {
@@ -69,11 +109,14 @@ export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): S
 export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.refusals = continueStreak(earlier.refusals, record.refusals, record.lastForwardedAt > 0)
   record.failures = continueStreak(earlier.failures, record.failures, record.lastSuccessAt > 0)
-  record.since = Math.min(record.since, earlier.since)
-  for (const time of TIMES) record[time] = Math.max(record[time], earlier[time])
-  for (const [result, count] of Object.entries(earlier.results)) countResult(record, result, count)
-  record.observed += earlier.observed
-  record.fenced += earlier.fenced
+  addTotals(record, earlier)
+  record.lastFencedAt = Math.max(record.lastFencedAt, earlier.lastFencedAt)
+  const [before, after] = [recentOf(earlier), recentOf(record)]
+  record.recent = {
+    counted: [...before.counted, ...after.counted],
+    stale: [...before.stale, ...after.stale],
+    tokenless: [...before.tokenless, ...after.tokenless],
+  }
   if (earlier.answers !== undefined) record.answers = addAnswers(record.answers, earlier.answers)
   record.slowest = record.slowest.reduce(addSlowWrite, earlier.slowest)
   record.overdue = record.overdue.reduce(addSlowWrite, earlier.overdue)
@@ -82,13 +125,16 @@ export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.unfinished.push(...earlier.unfinished.filter(({ status }) => !isKnown(status)))
 }
 
-const TIMES = [
-  'until',
-  'lastForwardedAt',
-  'lastSuccessAt',
-  'lastFailureAt',
-  'lastFencedAt',
-] as const
+export function addTotals(record: RouteRecord, other: RouteRecord): void {
+  record.since = Math.min(record.since, other.since)
+  for (const time of TIMES) record[time] = Math.max(record[time], other[time])
+  for (const [result, count] of Object.entries(other.results)) countResult(record, result, count)
+  record.observed += other.observed
+  record.fenced += other.fenced
+  for (const dropped of other.dropped ?? []) addDropped(record, dropped)
+}
+
+const TIMES = ['until', 'lastForwardedAt', 'lastSuccessAt', 'lastFailureAt'] as const
 
 /** `wasBroken`: something in this run has ended the earlier streak. */
 export function continueStreak(

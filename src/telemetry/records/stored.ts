@@ -38,18 +38,29 @@ function schema(): z.ZodType<Records> {
     destination: z.string().optional(),
   })
   const slow = z.object({ example, at: time, durationMs: z.number() })
+  const handling = z.enum(['refused', 'observed', 'passed'])
   const group = z.object({
     ...key,
     ...period,
     reason: z.string(),
-    handling: z.enum(['refused', 'observed', 'passed']),
+    handling,
     rest: maybe(z.enum(['paths', 'senders'])),
     example,
     placement: z.string(),
   })
+  const write = { ...period, result: z.string() }
+  const recent = z.object({
+    counted: z.array(z.object(write)),
+    stale: z.array(z.object({ ...write, scope: count, token: count, isFarBelow: z.boolean() })),
+    tokenless: z.array(z.object({ ...write, sender: count, path: count })),
+  })
+  const dropped = z.object({ ...period, reason: z.string(), handling, openUntil: time })
+  const hashes = z.array(z.tuple([count, time])).optional()
   const route = z.object({
     ...key,
     mode: maybe(z.enum(['enforce', 'observe', 'pass'])),
+    digest: z.string().optional(),
+    recent: recent.optional(),
     since: time,
     until: time,
     results: z.record(z.string(), count),
@@ -67,6 +78,7 @@ function schema(): z.ZodType<Records> {
     timeout: maybe(slow.extend({ limitMs: z.number() })),
     unfinished: z.array(z.object({ example, at: time, status: z.int() })),
     rows: z.array(group),
+    dropped: z.array(dropped).optional(),
   })
   const change = z.object({
     method: z.string(),
@@ -83,9 +95,19 @@ function schema(): z.ZodType<Records> {
     version: z.literal(VERSION),
     since: time,
     upstream: z.string(),
+    digest: z.string().optional(),
+    clientsDigest: z.string().optional(),
     routes: z.array(route),
     unreachable: streak,
-    leases: z.object({ lastValidAt: time, refusals: streak, senders: z.array(z.string()) }),
+    respondedAt: time.optional(),
+    owners: hashes,
+    withToken: hashes,
+    leases: z.object({
+      lastValidAt: time,
+      refusals: streak,
+      senders: z.array(z.string()),
+      sendersSince: time.optional(),
+    }),
     lostMarks: maybe(z.object({ at: time, scopes: count, scope: z.string(), token: z.string() })),
     readsWithToken: z.array(z.string()).optional(),
     passed: z.array(z.tuple([z.string(), time])).optional(),

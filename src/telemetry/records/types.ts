@@ -11,14 +11,23 @@ export interface Records {
   since: number
   /** The upstream that `unreachable` and the failures refer to. */
   upstream: string
+  /** See `RecordSettings`. Both are absent in the records of 0.3.0. */
+  digest?: string | undefined
+  clientsDigest?: string | undefined
   routes: RouteRecord[]
   /** Requests that found no connection to the upstream, since its last response. */
   unreachable: Streak | undefined
+  /** The time of that response, or 0. Absent in the records of 0.3.0. */
+  respondedAt?: number | undefined
+  /** By the hash of a scope: when its owner has last written. Absent in the records of 0.3.0. */
+  owners?: [scope: number, at: number][] | undefined
+  /** The hashes of the senders and paths that have come with a token, on routes that cover every path. */
+  withToken?: [hash: number, at: number][] | undefined
   leases: LeaseRecord
   lostMarks: LostMarks | undefined
   /** The `readingWord` of each request that has come with a token. Older releases do not record them. */
   readsWithToken?: string[] | undefined
-  /** By `requestKey`: the last observed write that would have passed. Absent in the records of 0.3.0. */
+  /** By `requestKey` and `senderKey`: the last observed write that would have passed. Absent in the records of 0.3.0. */
   passed?: [key: string, at: number][] | undefined
   /** Absent if no write has declared a name, and in the records of 0.3.0. */
   names?: NameRecord | undefined
@@ -35,6 +44,10 @@ export interface RouteKey {
 export interface RouteRecord extends RouteKey {
   /** Undefined if the settings no longer have the route. Its slow writes still count for a day. */
   mode: Mode | undefined
+  /** Of the settings under which `recent` was recorded. Absent in the records of 0.3.0. */
+  digest?: string | undefined
+  /** Absent in the records of 0.3.0, so read it with `recentOf`. */
+  recent?: RecentWrites | undefined
   /** Its first and its last write. */
   since: number
   until: number
@@ -42,19 +55,19 @@ export interface RouteRecord extends RouteKey {
   results: Record<string, number>
   /** How many were forwarded while the route observed. */
   observed: number
-  /** How many passed the fence and succeeded. */
+  /** How many passed the fence and got a status below 400. 0.3.0 counts up to 499. */
   fenced: number
   /** Each of these times is 0 if there was no such write. */
   lastForwardedAt: number
   lastSuccessAt: number
   lastFailureAt: number
-  /** 0 again after the route has observed, or the upstream has changed. */
+  /** The last write that counts as `fenced`. 0 again when `Records.digest` changes. */
   lastFencedAt: number
   /** The upstream's responses to observed writes that would have passed. Absent if it has sent none. */
   answers?: Answers | undefined
-  /** Refused writes since the last that was forwarded. Stale writes do not count. */
+  /** Refused writes since the last that was forwarded. Stale writes do not count. Only 0.3.0 judges by it. */
   refusals: Streak | undefined
-  /** Writes that got a 5xx or no response, since the last that succeeded. */
+  /** Writes that got a 5xx or no response, since the last lower status. Only 0.3.0 judges by it. */
   failures: Streak | undefined
   /** The slowest write of each hour, oldest first. A write is left out if a later one was slower. */
   slowest: SlowWrite[]
@@ -65,6 +78,58 @@ export interface RouteRecord extends RouteKey {
   /** The last 202 and the last 504, after which the upstream may still be working. */
   unfinished: UnfinishedWrite[]
   rows: RefusalGroup[]
+  /** The groups that have left `rows`, by reason and disposition. */
+  dropped?: DroppedRefusals[] | undefined
+}
+
+/** Each list is in the order of time. It has the last `RECENT_WRITES` one by one, and earlier ones merged. */
+export interface RecentWrites {
+  /** Those that count for or against the route. */
+  counted: RecentWrite[]
+  stale: StaleWrite[]
+  /** Refused on a route that covers every path. Neither their sender nor their path had come with a token. */
+  tokenless: TokenlessWrite[]
+}
+
+/** One write, or several that were merged. */
+export interface RecentWrite {
+  /** `WORKED`, `WAITED`, `CHECK_FAILED`, a refusal, the API's status, `reset` or `timeout`. */
+  readonly result: string
+  readonly count: number
+  readonly since: number
+  readonly until: number
+}
+
+/** `scope` and `token` are hashes. */
+export interface StaleWrite extends RecentWrite {
+  readonly scope: number
+  readonly token: number
+  /** Its token was far below the mark. */
+  readonly isFarBelow: boolean
+}
+
+/** `sender` and `path` are hashes. */
+export interface TokenlessWrite extends RecentWrite {
+  readonly sender: number
+  readonly path: number
+}
+
+/** A route is judged by this many writes. */
+export const RECENT_WRITES = 30
+
+/** The API has answered below 400. */
+export const WORKED = 'worked'
+
+/** A new owner's write got `busy`, because it had waited for older writes for `takeoverTimeout`. */
+export const WAITED = 'barrier_timeout'
+
+/** Refusals without details, because they are old or the routes have changed. */
+export interface DroppedRefusals extends Pick<RefusalGroup, 'reason' | 'handling'> {
+  count: number
+  since: number
+  until: number
+  /** The last of them that enforcing may still refuse, or 0. */
+  openUntil: number
 }
 
 export interface Answers {
@@ -111,7 +176,7 @@ export interface TimedOutWrite extends SlowWrite {
 }
 
 export interface UnfinishedWrite {
-  readonly example: Example
+  example: Example
   at: number
   readonly status: number
 }
@@ -132,7 +197,7 @@ export interface RefusalGroup extends RouteKey {
   readonly handling: Exclude<Disposition, 'fenced'>
   /** The group stands for all further paths of its sender, or for all further senders. */
   readonly rest: 'paths' | 'senders' | undefined
-  /** The first of the writes. In a group with `rest`, the last. */
+  /** A write from the minute of the last. In a group with `rest`, the last. */
   example: Example
   /** The `matchText` of the example when it was recorded. */
   placement: string
@@ -156,6 +221,9 @@ export const CHECK_FAILED = 'guarantee_check_failed'
 /** The label of writes that have no route, as in the metrics. */
 export const NO_ROUTE = 'none'
 
+/** The label of removed routes, and of those that have found no room. */
+export const OTHER_ROUTES = 'others'
+
 export interface LeaseRecord {
   /** The last request for a lease that was valid and permitted. 0 if there was none. */
   lastValidAt: number
@@ -163,6 +231,8 @@ export interface LeaseRecord {
   refusals: Streak | undefined
   /** Their first few senders. */
   senders: string[]
+  /** When the first of these was recorded. Absent in the records of 0.3.0. */
+  sendersSince?: number | undefined
 }
 
 /** At a start, the history knew higher tokens than the store. */
@@ -202,7 +272,8 @@ export interface Change {
 /** Two changes of one URL that had no name in common. */
 export type Conflict = readonly [earlier: Change, later: Change]
 
-export const HOUR_MS = 3_600_000
+const MINUTE_MS = 60_000
+export const HOUR_MS = 60 * MINUTE_MS
 export const DAY_MS = 24 * HOUR_MS
 
 /** A nightly job comes again within this time, so its last write still says what the next will do. */
@@ -210,3 +281,8 @@ export const NIGHTLY_MS = DAY_MS + 2 * HOUR_MS
 
 /** Groups are listed for this long after their last write, so that a weekly job stays visible. */
 export const LISTED_MS = 8 * DAY_MS
+
+/** An example is replaced by a write of a later minute, so that no example is much older than its time says. */
+export function isLaterMinute(at: number, earlier: number): boolean {
+  return Math.floor(at / MINUTE_MS) > Math.floor(earlier / MINUTE_MS)
+}

@@ -20,10 +20,11 @@ const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' 
 /** One route, on which 5,000 writes have succeeded in the last hour. */
 function healthyRecords(now: number): Records {
   const since = now - 3_600_000
-  const record = createRouteRecord({ route: ROUTE, isPass: false }, 'enforce', since)
+  const record = createRouteRecord({ route: ROUTE, isPass: false }, 'enforce', '', since)
   return {
     since,
     upstream: config.upstream.url,
+    digest: '',
     routes: [{ ...record, results: { accepted: 5_000 }, fenced: 5_000, lastFencedAt: now }],
     unreachable: undefined,
     leases: { lastValidAt: now, refusals: undefined, senders: [] },

@@ -16,7 +16,7 @@ test('all is well only after a write has passed the fence and succeeded', async 
   assert.equal((await it.run('status')).code, 0)
   await it.send('PUT /jobs/17/state')
   await it.send('PUT /jobs/17/status500', 2)
-  await it.expect('warning nothing_fenced_yet', 'note refusals')
+  await it.expect('warning writes_refused', 'warning nothing_fenced_yet', 'note refusals')
   await it.run('status')
 
   await it.send('PUT /jobs/17/state', 2)
@@ -47,7 +47,7 @@ test('a write that outlasts responseTimeout is a finding until the limit is rais
   for (const text of [problem(response)['detail'], logged?.['msg']])
     assert.match(String(text), /responseTimeout.*may still land.*settle/)
   await it.reload({ upstream: { responseTimeout: '200ms' } })
-  await it.expect('action response_timeout', 'warning nothing_fenced_yet')
+  await it.expect('action response_timeout', 'warning writes_failing', 'warning nothing_fenced_yet')
 
   await it.reload({ upstream })
   await it.restart()
@@ -99,7 +99,7 @@ for (const [status, [line, token]] of Object.entries(REFUSED)) {
   test(`ten writes in a row that get ${status} need action, until one passes`, async (t) => {
     const it = await stage(t, { leases: true })
     await it.repeat(9, line, token, '10.0.0.7')
-    await it.expect('warning nothing_fenced_yet', 'note refusals')
+    await it.expect('warning writes_refused', 'warning nothing_fenced_yet', 'note refusals')
     assert.equal(await metric(it, 'writes_refused'), 0)
     const response = await it.send(line, token, '10.0.0.7')
     assert.equal(response.status, Number(status))
@@ -109,7 +109,10 @@ for (const [status, [line, token]] of Object.entries(REFUSED)) {
     assert.equal((await it.run('status')).code, 1)
     assert.match((await it.run('show /jobs/17')).text, /10\.0\.0\.7/)
 
-    await it.send(line, (await leased(it.port, { scope: '/jobs/17' })).token)
+    const lease = await leased(it.port, { scope: '/jobs/17' })
+    await it.send(line, lease.token)
+    await it.expect('warning writes_refused', 'note refusals')
+    await it.repeat(4, line, lease.token)
     await it.expect('note refusals')
     it.assertOutput(`refused-${status}`)
   })
@@ -190,8 +193,10 @@ test('an unreachable API is a finding until any response comes, even if only a r
   await it.send('PUT /jobs/17/state', 1)
   it.api.server.close()
   assert.equal((await it.send('GET /jobs/17/state')).status, 502)
+  await it.expect('warning api_unreachable')
+  it.pass(MINUTE)
+  await it.repeat(2, 'PUT /jobs/17/state', 1)
   await it.expect('action api_unreachable')
-  await it.send('PUT /jobs/17/state', 1)
   it.pass(5 * MINUTE)
   await it.run('status')
   await it.run('show /jobs/17')
@@ -207,17 +212,18 @@ test('what one upstream has done says nothing about another', async (t) => {
   const it = await stage(t, { upstream: { url: 'unix:/nonexistent/api.sock' } })
   await it.send('GET /')
   await it.restart()
-  await it.expect('action api_unreachable', 'warning nothing_fenced_yet')
+  await it.expect('warning api_unreachable', 'warning nothing_fenced_yet')
   await it.restart({})
   await it.expect('warning nothing_fenced_yet')
 })
 
 for (const failure of ['reset', 'status503']) {
-  test(`three writes in a row that end with a ${failure} are a finding until one succeeds`, async (t) => {
+  test(`writes that keep ending with a ${failure} need action until one succeeds`, async (t) => {
     const it = await stage(t)
     await it.send('PUT /jobs/17/state', 1)
-    await it.repeat(2, `PUT /jobs/17/${failure}`, 1)
+    await it.repeat(5, `PUT /jobs/17/${failure}`, 1)
     await it.expect()
+    it.pass(MINUTE)
     await it.send(`PUT /jobs/17/${failure}`, 1)
     await it.send('GET /jobs/17/state')
     it.pass(5 * MINUTE)
@@ -225,6 +231,8 @@ for (const failure of ['reset', 'status503']) {
     assert.equal(await metric(it, 'writes_failing'), 1)
     await it.run('status')
     await it.send('PUT /jobs/17/state', 1)
+    await it.expect('warning writes_failing')
+    await it.repeat(4, 'PUT /jobs/17/state', 1)
     await it.expect()
     it.assertOutput(`failing-${failure}`)
   })
@@ -233,7 +241,7 @@ for (const failure of ['reset', 'status503']) {
 test('failed writes add up across routes', async (t) => {
   const it = await stage(t, { routes: ['/a/**', '/b/**', '/c/**'].map((path) => ({ path })) })
   await it.send('PUT /a/state', 1)
-  for (const route of ['a', 'b', 'c']) await it.send(`PUT /${route}/status500`, 1)
+  for (const route of ['a', 'b', 'c']) await it.repeat(2, `PUT /${route}/status500`, 1)
   await it.expect('action writes_failing')
 })
 

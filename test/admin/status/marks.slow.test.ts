@@ -80,7 +80,7 @@ test('one token far below the mark asks for a look, and adds up with a refused o
   assert.match((await it.run('show /jobs/17')).text, /fencing-proxy reset/)
   await it.restart({}, {})
   await send(it, [43])
-  await it.expect('action mark_too_high', 'warning nothing_fenced_yet')
+  await it.expect('action mark_too_high', 'warning writes_refused', 'warning nothing_fenced_yet')
 })
 
 const WRONG = {

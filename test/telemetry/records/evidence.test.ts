@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { RequestHeaders } from '../../../src/http/headers.ts'
-import { DAY_MS, HOUR_MS } from '../../../src/telemetry/records/types.ts'
+import { HOUR_MS } from '../../../src/telemetry/records/types.ts'
 import { JOBS, Recorded } from './recorded.ts'
 
 const TIMEOUT = { outcome: { kind: 'unknown', why: 'timeout' }, upstreamMs: 60_000 } as const
@@ -72,16 +72,6 @@ test('an observed write that met a failing or busy store leaves no alarm', () =>
   assert.deepEqual(it.findings(), ['warning not_enforcing', 'note refusals', 'note refusals'])
 })
 
-test('the refusals of an idle replica end after a day, if the route works at another', () => {
-  const [it, idle] = [new Recorded(), new Recorded()]
-  for (let i = 0; i < 10; i++) idle.record('PUT /jobs/1', 'missing', 'refused')
-  const isRefusing = () => it.findings(idle.recorder.read()).includes('action writes_refused')
-  it.now += 2 * DAY_MS
-  assert.equal(isRefusing(), true)
-  it.record('PUT /jobs/1', 'accepted', 'fenced')
-  assert.equal(isRefusing(), false)
-})
-
 test('writes that are told to try again need action only beyond the longest wait, and while it goes on', () => {
   const it = new Recorded()
   it.record('PUT /jobs/1', 'accepted', 'fenced')
@@ -89,7 +79,7 @@ test('writes that are told to try again need action only beyond the longest wait
   assert.equal(it.findings()[0], 'warning writes_refused')
   it.now += HOUR_MS
   for (const result of ['busy', 'unavailable']) {
-    it.record('PUT /jobs/1', result, 'refused')
+    for (let i = 0; i < 10; i++) it.record('PUT /jobs/1', result, 'refused')
     assert.equal(it.findings()[0], 'action writes_refused')
     it.now += HOUR_MS
     assert.equal(it.findings()[0], 'warning writes_refused')

@@ -2,16 +2,20 @@
 import assert from 'node:assert/strict'
 import { conclude } from '../../../src/admin/findings/conclude.ts'
 import { countWrites } from '../../../src/admin/findings/route-table.ts'
+import type { Finding } from '../../../src/admin/findings/finding.ts'
 import { sumBy } from '../../../src/base/lists.ts'
 import type { Outcome } from '../../../src/base/outcome.ts'
+import { parseToken } from '../../../src/base/token.ts'
 import { loadConfig } from '../../../src/config/config.ts'
 import { settleRuleOf } from '../../../src/config/settle.ts'
 import { RequestHeaders } from '../../../src/http/headers.ts'
+import type { Refusal } from '../../../src/http/problems.ts'
 import { resolveExample } from '../../../src/routing/example.ts'
 import { Routes } from '../../../src/routing/route.ts'
 import { createRecordSettings } from '../../../src/server/record-settings.ts'
 import { Recorder, type RecordedWrite } from '../../../src/telemetry/records/recorder.ts'
 import { NO_ROUTE, type Disposition, type Records } from '../../../src/telemetry/records/types.ts'
+import { forwarded, refused } from '../../../src/telemetry/write-event.ts'
 
 export const JOBS = '/jobs/{job}/**'
 export const OK: Outcome = { kind: 'responded', status: 200 }
@@ -24,6 +28,9 @@ interface Write extends RecordedWrite {
 interface Details {
   readonly sender?: string
   readonly outcome?: Outcome
+  /** Default: 41. The mark is 42. */
+  readonly token?: number
+  readonly cause?: 'barrier_timeout'
   readonly upstreamMs?: number
   /** Default: a token, unless the result is `missing`. */
   readonly headers?: RequestHeaders
@@ -82,7 +89,7 @@ export class Recorded {
   record(line: string, result: string, handling: Disposition, details: Details = {}): void {
     const { sender = '10.0.0.1', upstreamMs, settings = this.settings } = details
     const { headers = result === 'missing' ? NO_TOKEN : TOKEN } = details
-    const { outcome = handling === 'refused' ? undefined : OK } = details
+    const { outcome = OK, token = 41, cause } = details
     const [method = '', path = ''] = line.split(' ')
     const request = { method, path, isUpgrade: false }
     const route = settings.routes.routeOf(resolveExample(settings.routes, request))
@@ -90,25 +97,44 @@ export class Recorded {
       mode: route.config.mode,
       settle: settleRuleOf(settings.config, route.config),
     }
-    const write = { ...request, target: path, sender, headers, rules, outcome, upstreamMs }
+    const label = route?.label ?? NO_ROUTE
+    const scope = path.split('/').slice(0, 3).join('/')
+    const info = { route: label, scope, token: parseToken(`${token}`) ?? assert.fail() }
+    const decision =
+      result === 'unknown' || result === 'unreachable' ? 'accepted' : (result as Refusal)
+    const event =
+      handling === 'refused'
+        ? refused(label, info, result as Refusal, { highest: parseToken('42') }, cause)
+        : forwarded(handling, label, info, decision, outcome, upstreamMs)
     this.now++
-    this.recorder.record(write, route?.label ?? NO_ROUTE, result, handling, settings.recording)
+    this.recorder.record(
+      { ...request, target: path, sender, headers, rules },
+      event,
+      settings.recording,
+    )
+    if (handling !== 'refused') this.recorder.recordExchange(outcome, settings.recording)
   }
 
   /** Each as `severity kind`. `others` are the records of further replicas. */
   findings(...others: Records[]): string[] {
+    return this.conclude(...others).map(({ severity, kind }) => `${severity} ${kind}`)
+  }
+
+  conclude(...others: Records[]): Finding[] {
     const { config, routes } = this.settings
-    const reports = [this.recorder.read(), ...others].map((records) => ({ records, modes: '' }))
+    const reports = [this.recorder.read(), ...others].map((records, i) => ({
+      records,
+      modes: '',
+      replica: i === 0 ? undefined : `replica ${i}`,
+    }))
     const settings = { settleMs: 0, takeoverTimeoutMs: 0, responseTimeoutMs: 0 }
     const live = { replicas: [], busy: [], settings, settlingMs: 0 }
-    return conclude({ now: this.now, config, routes, reports, ...live }).map(
-      ({ severity, kind }) => `${severity} ${kind}`,
-    )
+    return conclude({ now: this.now, config, routes, reports, ...live })
   }
 }
 
-/** All writes, and those that the rows stand for. */
+/** All writes, and those that the groups of refusals stand for. */
 export function countAll({ routes }: Records): { writes: number; listed: number } {
-  const rows = routes.flatMap((route) => route.rows)
-  return { writes: sumBy(routes, countWrites), listed: sumBy(rows, ({ count }) => count) }
+  const groups = routes.flatMap(({ rows, dropped = [] }) => [...rows, ...dropped])
+  return { writes: sumBy(routes, countWrites), listed: sumBy(groups, ({ count }) => count) }
 }

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { MAX_ROUTE_RECORDS, OTHER_ROUTES } from '../../../src/telemetry/records/recorder.ts'
+import { MAX_ROUTE_RECORDS } from '../../../src/telemetry/records/recorder.ts'
 import { MAX_SENDERS } from '../../../src/telemetry/records/refusal-table.ts'
-import { DAY_MS, NIGHTLY_MS } from '../../../src/telemetry/records/types.ts'
+import { DAY_MS, NIGHTLY_MS, OTHER_ROUTES } from '../../../src/telemetry/records/types.ts'
 import { countAll, JOBS, NO_TOKEN, Recorded } from './recorded.ts'
 
 const rowsOf = (it: Recorded) => it.recorder.read().routes.flatMap(({ rows }) => rows)
@@ -80,7 +80,7 @@ test('further routes share one record, and no restart loses their writes', () =>
   assert.deepEqual(countAll(next.recorder.read()), { writes: count + 2, listed: count + 2 })
 })
 
-test('after any writes, reloads and restarts, the rows of a route add up to its counts', () => {
+test('after any writes, reloads and restarts, no total shrinks, and the groups of a route add up to its counts', () => {
   const files = [
     { routes: [{ path: JOBS }] },
     { routes: [{ path: JOBS, mode: 'observe' }], unmatchedWrites: 'pass' },
@@ -118,7 +118,10 @@ test('after any writes, reloads and restarts, the rows of a route add up to its 
           it.recorder.restore(records)
         }
       }
-      for (const { results, observed, rows } of it.recorder.read().routes) {
+      const writes = steps.filter((one) => Array.isArray(one)).length
+      assert.deepEqual(countAll(it.recorder.read()), { writes, listed: writes })
+      for (const { results, observed, dropped = [], ...record } of it.recorder.read().routes) {
+        const rows = [...record.rows, ...dropped]
         const sum = (some: typeof rows) => some.reduce((all, { count }) => all + count, 0)
         for (const [result, count] of Object.entries(results))
           assert.equal(count, sum(rows.filter(({ reason }) => reason === result)))

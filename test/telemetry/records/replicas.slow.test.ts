@@ -42,7 +42,7 @@ test('counts and rows are merged, and refusals add up until a write passes anywh
   for (const { port } of both) assert.equal((await write(port, 1)).status, 200)
   await expect(one)
   for (let i = 0; i < 9; i++) await withoutToken(i % 2 === 0 ? one : other)
-  await expect(one, 'note refusals')
+  await expect(one, 'warning writes_refused', 'note refusals')
   await withoutToken(other)
   for (const proxy of both) {
     const { routes } = await expect(proxy, 'action writes_refused', 'note refusals')
@@ -51,7 +51,7 @@ test('counts and rows are merged, and refusals add up until a write passes anywh
       [[12, 2, [10]]],
     )
   }
-  await write(one.port, 1)
+  for (let i = 0; i < 5; i++) await write(one.port, 1)
   await expect(other, 'note refusals')
 })
 

@@ -23,13 +23,13 @@ export const FINDINGS: Scenarios = {
     },
   },
 
-  'ten 503s during an ordinary wait are only a warning': {
+  'ten 503s during an ordinary wait do not count against the route': {
     setup: { settle: 30, takeoverTimeout: 1 },
     async play(it) {
       await it.write((await it.own()).token, { status: 202 })
       const { token } = await it.own()
       for (let i = 0; i < 10; i++) assert.equal((await it.write(token)).result, 'busy')
-      assert.deepEqual(await severitiesOf(it, 'writes_refused'), ['warning'])
+      assert.deepEqual(await severitiesOf(it, 'writes_refused'), [])
     },
   },
 }

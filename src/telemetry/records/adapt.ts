@@ -1,0 +1,60 @@
+/** Forgets the evidence that a reload or a restart has outdated. The totals stay. */
+import { createRecentWrites, recentOf } from './recent.ts'
+import type { RecordSettings } from './reclassify.ts'
+import {
+  NO_ROUTE,
+  type RecentWrite,
+  type Records,
+  type RefusalGroup,
+  type RouteRecord,
+} from './types.ts'
+
+type Evidence = Pick<Records, 'routes' | 'unreachable' | 'leases'>
+type Earlier = Pick<Records, 'upstream' | 'digest' | 'clientsDigest'>
+
+export function adapt(records: Evidence, earlier: Earlier, settings: RecordSettings): void {
+  const hasNewUpstream = earlier.upstream !== settings.upstream
+  const hasNewDigest = earlier.digest !== settings.digest
+  const hasNewClients = (earlier.clientsDigest ?? settings.clientsDigest) !== settings.clientsDigest
+  if (hasNewUpstream) records.unreachable = undefined
+  if (hasNewDigest || hasNewClients) {
+    records.leases.refusals = undefined
+    records.leases.senders = []
+  }
+  for (const record of records.routes) {
+    const [mode, digest] = [settings.modeOf(record), settings.digestOf(record)]
+    // Of the settings, the records of 0.3.0 have only the upstream and the mode.
+    if (hasNewUpstream || mode !== record.mode || digest !== (record.digest ?? digest)) {
+      record.recent = createRecentWrites()
+      record.refusals = undefined
+      record.failures = undefined
+    }
+    if (hasNewUpstream) record.answers = undefined
+    if (hasNewDigest) record.lastFencedAt = 0
+    if (hasNewClients) forget(record, ({ result }) => result === 'forbidden')
+    record.mode = mode
+    record.digest = digest
+  }
+}
+
+/** The new routes treat the writes of this group differently. */
+export function forgetGroup(
+  record: RouteRecord,
+  { reason, example, since, until }: RefusalGroup,
+): void {
+  // Without a route, only writes with a token count. Those that were forwarded have the API's result.
+  const isAlike = (result: string) =>
+    record.route === NO_ROUTE ? example.hasToken : result === reason
+  forget(record, (one) => isAlike(one.result) && one.until >= since && one.since <= until)
+}
+
+function forget(record: RouteRecord, isOutdated: (write: RecentWrite) => boolean): void {
+  const { counted, stale, tokenless } = recentOf(record)
+  const isKept = (write: RecentWrite) => !isOutdated(write)
+  record.recent = {
+    counted: counted.filter(isKept),
+    stale: stale.filter(isKept),
+    tokenless: tokenless.filter(isKept),
+  }
+  record.refusals = undefined
+}

@@ -1,0 +1,34 @@
+/** Removes details from the record of a route, and keeps their counts. Paths and senders can be personal data. */
+import type { DroppedRefusals, RefusalGroup, RouteRecord } from './types.ts'
+
+/** Removes all that describes a write from before `since`. Groups of refusals are not in the record yet. */
+export function dropDetails(record: RouteRecord, since: number): void {
+  const isKept = ({ at }: { readonly at: number }) => at >= since
+  record.slowest = record.slowest.filter(isKept)
+  record.overdue = record.overdue.filter(isKept)
+  record.unfinished = record.unfinished.filter(isKept)
+  if (record.timeout !== undefined && !isKept(record.timeout)) record.timeout = undefined
+  const { recent } = record
+  if (recent === undefined) return
+  recent.stale = recent.stale.filter(({ until }) => until >= since)
+  recent.tokenless = recent.tokenless.filter(({ until }) => until >= since)
+}
+
+/** `isOpen`: enforcing may still refuse these writes. */
+export function dropGroup(record: RouteRecord, group: RefusalGroup, isOpen: boolean): void {
+  const { reason, handling, count, since, until } = group
+  addDropped(record, { reason, handling, count, since, until, openUntil: isOpen ? until : 0 })
+}
+
+export function addDropped(record: RouteRecord, more: DroppedRefusals): void {
+  const dropped = (record.dropped ??= [])
+  const known = dropped.find((one) => one.reason === more.reason && one.handling === more.handling)
+  if (known === undefined) {
+    dropped.push(more)
+    return
+  }
+  known.count += more.count
+  known.since = Math.min(known.since, more.since)
+  known.until = Math.max(known.until, more.until)
+  known.openUntil = Math.max(known.openUntil, more.openUntil)
+}
