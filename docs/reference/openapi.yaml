@@ -1107,6 +1107,9 @@ components:
           type: number
         responseTimeoutMs:
           type: number
+        longestWaitMs:
+          type: number
+          description: The longest wait for older writes that the settings allow, on any route. Absent in 0.3.0.
     Raiser:
       description: Who raised a mark, as the mark itself has recorded it.
       type: object
@@ -1191,6 +1194,11 @@ components:
         since:
           type: string
           description: When it was sent to the upstream, or began to wait.
+        silentSince:
+          anyOf:
+            - type: string
+            - type: 'null'
+          description: Since when the API has owed it a response. Null during an upload, once a response has begun, and while it waits. Absent in 0.3.0.
         endsBy:
           type: string
           description: When the proxy gives up on it, if the upstream stays silent until then.
@@ -1404,7 +1412,7 @@ components:
         - const: warning
         - const: note
     StoreFailing:
-      description: The proxy refuses some requests, because its store fails or it is stopping.
+      description: The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a short delay are warnings.
       type: object
       required:
         - severity
@@ -1477,7 +1485,7 @@ components:
         since:
           type: string
     SourceUnreadable:
-      description: The history or another replica cannot be read, so other findings may be missing.
+      description: The history or another replica cannot be read, so other findings may be missing. It is a warning until that has gone on.
       type: object
       required:
         - severity
@@ -1495,7 +1503,7 @@ components:
         trouble:
           type: string
     ModesDiffer:
-      description: These replicas do not enforce the same routes as the responding one.
+      description: These replicas do not fence the same writes under the same scopes as the responding one. It is a warning during a rollout.
       type: object
       required:
         - severity
@@ -1510,6 +1518,11 @@ components:
           type: array
           items:
             type: string
+        settings:
+          type: array
+          items:
+            type: string
+          description: What differs, such as `routes.scope`. Empty or absent if a replica runs 0.3.0.
     ApiFailing:
       description: No connection to the API since its last response, or recent writes that mostly fail there.
       type: object
@@ -1905,7 +1918,7 @@ components:
               type: string
           description: A write for which there is no suggestion, and why.
     ScopesAffected:
-      description: Scopes that need attention. `busy` has their details.
+      description: Scopes that need attention. `busy` has their details. A long wait is `scopes_stuck` only if it outlasts what the settings allow.
       type: object
       required:
         - severity
@@ -1918,6 +1931,7 @@ components:
         kind:
           anyOf:
             - const: scopes_stuck
+            - const: scopes_waiting
             - const: mark_too_high
             - const: locked_out
             - const: no_response_yet
@@ -2000,6 +2014,11 @@ components:
           const: settling_after_restart
         until:
           type: string
+        replicas:
+          type: array
+          items:
+            type: string
+          description: The addresses of the replicas that have gone silent.
     NotEnforcing:
       description: Some routes only observe, or none fences.
       type: object
@@ -2306,7 +2325,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/ScopeView'
-          description: Scopes with a waiting client, a settling or slow write, a manual change in the last hour, or a mark that seems too high. At most `MOST_BUSY`, longest wait first.
+          description: Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark that seems too high. At most `MOST_BUSY`, longest wait first.
         recent:
           type: array
           items:

@@ -21,8 +21,7 @@ import type { AdminListeners } from './listeners.ts'
 import { isLocalRequest } from './loopback.ts'
 import { joinTroubles, rowOf } from './queries/compose.ts'
 import { searchHistory, trySearchHistory } from './queries/history.ts'
-import type { Marks } from './queries/marks.ts'
-import { overviewOf } from './queries/overview.ts'
+import { overviewOf, type OverviewDependencies } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
 import { startPrune, type PruneBody } from './prune.ts'
@@ -48,7 +47,7 @@ import { MOST_ENTRIES, TROUBLE_HEADER, type Problem, type ScopeRow } from './vie
  */
 export async function createRoutes(
   dependencies: AdminDependencies,
-  marks: Marks,
+  { marks, failures }: Pick<OverviewDependencies, 'marks' | 'failures'>,
   listeners: Pick<AdminListeners, 'isFromSocket'>,
   page: ReadonlyMap<string, PageFile>,
 ): Promise<RequestListener> {
@@ -125,7 +124,7 @@ export async function createRoutes(
   // For this machine.
 
   app.get('/overview', { onRequest: onlyHere, schema: PLAIN_GET }, (request) =>
-    withLimit(request, () => overviewOf({ ...dependencies, scopes, marks })),
+    withLimit(request, () => overviewOf({ ...dependencies, scopes, marks, failures })),
   )
 
   app.get<{ Querystring: ListQuery }>(

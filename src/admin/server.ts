@@ -8,6 +8,7 @@ import { withoutOrigin } from '../http/target.ts'
 import { removeStaleBackups } from './backup.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { AdminListeners, FOLDER_WITHIN_MS } from './listeners.ts'
+import { LastingFailures } from './queries/lasting.ts'
 import { Marks } from './queries/marks.ts'
 import { PAGE_HEADERS, readPage } from './page.ts'
 import { createProbes, reportFailure, type ProbeResponse } from './probes.ts'
@@ -25,6 +26,7 @@ export interface Admin {
 export function createAdmin(dependencies: AdminDependencies): Admin {
   const { store, log, conditions, clock } = dependencies
   const marks = new Marks(store, clock)
+  const failures = new LastingFailures(clock)
   const probes = createProbes({ ...dependencies, marks })
   const listeners = new AdminListeners((req, res) => {
     void respond(req, res).catch((error: unknown) => {
@@ -43,7 +45,11 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
     const path = withoutOrigin(req.url ?? '').replace(/\?.*/s, '')
     const probe = isRead ? probes.get(path) : undefined
     if (probe !== undefined) send(res, await probe())
-    else (await (routes ??= createRoutes(dependencies, marks, listeners, page)))(req, res)
+    else
+      (await (routes ??= createRoutes(dependencies, { marks, failures }, listeners, page)))(
+        req,
+        res,
+      )
   }
 
   return {
@@ -69,7 +75,10 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         )
       }
     },
-    close: () => listeners.close(),
+    close() {
+      failures.close()
+      return listeners.close()
+    },
   }
 }
 

@@ -93,6 +93,8 @@ export interface WriteView extends Raiser {
   readonly path: string
   /** When it was sent to the upstream, or began to wait. */
   readonly since: string
+  /** Since when the API has owed it a response. Null during an upload, once a response has begun, and while it waits. Absent in 0.3.0. */
+  readonly silentSince?: string | null
   /** When the proxy gives up on it, if the upstream stays silent until then. */
   readonly endsBy?: string
   /** How long newer owners wait after that. */
@@ -119,7 +121,7 @@ export interface Overview {
   readonly leases: boolean
   readonly settings: Settings
   /**
-   * Scopes with a waiting client, a settling or slow write, a manual change in the last hour, or a mark that seems
+   * Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark that seems
    * too high. At most `MOST_BUSY`, longest wait first.
    */
   readonly busy: readonly ScopeView[]
@@ -174,7 +176,12 @@ export interface Settings {
   readonly settleMs: number
   readonly takeoverTimeoutMs: number
   readonly responseTimeoutMs: number
+  /** The longest wait for older writes that the settings allow, on any route. Absent in 0.3.0. */
+  readonly longestWaitMs?: number
 }
+
+/** Stands for the address of a replica that advertises none. */
+export const UNKNOWN_ADDRESS = 'unknown'
 
 export interface ReplicaView {
   readonly address: string

@@ -222,5 +222,8 @@ function overtakenOnce(exchange: WriteExchange): WriteExchange {
     get endsBy() {
       return exchange.endsBy
     },
+    get silentSince() {
+      return exchange.silentSince
+    },
   }
 }

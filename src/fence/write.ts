@@ -48,6 +48,8 @@ export interface WriteExchange {
   abort(): void
   /** When it times out if the upstream stays silent. Undefined if it has no deadline. */
   readonly endsBy?: number | undefined
+  /** Since when the upstream has owed it a response, if it does. */
+  readonly silentSince?: number | undefined
 }
 
 export type Place =

@@ -3,7 +3,10 @@ import { createHash } from 'node:crypto'
 import type { Config, Route } from '../config/config.ts'
 
 /** `unmatchedWrites` in the terms of a route. */
-export function unmatchedMode({ unmatchedWrites, observe }: Config): Route['mode'] {
+export function unmatchedMode({
+  unmatchedWrites,
+  observe,
+}: Pick<Config, 'unmatchedWrites' | 'observe'>): Route['mode'] {
   if (unmatchedWrites === 'reject') return 'enforce'
   return observe?.unmatchedWrites === 'reject' ? 'observe' : 'pass'
 }
@@ -17,7 +20,7 @@ export function fencingModes({ routes }: Config): ReadonlyMap<string, Route['mod
   return modes
 }
 
-/** Equal for two replicas if they leave the same routes unenforced. */
+/** Equal for two replicas if they leave the same routes unenforced. 0.3.0 compares only this digest, so it must not change. */
 export function digestModes(config: Config): string {
   const unenforced = config.routes
     .filter(({ mode }) => mode !== 'enforce')

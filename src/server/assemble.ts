@@ -35,6 +35,7 @@ import { Report } from '../proxy/report.ts'
 import type { ReportDependencies } from '../proxy/report/dependencies.ts'
 import { describeSender } from '../proxy/report/sender.ts'
 import type { Request } from '../proxy/request.ts'
+import { reportFencing } from '../routing/fencing-settings.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
 import type { OpenedStore } from '../store/open.ts'
 import { IS_NEW } from '../store/sqlite/deferred.ts'
@@ -87,7 +88,8 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     findings: async (): Promise<Record<string, number>> => {
       await conditions.refresh(COUNT_WITHIN_MS)
       const { config, routes } = settings.current
-      const reports = [{ ...recording.known(), storeTrouble: storeTroubleOf(replica) }]
+      const fencing = reportFencing(settings.current.fencing, performance.now())
+      const reports = [{ ...recording.known(), storeTrouble: storeTroubleOf(replica), fencing }]
       const { settlingMs } = replica.status
       return countFindings({ now: Date.now(), config, routes, reports, settlingMs })
     },
@@ -272,6 +274,7 @@ function createAdminApi(
   const report = async () => ({
     ...(await recording.report()),
     storeTrouble: storeTroubleOf(replica),
+    fencing: reportFencing(settings.current.fencing, performance.now()),
   })
   const live = new LiveScopes(barrier, replica.status, leases, clock)
   const local = new Local(live, history, overrides, report, clock)

@@ -13,6 +13,7 @@ import type { ProxySettings } from '../proxy/settings.ts'
 import { tokenHeaderOf } from '../proxy/token-header.ts'
 import { Pins } from '../proxy/upstream/http1/pins.ts'
 import { createTunnel } from '../proxy/upstream/http1/tunnel.ts'
+import { fencingSettingsOf, type FencingSettings } from '../routing/fencing-settings.ts'
 import { namingOf, namingWithoutNewPatterns } from '../routing/naming.ts'
 import { Routes } from '../routing/route.ts'
 import type { Builders } from './builders.ts'
@@ -42,6 +43,8 @@ export interface Snapshot extends ProxySettings {
   readonly leaseLimits: Limits
   /** Undefined without `leases`. */
   readonly leaseEndpoint: LeaseEndpointSettings | undefined
+  /** What all replicas have to agree on. */
+  readonly fencing: FencingSettings
   /** What other replicas and the next run have to know. */
   readonly announced: { readonly settleMs: number; readonly names: Digests }
   /** Digests from before the last reload that stand for the same scope names as the announced ones. */
@@ -68,10 +71,10 @@ export class Settings {
 
   /** If this throws, the current snapshot stays. */
   replace(config: Config, certificates: Certificates): void {
-    this.#current = this.#snapshotOf(config, certificates, this.#current.config)
+    this.#current = this.#snapshotOf(config, certificates, this.#current)
   }
 
-  #snapshotOf(config: Config, certificates: Certificates, before?: Config): Snapshot {
+  #snapshotOf(config: Config, certificates: Certificates, before?: Snapshot): Snapshot {
     const { fence, leases, store, clientTimeoutMs, legacy } = config
     const { takeoverTimeoutMs } = fence
     const tokenHeader = tokenHeaderOf(config)
@@ -114,13 +117,14 @@ export class Settings {
         commitTimeoutMs: LEAST_COMMIT_MS,
       },
       leaseEndpoint: leases && { ...leases, clientTimeoutMs, legacy, permissions },
+      fencing: fencingSettingsOf(config, performance.now(), before?.fencing),
       announced: {
         settleMs: crashSettleMs(config),
         names: namingOf(config.routes, leases !== undefined),
       },
       // Only leases need them.
       equivalentNames:
-        leases && before ? namingWithoutNewPatterns(config.routes, before.routes, true) : {},
+        leases && before ? namingWithoutNewPatterns(config.routes, before.config.routes, true) : {},
     }
   }
 }

@@ -2,22 +2,15 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
 import { clockTime, command, duration, readable, timeLeft } from '../../src/admin/words.ts'
-import { NOW, clock } from './fixtures.ts'
+import { NOW, clock } from './diagnosis/fixtures.ts'
 
 describe('words', () => {
   it('give a duration in two units at the most', () => {
     const times = [0, 2_400, 60_000, 380_000, 1_500_000, 7_210_000, 8_100_000, 90_000_000, 3e8]
-    assert.deepEqual(times.map(duration), [
-      '1 s',
-      '2 s',
-      '1 min',
-      '6 min 20 s',
-      '25 min',
-      '2 h',
-      '2 h 15 min',
-      '25 h',
-      '3 days',
-    ])
+    assert.deepEqual(
+      times.map((ms) => duration(ms)),
+      ['1 s', '2 s', '1 min', '6 min 20 s', '25 min', '2 h', '2 h 15 min', '25 h', '3 days'],
+    )
   })
 
   it('give a time by the clock on the wall, and another day by its name', () => {

@@ -1,7 +1,8 @@
 /** What the commands say while a new owner waits for the writes of a proxy that is gone. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { situationOf, urgencyOf } from '../../src/admin/diagnosis/situation.ts'
+import { situationOf } from '../../src/admin/diagnosis/situation.ts'
+import { urgencyOf } from '../../src/admin/diagnosis/urgency.ts'
 import type { Overview, ScopeView } from '../../src/admin/views.ts'
 import { getJson } from '../admin/ask.ts'
 import { giveUp } from '../admin/give-up.ts'
@@ -44,7 +45,7 @@ async function untilLeading({ port }: TestProxy): Promise<void> {
 for (const [store, start] of Object.entries(STORES)) {
   for (const hasLeases of [false, true]) {
     const what = hasLeases ? 'a lease request' : 'a write'
-    test(`${what} that gave up after a crash is stuck for the whole settle time, on ${store}`, async (t) => {
+    test(`${what} that gave up after a crash waits for the whole settle time, on ${store}`, async (t) => {
       const upstream = await startUpstream(t, () => undefined)
       const settings = { ...SETTINGS, ...(hasLeases && { leases: {} }) }
       const { first, next } = await start(t, upstream.url, settings)
@@ -73,7 +74,7 @@ for (const [store, start] of Object.entries(STORES)) {
       const { settings: times } = await getJson<Overview>(proxy, '/overview')
       const view = await getJson<ScopeView>(proxy, '/scopes/jobs/17')
       const urgencyIn = (ms: number) => urgencyOf(situationOf(view, times, Date.now() + ms))
-      assert.deepEqual([0, 20 * MINUTE, 31 * MINUTE].map(urgencyIn), ['stuck', 'stuck', 'none'])
+      assert.deepEqual([0, 20 * MINUTE, 31 * MINUTE].map(urgencyIn), ['waiting', 'waiting', 'none'])
     })
   }
 }

@@ -43,7 +43,7 @@ const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
   ],
   ['fencing-proxy show /jobs/17', /a write of worker-b[^]*restart the API[^]*Do not restart/],
   ['fencing-proxy release /jobs/204 1', /worker-x has ended/],
-  ['fencing-proxy status', /scopes? (is|are) stuck/, /stale token/],
+  ['fencing-proxy status', /New owners wait in \w+ scopes/, /stale token/],
   ['fencing-proxy history --since 1h --event outcome_unknown', /\/jobs\/202 .* reset$/m],
   ['fencing-proxy history --since 1h --event stale_write', /\/jobs\/88 .*stale_write ×4/],
   ['openssl x509 -noout -enddate -in /run/secrets/tls.crt', /^notAfter=/],
@@ -91,7 +91,7 @@ describe('in an incident', () => {
       const browser = await startBrowser()
       t.after(() => browser.close())
       const { page, end } = await visit(browser, incident.adminUrl)
-      await page.getByRole('heading', { name: /stuck\.$/ }).waitFor()
+      await page.getByRole('heading', { name: /^New owners wait in/ }).waitFor()
       for (const [scope, verdict, advice] of DIAGNOSES) {
         await page.getByRole('link', { name: scope }).first().click()
         const diagnosis = page.locator('article')
@@ -131,8 +131,6 @@ describe('in an incident', () => {
       const here = command
         .replace('/var/lib/fencing-proxy', dataFolder)
         .replace('/run/secrets/tls.crt', certificate)
-        // The incident needs action.
-        .replace('fencing-proxy status', '$&; test $? = 1')
       const { stdout } = await promisify(execFile)('sh', ['-c', here], { env })
       for (const one of shows) assert.match(stdout, one, command)
     }

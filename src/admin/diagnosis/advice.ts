@@ -22,13 +22,13 @@ import {
   isUnowned,
   sendersOf,
   settleMsOf,
-  urgencyOf,
   type Behind,
   type Blocker,
   type Late,
   type Situation,
   type Waiting,
 } from './situation.ts'
+import { urgencyOf, waitOf } from './urgency.ts'
 
 export interface Advice {
   readonly what: string
@@ -136,7 +136,19 @@ const NO_RESTART: Advice = {
   why: 'That does not shorten the wait, and interrupts all other writes.',
 }
 
+const OVERDUE: Advice[] = [
+  {
+    what: 'Check the log of each replica.',
+    why: 'The proxy should have ended this wait. A failing store or a blocked process can prevent that.',
+  },
+  {
+    what: 'If nothing explains it, restart the replica that has the older write or the lease.',
+    why: 'The wait then ends when its writes have settled.',
+  },
+]
+
 function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
+  if (blocker.is !== 'other scope' && waitOf(situation) === 'stuck') return OVERDUE
   switch (blocker.is) {
     case 'writes':
       return onOpenWrites(situation, first, blocker)
@@ -195,7 +207,7 @@ function onSettling(
 ): Advice[] {
   const { now } = situation
   const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
-  if (urgencyOf(situation) === 'soon') {
+  if (waitOf(situation) === 'soon') {
     const left = duration(unblockedBy - now)
     return [nothing(`The API gets another ${left} to finish what it may have received. ${then}`)]
   }
@@ -212,7 +224,7 @@ function onLease(
   const holder = readable(blocker.lease.holder, 40)
   const gets = `${who} gets the scope ${queues ? 'at once' : 'when it asks again'}`
   const release = command('release', view.scope, blocker.lease.token)
-  if (urgencyOf(situation) === 'soon') {
+  if (waitOf(situation) === 'soon') {
     const left = duration(blocker.unblockedBy - now)
     return [nothing(`If ${holder} stays silent, its lease expires in ${left}, and ${gets}.`)]
   }
@@ -272,14 +284,14 @@ const MANY = 20
 
 function onLateOwner(situation: Situation, late: Late): Advice[] {
   const { owner, count, senders, until } = late
-  const { view, now } = situation
+  const { view, settings, now } = situation
   const first = lateWriter(situation, owner.token, senders[0])
   const name = andOthers(first, senders.length)
-  const hasLeases = view.raisedBy?.holder !== undefined
+  const hasLeases = settings.leases === true || view.raisedBy?.holder !== undefined
   if (!hasLeases && isOutlier(parseToken(view.mark), parseToken(owner.token))) {
     return onHighMark(situation)
   }
-  if (isUnowned(situation, view.mark)) {
+  if (!hasLeases && isUnowned(situation, view.mark)) {
     return [
       {
         what: `Give ${name} a newer token.`,

@@ -4,12 +4,12 @@
  *
  * `situation.ts` works out who waits for what. The other files turn that into text.
  */
-import type { ScopeView, Settings } from '../views.ts'
+import type { ScopeView } from '../views.ts'
 import { readable, type RichText } from '../words.ts'
 import { adviceOn, type Advice } from './advice.ts'
 import { eventsOf, type DiagnosisEvent } from './events.ts'
 import { lanesOf, type Lane } from './lanes.ts'
-import { situationOf } from './situation.ts'
+import { situationOf, type ScopeSettings } from './situation.ts'
 import { verdictOf } from './verdict.ts'
 
 export type { Advice } from './advice.ts'
@@ -34,7 +34,7 @@ export interface Diagnosis {
 }
 
 /** `now` in ms since 1970, by the clock that the view was made with. */
-export function diagnosisOf(view: ScopeView, settings: Settings, now: number): Diagnosis {
+export function diagnosisOf(view: ScopeView, settings: ScopeSettings, now: number): Diagnosis {
   const situation = situationOf(view, settings, now)
   return {
     scope: view.scope,

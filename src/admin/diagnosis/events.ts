@@ -19,7 +19,8 @@ import {
   wouldBeRefused,
 } from './entries.ts'
 import { senderOf, type LeaseEnd, type Owner } from './owners.ts'
-import { LONG, ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
+import { ownerName, isUnowned, lateWriter, type Situation } from './situation.ts'
+import { LONG, unansweredSince } from './urgency.ts'
 
 export interface DiagnosisEvent {
   readonly at: number
@@ -93,7 +94,7 @@ function waits(situation: Situation): DiagnosisEvent[] {
 
 function openWrites(situation: Situation): DiagnosisEvent[] {
   return situation.view.writes
-    .map((write) => ({ write, at: Date.parse(write.since) }))
+    .map((write) => ({ write, at: unansweredSince(write) ?? situation.now }))
     .filter(({ at }) => situation.now - at > LONG)
     .map(({ write, at }) => ({
       at,

@@ -9,7 +9,7 @@ import { parseToken, splitToken, type Token } from '../../base/token.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import type { ScopeView } from '../views.ts'
-import { HOUR, MINUTE } from '../words.ts'
+import { MINUTE } from '../words.ts'
 import { OBSERVED } from './entries.ts'
 
 /** Tokens that have never owned the scope, and were stale in ascending order. */
@@ -53,11 +53,11 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
 }
 
 /**
- * For how long a stale write shows that the current mark is wrong. An observed one counts until the next day, because
- * nobody notices it, and the switch to enforcing may come much later.
+ * For how long a stale write shows that the current mark is wrong. Under that mark it counts until the next day, so that
+ * a nightly job is still listed. So does an observed outlier, because nobody notices it before the switch to enforcing.
  */
 function relevantMs({ token, mark, isObserved }: Refusal, current: Token): number {
-  if (mark === current) return isObserved ? NIGHTLY_MS : HOUR
+  if (mark === current) return NIGHTLY_MS
   if (mark > current || splitToken(mark).generation !== splitToken(current).generation) return 0
   return isObserved && isOutlier(mark, token) ? NIGHTLY_MS : EARLIER_MARK_MS
 }

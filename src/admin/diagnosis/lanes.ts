@@ -2,7 +2,8 @@ import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history
 import { MINUTE, clockTime, duration, readable, thousands, type Tone } from '../words.ts'
 import { OBSERVED } from './entries.ts'
 import { isOlder, type Owner } from './owners.ts'
-import { LONG, isUnowned, urgencyOf, type Situation } from './situation.ts'
+import { isUnowned, type Situation } from './situation.ts'
+import { LONG, unansweredMs, waitOf } from './urgency.ts'
 
 export interface Lane {
   readonly name: string
@@ -165,8 +166,9 @@ function sendTimesOf({ view }: Situation, owner: Owner): number[] {
 
 function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   const { now, view, waiting, blocker, late } = situation
-  const openFor = now - Math.min(...sendTimesOf(situation, owner))
-  if (openFor > LONG) return { text: `no response for ${duration(openFor)}`, tone: 'wait' }
+  const writes = view.writes.filter(({ token }) => token === owner.token)
+  const silentMs = unansweredMs(writes, now)
+  if (silentMs > LONG) return { text: `no response for ${duration(silentMs)}`, tone: 'wait' }
   if (blocker?.is === 'settling' && blocker.token === owner.token) {
     const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
     return { text: isUnknown ? 'write aborted' : 'write settles', tone: 'wait' }
@@ -205,7 +207,7 @@ function pastNote(situation: Situation, owner: Owner): Lane['note'] {
 /** Lanes of the clients that request the lease. */
 function requesterLanes(situation: Situation): Lane[] {
   const { now, waiting, blocker } = situation
-  const isSoon = urgencyOf(situation) === 'soon'
+  const isSoon = waitOf(situation) === 'soon'
   return waiting
     .filter(({ owns }) => !owns)
     .map(({ who, since }) => ({

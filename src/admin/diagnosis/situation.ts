@@ -1,4 +1,4 @@
-import type { AskView, LeaseView, ScopeView, Settings, WriteView } from '../views.ts'
+import type { AskView, LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import { HOUR, MINUTE, andOthers, readable } from '../words.ts'
 import { groupClientErrors, type ClientErrors } from './client-errors.ts'
@@ -10,7 +10,7 @@ import { SOMEBODY, grantingTo, isOlder, ownersOf, senderOf, type Owner } from '.
 export interface Situation {
   /** Its history begins at the last reset. */
   readonly view: ScopeView
-  readonly settings: Settings
+  readonly settings: ScopeSettings
   readonly now: number
   readonly owners: readonly Owner[]
   /** The one with the newest token. */
@@ -31,6 +31,14 @@ export interface Situation {
   readonly highMark: HighMark | undefined
 }
 
+export interface ScopeSettings extends Settings {
+  readonly leases?: boolean
+}
+
+export function scopeSettingsOf({ settings, leases }: Overview): ScopeSettings {
+  return { ...settings, leases }
+}
+
 export interface Waiting {
   readonly who: string
   readonly since: number
@@ -42,11 +50,12 @@ export interface Waiting {
 
 /** `unblockedBy`: when the scope is free at the latest, if that is known. */
 export type Blocker =
-  /** Older writes have no response yet, the oldest first. */
+  /** Older writes have not ended, the oldest first. The proxy gives up on the last of them at `endsBy`. */
   | {
       readonly is: 'writes'
       readonly writes: readonly [WriteView, ...WriteView[]]
       readonly since: number
+      readonly endsBy: number | undefined
       readonly unblockedBy: number | undefined
     }
   /** The upstream may still apply an older write. It has no `token` if an earlier run or a silent replica sent it. */
@@ -86,15 +95,7 @@ const LONG_LEASE = 15 * MINUTE
 /** The holder of a long lease that was never renewed counts as silent after this time. */
 const SILENT = 2 * MINUTE
 
-/** Writes and takeovers that take less than this are normal. */
-export const LONG = 10_000
-
-/** A wait that ends within this time needs no operator. */
-export const SOON = 30_000
-/** The same for a settle, which by default lasts up to a minute. */
-const ROUTINE_SETTLE = 2 * MINUTE
-
-export function situationOf(whole: ScopeView, settings: Settings, now: number): Situation {
+export function situationOf(whole: ScopeView, settings: ScopeSettings, now: number): Situation {
   const view = sinceReset(whole)
   const owners = ownersOf(view)
   const found = owners.find(({ token }) => token === view.mark)
@@ -135,40 +136,6 @@ export function lastAskOf({ history, raisedAt }: ScopeView): HistoryEntry | unde
   return history.find(({ event, until }) => event === 'lease_refused' && until >= raisedAt)
 }
 
-/** What the page shows first. */
-export type Urgency =
-  /** New owners are refused, or would be, because the mark is too high. */
-  | 'high mark'
-  /** A client is waiting, and the wait will not end soon. */
-  | 'stuck'
-  /** A client is waiting, but not for long. */
-  | 'soon'
-  /** A client is waiting for an active holder to release the lease. */
-  | 'queued'
-  /** An operator has made the last owner's token stale, but that owner still uses it. There is no new owner. */
-  | 'locked out'
-  /** No client is waiting, but a write has been in flight for a long time. */
-  | 'slow'
-  | 'none'
-
-export function urgencyOf(situation: Situation): Urgency {
-  const { view, waiting, blocker, late, now } = situation
-  const [first] = waiting
-  if (first === undefined || blocker === undefined) {
-    if (situation.highMark !== undefined) return 'high mark'
-    const isStillWriting = late.some(({ until }) => now - until < MINUTE)
-    if (isStillWriting && isUnowned(situation, view.mark)) return 'locked out'
-    return view.writes.some(({ since }) => now - Date.parse(since) > SOON) ? 'slow' : 'none'
-  }
-  if (blocker.is === 'lease' && !blocker.isSilent) return 'queued'
-  // Nothing ends a settle early, so a long one is stuck from its start.
-  if (blocker.is === 'settling')
-    return blocker.unblockedBy - now <= ROUTINE_SETTLE ? 'soon' : 'stuck'
-  const isNew = blocker.is !== 'lease' && now - first.since < LONG
-  const isSoonOver = blocker.unblockedBy !== undefined && blocker.unblockedBy - now <= SOON
-  return isNew || isSoonOver ? 'soon' : 'stuck'
-}
-
 /** The display name of a token's owner. Adds the token if an earlier owner has the same name as the newest. */
 export function ownerName({ owners, owner }: Situation, token: string): string {
   const name = owners.find((each) => each.token === token)?.name
@@ -200,7 +167,8 @@ function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
     one === undefined ? [] : [Date.parse(one.since)],
   )
   // A new owner waits from its first write on, however often it was told to try again.
-  const tookOver = otherScopeOf(view) === undefined ? owner.tookOver : undefined
+  const hasWritten = owner.entries.some(({ event }) => event === 'write')
+  const tookOver = otherScopeOf(view) === undefined && !hasWritten ? owner.tookOver : undefined
   const since = Math.min(now, tookOver ?? now, ...times, ...abandonedAt(view, owner, now))
   return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues }]
 }
@@ -314,12 +282,13 @@ function openWritesOf(view: ScopeView, settings: Settings, now: number): Blocker
   const [oldest, ...others] = older.toSorted((a, b) => Date.parse(a.since) - Date.parse(b.since))
   if (oldest === undefined) return undefined
   const ends = older.map(({ endsBy }) => (endsBy === undefined ? NaN : Date.parse(endsBy)))
-  const last = Math.max(...ends)
+  const endsBy = ends.some(Number.isNaN) ? undefined : Math.max(...ends)
   return {
     is: 'writes',
     writes: [oldest, ...others],
     since: Date.parse(oldest.since),
-    unblockedBy: Number.isNaN(last) ? undefined : Math.max(now, last) + settleMsOf(older, settings),
+    endsBy,
+    unblockedBy: endsBy && Math.max(now, endsBy) + settleMsOf(older, settings),
   }
 }
 

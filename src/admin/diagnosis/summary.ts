@@ -5,14 +5,8 @@ import { andOthers, clockTime, duration, readable, thousands, type Tone } from '
 import { describeClientError } from './client-errors.ts'
 import { wasLetThrough } from './entries.ts'
 import { senderOf } from './owners.ts'
-import {
-  SOON,
-  ownerName,
-  situationOf,
-  urgencyOf,
-  type Situation,
-  type Urgency,
-} from './situation.ts'
+import { ownerName, scopeSettingsOf, situationOf, type Situation } from './situation.ts'
+import { SOON, unansweredMs, urgencyOf, type Urgency } from './urgency.ts'
 
 export interface Group {
   readonly title: string
@@ -32,20 +26,22 @@ export interface Line {
 const MAX_LINES = 10
 
 /** The groups that have a scope, stuck scopes first. */
-export function groupScopes({ busy, recent, settings, now: time }: Overview): Group[] {
-  const now = Date.parse(time)
-  const situations = busy.map((view) => situationOf(view, settings, now))
+export function groupScopes(overview: Overview): Group[] {
+  const { busy, recent } = overview
+  const now = Date.parse(overview.now)
+  const situations = busy.map((view) => situationOf(view, scopeSettingsOf(overview), now))
   const those = (urgency: Urgency) =>
     situations
       .filter((situation) => urgencyOf(situation) === urgency)
       // An unresponsive upstream is more urgent than a silent lease holder.
       .toSorted((a, b) => rank(a) - rank(b))
       .map((situation) => line(situation.view.scope, stateOf(situation)))
-  const stuck = those('stuck')
+  const [stuck, waiting] = [those('stuck'), those('waiting')]
   const groups: Group[] = [
     { title: 'Stuck', tone: 'wait', scopes: stuck },
     { title: 'Mark too high', tone: 'refused', scopes: those('high mark') },
     { title: 'Locked out manually', tone: 'refused', scopes: those('locked out') },
+    { title: 'Long waits', tone: 'wait', scopes: waiting },
     { title: 'Continues automatically', tone: 'wait', scopes: those('soon') },
     { title: 'No response yet', tone: 'wait', scopes: those('slow') },
     { title: 'Queued for a lease', scopes: those('queued') },
@@ -55,8 +51,8 @@ export function groupScopes({ busy, recent, settings, now: time }: Overview): Gr
     { title: 'Other writes that would be refused', tone: 'refused', scopes: errors(recent, true) },
   ]
   const listed = new Set(groups.flatMap(({ scopes }) => scopes.map(({ scope }) => scope)))
-  // These would distract from the stuck scopes.
-  const owners = stuck.length > 0 ? [] : newOwners(recent, now)
+  // These would distract from the waits.
+  const owners = stuck.length + waiting.length > 0 ? [] : newOwners(recent, now)
   groups.push({ title: 'New owners', scopes: owners.filter(({ scope }) => !listed.has(scope)) })
   return groups.filter(({ scopes }) => scopes.length > 0)
 }
@@ -79,17 +75,13 @@ function linesOf(
     .map((ofScope) => line(ofScope[0].scope ?? '', ofScope.slice(0, most).map(describe).join('; ')))
 }
 
-function openFor({ view, now }: Situation): number {
-  return now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
-}
-
 function rank({ blocker }: Situation): number {
   return blocker?.is === 'lease' ? 1 : 0
 }
 
 /** The status of a busy scope, in a few words. */
 function stateOf(situation: Situation): string {
-  const { now, waiting, blocker, owner, late } = situation
+  const { view, now, waiting, blocker, owner, late } = situation
   const [first] = waiting
   if (urgencyOf(situation) === 'high mark')
     return `rising tokens ${situation.highMark?.isObserved === true ? 'would be' : 'are'} refused`
@@ -97,7 +89,7 @@ function stateOf(situation: Situation): string {
     return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} still uses an old token`
   }
   if (first === undefined || blocker === undefined) {
-    return `${ownerName(situation, owner.token)}, for ${duration(openFor(situation))}`
+    return `${ownerName(situation, owner.token)}, for ${duration(unansweredMs(view.writes, now))}`
   }
   if (blocker.is === 'lease') {
     const holder = readable(blocker.lease.holder, 40)

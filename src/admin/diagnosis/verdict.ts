@@ -17,7 +17,6 @@ import { resetOf, type HighMark } from './high-mark.ts'
 import { senderOf, type LeaseEnd } from './owners.ts'
 import { describeErrors, describePastWrites } from './past-writes.ts'
 import {
-  LONG,
   ownerName,
   isUnowned,
   lastAskOf,
@@ -26,6 +25,7 @@ import {
   type Situation,
   type Waiting,
 } from './situation.ts'
+import { LONG, unansweredMs, unansweredSince, waitOf } from './urgency.ts'
 
 /** Says briefly who owns a scope, whether it is blocked, and what went wrong there in the last hour. */
 export function verdictOf(situation: Situation): RichText {
@@ -55,11 +55,15 @@ function presentState(situation: Situation): RichText[] {
   const { waiting, blocker, highMark } = situation
   const [first] = waiting
   const wrongMark = highMark === undefined ? [] : [tooHigh(situation, highMark)]
-  if (first !== undefined && blocker !== undefined)
-    return [blocked(situation, first, blocker), ...wrongMark]
+  if (first !== undefined && blocker !== undefined) {
+    const overdue = waitOf(situation) === 'stuck' ? [OVERDUE] : []
+    return [blocked(situation, first, blocker), ...overdue, ...wrongMark]
+  }
   const headline = highMark === undefined ? [ownership(situation)] : wrongMark
   return [...headline, ...slowWrite(situation), ...pendingSettle(situation)]
 }
+
+const OVERDUE: RichText = [waits('That is longer than the settings allow'), '.']
 
 function gaps({ trouble }: Pick<ScopeView, 'trouble'>): RichText[] {
   return trouble === undefined ? [] : [[`This may be incomplete: ${readable(trouble, 2_000)}.`]]
@@ -78,9 +82,9 @@ function tooHigh({ view, owner, now }: Situation, highMark: HighMark): RichText 
 
 /** Mentions a slow write that blocks nobody. */
 function slowWrite({ view, now }: Situation): RichText[] {
-  const openFor = now - Math.min(now, ...view.writes.map(({ since }) => Date.parse(since)))
-  if (openFor <= LONG) return []
-  const noResponse = waits(`has had no response for ${duration(openFor)}`)
+  const silentMs = unansweredMs(view.writes, now)
+  if (silentMs <= LONG) return []
+  const noResponse = waits(`has had no response for ${duration(silentMs)}`)
   return [['One write ', noResponse, ', but nobody has to wait for that.']]
 }
 
@@ -129,18 +133,15 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
 
 function behindWrites(situation: Situation, { writes, since }: Behind<'writes'>): RichText {
   const before = strong(ownerName(situation, writes[0].token))
-  const time = duration(situation.now - since)
+  const isUnanswered = writes.every((write) => unansweredSince(write) !== undefined)
+  const state = isUnanswered ? 'had no response' : 'been open'
+  const time = duration(isUnanswered ? unansweredMs(writes, situation.now) : situation.now - since)
   if (writes.length === 1) {
-    const noResponse = waits(`has had no response for ${time}`)
-    return ['a write of ', before, ', the previous owner, went to the API and ', noResponse]
+    const open = waits(`has ${state} for ${time}`)
+    return ['a write of ', before, ', the previous owner, went to the API and ', open]
   }
   const several = `${counted(writes.length, 'older write')}, the first of `
-  return [
-    several,
-    before,
-    ', went to the API and ',
-    waits(`have had no response for up to ${time}`),
-  ]
+  return [several, before, ', went to the API and ', waits(`have ${state} for up to ${time}`)]
 }
 
 function behindSettle(

@@ -13,6 +13,7 @@ import { judgeNames } from './names.ts'
 import { judgeProxies } from './proxies.ts'
 import { judgeRecentWrites } from './recent-writes.ts'
 import { judgeRefusals } from './refusals.ts'
+import { judgeReplicaSettings } from './replica-settings.ts'
 import { judgeScopes } from './scopes.ts'
 import { judgeSources } from './sources.ts'
 import { judgeStreaks } from './streaks.ts'
@@ -22,6 +23,7 @@ import { judgeTimes } from './times.ts'
 export function conclude(evidence: Evidence): Finding[] {
   const findings = [
     ...judgeSources(evidence),
+    ...judgeReplicaSettings(evidence),
     ...judgeLostMarks(evidence),
     ...judgeConditions(evidence),
     ...judgeStreaks(evidence),
@@ -60,6 +62,7 @@ const URGENCY: readonly Finding['kind'][] = [
   'refusals',
   'names_conflict',
   'settling_after_restart',
+  'scopes_waiting',
   'no_response_yet',
   'nothing_fenced_yet',
   'settle_not_configured',

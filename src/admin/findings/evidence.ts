@@ -2,6 +2,8 @@
 import type { Condition } from '../../base/conditions.ts'
 import { groupBy, maxBy } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
+import type { OtherSession } from '../../fence/replica/status.ts'
+import type { reportFencing } from '../../routing/fencing-settings.ts'
 import type { Routes } from '../../routing/route.ts'
 import {
   NIGHTLY_MS,
@@ -18,6 +20,8 @@ export interface ReplicaReport {
   readonly records: Records
   /** See `digestModes`. */
   readonly modes: string
+  /** Absent in 0.3.0. */
+  readonly fencing?: ReturnType<typeof reportFencing>
   /** Why it refuses some requests, if it does. */
   readonly storeTrouble?: string | undefined
   /** Why the records of its earlier runs are missing, if they are. */
@@ -38,6 +42,10 @@ export interface Recorded {
 export interface Evidence extends Recorded {
   /** The other replicas, with the reason if one has sent no report. */
   readonly replicas: readonly ReplicaView[]
+  /** What the store says about them. */
+  readonly sessions?: readonly OtherSession[]
+  /** The keys of the failures that have gone on for longer than is tolerated. */
+  readonly lasting?: ReadonlySet<string>
   /** The scopes that may need attention. */
   readonly busy: readonly ScopeView[]
   readonly settings: Settings

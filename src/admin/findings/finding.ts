@@ -31,7 +31,7 @@ interface Judged {
   readonly severity: Severity
 }
 
-/** The proxy refuses some requests, because its store fails or it is stopping. */
+/** The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a short delay are warnings. */
 export interface StoreFailing extends Judged {
   readonly kind: 'store_failing'
   /** Absent for the responding replica. */
@@ -64,17 +64,19 @@ export interface LastingCondition extends Judged {
   readonly since: string
 }
 
-/** The history or another replica cannot be read, so other findings may be missing. */
+/** The history or another replica cannot be read, so other findings may be missing. It is a warning until that has gone on. */
 export interface SourceUnreadable extends Judged {
   readonly kind: 'history_unreadable' | 'replica_unreadable'
   readonly replica?: string | undefined
   readonly trouble: string
 }
 
-/** These replicas do not enforce the same routes as the responding one. */
+/** These replicas do not fence the same writes under the same scopes as the responding one. It is a warning during a rollout. */
 export interface ModesDiffer extends Judged {
   readonly kind: 'modes_differ'
   readonly replicas: readonly string[]
+  /** What differs, such as `routes.scope`. Empty or absent if a replica runs 0.3.0. */
+  readonly settings?: readonly string[] | undefined
 }
 
 /** Requests that have failed or were refused. */
@@ -216,9 +218,10 @@ export interface Suggestion {
   readonly scope?: string | undefined
 }
 
-/** Scopes that need attention. `busy` has their details. */
+/** Scopes that need attention. `busy` has their details. A long wait is `scopes_stuck` only if it outlasts what the settings allow. */
 export interface ScopesAffected extends Judged {
-  readonly kind: 'scopes_stuck' | 'mark_too_high' | 'locked_out' | 'no_response_yet'
+  readonly kind:
+    'scopes_stuck' | 'scopes_waiting' | 'mark_too_high' | 'locked_out' | 'no_response_yet'
   readonly scopes: readonly string[]
   /** Whether more scopes may be affected than were examined. */
   readonly isCut: boolean
@@ -253,6 +256,8 @@ export interface UnlistedProxy extends Judged {
 export interface SettlingAfterCrash extends Judged {
   readonly kind: 'settling_after_restart'
   readonly until: string
+  /** The addresses of the replicas that have gone silent. */
+  readonly replicas?: readonly string[] | undefined
 }
 
 /** Some routes only observe, or none fences. */

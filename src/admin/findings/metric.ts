@@ -25,6 +25,7 @@ export const JUDGED_BY: Readonly<Record<Finding['kind'], 'replica' | 'status'>> 
   settle_not_configured: 'replica',
   unlisted_proxy: 'replica',
   scopes_stuck: 'status',
+  scopes_waiting: 'status',
   mark_too_high: 'status',
   locked_out: 'status',
   no_response_yet: 'status',

@@ -1,5 +1,6 @@
 /** Findings about single scopes. Pure. */
-import { situationOf, urgencyOf, type Urgency } from '../diagnosis/situation.ts'
+import { situationOf } from '../diagnosis/situation.ts'
+import { urgencyOf, type Urgency } from '../diagnosis/urgency.ts'
 import { MOST_BUSY } from '../views.ts'
 import type { Evidence } from './evidence.ts'
 import type { Finding, ScopesAffected, Severity } from './finding.ts'
@@ -8,10 +9,13 @@ const KINDS: readonly (readonly [Urgency, ScopesAffected['kind'], Severity])[] =
   ['stuck', 'scopes_stuck', 'action'],
   ['high mark', 'mark_too_high', 'action'],
   ['locked out', 'locked_out', 'action'],
+  ['waiting', 'scopes_waiting', 'warning'],
   ['slow', 'no_response_yet', 'warning'],
 ]
 
-export function* judgeScopes({ busy, settings, now }: Evidence): Iterable<Finding> {
+export function* judgeScopes(evidence: Evidence): Iterable<Finding> {
+  const { busy, config, now } = evidence
+  const settings = { ...evidence.settings, leases: config.leases !== undefined }
   const urgencies = busy.map((view) => urgencyOf(situationOf(view, settings, now)))
   for (const [urgency, kind, severity] of KINDS) {
     const scopes = busy.filter((_, i) => urgencies[i] === urgency).map(({ scope }) => scope)

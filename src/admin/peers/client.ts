@@ -12,7 +12,7 @@ import {
   newId,
   signedValues,
 } from './endpoint.ts'
-import type { ReplicaView } from '../views.ts'
+import { UNKNOWN_ADDRESS, type ReplicaView } from '../views.ts'
 
 /** One replica's response. */
 export interface Reply<T> {
@@ -77,7 +77,8 @@ export class PeerClient {
   async ask<Q extends keyof Replies>(operation: Q, args: Args<Q>): Promise<Asked<PeerResponse<Q>>> {
     const all = await Promise.all(
       this.#replica.otherAddresses.map(async (address) => {
-        if (address === undefined) return { view: { address: 'unknown', trouble: NO_ADDRESS } }
+        if (address === undefined)
+          return { view: { address: UNKNOWN_ADDRESS, trouble: NO_ADDRESS } }
         const isSilent = (this.#silent.get(address) ?? 0) > performance.now()
         const { answer, trouble } = isSilent
           ? { trouble: SILENT }

@@ -19,7 +19,7 @@ export interface Live extends Pick<
 
 /** A search of the scopes in memory. */
 export interface Search {
-  /** `busy`: has a waiting client, or a settling or slow write. `waiting`: has a waiting client. `held`: is leased. */
+  /** `busy`: has a waiting client, or a settling or unanswered write. `waiting`: has a waiting client. `held`: is leased. */
   readonly which: 'busy' | 'waiting' | 'held'
   readonly prefix: string
   /** Only scopes that come after this one. */
@@ -82,7 +82,9 @@ export class LiveScopes {
       if (which === 'busy') yield* this.#replica.settlingScopes()
       const sentBefore = which === 'busy' ? this.#clock.now() - LONG_MS : -Infinity
       for (const scope of this.#barrier.busyScopes(sentBefore)) {
-        if (which === 'busy' || this.#barrier.state(scope).waits.length > 0) yield scope
+        const { writes, waits, settling } = this.#barrier.state(scope)
+        const isBusy = settling.length > 0 || writes.some(mayNeedAttention)
+        if (waits.length > 0 || (which === 'busy' && isBusy)) yield scope
       }
     }
   }
@@ -141,7 +143,7 @@ export class LiveScopes {
     const { token, sender, exchange, request } = write
     if (sender === undefined) return []
     const { requestId, method, path, remote, client, traceId } = sender()
-    const endsBy = exchange?.endsBy
+    const { endsBy, silentSince } = exchange ?? {}
     const settleMs = exchange && request?.settle.afterEndMs
     const waitsIn = this.#blockedPartOf(write)?.scope
     return [
@@ -154,6 +156,7 @@ export class LiveScopes {
         ...(client !== undefined && { client }),
         ...(traceId !== undefined && { traceId }),
         since: this.#timeOf(Math.min(since, this.#clock.now())),
+        silentSince: silentSince === undefined ? null : this.#timeOf(silentSince),
         ...(endsBy !== undefined && { endsBy: this.#timeOf(endsBy) }),
         ...(settleMs !== undefined && { settleMs }),
         ...(waitsIn !== undefined && { waitsIn }),
@@ -171,6 +174,11 @@ export class LiveScopes {
   #timeOf(at: number): string {
     return new Date(Date.now() + at - this.#clock.now()).toISOString()
   }
+}
+
+/** The owner's WebSockets, uploads and streams are ordinary work. Thousands of them must not displace the waits. */
+function mayNeedAttention({ exchange, overtakenBy }: Write): boolean {
+  return exchange?.silentSince !== undefined || overtakenBy !== undefined
 }
 
 /** The order in which stores list scopes: by UTF-8 bytes, which equals code point order. */

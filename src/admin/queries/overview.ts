@@ -1,6 +1,8 @@
 /** Gathers the evidence for `GET /overview`, from the store, the history and all replicas. */
+import type { Log } from '../../base/log.ts'
 import { version } from '../../base/version.ts'
 import { formatUpstream, type Config } from '../../config/config.ts'
+import { longestWaitMs } from '../../config/settle.ts'
 import type { Routes } from '../../routing/route.ts'
 import {
   HistoryError,
@@ -13,12 +15,14 @@ import { conclude } from '../findings/conclude.ts'
 import type { Evidence } from '../findings/evidence.ts'
 import { listDeclaredNames } from '../findings/names.ts'
 import { createRouteTable } from '../findings/route-table.ts'
+import { failuresIn } from '../findings/sources.ts'
 import { classifyStale, isUndoneBy } from '../findings/wrong-marks.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
 import type { Replies } from '../peers/local.ts'
-import { problemOf, type ProbeDependencies } from '../probes.ts'
+import { problemOf, reportFailure, type ProbeDependencies } from '../probes.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../views.ts'
 import { withHolders } from './compose.ts'
+import type { LastingFailures } from './lasting.ts'
 import { describeLaunch, type Invocation } from './launch.ts'
 import { condense, MAX_RECENT } from './recent.ts'
 import type { Scopes } from './scopes.ts'
@@ -28,6 +32,8 @@ export interface OverviewDependencies extends Pick<
   'marks' | 'replica' | 'stopping'
 > {
   readonly scopes: Scopes
+  readonly failures: LastingFailures
+  readonly log: Log
   readonly local: Replies
   readonly others: PeerClient | undefined
   /** The current configuration. */
@@ -52,7 +58,7 @@ const LEASE_ENDS: readonly HistoryEvent[] = ['lease_expired', 'lease_released', 
 
 /** The overall status, and the scopes that need attention. Resolves within two seconds, whatever hangs. */
 export async function overviewOf(dependencies: OverviewDependencies): Promise<Overview> {
-  const { marks, local, others, replica, invocation } = dependencies
+  const { marks, local, others, replica, invocation, failures, log } = dependencies
   const [total, active, reported, lately] = await Promise.all([
     marks.count(),
     askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
@@ -70,8 +76,9 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     settleMs: config.fence.settleMs,
     takeoverTimeoutMs: config.fence.takeoverTimeoutMs,
     responseTimeoutMs: config.upstream.responseTimeoutMs,
+    longestWaitMs: longestWaitMs(config),
   }
-  const evidence: Evidence = {
+  const seen: Evidence = {
     now,
     config,
     routes,
@@ -85,14 +92,19 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
         : { ...response, replica },
     ),
     replicas: reported.others,
+    sessions: replica.status.otherSessions,
     busy,
     settings,
     settlingMs: replica.status.settlingMs,
     stale: forwarded,
   }
-  const { refused, manual, owners, passed, slow } = lately
+  const lookAgain = () =>
+    void overviewOf(dependencies).catch((error: unknown) => reportFailure(log, error))
+  const evidence = { ...seen, lasting: failures.note(failuresIn(seen), lookAgain) }
+  const { refused, owners, passed, slow } = lately
+  const manual = lately.manual.filter((entry) => isRecent(entry, now))
   const stale = lately.stale.filter(
-    (entry) => now - Date.parse(entry.until) <= RECENT_MS && !forwarded.misjudged.has(entry),
+    (entry) => isRecent(entry, now) && !forwarded.misjudged.has(entry),
   )
   // The ends of leases are not shown, but they name the owners of late writes.
   const recent = withHolders([...stale, ...refused, ...manual, ...passed, ...owners]).filter(
@@ -117,6 +129,10 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
   }
 }
 
+function isRecent({ until }: HistoryEntry, now: number): boolean {
+  return now - Date.parse(until) <= RECENT_MS
+}
+
 type Lately = Awaited<ReturnType<typeof readLately>>
 
 /** Each kind has a query of its own, so that a frequent one cannot displace the others. */
@@ -134,7 +150,7 @@ async function readLately({ scopes }: OverviewDependencies) {
     find(['stale_write'], NIGHTLY_MS),
     find(['reset_by_hand'], NIGHTLY_MS),
     find(['unissued_write', 'write_refused', 'superseded']),
-    find(['released_by_hand', 'raised_by_hand'], RECENT_MS, MOST_BUSY),
+    find(['released_by_hand', 'raised_by_hand'], NIGHTLY_MS, MOST_BUSY),
     find(['takeover', 'lease_granted', ...LEASE_ENDS]),
     find(['write_passed']),
     find(['settle_too_short'], RECENT_MS, MAX_RECENT),
@@ -162,7 +178,10 @@ async function viewBusy(
     for (const one of [...waits, ...asking, ...writes]) note(scope, one.since)
   }
   // A manual change may have locked an owner out by accident.
-  for (const { scope } of manual) note(scope, NEVER)
+  const refusing = new Set(stale.map(({ scope }) => scope))
+  for (const entry of manual) {
+    if (isRecent(entry, Date.now()) || refusing.has(entry.scope)) note(entry.scope, NEVER)
+  }
   const longest = [...since]
     .sort(([, a], [, b]) => (a < b ? -1 : 1))
     .slice(0, MOST_BUSY)

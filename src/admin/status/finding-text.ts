@@ -25,14 +25,14 @@ export function describeFinding(finding: Finding, overview: Overview): Described
   const now = Date.parse(overview.now)
   switch (finding.kind) {
     case 'store_failing':
-      return storeFailing(finding)
+      return storeFailing(finding, overview)
     case 'marks_lost':
       return marksLost(finding, now)
     case 'condition':
       return lastingCondition(finding, now)
     case 'history_unreadable':
     case 'replica_unreadable':
-      return unreadable(finding)
+      return unreadable(finding, overview)
     case 'modes_differ':
       return modesDiffer(finding)
     case 'api_unreachable':
@@ -56,6 +56,7 @@ export function describeFinding(finding: Finding, overview: Overview): Described
     case 'no_route':
       return { ...listed(finding, now), advice: remedyNoRoute(finding, overview) }
     case 'scopes_stuck':
+    case 'scopes_waiting':
     case 'mark_too_high':
     case 'locked_out':
     case 'no_response_yet':
@@ -76,6 +77,14 @@ export function describeFinding(finding: Finding, overview: Overview): Described
 }
 
 function fromNewerVersion({ kind }: { readonly kind: string }): Described {
-  const text = 'This version cannot explain it. status --json has its facts.'
-  return { title: `The proxy reports ${readable(kind)}.`, text, advice: [] }
+  return {
+    title: `The proxy reports ${readable(kind)}.`,
+    text: 'This version cannot explain it.',
+    advice: [
+      {
+        what: "Run status with the proxy's own version.",
+        why: 'Or read the facts in status --json.',
+      },
+    ],
+  }
 }

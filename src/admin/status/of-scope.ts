@@ -10,13 +10,14 @@ export interface ScopeStatus {
   readonly advice: readonly Advice[]
 }
 
-const OF_EVERY_SCOPE: ReadonlySet<Finding['kind']> = new Set([
-  'store_failing',
-  'marks_lost',
-  'api_unreachable',
-  'writes_failing',
-  'leases_refused',
-  'modes_differ',
+/** These do not concern a scope's writes. Any other problem without a route may, even one of an unknown kind. */
+const OF_NO_SCOPE: ReadonlySet<Finding['kind']> = new Set([
+  'no_route',
+  'nothing_fenced_yet',
+  'settling_after_restart',
+  // `show` and the page mention these as gaps in the view.
+  'replica_unreadable',
+  'history_unreadable',
 ])
 
 /** The scope's own advice covers these for its clients. */
@@ -52,7 +53,8 @@ export function describeScopeStatus(
       return history.some(({ scope = '' }) => names.includes(scope))
     }
     if (finding.severity === 'note' && OF_CLIENTS.has(finding.kind)) return false
-    return OF_EVERY_SCOPE.has(finding.kind) || ('route' in finding && routes.has(finding.route))
+    if ('route' in finding) return routes.has(finding.route)
+    return finding.severity !== 'note' && !OF_NO_SCOPE.has(finding.kind) && !('scopes' in finding)
   })
   const others = findings.filter(({ kind }) => !OF_CLIENTS.has(kind))
   const advice = [

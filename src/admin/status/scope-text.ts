@@ -16,19 +16,22 @@ export function scopesAffected(
   const count = isCut ? `${scopes.length} or more scopes` : counted(scopes.length, 'scope')
   const names = scopes.slice(0, 3).map((scope) => readable(scope))
   const where = scopes.length > names.length ? `${names.join(', ')} and others` : listNames(names)
-  const advice = [
-    {
-      what: `Look at ${readable(first)}.`,
-      why: 'Its diagnosis says what to do.',
-      command: command('show', first),
-    },
-  ]
+  const look = { what: `Look at ${readable(first)}.`, command: command('show', first) }
+  const advice = [{ ...look, why: 'Its diagnosis says what to do.' }]
   switch (kind) {
     case 'scopes_stuck':
       return {
         title: `${capitalized(count)} ${isOne ? 'is' : 'are'} stuck.`,
-        text: `New owners wait in ${where}.`,
+        text: `New owners have waited for longer than the settings allow in ${where}.`,
         advice,
+      }
+    case 'scopes_waiting':
+      return {
+        title: `New owners wait in ${count}.`,
+        text: `In ${where}, they wait for older writes or for a silent holder's lease. The wait is long, but the settings allow it, and it ends by itself.`,
+        advice: [
+          { ...look, why: 'Its diagnosis says when the wait ends, and what can shorten it.' },
+        ],
       }
     case 'mark_too_high':
       return {
@@ -47,7 +50,7 @@ export function scopesAffected(
     case 'no_response_yet':
       return {
         title: `Writes in ${count} have no response yet.`,
-        text: `The API has worked for over 30 s in ${where}. Nobody has to wait for that.`,
+        text: `The API has been silent for over 30 s in ${where}. Nobody has to wait for that.`,
         advice,
       }
     default:

@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks'
 import type { Overview, Problem, ScopeView } from '../views.ts'
 import { diagnosisOf, type DiagnosisEvent, type RichText } from '../diagnosis/diagnosis.ts'
+import { scopeSettingsOf } from '../diagnosis/situation.ts'
 import { describeScopeStatus } from '../status/of-scope.ts'
 import { command } from '../words.ts'
 import { AdviceList, Command } from './advice.tsx'
@@ -19,7 +20,7 @@ interface ScopeProps {
 /** The diagnosis of one scope. */
 export function Scope({ found, overview, now }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
-  const { verdict, lanes, advice, events } = diagnosisOf(found, overview.settings, now)
+  const { verdict, lanes, advice, events } = diagnosisOf(found, scopeSettingsOf(overview), now)
   return (
     <>
       <p class="verdict">

@@ -19,7 +19,7 @@ import { parseSpan } from '../../base/duration.ts'
 import { capitalized } from '../../base/text.ts'
 import { nearest } from '../../config/errors.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { situationOf } from '../../admin/diagnosis/situation.ts'
+import { scopeSettingsOf, situationOf } from '../../admin/diagnosis/situation.ts'
 import { diagnosisOf } from '../../admin/diagnosis/diagnosis.ts'
 import { describeScopeStatus } from '../../admin/status/of-scope.ts'
 import { command, duration, quoted } from '../../admin/words.ts'
@@ -292,7 +292,7 @@ async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
   }
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   const now = Date.now()
-  const diagnosis = diagnosisOf(view, overview.settings, now)
+  const diagnosis = diagnosisOf(view, scopeSettingsOf(overview), now)
   const status = describeScopeStatus(view, diagnosis.advice, overview)
   warn(host, overview)
   await host.print(showDiagnosis(view, diagnosis, status, it.again, host.screen, now))

@@ -1,6 +1,7 @@
 /** `fencing-proxy scopes`. Pure. */
 import type { ScopeRow } from '../../admin/views.ts'
 import { ownerName, type Situation } from '../../admin/diagnosis/situation.ts'
+import { unansweredSince } from '../../admin/diagnosis/urgency.ts'
 import { ago, ahead, duration } from '../../admin/words.ts'
 import { table, type Screen } from './layout.ts'
 
@@ -68,8 +69,9 @@ function obstacleOf(situation: Situation): [string, string] {
   const { blocker, now } = situation
   switch (blocker?.is) {
     case 'writes': {
-      const [{ token, method, path }] = blocker.writes
-      return [ownerName(situation, token), `${method} ${path}, no response yet`]
+      const [write] = blocker.writes
+      const state = unansweredSince(write) === undefined ? 'still open' : 'no response yet'
+      return [ownerName(situation, write.token), `${write.method} ${write.path}, ${state}`]
     }
     case 'settling': {
       const { token, unblockedBy } = blocker

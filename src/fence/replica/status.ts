@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { Announcement } from './announcement.ts'
 import type { Election } from './election.ts'
 import type { Health } from './health.ts'
@@ -10,10 +11,18 @@ interface Sources {
   readonly health: Pick<Health, 'hasBegun' | 'lastError'>
   readonly announcement: Pick<Announcement, 'wanted'>
   readonly election: Pick<Election, 'leader' | 'hasResigned'>
-  readonly peers: Pick<Peers, 'addresses' | 'haveAllStopped' | 'settlingMs'>
+  readonly peers: Pick<Peers, 'addresses' | 'haveAllStopped' | 'settlingMs' | 'silentFor'>
   readonly waits: Pick<Waits, 'has' | 'scopes' | 'mayBlock'>
   /** A session that is silent for this long is probably dead. */
   readonly suspectMs: number
+}
+
+export interface OtherSession {
+  readonly address: string | undefined
+  /** It has missed its renewals, so its replica is probably dead. */
+  readonly isSilent: boolean
+  /** It is alive, and its routes do not name the same scopes as those of this replica. */
+  readonly hasOtherNames: boolean
 }
 
 /**
@@ -47,6 +56,17 @@ export class ReplicaStatus {
     // An earlier run at the same address may not be evicted yet.
     const isOther = (address?: string) => address === undefined || address !== this.address
     return [...new Set(this.#sources.peers.addresses.filter(isOther))]
+  }
+
+  /** The sessions of other replicas and of earlier runs that have not stopped cleanly. */
+  get otherSessions(): readonly OtherSession[] {
+    const { peers, announcement, suspectMs } = this.#sources
+    const running = peers.silentFor(0).filter(([{ about }]) => about.stopped !== true)
+    return running.map(([{ about }, silentMs]) => {
+      const isSilent = silentMs >= suspectMs
+      const hasOtherNames = !isSilent && !isDeepStrictEqual(about.names, announcement.wanted.names)
+      return { address: about.address, isSilent, hasOtherNames }
+    })
   }
 
   /** The leader's session as of the last commit, if that is another session. */

@@ -77,6 +77,8 @@ export interface Exchange {
    * never.
    */
   readonly endsBy?: number | undefined
+  /** Since when it has waited for a response to begin. Undefined after that, and while it waits for the client. */
+  readonly silentSince?: number | undefined
 }
 
 /** An unfenced request in progress, as a stop sees it. */

@@ -295,7 +295,7 @@ const INSTANCE = {
   replicas: [],
 }
 
-/** Two scopes are stuck, and one goes on by itself. */
+/** Two scopes have a long wait, and one goes on in a moment. */
 export const INCIDENT: Overview = concluded({
   ...INSTANCE,
   busy: [SILENT, BLOCKED, SETTLING],

@@ -19,12 +19,13 @@ const verdictOf = (view: ScopeView) =>
     .verdict.map((part) => (typeof part === 'string' ? part : part.text))
     .join('')
 
-test('a settle of a minute counts down, and only a much longer one is stuck', () => {
+test('a settle of a minute counts down, and a much longer one is a warning', () => {
   const [group] = summaryOf({ ...CALM, busy: [AFTER_504] }).groups
   assert.equal(group?.title, 'Continues automatically')
   assert.equal(group.scopes[0]?.text, 'worker-q, in 45 s')
   const long = { ...AFTER_504, settling: [{ token: '12', until: iso('03:30:00') }] }
-  assert.equal(summaryOf(concluded({ ...CALM, busy: [long] })).title, 'One scope is stuck.')
+  const { severity, title } = summaryOf(concluded({ ...CALM, busy: [long] }))
+  assert.deepEqual([severity, title], ['warning', 'New owners wait in one scope.'])
 })
 
 test('the verdict explains how a write with a response can still be settling', () => {

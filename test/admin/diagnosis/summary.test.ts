@@ -1,9 +1,23 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { zonedTime } from '../../../src/admin/words.ts'
-import type { Overview } from '../../../src/admin/views.ts'
+import { diagnosisOf } from '../../../src/admin/diagnosis/diagnosis.ts'
+import { plainText, zonedTime } from '../../../src/admin/words.ts'
+import type { Overview, ScopeView } from '../../../src/admin/views.ts'
 import { concluded, summaryOf } from './concluded.ts'
-import { BLOCKED, CALM, INCIDENT, LATE, NOW, QUIET, SILENT, entry, iso } from './fixtures.ts'
+import {
+  BLOCKED,
+  BLOCKED_WITHOUT_LEASES,
+  CALM,
+  INCIDENT,
+  LATE,
+  NOW,
+  QUIET,
+  SETTINGS,
+  SILENT,
+  clock,
+  entry,
+  iso,
+} from './fixtures.ts'
 
 const lines = (overview: Overview) => {
   const { title, text, problems, groups } = summaryOf(concluded(overview))
@@ -16,12 +30,15 @@ const lines = (overview: Overview) => {
 
 const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}. 1,204 scopes have a mark.`
 
+const ALLOWED =
+  "they wait for older writes or for a silent holder's lease. The wait is long, but the settings allow it, and it ends by itself."
+
 describe('the first thing to read', () => {
-  it('is what is stuck, and then what is not', () => {
+  it('is the long waits, and then the short ones', () => {
     assert.deepEqual(lines(INCIDENT), [
-      'Two scopes are stuck.',
-      'New owners wait in /jobs/204 and /jobs/17.',
-      'Stuck',
+      'New owners wait in two scopes.',
+      `In /jobs/204 and /jobs/17, ${ALLOWED}`,
+      'Long waits',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
       '  /jobs/204: worker-x has been silent for 2 h',
       'Continues automatically',
@@ -30,9 +47,46 @@ describe('the first thing to read', () => {
       '  /jobs/88: worker-k, 4 times since 03:01',
       '  /jobs/17: worker-a, at 03:02',
     ])
-    const [title, text] = lines({ ...INCIDENT, busy: [BLOCKED], total: 2 })
-    assert.equal(title, 'One scope is stuck.')
-    assert.equal(text, 'New owners wait in /jobs/17.')
+  })
+
+  it('is a wait that outlasts what the settings allow, and only that needs action', () => {
+    const unseen = { ...BLOCKED, writes: [] }
+    const renewed = { ...LATE, asking: [{ holder: 'worker-n', since: iso('03:00') }] }
+    const judge = (view: ScopeView, time: string) => {
+      const settings = { ...SETTINGS, longestWaitMs: 605_000 }
+      const { findings } = concluded({ ...CALM, settings, busy: [view], now: iso(time) })
+      const isOverdue = /longer than the settings allow/.test(
+        plainText(diagnosisOf(view, settings, clock(time)).verdict),
+      )
+      assert.equal(isOverdue, findings[0]?.kind === 'scopes_stuck')
+      return findings.map(({ severity, kind }) => `${severity} ${kind}`).join()
+    }
+    assert.equal(judge(BLOCKED, '03:15:40'), 'warning scopes_waiting')
+    assert.equal(judge(BLOCKED, '03:17:00'), 'action scopes_stuck')
+    assert.equal(judge(unseen, '03:18:00'), 'warning scopes_waiting')
+    assert.equal(judge(unseen, '03:19:00'), 'action scopes_stuck')
+    assert.equal(judge(renewed, '03:12:40'), '')
+    assert.equal(judge(renewed, '03:14:00'), 'action scopes_stuck')
+    // The time in the queue for the lease does not count.
+    const queued = { ...unseen, asking: [{ holder: 'worker-c', since: iso('01:00') }] }
+    assert.equal(judge(queued, '03:12:40'), 'warning scopes_waiting')
+    assert.deepEqual(lines({ ...CALM, busy: [BLOCKED], now: iso('03:17:00') }).slice(0, 3), [
+      'One scope is stuck.',
+      'New owners have waited for longer than the settings allow in /jobs/17.',
+      'Stuck',
+    ])
+  })
+
+  it('is not an owner who has long written, and waits for a moment at another replica', () => {
+    const wrote = entry('03:12:00', { event: 'write', token: '43' })
+    const { waits, history } = BLOCKED_WITHOUT_LEASES
+    const view = {
+      ...BLOCKED_WITHOUT_LEASES,
+      writes: [],
+      waits: waits.map((wait) => ({ ...wait, since: iso('03:12:39') })),
+      history: [wrote, ...history.filter(({ event }) => event !== 'barrier_timeout')],
+    }
+    assert.equal(lines({ ...CALM, busy: [view] })[0], 'All is well.')
   })
 
   it('is that all is well, if it is', () => {
@@ -53,7 +107,7 @@ describe('the first thing to read', () => {
     assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 3), [
       'Something is wrong with the fence.',
       'The store cannot commit: the disk is full.',
-      'Two scopes are stuck.',
+      'New owners wait in two scopes.',
     ])
     const replicas = [{ address: '10.0.0.8:8080', trouble: 'does not respond' }]
     assert.deepEqual(lines({ ...CALM, replicas }).slice(0, 2), [
@@ -86,7 +140,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
       'Writes in one scope have no response yet.',
-      'The API has worked for over 30 s in /jobs/17. Nobody has to wait for that.',
+      'The API has been silent for over 30 s in /jobs/17. Nobody has to wait for that.',
       'No response yet',
       '  /jobs/17: worker-b, for 6 min 20 s',
     ])
@@ -127,7 +181,7 @@ describe('the first thing to read', () => {
       raisedBy: { by: 'alice' },
       history: [late],
     }
-    assert.deepEqual(lines({ ...CALM, recent: [], busy: [closed] }), [
+    assert.deepEqual(lines({ ...CALM, leases: false, recent: [], busy: [closed] }), [
       'Nobody can write to one scope.',
       'In /jobs/5, an operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
       'Locked out manually',
@@ -138,11 +192,11 @@ describe('the first thing to read', () => {
     assert.equal(lines({ ...CALM, recent: [], busy: [taken] })[0], 'All is well.')
   })
 
-  it('does not say how many are stuck if it does not know', () => {
+  it('does not say how many wait if it does not know', () => {
     const busy = Array.from({ length: 100 }, (_, i) => ({ ...SILENT, scope: `/jobs/${i}` }))
     assert.deepEqual(lines({ ...INCIDENT, busy }).slice(0, 2), [
-      '100 or more scopes are stuck.',
-      'New owners wait in /jobs/0, /jobs/1, /jobs/2 and others.',
+      'New owners wait in 100 or more scopes.',
+      `In /jobs/0, /jobs/1, /jobs/2 and others, ${ALLOWED}`,
     ])
   })
 })

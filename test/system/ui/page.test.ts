@@ -47,7 +47,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     return { ...visitor, said, server, port }
   }
 
-  test('says what is stuck, and shows each scope at a click, with a way back', async (t) => {
+  test('says who waits, and shows each scope at a click, with a way back', async (t) => {
     const { page } = await open(t)
     const heading = page.locator('article h2')
     await page.getByRole('link', { name: '/jobs/17' }).first().click()

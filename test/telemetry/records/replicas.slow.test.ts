@@ -6,7 +6,6 @@ import { getJson } from '../../admin/ask.ts'
 import {
   request,
   ROUTE,
-  startRawUpstream,
   startUpstream,
   until,
   write,
@@ -62,14 +61,6 @@ test('a replica that observes is reported by both, with its stale write', async 
   const findings = ['action modes_differ', 'action stale_forwarded']
   await expect(enforcing, ...findings)
   await expect(observing, ...findings, 'warning not_enforcing')
-})
-
-test('a replica that does not respond is a finding', async (t) => {
-  const silent = await startRawUpstream(t, () => undefined)
-  const [one] = await startTwo(t, { advertise: { port: silent.port } })
-  await write(one.port, 1)
-  const { findings } = await expect(one, 'action replica_unreadable')
-  assert.match(JSON.stringify(findings), new RegExp(`127.0.0.1:${silent.port}`))
 })
 
 test('two names that change one path at different replicas are found by both', async (t) => {

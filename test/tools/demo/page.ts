@@ -27,7 +27,7 @@ export async function playForThePage(
     `Open ${incident.adminUrl} in a browser.${wayFromElsewhere(port, process.env)}`,
     `Or ask in a terminal: npx fencing-proxy scopes --waiting --data ${incident.dataFolder}`,
     '',
-    'Job 17 is stuck: find out which write blocks it, and what to do. Job 204 belongs to a silent worker.',
+    'Job 17 has to wait: find out which write blocks it, and what to do. Job 204 belongs to a silent worker.',
     'Again and again, a worker of job 88 is paused, and wakes up when another has taken the job over.',
     'Ctrl-C ends everything.',
   )

@@ -278,6 +278,11 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     return this.#timeouts.endsBy
   }
 
+  get silentSince(): number | undefined {
+    const { awaited, lastActivityAt } = this.#timeouts
+    return awaited === 'upstream' && this.#response.head === undefined ? lastActivityAt : undefined
+  }
+
   check(now: number): number {
     const expiry = this.#timeouts.expiry(now)
     switch (expiry) {

@@ -188,6 +188,11 @@ class Tunnel implements Exchange {
     this.abortFor('upstream', refusal ?? cause)
   }
 
+  get silentSince(): number | undefined {
+    const hasResponse = this.#upstream !== undefined || this.#outgoing.res.headersSent
+    return hasResponse ? undefined : this.#lastSentAt
+  }
+
   overtake(): void {
     this.abortFor('overtaken')
   }

@@ -1,0 +1,78 @@
+/** How urgent the state of a scope is. The findings, the page and `show` all use this one judgement. */
+import type { WriteView } from '../views.ts'
+import { MINUTE } from '../words.ts'
+import { isUnowned, type Blocker, type Situation, type Waiting } from './situation.ts'
+
+export type Urgency =
+  /** A client has waited for longer than the settings allow. */
+  | 'stuck'
+  /** New owners are refused, or would be, because the mark is too high. */
+  | 'high mark'
+  /** A client has a long wait, which the settings allow. */
+  | 'waiting'
+  /** A client is waiting, but not for long. */
+  | 'soon'
+  /** A client is waiting for an active holder to release the lease. */
+  | 'queued'
+  /** An operator has made the last owner's token stale, but that owner still uses it. There is no new owner. */
+  | 'locked out'
+  /** No client is waiting, but the API has not responded to a write for a long time. */
+  | 'slow'
+  | 'none'
+
+/** Writes and takeovers that take less than this are normal. */
+export const LONG = 10_000
+
+/** A wait that ends within this time is not worth a warning. */
+export const SOON = 30_000
+/** The same for a settle, which by default lasts up to a minute. */
+const ROUTINE_SETTLE = 2 * MINUTE
+
+/** A wait may end this much later than the settings say: commits take time, and the clocks of replicas differ. */
+const TOLERANCE = 30_000
+
+export function urgencyOf(situation: Situation): Urgency {
+  const { view, settings, highMark, late, now } = situation
+  const wait = waitOf(situation)
+  if (highMark !== undefined && wait !== 'stuck') return 'high mark'
+  if (wait !== undefined) return wait
+  const isStillWriting = late.some(({ until }) => now - until < MINUTE)
+  // With leases, the next request for one gets a token above the mark.
+  if (isStillWriting && !settings.leases && isUnowned(situation, view.mark)) return 'locked out'
+  return unansweredMs(view.writes, now) > SOON ? 'slow' : 'none'
+}
+
+/** Judges the wait of the first client. Undefined if nobody waits. */
+export function waitOf(situation: Situation): 'stuck' | 'waiting' | 'soon' | 'queued' | undefined {
+  const { waiting, blocker, now } = situation
+  const [first] = waiting
+  if (first === undefined || blocker === undefined) return undefined
+  if (now > dueAt(situation, first, blocker) + TOLERANCE) return 'stuck'
+  if (blocker.is === 'lease' && !blocker.isSilent) return 'queued'
+  const leftMs = (blocker.unblockedBy ?? Infinity) - now
+  if (blocker.is === 'settling') return leftMs <= ROUTINE_SETTLE ? 'soon' : 'waiting'
+  const isNew = blocker.is !== 'lease' && now - first.since < LONG
+  return isNew || leftMs <= SOON ? 'soon' : 'waiting'
+}
+
+/** When the settings say that this blocker is gone. */
+function dueAt({ view, settings }: Situation, first: Waiting, blocker: Blocker): number {
+  if (blocker.is === 'writes' && blocker.endsBy !== undefined) return blocker.endsBy
+  if (blocker.unblockedBy !== undefined) return blocker.unblockedBy
+  const { longestWaitMs, takeoverTimeoutMs, responseTimeoutMs, settleMs } = settings
+  // Any time before the takeover was spent waiting for the lease.
+  const since = Math.max(first.since, Date.parse(view.raisedAt))
+  return since + (longestWaitMs ?? Math.max(takeoverTimeoutMs, responseTimeoutMs + settleMs))
+}
+
+/** Since when the API has owed this write a response. Undefined if it owes none. */
+export function unansweredSince({ silentSince, since, endsBy }: WriteView): number | undefined {
+  if (silentSince !== undefined) return silentSince === null ? undefined : Date.parse(silentSince)
+  // Replicas of 0.3.0 do not say. But only a WebSocket has no deadline.
+  return endsBy === undefined ? undefined : Date.parse(since)
+}
+
+/** The longest time for which the API has owed one of these writes a response. */
+export function unansweredMs(writes: readonly WriteView[], now: number): number {
+  return writes.reduce((ms, write) => Math.max(ms, now - (unansweredSince(write) ?? now)), 0)
+}
