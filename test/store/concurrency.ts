@@ -28,7 +28,7 @@ export function concurrencyContract(open: (t: TestContext) => Subject | Promise<
   }
 }
 
-export async function assertSerializable(
+async function assertSerializable(
   prepare: Case,
   open: () => Subject | Promise<Subject>,
 ): Promise<void> {
@@ -87,6 +87,7 @@ function withoutSessions(result: unknown): unknown {
 async function readState(store: SharedStore, sessions: readonly Replica[]) {
   const marks = await store.list('', undefined, 100)
   const leases = await allLeases(store)
+  const { floor, issueFloor } = await store.maintenance.status()
   const responses = []
   for (const session of sessions) responses.push(await session.ask({}))
   const probe = new Replica(store, 'probe')
@@ -98,6 +99,8 @@ async function readState(store: SharedStore, sessions: readonly Replica[]) {
     responses.push(await probe.ask({ raises }))
   }
   return {
+    floor,
+    issueFloor,
     marks: marks.map(({ scope, mark, raisedBy }) => ({ scope, mark, raisedBy })),
     leases: leases.map(({ scope, token, id }) => ({ scope, token, id })),
     responses: responses.map(sorted),

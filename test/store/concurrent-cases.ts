@@ -1,7 +1,8 @@
 /** The calls that `concurrency.ts` lets overlap. */
 import assert from 'node:assert/strict'
+import { FLOOR_TAG } from '../../src/store/metadata.ts'
 import type { Commit, Raise, SharedStore } from '../../src/store/store.ts'
-import { raise, terms, token, type Replica } from './session.ts'
+import { raise, Replica, terms, token } from './session.ts'
 
 export type Call = () => Promise<unknown>
 
@@ -15,11 +16,10 @@ const Y = '/y'
 const LEADS = { leads: { over: undefined } }
 
 export const CASES: Readonly<Record<string, Case>> = {
-  'three sessions race for a new scope': ({ a, b, c }) => [
-    raises(a, '1'),
-    raises(b, '5'),
-    raises(c, '3'),
-  ],
+  'three sessions race for a new scope': async ({ a, b, c }) => {
+    await a.raise('/other', token('4'))
+    return [raises(a, '1'), raises(b, '5'), raises(c, '3')]
+  },
 
   'three sessions race for a scope that has a mark': async ({ a, b, c }) => {
     await a.raise(X, token('1'))
@@ -115,6 +115,33 @@ export const CASES: Readonly<Record<string, Case>> = {
     const prune = await prunes(b)
     await b.store.maintenance.prune([], token('9'))
     return [raises(a, '5', { rises: false }), prune]
+  },
+
+  'two prunes raise the issue floor': ({ a, b }) => [
+    () => a.store.maintenance.prune([], token('5')),
+    () => b.store.maintenance.prune([], token('9')),
+  ],
+
+  'the store is halted during a prune': ({ a, b }) => [
+    () => a.store.halt('for a test'),
+    () => b.store.maintenance.prune([], token('5')),
+  ],
+
+  'the store is resumed during a prune': async ({ a, b }) => {
+    const { sessions } = await a.store.inspect()
+    return [() => a.store.resume(0n, sessions), () => b.store.maintenance.prune([], token('5'))]
+  },
+
+  'a replica starts during a reset': async ({ a, b, c }) => {
+    await a.raise(X, token('5'))
+    for (const session of [a, c]) await session.end()
+    const lowering = { scope: X, mark: token('5'), to: token('1'), by: '{}', lastGrant: undefined }
+    const starts = async () => {
+      const replica = new Replica(a.store, 'new')
+      await replica.commit({ opens: FLOOR_TAG })
+      return replica.raise(X, token('5'), { rises: false })
+    }
+    return [starts, () => b.store.maintenance.lower({ ...lowering, session: b.session })]
   },
 
   'a session commits during a resume': async ({ a, b }) => {

@@ -14,6 +14,7 @@ import {
 import { formatToken, joinToken, MAX_PART } from '../../src/base/token.ts'
 import { until } from '../support/harness.ts'
 import { agreesWithMemory } from './comparison.ts'
+import { conditionsContract } from './conditions.ts'
 import { holdsInRaces } from './race.ts'
 import {
   allLeases,
@@ -43,8 +44,8 @@ export interface Traits {
 }
 
 /**
- * The tests that every store has to pass. `open` makes a record for one test. Give each its own
- * schema, prefix or file. Tests can share one, except the last: it halts the record, and then all marks are high.
+ * The tests that every store has to pass. `open` makes an empty record for one test: a schema, prefix or file of
+ * its own. A shared store must also pass `concurrency.ts`.
  */
 export function storeContract(
   store: string,
@@ -547,6 +548,13 @@ export function storeContract(
       await agreesWithMemory(stores, embedded ? connected[0] : undefined)
     })
 
+    conditionsContract(async (t) => {
+      const connect = await open()
+      const store = await connect()
+      t.after(() => store.close())
+      return store
+    })
+
     if (!embedded) sharedContract()
   })
 
@@ -821,7 +829,6 @@ export function storeContract(
       await holdsInRaces(stores)
     })
 
-    // The last test, because marks stay high.
     test('a halted record refuses every commit; when it resumes, older tokens are stale everywhere', async (t) => {
       const { scope, join, a: first } = await lead(t)
       let [a, b] = [first, await join()]
@@ -872,6 +879,8 @@ export function storeContract(
       assert.deepEqual((await a.store.list(scope, undefined, 1)).map(markOf), ['7.0'])
       await a.commit({ leasePuts: [lease] })
       assert.deepEqual(await leasesOf(a, scope), [], 'its lease is over')
+      assert.deepEqual(await a.store.leased?.([scope]), [])
+      assert.equal(await a.store.read(other), undefined, 'a stale raise creates no mark')
       assert.deepEqual(await a.raise(scope, terms('one')), raised('7.1', '7.0'))
       assert.deepEqual(await a.raise(fresh, terms('two')), raised('7.1', '7.0'))
       assert.deepEqual(await a.raise(other, token('7.0'), { rises: false }), raised('7.0', '7.0'))
