@@ -64,7 +64,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     const { store, leader, maintenance } = await begin(t)
     const mark = token('2.5')
     for (const scope of SCOPES) await leader.raise(scope, mark, EXTERNAL)
-    await leader.raise('/c', mark)
+    await leader.commit({ raises: [raise('/c', mark), raise('/d', MARK)] })
     await leader.commit({ leasePuts: [{ ...lease('/c'), token: mark }] })
     await leader.commit({ presenceDeletes: ['/a'] })
     const others = [MARK, token('2.4')].map((other) => ({ scope: '/a', mark: other }))
@@ -75,19 +75,34 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.deepEqual(await store.leased?.([...SCOPES, '/c']), ['/b', '/c'])
     await leader.commit({ leaseDeletes: [lease('/b')] })
     await leader.raise('/a', token('3.0'), EXTERNAL)
-    assert.deepEqual(await marksIn(store), ['/a 3.0', '/b 2.5 after 1.5', '/c 2.5 after 2.5'])
+    assert.deepEqual(await marksIn(store), [
+      '/a 3.0',
+      '/b 2.5 after 1.5',
+      '/c 2.5 after 2.5',
+      '/d 1.5',
+    ])
   })
 
-  test('only the exact scope and token are reset, and the ended lease does not return', async (t) => {
+  test('only the exact scope and token are reset, and only that lease is deleted', async (t) => {
     const { store, leader, maintenance } = await begin(t)
     const mark = token('2.5')
     for (const scope of SCOPES) await leader.raise(scope, mark, EXTERNAL)
-    const lowering = { session: leader.session, scope: '/a', to: MARK, by: '{}', lastGrant: MARK }
+    const to = token('1.6')
+    const lowering = { session: leader.session, scope: '/a', to, by: '{}', lastGrant: to }
     for (const other of [MARK, token('2.4'), token('2.6')])
       assert.equal(await maintenance.lower({ ...lowering, mark: other }), false)
     assert.equal(await maintenance.lower({ ...lowering, mark }), true)
     assert.deepEqual(await store.leased?.(SCOPES), ['/b'])
-    assert.deepEqual(await marksIn(store), ['/a 1.5 after 1.5', '/b 2.5 after 1.5'])
+    assert.deepEqual(await marksIn(store), ['/a 1.6 after 1.6', '/b 2.5 after 1.5'])
+  })
+
+  test('the last grant of a scope rises with each lease, and outlasts it', async (t) => {
+    const { store, leader } = await begin(t)
+    await leader.raise('/a', token('2.5'), EXTERNAL)
+    await leader.raise('/a', terms('two'), GRANTED)
+    await leader.commit({ leaseDeletes: [{ scope: '/a', token: token('2.6') }] })
+    await leader.raise('/a', token('3.0'), EXTERNAL)
+    assert.deepEqual(await marksIn(store), ['/a 3.0 after 2.6', '/b 1.5 after 1.5'])
   })
 
   test('a pruned mark of 0 is stale', async (t) => {
