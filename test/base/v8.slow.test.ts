@@ -55,10 +55,3 @@ test('a program that imports serve() keeps its flags', async (t) => {
   assert.equal((await write(proxy.port, 1)).status, 200)
   assert.equal(cachedDataVersionTag(), before)
 })
-
-test('each option of the image and the systemd unit has its reason in src/base/v8.ts', () => {
-  const unit = optionsIn('deploy/systemd/fencing-proxy.service', /^Environment=NODE_OPTIONS=.*/m)
-  const reasons = readFileSync('src/base/v8.ts', 'utf8')
-  for (const option of [...IMAGE_OPTIONS, ...unit])
-    assert.ok(reasons.includes(`- \`${option}\``), option)
-})

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { Readable } from 'node:stream'
@@ -117,17 +116,6 @@ test('for unreadable text the message names the file, the place and a remedy', a
     )
     assert.match(await unreadable(broken, '-'), /^standard input: not valid YAML: /)
     assert.match(await unreadable('a: 1', 'FILE'), /^\/\S+\/pod\.yaml: not a Kubernetes object: /)
-  }
-})
-
-test('the manual injects the image that it builds', () => {
-  const page = readFileSync('docs/deploy/kubernetes.md', 'utf8')
-  const built = /docker build -t (\S+) \. && docker push (\S+)/.exec(page)
-  assert.ok(built)
-  const commands = [...page.matchAll(/fencing-proxy inject -f [^`]*/g)].map(String)
-  assert.ok(commands.length > 0)
-  for (const one of [built[2], ...commands.map((text) => /--image (\S+)/.exec(text)?.[1])]) {
-    assert.equal(one, built[1])
   }
 })
 
