@@ -132,9 +132,8 @@ test('the files are read before anything else, and a wrong one is named with its
 
 describe('while the certificate is renewed again and again', () => {
   test('nobody is refused, and new connections get the new one', async (t) => {
-    const versions = await Promise.all(
-      ['DNS:a', 'DNS:b', 'DNS:c'].map((name) => certificateFor(t, name)),
-    )
+    const names = ['DNS:a', 'DNS:b', 'DNS:c']
+    const versions = await Promise.all(names.map((name) => certificateFor(t, name)))
     const ca = versions.map(({ cert }) => cert)
     const { files } = await certificateFor(t)
     const put = async (round: number) => {
@@ -159,7 +158,7 @@ describe('while the certificate is renewed again and again', () => {
         const secure = {
           ca,
           checkServerIdentity(_: string, { subjectaltname = '' }: tls.PeerCertificate) {
-            shown.add(subjectaltname)
+            shown.add(subjectaltname.split(', ').at(-1) ?? '')
             return undefined
           },
         }
@@ -171,14 +170,13 @@ describe('while the certificate is renewed again and again', () => {
     const agent = new https.Agent({ keepAlive: true, maxSockets: 4 })
     t.after(() => agent.destroy())
     const clients = [send(), send(), send(agent), send(agent), send(agent), send(agent)]
-    for (let round = 1; proxy.events('certificate_read').length < 20; round++) {
+    for (let round = 1; round <= 20 || sent < 100; round++) {
+      shown.clear()
       await put(round)
-      await new Promise((resolve) => setTimeout(resolve, 100))
+      await until(() => shown.has(names[round % names.length] ?? ''), 'the new one is shown')
     }
     running = false
     await Promise.all(clients)
-    assert.equal(shown.size, versions.length)
-    assert.ok(sent > 100, `${sent} requests`)
     assert.ok(
       (await proxy.metric('fencing_certificate_expires_seconds', { setting: 'tls.cert' })) >
         Date.now() / 1000,

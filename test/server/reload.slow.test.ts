@@ -308,11 +308,11 @@ describe('SIGHUP', { concurrency: 2 }, () => {
     child.stdout.on('data', (text: Buffer) => (log += text.toString()))
     // Before its own first line runs, Node ends with this signal.
     await until(() => handlesHangUp(child.pid), 'the signal is handled')
-    while (!log.includes('"started"')) {
+    await until(() => {
       child.kill('SIGHUP')
       assert.equal(child.exitCode, null)
-      await sleep(10)
-    }
+      return log.includes('"started"')
+    }, 'the program starts')
     child.kill('SIGTERM')
     child.kill('SIGHUP')
     assert.deepEqual(await once(child, 'exit'), [0, null])
