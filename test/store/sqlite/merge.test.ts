@@ -30,8 +30,8 @@ const keysOf = (db: Database.Database) => valuesOf(db, 'SELECT CAST(key AS TEXT)
 
 describe('marks', () => {
   test('the higher one wins, by generation first, with who has raised and spent it', () => {
-    const target = storeWith('/equal 3', '/higher 1.0', '/lower 9', '/ours 1')
-    const source = storeWith()
+    const target = storeWith('/equal 3', '/higher 1.0', '/lower 9', '/ours 1', '/same 1')
+    const source = storeWith('/same 1')
     const theirs = ['/equal 3', '/higher 9', '/lower 1.0', '/theirs 1']
     insert(source, 'marks', theirs, { spent_by: 'spender', raised_by: 'raiser' })
     assert.deepEqual(mergeMarks(target, source), { taken: 2, kept: 2 })
@@ -40,6 +40,7 @@ describe('marks', () => {
       '/higher 1.0 -',
       '/lower 1.0 spender raiser',
       '/ours 1 -',
+      '/same 1 -',
       '/theirs 1 spender raiser',
     ])
     assert.notDeepEqual(valuesOf(target, 'SELECT renewals FROM run'), [0], 'a new stamp')
@@ -81,8 +82,10 @@ describe('marks', () => {
   })
 
   test('the highest grant of either store is remembered, so that no reset goes below it', () => {
-    const marks = ['/ours 9', '/recorded 9', '/theirs 9']
-    const [target, source] = [storeWith('/plain 1', '/theirs 9'), storeWith(...marks.slice(0, 2))]
+    const [target, source] = [
+      storeWith('/plain 1', '/theirs 9'),
+      storeWith('/ours 9', '/recorded 9'),
+    ]
     insert(target, 'marks', ['/ours 2'], GRANTED)
     insert(source, 'marks', ['/theirs 3'], GRANTED)
     insert(source, 'marks', ['/plain 2'])

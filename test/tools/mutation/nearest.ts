@@ -32,7 +32,7 @@ const FINDINGS_TESTS = [
   'admin/status/follow.slow',
 ]
 
-const RUN_TESTS = ['cli/run/run.slow']
+const RUN_TESTS = ['cli/run/lifecycle.slow', 'cli/run/run.slow']
 
 /**
  * The files to mutate, most important first, each with its nearest tests. The tests run in this order until one
