@@ -1,5 +1,6 @@
 /** Proxies with one deliberate defect each. The simulation must find them all, or its silence would prove nothing. */
 import { monotonicClock } from '../../../src/base/clock.ts'
+import type { Token } from '../../../src/base/token.ts'
 import { Barrier } from '../../../src/fence/barrier.ts'
 import type { Write } from '../../../src/fence/write.ts'
 import { BufferedUpload } from '../../../src/proxy/upstream/buffered-upload.ts'
@@ -17,6 +18,8 @@ export interface Defect {
   readonly builders?: Partial<Builders>
   /** Wraps the store of each replica. */
   readonly store?: (store: Store) => Store
+  /** Only the history of `pruning.ts` can find it. */
+  readonly isInPruning?: true
 }
 
 const withoutBuffer: Builders['forwarder'] = (settings) => {
@@ -68,6 +71,20 @@ function forgettingNewTtl(store: Store): Store {
   return withCalls(store, { commit: (commit) => store.commit({ ...commit, leasePuts: [] }) })
 }
 
+/** The store keeps the floor one too low, so it admits a token that equals the true floor. */
+function admittingTheFloor(store: Store): Store {
+  const real = store.maintenance
+  return withCalls(store, {
+    maintenance: {
+      status: () => real.status(),
+      scan: (prefix) => real.scan(prefix),
+      unused: (marks) => real.unused(marks),
+      prune: (marks, floor) => real.prune(marks, (floor - 1n) as Token),
+      lower: (lowering) => real.lower(lowering),
+    },
+  })
+}
+
 export const DEFECTS: Readonly<Record<string, Defect>> = {
   'no-barrier': { builders: BROKEN['barrier off'] },
   'no-settling': { builders: BROKEN['settling off'] },
@@ -92,4 +109,5 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'short-settle': { builders: { barrier: (...args) => new SettlingTooBriefly(...args) } },
   'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
   'new-ttl-forgotten': { store: forgettingNewTtl },
+  'floor-admits-its-token': { store: admittingTheFloor, isInPruning: true },
 }

@@ -40,7 +40,11 @@ function drawBurst(simulation: Simulation): Fault[] {
 }
 
 /** Inflicts faults until the time `until`. Resolves when all are over, and every replica runs. */
-export async function inflictFaults(simulation: Simulation, until: number): Promise<void> {
+export async function inflictFaults(
+  simulation: Simulation,
+  until: number,
+  except: readonly Fault[] = [],
+): Promise<void> {
   const { machine, random, cluster } = simulation
   const inProgress: Promise<void>[] = []
   const restarting = new Set<Slot>()
@@ -49,6 +53,7 @@ export async function inflictFaults(simulation: Simulation, until: number): Prom
     const slot = random.pick(cluster.slots)
     for (const fault of drawBurst(simulation)) {
       if (restarting.has(slot)) break
+      if (except.includes(fault)) continue
       simulation.uses(fault)
       const ends = fault === 'kill' || fault === 'stop'
       if (ends) restarting.add(slot)

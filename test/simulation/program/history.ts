@@ -1,10 +1,13 @@
 /** Runs the history of one seed. */
 import { playAimedOrders } from './aimed.ts'
 import { drawClockRates, inflictFaults } from './faults.ts'
-import type { Feature } from './features.ts'
+import { drawFeatures, type Feature } from './features.ts'
+import { Histories } from './findings/histories.ts'
 import { checkMerge } from './merge.ts'
 import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
+import { playPruning } from './pruning.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
+import { createRandom } from './seeds.ts'
 import { Simulation, type Options } from './simulation.ts'
 import { checkSlowStop } from './slow-stop.ts'
 import { FAULT, type Rule, type Violation } from './trace.ts'
@@ -35,9 +38,33 @@ const FAULTS_MS = 15_000
 /** A history that lasts longer is stuck. */
 const MAX_MS = 1_000_000
 
+/** Of the seeds with external tokens, one in this many has a second history, which prunes. */
+const PRUNING_EVERY = 2
+
 export async function runHistory(seed: number, options: Options): Promise<History> {
-  const simulation = new Simulation(seed, options)
-  const script = options.aimedOnly === true ? begin : play
+  const { aimedOnly, defect } = options
+  const isExternal = drawFeatures(createRandom(seed)).has('external')
+  if (defect?.isInPruning === true) {
+    const simulation = new Simulation(seed, options)
+    return isExternal ? runPruning(simulation) : run(simulation, start)
+  }
+  const first = await run(new Simulation(seed, options), aimedOnly === true ? begin : play)
+  const prunes =
+    isExternal && seed % PRUNING_EVERY === 0 && aimedOnly !== true && defect === undefined
+  if (!prunes || first.violation !== undefined) return first
+  const { violation, writes, digest } = await runPruning(new Simulation(seed, options))
+  return { ...first, violation, writes: first.writes + writes, digest: first.digest + digest }
+}
+
+async function runPruning(simulation: Simulation): Promise<History> {
+  const histories = new Histories(simulation.machine, {})
+  simulation.cluster.openHistory = (settings) => histories.open(settings)
+  const history = await run(simulation, () => start(simulation).then(() => playPruning(simulation)))
+  histories.remove()
+  return history
+}
+
+async function run(simulation: Simulation, script: typeof play): Promise<History> {
   const { machine, trace, checker, exercised } = simulation
   let isOver = false
   const main = () => {
@@ -56,7 +83,7 @@ export async function runHistory(seed: number, options: Options): Promise<Histor
   return { violation, features: exercised, checks, writes: checker.writes.size, digest }
 }
 
-async function begin(simulation: Simulation): Promise<void> {
+async function start(simulation: Simulation): Promise<void> {
   const { cluster, trace, fixed } = simulation
   trace.note(FAULT, `the features are ${[...fixed.features].join(', ')}`)
   trace.note(FAULT, `version 0 has ${JSON.stringify(cluster.version.limits)}`)
@@ -67,6 +94,10 @@ async function begin(simulation: Simulation): Promise<void> {
   if (simulation.uses('drift')) drawClockRates(simulation)
   simulation.api.listen()
   for (const slot of cluster.slots) await cluster.start(slot)
+}
+
+async function begin(simulation: Simulation): Promise<void> {
+  await start(simulation)
   await playAimedOrders(simulation)
 }
 

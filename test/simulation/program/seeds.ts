@@ -26,4 +26,5 @@ export const FOUND_DEFECTS: Readonly<Record<string, number>> = {
   'short-settle': 2,
   'last-settle-at-stop': 3,
   'new-ttl-forgotten': 9,
+  'floor-admits-its-token': 8,
 }
