@@ -192,6 +192,7 @@ groups:
             route is in mode observe. "fencing-proxy history --event stale_write" names the clients. If it is always
             the same one, it does not stop when it gets a 409. If there are many, they pause for longer than their
             leases last. If the tokens of one scope keep rising, its mark may be too high: see "fencing-proxy show SCOPE".
+            After a prune, new scopes refuse old tokens too, although they have no owner: see "fencing-proxy status".
 
       # Most certificates are renewed weeks before. If yours live for days only, choose less than seven. Once
       # the proxy reports the expiry as a condition, FencingProxyNeedsAction fires instead.

@@ -1453,6 +1453,31 @@ components:
           description: One of them, and the token that it had.
         token:
           type: string
+    BelowFloor:
+      description: The floor of a prune has made writes stale, in scopes that still have no mark.
+      type: object
+      required:
+        - severity
+        - kind
+        - count
+        - scope
+        - token
+        - at
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: below_floor
+        count:
+          type: number
+          description: In how many scopes. Each replica remembers 100.
+        scope:
+          type: string
+          description: These three are of the last such write.
+        token:
+          type: string
+        at:
+          type: string
     LastingCondition:
       description: A problem that a replica has logged, and that still lasts.
       type: object
@@ -2093,6 +2118,7 @@ components:
       anyOf:
         - $ref: '#/components/schemas/StoreFailing'
         - $ref: '#/components/schemas/MarksLost'
+        - $ref: '#/components/schemas/BelowFloor'
         - $ref: '#/components/schemas/LastingCondition'
         - $ref: '#/components/schemas/SourceUnreadable'
         - $ref: '#/components/schemas/ModesDiffer'

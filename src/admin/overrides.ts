@@ -81,6 +81,10 @@ export class Overrides {
       done = { granted: await fence.raise(scope, to, raiser), lease: undefined }
     if (done === undefined) return noLease(scope, leases !== undefined)
     const { granted, lease } = done
+    if (granted.isImplied) {
+      const detail = `${scope} has no mark, and a prune has made all tokens below ${formatToken(granted.token)} stale in such scopes. Nothing lowers that floor. Nothing was changed.`
+      return { title: 'The token is refused already', status: 409, detail }
+    }
     if (to !== undefined && granted.token > to) {
       const detail = `The mark of ${scope} is ${formatToken(granted.token)}, and only "fencing-proxy reset" lowers a mark. Tokens below it are refused already.`
       return { title: 'The mark is higher already', status: 409, detail }

@@ -20,6 +20,8 @@ export interface WriteInfo {
   readonly once?: boolean
   /** The newer token that has taken the scope over. */
   readonly overtakenBy?: Token | undefined
+  /** The issue floor has made it stale, so `overtakenBy` is nobody's token. */
+  readonly isBelowFloor?: boolean
   /** It is observed, and was still open when a newer owner's write began. */
   readonly isOverlapped?: boolean
   /** Describes its sender on demand. */

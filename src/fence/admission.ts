@@ -202,7 +202,10 @@ export function whenAll<T, U>(
 
 function rejectionOf(write: Write, decision: Decision): Rejected | undefined {
   if (decision.verdict === 'admitted') return undefined
-  if (decision.verdict === 'stale') write.overtakenBy = decision.highest
+  if (decision.verdict === 'stale') {
+    write.overtakenBy = decision.highest
+    write.isBelowFloor = decision.isBelowFloor === true
+  }
   return { write, reason: decision }
 }
 

@@ -3,8 +3,8 @@ import type { Token } from '../base/token.ts'
 export type Decision =
   /** The write is now in flight. After `decide`, the caller must call `Barrier.turn`. */
   | { readonly verdict: 'admitted' }
-  /** The token is lower than the mark, which is `highest`. */
-  | { readonly verdict: 'stale'; readonly highest: Token }
+  /** The token is lower than the mark, which is `highest`. With `isBelowFloor`, the issue floor only implies that mark. */
+  | { readonly verdict: 'stale'; readonly highest: Token; readonly isBelowFloor?: true }
   /** The token equals the mark, but was already spent on a `repeat: once` route. */
   | { readonly verdict: 'repeated'; readonly highest: Token }
   /** The token is higher than any issued for the scope. `highest` is undefined if none was. */

@@ -190,7 +190,12 @@ export class Fence implements PeerHooks {
 
   /** `spending` belongs to the commit that the write has waited for. */
   #compare(write: Write, mode: Mode, mark: KnownMark, spending?: Spending): Decision {
-    if (write.token < mark.token) return { verdict: 'stale', highest: mark.token }
+    if (write.token < mark.token) {
+      // With leases, the floor refuses only former holders.
+      return mark.isImplied === true && !this.#settings().leases
+        ? { verdict: 'stale', highest: mark.token, isBelowFloor: true }
+        : { verdict: 'stale', highest: mark.token }
+    }
     if (write.token > mark.token) return { verdict: 'unissued', highest: mark.token }
     if (write.once && spending?.isUsable(mark) !== true)
       return { verdict: 'repeated', highest: mark.token }
@@ -285,7 +290,8 @@ export class Fence implements PeerHooks {
       : undefined
     // With leases, a write's commit only records the presence.
     const rises = !this.#settings().leases
-    const sender = rises && known?.token !== token ? chosen?.sender?.() : undefined
+    const isKnown = known?.token === token && known.isImplied !== true
+    const sender = rises && !isKnown ? chosen?.sender?.() : undefined
     const by = sender && raisedByWrite(sender)
     const oldest = this.#oldestBelow(scope, token)
     const raise = { scope, to: token, oldest, rises, spentBy: spending?.id, by }
@@ -315,7 +321,7 @@ export class Fence implements PeerHooks {
     const mark = this.#learn(scope, isManual ? to : token, raised)
     const stale = takeOut(writes, ({ write }) => write.token < token)
     this.#decideAll(stale, mark)
-    return { token, from }
+    return raised.isImplied ? { token, from, isImplied: true } : { token, from }
   }
 
   /**
@@ -339,7 +345,7 @@ export class Fence implements PeerHooks {
   }
 
   /** Applies the result of a raise to `token` to the cache and the barrier. Returns the cached mark. */
-  #learn(scope: string, token: Token, { mark, older }: Raised): KnownMark | undefined {
+  #learn(scope: string, token: Token, { mark, older, isImplied }: Raised): KnownMark | undefined {
     if (mark === undefined) return undefined
     const known = this.#marks.get(scope)
     // The store records a presence, and reports `older`, only if the token is the mark.
@@ -355,6 +361,7 @@ export class Fence implements PeerHooks {
     const stateIfPresent = older ? 'present' : 'clear'
     return this.#marks.set(scope, {
       token: mark,
+      isImplied,
       state: isPresent ? stateIfPresent : carryOver(known, mark),
       spentBy: known?.token === mark ? known.spentBy : undefined,
     })

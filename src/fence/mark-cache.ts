@@ -16,6 +16,8 @@ export type MarkState =
 export interface KnownMark {
   /** The mark, or a lower one if another replica has raised it since. */
   readonly token: Token
+  /** See `Raised.isImplied`. */
+  readonly isImplied?: boolean | undefined
   state: MarkState
   /** If this replica has admitted a write with `token` on a `repeat: once` route: the id of its `Spending`. */
   spentBy: string | undefined

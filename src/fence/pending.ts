@@ -33,6 +33,8 @@ export interface Granted {
   readonly token: Token
   /** The previous mark, if any. */
   readonly from: Token | undefined
+  /** See `Raised.isImplied`. */
+  readonly isImplied?: true
 }
 
 export interface Pending {

@@ -20,6 +20,8 @@ export class Write {
   left = false
   /** The newest token that has taken the scope over from this write. */
   overtakenBy: Token | undefined
+  /** The issue floor has made it stale, so `overtakenBy` is nobody's token. */
+  isBelowFloor = false
   /** It is observed, and was still open when a newer owner's write began. */
   isOverlapped = false
   /** The exchange with the upstream, while the write is being sent. */

@@ -288,7 +288,8 @@ const PROBLEMS = {
 
 export interface ResponseDetails {
   readonly requestId: string
-  /** Overrides the default. */
+  /** These two override the defaults. */
+  readonly title?: string | undefined
   readonly detail?: string | undefined
   /** Overrides the default, for a result with several statuses (`unknown`: 502, 504 or 408). */
   readonly status?: number | undefined
@@ -410,7 +411,7 @@ function document(
     token: token === undefined ? undefined : formatToken(token),
     highest: highest === undefined ? undefined : formatToken(highest),
   })
-  const head = `"type":"${typeOf(name)}","title":${quote(entry.title)},"status":${status ?? entry.status}`
+  const head = `"type":"${typeOf(name)}","title":${quote(details.title ?? entry.title)},"status":${status ?? entry.status}`
   const tail = hint === undefined ? '' : `,"hint":${quote(hint)}`
   // The newline keeps a terminal's next prompt on its own line.
   const body = `{${head},"detail":${quote(detail ?? entry.detail)},${about.slice(1, -1)}${tail}}\n`

@@ -86,7 +86,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     ready: (): boolean => core.replica.status.hasBegun,
     scopes: countScopes(() => store, build.clock),
     findings: async (): Promise<Record<string, number>> => {
-      await conditions.refresh(COUNT_WITHIN_MS)
+      await recording.refresh(COUNT_WITHIN_MS)
       const { config, routes } = settings.current
       const fencing = reportFencing(settings.current.fencing, performance.now())
       const reports = [{ ...recording.known(), storeTrouble: storeTroubleOf(replica), fencing }]

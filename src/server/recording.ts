@@ -9,10 +9,11 @@ import type { Store } from '../store/store.ts'
 import type { History } from '../telemetry/history/history.ts'
 import { RecordKeeper } from '../telemetry/records/keeper.ts'
 import type { Recorder } from '../telemetry/records/recorder.ts'
+import { createFloorCheck } from './floor-check.ts'
 import { checkMarks } from './lost-marks.ts'
 
 interface Dependencies {
-  readonly recorder: Pick<Recorder, 'hasChanged' | 'read' | 'restore' | 'lostMarks'>
+  readonly recorder: Pick<Recorder, 'hasChanged' | 'read' | 'restore' | 'lostMarks' | 'belowFloor'>
   readonly history: History
   readonly store: Store
   readonly conditions: Conditions
@@ -28,6 +29,7 @@ const SLOW = 'the history does not respond in time; check its disk'
 export class Recording {
   readonly #dependencies: Dependencies
   readonly #keeper: RecordKeeper | undefined
+  readonly #checkFloor: (withinMs: number) => Promise<void>
   readonly #startedAt = Date.now()
   /** Set while the records are still incomplete. */
   #starting: Promise<void> | undefined
@@ -39,6 +41,7 @@ export class Recording {
     const { store, listen } = config()
     // Only one proxy at a time has an SQLite store. Replicas on one machine differ in their address.
     const name = store.type === 'sqlite' ? 'sqlite' : formatAddress(listen)
+    this.#checkFloor = createFloorCheck(dependencies)
     this.#keeper = history.records && new RecordKeeper(recorder, history.records, name, warned)
   }
 
@@ -59,12 +62,17 @@ export class Recording {
 
   /** What this replica has seen. Waits a moment for the records of earlier runs. */
   async report(): Promise<ReplicaReport> {
-    const { conditions, clock } = this.#dependencies
+    const { clock } = this.#dependencies
     const [isComplete] = await Promise.all([
       this.#starting === undefined || within(clock, READ_WITHIN_MS, this.#starting),
-      conditions.refresh(READ_WITHIN_MS),
+      this.refresh(READ_WITHIN_MS),
     ])
     return { ...this.known(), historyTrouble: isComplete ? this.#keeper?.trouble : SLOW }
+  }
+
+  /** Checks what may have changed without an event at this replica. Waits at most `withinMs`. */
+  async refresh(withinMs: number): Promise<void> {
+    await Promise.all([this.#dependencies.conditions.refresh(withinMs), this.#checkFloor(withinMs)])
   }
 
   /** The part of the report that is in memory. */

@@ -93,3 +93,8 @@ export function impliedMark(token: Token, { floor, issueFloor }: Floors): Token 
   if (issueFloor === undefined || (floor !== undefined && floor > issueFloor)) return floor
   return token <= issueFloor ? nextToken(issueFloor) : undefined
 }
+
+/** Whether `impliedMark` is that of the issue floor, and not the floor of a resume. */
+export function isRefusedByIssueFloor(token: Token, floors: Floors): boolean {
+  return mayBePruned(token, floors) && impliedMark(token, floors) !== floors.floor
+}

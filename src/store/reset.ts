@@ -60,7 +60,10 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
   const floors = await store.maintenance.status()
   const stored = await findMark(store, scope)
   if (stored === undefined) {
-    throw refusal(`${scope} has no mark. Name it exactly as "fencing-proxy scopes" lists it`)
+    const pruned = floors.issueFloor === undefined ? '' : `. ${describeFloor(floors.issueFloor)}`
+    throw refusal(
+      `${scope} has no mark. Name it exactly as "fencing-proxy scopes" lists it${pruned}`,
+    )
   }
   const mark = formatToken(stored.mark)
   const lastGrant = highest(stored.lastGrant, request.lastGrant)
@@ -88,6 +91,10 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
     )
   }
   return { ...stored, lastGrant }
+}
+
+function describeFloor(issueFloor: Token): string {
+  return `Since a prune, scopes without a mark refuse tokens up to ${formatToken(issueFloor)}, and no reset lowers that floor`
 }
 
 async function findMark(store: Store, scope: string): Promise<StoredMark | undefined> {

@@ -190,6 +190,8 @@ export interface Raised {
    * If the issue floor refuses the token, this is the token after the floor.
    */
   readonly mark: Token | undefined
+  /** Set if the issue floor refuses the token, so that `mark` is not stored. It only explains the refusal. */
+  readonly isImplied?: true
   /** The scope's mark before the raise. Undefined if it had none, or if `mark` is undefined. */
   readonly from: Token | undefined
   /** Whether other sessions are present with tokens below `mark`. They get the scope in `wanted`. */

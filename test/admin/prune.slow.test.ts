@@ -1,21 +1,25 @@
 /** `POST /prune` with `below`, on real histories. `test/store/prune-below.ts` has the rules of the floor. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
+import { describeFinding } from '../../src/admin/status/finding-text.ts'
+import type { Overview, ScopeView } from '../../src/admin/views.ts'
 import type { Token } from '../../src/base/token.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import type { PruneProgress } from '../../src/store/prune.ts'
 import { HistoryError, type History } from '../../src/telemetry/history/history.ts'
 import { MAX_PER_EVENT } from '../../src/telemetry/history/tally.ts'
 import {
+  problem,
   ROUTE,
   startProxy,
   startUpstream,
   temporaryFolder,
+  until,
   write,
   type Overrides,
 } from '../support/harness.ts'
 import { WITHOUT_THREADS } from '../support/threads.ts'
-import { refused, requestSocket } from './ask.ts'
+import { getJson, refused, requestSocket } from './ask.ts'
 
 const HOUR_MS = 3_600_000
 
@@ -143,4 +147,65 @@ test('a bad token, and a token with leases on, are refused', async (t) => {
   const leasing = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
   const body = { prefix: '', unusedForMs: 0, below: '5', by: 'root' }
   assert.match(refused(await requestSocket(leasing, '/prune', body), 409).detail, /^Leases are on/)
+})
+
+/** The floor is 50. */
+async function afterPrune(t: TestContext, overrides?: Overrides) {
+  const staged = await afterFiveJobs(t, overrides)
+  await staged.send(6, 60)
+  assert.equal((await staged.prune()).issueFloor, '50')
+  const finding = async () => {
+    const overview = await getJson<Overview>(staged.proxy(), '/overview')
+    const found = overview.findings.find((one) => one.kind === 'below_floor')
+    return found && `${found.severity}: ${describeFinding(found, overview).title}`
+  }
+  return { ...staged, finding }
+}
+
+test('only a refusal by the floor mentions the prune, also from the cache', async (t) => {
+  const { send, proxy } = await afterPrune(t)
+  const refusal = async () => problem(await write(proxy().port, 50, { path: '/jobs/5' }))
+  for (const { title, detail, highest } of [await refusal(), await refusal()]) {
+    assert.match(`${String(title)}. ${String(detail)}`, /pruned.*lock again/)
+    assert.doesNotMatch(`${String(title)}. ${String(detail)}`, /newer owner/)
+    assert.equal(highest, undefined)
+  }
+  const raising = { scope: '/jobs/5', token: '7', by: 'root' }
+  const { detail } = refused(await requestSocket(proxy(), '/raise', raising), 409)
+  assert.match(detail, /has no mark, and a prune has made all tokens below 51 stale/)
+
+  // The new mark is the one that the floor had implied.
+  await send(5, 51)
+  assert.match(String((await refusal())['title']), /^A newer owner/)
+  const { raisedBy, history } = await getJson<ScopeView>(proxy(), '/scopes/jobs/5')
+  assert.equal(raisedBy?.remote, '127.0.0.1')
+  assert.ok(history.some(({ event }) => event === 'stale_write'))
+})
+
+test('below_floor needs action from three scopes on, and ends with their marks or after 26 hours', async (t) => {
+  const history = { keepMs: 100 * HOUR_MS }
+  const { clock, send, restart, finding, proxy } = await afterPrune(t, { history })
+  const metric = () => proxy().metric('fencing_findings', { kind: 'below_floor' })
+  await send(6, 40)
+  assert.equal(await finding(), undefined)
+  for (const job of [7, 7, 7, 8]) await send(job, 1)
+  assert.equal(await finding(), 'warning: A prune has made the tokens in two scopes stale.')
+  assert.equal(await metric(), 0)
+  await send(9, 50)
+  assert.equal(await metric(), 1)
+  await restart()
+  assert.equal(await finding(), 'action: A prune has made the tokens in three scopes stale.')
+
+  await send(8, 70)
+  assert.equal(await metric(), 0)
+  clock.offsetMs += 25 * HOUR_MS
+  assert.match((await finding()) ?? '', /^warning: .* two scopes/)
+  clock.offsetMs += 2 * HOUR_MS
+  assert.equal(await finding(), undefined)
+})
+
+test('below_floor also reports what an observed route would refuse', async (t) => {
+  const { send, finding } = await afterPrune(t, { routes: [{ ...ROUTE, mode: 'observe' }] })
+  await send(7, 1)
+  await until(async () => (await finding()) !== undefined)
 })

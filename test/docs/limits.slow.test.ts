@@ -39,6 +39,7 @@ import { MAX_KEY_LENGTH } from '../../src/server/client-keys.ts'
 import { COMPARED_SCOPES } from '../../src/server/lost-marks.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
+import { MAX_FLOOR_REFUSALS } from '../../src/telemetry/records/below-floor.ts'
 import * as names from '../../src/telemetry/records/names.ts'
 import { MAX_UNLISTED } from '../../src/telemetry/records/passed.ts'
 import { MAX_ROUTE_RECORDS, MAX_USER_AGENT } from '../../src/telemetry/records/recorder.ts'
@@ -143,6 +144,7 @@ test('every number in the table of limits is that of the code', async (t) => {
     ],
     'Observed requests that would pass, remembered for other replicas': [MAX_UNLISTED],
     '`User-Agent` in `status`': [MAX_USER_AGENT],
+    'Scopes that the floor of a prune has refused, in `status`': [MAX_FLOOR_REFUSALS],
     'Declared names in `status`': [names.MAX_NAMES],
     'URLs in the sample that finds conflicts between names': [names.MAX_URLS, names.STORED_URLS],
     'Conflicts between names in `status`': [names.MAX_CONFLICTS],

@@ -3,6 +3,7 @@ import { highest, joinToken, nextToken, type Token } from '../../src/base/token.
 import {
   firstToken,
   impliedMark,
+  isRefusedByIssueFloor,
   mayBePruned,
   OLDER_VERSION,
   SCAN_PAGE,
@@ -270,8 +271,11 @@ export class MemoryStore implements SharedStore {
     const token =
       typeof to === 'bigint' ? to : isLeader ? issue(scope, to, this.#floors) : undefined
     if (token === undefined) return unchanged(undefined)
-    if (scope === undefined && mayBePruned(token, this.#floors))
-      return unchanged(impliedMark(token, this.#floors))
+    if (scope === undefined && mayBePruned(token, this.#floors)) {
+      const isImplied = isRefusedByIssueFloor(token, this.#floors)
+      const { response, older } = unchanged(impliedMark(token, this.#floors))
+      return { response: isImplied ? { ...response, isImplied } : response, older }
+    }
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
       return unchanged(scope === undefined ? impliedMark(token, this.#floors) : from)
     }

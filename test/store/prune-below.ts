@@ -101,12 +101,18 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal((await store.maintenance.status()).issueFloor, undefined)
     assert.deepEqual(await run('30', { prefix: '/a/' }), expected)
     assert.equal(await scopes(), '/a/3 /a/4 /b backup')
-    assert.equal((await replica.raise('/a/2', token('20'), { spentBy: 'again' })).mark, 21n)
+    const refused = await replica.raise('/a/2', token('20'), { spentBy: 'again' })
+    assert.deepEqual([refused.mark, refused.isImplied], [21n, true])
+    // A stored mark can be the same token.
+    await replica.commit({ raises: [raise('/c', token('21'))] })
+    const stale = await replica.raise('/c', token('20'))
+    assert.deepEqual([stale.mark, stale.isImplied], [21n, undefined])
+    await replica.raise('/c', token('50'))
 
     // A token that is far too high changes nothing but the limit.
     const { issueFloor, limitedBy } = await run('3000000')
     assert.deepEqual([issueFloor, limitedBy], ['30', { scope: '/a/4', token: '40' }])
-    assert.equal(await scopes(), '/a/4')
+    assert.equal(await scopes(), '/a/4 /c')
   })
 
   test('the floor stays below a mark that rose, a recorded write and a presence, in any scope', async (t) => {

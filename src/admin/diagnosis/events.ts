@@ -259,7 +259,7 @@ function isLastSign({ blocker }: Situation, { token, until }: HistoryEntry): boo
 /** Describes the takeover that made a write stale. */
 function since(situation: Situation, { mark, until }: HistoryEntry): string {
   const { owners, now } = situation
-  if (mark === undefined) return ''
+  if (mark === undefined) return '; the scope had no mark, and a prune had made the token stale'
   if (isUnowned(situation, mark)) return `; the mark had been set to ${readable(mark)}`
   const at = owners.find(({ token }) => token === mark)?.tookOver
   // After a prune or a manual change, a token is stale before the next owner comes.

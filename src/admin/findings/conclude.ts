@@ -4,6 +4,7 @@
  * Each rule looks at the evidence on its own, so no finding can hide another. The proxy is healthy only if all
  * findings are notes. That takes evidence too: without a fenced write that has succeeded, there is a warning.
  */
+import { judgeBelowFloor } from './below-floor.ts'
 import { judgeConditions } from './conditions.ts'
 import { judgeEnforcement } from './deployment.ts'
 import type { Evidence } from './evidence.ts'
@@ -25,6 +26,7 @@ export function conclude(evidence: Evidence): Finding[] {
     ...judgeSources(evidence),
     ...judgeReplicaSettings(evidence),
     ...judgeLostMarks(evidence),
+    ...judgeBelowFloor(evidence),
     ...judgeConditions(evidence),
     ...judgeStreaks(evidence),
     ...judgeRecentWrites(evidence),
@@ -45,6 +47,7 @@ const URGENCY: readonly Finding['kind'][] = [
   'condition',
   'api_unreachable',
   'writes_failing',
+  'below_floor',
   'writes_refused',
   'leases_refused',
   'response_timeout',

@@ -10,6 +10,7 @@ export type Severity = 'action' | 'warning' | 'note'
 export type Finding =
   | StoreFailing
   | MarksLost
+  | BelowFloor
   | LastingCondition
   | SourceUnreadable
   | ModesDiffer
@@ -48,6 +49,17 @@ export interface MarksLost extends Judged {
   /** One of them, and the token that it had. */
   readonly scope: string
   readonly token: string
+}
+
+/** The floor of a prune has made writes stale, in scopes that still have no mark. */
+export interface BelowFloor extends Judged {
+  readonly kind: 'below_floor'
+  /** In how many scopes. Each replica remembers 100. */
+  readonly count: number
+  /** These three are of the last such write. */
+  readonly scope: string
+  readonly token: string
+  readonly at: string
 }
 
 /** A problem that a replica has logged, and that still lasts. */

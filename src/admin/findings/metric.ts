@@ -7,6 +7,7 @@ import type { Finding } from './finding.ts'
 export const JUDGED_BY: Readonly<Record<Finding['kind'], 'replica' | 'status'>> = {
   store_failing: 'replica',
   marks_lost: 'replica',
+  below_floor: 'replica',
   condition: 'replica',
   api_unreachable: 'replica',
   writes_failing: 'replica',

@@ -4,6 +4,7 @@ import type { Overview } from '../views.ts'
 import { readable } from '../words.ts'
 import { lastingCondition } from './condition-text.ts'
 import { describeNotEnforcing } from './enforcing.ts'
+import { belowFloor } from './floor-text.ts'
 import { marksLost, unlessMarkIsWrong } from './mark-text.ts'
 import { namesConflict, unlistedProxy } from './name-text.ts'
 import { remedyNoRoute } from './no-route.ts'
@@ -28,6 +29,8 @@ export function describeFinding(finding: Finding, overview: Overview): Described
       return storeFailing(finding, overview)
     case 'marks_lost':
       return marksLost(finding, now)
+    case 'below_floor':
+      return belowFloor(finding, now)
     case 'condition':
       return lastingCondition(finding, now)
     case 'history_unreadable':

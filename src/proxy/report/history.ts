@@ -58,11 +58,13 @@ function noteCauses(
 ): void {
   const event = REFUSALS[refusal.result].history
   if (event === undefined) return
-  for (const { route, scope, token, overtakenBy } of refusal.causes) {
+  for (const { route, scope, token, overtakenBy, isBelowFloor } of refusal.causes) {
+    // Readers take the mark of an entry for the token of a newer owner.
+    const mark = isBelowFloor === true ? undefined : (overtakenBy ?? refusal.highest)
     history.note(
       event === 'write_refused'
         ? { event: refusal.event ?? event, route, scope, token, result: refusal.result }
-        : { event, route, scope, token, mark: overtakenBy ?? refusal.highest, result },
+        : { event, route, scope, token, mark, result },
       sender,
     )
   }

@@ -2,6 +2,7 @@
 import { formatDuration } from '../../base/duration.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { isOvertaken } from '../../fence/admission.ts'
+import { BELOW_FLOOR } from '../../http/below-floor.ts'
 import { REFUSALS, type Refusal, type RefusalEntry } from '../../http/problems.ts'
 import {
   failureOf,
@@ -18,7 +19,8 @@ export interface RefusalReport extends Explanation {
   readonly causes: readonly WriteInfo[]
   /** Replaces the event `write_refused`. */
   readonly event?: 'barrier_timeout' | undefined
-  /** Replaces the status in `REFUSALS`. */
+  /** These two replace those in `REFUSALS`. */
+  readonly title?: string | undefined
   readonly status?: number | undefined
 }
 
@@ -50,13 +52,16 @@ export function describeRefusal(
   explanation: Explanation | undefined,
   cause?: Refused['cause'],
 ): RefusalReport {
+  const causes = causesOf(write, result)
+  const isBelowFloor = result === 'stale' && causes[0]?.isBelowFloor === true
   return {
     result,
-    causes: causesOf(write, result),
+    causes,
     event: cause === 'barrier_timeout' ? cause : undefined,
     detail: cause === 'guarantee_check_failed' ? OUT_OF_ORDER : explanation?.detail,
     highest: explanation?.highest,
     hint: explanation?.hint,
+    ...(isBelowFloor && BELOW_FLOOR),
   }
 }
 

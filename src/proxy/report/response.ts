@@ -23,7 +23,7 @@ export function respondToWrite(
     }
     return
   }
-  const { result, causes, detail, status, highest, hint } = refusal
+  const { result, causes, title, detail, status, highest, hint } = refusal
   const { scope, token, overtakenBy } = causes[0] ?? event.write
   const isConflict = REFUSALS[result].status === 409
   const showsMark = legacy().includes('marks-in-errors')
@@ -34,6 +34,7 @@ export function respondToWrite(
     scope,
     scopes: event.write.parts && causes.flatMap((part) => part.scope ?? []),
     token,
+    title,
     detail,
     status: status ?? (isConflict ? rules?.staleStatus : undefined),
     highest: showsMark ? (highest ?? (isConflict ? overtakenBy : undefined)) : undefined,

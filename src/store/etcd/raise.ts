@@ -1,5 +1,11 @@
 import { highest, nextToken, type Token } from '../../base/token.ts'
-import { firstToken, impliedMark, mayBePruned, type Floors } from '../maintenance.ts'
+import {
+  firstToken,
+  impliedMark,
+  isRefusedByIssueFloor,
+  mayBePruned,
+  type Floors,
+} from '../maintenance.ts'
 import { isGrant } from '../metadata.ts'
 import type { LeaseTerms, Raise, Raised } from '../store.ts'
 import type { KeyValue, TxnResponse } from './etcd_pb.ts'
@@ -224,9 +230,10 @@ export function readRaises(
       again.push(step)
       continue
     }
-    const { mark, from, spent, notified } = response
+    const { notified, ...result } = response
+    const { mark } = result
     const older = response.older.filter((other) => sessions.has(other))
-    raised.set(step.raise, { mark, from, older: older.length > 0, spent })
+    raised.set(step.raise, { ...result, older: older.length > 0 })
     if (mark === undefined || older.length === 0) continue
     blockers.set(step.scope, older)
     for (const other of older) {
@@ -269,5 +276,13 @@ function readMarkOnly(
 ): RaiseResponse {
   const [row] = found(response)
   const mark = row ? highest(tokenIn(text(row.value)), floors.floor) : impliedMark(token, floors)
-  return { mark, from: mark, older: [], notified: [], spent: false }
+  const isImplied = row === undefined && isRefusedByIssueFloor(token, floors)
+  return {
+    mark,
+    from: mark,
+    older: [],
+    notified: [],
+    spent: false,
+    ...(isImplied && { isImplied }),
+  }
 }

@@ -19,6 +19,7 @@ import { cachedCount } from '../cached-count.ts'
 import { Channels } from './channels.ts'
 import { readRefusal, readResponse, writeCommit, type CommitResponse } from './commit-json.ts'
 import { Connection } from './connection.ts'
+import { flagImpliedMarks } from './implied.ts'
 import { PostgresMaintenance } from './maintenance.ts'
 import { MERGED } from './merge.ts'
 import { PostgresRecovery } from './recovery.ts'
@@ -110,7 +111,7 @@ class PostgresStore implements SharedStore {
       // If this fails, the heartbeat repeats it.
       this.#resubscribe().catch(() => undefined)
     }
-    return readResponse(commit, response)
+    return flagImpliedMarks(this.#commits, this.#schema, commit, readResponse(commit, response))
   }
 
   listen(notify: (notice?: Notice) => void): void {

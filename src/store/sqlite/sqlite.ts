@@ -138,7 +138,9 @@ export class SqliteStore implements EmbeddedStore {
 
   #result(session: string, raised: readonly RaisedTuple[]): Committed {
     return {
-      raised: raised.map(([mark, from, older, spent]) => ({ mark, from, older, spent })),
+      raised: raised.map(([mark, from, older, spent, isImplied]) =>
+        isImplied ? { mark, from, older, spent, isImplied } : { mark, from, older, spent },
+      ),
       wanted: [],
       sessions: this.#earlier.map((runs) => ({
         session: nameOf(runs),

@@ -53,6 +53,7 @@ export type RaisedTuple = readonly [
   from: Token | undefined,
   older: boolean,
   spent: boolean,
+  isImplied?: true,
 ]
 
 interface Changes extends Pick<
@@ -285,7 +286,7 @@ class Marks {
     if (token === undefined) return [undefined, undefined, false, false]
     if (from === undefined && mayBePruned(token, this.#floors)) {
       const mark = impliedMark(token, this.#floors)
-      return [mark, mark, false, false]
+      return [mark, mark, false, false, true]
     }
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
       return [from, from, false, false]

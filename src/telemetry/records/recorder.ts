@@ -9,6 +9,7 @@ import { readablePath } from '../../http/target.ts'
 import type { Forwarded, Unenforced, WriteEvent } from '../write-event.ts'
 import { LastSeen } from './last-seen.ts'
 import { adapt, forgetGroup } from './adapt.ts'
+import { FloorRefusals } from './below-floor.ts'
 import { DeclaredNames } from './names.ts'
 import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
 import { recentOf, RecentRecorder } from './recent.ts'
@@ -79,6 +80,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   hasChanged = false
   /** Updated only together with `record`, which sets `hasChanged`. */
   readonly names = new DeclaredNames()
+  readonly belowFloor = new FloorRefusals()
   readonly #settings: () => RecordSettings
   readonly #describe: Describe<Write>
   readonly #now: () => number
@@ -128,6 +130,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.hasChanged = true
     record.until = now
     countResult(record, result, 1)
+    if (result === 'stale') this.belowFloor.record(event.write, now)
     if (disposition === 'observed') record.observed++
     if (isCurrent)
       this.#recent.add(record, write, event, hasToken, settings.catchAll.has(event.route), now)
@@ -215,6 +218,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       readsWithToken: [...this.#readsWithToken],
       passed: this.#passed.read(now - Math.min(keepMs, NIGHTLY_MS)),
       names: this.names.read(now, keepMs),
+      belowFloor: this.belowFloor.read(now, keepMs),
     }
   }
 
@@ -232,6 +236,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#lostMarks ??= earlier.lostMarks
     for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
     if (earlier.names !== undefined) this.names.restore(earlier.names)
+    this.belowFloor.restore(earlier.belowFloor ?? [])
     if (this.#leases.lastValidAt === 0) {
       const { refusals, senders, sendersSince } = this.#leases
       this.#leases = {

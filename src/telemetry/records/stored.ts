@@ -112,5 +112,6 @@ function schema(): z.ZodType<Records> {
     readsWithToken: z.array(z.string()).optional(),
     passed: z.array(z.tuple([z.string(), time])).optional(),
     names: maybe(names),
+    belowFloor: maybe(z.array(z.object({ scope: z.string(), token: z.string(), at: time }))),
   })
 }

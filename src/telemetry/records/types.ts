@@ -31,6 +31,15 @@ export interface Records {
   passed?: [key: string, at: number][] | undefined
   /** Absent if no write has declared a name, and in the records of 0.3.0. */
   names?: NameRecord | undefined
+  /** Absent if the issue floor has refused nothing, and in the records of 0.3.0. */
+  belowFloor?: FloorRefusal[] | undefined
+}
+
+/** The last write that the issue floor has made stale in a scope. */
+export interface FloorRefusal {
+  readonly scope: string
+  readonly token: string
+  readonly at: number
 }
 
 export type Mode = 'enforce' | 'observe' | 'pass'

@@ -82,6 +82,11 @@ overEach(1, (server) => {
     await assertCommand(current, `prune /jobs/ ${period()} --below 99`, 0, limit)
     await assertFloorCounts(old)
     await assertFloorCounts(current)
+    await assertCommand(current, 'status', 1, /A prune has made the tokens in three scopes stale/)
+    // The mark comes from another replica.
+    await send(old, 8, 50)
+    assert.match((await command(current, 'status')).output, /the tokens in two scopes stale/)
+    assert.doesNotMatch((await command(old, 'status', cli)).output, /Error/)
     await stop(old)
     await assertFloorCounts(await fleet.join({ routes }, cli))
   })

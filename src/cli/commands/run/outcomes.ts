@@ -5,6 +5,7 @@ import { mayRejectHost } from '../../../base/statuses.ts'
 import { parseJson } from '../../../client/body.ts'
 import { isOvertaken } from '../../../client/headers.ts'
 import { isFromProxy, problemOf } from '../../../client/refusal.ts'
+import { BELOW_FLOOR } from '../../../http/below-floor.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Ownership } from './ownership.ts'
 import {
@@ -55,8 +56,13 @@ export class Outcomes {
       return undefined
     }
     const failure = describeFailure(req, response)
-    if (isOvertaken(result, status))
-      return new RunError(EXIT.lost, `${failure}: the scope has a newer owner`)
+    if (isOvertaken(result, status)) {
+      const isBelowFloor = result === 'stale' && (await body)?.includes(BELOW_FLOOR.title) === true
+      const why = isBelowFloor
+        ? 'a prune has made the token stale; lock again for a new one'
+        : 'the scope has a newer owner'
+      return new RunError(EXIT.lost, `${failure}: ${why}`)
+    }
     if (result === undefined) return undefined
     const advice = adviseOn(response, problemOf(parseJson((await body) ?? '')), this.#ownership)
     const full = this.#hasNestedUrl ? addNestingAdvice(response, advice) : advice
