@@ -7,6 +7,7 @@ import { compare, type Result } from '../tools/bench/compare.ts'
 import { PER_SECOND, sendPaced } from '../tools/bench/load.ts'
 import { PAGE, replaceSection, TITLES } from '../tools/bench/page.ts'
 import { Programs } from '../tools/bench/programs.ts'
+import { prune } from '../tools/bench/prune.ts'
 import { ratio } from '../tools/bench/figures.ts'
 import { busyWarning, markdown } from '../tools/bench/report.ts'
 import { createFigures } from '../tools/bench/rounds.ts'
@@ -62,6 +63,13 @@ test(
     assert.match(run, /in ms( \| [\d,.]+){4} \|\n.*in MiB( \| [\d,.]+){4} \|\n$/)
   },
 )
+
+test('the benchmark prunes a store while jobs write', { skip: lackingPrograms() }, async (t) => {
+  const programs = new Programs(await temporaryFolder(t))
+  t.after(() => programs.close())
+  const { figures } = await prune(programs, (await startUpstream(programs)).port, [2_000])
+  assert.match(figures, /^\| 2,000( \| [\d,.]+){6} \|$/m)
+})
 
 test('at a steady pace, writes that have to wait behind a slow one count as slow', async (t) => {
   const tokens = new Set<unknown>()

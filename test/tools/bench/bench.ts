@@ -11,6 +11,7 @@ import { compare, SITUATIONS, type Result, type SituationName } from './compare.
 import { declare, features } from './features.ts'
 import { PAGE, replaceSection, TITLES, type Part, type Report } from './page.ts'
 import { CORES, pinThisProcess, Programs, watchOthers } from './programs.ts'
+import { prune } from './prune.ts'
 import { busyWarning, markdown } from './report.ts'
 import type { Effort } from './rounds.ts'
 import { measureRun } from './run.ts'
@@ -20,7 +21,7 @@ import { sharedStores } from './shared/shared.ts'
 
 const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
   --quick      a first look, only on the Node.js of this machine; a full run takes over an hour
-  --only PART  servers, declare, features or shared
+  --only PART  servers, declare, features, shared or prune
   --save       also write the figures to ${PAGE}
 `
 
@@ -82,6 +83,10 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
         // Replicas and stores inherit both cores.
         pinThisProcess(Object.values(CORES).join())
         return sharedStores(isQuick, say)
+      },
+      prune() {
+        pinThisProcess(Object.values(CORES).join())
+        return prune(programs, port, isQuick ? [10_000, 100_000] : [100_000, 300_000, 1_000_000])
       },
     }
     for (const part of chosen) {

@@ -7,6 +7,7 @@ export const TITLES = {
   declare: 'The cost of `--declare`',
   features: 'The cost of features',
   shared: 'Replicas over a shared store',
+  prune: 'Pruning a million marks',
 }
 
 export type Part = keyof typeof TITLES
