@@ -2,8 +2,9 @@ import { createServer, type IncomingMessage, type RequestListener, type Server }
 import { mkdir, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { within, type Clock } from '../base/clock.ts'
+import { codeOf } from '../base/errors.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
-import { shortSocketPath } from './socket-path.ts'
+import { shortSocketPath, SOCKET } from './socket-path.ts'
 
 /** A hanging disk must not block startup. */
 export const FOLDER_WITHIN_MS = 1_000
@@ -17,6 +18,7 @@ export class AdminListeners {
   readonly #socket: Server
   /** Requests that arrived on the socket. No request content can forge this. */
   readonly #fromSocket = new WeakSet<IncomingMessage>()
+  #isClosed = false
 
   constructor(handler: RequestListener) {
     this.port = createServer(handler)
@@ -45,8 +47,21 @@ export class AdminListeners {
     await listen(this.#socket, { path: short.path }, true)
   }
 
+  /** Creates the socket again if its file is gone. After a failure, the next call tries again. */
+  async reopenSocket(folder: string, clock: Clock): Promise<void> {
+    const isGone = await stat(resolve(folder, SOCKET)).then(
+      () => false,
+      (error: unknown) => codeOf(error) === 'ENOENT',
+    )
+    if (!isGone) return
+    await closeServer(this.#socket)
+    await this.openSocket(folder, clock).catch(() => undefined)
+    if (this.#isClosed) await closeServer(this.#socket)
+  }
+
   /** Closes all connections, whatever their clients do. */
   async close(): Promise<void> {
+    this.#isClosed = true
     await Promise.all([this.port, this.#socket].map(closeServer))
   }
 }

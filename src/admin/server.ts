@@ -19,6 +19,8 @@ export interface Admin {
   readonly server: Server
   /** Opens the socket in the data directory. A failure is logged, and the proxy runs without the socket. */
   openSocket(): Promise<void>
+  /** Opens the socket again if its file is gone. After a failure, the admin port still works. */
+  reopenSocket(): Promise<void>
   close(): Promise<void>
 }
 
@@ -75,6 +77,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         )
       }
     },
+    reopenSocket: () => listeners.reopenSocket(dependencies.config().data, clock),
     close() {
       failures.close()
       return listeners.close()

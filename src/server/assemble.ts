@@ -5,7 +5,7 @@ import { PeerClient } from '../admin/peers/client.ts'
 import { PeerEndpoint } from '../admin/peers/endpoint.ts'
 import { LiveScopes } from '../admin/peers/live.ts'
 import { Local } from '../admin/peers/local.ts'
-import { storeTroubleOf } from '../admin/probes.ts'
+import { isEmbedded, storeTroubleOf } from '../admin/probes.ts'
 import { createAdmin } from '../admin/server.ts'
 import type { Invocation } from '../admin/queries/launch.ts'
 import type { Reloaded } from '../admin/views.ts'
@@ -53,6 +53,7 @@ import { startErrorOf } from './errors.ts'
 import { reportHistory, reportReplica, reportTakeovers } from './events.ts'
 import { Recording } from './recording.ts'
 import { Settings } from './settings.ts'
+import { StoreFiles } from './store-files.ts'
 
 /** How long a scrape of the metrics waits for the store. */
 const COUNT_WITHIN_MS = 200
@@ -136,7 +137,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const core = createCore(settings, store, build, telemetry)
   const { leaseEndpoint } = settings.current
   const leasing = leaseEndpoint && createLeasing(core, leaseEndpoint, telemetry)
-  const { admin, pruner, peerClient, peerEndpoints, recording } = createAdminApi(
+  const { admin, pruner, peerClient, peerEndpoints, recording, storeFiles } = createAdminApi(
     core,
     leasing,
     telemetry,
@@ -169,6 +170,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     leasing,
     pruner,
     recording,
+    storeFiles,
     admin,
     adminAddress: addresses.admin,
     peerClient,
@@ -270,7 +272,15 @@ function createAdminApi(
   const leases = leasing?.leases
   const pruner = createPruner(core, telemetry)
   const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
-  const recording = new Recording({ recorder, history, store, conditions, clock, config })
+  const recording = new Recording({
+    recorder,
+    history,
+    store,
+    conditions,
+    clock,
+    config,
+    settings: () => settings.current,
+  })
   const report = async () => ({
     ...(await recording.report()),
     storeTrouble: storeTroubleOf(replica),
@@ -299,7 +309,8 @@ function createAdminApi(
     reload: host.reloadConfig,
     invocation: host.invocation,
   })
-  return { admin, pruner, peerClient, peerEndpoints, recording }
+  const storeFiles = isEmbedded(store) ? new StoreFiles(store, conditions, admin) : undefined
+  return { admin, pruner, peerClient, peerEndpoints, recording, storeFiles }
 }
 
 async function openStore(

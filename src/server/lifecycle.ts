@@ -67,6 +67,7 @@ export async function start(components: Components): Promise<Addresses> {
     void replica.start(fence, leader, advertised(components.settings.current.config, data))
   }
   if (leasing !== undefined) components.pruner.start()
+  components.storeFiles?.start()
   const addresses = { data, admin: addressOf(admin.server) }
   logStart(components, addresses)
   return addresses
@@ -75,6 +76,7 @@ export async function start(components: Components): Promise<Addresses> {
 /** Closes in the reverse order of `start`. Every component has begun to close when this returns. */
 async function closeAll(components: Components): Promise<void> {
   const { proxy, listeners, admin, peerClient, leasing, fence } = components
+  components.storeFiles?.stop()
   components.pruner.stop()
   const closing = [
     // First, because it resets the clients whose responses it truncates. After an ordinary close, such a

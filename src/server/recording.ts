@@ -1,28 +1,23 @@
-/** Starts and stops what belongs to the records: their storage, and the comparison of the marks at a start. */
+/** Starts and stops what belongs to the records: their storage, and the checks of the marks. */
 import { digestModes } from '../routing/modes.ts'
 import type { ReplicaReport } from '../admin/findings/evidence.ts'
 import { formatAddress } from '../base/address.ts'
 import { within, type Clock } from '../base/clock.ts'
-import type { Conditions } from '../base/conditions.ts'
-import type { Config } from '../config/config.ts'
-import type { Store } from '../store/store.ts'
-import type { History } from '../telemetry/history/history.ts'
 import { RecordKeeper } from '../telemetry/records/keeper.ts'
 import type { Recorder } from '../telemetry/records/recorder.ts'
 import { createFloorCheck } from './floor-check.ts'
-import { checkMarks } from './lost-marks.ts'
+import { MarkChecks, type MarkCheckDependencies } from './mark-checks.ts'
 
-interface Dependencies {
+interface Dependencies extends MarkCheckDependencies {
   readonly recorder: Pick<Recorder, 'hasChanged' | 'read' | 'restore' | 'lostMarks' | 'belowFloor'>
-  readonly history: History
-  readonly store: Store
-  readonly conditions: Conditions
   readonly clock: Clock
-  readonly config: () => Config
 }
 
 /** Shorter than the response timeout of other replicas. */
 const READ_WITHIN_MS = 700
+
+/** A check that takes longer shows in the next report. */
+const CHECK_WITHIN_MS = 500
 
 const SLOW = 'the history does not respond in time; check its disk'
 
@@ -30,7 +25,7 @@ export class Recording {
   readonly #dependencies: Dependencies
   readonly #keeper: RecordKeeper | undefined
   readonly #checkFloor: (withinMs: number) => Promise<void>
-  readonly #startedAt = Date.now()
+  readonly marks: MarkChecks
   /** Set while the records are still incomplete. */
   #starting: Promise<void> | undefined
 
@@ -43,13 +38,14 @@ export class Recording {
     const name = store.type === 'sqlite' ? 'sqlite' : formatAddress(listen)
     this.#checkFloor = createFloorCheck(dependencies)
     this.#keeper = history.records && new RecordKeeper(recorder, history.records, name, warned)
+    this.marks = new MarkChecks(dependencies, name)
   }
 
   /** `storeOpened` is given if the store is not open yet. Nothing waits for the result. */
   start(storeOpened?: Promise<void>): void {
     const restored = this.#keeper?.start()
     if (restored === undefined) return
-    const checked = Promise.all([restored, storeOpened]).then(() => this.#checkMarks())
+    const checked = Promise.all([restored, storeOpened]).then(() => this.marks.start())
     this.#starting = (storeOpened === undefined ? checked : restored).then(() => {
       this.#starting = undefined
     })
@@ -58,6 +54,7 @@ export class Recording {
   /** Call it before the history closes. */
   stop(): void {
     this.#keeper?.close()
+    this.marks.stop()
   }
 
   /** What this replica has seen. Waits a moment for the records of earlier runs. */
@@ -65,7 +62,8 @@ export class Recording {
     const { clock } = this.#dependencies
     const [isComplete] = await Promise.all([
       this.#starting === undefined || within(clock, READ_WITHIN_MS, this.#starting),
-      this.refresh(READ_WITHIN_MS),
+      this.refresh(CHECK_WITHIN_MS),
+      within(clock, CHECK_WITHIN_MS, this.marks.sample()),
     ])
     return { ...this.known(), historyTrouble: isComplete ? this.#keeper?.trouble : SLOW }
   }
@@ -79,14 +77,5 @@ export class Recording {
   known(): ReplicaReport {
     const { recorder, conditions, config } = this.#dependencies
     return { records: recorder.read(), modes: digestModes(config()), conditions: conditions.list() }
-  }
-
-  /** A shared store notices lost marks itself, and its resets are in the history of only one replica. */
-  async #checkMarks(): Promise<void> {
-    if (this.#dependencies.config().store.type === 'sqlite')
-      await checkMarks(
-        { ...this.#dependencies, log: this.#dependencies.conditions.log },
-        this.#startedAt,
-      )
   }
 }

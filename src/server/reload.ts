@@ -62,6 +62,7 @@ export class Reloader {
     logReload(conditions, renamed, needRestart)
     logWarnings(conditions, settings.current)
     history.note({ event: 'reloaded' })
+    void this.#components.recording.marks.check()
     const mayRename = this.#hadScopes && !keepsNames(before, config)
     return { needRestart, renamed: mayRename ? renamed : [] }
   }

@@ -230,6 +230,9 @@ export interface EmbeddedStore extends Store {
    * commits. On failure, removes the file and rejects with a `StoreError`.
    */
   backup(path: string): Promise<void>
+
+  /** Says which of its files another program has deleted, replaced or overwritten, if any. */
+  findFileChange?(): Promise<string | undefined>
 }
 
 /** A store that several replicas share. */

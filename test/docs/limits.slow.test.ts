@@ -37,6 +37,7 @@ import * as api from '../../src/routing/openapi/limits.ts'
 import { MAX_SCOPE_BYTES } from '../../src/routing/scope.ts'
 import { MAX_KEY_LENGTH } from '../../src/server/client-keys.ts'
 import { COMPARED_SCOPES } from '../../src/server/lost-marks.ts'
+import { COMPARED_WRITES } from '../../src/server/renamed-scopes.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
 import { MAX_FLOOR_REFUSALS } from '../../src/telemetry/records/below-floor.ts'
@@ -150,6 +151,7 @@ test('every number in the table of limits is that of the code', async (t) => {
     'Conflicts between names in `status`': [names.MAX_CONFLICTS],
     'Routes with a record of their own': [MAX_ROUTE_RECORDS],
     'Scopes that a start compares with the history': [COMPARED_SCOPES],
+    'History entries that are routed again after a change of the routes': [COMPARED_WRITES],
     'Configuration, certificate or key file': [MAX_FILE_BYTES],
     'Routes, or items of another list': [MAX_ROUTES],
     'Segments of a pattern': [MAX_SEGMENTS],

@@ -78,6 +78,7 @@ async function start(t: TestContext, pruneAfterMs: number | undefined) {
   }
   return {
     pruner,
+    conditions,
     clock,
     state,
     events,
@@ -117,13 +118,18 @@ test('a pass ends when the setting changes or the leadership is lost', async (t)
 })
 
 test('a pass that fails is reported, and tried again after a minute', async (t) => {
-  const { state, events, passesAfter } = await start(t, 10 * HOUR)
+  const { state, events, conditions, passesAfter } = await start(t, 10 * HOUR)
   state.onPass = () => {
     throw new StoreError('down')
   }
   assert.equal(await passesAfter(1_000), 1)
   assert.deepEqual(events, ['prune_warning'])
   assert.deepEqual([await passesAfter(59_000), await passesAfter(1_000)], [1, 2])
+  assert.equal(conditions.list()[0]?.cause, 'cannot prune: down')
+  state.onPass = () => undefined
+  await passesAfter(59_000)
+  await passesAfter(1_000)
+  assert.deepEqual(conditions.list(), [])
 })
 
 test('a dry run deletes nothing, and a stopped pruner does nothing more', async (t) => {

@@ -5,6 +5,7 @@ import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import { expectConditions } from '../admin/status/conditions.ts'
 import { CLI } from '../support/built.ts'
 import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
@@ -61,6 +62,19 @@ describe('a changed configuration file', { concurrency: true }, () => {
     assert.equal((await write(program.port, 1, KEY)).status, 403)
     await update({})
     await until(() => warnings().length === 2, 'the first file differs now')
+  })
+
+  test('is a condition, as is a failed reload, until a good one or until it is undone', async (t) => {
+    const { program, update } = await startInPod(t)
+    for (const isUndone of [true, false]) {
+      await update({ clientTimeout: 'soon' })
+      await expectConditions(program, 'warning config_changed')
+      program.child.kill('SIGHUP')
+      await expectConditions(program, 'warning config_changed', 'action reload_failed')
+      await update(isUndone ? {} : { clientTimeout: '7s' })
+      if (!isUndone) program.child.kill('SIGHUP')
+      await expectConditions(program)
+    }
   })
 
   test('gives none for comments, or after a reload, but lists its errors', async (t) => {

@@ -28,7 +28,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
 /** Why nothing lasts after these warnings. */
 const MOMENTARY: Readonly<Record<string, string>> = {
   store_created: 'Every first start creates a store. If it replaces one, marks_lost reports that.',
-  scopes_renamed:
+  'scopes_renamed in src/server/events.ts':
     'The wait ends by itself. If marks no longer apply, the condition with this event reports that.',
   'prune_warning in src/lease/pruner.ts': 'It announces the first prune, which then happens.',
   replica_buried: 'The eviction has ended the wait for that replica.',

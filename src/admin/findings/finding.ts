@@ -40,7 +40,7 @@ export interface StoreFailing extends Judged {
   readonly trouble: string
 }
 
-/** At a start, the history knew higher tokens than the store. */
+/** The history knew higher tokens than the store. */
 export interface MarksLost extends Judged {
   readonly kind: 'marks_lost'
   readonly at: string

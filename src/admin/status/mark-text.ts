@@ -11,11 +11,16 @@ import type { Described } from './wording.ts'
 export function marksLost({ at, count, scope, token }: MarksLost, now: number): Described {
   return {
     title: 'The store has lost marks.',
-    text: `At the start at ${zonedTime(Date.parse(at), now)}, the history knew higher tokens than the store in at least ${counted(count, 'scope')}, such as ${readable(token)} in ${readable(scope)}. No reset or prune explains that. Stale tokens can pass again.`,
+    text: `Since ${zonedTime(Date.parse(at), now)}, the history knows higher tokens than the store in at least ${counted(count, 'scope')}, such as ${readable(token)} in ${readable(scope)}. No reset or prune explains that. Stale tokens can pass again.`,
     advice: [
       {
-        what: 'Stop the proxy, and put the right fence.db back.',
-        why: 'If it is gone, stop all workers that were running, or raise the generation of the tokens.',
+        what: 'Stop the proxy, and put the right store back, or restore a backup.',
+        why: 'See "Restore" in the manual.',
+      },
+      {
+        what: 'If marks stay missing, raise each to its last token.',
+        why: 'status then names the next scope. Or stop all workers that were running, and give the new ones a higher generation.',
+        command: command('raise', scope, token),
       },
     ],
   }

@@ -162,6 +162,10 @@ export class DeferredStore implements EmbeddedStore {
     return this.#call((store) => store.backup(path))
   }
 
+  async findFileChange(): Promise<string | undefined> {
+    return this.#store?.findFileChange?.()
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true
     // Do not wait for a pending open, which may hang for ever.

@@ -39,8 +39,8 @@ import { COMPLETE, inspectWal, walOf } from './wal.ts'
  * Creates, verifies and opens the store file, and detects the loss of its `-wal` as `complete.ts` describes.
  * Everything here blocks, and runs in the store's thread.
  *
- * While the store is open, only SQLite may open the file. Closing any other descriptor for it would release all of
- * the process's locks on it (fcntl(2), "Record locking").
+ * While the store is open, no descriptor for the file may be closed. That would release all of the process's
+ * locks on it (fcntl(2), "Record locking").
  */
 
 /** Only its owner may read the store, because it holds the sealing key. */

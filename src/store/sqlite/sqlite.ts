@@ -192,6 +192,10 @@ export class SqliteStore implements EmbeddedStore {
     return this.#send(this.#backups, { method: 'backup', payload: path })
   }
 
+  findFileChange(): Promise<string | undefined> {
+    return this.#call('fileChange', undefined)
+  }
+
   close(): Promise<void> {
     return (this.#closing ??= new Promise((resolve) => {
       if (this.#ended !== undefined) {

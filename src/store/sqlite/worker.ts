@@ -24,6 +24,7 @@ import {
 import { backUp } from './backup.ts'
 import { checkpoint, closeComplete, trySetComplete } from './complete.ts'
 import { explain, reserveWal, type EarlierRuns, type OpenedFile } from './file.ts'
+import { FileWatch } from './file-watch.ts'
 import { locateStore, openLocated } from './location.ts'
 import {
   lowerMark,
@@ -84,6 +85,7 @@ export interface Requests {
   readonly unused: readonly ScopeMark[]
   readonly prune: readonly [marks: readonly ScopeMark[], floor: Token]
   readonly lower: Lowering
+  readonly fileChange: undefined
 }
 
 export interface Responses {
@@ -100,6 +102,7 @@ export interface Responses {
   readonly unused: ScopeMark[]
   readonly prune: number
   readonly lower: boolean
+  readonly fileChange: string | undefined
 }
 
 type Call = {
@@ -146,6 +149,7 @@ const OLDER_TOO = 2n
 class Marks {
   readonly #db: Database
   readonly #sql: ReturnType<typeof prepare>
+  readonly #files: FileWatch
   /** Earlier runs may have left writes behind. */
   #hasLeftBehind: boolean
   #scopes: number
@@ -154,8 +158,9 @@ class Marks {
   /** False after a failed checkpoint, until `run.complete` is set again. */
   #isComplete = true
 
-  constructor({ db, earlier }: OpenedFile) {
+  constructor({ db, path, earlier }: OpenedFile) {
     this.#db = db
+    this.#files = new FileWatch(path)
     this.#hasLeftBehind = earlier.length > 0
     this.#sql = prepare(db)
     this.#floors = { issueFloor: readIssueFloor(db) }
@@ -202,6 +207,8 @@ class Marks {
         return this.#prune(...payload)
       case 'lower':
         return lowerMark(this.#db, payload)
+      case 'fileChange':
+        return this.#files.findChange()
       default:
         return method satisfies never
     }
@@ -214,12 +221,13 @@ class Marks {
   checkpoint(): void {
     this.#rowsSinceCheckpoint = 0
     this.#isComplete = false
-    checkpoint(this.#db)
+    this.#files.allow(() => checkpoint(this.#db))
     this.#isComplete = true
   }
 
   close(): void {
     closeComplete(this.#db)
+    this.#files.close()
   }
 
   #prune(marks: readonly ScopeMark[], floor: Token): number {

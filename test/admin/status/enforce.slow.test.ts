@@ -245,7 +245,7 @@ test('failed writes add up across routes', async (t) => {
   await it.expect('action writes_failing')
 })
 
-test('a deleted store is a warning at the start, and a finding for a day', async (t) => {
+test('a deleted store is a warning at the start, and a finding for 26 hours', async (t) => {
   const it = await stage(t)
   const warnings = () => it.log.filter(({ event }) => event === 'store_warning').length
   await it.send('PUT /jobs/17/state', 42)
@@ -255,10 +255,10 @@ test('a deleted store is a warning at the start, and a finding for a day', async
   await it.expect('action marks_lost')
   await it.run('status')
 
-  it.pass(20 * HOUR)
+  it.pass(25 * HOUR)
   await it.restart()
   await it.expect('action marks_lost')
-  it.pass(5 * HOUR)
+  it.pass(HOUR)
   await it.restart()
   await it.expect()
   assert.equal(warnings(), 1)

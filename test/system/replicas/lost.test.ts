@@ -5,6 +5,7 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { temporaryFolder, until, write } from '../../support/harness.ts'
+import { expectConditions } from '../../admin/status/conditions.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
 import { startFleet, type SharedStore } from './fleet.ts'
@@ -99,3 +100,17 @@ test(
     await loseMarks(t, store, remember, fall)
   },
 )
+
+test('status notices marks that were deleted by hand', { skip: WITHOUT_POSTGRES }, async (t) => {
+  const server = await startPostgres(t)
+  const url = `postgres://postgres@127.0.0.1:${server.port}/postgres`
+  const fleet = await startFleet(t, { store: () => ({ type: 'postgres', url, schema: 'fencing' }) })
+  const replica = await fleet.join()
+  assert.equal((await write(replica.port, 42)).status, 200)
+  await expectConditions(replica)
+  await server.sql('TRUNCATE fencing.marks CASCADE')
+  await expectConditions(replica, 'action marks_lost')
+  const raise = [CLI, 'raise', '/jobs/17', '42', '--config', replica.file]
+  await promisify(execFile)(process.execPath, raise)
+  await expectConditions(replica)
+})

@@ -1,0 +1,81 @@
+/**
+ * Notices that another program has deleted, replaced or overwritten the files of an open store. SQLite does not: it
+ * keeps using its descriptors, and the marks are lost at the next start. Everything here blocks.
+ */
+import { closeSync, fstatSync, openSync, readSync, statSync, type BigIntStats } from 'node:fs'
+import { walOf } from './wal.ts'
+
+/** The first pages have the stamp, which each checkpoint changes. */
+const HEAD_BYTES = 64 * 1024
+
+export class FileWatch {
+  /** Closing it would release SQLite's locks, so it stays open for as long as the store. */
+  readonly #fd: number
+  readonly #path: string
+  readonly #main: BigIntStats
+  #wal: BigIntStats | undefined
+  /** The start of the main file after the last checkpoint. Undefined if it could not be read. */
+  #head: Buffer | undefined
+  #wasOverwritten = false
+
+  /** `path` has no symbolic links. */
+  constructor(path: string) {
+    this.#path = path
+    this.#fd = openSync(path, 'r')
+    this.#main = fstatSync(this.#fd, { bigint: true })
+    this.#wal = statOf(walOf(path))
+    this.#head = this.#readHead()
+  }
+
+  /** Says what has happened to the files, if anything has. Throws if the disk fails. */
+  findChange(): string | undefined {
+    const [path, walPath] = [this.#path, walOf(this.#path)]
+    const wal = statOf(walPath)
+    const moved =
+      describeMove(path, this.#main, statOf(path)) ?? describeMove(walPath, this.#wal, wal)
+    if (moved !== undefined) return moved
+    if (this.#isOverwritten()) return `${path} was overwritten`
+    // SQLite never shortens it.
+    if ((wal?.size ?? 0n) < (this.#wal?.size ?? 0n)) return `${walPath} was overwritten`
+    this.#wal = wal
+    return undefined
+  }
+
+  /** Runs a checkpoint, which is the only change that the store makes to its main file. */
+  allow(checkpoint: () => void): void {
+    this.#wasOverwritten = this.#isOverwritten()
+    try {
+      checkpoint()
+    } finally {
+      this.#head = this.#readHead()
+    }
+  }
+
+  /** Call it after the store has closed. */
+  close(): void {
+    closeSync(this.#fd)
+  }
+
+  #isOverwritten(): boolean {
+    return this.#wasOverwritten || (this.#head && this.#readHead()?.equals(this.#head)) === false
+  }
+
+  #readHead(): Buffer | undefined {
+    const head = Buffer.allocUnsafe(HEAD_BYTES)
+    try {
+      return head.subarray(0, readSync(this.#fd, head, 0, HEAD_BYTES, 0))
+    } catch {
+      // Commits report a disk that fails.
+      return undefined
+    }
+  }
+}
+
+function statOf(path: string): BigIntStats | undefined {
+  return statSync(path, { bigint: true, throwIfNoEntry: false })
+}
+
+function describeMove(path: string, opened?: BigIntStats, found?: BigIntStats): string | undefined {
+  if (found === undefined) return `${path} was deleted or moved`
+  return found.dev === opened?.dev && found.ino === opened.ino ? undefined : `${path} was replaced`
+}
