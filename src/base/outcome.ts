@@ -8,8 +8,8 @@ export interface Facts {
   /** When its last bytes were sent, by `performance.now()`. */
   readonly lastSentAt?: number | undefined
   /**
-   * The whole milliseconds from then until the end. Undefined for a WebSocket, which is open for as long as its client
-   * likes, and if that time may have been spent waiting for the client's body.
+   * The whole milliseconds from then until the end, without the time spent waiting for the client to read. Undefined
+   * for a WebSocket, which is open for as long as its client likes, and if it was waiting for the client's body.
    */
   readonly upstreamMs?: number | undefined
   /** The status of the response, if that is complete. A WebSocket's is complete when the upstream closes it. */

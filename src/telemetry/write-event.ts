@@ -68,7 +68,7 @@ export interface Forwarded extends Identified {
   /** `decision`, unless the upstream has not responded. */
   readonly result: Result
   readonly outcome: Outcome
-  /** From its last byte to the end of the response. Undefined for a WebSocket, and if it did not wait for the upstream. */
+  /** How long it has waited for the upstream. See `Facts`. */
   readonly upstreamMs: number | undefined
 }
 

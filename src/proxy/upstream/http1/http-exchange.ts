@@ -150,6 +150,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
   // Connected, or sending the rest.
 
   uploaded(): void {
+    this.#response.resetPausedMs()
     if (this.#phase === 'sending-rest') this.#complete(true)
     else this.#watchReader(true)
   }
@@ -240,7 +241,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     }
     this.#timeouts.limit()
     this.#response.keepUpOrDiscard()
-    this.#connection?.resume()
+    this.#response.resume()
   }
 
   abort(): void {
@@ -322,9 +323,13 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
 
   // The end.
 
+  /** See `Facts`. */
   get #upstreamMs(): number | undefined {
-    const { lastSentAt } = this.#request
-    return lastSentAt === undefined ? undefined : Math.ceil(performance.now() - lastSentAt)
+    const { sent, lastSentAt } = this.#request
+    const needsClient = sent === 'part' && this.#timeouts.awaited !== 'upstream'
+    if (lastSentAt === undefined || needsClient) return undefined
+    const now = performance.now()
+    return Math.max(0, Math.ceil(now - lastSentAt - this.#response.pausedMs(now)))
   }
 
   /** Ends the exchange after a complete response. */

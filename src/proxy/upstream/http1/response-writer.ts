@@ -28,6 +28,9 @@ export class ResponseWriter {
   readonly #timeouts: Timeouts
   readonly #events: WriterEvents
   #bytesSinceProgress = 0
+  /** Set while the upstream's connection is paused for the client. */
+  #pausedAt: number | undefined
+  #pausedMs = 0
 
   constructor(outgoing: Outgoing, timeouts: Timeouts, events: WriterEvents) {
     this.#outgoing = outgoing
@@ -42,6 +45,23 @@ export class ResponseWriter {
    */
   write(received: Received, endsUpload: boolean): void {
     if (!this.#pass(received, endsUpload)) this.#waitForClient()
+  }
+
+  /** How long the response has waited for the client to read, since `resetPausedMs`. */
+  pausedMs(now: number): number {
+    return this.#pausedMs + now - (this.#pausedAt ?? now)
+  }
+
+  resetPausedMs(): void {
+    this.#pausedMs = 0
+    if (this.#pausedAt !== undefined) this.#pausedAt = performance.now()
+  }
+
+  /** Reads on from the upstream. */
+  resume(): void {
+    this.#pausedMs = this.pausedMs(performance.now())
+    this.#pausedAt = undefined
+    this.#events.connection?.resume()
   }
 
   /** The client of an overtaken write must not keep newer owners waiting by reading slowly. */
@@ -59,7 +79,7 @@ export class ResponseWriter {
     this.#timeouts.limit()
     this.resetClient()
     this.#timeouts.await('upstream')
-    if (TRAFFIC[this.#outgoing.traffic].outlivesClient) this.#events.connection?.resume()
+    if (TRAFFIC[this.#outgoing.traffic].outlivesClient) this.resume()
     else this.#events.abortFor('left')
   }
 
@@ -74,12 +94,13 @@ export class ResponseWriter {
       return
     }
     this.#timeouts.await('client-read')
+    this.#pausedAt ??= performance.now()
     this.#events.connection?.pause()
     this.#outgoing.res.once('drain', () => {
       if (this.#events.isOver) return
       this.#timeouts.await('upstream')
       this.progressAt = this.#timeouts.lastActivityAt
-      this.#events.connection?.resume()
+      this.resume()
     })
   }
 
