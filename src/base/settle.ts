@@ -37,6 +37,19 @@ export function longestSettleMs({ afterEndMs, afterSendMs }: SettleRule): number
   return Math.max(afterEndMs, afterSendMs)
 }
 
+/**
+ * Whether a write took longer than newer owners are sure to wait for it, if its outcome had been unknown. A crash makes
+ * them wait longer only if another route has a longer time. A broken connection does not.
+ */
+export function outlastsSettle(upstreamMs: number, rule: SettleRule): boolean {
+  return upstreamMs > longestSettleMs(rule)
+}
+
+/** Whether the upstream may still be working after this status, and nobody has said for how long. */
+export function needsSettle(status: number, { isConfigured, statuses }: SettleRule): boolean {
+  return !isConfigured && statuses.includes(status)
+}
+
 /** The rule that waits whenever one of the two does, and for as long. */
 export function combineSettleRules(one: SettleRule, other: SettleRule): SettleRule {
   return {

@@ -13,7 +13,7 @@ import { Locations } from './upstream/location.ts'
 
 export interface SendOptions
   extends
-    Pick<Outgoing, 'traffic' | 'isSafe' | 'lastCheck'>,
+    Pick<Outgoing, 'traffic' | 'isSafe' | 'lastCheck' | 'progress'>,
     Partial<Pick<Outgoing, 'mayContinue' | 'upload'>> {
   /** Undefined for a read. */
   readonly write?: WriteInfo
@@ -77,6 +77,8 @@ export class Upstream {
       mayContinue,
       lastCheck: options.lastCheck,
       onTakeover: rules?.onTakeover,
+      progress: options.progress,
+      request,
     })
   }
 

@@ -46,7 +46,12 @@ export async function observeWrite(
 
   const known = pending instanceof Promise || pending === 'skipped' ? undefined : pending
   const { outcome, upstreamMs } = await unfenced
-    .write(request, settings, write.route, path, { traffic, write, result: known })
+    .write(request, settings, write.route, path, {
+      traffic,
+      write,
+      result: known,
+      progress: report,
+    })
     .finally(() => open.forEach((observed) => openObserved.delete(observed)))
   const endedAs = (decision: Decided) =>
     forwarded('observed', route.label, write, decision, outcome, upstreamMs)

@@ -3,7 +3,9 @@
  * see the routes' settings.
  */
 import type { WriteInfo } from '../base/sender.ts'
+import type { SettleRule } from '../base/settle.ts'
 import { READS, type Config } from '../config/config.ts'
+import { settleRuleOf } from '../config/settle.ts'
 import type { RequestHeaders } from '../http/headers.ts'
 import type { Refusal } from '../http/problems.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
@@ -166,6 +168,13 @@ function letPass(
   isExempt: boolean,
 ): Forward {
   return { kind: 'forward', rules, info, result, isExempt, path, traffic: unfencedTraffic(head) }
+}
+
+/** The rule that the write's time is judged by. Undefined if it would not be fenced even when the proxy enforces. */
+export function settleRuleFor(plan: Plan, config: Config): SettleRule | undefined {
+  if (plan.kind === 'forward' && (plan.isExempt === true || plan.traffic === 'read'))
+    return undefined
+  return plan.rules?.settle ?? settleRuleOf(config)
 }
 
 /** A query or a subscription must not use up the connections of writes. It is still reported as a write. */

@@ -1,5 +1,4 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Legacy } from '../base/legacy.ts'
 import type { Outcome } from '../base/outcome.ts'
 import type { Sender, WriteInfo } from '../base/sender.ts'
 import type { Write } from '../fence/write.ts'
@@ -7,8 +6,8 @@ import type { EndpointReport } from '../http/endpoint.ts'
 import { fail, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import { OVERLAPPED } from '../telemetry/records/types.ts'
-import type { Result, Unenforced, WriteEvent } from '../telemetry/write-event.ts'
-import { UNROUTED, type Plan } from './plan.ts'
+import type { Forwarded, Result, Unenforced, WriteEvent } from '../telemetry/write-event.ts'
+import { UNROUTED, settleRuleFor, type Plan } from './plan.ts'
 import type { ReportDependencies } from './report/dependencies.ts'
 import { noteUnenforced, noteWrite } from './report/history.ts'
 import { logUnenforced, logWrite } from './report/log.ts'
@@ -20,17 +19,22 @@ import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import { SettleWarnings } from './settle-warnings.ts'
 
+/** An open write is reported at most once in this time. */
+const PROGRESS_MS = 1_000
+
 /** Reports requests to their clients, the metrics, the log, the history, the records and the trace. */
 export class Report {
-  readonly settle: SettleWarnings
   readonly #deps: ReportDependencies
-  readonly #legacy: () => readonly Legacy[]
+  readonly #currentSettings: () => ProxySettings
+  readonly #settleWarnings: SettleWarnings
+  /** How long each open write had taken when it was last reported. */
+  readonly #reportedMs = new WeakMap<Request, number>()
   #isStopping = false
 
-  constructor(deps: ReportDependencies, legacy: () => readonly Legacy[]) {
+  constructor(deps: ReportDependencies, currentSettings: () => ProxySettings) {
     this.#deps = deps
-    this.#legacy = legacy
-    this.settle = new SettleWarnings(deps)
+    this.#currentSettings = currentSettings
+    this.#settleWarnings = new SettleWarnings(deps)
   }
 
   /** From now on, `unavailable` is not recorded, because the refusals of a stop say nothing about the next run. */
@@ -43,11 +47,14 @@ export class Report {
   /** Every write ends here, whatever its mode and result are. */
   writeEnded(request: Request, settings: ProxySettings, plan: Plan, event: WriteEvent): void {
     const deps = this.#deps
+    const current = this.#currentSettings()
     const refusal = refusalOf(request, event)
     this.#countWrite(request, event)
+    if ('upstreamMs' in event)
+      this.#checkSettle(request, current === settings ? plan : current.planner.plan(request), event)
     noteWrite(deps, request, event, refusal)
     logWrite(deps, request, event, refusal)
-    respondToWrite(request, event, refusal, this.#legacy)
+    respondToWrite(request, event, refusal, current.config.legacy)
     if (!this.#isStopping || event.result !== 'unavailable')
       recordWrite(deps.recorder, request, settings, plan, event)
   }
@@ -63,7 +70,30 @@ export class Report {
       metrics.unknownOutcomes.inc({ route, reason: event.outcome.why })
   }
 
+  /** `plan` is that of the current settings, by which the findings judge the write too. */
+  #checkSettle(request: Request, plan: Plan, { route, outcome, upstreamMs }: Forwarded): void {
+    const rule = settleRuleFor(plan, this.#currentSettings().config)
+    if (rule === undefined || upstreamMs === undefined) return
+    if (outcome.kind === 'responded') this.#settleWarnings.checkStatus(route, rule, outcome.status)
+    // Without `settle`, a timeout has its own log line and finding.
+    else if (outcome.why === 'timeout' && !rule.isConfigured) return
+    this.#settleWarnings.checkDuration(request, route, rule, upstreamMs)
+  }
+
   // While a write is open
+
+  /** A part of the response has arrived. Its end may never come, or come only after a crash of the proxy. */
+  stillOpen(request: Request, upstreamMs: number): void {
+    if (upstreamMs - (this.#reportedMs.get(request) ?? 0) < PROGRESS_MS) return
+    this.#reportedMs.set(request, upstreamMs)
+    const { planner, config, recording } = this.#currentSettings()
+    const plan = planner.plan(request)
+    const rule = settleRuleFor(plan, config)
+    if (rule === undefined) return
+    const route = 'route' in plan ? plan.route.label : (plan.info ?? UNROUTED).route
+    this.#settleWarnings.checkDuration(request, route, rule, upstreamMs)
+    this.#deps.recorder.recordOpen(request, route, upstreamMs, recording)
+  }
 
   /** A write begins to wait. Call the returned function when the wait is over. */
   waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
@@ -105,7 +135,7 @@ export class Report {
 
   /** Sends the response of `writeEnded` ahead of it. */
   respond(request: Request, event: WriteEvent): void {
-    respondToWrite(request, event, refusalOf(request, event), this.#legacy)
+    respondToWrite(request, event, refusalOf(request, event), this.#currentSettings().config.legacy)
   }
 
   /** See `describeSender`. */

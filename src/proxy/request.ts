@@ -1,13 +1,13 @@
 /** Validates the head of a request. */
 import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
 import type { Sender } from '../base/sender.ts'
 import { checkHead, type Framing } from '../http/framing.ts'
 import { RequestHeaders } from '../http/headers.ts'
 import type { Problem, ResponseDetails } from '../http/problems.ts'
 import type { Rules } from '../routing/rules.ts'
 import type { RequestHead } from './plan.ts'
-import type { Outgoing } from './upstream/exchange.ts'
 import { uploadOf, type ReadAhead, type Upload } from './upstream/upload.ts'
 
 /** Of a client's X-Request-Id. */
@@ -21,7 +21,8 @@ export interface Request extends RequestHead {
   readonly framing: Framing
   /** The body, if it is streamed. */
   readonly upload: Upload | undefined
-  readonly upgrade: Outgoing['upgrade']
+  /** For an upgrade: the client's socket, and the bytes that followed the request head. */
+  readonly upgrade: { readonly socket: Socket; readonly head: Buffer } | undefined
   /** The request has not waited yet. See `onDisconnect`. */
   isNew: boolean
   /** Those of its plan, once it has one. */

@@ -1,8 +1,9 @@
 import { formatDuration } from '../base/duration.ts'
-import type { SettleRule } from '../base/settle.ts'
-import type { History } from '../telemetry/history/history.ts'
 import type { Log } from '../base/log.ts'
+import { longestSettleMs, needsSettle, outlastsSettle, type SettleRule } from '../base/settle.ts'
+import type { History } from '../telemetry/history/history.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
+import type { Request } from './request.ts'
 
 /** A route's slow writes are logged once in this time, unless one takes twice as long. */
 const REPEAT_MS = 60_000
@@ -14,45 +15,50 @@ interface Telemetry {
 }
 
 /**
- * Tells the operator that `settle` does not fit the upstream. Ordinary writes show this long before
- * a crash or a store outage lets an older write land late.
+ * Logs that `settle` does not fit the upstream. Ordinary writes show this long before a crash or a store outage lets
+ * an older write land late. The rules are in `base/settle.ts`, and the findings use them too.
  */
 export class SettleWarnings {
   readonly #telemetry: Telemetry
-  readonly #routesWith202 = new Set<string>()
+  /** Each as the status and the route. */
+  readonly #loggedStatuses = new Set<string>()
   /** The last slow write that was logged, by route. */
   readonly #logged = new Map<string, { readonly at: number; readonly durationMs: number }>()
+  readonly #counted = new WeakSet<Request>()
 
   constructor(telemetry: Telemetry) {
     this.#telemetry = telemetry
   }
 
-  /** Call it when an exchange has ended. `upstreamMs` is undefined if the write did not wait for the upstream. */
-  observe(route: string, rule: SettleRule, status?: number, upstreamMs?: number): void {
-    if (upstreamMs === undefined) return
-    if (!rule.isConfigured) {
-      if (status === 202) this.#warnOf202(route, rule)
-    } else if (upstreamMs > rule.afterEndMs)
-      this.#warnOfSlowWrite(route, rule.afterEndMs, upstreamMs)
-  }
-
-  #warnOf202(route: string, { statuses, afterEndMs }: SettleRule): void {
-    if (!statuses.includes(202) || this.#routesWith202.has(route)) return
-    this.#routesWith202.add(route)
+  checkStatus(route: string, rule: SettleRule, status: number): void {
+    if (!needsSettle(status, rule) || this.#loggedStatuses.has(`${status} ${route}`)) return
+    this.#loggedStatuses.add(`${status} ${route}`)
+    const [settleMs, remedy] =
+      status < 400
+        ? [
+            rule.afterEndMs,
+            `set settle to the longest time that its queue needs, or remove ${status} from settleAfter if the response is final`,
+          ]
+        : [longestSettleMs(rule), 'set settle above the longest write']
     this.#telemetry.log.warn(
-      { event: 'settle_not_configured', route, settleMs: afterEndMs },
-      `the API responded 202 and may still be working, but newer owners wait only ${formatDuration(afterEndMs)}; set settle to the longest time that its queue needs, or remove 202 from settleAfter if the response is final`,
+      { event: 'settle_not_configured', route, settleMs },
+      `the API responded ${status} and may still be working, but newer owners wait ${status < 400 ? 'only' : 'at most'} ${formatDuration(settleMs)}; ${remedy}`,
     )
   }
 
-  #warnOfSlowWrite(route: string, settleMs: number, durationMs: number): void {
+  /** The write has taken this long so far. It may be checked again. */
+  checkDuration(request: Request, route: string, rule: SettleRule, durationMs: number): void {
+    if (!outlastsSettle(durationMs, rule)) return
     const { metrics, log, history } = this.#telemetry
-    metrics.settleExceeded.inc({ route })
+    if (!this.#counted.has(request)) metrics.settleExceeded.inc({ route })
+    this.#counted.add(request)
     const at = performance.now()
     const last = this.#logged.get(route)
     if (last !== undefined && at - last.at < REPEAT_MS && durationMs < 2 * last.durationMs) return
     this.#logged.set(route, { at, durationMs })
-    const result = `took ${formatDuration(durationMs)}, but settle is ${formatDuration(settleMs)}`
+    const settleMs = longestSettleMs(rule)
+    const limit = rule.isConfigured ? 'settle is' : 'without settle, newer owners wait only'
+    const result = `took ${formatDuration(durationMs)}, but ${limit} ${formatDuration(settleMs)}`
     history.note({ event: 'settle_too_short', route, result })
     log.warn(
       { event: 'settle_too_short', route, durationMs, settleMs },

@@ -35,7 +35,7 @@ export class Unfenced {
     const kind = plan.isExempt === true ? 'passed' : 'observed'
     if (result !== undefined)
       this.#report.unenforced(request, settings, { kind, route, write, decision: result })
-    const options = result === undefined ? plan : { traffic, write, result }
+    const options = result === undefined ? plan : { traffic, write, result, progress: this.#report }
     const { outcome, upstreamMs } = await this.write(request, settings, route, path, options)
     return forwarded(kind, route, write, result ?? 'read', outcome, upstreamMs)
   }

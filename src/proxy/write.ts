@@ -91,6 +91,7 @@ export async function handleWrite(
           result: 'accepted',
           mayContinue,
           lastCheck: admission,
+          progress: report,
           upload: withBuffer(request, rules.buffer, deps.spoolSpace, settings.config),
         })
         admission.send(exchange, sentAt)
@@ -104,7 +105,6 @@ export async function handleWrite(
     }
     const outcome = outcomeOf(facts)
     if (facts !== OVERTAKEN) report.exchanged(request, settings, write.route, sentAt, outcome)
-    report.settle.observe(write.route, admission.settle, facts.status, facts.upstreamMs)
     if (facts.sent === 'nothing') await fence.giveBack(write)
     if (admission.outOfOrder !== undefined)
       return refused(

@@ -158,7 +158,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     mayContinue: isShared ? () => replica.isValid : undefined,
   }
   const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
-  const report = new Report(telemetry, () => settings.current.config.legacy)
+  const report = new Report(telemetry, () => settings.current)
   const proxy = new Proxy(() => settings.current, fencing, endpoints, report)
   const listeners = addresses.data.map((address) => ({
     ...createListener(proxy, telemetry, config, certificates.port),

@@ -1,6 +1,7 @@
 /** Tells the records what a configuration makes of their routes and writes. Pure. */
 import { hash } from 'node:crypto'
 import { formatUpstream, type Config, type Route } from '../config/config.ts'
+import { settleRuleOf } from '../config/settle.ts'
 import { resolveExample } from '../routing/example.ts'
 import { fencingModes, unmatchedMode } from '../routing/modes.ts'
 import type { Routes } from '../routing/route.ts'
@@ -29,6 +30,7 @@ export function createRecordSettings(config: Config, routes: Routes): RecordSett
     catchAll: new Set(config.routes.map(({ path }) => path).filter((path) => CATCH_ALL.test(path))),
     keepMs: config.history.keepMs,
     responseTimeoutMs: config.upstream.responseTimeoutMs,
+    settle: settleRuleOf(config),
     tokenHeader: config.token.header.toLowerCase(),
     modeOf({ route, isPass }) {
       if (route === NO_ROUTE) return unmatchedMode(config)

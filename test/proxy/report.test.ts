@@ -23,7 +23,7 @@ import { assertSnapshot } from '../support/snapshot.ts'
 
 const ROUTE = '/jobs/{job}'
 const SETTINGS = {} as ProxySettings
-const PLAN = {} as Plan
+const PLAN = { rules: { settle: {} } } as Plan
 const TOKEN = 7n as Token
 const MARK = 9n as Token
 const ISSUED = 3n as Token
@@ -82,7 +82,8 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
     clients: { of: () => ({ remote: '10.0.0.7' }) },
     tracing: undefined,
   }
-  const report = new Report(dependencies as ReportDependencies, () => legacy)
+  const settings = { config: { legacy }, planner: { plan: () => PLAN } } as object as ProxySettings
+  const report = new Report(dependencies as ReportDependencies, () => settings)
   const head: Partial<Record<keyof Request, unknown>> = {
     id: 'r1',
     method: 'PUT',

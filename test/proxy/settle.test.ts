@@ -173,17 +173,18 @@ describe('without a configured settle', () => {
     assert.deepEqual(minutes, [60, 60, 60, 1])
   })
 
-  test('the first 202 of a route is logged, unless the route says how to treat it', async (t) => {
+  test('the first 202 or 504 of a route is logged, unless the route says how to treat it', async (t) => {
     const routes = [
       { ...ROUTE, path: '/final/{job}/**', settleAfter: [] },
       { ...ROUTE, path: '/queue/{job}/**', settle: HOUR_MS },
       ROUTE,
     ]
     const proxy = await start(t, { ...overrides, routes })
-    for (const top of ['final', 'queue', 'jobs', 'jobs']) await resultOf(proxy, 1, `/${top}/1/202`)
+    for (const top of ['final', 'queue', 'jobs', 'jobs'])
+      for (const status of [202, 504]) await resultOf(proxy, 1, `/${top}/1/${status}`)
     assert.deepEqual(
       proxy.events('settle_not_configured').map(({ route }) => route),
-      [ROUTE.path],
+      [ROUTE.path, ROUTE.path],
     )
   })
 })

@@ -51,7 +51,6 @@ async function start(overrides: object = {}) {
     senderOf: () => ({}),
     waiting: () => ignore,
     inFlight: ignore,
-    settle: { observe: ignore },
     exchanged: ignore,
   }
   const deps: object = {

@@ -151,7 +151,7 @@ export interface Writer {
   readonly userAgent?: string | undefined
 }
 
-/** Within a day, a write has outlasted `responseTimeout` on a route without `settle`, or has outlasted `settle`. */
+/** Within 26 hours, a write has timed out on a route without `settle`, or has taken longer than newer owners wait. */
 export interface TimeLimit extends Judged {
   readonly kind: 'response_timeout' | 'settle_too_short'
   readonly route: string
@@ -161,9 +161,11 @@ export interface TimeLimit extends Judged {
   readonly durationMs: number
   /** The current value of the setting. */
   readonly limitMs: number
+  /** The route has no `settle`, so the limit is `responseTimeout`, or 5 seconds if that is longer. */
+  readonly isDefault?: boolean | undefined
 }
 
-/** Within a day, a route without `settle` got a response after which the API may still be working. */
+/** Within 26 hours, a route without `settle` got a response after which the API may still be working. */
 export interface SettleNotConfigured extends Judged {
   readonly kind: 'settle_not_configured'
   readonly route: string

@@ -5,20 +5,25 @@
  * or enforced, and ends when the limit is raised above it.
  */
 import { groupBy, maxBy } from '../../base/lists.ts'
-import { combineSettleRules, type SettleRule } from '../../base/settle.ts'
+import {
+  combineSettleRules,
+  longestSettleMs,
+  needsSettle,
+  outlastsSettle,
+  type SettleRule,
+} from '../../base/settle.ts'
 import type { Config, Route } from '../../config/config.ts'
 import { settleRuleOf } from '../../config/settle.ts'
 import { resolveExample } from '../../routing/example.ts'
 import { unmatchedMode } from '../../routing/modes.ts'
 import type { Resolution } from '../../routing/route.ts'
 import {
-  DAY_MS,
   NO_ROUTE,
   type Example,
   type RouteRecord,
   type SlowWrite,
 } from '../../telemetry/records/types.ts'
-import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
+import { isoTime, isRecent, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { Finding, TimeLimit } from './finding.ts'
 
 interface Limits {
@@ -39,16 +44,19 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
       responseTimeoutMs,
     )
 
-  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue]).filter(
-    ({ settle, durationMs }) => settle.isConfigured && durationMs > settle.afterEndMs,
-  )
+  // A write that has timed out has often taken a little longer than its limit, too.
+  const timedOut = new Set(timeouts.map(({ route }) => route))
+  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue])
+    .filter(({ settle, durationMs }) => outlastsSettle(durationMs, settle))
+    .filter(({ settle, route }) => settle.isConfigured || !timedOut.has(route))
   for (const writes of groupBy(slow, ({ route }) => route)) {
     const slowest = maxBy(writes, ({ durationMs }) => durationMs)
-    yield timeLimit('settle_too_short', slowest, slowest.settle.afterEndMs)
+    const finding = timeLimit('settle_too_short', slowest, longestSettleMs(slowest.settle))
+    yield slowest.settle.isConfigured ? finding : { ...finding, isDefault: true }
   }
 
   const unfinished = withLimits(evidence, (record) => record.unfinished).filter(
-    ({ settle, status }) => !settle.isConfigured && settle.statuses.includes(status),
+    ({ settle, status }) => needsSettle(status, settle),
   )
   for (const writes of groupBy(unfinished, ({ route, status }) => `${status} ${route}`)) {
     const { route, status, at } = maxBy(writes, (write) => write.at)
@@ -69,14 +77,14 @@ function timeLimit(kind: TimeLimit['kind'], write: SlowWrite & Limits, limitMs: 
   }
 }
 
-/** The writes of the last day that are fenced, or will be once the proxy enforces. */
+/** The writes of the last 26 hours that are fenced, or will be once the proxy enforces. */
 function withLimits<T extends { readonly example: Example; readonly at: number }>(
   evidence: Recorded,
   writesOf: (record: RouteRecord) => readonly T[],
 ): (T & Limits)[] {
   return routeRecords(evidence).flatMap((record) =>
     writesOf(record)
-      .filter(({ at }) => evidence.now - at < DAY_MS)
+      .filter(({ at }) => isRecent(at, evidence.now))
       .flatMap((write) => {
         const limits = findLimits(evidence, write.example, record)
         return limits === undefined ? [] : { ...write, ...limits }
@@ -91,6 +99,7 @@ function findLimits(evidence: Recorded, example: Example, record: RouteRecord): 
     return { route: NO_ROUTE, settle: settleRuleOf(config) }
   const route = routeOf(resolution) ?? recordedRoute(config, record)
   if (route === undefined || route.mode === 'pass') return undefined
+  if (route.missingToken === 'pass' && !example.hasToken) return undefined
   const settle = settleRuleOf(config, route)
   const { destination: path } = example
   const other =

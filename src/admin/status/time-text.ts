@@ -9,7 +9,7 @@ export function timeLimit(finding: TimeLimit, now: number): Described {
   const write = `${nameRequest(example)} from ${nameWriter(example)}`
   const limit = formatDuration(limitMs)
   const where = route.startsWith('/') ? ` of ${nameRoute(route)}` : ''
-  const ends = 'This finding ends when the limit is higher, or after a day.'
+  const ends = 'This finding ends when the limit is higher, or 26 hours after the last such write.'
   if (kind === 'response_timeout') {
     return {
       title: 'A write has outlasted responseTimeout.',
@@ -22,13 +22,17 @@ export function timeLimit(finding: TimeLimit, now: number): Described {
       ],
     }
   }
+  const wait =
+    finding.isDefault === true
+      ? `no settle is set, so newer owners wait only ${limit}`
+      : `settle is ${limit}`
   return {
     title: 'The settle time is too short.',
-    text: `${write} took ${duration(durationMs, 'exact')}, ${ago(at, now)}, but settle is ${limit}. After a crash, a store outage or a responseTimeout, such a write can land after a newer owner's.`,
+    text: `${write} took ${duration(durationMs, 'exact')}, ${ago(at, now)}, but ${wait}. After a crash, a store outage or a responseTimeout, such a write can land after a newer owner's.`,
     advice: [
       {
         what: `Set the settle${where} above the longest write, including its time in the API's queue.`,
-        why: ends,
+        why: `If the request only reads, as a subscription does, give it a route with mode: pass instead. ${ends}`,
       },
     ],
   }
@@ -39,10 +43,10 @@ export function settleNotConfigured(
   now: number,
 ): Described {
   const remedy =
-    status === 202
+    status < 400
       ? {
           what: 'Set settle to the longest time that its queue needs.',
-          why: 'If the 202 is final, remove it from settleAfter instead.',
+          why: `If the ${status} is final, remove it from settleAfter instead.`,
         }
       : {
           what: "Set settle above the longest write, or raise the gateway's timeout.",

@@ -11,7 +11,7 @@ export function respondToWrite(
   request: Request,
   event: WriteEvent,
   refusal: RefusalReport | undefined,
-  legacy: () => readonly Legacy[],
+  legacy: readonly Legacy[],
 ): void {
   const { req, res, id, rules, upload } = request
   if (refusal === undefined) {
@@ -26,7 +26,7 @@ export function respondToWrite(
   const { result, causes, title, detail, status, highest, hint } = refusal
   const { scope, token, overtakenBy } = causes[0] ?? event.write
   const isConflict = REFUSALS[result].status === 409
-  const showsMark = legacy().includes('marks-in-errors')
+  const showsMark = legacy.includes('marks-in-errors')
   // Discards the buffered body. `refuse` handles the unread rest.
   upload?.destroy()
   refuse(req, res, result, {

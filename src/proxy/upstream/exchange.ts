@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Socket } from 'node:net'
 import type { Facts } from '../../base/outcome.ts'
 import type { Framing } from '../../http/framing.ts'
+import type { Request } from '../request.ts'
 import type { BufferedUpload } from './buffered-upload.ts'
 import type { ResponseHead } from './http1/parser.ts'
 import type { Traffic } from './traffic.ts'
@@ -32,8 +32,7 @@ export interface Outgoing {
   readonly traffic: Traffic
   /** The request only reads, so the upstream may get it twice. */
   readonly isSafe?: boolean | undefined
-  /** For an upgrade: the client's socket, and the bytes that followed the request head. */
-  readonly upgrade: { readonly socket: Socket; readonly head: Buffer } | undefined
+  readonly upgrade: Request['upgrade']
   /**
    * Whether this proxy may still send the write. Called right before the head and before each body
    * chunk; false aborts the exchange. Undefined if no unnoticed takeover is possible: for reads, and
@@ -48,6 +47,10 @@ export interface Outgoing {
    * as a whole always finishes, and tunnels always abort.
    */
   readonly onTakeover?: 'abort' | 'finish' | undefined
+  /** For a write. Called whenever a part of the response arrives that is not its last. See `Facts` for `upstreamMs`. */
+  readonly progress?: { stillOpen(request: Request, upstreamMs: number): void } | undefined
+  /** Only passed on to `progress`. */
+  readonly request?: Request
 }
 
 export interface LocationMapper {

@@ -2,6 +2,7 @@
  * Classifies refusals again after a change of the settings. A write that had no route may have one now, and then still lack a
  * token. Its next run may be a day away, so its group says now what will happen to it. Pure.
  */
+import type { SettleRule } from '../../base/settle.ts'
 import { hasUnlisted } from './refusal-table.ts'
 import { OVERLAPPED, type Example, type Mode, type RouteKey, type RefusalGroup } from './types.ts'
 
@@ -19,6 +20,8 @@ export interface RecordSettings {
   /** `history.keep`. No path, sender or name is kept for longer. */
   readonly keepMs: number
   readonly responseTimeoutMs: number
+  /** For writes without a route. */
+  readonly settle: SettleRule
   /** In lower case. */
   readonly tokenHeader: string
   /** Undefined if there is no such route. */

@@ -2,7 +2,7 @@ import { codeOf } from '../../base/errors.ts'
 import { readingWord } from '../../base/methods.ts'
 import type { Outcome } from '../../base/outcome.ts'
 import type { Client, Sender } from '../../base/sender.ts'
-import type { SettleRule } from '../../base/settle.ts'
+import { outlastsSettle, type SettleRule } from '../../base/settle.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
 import { readablePath } from '../../http/target.ts'
@@ -24,13 +24,12 @@ import {
   countResult,
   createRouteRecord,
   extendStreak,
-  isSlowest,
+  isWorthKeeping,
 } from './route-record.ts'
 import { hasUnlisted, RefusalTable, routeKey } from './refusal-table.ts'
 import { dispositionOf, isRefusal, resultOf } from './result.ts'
 import { dropDetails, dropGroup } from './retention.ts'
 import {
-  DAY_MS,
   isLaterMinute,
   LISTED_MS,
   NIGHTLY_MS,
@@ -151,6 +150,13 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     // The time limits of a fenced route do not apply to the writes that it lets pass.
     if (disposition !== 'passed' || record.mode === 'pass')
       this.#recordTimes(record, write, event, settings, now)
+  }
+
+  /** A write is still open, and has waited this long for the upstream. */
+  recordOpen(write: Write, route: string, durationMs: number, settings: RecordSettings): void {
+    const now = this.#now()
+    this.hasChanged = true
+    this.#recordDuration(this.#recordOf(route, false, now), write, durationMs, settings, now)
   }
 
   /** An observed write was still open when a newer owner's write began. */
@@ -400,23 +406,34 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     at: number,
   ): void {
     if (durationMs === undefined) return
-    const settle = write.rules?.settle
-    const hasSettle = settle?.isConfigured === true
-    if (isSlowest(record.slowest, durationMs, at)) {
+    const settle = write.rules?.settle ?? settings.settle
+    this.#recordDuration(record, write, durationMs, settings, at)
+    if (outcome.kind === 'responded') {
+      if (settle.statuses.includes(outcome.status))
+        this.#recordUnfinished(record, write, outcome.status, settings, at)
+    } else if (outcome.why === 'timeout') {
+      const isKnown = record.timeout !== undefined && at - record.timeout.at < NIGHTLY_MS
+      if (settle.isConfigured && isKnown) return
+      const example = this.#timedExampleOf(write, settings)
+      record.timeout = { example, at, durationMs, limitMs: settings.responseTimeoutMs }
+    }
+  }
+
+  #recordDuration(
+    record: RouteRecord,
+    write: Write,
+    durationMs: number,
+    settings: RecordSettings,
+    at: number,
+  ): void {
+    if (isWorthKeeping(record.slowest, durationMs, at)) {
       const example = this.#timedExampleOf(write, settings)
       record.slowest = addSlowWrite(record.slowest, { example, at, durationMs })
     }
-    if (hasSettle && durationMs > settle.afterEndMs && isSlowest(record.overdue, durationMs, at)) {
+    const isOverdue = outlastsSettle(durationMs, write.rules?.settle ?? settings.settle)
+    if (isOverdue && isWorthKeeping(record.overdue, durationMs, at)) {
       const example = this.#timedExampleOf(write, settings)
       record.overdue = addSlowWrite(record.overdue, { example, at, durationMs })
-    }
-    if (outcome.kind !== 'responded') {
-      if (outcome.why !== 'timeout') return
-      if (hasSettle && record.timeout !== undefined && at - record.timeout.at < DAY_MS) return
-      const example = this.#timedExampleOf(write, settings)
-      record.timeout = { example, at, durationMs, limitMs: settings.responseTimeoutMs }
-    } else if (outcome.status === 202 || outcome.status === 504) {
-      this.#recordUnfinished(record, write, outcome.status, settings, at)
     }
   }
 

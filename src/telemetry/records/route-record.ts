@@ -3,8 +3,9 @@ import type { Outcome } from '../../base/outcome.ts'
 import { createRecentWrites, recentOf } from './recent.ts'
 import { addDropped } from './retention.ts'
 import {
-  DAY_MS,
   HOUR_MS,
+  isLaterMinute,
+  NIGHTLY_MS,
   type Answers,
   type Mode,
   type RouteKey,
@@ -93,16 +94,24 @@ export function extendStreak(streak: Streak | undefined, reason: string, now: nu
   return { count: (streak?.count ?? 0) + 1, since: streak?.since ?? now, until: now, reason }
 }
 
-/** Whether a write that ends `now` is the slowest of its hour so far. */
-export function isSlowest(slowest: readonly SlowWrite[], durationMs: number, now: number): boolean {
+/** Whether a write that ends `now` is slower than the last in the list, or has ended in a later minute. */
+export function isWorthKeeping(
+  slowest: readonly SlowWrite[],
+  durationMs: number,
+  now: number,
+): boolean {
   const last = slowest.at(-1)
-  return last === undefined || durationMs > last.durationMs || now - last.at >= HOUR_MS
+  return last === undefined || durationMs > last.durationMs || isLaterMinute(now, last.at)
 }
 
-/** Keeps what is needed to know the slowest write of all, and of any period up to a day. */
+/** Keeps the slowest write of all, one for each of the last 26 hours, and the newest. */
 export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): SlowWrite[] {
   const slower = slowest.filter(({ durationMs }) => durationMs > write.durationMs)
-  return [...slower.filter(({ at }, i) => i === 0 || write.at - at < DAY_MS), write]
+  const hourly = slower.filter(({ at }, i) => {
+    const earlier = slower[i - 1]
+    return earlier === undefined || (write.at - at < NIGHTLY_MS && at - earlier.at >= HOUR_MS)
+  })
+  return [...hourly, write]
 }
 
 /** Adds the record of an earlier run to `record`. Groups are not added. */

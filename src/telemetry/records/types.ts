@@ -51,7 +51,7 @@ export interface RouteKey {
 }
 
 export interface RouteRecord extends RouteKey {
-  /** Undefined if the settings no longer have the route. Its slow writes still count for a day. */
+  /** Undefined if the settings no longer have the route. Its slow writes still count for 26 hours. */
   mode: Mode | undefined
   /** Of the settings under which `recent` was recorded. Absent in the records of 0.3.0. */
   digest?: string | undefined
@@ -78,13 +78,13 @@ export interface RouteRecord extends RouteKey {
   refusals: Streak | undefined
   /** Writes that got a 5xx or no response, since the last lower status. Only 0.3.0 judges by it. */
   failures: Streak | undefined
-  /** The slowest write of each hour, oldest first. A write is left out if a later one was slower. */
+  /** The slowest write of each hour, and the newest; oldest first. A write is left out if a later one was slower. */
   slowest: SlowWrite[]
   /** The same among those that outlasted their `settle`. Another method or a MOVE may be allowed more time. */
   overdue: SlowWrite[]
-  /** The last write that the upstream did not respond to in time. One without `settle` has priority for a day. */
+  /** The last write that the upstream did not respond to in time. One without `settle` has priority for 26 hours. */
   timeout: TimedOutWrite | undefined
-  /** The last 202 and the last 504, after which the upstream may still be working. */
+  /** For each status in `settleAfter`: the last write that got it. */
   unfinished: UnfinishedWrite[]
   rows: RefusalGroup[]
   /** The groups that have left `rows`, by reason and disposition. */

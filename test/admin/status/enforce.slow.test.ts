@@ -64,11 +64,11 @@ test('a write that outlasts responseTimeout is a finding until the limit is rais
   assert.equal(await metric(it, 'response_timeout'), 0)
 })
 
-test('evidence against a time limit ends after a day', async (t) => {
+test('evidence against a time limit ends after 26 hours', async (t) => {
   const it = await stage(t, { upstream: { responseTimeout: '300ms' } })
   await it.send('PUT /jobs/17/hang', 1)
   await it.send('PUT /jobs/17/state', 1)
-  it.pass(23 * HOUR)
+  it.pass(25 * HOUR)
   await it.expect('action response_timeout')
   assert.equal((await it.run('status')).code, 1)
   assert.match((await it.run('show /jobs/17')).text, /responseTimeout.*settle/)

@@ -165,11 +165,18 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     const needsUpload = this.#reuse === 'after-upload'
     this.#response.write(received, this.#request.sent !== 'all' && !needsUpload)
     if (!isComplete && head !== undefined) this.#watchReader(false)
+    if (!isComplete) this.#reportProgress()
     if (!isComplete || this.#response.head === undefined || this.isOver) return
     if (keepsAlive && needsUpload && this.#request.sent === 'part') {
       this.#phase = 'sending-rest'
       this.#stopWatching = watchAfterChallenge(this.#outgoing, this.#onClientClose)
     } else this.#complete(this.#isSent, keepsAlive)
+  }
+
+  #reportProgress(): void {
+    const { request, progress } = this.#outgoing
+    if (progress === undefined || request === undefined || this.#request.sent !== 'all') return
+    progress.stillOpen(request, this.#upstreamMs ?? 0)
   }
 
   #planReuse(head: ResponseHead): Reuse {
