@@ -1429,7 +1429,7 @@ components:
         trouble:
           type: string
     MarksLost:
-      description: At a start, the history knew higher tokens than the store.
+      description: The history knew higher tokens than the store.
       type: object
       required:
         - severity
@@ -1723,7 +1723,7 @@ components:
         userAgent:
           type: string
     TimeLimit:
-      description: Within a day, a write has outlasted `responseTimeout` on a route without `settle`, or has outlasted `settle`.
+      description: Within 26 hours, a write has timed out on a route without `settle`, or has taken longer than newer owners wait.
       type: object
       required:
         - severity
@@ -1752,8 +1752,11 @@ components:
         limitMs:
           type: number
           description: The current value of the setting.
+        isDefault:
+          type: boolean
+          description: The route has no `settle`, so the limit is `responseTimeout`, or 5 seconds if that is longer.
     SettleNotConfigured:
-      description: Within a day, a route without `settle` got a response after which the API may still be working.
+      description: Within 26 hours, a route without `settle` got a response after which the API may still be working.
       type: object
       required:
         - severity
@@ -2025,6 +2028,53 @@ components:
         until:
           type: string
           description: The last such write that was recorded.
+    InvalidRequests:
+      description: Within 26 hours, a request was refused before it had a route, as invalid HTTP is in every mode.
+      type: object
+      required:
+        - severity
+        - kind
+        - count
+        - since
+        - until
+        - requests
+      properties:
+        severity:
+          $ref: '#/components/schemas/Severity'
+        kind:
+          const: invalid_requests
+        count:
+          type: number
+          description: All such requests since `since`, also those that are not listed.
+        since:
+          type: string
+        until:
+          type: string
+        requests:
+          type: array
+          items:
+            type: object
+            required:
+              - reason
+              - sender
+              - hasToken
+              - count
+              - until
+            properties:
+              reason:
+                type: string
+              method:
+                type: string
+                description: Absent if it is not known.
+              sender:
+                type: string
+              hasToken:
+                type: boolean
+              count:
+                type: number
+              until:
+                type: string
+          description: Those of the last 26 hours, as far as there was room. Those with a token come first.
     SettlingAfterCrash:
       description: New owners wait for writes that an earlier run or a dead replica may have left in flight.
       type: object
@@ -2132,6 +2182,7 @@ components:
         - $ref: '#/components/schemas/ScopesAffected'
         - $ref: '#/components/schemas/NamesConflict'
         - $ref: '#/components/schemas/UnlistedProxy'
+        - $ref: '#/components/schemas/InvalidRequests'
         - $ref: '#/components/schemas/SettlingAfterCrash'
         - $ref: '#/components/schemas/NotEnforcing'
         - $ref: '#/components/schemas/NothingFencedYet'

@@ -45,6 +45,15 @@ export function explainParseError(error: ParseError, maxHeaderBytes: number): Un
   return unknownMethod(error) ?? { problem: 'bad-request', detail }
 }
 
+/** What the last read shows of a head that could not be parsed. It has no other use than to find the sender. */
+export function readBrokenHead({ rawPacket }: ParseError) {
+  const [head = ''] = (rawPacket?.toString('latin1') ?? '').split('\r\n\r\n', 1)
+  return {
+    method: METHODS.find((method) => head.startsWith(`${method} `)),
+    headers: { has: (name: string) => head.toLowerCase().includes(`\n${name}:`) },
+  }
+}
+
 const TLS_HANDSHAKE = 0x16
 const REQUEST_LINE = /^([\w!#$%&'*+.^`|~-]{1,32}) \S+ HTTP\/1\.[01]\r$/
 /** The start of a request line whose rest has not arrived. */

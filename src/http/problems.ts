@@ -335,6 +335,10 @@ export function fail(
   write(req, res, problem, PROBLEMS[problem], details, [])
 }
 
+export function titleOf(problem: Problem): string {
+  return PROBLEMS[problem].title
+}
+
 /** The text of a complete response, for a connection whose request could not be parsed. */
 export function rawFailure(problem: Problem, details: ResponseDetails): string {
   const { status, body } = problemOf(problem, details)

@@ -4,14 +4,21 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { refuseHttp2 } from '../http/http2-refusal.ts'
 import { isTls, transportOf } from '../http/net/drop.ts'
-import { HTTP2, explainParseError, type ParseError, type Unparsed } from '../http/parse-error.ts'
+import {
+  HTTP2,
+  explainParseError,
+  readBrokenHead,
+  type ParseError,
+  type Unparsed,
+} from '../http/parse-error.ts'
 import { problemOf, rawFailure } from '../http/problems.ts'
 import type { ClientConnection } from './connection.ts'
 import type { ReportDependencies } from './report/dependencies.ts'
+import { recordInvalid } from './report/records.ts'
 
 export type ListenerTelemetry = Pick<
   ReportDependencies,
-  'metrics' | 'refusals' | 'accessLog' | 'clients'
+  'metrics' | 'refusals' | 'accessLog' | 'clients' | 'recorder'
 >
 
 /** Responds to input that Node could not parse, if no other response is pending, and ends the connection. */
@@ -32,11 +39,17 @@ export function refuseUnparsed(
   const details = { requestId, detail: refusal.detail }
   if (connection.newest?.req.complete === false) {
     // The error is in a body, whose request is counted when it ends.
-    if (error.code !== 'HPE_INVALID_EOF_STATE') logRefusal(telemetry, socket, refusal)
+    if (error.code !== 'HPE_INVALID_EOF_STATE') {
+      logRefusal(telemetry, socket, refusal)
+      recordInvalid(telemetry, connection.newest.req, refusal.detail)
+    }
   } else if (socket.bytesRead > 0) {
     // A connection without any input is a health check, or a spare one of a load balancer.
     const status = connection.owesResponse ? undefined : problemOf(refusal.problem, details).status
     reportUnparsed(telemetry, socket, refusal, { requestId, status })
+    const { method = refusal.method, headers } = readBrokenHead(error)
+    const { remote, client = remote } = peerOf(telemetry, socket)
+    telemetry.recorder.recordInvalid({ reason: refusal.detail, method, sender: client }, headers)
   }
   if (connection.owesResponse) connection.endAfterResponses()
   else if (refusal === HTTP2) {
@@ -98,7 +111,7 @@ const HANDSHAKE_ERRORS: Readonly<Record<string, string>> = {
  * clients that disconnect.
  */
 export function reportHandshake(
-  { metrics, refusals }: ListenerTelemetry,
+  { metrics, refusals, recorder }: ListenerTelemetry,
   error: NodeJS.ErrnoException,
   socket: Duplex,
 ): void {
@@ -108,11 +121,12 @@ export function reportHandshake(
   if (error.code === 'ECONNRESET' && certificateError === null) return
   const result = String(certificateError ?? error.code)
   metrics.of('none').count('refused')
-  refusals.warn(
-    // Node has already closed a TLS socket with a bad certificate. Only its transport has the address.
-    { event: 'handshake_failed', result, remote: transportOf(socket).remoteAddress },
+  // Node has already closed a TLS socket with a bad certificate. Only its transport has the address.
+  const remote = transportOf(socket).remoteAddress
+  const reason =
     certificateError === null
       ? (HANDSHAKE_ERRORS[result] ?? 'a client could not connect over TLS')
-      : "a client's certificate was refused: it must be valid, and signed by tls.clientCa",
-  )
+      : "a client's certificate was refused: it must be valid, and signed by tls.clientCa"
+  refusals.warn({ event: 'handshake_failed', result, remote }, reason)
+  recorder.recordInvalid({ reason, sender: remote ?? 'unknown' }, undefined)
 }

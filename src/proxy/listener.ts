@@ -16,6 +16,7 @@ import {
   type ListenerTelemetry,
 } from './client-errors.ts'
 import { ClientConnection, TOO_MANY_PIPELINED, closeOverdue } from './connection.ts'
+import { recordInvalid } from './report/records.ts'
 
 export interface ListenerLimits {
   readonly clientTimeoutMs: number
@@ -157,6 +158,7 @@ export function createListener(
     }
     if (res.socket === null && !connection.mayPipeline(res)) {
       reportUnparsed(telemetry, req.socket, TOO_MANY_PIPELINED)
+      recordInvalid(telemetry, req, TOO_MANY_PIPELINED.detail)
       req.socket.destroy()
       return
     }

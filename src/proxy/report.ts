@@ -3,7 +3,7 @@ import type { Outcome } from '../base/outcome.ts'
 import type { Sender, WriteInfo } from '../base/sender.ts'
 import type { Write } from '../fence/write.ts'
 import type { EndpointReport } from '../http/endpoint.ts'
-import { fail, type Problem, type ResponseDetails } from '../http/problems.ts'
+import { fail, titleOf, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import { OVERLAPPED } from '../telemetry/records/types.ts'
 import type { Forwarded, Result, Unenforced, WriteEvent } from '../telemetry/write-event.ts'
@@ -11,7 +11,7 @@ import { UNROUTED, settleRuleFor, type Plan } from './plan.ts'
 import type { ReportDependencies } from './report/dependencies.ts'
 import { noteUnenforced, noteWrite } from './report/history.ts'
 import { logUnenforced, logWrite } from './report/log.ts'
-import { recordIfEndless, recordWrite } from './report/records.ts'
+import { recordIfEndless, recordInvalid, recordWrite } from './report/records.ts'
 import { describeRefusal, refusalOf } from './report/refusal.ts'
 import { respondToRead, respondToWrite } from './report/response.ts'
 import { describeSender } from './report/sender.ts'
@@ -220,7 +220,7 @@ export class Report {
     return {
       count: (result) => this.count(req, UNROUTED, result),
       reject: (problem) => {
-        if (problem === 'leases-off' && req.method === 'POST')
+        if (isLeaseRequest(req, problem))
           recorder.recordRefusedLeaseRequest(problem, clients.of(req))
         this.reject(req, res, problem, { requestId: id })
       },
@@ -247,6 +247,13 @@ export class Report {
       'a request was refused before it reached the fence',
       () => clients.of(req),
     )
+    // A stop says nothing about the next run, and requests for leases have their own record.
+    if (problem !== 'stopping' && !isLeaseRequest(req, problem))
+      recordInvalid(this.#deps, req, details.detail ?? titleOf(problem))
     fail(req, res, problem, details)
   }
+}
+
+function isLeaseRequest({ method }: IncomingMessage, problem: Problem): boolean {
+  return problem === 'leases-off' && method === 'POST'
 }

@@ -41,6 +41,7 @@ import { COMPARED_WRITES } from '../../src/server/renamed-scopes.ts'
 import { MAX_STEPS } from '../../src/store/etcd/steps.ts'
 import { openStore } from '../../src/store/open.ts'
 import { MAX_FLOOR_REFUSALS } from '../../src/telemetry/records/below-floor.ts'
+import { MAX_INVALID_GROUPS, MAX_OF_SENDER } from '../../src/telemetry/records/invalid.ts'
 import * as names from '../../src/telemetry/records/names.ts'
 import { MAX_UNLISTED } from '../../src/telemetry/records/passed.ts'
 import { MAX_ROUTE_RECORDS, MAX_USER_AGENT } from '../../src/telemetry/records/recorder.ts'
@@ -149,6 +150,11 @@ test('every number in the table of limits is that of the code', async (t) => {
     'Declared names in `status`': [names.MAX_NAMES],
     'URLs in the sample that finds conflicts between names': [names.MAX_URLS, names.STORED_URLS],
     'Conflicts between names in `status`': [names.MAX_CONFLICTS],
+    'Groups of invalid requests in `status`': [
+      MAX_INVALID_GROUPS,
+      MAX_INVALID_GROUPS,
+      MAX_OF_SENDER,
+    ],
     'Routes with a record of their own': [MAX_ROUTE_RECORDS],
     'Scopes that a start compares with the history': [COMPARED_SCOPES],
     'History entries that are routed again after a change of the routes': [COMPARED_WRITES],

@@ -9,6 +9,7 @@ import { judgeConditions } from './conditions.ts'
 import { judgeEnforcement } from './deployment.ts'
 import type { Evidence } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
+import { judgeInvalid } from './invalid.ts'
 import { judgeLostMarks } from './lost-marks.ts'
 import { judgeNames } from './names.ts'
 import { judgeProxies } from './proxies.ts'
@@ -33,6 +34,7 @@ export function conclude(evidence: Evidence): Finding[] {
     ...judgeTimes(evidence),
     ...judgeScopes(evidence),
     ...judgeRefusals(evidence),
+    ...judgeInvalid(evidence),
     ...judgeNames(evidence),
     ...judgeProxies(evidence),
     ...judgeEnforcement(evidence),
@@ -60,6 +62,7 @@ const URGENCY: readonly Finding['kind'][] = [
   'modes_differ',
   'stale_forwarded',
   'writes_overlapped',
+  'invalid_requests',
   'not_enforcing',
   'no_route',
   'refusals',

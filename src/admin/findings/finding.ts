@@ -24,6 +24,7 @@ export type Finding =
   | ScopesAffected
   | NamesConflict
   | UnlistedProxy
+  | InvalidRequests
   | SettlingAfterCrash
   | NotEnforcing
   | NothingFencedYet
@@ -163,6 +164,25 @@ export interface TimeLimit extends Judged {
   readonly limitMs: number
   /** The route has no `settle`, so the limit is `responseTimeout`, or 5 seconds if that is longer. */
   readonly isDefault?: boolean | undefined
+}
+
+/** Within 26 hours, a request was refused before it had a route, as invalid HTTP is in every mode. */
+export interface InvalidRequests extends Judged {
+  readonly kind: 'invalid_requests'
+  /** All such requests since `since`, also those that are not listed. */
+  readonly count: number
+  readonly since: string
+  readonly until: string
+  /** Those of the last 26 hours, as far as there was room. Those with a token come first. */
+  readonly requests: readonly {
+    readonly reason: string
+    /** Absent if it is not known. */
+    readonly method?: string | undefined
+    readonly sender: string
+    readonly hasToken: boolean
+    readonly count: number
+    readonly until: string
+  }[]
 }
 
 /** Within 26 hours, a route without `settle` got a response after which the API may still be working. */

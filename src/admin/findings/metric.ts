@@ -25,6 +25,7 @@ export const JUDGED_BY: Readonly<Record<Finding['kind'], 'replica' | 'status'>> 
   nothing_fenced_yet: 'replica',
   settle_not_configured: 'replica',
   unlisted_proxy: 'replica',
+  invalid_requests: 'replica',
   scopes_stuck: 'status',
   scopes_waiting: 'status',
   mark_too_high: 'status',

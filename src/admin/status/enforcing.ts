@@ -42,10 +42,17 @@ export function describeNotEnforcing(finding: NotEnforcing, overview: Overview) 
     enforcing === 0
       ? 'Not enforcing yet.'
       : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
+  const invalid = overview.findings.find((one) => one.kind === 'invalid_requests')
+  const already =
+    invalid === undefined
+      ? ''
+      : `${countOf(invalid.count, 'invalid request', 'was', 'were')} refused, as in every mode. `
+  const write = invalid === undefined ? 'write' : 'valid write'
   if (writes === 0)
-    return { title, text: 'No write has been observed yet.', advice: [SEND_TRAFFIC] }
+    return { title, text: `${already}No ${write} has been observed yet.`, advice: [SEND_TRAFFIC] }
   const now = Date.parse(overview.now)
-  const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'write')}`
+  const refused = wouldRefuse === 0 && invalid === undefined ? 'none' : thousands(wouldRefuse)
+  const share = `${refused} of ${countOf(writes, write)}`
   const last = until === undefined ? '' : `, the last ${ago(until, now)}`
   const passing = isPassing && until !== undefined ? zonedTime(Date.parse(until), now) : undefined
   const warnings = warnOfUncorrected(overview)
@@ -54,7 +61,7 @@ export function describeNotEnforcing(finding: NotEnforcing, overview: Overview) 
   const obstacle = findObstacle(finding, overview)
   return {
     title,
-    text: `Enforcing would have refused ${share} since ${zonedTime(Date.parse(finding.since), now)}${last}.${since}`,
+    text: `${already}Enforcing would have refused ${share} since ${zonedTime(Date.parse(finding.since), now)}${last}.${since}`,
     advice: obstacle
       ? [obstacle]
       : [...warnings, enforce(finding, passing, warnings.length > 0, overview)],

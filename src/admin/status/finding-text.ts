@@ -5,6 +5,7 @@ import { readable } from '../words.ts'
 import { lastingCondition } from './condition-text.ts'
 import { describeNotEnforcing } from './enforcing.ts'
 import { belowFloor } from './floor-text.ts'
+import { invalidRequests } from './invalid-text.ts'
 import { marksLost, unlessMarkIsWrong } from './mark-text.ts'
 import { namesConflict, unlistedProxy } from './name-text.ts'
 import { remedyNoRoute } from './no-route.ts'
@@ -66,6 +67,8 @@ export function describeFinding(finding: Finding, overview: Overview): Described
       return scopesAffected(finding, overview)
     case 'names_conflict':
       return namesConflict(finding, now)
+    case 'invalid_requests':
+      return invalidRequests(finding, now)
     case 'unlisted_proxy':
       return unlistedProxy(finding, now)
     case 'settling_after_restart':

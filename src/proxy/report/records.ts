@@ -1,10 +1,13 @@
-/** Passes each write to the records, once. */
+/** Passes each write and each invalid request to the records, once. */
+import type { IncomingMessage } from 'node:http'
+import { RequestHeaders } from '../../http/headers.ts'
 import { pathNamesResource } from '../../routing/resource-path.ts'
 import type { Recorder } from '../../telemetry/records/recorder.ts'
 import type { Forwarded, Unenforced, WriteEvent } from '../../telemetry/write-event.ts'
 import { unfencedTraffic, type Compare, type Plan } from '../plan.ts'
 import type { Request } from '../request.ts'
 import type { ProxySettings } from '../settings.ts'
+import type { ReportDependencies } from './dependencies.ts'
 
 export function recordWrite(
   recorder: Recorder<Request>,
@@ -27,6 +30,17 @@ export function recordIfEndless(
   event: Unenforced,
 ): void {
   if (isEndless(request)) recorder.record(request, event, recording)
+}
+
+/** A request was refused before it had a plan. */
+export function recordInvalid(
+  { recorder, clients }: Pick<ReportDependencies, 'recorder' | 'clients'>,
+  req: IncomingMessage,
+  reason: string,
+): void {
+  const { remote, client = remote } = clients.of(req)
+  const request = { reason, method: req.method, sender: client }
+  recorder.recordInvalid(request, new RequestHeaders(req.rawHeaders))
 }
 
 /** A WebSocket or a subscription. */

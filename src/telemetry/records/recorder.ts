@@ -7,6 +7,7 @@ import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
 import { readablePath } from '../../http/target.ts'
 import type { Forwarded, Unenforced, WriteEvent } from '../write-event.ts'
+import { InvalidRequests } from './invalid.ts'
 import { LastSeen } from './last-seen.ts'
 import { adapt, forgetGroup } from './adapt.ts'
 import { FloorRefusals } from './below-floor.ts'
@@ -38,6 +39,7 @@ import {
   OVERLAPPED,
   STALE,
   type Example,
+  type InvalidRequest,
   type LeaseRecord,
   type LostMarks,
   type Records,
@@ -97,6 +99,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #passed = new LastSeen<string>(2 * MAX_UNLISTED, () =>
     this.#refusals.all().flatMap(({ example }) => [requestKey(example), senderKey(example)]),
   )
+  readonly #invalid = new InvalidRequests()
   readonly #readsWithToken = new Set<string>()
   #since: number
   /** The settings that the records refer to. */
@@ -180,6 +183,18 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     }
   }
 
+  /** A request was refused before it had a route. */
+  recordInvalid(
+    request: Omit<InvalidRequest, 'hasToken'>,
+    headers: Pick<RequestHeaders, 'has'> | undefined,
+  ): void {
+    const now = this.#now()
+    const { tokenHeader, keepMs } = this.#settings()
+    const hasToken = headers?.has(tokenHeader) ?? false
+    this.#invalid.add({ ...request, hasToken }, now, now - Math.min(keepMs, NIGHTLY_MS))
+    this.hasChanged = true
+  }
+
   /** A request for a lease was valid and permitted, whether or not the scope was free. */
   recordValidLeaseRequest(): void {
     this.#leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
@@ -225,6 +240,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       passed: this.#passed.read(now - Math.min(keepMs, NIGHTLY_MS)),
       names: this.names.read(now, keepMs),
       belowFloor: this.belowFloor.read(now, keepMs),
+      invalid: this.#invalid.read(now - Math.min(keepMs, NIGHTLY_MS)),
     }
   }
 
@@ -243,6 +259,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
     if (earlier.names !== undefined) this.names.restore(earlier.names)
     this.belowFloor.restore(earlier.belowFloor ?? [])
+    if (earlier.invalid !== undefined) this.#invalid.restore(earlier.invalid)
     if (this.#leases.lastValidAt === 0) {
       const { refusals, senders, sendersSince } = this.#leases
       this.#leases = {

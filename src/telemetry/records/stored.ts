@@ -91,6 +91,14 @@ function schema(): z.ZodType<Records> {
     changes: z.array(change),
     conflicts: z.array(z.tuple([change, change])),
   })
+  const invalidGroup = z.object({
+    reason: z.string(),
+    method: z.string().optional(),
+    sender: z.string(),
+    hasToken: z.boolean(),
+    count,
+    until: time,
+  })
   return z.object({
     version: z.literal(VERSION),
     since: time,
@@ -113,5 +121,6 @@ function schema(): z.ZodType<Records> {
     passed: z.array(z.tuple([z.string(), time])).optional(),
     names: maybe(names),
     belowFloor: maybe(z.array(z.object({ scope: z.string(), token: z.string(), at: time }))),
+    invalid: maybe(z.object({ ...period, groups: z.array(invalidGroup) })),
   })
 }

@@ -31,6 +31,8 @@ export interface Records {
   passed?: [key: string, at: number][] | undefined
   /** Absent if no write has declared a name, and in the records of 0.3.0. */
   names?: NameRecord | undefined
+  /** Absent if there was no such request, and in the records of 0.3.0. */
+  invalid?: InvalidRecord | undefined
   /** Absent if the issue floor has refused nothing, and in the records of 0.3.0. */
   belowFloor?: FloorRefusal[] | undefined
 }
@@ -242,6 +244,29 @@ export interface LeaseRecord {
   senders: string[]
   /** When the first of these was recorded. Absent in the records of 0.3.0. */
   sendersSince?: number | undefined
+}
+
+/** The requests that were refused before they had a route. Their paths are not kept: they may hold a lease id. */
+export interface InvalidRecord {
+  /** All of them, also those that are in no group. */
+  readonly count: number
+  readonly since: number
+  readonly until: number
+  readonly groups: readonly InvalidGroup[]
+}
+
+export interface InvalidRequest {
+  /** As in the log. */
+  readonly reason: string
+  /** Undefined if it is not known. */
+  readonly method?: string | undefined
+  readonly sender: string
+  readonly hasToken: boolean
+}
+
+export interface InvalidGroup extends InvalidRequest {
+  count: number
+  until: number
 }
 
 /** At a start, the history knew higher tokens than the store. */

@@ -1,0 +1,63 @@
+import { ownCopy } from '../../base/text.ts'
+import type { InvalidGroup, InvalidRecord, InvalidRequest } from './types.ts'
+
+/** For requests with a token, and as many for those without. So a scanner cannot displace a worker. */
+export const MAX_INVALID_GROUPS = 20
+
+/** So one sender cannot use all of them. */
+export const MAX_OF_SENDER = 5
+
+const MAX_REASON = 200
+
+/** The requests that were refused before they had a route. All are counted, and the recent ones are listed. */
+export class InvalidRequests {
+  readonly #groups = new Map<string, InvalidGroup>()
+  #total: Omit<InvalidRecord, 'groups'> | undefined
+
+  add(request: InvalidRequest, now: number, keptSince: number): void {
+    this.#count(1, now, now)
+    this.#expire(keptSince)
+    this.#list({ ...request, reason: request.reason.slice(0, MAX_REASON), count: 1, until: now })
+  }
+
+  /** Undefined if there was none. Also drops the groups that have had no request since `keptSince`. */
+  read(keptSince: number): InvalidRecord | undefined {
+    this.#expire(keptSince)
+    const groups = [...this.#groups.values()].map((group) => ({ ...group }))
+    return this.#total && { ...this.#total, groups }
+  }
+
+  /** Adds the record of an earlier run. */
+  restore({ count, since, until, groups }: InvalidRecord): void {
+    this.#count(count, since, until)
+    for (const group of groups) this.#list(group)
+  }
+
+  #count(count: number, since: number, until: number): void {
+    const total = this.#total ?? { count: 0, since, until }
+    this.#total = {
+      count: total.count + count,
+      since: Math.min(total.since, since),
+      until: Math.max(total.until, until),
+    }
+  }
+
+  #list(group: InvalidGroup): void {
+    const { reason, method, sender, hasToken } = group
+    const key = JSON.stringify([reason, method, sender, hasToken])
+    const known = this.#groups.get(key)
+    if (known !== undefined) {
+      known.count += group.count
+      known.until = Math.max(known.until, group.until)
+      return
+    }
+    const alike = [...this.#groups.values()].filter((one) => one.hasToken === hasToken)
+    const ofSender = alike.filter((one) => one.sender === sender)
+    if (alike.length >= MAX_INVALID_GROUPS || ofSender.length >= MAX_OF_SENDER) return
+    this.#groups.set(key, { ...group, reason: ownCopy(reason), method: method && ownCopy(method) })
+  }
+
+  #expire(keptSince: number): void {
+    for (const [key, { until }] of this.#groups) if (until < keptSince) this.#groups.delete(key)
+  }
+}
