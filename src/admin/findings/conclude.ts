@@ -75,8 +75,11 @@ const URGENCY: readonly Finding['kind'][] = [
   'unlisted_proxy',
 ]
 
-/** While these need no action, they are more likely effects than causes. */
+/** While these need no action, they are effects or short delays, and must not displace a finding that does. */
 const OF_FAILURES: readonly Finding['kind'][] = [
+  'store_failing',
+  'replica_unreadable',
+  'history_unreadable',
   'api_unreachable',
   'writes_failing',
   'writes_refused',
@@ -84,6 +87,6 @@ const OF_FAILURES: readonly Finding['kind'][] = [
 
 function rank({ kind, severity }: { kind: Finding['kind']; severity: Severity }): number {
   const isMinor = severity === 'warning' && OF_FAILURES.includes(kind)
-  if (isMinor) return URGENCY.indexOf('settling_after_restart') + 0.5
+  if (isMinor) return URGENCY.indexOf('scopes_waiting') + 0.5
   return URGENCY.indexOf(kind) + (severity === 'note' ? URGENCY.length : 0)
 }
