@@ -10,7 +10,8 @@ import type { Client } from '../../src/base/sender.ts'
 import { Clients } from '../../src/http/client.ts'
 import type { Commit } from '../../src/store/store.ts'
 import { parseToken } from '../../src/base/token.ts'
-import { Recorder, type RecordedWrite } from '../../src/telemetry/records/recorder.ts'
+import { Recorder } from '../../src/telemetry/records/recorder.ts'
+import type { Forwarded } from '../../src/telemetry/write-event.ts'
 import { selfSigned, selfSignedBy, type Certificate } from '../support/certificate.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
@@ -334,7 +335,7 @@ describe('the address of a client', () => {
     const since = performance.now()
     /** How many writes were slower than all before them. The records keep their senders. */
     const slowest = () => {
-      const writes = recorded.mock.calls.map((call) => call.arguments[0] as RecordedWrite)
+      const writes = recorded.mock.calls.map((call) => call.arguments[1] as Forwarded)
       const durations = writes.map(({ upstreamMs }) => upstreamMs ?? 0)
       return durations.filter((ms, i) => ms > Math.max(0, ...durations.slice(0, i))).length
     }

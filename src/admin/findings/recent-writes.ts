@@ -8,6 +8,7 @@ import type { Finding } from './finding.ts'
 import {
   FAILURES_IN_A_ROW,
   hasLasted,
+  isFailingNow,
   isOngoing,
   NAMED_SENDERS,
   REFUSALS_IN_A_ROW,
@@ -96,8 +97,9 @@ function hasRecovered(writes: Writes): boolean {
 function needsAction(
   failed: readonly [CountedWrite, ...CountedWrite[]],
   hasEverWorked: boolean,
-  { config, now }: Recorded,
+  evidence: Recorded,
 ): boolean {
+  const { config, now } = evidence
   const streak = streakOf(failed)
   if (!isRecent(streak.until, now)) return false
   const areMany = streak.count >= REFUSALS_IN_A_ROW
@@ -114,7 +116,7 @@ function needsAction(
     case 'unavailable':
       return goesOn
     case 'outage':
-      return goesOn || hasLasted(streak)
+      return hasLasted(streak) || isFailingNow(streak, evidence)
     case 'error':
       return streak.count >= FAILURES_IN_A_ROW
     case 'resource':

@@ -2,7 +2,7 @@
 import { maxBy, sumBy, unique } from '../../base/lists.ts'
 import { recentOf } from '../../telemetry/records/recent.ts'
 import type { Records, Streak } from '../../telemetry/records/types.ts'
-import { isoTime, isRecent, latest, type Recorded } from './evidence.ts'
+import { isoTime, isRecent, latest, routeRecords, type Recorded } from './evidence.ts'
 import type { Finding } from './finding.ts'
 
 export const REFUSALS_IN_A_ROW = 10
@@ -13,6 +13,9 @@ const RETRY_WITHIN_MS = 5 * 60_000
 
 /** A shorter outage may be a restart of the API. */
 const RESTART_MS = 30_000
+
+/** While many writes fail, an outage needs action after this time already. */
+const QUICK_RESTART_MS = 10_000
 
 /** How many senders a finding names. */
 export const NAMED_SENDERS = 5
@@ -36,27 +39,33 @@ export function hasLasted({ count, since, until }: Period): boolean {
   return count >= FAILURES_IN_A_ROW && until - since >= RESTART_MS
 }
 
+/** Whether many writes are failing now, and not only because of a restart. An API that has never worked has had none. */
+export function isFailingNow({ count, since, until }: Period, evidence: Recorded): boolean {
+  const hasEverWorked = routeRecords(evidence).some(({ lastSuccessAt }) => lastSuccessAt > 0)
+  const mayBeRestart = hasEverWorked && until - since < QUICK_RESTART_MS
+  return count >= REFUSALS_IN_A_ROW && isOngoing(until, evidence.now) && !mayBeRestart
+}
+
 export function isOngoing(until: number, now: number): boolean {
   return now - until <= RETRY_WITHIN_MS
 }
 
-function* judgeUnreachable({ reports, now }: Recorded): Iterable<Finding> {
+function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
+  const { reports, now } = evidence
   for (const { replica, records } of reports) {
     const streak = records.unreachable
     if (streak === undefined || !isRecent(streak.until, now)) continue
     const alike = reports
       .map((other) => other.records)
       .filter(({ upstream }) => upstream === records.upstream)
+    const lastResponseAt = latest(alike.map(respondedAt))
     // The same address may lead to another API at each replica, so a response there does not end a current outage.
     const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
-    if (!isCurrent && latest(alike.map(respondedAt)) > streak.until) continue
+    if (!isCurrent && lastResponseAt > streak.until) continue
     const writes = alike
       .flatMap(({ routes }) => routes.flatMap((record) => recentOf(record).counted))
-      .filter(
-        ({ result, until }) => result === 'unreachable' && until >= latest(alike.map(respondedAt)),
-      )
-    const failsEveryWrite =
-      streakOf(writes).count >= REFUSALS_IN_A_ROW && isOngoing(streak.until, now)
+      .filter(({ result, until }) => result === 'unreachable' && until >= lastResponseAt)
+    const failsEveryWrite = isFailingNow(streakOf(writes), evidence)
     const severity = hasLasted(streak) || failsEveryWrite ? 'action' : 'warning'
     yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(streak) }
   }

@@ -90,7 +90,7 @@ export class HistoryFile {
   }
 
   loadRecords(name: string): string | undefined {
-    return this.#table.records.load(name, Date.now() - this.#limits.keepMs)
+    return this.#table.records.load(name)
   }
 
   saveRecords(name: string, text: string): void {

@@ -9,8 +9,8 @@ const NEW_TABLE = `
   ) STRICT`
 
 /**
- * The records of each proxy that uses the file. Those that were last saved before `keptSince` have expired. Every
- * method may throw SQLite errors.
+ * The records of each proxy that uses the file. Each removes the old details from its own, and deletes those of others
+ * that were last saved before `keptSince`. Every method may throw SQLite errors.
  */
 export class RecordTable {
   readonly #db: Database
@@ -20,13 +20,13 @@ export class RecordTable {
   }
 
   /** Only reads, so it also works on a full disk. */
-  load(name: string, keptSince: number): string | undefined {
+  load(name: string): string | undefined {
     const table = this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'records'").get()
     if (table === undefined) return undefined
     return this.#db
-      .prepare<[string, number], string>('SELECT json FROM records WHERE name = ? AND savedAt >= ?')
+      .prepare<[string], string>('SELECT json FROM records WHERE name = ?')
       .pluck()
-      .get(name, keptSince)
+      .get(name)
   }
 
   save(name: string, json: string, now: number, keptSince: number): void {

@@ -67,7 +67,8 @@ export class RecentRecorder<Write extends Request> {
     if (event.kind === 'passed' && record.mode !== 'pass') return
     if (hasToken && coversEveryPath) this.#noteToken(write, at)
     const result = recentResultOf(event, hasToken)
-    if (event.kind === 'fenced' || result === WAITED) this.#noteOwner(event, at)
+    const hasWaited = result === WAITED || (event.kind === 'left' && event.at === 'barrier')
+    if (event.kind === 'fenced' || hasWaited) this.#noteOwner(event, at)
     if (result === undefined) return
     const recent = (record.recent ??= createRecentWrites())
     if (result === 'stale' || result === 'superseded') {

@@ -1,7 +1,9 @@
 /** What `status` says while the proxy observes for many hours, and after a restart. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import Database from 'better-sqlite3'
 import { leased } from '../../lease/asks.ts'
+import { until } from '../../support/harness.ts'
 import { HOUR, JOBS, MINUTE, stage } from './stage.ts'
 
 const OBSERVE = { observe: true }
@@ -51,6 +53,26 @@ test('one nightly write is still listed after a flood with the same reason, and 
   assert.match(text, /POST \/jobs\/\{n\}\/archive +10\.0\.0\.99/)
   assert.equal(code, 1)
   it.assertOutput('nightly')
+})
+
+test('history.db loses old paths while the proxy is idle, and keeps the totals for longer', async (t) => {
+  const it = await stage(t, { ...OBSERVED, history: { keep: '1d' } })
+  const stored = () => {
+    const db = new Database(`${it.data}/history.db`, { readonly: true })
+    const json = db.prepare<[], string>('SELECT json FROM records').pluck().get()
+    db.close()
+    return json ?? ''
+  }
+  await it.send('PUT /jobs/17/alice')
+  await it.restart()
+  assert.match(stored(), /alice/)
+  it.pass(25 * HOUR)
+  await until(() => !stored().includes('alice'))
+  it.pass(50 * HOUR)
+  await it.restart()
+  const { text } = await it.run('status')
+  assert.match(text, /would have refused 1 of 1 write/)
+  assert.doesNotMatch(text, /alice/)
 })
 
 test('with --declare, status says what each writer lacks, asks about reads, and says when to enforce', async (t) => {

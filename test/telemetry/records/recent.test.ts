@@ -234,6 +234,19 @@ test('an unreachable API needs action only once that has gone on, and ends with 
   assert.deepEqual(problems(it), [])
 })
 
+test('a restart of the API under load needs no action, but a longer outage does', () => {
+  const outages: Outcome[] = [UNREACHABLE, { kind: 'responded', status: 502 }]
+  for (const outcome of outages) {
+    const it = working()
+    const needsAction = () => problems(it).some((text) => text.startsWith('action'))
+    send(it, 100, 200, '/jobs/1', { outcome })
+    assert.equal(needsAction(), false)
+    it.now += 10_000
+    send(it, 1, 200, '/jobs/1', { outcome })
+    assert.equal(needsAction(), true)
+  }
+})
+
 test('the records of 0.3.0 show failures, but prove no success', () => {
   const it = working()
   const asReleased = () => {
