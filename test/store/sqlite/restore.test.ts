@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import type { Database } from 'better-sqlite3'
-import { closeComplete } from '../../../src/store/sqlite/complete.ts'
+import { checkpoint, closeComplete } from '../../../src/store/sqlite/complete.ts'
 import { openFile } from '../../../src/store/sqlite/file.ts'
 import { restore } from '../../../src/store/sqlite/restore.ts'
+import { StoreError } from '../../../src/store/store.ts'
 import { temporaryFolder } from '../folder.ts'
 import { insert, rowsOf, valuesOf } from './tables.ts'
 
@@ -114,31 +115,67 @@ test('a store that is put back during the wait keeps its marks', async () => {
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
-test('a backup with its -wal gives the marks of both files', async () => {
-  const [backup, path] = [newPath(), newPath()]
-  // Reading the files drops this process's locks on them, which nothing here needs.
-  const running = newPath()
+/** Copies the files of a store that is in use, as a crash would leave them. */
+function crashedWith(fill: (db: Database) => unknown, suffixes = ['', '-wal']): string {
+  const [running, path] = [newPath(), newPath()]
   within(running, (db) => {
-    insert(db, 'marks', ['/a 2'])
-    for (const suffix of ['', '-wal'])
-      writeFileSync(backup + suffix, readFileSync(running + suffix))
+    fill(db)
+    for (const suffix of suffixes) copyFileSync(running + suffix, path + suffix)
   })
+  return path
+}
+
+test('a backup with its -wal gives the marks of both files', async () => {
+  const [backup, path] = [crashedWith((db) => insert(db, 'marks', ['/a 2'])), newPath()]
   await restore(backup, path, 0, ignore)
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
-test('a store of a later version is not replaced', async () => {
-  const path = storeWith((db) => db.pragma('user_version = 99'))
-  const before = readFileSync(path)
-  await assert.rejects(restore(storeWith(ignore), path, 0, ignore), /version/)
-  assert.deepEqual(readFileSync(path), before)
+for (const problem of ['incomplete', 'mismatched']) {
+  test(`the marks in the main file of a store that is ${problem} are kept`, async () => {
+    const path = crashedWith(
+      (db) => {
+        insert(db, 'marks', ['/a 2'])
+        checkpoint(db)
+      },
+      [''],
+    )
+    if (problem === 'mismatched') copyFileSync(`${crashedWith(ignore)}-wal`, `${path}-wal`)
+    const backup = storeWith((db) => insert(db, 'marks', ['/a 1', '/b 1']))
+    const restored = await restore(backup, path, 0, ignore)
+    assert.deepEqual([restored.problem, restored.kept, restored.isLossy], [problem, 1, true])
+    within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2', '/b 1']))
+  })
+}
+
+test('the -wal of a missing store is moved aside, because SQLite would apply it to the new file', async () => {
+  const path = crashedWith((db) => insert(db, 'marks', ['/a 1']), ['-wal'])
+  const wal = readFileSync(`${path}-wal`)
+  const backup = storeWith((db) => insert(db, 'marks', ['/a 2']))
+  const { aside = '' } = await restore(backup, path, 0, ignore)
+  assert.ok(readFileSync(`${aside}-wal`).equals(wal))
+  within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
-test('a damaged store is kept aside, and so is its -wal, which SQLite would apply to the new file', async () => {
+test('a damaged store is kept aside', async () => {
   const path = newPath()
   writeFileSync(path, 'damaged'.repeat(1_000))
-  writeFileSync(`${path}-wal`, 'old')
   const { aside = '' } = await restore(storeWith(ignore), path, 0, ignore)
   assert.equal(readFileSync(aside, 'utf8'), 'damaged'.repeat(1_000))
-  assert.equal(existsSync(`${path}-wal`), false)
+})
+
+test('a file of a later version, or of another program, is not replaced', async () => {
+  for (const pragma of ['user_version = 99', 'application_id = 1']) {
+    const path = storeWith((db) => db.pragma(pragma))
+    const before = readFileSync(path)
+    await assert.rejects(restore(storeWith(ignore), path, 0, ignore), StoreError)
+    assert.ok(readFileSync(path).equals(before), pragma)
+  }
+})
+
+test('a store that is in use is not replaced', async (t) => {
+  const path = newPath()
+  const { db } = openFile(path, true)
+  t.after(() => db.close())
+  await assert.rejects(restore(storeWith(ignore), path, 0, ignore), /in use/)
 })

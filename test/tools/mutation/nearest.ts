@@ -7,7 +7,7 @@ const REPLICA_TESTS = [
   'fence/replica/replica',
 ]
 
-const SQLITE_TESTS = ['store/sqlite/sqlite.slow', 'store/maintenance.slow']
+const SQLITE_TESTS = ['store/sqlite/crash', 'store/sqlite/sqlite.slow', 'store/maintenance.slow']
 
 const POSTGRES_TESTS = [
   'system/store/postgres/postgres.slow',
@@ -89,13 +89,23 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/fence/settle-time.ts': ['fence/reloads'],
   'src/fence/unsealed.ts': ['fence/seal'],
 
-  'src/store/sqlite/restore.ts': ['store/sqlite/restore', 'store/sqlite/restore.slow'],
+  'src/store/sqlite/restore.ts': [
+    'store/sqlite/restore',
+    'store/sqlite/wal.slow',
+    'store/sqlite/location.slow',
+    'store/sqlite/restore.slow',
+  ],
   'src/store/sqlite/merge.ts': ['store/sqlite/merge', 'store/sqlite/location.slow'],
   'src/store/sqlite/merge-marks.ts': ['store/sqlite/merge', 'store/maintenance.slow'],
   'src/store/sqlite/worker.ts': SQLITE_TESTS,
   'src/store/reset.ts': ['store/reset', 'store/maintenance.slow'],
   'src/store/resume.ts': ['store/resume', 'store/unfinished'],
-  'src/store/migrate.ts': ['store/unfinished', 'store/migrate.slow', 'store/maintenance.slow'],
+  'src/store/migrate.ts': [
+    'store/migrate',
+    'store/unfinished',
+    'store/migrate.slow',
+    'store/maintenance.slow',
+  ],
   'src/store/command-session.ts': ['store/reset', 'store/migrate.slow'],
   'src/store/migration-marker.ts': ['store/unfinished'],
   'src/store/sessions.ts': ['store/resume'],
