@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Facts } from '../../src/base/outcome.ts'
-import { combineSettleRules, longestSettleMs, settleMsAfter } from '../../src/base/settle.ts'
+import {
+  combineSettleRules,
+  longestSettleMs,
+  needsSettle,
+  outlastsSettle,
+  settleMsAfter,
+} from '../../src/base/settle.ts'
 
 const RULE = { isConfigured: false, statuses: [202, 400, 504], afterEndMs: 5, afterSendMs: 60 }
 const NOW = 1_000
@@ -53,4 +59,15 @@ test('two rules together wait whenever one does, and as long', () => {
     )
   }
   assert.equal(combineSettleRules(other, other).isConfigured, true)
+})
+
+test('a write outlasts settle only if it takes longer than both times of its rule', () => {
+  const rule = { ...RULE, afterEndMs: 5_000, afterSendMs: 60_000 }
+  assert.deepEqual([outlastsSettle(60_000, rule), outlastsSettle(60_001, rule)], [false, true])
+})
+
+test('only a status in settleAfter asks for settle, and only if that is not configured', () => {
+  const rule = { ...RULE, isConfigured: false, statuses: [202] }
+  assert.deepEqual([needsSettle(202, rule), needsSettle(200, rule)], [true, false])
+  assert.equal(needsSettle(202, { ...rule, isConfigured: true }), false)
 })
