@@ -172,13 +172,14 @@ groups:
             API's queue, and reload.
 
       # Replicas are added up, because the old owner and the new one may use different ones. Those that got
-      # stale writes fire, unless they forwarded them and so fire FencingProxyNeedsAction.
+      # stale writes fire, unless a finding explains these and so fires FencingProxyNeedsAction.
       - alert: FencingProxyStaleWrites
         expr: >-
           sum without (mode) (
             increase(fencing_stale_writes_total{mode="enforce"}[15m])
             or increase(fencing_stale_writes_total[15m])
             unless ignoring (route, mode, kind) fencing_findings{kind="stale_forwarded"} > 0) > 0
+          unless ignoring (route, kind) fencing_findings{kind="below_floor"} > 0
           and on (namespace, job, route)
           sum by (namespace, job, route) (increase(fencing_stale_writes_total[5m]))
           > 0.01 * sum by (namespace, job, route) (increase(fencing_requests_total{result="accepted"}[5m]))

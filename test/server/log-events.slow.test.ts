@@ -23,6 +23,8 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   stale_write: 'refusals',
   unissued_write: 'refusals',
   guarantee_check_failed: 'refusals',
+  request_refused: 'invalid_requests',
+  handshake_failed: 'invalid_requests',
 }
 
 /** Why nothing lasts after these warnings. */
@@ -35,9 +37,6 @@ const MOMENTARY: Readonly<Record<string, string>> = {
   released_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',
   raised_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',
   lease_renewal_failed: 'One holder came too late, and was told so.',
-  request_refused:
-    'It concerns one request, whose client was told why. Scanners send such requests.',
-  handshake_failed: 'It concerns one connection. Scanners and TCP probes cause it.',
   input_ignored: 'It concerns one request, which has succeeded.',
   request_failed: 'It concerns one request, whose client got an error.',
   lease_failed: 'It concerns one request, whose client got an error.',

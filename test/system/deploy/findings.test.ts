@@ -23,6 +23,7 @@ const SIDE_EFFECTS: Readonly<Record<string, Readonly<Record<string, string>>>> =
   writes_failing: { 'fencing_unknown_outcomes_total{route="/a",reason="reset"}': RISING },
   settle_too_short: { 'fencing_settle_exceeded_total{route="/a"}': RISING },
   stale_forwarded: { 'fencing_stale_writes_total{route="/a",mode="observe"}': RISING },
+  below_floor: { 'fencing_stale_writes_total{route="/a",mode="enforce"}': RISING },
   condition: { 'fencing_certificate_expires_seconds{setting="tls.cert"}': '0x70' },
 }
 
@@ -71,7 +72,6 @@ test('each kind fires exactly one alert, which names the Pod to ask', { skip }, 
 
 test('the alerts that need no finding name the Pod too', { skip }, (t) => {
   const faults = [
-    { 'fencing_stale_writes_total{route="/a",mode="enforce"}': RISING },
     { 'fencing_store_size_bytes{}': '90x70', 'fencing_store_quota_bytes{}': '100x70' },
     ...Object.values(SIDE_EFFECTS),
   ]
