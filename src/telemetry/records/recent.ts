@@ -54,18 +54,18 @@ export class RecentRecorder<Write extends Request> {
     )
   }
 
-  /** `coversEveryPath`: the writes of scanners have this route, too. */
+  /** `catchAll` has the routes that cover every path, and so also get the writes of scanners. */
   add(
     record: RouteRecord,
     write: Write,
     event: WriteEvent | Unenforced,
     hasToken: boolean,
-    coversEveryPath: boolean,
+    catchAll: ReadonlySet<string>,
     at: number,
   ): void {
     if (!hasToken && record.route === NO_ROUTE) return
     if (event.kind === 'passed' && record.mode !== 'pass') return
-    if (hasToken && coversEveryPath) this.#noteToken(write, at)
+    if (hasToken && catchAll.size > 0) this.#noteToken(write, at)
     const result = recentResultOf(event, hasToken)
     const hasWaited = result === WAITED || (event.kind === 'left' && event.at === 'barrier')
     if (event.kind === 'fenced' || hasWaited) this.#noteOwner(event, at)
@@ -73,7 +73,7 @@ export class RecentRecorder<Write extends Request> {
     const recent = (record.recent ??= createRecentWrites())
     if (result === 'stale' || result === 'superseded') {
       if (recent.stale.push(staleWrite(event, result, at)) >= MAX_LENGTH) this.compact(recent)
-    } else if (coversEveryPath && !hasToken && event.kind === 'refused') {
+    } else if (catchAll.has(event.route) && !hasToken && event.kind === 'refused') {
       this.#addTokenless(recent, write, result, at)
     } else {
       this.#addCounted(recent, result, at)
