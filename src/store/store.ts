@@ -12,7 +12,9 @@ import type { Maintenance } from './maintenance.ts'
  *   other sessions evict it.
  * - A presence records that a session may have writes in flight in a scope, and their oldest token.
  *
- * Order: the commits of all sessions take effect one at a time, and each sees all earlier ones.
+ * Order: the commits of all sessions take effect one at a time, and each sees all earlier ones. But in
+ * PostgreSQL, what a response says of other sessions (`wanted`, `sessions`, and which of them is `leader`) may
+ * lack the effect of a commit that overlaps it. The next response has it.
  *
  * Durability: a commit that has resolved survives a crash and a power loss. In a replicated store, it
  * also survives the loss of one copy.

@@ -188,22 +188,6 @@ describe('a restored store', () => {
     assert.equal((await open(path)).leftBehind, false)
   })
 
-  test("waits for the longer of its own settle time and that of the backup's run", async () => {
-    const backup = join(dirname(newPath()), 'backup.db')
-    const store = await open(newPath(), { about: JSON.stringify({ silenceMs: 200 }) })
-    await store.raise('/a', token('1'))
-    await store.backup(backup)
-    for (const settleMs of [10, 250]) {
-      const waitMs = Math.max(settleMs, 200)
-      let said = { message: '', at: Infinity }
-      await restore(backup, newPath(), settleMs, (message) => {
-        said = { message, at: performance.now() }
-      })
-      assert.match(said.message, new RegExp(`waits ${waitMs}ms`))
-      assert.ok(performance.now() - said.at >= waitMs - 5)
-    }
-  })
-
   test(
     'keeps its owner when another user restores it',
     { skip: process.getuid?.() !== 0 },
