@@ -31,7 +31,12 @@ test('each commit is synced to the disk, and only the store itself makes checkpo
   const { db } = openFile(newPath(), true)
   t.after(() => db.close())
   const FULL = 2
-  const expected = { locking_mode: 'exclusive', synchronous: FULL, fullfsync: 1, wal_autocheckpoint: 0 }
+  const expected = {
+    locking_mode: 'exclusive',
+    synchronous: FULL,
+    fullfsync: 1,
+    wal_autocheckpoint: 0,
+  }
   for (const [name, value] of Object.entries(expected))
     assert.equal(db.pragma(name, { simple: true }), value, name)
 })
@@ -43,7 +48,9 @@ test('a crash leaves the oldest write of each scope behind, and no other', async
   await crash(
     path,
     'crashed',
-    { raises: scopes.map((scope) => raise(scope, token('1.5'), scope === 'older' ? withOlder : {})) },
+    {
+      raises: scopes.map((scope) => raise(scope, token('1.5'), scope === 'older' ? withOlder : {})),
+    },
     { presenceDeletes: ['left'], raises: [raise('joined with older', token('1.5'), withOlder)] },
   )
   assert.deepEqual(await waitsIn(path, scopes, '1.5'), ['older', 'joined with older'])
@@ -59,7 +66,10 @@ test('a second crash keeps what the first has left behind, unless its own writes
   })
   const store = await open(path)
   const { raised } = await store.commit({ raises })
-  assert.deepEqual(raised.map(({ older }) => older), [false, false, true])
+  assert.deepEqual(
+    raised.map(({ older }) => older),
+    [false, false, true],
+  )
 })
 
 test('the metadata of one earlier run is replaced without that of another', async () => {

@@ -7,15 +7,26 @@ const REPLICA_TESTS = [
   'fence/replica/replica',
 ]
 
-const SQLITE_TESTS = ['store/sqlite/crash', 'store/sqlite/sqlite.slow', 'store/maintenance.slow']
+const SQLITE_TESTS = [
+  'store/sqlite/crash',
+  'store/sqlite/statements.slow',
+  'store/sqlite/sqlite.slow',
+  'store/maintenance.slow',
+]
 
 const POSTGRES_TESTS = [
   'system/store/postgres/postgres.slow',
+  'system/store/postgres/concurrency',
+  'system/store/postgres/standby',
   'system/store/postgres/damage',
   'system/store/postgres/faults.slow',
 ]
 
-const ETCD_TESTS = ['system/store/etcd/etcd.newest', 'system/store/etcd/faults.slow']
+const ETCD_TESTS = [
+  'system/store/etcd/etcd.newest',
+  'system/store/etcd/concurrency',
+  'system/store/etcd/faults.slow',
+]
 
 const STOP_TESTS = [
   'server/readiness',
@@ -127,8 +138,11 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/store/postgres/seals.ts': [...POSTGRES_TESTS, 'system/store/migrate'],
   'src/store/postgres/maintenance.ts': ['system/store/maintenance'],
   'src/store/postgres/upgrade.ts': ['system/store/postgres/upgrade'],
-  'src/store/postgres/merge.ts': ['system/store/postgres/upgrade'],
-  'src/store/postgres/merge-floor.ts': ['system/store/postgres/upgrade'],
+  'src/store/postgres/merge.ts': ['system/store/postgres/merge', 'system/store/postgres/upgrade'],
+  'src/store/postgres/merge-floor.ts': [
+    'system/store/postgres/merge',
+    'system/store/postgres/upgrade',
+  ],
 
   'src/store/etcd/etcd.ts': ETCD_TESTS,
   'src/store/etcd/raise.ts': ETCD_TESTS,
@@ -139,7 +153,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/store/etcd/records.ts': ETCD_TESTS,
   'src/store/etcd/recovery.ts': ETCD_TESTS,
   'src/store/etcd/upkeep.ts': ETCD_TESTS,
-  'src/store/etcd/maintenance.ts': ['system/store/maintenance'],
+  'src/store/etcd/maintenance.ts': ['system/store/maintenance', 'system/store/etcd/concurrency'],
 
   'src/server/reload.ts': ['server/reload', 'lease/renames', 'server/reload.slow'],
   'src/server/fixed-settings.ts': ['server/reload', 'server/reload.slow'],
