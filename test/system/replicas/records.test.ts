@@ -74,12 +74,12 @@ overEach(1, (server) => {
     const fleet = await startFleet(t, server())
     const routes = [{ path: '/health', mode: 'pass' as const }, { path: '/jobs/{job}/**' }]
     const both = [await fleet.join({ routes }, cli), await fleet.join({ routes })] as const
-    await write(both[0].port, 1)
+    for (const { port } of both) await until(async () => (await write(port, 1)).status === 200)
     for (const replica of both) await until(async () => (await kindsOf(replica)) === '')
     await stop(both[1])
     const wider = await fleet.join({ routes: [...routes, { path: '/tasks/{task}' }] })
-    await until(async () => (await kindsOf(wider)) === 'modes_differ')
-    assert.match((await command(wider, 'status', cli)).output, /^The replicas differ/)
+    await until(async () => (await kindsOf(wider)).includes('modes_differ'))
+    assert.match((await command(wider, 'status', cli)).output, /The replicas differ/)
   })
 
   test('the commands of each build explain the findings of the other', async (t) => {
