@@ -13,17 +13,15 @@ export interface Use {
   readonly token: Token
 }
 
-/** What the histories of all replicas know of a period. */
-export interface RecordedUses {
-  readonly lowest: Use | undefined
-  /** The highest token that was the first mark of its scope. */
-  readonly highestFirst: Token | undefined
+export interface RecordedUse extends Use {
+  /** If the use raised the mark: the previous mark, or null if the scope had none. */
+  readonly from?: Token | null
 }
 
-/** Both methods take a time in ms since 1970. They reject with a `StoreError` if any history cannot be read. */
+/** Both methods take a time in ms since 1970. They fail with a `StoreError` if any history cannot be read. */
 export interface Histories {
-  /** @param noMark what the store reports as the previous mark of a scope that had none */
-  usesSince(since: number, noMark: Token | undefined): Promise<RecordedUses>
+  /** Yields the uses that the histories of all replicas know, in pages. */
+  usesSince(since: number): AsyncIterable<readonly RecordedUse[]>
   /** A sentence for each history that may lack some uses. */
   gapsSince(since: number): Promise<string[]>
 }
@@ -77,11 +75,13 @@ export class FloorChoice {
   async *firstPass(store: Maintenance, floors: Floors): AsyncGenerator<number> {
     const { since } = this.#request
     this.#gaps = await this.#histories.gapsSince(since)
-    const { highestFirst } = await this.#readHistories(since, floors.floor)
-    // Without it, the source may have a counter for each scope, and give the next scope the token 1.
-    if (highestFirst === undefined || highestFirst <= (floors.issueFloor ?? -1n)) {
-      throw new StoreError([NO_FIRST_MARK, ...this.#gaps].join('; '))
+    let hasFirstMark = false
+    for await (const uses of this.#readHistories(since)) {
+      hasFirstMark ||= uses.some((use) => isFirstMark(use, floors))
+      yield 0
     }
+    // Without one, the source may have a counter for each scope, and give the next scope the token 1.
+    if (!hasFirstMark) throw new StoreError([NO_FIRST_MARK, ...this.#gaps].join('; '))
     let scanned = 0
     for await (const page of store.scan('')) {
       await this.#readMarks(store, page)
@@ -125,13 +125,21 @@ export class FloorChoice {
   }
 
   async #readNewUses(): Promise<void> {
-    await this.#readHistories(Math.max(this.#request.since, this.#readAt - CLOCK_SKEW_MS))
+    const pages = this.#readHistories(Math.max(this.#request.since, this.#readAt - CLOCK_SKEW_MS))
+    while ((await pages.next()).done !== true);
   }
 
-  async #readHistories(since: number, noMark?: Token): Promise<RecordedUses> {
+  /** Yields each page after it has applied its limits. */
+  async *#readHistories(since: number): AsyncGenerator<readonly RecordedUse[]> {
     this.#readAt = Date.now()
-    const uses = await this.#histories.usesSince(since, noMark)
-    if (uses.lowest !== undefined) this.#limitTo(uses.lowest)
-    return uses
+    for await (const uses of this.#histories.usesSince(since)) {
+      for (const use of uses) this.#limitTo(use)
+      yield uses
+    }
   }
+}
+
+/** After `store resume`, a scope without a mark reports the floor of the resume as its previous one. */
+function isFirstMark({ token, from }: RecordedUse, { floor, issueFloor }: Floors): boolean {
+  return (from === null || from === (floor ?? null)) && token > (issueFloor ?? -1n)
 }

@@ -16,12 +16,12 @@ import {
   sharedMaintenanceContract,
 } from './maintenance.ts'
 import { ignore, marksIn } from './migration.ts'
-import { pruneBelowContract } from './prune-below.ts'
+import { pruneBelowContract, sharedPruneBelowContract } from './prune-below.ts'
 import { terms, token } from './session.ts'
 
 describe('in memory', () => {
   sharedMaintenanceContract(() => new MemoryStore())
-  pruneBelowContract(() => new MemoryStore())
+  sharedPruneBelowContract(() => new MemoryStore())
 })
 
 describe('in SQLite', () => {

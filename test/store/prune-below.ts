@@ -1,15 +1,16 @@
 /** The contract of `prune --below`, with histories that the test controls. */
 import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
 import { test, type TestContext } from 'node:test'
 import { SCAN_PAGE } from '../../src/store/maintenance.ts'
 import { batches } from '../../src/store/pages.ts'
-import type { Histories, Use } from '../../src/store/prune-floor.ts'
+import type { Histories, RecordedUse } from '../../src/store/prune-floor.ts'
 import { prune, type PruneProgress } from '../../src/store/prune.ts'
-import { StoreError, type Store } from '../../src/store/store.ts'
+import { StoreError, type SharedStore, type Store } from '../../src/store/store.ts'
 import { until } from '../support/harness.ts'
 import { EXTERNAL, join } from './maintenance.ts'
 import { marksIn } from './migration.ts'
-import { raise, token } from './session.ts'
+import { raise, resumeNow, token } from './session.ts'
 
 type Marks = Readonly<Record<string, string>>
 
@@ -35,9 +36,9 @@ async function stage(t: TestContext, store: Store, old: Marks, recent: Marks = {
   await until(() => Date.now() > since + 2)
   await finish(recent)
 
-  const recorded = { lowest: undefined as Use | undefined, highestFirst: token('9.0') }
+  const recorded: RecordedUse[] = [{ scope: '/new', token: token('99.0'), from: null }]
   const histories: Histories = {
-    usesSince: () => Promise.resolve(recorded),
+    usesSince: () => Readable.from([recorded]),
     gapsSince: () => Promise.resolve([]),
   }
   /** The clock stands still until the first step, so that the period begins exactly at `since`. */
@@ -125,7 +126,7 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal(await choose(), '3 below 35 of slow')
     await replica.raise('leader', token('25'))
     assert.equal(await choose(), '2 below 25 of leader')
-    recorded.lowest = { scope: '/a/2', token: token('20') }
+    recorded.push({ scope: '/a/2', token: token('20') })
     assert.equal(await choose(), '1 below 20 of /a/2')
     assert.ok(Number((await run('99', { prefix: '/a/' })).issueFloor) < 20)
   })
@@ -154,10 +155,10 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     const old = { '/a/1': '50', done: '5', leader: '10' }
     const { recorded, run, scopes } = await stage(t, await open(t), old)
     await run('99', { prefix: '/a/' })
-    recorded.lowest = { scope: 'leader', token: token('10') }
+    recorded.push({ scope: 'leader', token: token('10') })
     assert.equal((await run('99')).issueFloor, '50')
     assert.equal(await scopes(), 'leader')
-    recorded.highestFirst = token('50')
+    recorded[0] = { scope: '/a/1', token: token('50'), from: null }
     await assert.rejects(run('99'), /no scope that got its first mark/)
   })
 
@@ -166,9 +167,9 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     const { recorded, begin, scopes } = await stage(t, await open(t), old)
     const steps = await begin('99')
     await stepUntil(steps, ({ scanned }) => scanned === 3)
-    recorded.lowest = { scope: '/a/3', token: token('30') }
+    recorded.push({ scope: '/a/3', token: token('30') })
     await stepUntil(steps, ({ limitedBy }) => limitedBy?.token === '30')
-    recorded.lowest = { scope: '/a/2', token: token('20') }
+    recorded.push({ scope: '/a/2', token: token('20') })
     const later = Date.now() + 5_000
     t.mock.method(Date, 'now', () => later)
     assert.equal((await finishPrune(steps)).issueFloor, '19')
@@ -179,7 +180,9 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     const { histories, begin, scopes } = await stage(t, await open(t), { '/a/1': '10' })
     const steps = await begin('99')
     await stepUntil(steps, ({ scanned }) => scanned === 1)
-    histories.usesSince = () => Promise.reject(new StoreError('unreadable'))
+    histories.usesSince = () => {
+      throw new StoreError('unreadable')
+    }
     await assert.rejects(finishPrune(steps), /unreadable/)
     assert.equal(await scopes(), '/a/1')
   })
@@ -195,5 +198,21 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal((await store.maintenance.status()).issueFloor, BigInt(count))
     assert.equal((await run('9999')).pruned, count - 100)
     assert.equal(await scopes(), '')
+  })
+}
+
+export function sharedPruneBelowContract(open: (t: TestContext) => SharedStore): void {
+  pruneBelowContract(open)
+
+  test('after a resume, a new scope counts as a first mark, and its floor is not that of a prune', async (t) => {
+    const store = open(t)
+    await join(store)
+    await resumeNow(store, 1n)
+    const { replica, recorded, run } = await stage(t, store, { '/a/1': '1.5' })
+    const { from } = await replica.raise('/a/2', token('1.9'))
+    recorded[0] = { scope: '/a/2', token: token('1.9'), from: from ?? null }
+    assert.equal((await replica.raise('/a/3', token('7'))).isImplied, undefined)
+    assert.equal((await run('1.9')).issueFloor, '1.5')
+    assert.equal((await replica.raise('/a/3', token('7'))).isImplied, true)
   })
 }

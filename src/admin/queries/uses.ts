@@ -1,7 +1,7 @@
 /** Reads which tokens were used from the histories of all replicas. It sends only queries that 0.2.0 knows too. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { highest, parseToken, type Token } from '../../base/token.ts'
-import type { Histories, RecordedUses, Use } from '../../store/prune-floor.ts'
+import { parseToken } from '../../base/token.ts'
+import type { Histories, RecordedUse } from '../../store/prune-floor.ts'
 import { StoreError } from '../../store/store.ts'
 import {
   HistoryError,
@@ -34,7 +34,10 @@ const RETRY_MS = 1_100
 
 export function createHistories(replicas: Replicas): Histories {
   return {
-    usesSince: (since, noMark) => findUses(replicas, since, noMark),
+    async *usesSince(since) {
+      for await (const page of entriesSince(replicas, USES, since))
+        yield page.flatMap(({ response }) => response.flatMap((entry) => useOf(entry) ?? []))
+    },
     gapsSince: async (since) => [
       ...(await findShortHistories(replicas, since)),
       ...(await findDroppedUses(replicas, since)),
@@ -42,23 +45,15 @@ export function createHistories(replicas: Replicas): Histories {
   }
 }
 
-async function findUses(
-  replicas: Replicas,
-  since: number,
-  noMark: Token | undefined,
-): Promise<RecordedUses> {
-  let lowest: Use | undefined
-  let highestFirst: Token | undefined
-  for await (const entry of entriesSince(replicas, USES, since)) {
-    const { event, scope } = entry
-    const token = parseToken(entry.token ?? '')
-    if (scope === undefined || token === undefined) continue
-    if (lowest === undefined || token < lowest.token) lowest = { scope, token }
-    const from = parseToken(entry.mark ?? '')
-    const isFirst = event === 'takeover' && (from === undefined || from === noMark)
-    if (isFirst) highestFirst = highest(highestFirst, token)
-  }
-  return { lowest, highestFirst }
+function useOf({
+  event,
+  scope,
+  token: text = '',
+  mark = '',
+}: HistoryEntry): RecordedUse | undefined {
+  const token = parseToken(text)
+  if (scope === undefined || token === undefined) return undefined
+  return event === 'takeover' ? { scope, token, from: parseToken(mark) ?? null } : { scope, token }
 }
 
 /** A full history deletes its most frequent event first, so only an earlier write shows that it has all later ones. */
@@ -74,8 +69,10 @@ async function findShortHistories(replicas: Replicas, since: number): Promise<st
 
 async function findDroppedUses(replicas: Replicas, since: number): Promise<string[]> {
   const flooded = new Set<string | undefined>()
-  for await (const { result, replica } of entriesSince(replicas, ['left_out'], since)) {
-    if (result === undefined || USES.some((event) => event === result)) flooded.add(replica)
+  const mayBeUses = ({ result }: HistoryEntry) =>
+    result === undefined || USES.some((event) => event === result)
+  for await (const page of entriesSince(replicas, ['left_out'], since)) {
+    for (const { replica, response } of page) if (response.some(mayBeUses)) flooded.add(replica)
   }
   return [...flooded].map(
     (replica) =>
@@ -87,20 +84,18 @@ function nameHistory(replica: string | undefined): string {
   return replica === undefined ? 'the history' : `the history of the replica ${readable(replica)}`
 }
 
-/** Holds one page of each replica at a time. May yield an entry more than once. */
+/** Yields one page of each replica at a time. An entry may be in several pages. */
 async function* entriesSince(
   replicas: Replicas,
   events: readonly HistoryEvent[],
   since: number,
-): AsyncGenerator<HistoryEntry> {
+): AsyncGenerator<readonly Reply<HistoryEntry[]>[]> {
   // One event at a time, because the rate limit of an event keeps the entries of a millisecond within one page.
   for (const event of events) {
     for (let before = Infinity; before > -Infinity;) {
       const query = { events: [event], since, ...(before < Infinity && { before }), limit: PAGE }
       const replies = await ask(replicas, query)
-      for (const { replica, response } of replies) {
-        for (const entry of response) yield replica === undefined ? entry : { ...entry, replica }
-      }
+      yield replies
       // A full page may end within a millisecond, so the next one repeats that.
       const ends = replies.flatMap(({ response }) => response[PAGE - 1] ?? [])
       before = Math.min(before - 1, Math.max(...ends.map(({ at }) => Date.parse(at) + 1)))

@@ -16,7 +16,7 @@ import {
 } from '../../store/maintenance.ts'
 import { marksIn } from '../../store/migration.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
-import { pruneBelowContract } from '../../store/prune-below.ts'
+import { sharedPruneBelowContract } from '../../store/prune-below.ts'
 import { QUIET, terms, token } from '../../store/session.ts'
 import { readMetric, startUpstream, until } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
@@ -53,7 +53,7 @@ describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
   const open = (t: TestContext, schema = `Fence "${stores++}"`, url = server.url) =>
     closing(t, openPostgres({ url, schema }, QUIET))
   sharedMaintenanceContract(open)
-  pruneBelowContract(open)
+  sharedPruneBelowContract(open)
 
   test('tokens keep rising during a prune', (t) =>
     assertTokensRise(open(t, 'race'), open(t, 'race')))
@@ -98,7 +98,7 @@ describe('in etcd', { skip: NO_ETCD }, async () => {
   const open = (t: TestContext, prefix = `/${stores++}/`) =>
     closing(t, openEtcd({ endpoints, prefix }, QUIET))
   sharedMaintenanceContract(open)
-  pruneBelowContract(open)
+  sharedPruneBelowContract(open)
 
   test('tokens keep rising during a prune', (t) =>
     assertTokensRise(open(t, '/race/'), open(t, '/race/')))
