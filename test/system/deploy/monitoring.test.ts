@@ -357,16 +357,11 @@ function checkQuery(expr: string, known: readonly string[]): Set<string> {
 
 test('alerts and dashboard', async (t) => {
   const up = { before: new Map([['up', 1]]), after: new Map([['up', 0]]) }
-  const recording = Object.entries(FAULTS).map(async ([namespace, { alert, minute }]) => ({
-    namespace,
-    alert,
-    recorded: await minute(t),
-  }))
-  const [faults, busy, atRest] = await Promise.all([
-    Promise.all(recording),
-    busyMinute(t),
-    scrapeAtRest(t),
-  ])
+  // One at a time: the proxies share a thread, so their starts would delay each other's commits.
+  const faults: { namespace: string; alert: string; recorded: Recording }[] = []
+  for (const [namespace, { alert, minute }] of Object.entries(FAULTS))
+    faults.push({ namespace, alert, recorded: await minute(t) })
+  const [busy, atRest] = [await busyMinute(t), await scrapeAtRest(t)]
   const series = [
     ...faults.flatMap(({ namespace, recorded }) => [
       ...hourOf(namespace, recorded, HOUR),
