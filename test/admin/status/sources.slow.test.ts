@@ -5,9 +5,9 @@ import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { LASTING_MS } from '../../../src/admin/findings/delays.ts'
 import type { Severity } from '../../../src/admin/findings/finding.ts'
+import { describeStatus } from '../../../src/admin/status/status.ts'
 import type { Overview } from '../../../src/admin/views.ts'
 import { StoreError } from '../../../src/store/store.ts'
-import { runCommand } from '../../cli/console.ts'
 import {
   gate,
   listenOn,
@@ -26,6 +26,11 @@ import { getJson } from '../ask.ts'
 async function lookFor(proxy: TestProxy, kind: string): Promise<Severity | undefined> {
   const { findings } = await getJson<Overview>(proxy, '/overview')
   return findings.find((finding) => finding.kind === kind)?.severity
+}
+
+async function textOf(proxy: TestProxy): Promise<string> {
+  const { headline, problems } = describeStatus(await getJson<Overview>(proxy, '/overview'))
+  return [headline, ...problems].map(({ title, text }) => `${title} ${text}`).join('\n')
 }
 
 /** Waits until there is a finding of this kind, and returns its severity. */
@@ -68,7 +73,7 @@ describe('a failed look', { concurrency: true }, () => {
     link.isStalled = true
     assert.equal(await severityOf(one, 'replica_unreadable'), 'warning')
     await untilIs(one, 'replica_unreadable', 'action')
-    assert.match((await runCommand(one, 'status')).output, new RegExp(`127.0.0.1:${link.port}`))
+    assert.match(await textOf(one), new RegExp(`127.0.0.1:${link.port}`))
     link.isStalled = false
     await untilIs(one, 'replica_unreadable', 'ended')
   })
@@ -98,7 +103,7 @@ describe('a failed look', { concurrency: true }, () => {
     await severityOf(one, 'replica_unreadable')
     await delay(LASTING_MS)
     assert.equal(await lookFor(one, 'replica_unreadable'), 'warning')
-    const { output } = await runCommand(one, 'status')
+    const output = await textOf(one)
     assert.match(output, new RegExp(`silent replica or an earlier run at 127.0.0.1:${other.port}`))
   })
 
@@ -107,7 +112,7 @@ describe('a failed look', { concurrency: true }, () => {
     const hanging = withStore((store) => withCalls(store, { count: () => counted.promise }))
     const proxy = await startProxy(t, (await startUpstream(t)).url, {}, hanging)
     assert.equal(await severityOf(proxy, 'store_failing'), 'warning')
-    assert.match((await runCommand(proxy, 'status')).output, /The store is slow\./)
+    assert.match(await textOf(proxy), /The store is slow\./)
     await untilIs(proxy, 'store_failing', 'action')
     counted.open(1)
     await untilIs(proxy, 'store_failing', 'ended')
@@ -161,7 +166,7 @@ describe('a failed look', { concurrency: true }, () => {
         store: () => Promise.resolve({ store: withCalls(memory, { commit }), created: false }),
       },
     )
-    assert.match((await runCommand(proxy, 'status')).output, /^A proxy is starting\./)
+    assert.match(await textOf(proxy), /A proxy is starting\./)
     const metric = () => proxy.metric('fencing_findings', { kind: 'store_failing' })
     await until(async () => (await metric()) === 1)
     held.open()
@@ -193,10 +198,10 @@ test('replicas with different routes need action, but not right after a reload',
   const tasks = { ...ROUTE, path: '/tasks/{job}/**' }
   const [one, other] = [await join(), await join({ routes: [ROUTE, tasks] })]
   for (const proxy of [one, other]) await untilIs(proxy, 'modes_differ', 'action')
-  assert.match((await runCommand(one, 'status')).output, new RegExp(`:${other.port} in routes\\.`))
+  assert.match(await textOf(one), new RegExp(`:${other.port} in routes\\.`))
   await one.running.reload({ ...one.config, routes: [ROUTE, { ...tasks, missingToken: 'pass' }] })
   for (const proxy of [one, other]) assert.equal(await severityOf(proxy, 'modes_differ'), 'warning')
-  assert.match((await runCommand(one, 'status')).output, / in routes\.missingToken\./)
+  assert.match(await textOf(one), / in routes\.missingToken\./)
   await one.running.reload({ ...one.config, routes: [ROUTE, tasks] })
   await untilIs(other, 'modes_differ', 'ended')
 })
