@@ -52,6 +52,8 @@ function eventsOf(checker: ts.TypeChecker, node: ts.ObjectLiteralExpression): Na
       ? membersOf(checker.getTypeAtLocation(property.expression))
       : property.name.getText(),
   )
+  // No log line holds a request. In 0.3.0, an internal object has one beside its `event`.
+  if (keys.includes('request')) return []
   keys.push(...lazyKeysOf(checker, node.parent))
   const isNoted =
     ts.isCallExpression(node.parent) && /\bnote$/.test(node.parent.expression.getText())
