@@ -67,7 +67,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     await leader.commit({ raises: [raise('/c', mark), raise('/d', MARK)] })
     await leader.commit({ leasePuts: [{ ...lease('/c'), token: mark }] })
     await leader.commit({ presenceDeletes: ['/a'] })
-    const others = [MARK, token('2.4')].map((other) => ({ scope: '/a', mark: other }))
+    const others = [MARK, token('5'), token('2.4')].map((other) => ({ scope: '/a', mark: other }))
     assert.deepEqual(await maintenance.unused([...others, { scope: '/b', mark }]), [])
     for (const other of others) assert.equal(await maintenance.prune([other], mark), 0)
 

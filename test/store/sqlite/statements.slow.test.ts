@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import type { Commit } from '../../../src/store/store.ts'
 import { openFile } from '../../../src/store/sqlite/file.ts'
+import { PRUNED_VERSION } from '../../../src/store/sqlite/schema.ts'
 import { storesHere } from '../file.ts'
 import { temporaryFolder } from '../folder.ts'
 import { raise, token } from '../session.ts'
@@ -89,4 +90,18 @@ test('no mark is lowered while an earlier run may have writes in flight', async 
   const { store, session } = await open(path)
   const lowering = { scope: 'a', mark: token('9'), to: token('1'), by: '{}', lastGrant: undefined }
   assert.equal(await store.maintenance.lower({ ...lowering, session }), false)
+})
+
+test('the highest issue floor outlives the run, in a format that older versions refuse', async () => {
+  const path = newPath()
+  const first = await open(path)
+  for (const floor of ['5', '9', '7']) await first.store.maintenance.prune([], token(floor))
+  await first.close(true)
+  const second = await open(path)
+  assert.equal((await second.raise('a', token('9'))).mark, token('10'))
+  await second.close(true)
+  const { db } = openFile(path, false)
+  const version = db.pragma('user_version', { simple: true })
+  db.close()
+  assert.equal(version, PRUNED_VERSION)
 })
