@@ -1,5 +1,5 @@
 /** Prepares Stryker's copy of the checkout, so that the tests, their threads and their programs all run the mutants. */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { transformSync } from 'esbuild'
 import { SQLITE_THREAD } from './stryker.ts'
 
@@ -17,6 +17,9 @@ compile(source)
 if (source.startsWith('src/store/')) compile(SQLITE_THREAD)
 mkdirSync('dist')
 writeFileSync('dist/cli.js', "import '../build/src/cli.js'\n")
+
+// Under root, some tests load the code as another user.
+chmodSync('.', 0o755)
 
 // The last check repeats a rule of the barrier. It would refuse the stale writes that a test has to notice.
 writeFileSync('build/src/fence/last-check.js', 'export function findOutOfOrder() {}\n')

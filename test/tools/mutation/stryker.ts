@@ -32,7 +32,15 @@ interface Core {
 
 export const SQLITE_THREAD = 'src/store/sqlite/worker.ts'
 
-const COPIED = ['package.json', 'config/*', 'build/src/**', 'build/test/**', SQLITE_THREAD]
+const COPIED = [
+  'package.json',
+  'config/*',
+  'build/src/**',
+  'build/test/**',
+  'docs/**/*.md',
+  'test/support/faults/disk.c',
+  SQLITE_THREAD,
+]
 
 const PRELOADED = ['fail-fast', 'children'].map(
   (name) => `--import=./build/test/tools/mutation/${name}.js`,
