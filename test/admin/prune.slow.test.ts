@@ -138,6 +138,15 @@ test('nothing is deleted if the history cannot be read', async (t) => {
   assert.equal(await proxy().metric('fencing_scopes'), 6)
 })
 
+test('a history that stalls during a prune does not end it', async (t) => {
+  const { send, prune, history } = await afterFiveJobs(t)
+  await send(6, 60)
+  const { mock } = t.mock.method(history(), 'find')
+  for (const call of [1, 2, 3])
+    mock.mockImplementationOnce(() => Promise.reject(new HistoryError('it is slow')), call)
+  assert.equal((await prune()).pruned, 5)
+})
+
 test('a bad token, and a token with leases on, are refused', async (t) => {
   const { post } = await afterFiveJobs(t)
   for (const below of ['', 'x', '-1', '007', '1.2.3', '5~seal', null, 1.1])

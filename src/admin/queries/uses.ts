@@ -28,19 +28,25 @@ const USES: readonly HistoryEvent[] = ['takeover', 'write', 'outcome_unknown', '
 /** The most entries that a history returns. */
 const PAGE = 1_000
 
-/** One slow response should not end a long prune. A replica that was slow is not asked again for a second. */
-const MAX_TRIES = 3
+/** Sends a query to all replicas. Rejects with a `StoreError` unless each responds. */
+type Ask = (query: HistoryQuery) => Promise<readonly Reply<HistoryEntry[]>[]>
+
+/** A dead replica is reported soon. But once all have responded, a disk that stalls should not end a long prune. */
+const MAX_TRIES = { first: 3, later: 15 }
+
+/** A replica that was slow is not asked again for a second. */
 const RETRY_MS = 1_100
 
 export function createHistories(replicas: Replicas): Histories {
+  const ask = createAsk(replicas)
   return {
     async *usesSince(since) {
-      for await (const page of entriesSince(replicas, USES, since))
+      for await (const page of entriesSince(ask, USES, since))
         yield page.flatMap(({ response }) => response.flatMap((entry) => useOf(entry) ?? []))
     },
     gapsSince: async (since) => [
-      ...(await findShortHistories(replicas, since)),
-      ...(await findDroppedUses(replicas, since)),
+      ...(await findShortHistories(ask, since)),
+      ...(await findDroppedUses(ask, since)),
     ],
   }
 }
@@ -57,8 +63,8 @@ function useOf({
 }
 
 /** A full history deletes its most frequent event first, so only an earlier write shows that it has all later ones. */
-async function findShortHistories(replicas: Replicas, since: number): Promise<string[]> {
-  const replies = await ask(replicas, { events: ['write'], before: Math.max(0, since), limit: 1 })
+async function findShortHistories(ask: Ask, since: number): Promise<string[]> {
+  const replies = await ask({ events: ['write'], before: Math.max(0, since), limit: 1 })
   return replies
     .filter(({ response }) => response.length === 0)
     .map(
@@ -67,11 +73,11 @@ async function findShortHistories(replicas: Replicas, since: number): Promise<st
     )
 }
 
-async function findDroppedUses(replicas: Replicas, since: number): Promise<string[]> {
+async function findDroppedUses(ask: Ask, since: number): Promise<string[]> {
   const flooded = new Set<string | undefined>()
   const mayBeUses = ({ result }: HistoryEntry) =>
     result === undefined || USES.some((event) => event === result)
-  for await (const page of entriesSince(replicas, ['left_out'], since)) {
+  for await (const page of entriesSince(ask, ['left_out'], since)) {
     for (const { replica, response } of page) if (response.some(mayBeUses)) flooded.add(replica)
   }
   return [...flooded].map(
@@ -86,7 +92,7 @@ function nameHistory(replica: string | undefined): string {
 
 /** Yields one page of each replica at a time. An entry may be in several pages. */
 async function* entriesSince(
-  replicas: Replicas,
+  ask: Ask,
   events: readonly HistoryEvent[],
   since: number,
 ): AsyncGenerator<readonly Reply<HistoryEntry[]>[]> {
@@ -94,7 +100,7 @@ async function* entriesSince(
   for (const event of events) {
     for (let before = Infinity; before > -Infinity;) {
       const query = { events: [event], since, ...(before < Infinity && { before }), limit: PAGE }
-      const replies = await ask(replicas, query)
+      const replies = await ask(query)
       yield replies
       // A full page may end within a millisecond, so the next one repeats that.
       const ends = replies.flatMap(({ response }) => response[PAGE - 1] ?? [])
@@ -103,20 +109,22 @@ async function* entriesSince(
   }
 }
 
-/** Rejects with a `StoreError` unless every replica responds. */
-async function ask(
-  replicas: Replicas,
-  query: HistoryQuery,
-): Promise<readonly Reply<HistoryEntry[]>[]> {
-  for (let tries = 1; ; tries++) {
-    const { replies, trouble } = await tryAsk(replicas, query)
-    if (trouble === undefined) return replies
-    if (tries === MAX_TRIES) {
-      throw new StoreError(
-        `a history cannot be read, so it is unknown which tokens are in use: ${trouble}. Nothing is deleted until every replica responds, or has been evicted`,
-      )
+function createAsk(replicas: Replicas): Ask {
+  let maxTries = MAX_TRIES.first
+  return async (query) => {
+    for (let tries = 1; ; tries++) {
+      const { replies, trouble } = await tryAsk(replicas, query)
+      if (trouble === undefined) {
+        maxTries = MAX_TRIES.later
+        return replies
+      }
+      if (tries === maxTries) {
+        throw new StoreError(
+          `a history cannot be read, so it is unknown which tokens are in use: ${trouble}. The prune has stopped. Repeat it when every replica responds, or has been evicted`,
+        )
+      }
+      await sleep(RETRY_MS)
     }
-    await sleep(RETRY_MS)
   }
 }
 
