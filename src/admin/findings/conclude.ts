@@ -42,8 +42,10 @@ export function conclude(evidence: Evidence): Finding[] {
   return findings.toSorted((a, b) => rank(a) - rank(b))
 }
 
-/** A cause comes before its effects. */
+/** Within a severity, a cause comes before its effects. */
 const URGENCY: readonly Finding['kind'][] = [
+  'settling_after_restart',
+  'scopes_waiting',
   'store_failing',
   'marks_lost',
   'condition',
@@ -67,26 +69,16 @@ const URGENCY: readonly Finding['kind'][] = [
   'no_route',
   'refusals',
   'names_conflict',
-  'settling_after_restart',
-  'scopes_waiting',
   'no_response_yet',
   'nothing_fenced_yet',
   'settle_not_configured',
   'unlisted_proxy',
 ]
 
-/** While these need no action, they are effects or short delays, and must not displace a finding that does. */
-const OF_FAILURES: readonly Finding['kind'][] = [
-  'store_failing',
-  'replica_unreadable',
-  'history_unreadable',
-  'api_unreachable',
-  'writes_failing',
-  'writes_refused',
-]
+const SEVERITIES: readonly Severity[] = ['action', 'warning', 'note']
 
-function rank({ kind, severity }: { kind: Finding['kind']; severity: Severity }): number {
-  const isMinor = severity === 'warning' && OF_FAILURES.includes(kind)
-  if (isMinor) return URGENCY.indexOf('scopes_waiting') + 0.5
-  return URGENCY.indexOf(kind) + (severity === 'note' ? URGENCY.length : 0)
+/** `not_enforcing` is a warning, but it introduces the findings about what enforcing would refuse. */
+function rank({ kind, severity }: Finding): number {
+  const place = kind === 'not_enforcing' ? 0 : SEVERITIES.indexOf(severity)
+  return place * URGENCY.length + URGENCY.indexOf(kind)
 }

@@ -37,7 +37,7 @@ test('status says that invalid requests are refused even while observing', async
   const it = await stage(t, {}, { observe: true })
   await it.send('PUT /jobs/17/state', 1)
   await sendRaw(it, UNENCODED)
-  await it.expect('warning invalid_requests', 'warning not_enforcing')
+  await it.expect('warning not_enforcing', 'warning invalid_requests')
   assert.doesNotMatch((await it.run('status')).text, /refused none/)
   it.assertOutput('invalid')
 })
