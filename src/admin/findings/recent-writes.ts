@@ -71,9 +71,10 @@ function findFailingReplica(writes: Writes, evidence: Recorded): Trouble | undef
     })
 }
 
-function findTrouble(writes: Writes, evidence: Recorded): Trouble | undefined {
+function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
+  const writes = sinceRecovery(all)
   const current = writes.filter(({ until }) => isRecent(until, evidence.now))
-  if (current.every(hasWorked) || hasRecovered(writes)) return undefined
+  if (current.every(hasWorked)) return undefined
   const lastWorked = writes.findLastIndex(hasWorked)
   const workedAt = writes[lastWorked]?.until ?? 0
   const inARow = laterThan(writes.slice(lastWorked + 1), workedAt)
@@ -87,6 +88,12 @@ function findTrouble(writes: Writes, evidence: Recorded): Trouble | undefined {
   )
   const [mostFrequent] = countReasons(urgent ?? failed)
   return mostFrequent && { recent, reason: mostFrequent.reason, needsAction: urgent !== undefined }
+}
+
+/** Failures from before a recovery must not add up with later ones. */
+function sinceRecovery(writes: Writes): Writes {
+  const start = writes.findLastIndex((_, i) => hasRecovered(writes.slice(i, i + HANDFUL)))
+  return writes.slice(Math.max(0, start))
 }
 
 function hasRecovered(writes: Writes): boolean {

@@ -269,3 +269,11 @@ test('the records of 0.3.0 show failures, but prove no success', () => {
     'warning nothing_fenced_yet',
   ])
 })
+
+test('failures from before a recovery do not add up with a later one', () => {
+  const it = working()
+  send(it, 20, 503)
+  send(it, 5, 200)
+  send(it, 1, 404)
+  assert.deepEqual(problems(it), [])
+})
