@@ -1,8 +1,9 @@
 /** The long runs of the deterministic simulation. `npm run test:slow` has a few seeds, and the scripted scenarios. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { simulate } from '../simulation/program/command.ts'
+import { simulate, simulateFindings } from '../simulation/program/command.ts'
 import { DEFECTS } from '../simulation/program/defects.ts'
+import { DEFECTS as DEFECTS_IN_FINDINGS } from '../simulation/program/findings/defects.ts'
 import { FOUND_DEFECTS } from '../simulation/program/seeds.ts'
 
 test('fixed seeds break no rule, and a seed has the same history in any process', async () => {
@@ -39,6 +40,17 @@ describe('the simulation finds a proxy with the defect', () => {
         output,
         new RegExp(`npm run simulate -- --seeds \\d+ --defect ${defect} --trace`),
       )
+    })
+  }
+})
+
+describe('the claims about the findings fail for a proxy with the defect', () => {
+  for (const defect of Object.keys(DEFECTS_IN_FINDINGS)) {
+    test(defect, async () => {
+      const { code, output } = await simulateFindings('--defect', defect)
+      assert.equal(code, 1, output)
+      assert.match(output, /^Seed \d+ breaks the claim: (?!the program does not fail)/m)
+      assert.match(output, new RegExp(`--seed \\d+ --steps [\\d,]+ --defect ${defect} --trace`))
     })
   }
 })

@@ -1,6 +1,7 @@
 /** The replicas of a history. Each is the unchanged `serve()` in a simulated process. */
 import { createLog } from '../../../src/base/log.ts'
 import { loadConfig, type Config } from '../../../src/config/config.ts'
+import type { Flags } from '../../../src/config/sources.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import { StartError } from '../../../src/server/errors.ts'
 import { serve, type Running } from '../../../src/server/serve.ts'
@@ -44,6 +45,7 @@ export class Cluster {
   onEvent: (event: string) => void = () => undefined
   /** Called when a replica has applied a reload. */
   onReloaded: (replica: number, version: Version) => void = () => undefined
+  flags: Flags = {}
   /** The configuration file of a replica. */
   settingsOf = (replica: number): object => settingsOf(this.#fixed, this.version, replica)
   readonly #machine: Machine
@@ -141,7 +143,7 @@ export class Cluster {
 
   #configOf({ index }: Slot): Config {
     const text = JSON.stringify(this.settingsOf(index))
-    const loaded = loadConfig({ env: {}, flags: {}, file: 'fencing.json', text })
+    const loaded = loadConfig({ env: {}, flags: this.flags, file: 'fencing.json', text })
     if (!loaded.ok) throw new Error(JSON.stringify(loaded.errors))
     return loaded.config
   }

@@ -134,7 +134,7 @@ class Office {
     for (;;) {
       const { status } = await this.write(owner)
       if (status > 0 && status < 500) return status
-      await this.site.machine.sleep(SECOND)
+      await this.site.machine.sleep(250)
     }
   }
 

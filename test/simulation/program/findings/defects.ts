@@ -16,9 +16,9 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
     builders: withFacts((facts) => ({ ...facts, status: facts.status && 204 })),
   },
   'slow-writes-unseen': {
-    builders: withFacts((facts) => ({ ...facts, lastSentAt: performance.now() })),
+    builders: withFacts((facts) => ({ ...facts, upstreamMs: 0 })),
   },
-  'all-writes-slow': { builders: withFacts((facts) => ({ ...facts, lastSentAt: 0 })) },
+  'all-writes-slow': { builders: withFacts((facts) => ({ ...facts, upstreamMs: 60_000 })) },
   'restart-renews-evidence': {
     records: (file) => ({
       ...file,

@@ -8,6 +8,7 @@ import {
   isOwners,
   isRefused,
   isStale,
+  isTokenless,
   isWrite,
   NONE,
   works,
@@ -27,8 +28,9 @@ const HANDFUL = 3
 /** So many writes that work contradict all failures before them. */
 const CONTRADICTING = 60
 
-/** A former owner may retry so often after the owner's last write. */
-const RETRIES = 30
+/** A former owner that was paused may send so many writes, for so long, after the owner's last. */
+const RETRIES = 150
+const RETRYING_MS = 30 * MINUTE
 
 /** A failure of the API that is as short as this has not gone on. */
 const BRIEF_MS = 5 * SECOND
@@ -61,15 +63,20 @@ export class Evidence {
 
   #surelyFails(entry: Entry): boolean {
     if (!isWrite(entry) || entry.isObserved || isScanners(entry)) return false
+    if (entry.route === CATCH_ALL && isTokenless(entry)) {
+      const earlier = this.fresh.slice(0, this.fresh.indexOf(entry))
+      return earlier.some((other) => other.sender === entry.sender && works(other))
+    }
     if (!isStale(entry)) return true
     const ofScope = this.ledger.entries.filter(({ scope }) => scope === entry.scope)
-    const lastOwners = ofScope.findLastIndex((other) => isOwners(other) && other.route !== NONE)
-    return (
-      ofScope
-        .slice(lastOwners + 1)
-        .filter(isStale)
-        .indexOf(entry) >= RETRIES
-    )
+    const last = ofScope.findLastIndex((other) => isOwners(other) && other.route !== NONE)
+    const earlier = ofScope
+      .slice(last + 1)
+      .filter(isStale)
+      .indexOf(entry)
+    if (earlier === -1) return false
+    if (entry.who === 'reset' && earlier >= MANY) return true
+    return earlier >= RETRIES || entry.at - (ofScope[last]?.at ?? 0) > RETRYING_MS
   }
 
   // Clearly good
@@ -89,10 +96,20 @@ export class Evidence {
 
   /** Whether these are failures of the API within a few seconds. */
   isBriefOutage(entries: readonly Entry[]): boolean {
-    const isOutage = (entry: Entry) => hasApiFailed(entry) && !this.isTooSlow(entry)
+    // A restart does not explain a series of 500s.
+    const isOutage = (entry: Entry) =>
+      hasApiFailed(entry) && !this.isTooSlow(entry) && (entry.status > 500 || entries.length === 1)
     const spanMs =
       Math.max(...entries.map(({ at }) => at)) - Math.min(...entries.map(({ at }) => at))
-    return entries.length <= MANY && entries.every(isOutage) && spanMs <= BRIEF_MS
+    const [first] = entries
+    // An API that has never worked may have a wrong address.
+    const hasWorked = this.#visible.some(
+      (one) =>
+        works(one) &&
+        one.at < (first?.at ?? 0) &&
+        this.ledger.hasKept(one, ({ upstream }) => upstream),
+    )
+    return (hasWorked || entries.length <= HANDFUL) && entries.every(isOutage) && spanMs <= BRIEF_MS
   }
 
   /** It has outlasted a limit of the settings that it came under. */
@@ -149,7 +166,9 @@ export class Evidence {
 }
 
 /** It has neither token nor route, or comes from a stranger to the route that covers every path. */
-function isScanners({ who, route }: Entry): boolean {
+function isScanners({ who, route, isObserved }: Entry): boolean {
+  // While the proxy observes, its purpose is to find such writers.
+  if (isObserved) return false
   if (who === 'scanner') return route === NONE || route === CATCH_ALL
   return who === 'tokenless' && route === NONE
 }

@@ -15,6 +15,7 @@ export interface Entry {
   readonly replica: number
   readonly who: Who
   readonly to: Place
+  readonly sender: string
   readonly scope: string
   /** An index of `Ledger.versions`. */
   readonly version: number
@@ -59,6 +60,10 @@ export class Ledger {
     return this.sequence.hasCatchAll ? CATCH_ALL : NONE
   }
 
+  observes(to: Place, { observesJobs } = this.settings): boolean {
+    return this.sequence.observesAll || (to === '/jobs' && observesJobs)
+  }
+
   /** Whether every reload since the request has kept `aspect` of the settings. */
   hasKept({ version }: Entry, aspect: (settings: Settings) => unknown): boolean {
     return new Set(this.versions.slice(version).map(aspect)).size === 1
@@ -70,7 +75,7 @@ export class Ledger {
 
   /** No reload has changed the request's route, that route's mode, or the upstream. */
   isCurrent(entry: Entry): boolean {
-    const aspect = (one: Settings) => `${one.upstream} ${entry.to === '/jobs' && one.observesJobs}`
+    const aspect = (one: Settings) => `${one.upstream} ${this.observes(entry.to, one)}`
     return this.hasKeptRoute(entry) && this.hasKept(entry, aspect)
   }
 }

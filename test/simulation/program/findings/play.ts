@@ -1,6 +1,6 @@
 /** Plays a sequence, and checks the rules after each step. */
 import type { Slot } from '../cluster.ts'
-import { CATCH_ALL, JOBS, Ledger, REPORTS, V2 } from './ledger.ts'
+import { CATCH_ALL, JOBS, Ledger, NONE, REPORTS, V2 } from './ledger.ts'
 import { checkRules, type Claim, type Look } from './rules.ts'
 import { API_PORTS, SECOND, Site, type Options } from './site.ts'
 import type { Requests, Sequence, Settings, Step } from './steps.ts'
@@ -64,6 +64,7 @@ class Player {
   constructor(site: Site, sequence: Sequence) {
     this.#site = site
     this.#ledger = new Ledger(sequence)
+    site.cluster.flags = sequence.observesAll ? { observe: true } : {}
     site.settings = fileOf(sequence, this.#ledger.settings)
   }
 
@@ -144,29 +145,31 @@ class Player {
     const path = who === 'scanner' ? `/wp-admin/${leaf}` : `${to}/1/${leaf}`
     const network = who === 'scanner' ? 99 : 1
     const address = who === 'scanner' ? '10.99.0.0' : WORKER
+    const sender = varies === 'sender' ? `10.${network}.${number >> 8}.${number & 255}` : address
     const answer = step.answer === 'hang' && ledger.settings.isPatient ? 'slow' : step.answer
     const { status, hasArrived } = await this.#site.send(slot, {
       line: `${who === 'reader' ? 'GET' : 'POST'} ${path}${who === 'invalid' ? '?city=Köln' : ''}`,
-      sender: varies === 'sender' ? `10.${network}.${number >> 8}.${number & 255}` : address,
+      sender,
       answer: answer === 'down' ? 200 : answer,
       headers: {
         'Fencing-Token': token === '' ? undefined : token,
         'Fencing-Token-Scope': token !== '' && route === CATCH_ALL ? scope : undefined,
       },
     })
-    if (hasArrived && token === owners) this.#tokens.set(scope, owners)
+    if (hasArrived && token === owners && route !== NONE) this.#tokens.set(scope, owners)
     ledger.entries.push({
       at: this.#site.now,
       replica: slot.index,
       version: ledger.versions.length - 1,
       who,
       to,
+      sender,
       scope,
       route,
       answer,
       hasArrived,
       status,
-      isObserved: route === JOBS && ledger.settings.observesJobs && who !== 'invalid',
+      isObserved: ledger.observes(to) && who !== 'invalid',
     })
   }
 }

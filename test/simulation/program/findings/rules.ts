@@ -29,6 +29,8 @@ export const CLAIMS = {
   tooSlow: 'a write that outlasted its limit needs action until the limit is raised',
   staleForwarded: 'a stale write that was forwarded needs action while its route observes',
   counts: 'the counts that a finding states are true',
+  reasons: 'the reasons that a finding counts are true',
+  lastWrites: 'a finding about the last writes of a route leaves out none of them',
   calm: 'calm while writes work',
   calmWithScanner: 'calm although a scanner is refused',
   calmWithFormerOwner: 'calm although a former owner is refused while the owner writes',
@@ -63,10 +65,11 @@ export function checkRules(look: Look, previous: Look | undefined, tested: Set<C
   const verdicts = [
     ...calmNeedsEvidence(look, evidence),
     ...faultsNeedAction(look, evidence),
-    ...countsAreTrue(look),
+    ...countsAreTrue(look, evidence),
     ...ordinaryWorkIsCalm(look, evidence),
     ...findingsEnd(look, evidence),
     ...refusalsAreCounted(look),
+    ...invalidRequestsAreCounted(look, evidence),
     ...totalsAreKept(look, previous),
   ]
   for (const [claim] of verdicts) tested.add(claim)
@@ -75,10 +78,10 @@ export function checkRules(look: Look, previous: Look | undefined, tested: Set<C
 }
 
 function* calmNeedsEvidence({ isCalm, ledger, now }: Look, evidence: Evidence): Iterable<Verdict> {
-  const { upstream, observesJobs } = ledger.settings
+  const { upstream } = ledger.settings
   const isProof = (entry: Entry) =>
     works(entry) && ledger.versions[entry.version]?.upstream === upstream
-  if (observesJobs || !ledger.visible.some(isProof)) yield ['unproven', !isCalm, '']
+  if (ledger.observes('/jobs') || !ledger.visible.some(isProof)) yield ['unproven', !isCalm, '']
 
   for (const writes of evidence.judged) {
     const recent = writes.slice(-MANY)
@@ -120,14 +123,14 @@ function* faultsNeedAction(look: Look, evidence: Evidence): Iterable<Verdict> {
   if (current.some((entry) => evidence.isTooSlow(entry) && hasSameLimits(entry)))
     yield ['tooSlow', needs('response_timeout', 'settle_too_short'), '']
 
-  if (current.some((entry) => entry.who === 'former' && entry.isObserved && entry.hasArrived))
+  if (current.some((entry) => isStale(entry) && entry.isObserved && entry.hasArrived))
     yield ['staleForwarded', needs('stale_forwarded', 'mark_too_high'), '']
 }
 
 /** The proxy records a request a moment before its client has the response. */
 const LATENCY_MS = 50
 
-function* countsAreTrue({ overview, ledger }: Look): Iterable<Verdict> {
+function* countsAreTrue({ overview, ledger }: Look, evidence: Evidence): Iterable<Verdict> {
   for (const finding of overview.findings) {
     if (!('count' in finding && 'until' in finding)) continue
     const since = 'since' in finding ? Date.parse(finding.since) : 0
@@ -135,7 +138,42 @@ function* countsAreTrue({ overview, ledger }: Look): Iterable<Verdict> {
     const most = ledger.visible.filter((one) => !works(one) && one.at >= since && one.at <= until)
     const facts = `${most.length} requests have failed in the time of ${JSON.stringify(finding)}`
     yield ['counts', finding.count > 0 && finding.count <= most.length, facts]
+    if (finding.kind !== 'writes_refused' && finding.kind !== 'writes_failing') continue
+
+    const { count, writes = 0, reasons = [] } = finding
+    const routes = finding.kind === 'writes_refused' ? [finding.route] : finding.routes
+    const isStated = (one: Entry) =>
+      (routes.includes(one.route) || routes.includes(ledger.routeOf(one.to))) && one.at >= since
+    const failed = most.filter(isStated)
+    const areReasonsTrue =
+      sum(reasons.map((one) => one.count)) === count &&
+      reasons.every(
+        (one) =>
+          one.count <= failed.filter((entry) => reasonsOf(entry).includes(one.reason)).length,
+      )
+    yield ['reasons', areReasonsTrue, JSON.stringify(finding)]
+
+    if (finding.replica !== undefined || finding.isLocal === true) continue
+    const judged = evidence.judged
+      .flat()
+      .filter((one) => isStated(one) && one.at > since + LATENCY_MS)
+    const worked = judged.filter(works).length
+    const holds = judged.length - worked <= count && worked <= writes - count
+    yield [
+      'lastWrites',
+      holds,
+      `${worked} of ${judged.length} writes have worked since the first of ${JSON.stringify(finding)}`,
+    ]
   }
+}
+
+/** How a finding may name the reason why it has not worked. */
+function reasonsOf(entry: Entry): string[] {
+  const { answer } = entry
+  const atApi = answer === 'down' ? 'unreachable' : answer === 'hang' ? 'timeout' : String(answer)
+  if (!isRefused(entry)) return [atApi]
+  const atFence = isStale(entry) ? 'stale' : isTokenless(entry) ? 'missing' : 'unmatched'
+  return entry.isObserved ? [atFence, atApi] : [atFence]
 }
 
 function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> {
@@ -149,7 +187,7 @@ function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> 
     works(entry) &&
     now - entry.at < 7 * DAY &&
     ledger.hasKept(entry, (one) => `${one.upstream} ${one.observesJobs} ${one.hasV2}`)
-  if (ledger.settings.observesJobs || !ledger.visible.some(isProof)) {
+  if (ledger.observes('/jobs') || !ledger.visible.some(isProof)) {
     yield ['calm', !needsAction, 'nothing needs action']
     return
   }
@@ -164,13 +202,17 @@ function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> 
 /** These describe the settings, or that evidence is lacking. */
 const LIVE: readonly Finding['kind'][] = ['not_enforcing', 'nothing_fenced_yet']
 
+const isLive = (finding: Finding) =>
+  LIVE.includes(finding.kind) ||
+  (finding.kind === 'condition' && finding.event === 'config_warning')
+
 function* findingsEnd(look: Look, evidence: Evidence): Iterable<Verdict> {
   const { overview, ledger, alerts, now } = look
   const isEvidence = (entry: Entry) => !works(entry) || entry.answer === 'slow'
   if (!ledger.visible.some((entry) => isEvidence(entry) && !evidence.unexpired.includes(entry)))
     return
   const recent = evidence.unexpired.filter(isEvidence)
-  for (const finding of overview.findings.filter(({ kind }) => !LIVE.includes(kind))) {
+  for (const finding of overview.findings.filter((one) => !isLive(one))) {
     const last = 'until' in finding ? finding.until : 'at' in finding ? finding.at : undefined
     const isOld = last !== undefined && now - Date.parse(last) > SURELY_ENDED_MS
     yield ['ended', recent.length > 0 && !isOld, JSON.stringify(finding)]
@@ -178,15 +220,19 @@ function* findingsEnd(look: Look, evidence: Evidence): Iterable<Verdict> {
   if (recent.length === 0) yield ['ended', alerts.length === 0, alerts.join('\n')]
 }
 
-function* refusalsAreCounted({ overview, ledger, step, now }: Look): Iterable<Verdict> {
+/** The records of a replica that was stopped or idle for longer than `history.keep` may be gone. */
+const KEPT_MS = 29 * DAY
+
+function* refusalsAreCounted(look: Look): Iterable<Verdict> {
+  const { overview, ledger, step, now } = look
   const { visible } = ledger
   const rows = overview.routes.flatMap(({ refusals }) => refusals)
-  const listed = sum(rows.map(({ count }) => count))
+  const listed = listedIn(look)
   // A new route is the remedy for a write that had none.
   const isRemedied = (entry: Entry) =>
     entry.route === NONE && !isTokenless(entry) && !ledger.hasKeptRoute(entry)
   const due = visible.filter(
-    (one) => isWrite(one) && isRefused(one) && now - one.at < 7 * DAY && !isRemedied(one),
+    (one) => isWrite(one) && isRefused(one) && now - one.at < KEPT_MS && !isRemedied(one),
   )
   const most = visible.filter((one) => one.who !== 'reader' && (isRefused(one) || !one.hasArrived))
   const facts = `${listed} are listed or counted, of at least ${due.length} and at most ${most.length}`
@@ -196,9 +242,10 @@ function* refusalsAreCounted({ overview, ledger, step, now }: Look): Iterable<Ve
     yield ['listedBeyondLimits', holds, facts]
 
   const advice = overview.findings.find((one) => one.kind === 'not_enforcing')
-  const observed = visible.filter(
-    (one) => one.isObserved && ledger.hasKept(one, ({ observesJobs }) => observesJobs),
-  )
+  const observed = visible
+    .filter((one) => one.isObserved && isWrite(one) && !isRemedied(one))
+    .filter((one) => ledger.hasKept(one, (settings) => ledger.observes(one.to, settings)))
+    .filter((one) => isRefused(one) || ledger.hasKeptRoute(one))
   if (observed.length === 0) return
   const refused = observed.filter((one) => isRefused(one) && now - one.at < DAY).length
   const isCounted =
@@ -210,33 +257,51 @@ function* refusalsAreCounted({ overview, ledger, step, now }: Look): Iterable<Ve
   ]
 }
 
-function* totalsAreKept(look: Look, previous: Look | undefined): Iterable<Verdict> {
-  const { ledger, overview, step } = look
-  const { visible } = ledger
-  const total = sum(overview.routes.map(({ writes }) => writes))
-  const least = visible.filter((one) => isWrite(one) && ledger.hasKeptRoute(one)).length
-  const most = visible.filter(({ who }) => who !== 'reader').length
-  yield ['totals', total >= least && total <= most, `${total} writes, of ${least} to ${most}`]
-  for (const { route, fenced } of overview.routes) {
-    const worked = visible.filter((one) => one.route === route && works(one))
-    const kept = worked.filter((one) => ledger.hasKeptRoute(one))
-    const facts = `${fenced} writes to ${route} are said to have worked, of ${worked.length}`
-    yield ['totals', fenced >= kept.length && fenced <= worked.length, facts]
-  }
+function* invalidRequestsAreCounted(look: Look, { fresh }: Evidence): Iterable<Verdict> {
+  const isInvalid = ({ who }: Entry) => who === 'invalid'
+  const [least, most] = [
+    fresh.filter(isInvalid).length,
+    look.ledger.visible.filter(isInvalid).length,
+  ]
+  const stated = sum(
+    look.overview.findings.map((one) => (one.kind === 'invalid_requests' ? one.count : 0)),
+  )
+  const facts = `${stated} are counted, of ${least} to ${most}`
+  if (least + stated > 0) yield ['invalidListed', stated >= least && stated <= most, facts]
+}
 
-  const stale = Number(
-    /([\d,]+) stale writes? w\w+ refused/.exec(look.text)?.[1]?.replaceAll(',', '') ?? 0,
+function* totalsAreKept(look: Look, previous: Look | undefined): Iterable<Verdict> {
+  const { ledger, overview, text, step, now } = look
+  const { visible } = ledger
+  const compare = (what: string, stated: number, entries: readonly Entry[]): Verdict => {
+    const least = entries.filter((one) => isWrite(one) && now - one.at < KEPT_MS).length
+    const facts = `${stated} ${what} are stated, of ${least} to ${entries.length}`
+    return ['totals', stated >= least && stated <= entries.length, facts]
+  }
+  const total = sum(overview.routes.map(({ writes }) => writes))
+  yield compare(
+    'writes',
+    total,
+    visible.filter(({ who }) => who !== 'reader'),
+  )
+  yield compare(
+    'successes',
+    sum(overview.routes.map(({ fenced }) => fenced)),
+    visible.filter(works),
   )
   if (look.isCalm) {
+    const stale = /([\d,]+) stale writes? w\w+ refused/.exec(text)?.[1] ?? '0'
     const refused = visible.filter((one) => isStale(one) && !one.isObserved)
-    const kept = refused.filter((one) => ledger.hasKeptRoute(one))
-    const facts = `${stale} stale writes are said to be refused, of ${refused.length}`
-    yield ['totals', stale >= kept.length && stale <= refused.length, facts]
+    yield compare('stale writes', Number(stale.replaceAll(',', '')), refused)
   }
 
   if (previous === undefined || step.kind !== 'wait' || step.ms < 8 * DAY) return
-  const earlier = sum(previous.overview.routes.map(({ writes }) => writes))
-  yield ['totalsKept', total >= earlier, `${earlier} writes have become ${total}`]
+  const [before, after] = [listedIn(previous), listedIn(look)]
+  if (before > 0) yield ['totalsKept', after >= before, `${before} refusals have become ${after}`]
+}
+
+function listedIn({ overview }: View): number {
+  return sum(overview.routes.flatMap(({ refusals }) => refusals.map(({ count }) => count)))
 }
 
 function sum(numbers: readonly number[]): number {

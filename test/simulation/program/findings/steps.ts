@@ -21,6 +21,8 @@ export interface Sequence {
   readonly hasCatchAll: boolean
   readonly hasSettle: boolean
   readonly observesJobs: boolean
+  /** The proxy has `--observe`. */
+  readonly observesAll: boolean
   readonly steps: readonly Step[]
 }
 
@@ -72,6 +74,7 @@ export function drawSequence(random: Random): Sequence {
     // Replicas must have it.
     hasSettle: random.chance(0.3) || replicas > 1,
     observesJobs: random.chance(0.15),
+    observesAll: random.chance(0.12),
     steps,
   }
 }
@@ -84,7 +87,9 @@ function success(to: Place, count: number): Requests {
 function drawEpisode(random: Random, replicas: number): Step[] {
   const some = <T>(counts: [number, ...number[]], draw: () => T) =>
     Array.from({ length: random.pick(counts) }, draw)
-  const troubles = some([1, 1, 1, 2, 3], () => drawRequests(random, replicas))
+  const troubles = random.chance(0.1)
+    ? drawFlood(random)
+    : some([1, 1, 1, 2, 3], () => drawRequests(random, replicas))
   const events = some([0, 1, 1, 2], () => drawEvent(random, replicas))
   const wait = (ms: number): Step => ({ kind: 'wait', ms })
   const reload = (change: Partial<Settings>): Step => ({ kind: 'reload', change })
@@ -98,6 +103,16 @@ function drawEpisode(random: Random, replicas: number): Step[] {
     [reload(remedies), success('/jobs', 1), success('/v2/jobs', 1)],
   ])
   return [...troubles, ...events, ...ending, ...some([0, 1], () => success('/jobs', 1))]
+}
+
+/** More paths or senders than the records list, of which a new route would cover only the last few. */
+function drawFlood(random: Random): Requests[] {
+  const who = random.pick(['owner', 'tokenless'] as const)
+  const varies = random.pick(['path', 'sender'] as const)
+  return [
+    { ...success('/other', 130), who, varies },
+    { ...success('/v2/jobs', 3), who, varies },
+  ]
 }
 
 function drawRequests(random: Random, replicas: number): Requests {
@@ -114,7 +129,12 @@ function drawRequests(random: Random, replicas: number): Requests {
     { who: 'reader', answer: 'down', count: 1 },
     { who: 'former' },
     { who: 'former', count: 30, ownerEvery: random.pick([1, 10]) },
-    { who: random.pick(['former', 'reset']), count: 60 },
+    { who: 'former', count: 200, gapMs: undefined },
+    {
+      who: random.pick(['former', 'reset']),
+      count: 60,
+      gapMs: random.pick([undefined, 2 * MINUTE]),
+    },
     { who: 'tokenless' },
     { who: 'tokenless', ...many },
     { to: random.pick(['/v2/jobs', '/other']), ...(random.chance(0.3) && many) },
