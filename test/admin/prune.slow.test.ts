@@ -213,6 +213,16 @@ test('below_floor needs action from three scopes on, and ends with their marks o
   assert.equal(await finding(), undefined)
 })
 
+test('status does not advise a reset while the floor refuses all writes', async (t) => {
+  const { send, proxy } = await afterPrune(t)
+  for (let job = 101; job <= 130; job++) await send(job, 1)
+  const overview = await getJson<Overview>(proxy(), '/overview')
+  assert.ok(overview.findings.some(({ kind }) => kind === 'writes_refused'))
+  const advice = JSON.stringify(overview.findings.map((one) => describeFinding(one, overview)))
+  assert.match(advice, /higher generation/)
+  assert.doesNotMatch(advice, /reset the marks/)
+})
+
 test('below_floor also reports what an observed route would refuse', async (t) => {
   const { send, finding } = await afterPrune(t, { routes: [{ ...ROUTE, mode: 'observe' }] })
   await send(7, 1)

@@ -63,6 +63,11 @@ const NEEDS_NO_FENCE: Advice = {
 
 export function remedyReason(refused: Refusals | WritesRefused, overview: Overview): Advice[] {
   const { route, reason } = refused
+  // That finding has the remedy for such writes, and no reset helps.
+  const isLockedOut = overview.findings.some(
+    ({ kind, severity }) => kind === 'below_floor' && severity === 'action',
+  )
+  if (reason === 'stale' && isLockedOut) return []
   const { uncorrected, example }: Partial<Refusals> = 'example' in refused ? refused : {}
   const who = uncorrected ? listFirst(uncorrected.map(nameWriter)) : nameWriters(refused)
   const patterns = overview.routes.find((one) => one.route === route && one.declare)?.declare
