@@ -1,10 +1,12 @@
+import { once } from 'node:events'
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import { mkdir, stat } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { dirname, resolve } from 'node:path'
 import { within, type Clock } from '../base/clock.ts'
 import { codeOf } from '../base/errors.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
-import { shortSocketPath, SOCKET } from './socket-path.ts'
+import { shortSocketPath } from './socket-path.ts'
 
 /** A hanging disk must not block startup. */
 export const FOLDER_WITHIN_MS = 1_000
@@ -18,6 +20,8 @@ export class AdminListeners {
   readonly #socket: Server
   /** Requests that arrived on the socket. No request content can forge this. */
   readonly #fromSocket = new WeakSet<IncomingMessage>()
+  /** Where the socket was created. Undefined if there is none. */
+  #path: string | undefined
   #isClosed = false
 
   constructor(handler: RequestListener) {
@@ -33,7 +37,7 @@ export class AdminListeners {
   }
 
   /** Creates the socket in `folder`. Rejects with a message for the operator. */
-  async openSocket(folder: string, clock: Clock): Promise<void> {
+  async openSocket(folder: string, clock: Clock, { isAbsolute = false } = {}): Promise<void> {
     let failure: unknown
     const making = makeFolder(resolve(folder)).catch((error: unknown) => void (failure = error))
     if (!(await within(clock, FOLDER_WITHIN_MS, making))) {
@@ -41,22 +45,22 @@ export class AdminListeners {
     }
     if (failure instanceof Error)
       throw new ListenError(`cannot create the directory ${folder} (${failure.message})`)
-    const short = shortSocketPath(folder)
+    const short = shortSocketPath(folder, { isAbsolute })
     // Node removes the socket by this path when the server closes.
     this.#socket.once('close', () => short.release())
     await listen(this.#socket, { path: short.path }, true)
+    this.#path = short.path
   }
 
-  /** Creates the socket again if its file is gone. After a failure, the next call tries again. */
-  async reopenSocket(folder: string, clock: Clock): Promise<void> {
-    const isGone = await stat(resolve(folder, SOCKET)).then(
-      () => false,
-      (error: unknown) => codeOf(error) === 'ENOENT',
-    )
-    if (!isGone) return
+  /** Creates the socket again if nobody listens at its path. Returns false if that has failed. */
+  async reopenSocket(folder: string, clock: Clock): Promise<boolean> {
+    if (this.#path !== undefined && !(await isVacant(this.#path))) return true
+    this.#path = undefined
     await closeServer(this.#socket)
-    await this.openSocket(folder, clock).catch(() => undefined)
+    // The working directory may have been deleted too.
+    await this.openSocket(folder, clock, { isAbsolute: true }).catch(() => undefined)
     if (this.#isClosed) await closeServer(this.#socket)
+    return this.#socket.listening
   }
 
   /** Closes all connections, whatever their clients do. */
@@ -79,6 +83,19 @@ async function makeFolder(folder: string): Promise<void> {
   } catch (error) {
     // Another process may have been faster.
     if (!(await isThere())) throw error
+  }
+}
+
+/** Whether the file is gone, or is a socket that no process listens on. */
+async function isVacant(path: string): Promise<boolean> {
+  const client = connect(path)
+  try {
+    await once(client, 'connect')
+    return false
+  } catch (error) {
+    return ['ENOENT', 'ECONNREFUSED'].includes(codeOf(error) ?? '')
+  } finally {
+    client.destroy()
   }
 }
 

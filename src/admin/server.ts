@@ -19,8 +19,8 @@ export interface Admin {
   readonly server: Server
   /** Opens the socket in the data directory. A failure is logged, and the proxy runs without the socket. */
   openSocket(): Promise<void>
-  /** Opens the socket again if its file is gone. After a failure, the admin port still works. */
-  reopenSocket(): Promise<void>
+  /** Opens the socket again if nobody listens at its path. Returns false if that has failed. */
+  reopenSocket(): Promise<boolean>
   close(): Promise<void>
 }
 

@@ -16,11 +16,12 @@ export interface ShortPath {
 }
 
 /** A path to the admin socket that fits the kernel's limit. Throws if there is none, or the directory cannot be opened. */
-export function shortSocketPath(folder: string): ShortPath {
+export function shortSocketPath(folder: string, { isAbsolute = false } = {}): ShortPath {
   const absolute = resolve(folder, SOCKET)
   const nearby = `./${relative(process.cwd(), absolute)}`
   // The shorter one comes first, because this user may be unable to enter the parents of the working directory.
-  const path = Buffer.byteLength(nearby) < Buffer.byteLength(absolute) ? nearby : absolute
+  const isShorter = Buffer.byteLength(nearby) < Buffer.byteLength(absolute)
+  const path = isShorter && !isAbsolute ? nearby : absolute
   if (Buffer.byteLength(path) <= MAX_BYTES) return { path, release: () => undefined }
   if (!existsSync(DESCRIPTORS)) {
     throw new Error(

@@ -14,6 +14,8 @@ export class StoreFiles {
   readonly #conditions: Conditions
   readonly #admin: Admin
   #change: string | undefined
+  /** The admin socket may have gone with the directory. One that is moved back has a dead socket. */
+  #mayLackSocket = false
   #isStopped = false
 
   constructor(store: EmbeddedStore, conditions: Conditions, admin: Admin) {
@@ -35,8 +37,11 @@ export class StoreFiles {
     for (;;) {
       await sleep(POLL_MS, undefined, { ref: false })
       if (this.#isStopped) return
-      // The socket may have gone with the directory, and the backup needs it. The deletion has had time to finish.
-      if (this.#change !== undefined) await this.#admin.reopenSocket()
+      // The backup needs the socket. A deletion has had time to finish.
+      if (this.#mayLackSocket) {
+        const hasEnded = this.#change === undefined
+        if ((await this.#admin.reopenSocket()) && hasEnded) this.#mayLackSocket = false
+      }
       await this.#check()
     }
   }
@@ -46,6 +51,7 @@ export class StoreFiles {
   }
 
   #report(change: string | undefined): void {
+    if (change !== undefined) this.#mayLackSocket = true
     if (change === this.#change || this.#isStopped) return
     this.#change = change
     if (change === undefined) {

@@ -1,6 +1,6 @@
 /** What can lose marks in silence is reported, and ends with its remedy. */
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
+import { existsSync, renameSync, rmSync } from 'node:fs'
 import { copyFile, rename, rm, truncate, utimes } from 'node:fs/promises'
 import { test, type TestContext } from 'node:test'
 import { leased, release } from '../../lease/asks.ts'
@@ -70,6 +70,31 @@ test('after the data directory is deleted, a backup still has every mark', async
   await it.restart({}, {}, () => copyFile(backup, `${it.data}/fence.db`))
   await expectConditions(it)
   assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 409)
+})
+
+const untilBackupWorks = (t: TestContext, it: Stage) =>
+  until(async () => (await it.run(`backup ${await temporaryFolder(t)}/backup.db`)).code === 0)
+
+test('the commands work again after the data directory is moved back', async (t) => {
+  const it = await afterWrites(t)
+  const away = `${await temporaryFolder(t)}/data`
+  await rename(it.data, away)
+  await until(() => existsSync(`${it.data}/admin.sock`))
+  rmSync(it.data, { recursive: true })
+  renameSync(away, it.data)
+  await untilBackupWorks(t, it)
+  assert.ok(!(await conditionsOf(it)).includes(CHANGED))
+})
+
+test('a backup works after the working directory is deleted with the data in it', async (t) => {
+  const [before, it] = [process.cwd(), await afterWrites(t)]
+  t.after(() => process.chdir(before))
+  process.chdir(it.data)
+  await it.restart()
+  await rm(it.data, { recursive: true, maxRetries: 20 })
+  await until(() => existsSync(`${it.data}/admin.sock`))
+  process.chdir(before)
+  await untilBackupWorks(t, it)
 })
 
 const loseStore = (it: Stage) => it.restart(undefined, {}, () => rm(`${it.data}/fence.db`))
