@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
-import { open, readdir, rm, type FileHandle } from 'node:fs/promises'
-import { join } from 'node:path'
+import { access, open, readdir, rm, type FileHandle } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import type { EmbeddedStore } from '../store/store.ts'
 
@@ -15,7 +15,12 @@ export interface Backup {
  * left behind if the reader fails. Rejects with a `StoreError`.
  */
 export async function createBackup(store: EmbeddedStore, folder: string): Promise<Backup> {
-  const path = join(folder, `${PREFIX}${randomUUID()}`)
+  // A relative path leads nowhere once the working directory is deleted. The absolute one has the new admin socket.
+  const found = await access(folder).then(
+    () => folder,
+    () => resolve(folder),
+  )
+  const path = join(found, `${PREFIX}${randomUUID()}`)
   let file: FileHandle
   try {
     await store.backup(path)

@@ -15,7 +15,7 @@ export async function getJson<T>(proxy: Pick<TestProxy, 'adminPort'>, where: str
 
 /** One request to the admin socket in the data directory of a proxy. */
 export function requestSocket(
-  proxy: Pick<TestProxy, 'config'>,
+  proxy: { readonly config: { readonly data: string } },
   target: string,
   body?: object,
   method = body === undefined ? 'GET' : 'POST',

@@ -5,6 +5,7 @@ import { copyFile, rename, rm, truncate, utimes } from 'node:fs/promises'
 import { test, type TestContext } from 'node:test'
 import { leased, release } from '../../lease/asks.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
+import { requestSocket } from '../ask.ts'
 import { conditionsOf, expectConditions } from './conditions.ts'
 import { HOUR, JOBS, stage, type Stage } from './stage.ts'
 
@@ -72,9 +73,6 @@ test('after the data directory is deleted, a backup still has every mark', async
   assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 409)
 })
 
-const untilBackupWorks = (t: TestContext, it: Stage) =>
-  until(async () => (await it.run(`backup ${await temporaryFolder(t)}/backup.db`)).code === 0)
-
 test('the commands work again after the data directory is moved back', async (t) => {
   const it = await afterWrites(t)
   const away = `${await temporaryFolder(t)}/data`
@@ -82,19 +80,21 @@ test('the commands work again after the data directory is moved back', async (t)
   await until(() => existsSync(`${it.data}/admin.sock`))
   rmSync(it.data, { recursive: true })
   renameSync(away, it.data)
-  await untilBackupWorks(t, it)
+  const folder = await temporaryFolder(t)
+  await until(async () => (await it.run(`backup ${folder}/backup.db`)).code === 0)
   assert.ok(!(await conditionsOf(it)).includes(CHANGED))
 })
 
 test('a backup works after the working directory is deleted with the data in it', async (t) => {
-  const [before, it] = [process.cwd(), await afterWrites(t)]
+  const [before, it] = [process.cwd(), await stage(t)]
+  const work = await temporaryFolder(t)
   t.after(() => process.chdir(before))
-  process.chdir(it.data)
-  await it.restart()
-  await rm(it.data, { recursive: true, maxRetries: 20 })
-  await until(() => existsSync(`${it.data}/admin.sock`))
-  process.chdir(before)
-  await untilBackupWorks(t, it)
+  process.chdir(work)
+  await it.restart({ data: 'data' })
+  await rm(work, { recursive: true, maxRetries: 20 })
+  await until(() => existsSync(`${work}/data/admin.sock`))
+  const response = await requestSocket({ config: { data: `${work}/data` } }, '/backup')
+  assert.equal(response.status, 200, response.body)
 })
 
 const loseStore = (it: Stage) => it.restart(undefined, {}, () => rm(`${it.data}/fence.db`))
