@@ -37,14 +37,13 @@ export function countedWrites(evidence: Recorded): CountedWrite[][] {
       const known = tokenless.filter((one) => withToken.has(one.sender) || withToken.has(one.path))
       return { counted: [...counted, ...known].map(locate), stale: stale.map(locate) }
     })
-    const stale = groupBy(
+    const counted = lists.flatMap((list) => list.counted)
+    const stale = withoutRetries(
       inOrder(lists.flatMap((list) => list.stale)),
-      ({ scope }) => `${scope}`,
-    ).flatMap((ofScope) =>
-      withoutRetries(ofScope, Math.max(anyOwnerAt, owners.get(ofScope[0].scope) ?? 0)),
+      (scope) => Math.max(anyOwnerAt, owners.get(scope) ?? 0),
+      latest(counted.filter(({ result }) => result === WORKED).map(({ until }) => until)),
     )
-    const writes = inOrder([...lists.flatMap(({ counted }) => counted), ...stale])
-    return withoutWaits(writes, longestWaitMs(config))
+    return withoutWaits(inOrder([...counted, ...stale]), longestWaitMs(config))
   })
 }
 
@@ -60,21 +59,39 @@ export function laterThan<T extends RecentWrite>(writes: readonly T[], at: numbe
 /**
  * A former owner's retries are the fence at work, as long as the scope's owner also writes. That is certain for the
  * stale writes before the owner's last write. Those after it could also come from the only workers that are left, as
- * after a reset of the lock service.
+ * after a reset of the lock service. `workedAt` is the route's last success.
  */
-function withoutRetries<T extends StaleWrite>(ofScope: readonly T[], ownerAt: number): T[] {
-  const earlierTokens = new Set(
-    ofScope.filter(({ since }) => since <= ownerAt).map(({ token }) => token),
+function withoutRetries<T extends StaleWrite>(
+  stale: readonly T[],
+  ownerAtOf: (scope: number) => number,
+  workedAt: number,
+): T[] {
+  const scopes = groupBy(stale, ({ scope }) => `${scope}`).map((ofScope) => {
+    const ownerAt = ownerAtOf(ofScope[0].scope)
+    const earlierTokens = new Set(
+      ofScope.filter(({ since }) => since <= ownerAt).map(({ token }) => token),
+    )
+    const later = after(ofScope, ownerAt)
+    return { ownerAt, later, first: later.filter(({ token }) => !earlierTokens.has(token)) }
+  })
+  // The workers that are left may spread their writes over many scopes.
+  const areAllStale = areTooMany(scopes.flatMap(({ first }) => after(first, workedAt)))
+  return scopes.flatMap(({ ownerAt, later, first }) => {
+    const hasLasted = later.some(({ until }) => until - ownerAt > OWNER_WRITES_MS)
+    const isFarBelow = first.some((one) => one.isFarBelow)
+    return areAllStale || areTooMany(first) || hasLasted || isFarBelow ? later : []
+  })
+}
+
+function after<T extends RecentWrite>(writes: readonly T[], at: number): T[] {
+  return laterThan(
+    writes.filter(({ until }) => until > at),
+    at,
   )
-  const later = laterThan(
-    ofScope.filter(({ until }) => until > ownerAt),
-    ownerAt,
-  )
-  if (later.some(({ until }) => until - ownerAt > OWNER_WRITES_MS)) return later
-  const first = later.filter(({ token }) => !earlierTokens.has(token))
-  const areRetries =
-    sumBy(first, ({ count }) => count) <= MAX_FIRST_RETRIES && !first.some((one) => one.isFarBelow)
-  return areRetries ? [] : later
+}
+
+function areTooMany(retries: readonly RecentWrite[]): boolean {
+  return sumBy(retries, ({ count }) => count) > MAX_FIRST_RETRIES
 }
 
 /** A new owner that waits for older writes has not failed, unless it waits for longer than the settings allow. */

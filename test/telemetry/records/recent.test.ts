@@ -148,6 +148,19 @@ test('the first retries of a former owner are no alarm, but tokens that have beg
   assert.deepEqual(problems(reset), ['warning writes_refused 20/20 stale'])
 })
 
+test('first retries add up across scopes, until a write to the route works', () => {
+  const [reset, busy] = [new Recorded(), new Recorded()]
+  const jobs = Array.from({ length: 40 }, (_, job) => `/jobs/${job}`)
+  for (const job of jobs) send(reset, 1, 200, job)
+  for (const job of jobs) send(reset, 5, 'stale', job)
+  assert.deepEqual(problems(reset), ['warning writes_refused 200/200 stale'])
+  for (const job of jobs) {
+    send(busy, 1, 200, job)
+    send(busy, 5, 'stale', job)
+  }
+  assert.deepEqual(problems(busy), [])
+})
+
 test('the owner of another scope excuses no stale write', () => {
   const it = new Recorded()
   for (let i = 0; i < 10; i++) {
