@@ -74,6 +74,16 @@ export function adviceOn(findings: readonly Finding[], overview: Overview): Advi
 function isRepetition(finding: Finding, all: readonly Finding[]): boolean {
   if (finding.kind === 'writes_failing' && finding.reason === 'unreachable')
     return all.some(({ kind }) => kind === 'api_unreachable')
+  if (finding.kind === 'nothing_fenced_yet')
+    return all.some(({ kind }) => kind === 'writes_failing' || kind === 'writes_refused')
+  if (finding.kind === 'condition' && finding.event === 'config_changed') {
+    return all.some(
+      (other) =>
+        other.kind === 'condition' &&
+        other.event === 'reload_failed' &&
+        other.replica === finding.replica,
+    )
+  }
   if (finding.kind !== 'refusals' || finding.handling !== 'refused') return false
   // Only the note has the remedy for these.
   if (finding.reads !== undefined && finding.reads.length > 0) return false

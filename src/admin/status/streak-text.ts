@@ -49,12 +49,15 @@ export function failing(finding: ApiFailing, now: number): Described {
   const { routes, reason } = finding
   const where =
     routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
-  const what =
-    reason === 'unreachable' ? 'Check that the API is running.' : 'Check the log of the API.'
+  // Until the API responds again, `api_unreachable` is shown instead.
+  const [title, what] =
+    reason === 'unreachable'
+      ? ['Writes have failed at the API.', 'Repeat the failed writes, if their workers have not.']
+      : ['Writes fail at the API.', 'Check the log of the API.']
   return {
-    title: 'Writes fail at the API.',
+    title,
     text: describeCounts(finding, `to ${where}`, now),
-    advice: [{ what, why: 'This finding ends when such writes work again.' }],
+    advice: [{ what, why: 'This finding ends at the latest when five writes in a row work.' }],
   }
 }
 
