@@ -45,7 +45,11 @@ function nameAlike({ method, path }: PossibleRead): string {
 
 /** Completes "make the worker send …". */
 export function nameHeaders(launch: Launch | undefined, name: string): string {
-  return `the headers "Fencing-Token-Scope: ${readable(name)}" and "${launch?.tokenHeader ?? 'Fencing-Token'}: TOKEN"`
+  return `the headers "Fencing-Token-Scope: ${readable(name)}" and "${tokenHeaderOf(launch)}: TOKEN"`
+}
+
+function tokenHeaderOf(launch: Launch | undefined): string {
+  return launch?.tokenHeader ?? 'Fencing-Token'
 }
 
 export function nameAllowed(patterns: readonly string[]): string {
@@ -73,7 +77,7 @@ export function remedyReason(refused: Refusals | WritesRefused, overview: Overvi
   const patterns = overview.routes.find((one) => one.route === route && one.declare)?.declare
   const remedy =
     (patterns && remedyDeclared(reason, who, patterns, overview)) ??
-    remedyAny(reason, who, overview.leases, uncorrected?.[0] ?? example)
+    remedyAny(reason, who, overview, uncorrected?.[0] ?? example)
   // The routes of the file may be meant for these requests.
   return reason === 'missing'
     ? [...moveIntoFile(overview.launch), remedy, NEEDS_NO_FENCE]
@@ -123,7 +127,7 @@ function remedyDeclared(
 function remedyAny(
   reason: string,
   who: string,
-  hasLeases: boolean,
+  { launch, leases }: Overview,
   example?: WriteExample,
 ): Advice {
   const request = example === undefined ? 'such a request' : nameRequest(example)
@@ -131,9 +135,9 @@ function remedyAny(
     case 'missing':
       return {
         what: `Make ${who} send a token.`,
-        why: hasLeases
+        why: leases
           ? 'Start the program with fencing-proxy run, or acquire a lease in it.'
-          : 'Take it from your lock service. Or start the proxy with --leases, and the program with fencing-proxy run.',
+          : `Take it from your lock service, and send it in the header ${tokenHeaderOf(launch)}. Or start the proxy with --leases, and the program with fencing-proxy run.`,
       }
     case 'malformed':
       return {
