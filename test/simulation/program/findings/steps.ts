@@ -124,7 +124,7 @@ function drawRequests(random: Random, replicas: number): Requests {
     { answer: random.pick([401, 404, 409]) },
     { answer: random.pick([401, 500]), count: 30, ownerEvery: 14 },
     { answer: random.pick([500, 503, 'reset', 'down']) },
-    { answer: random.pick([500, 'down'] as const), count: 30, gapMs: MINUTE },
+    { answer: random.pick<500 | 'down'>([500, 'down']), count: 30, gapMs: MINUTE },
     { answer: random.pick(['slow', 'hang']), count: 1 },
     { who: 'reader', answer: 'down', count: 1 },
     { who: 'former' },
