@@ -171,7 +171,8 @@ function* countsAreTrue({ overview, ledger }: Look, evidence: Evidence): Iterabl
 function reasonsOf(entry: Entry): string[] {
   const { answer } = entry
   const atApi = answer === 'down' ? 'unreachable' : answer === 'hang' ? 'timeout' : String(answer)
-  if (!isRefused(entry)) return [atApi]
+  // The first write after a stop of the API may meet a connection that is closing.
+  if (!isRefused(entry)) return answer === 'down' ? [atApi, 'reset'] : [atApi]
   const atFence = isStale(entry) ? 'stale' : isTokenless(entry) ? 'missing' : 'unmatched'
   return entry.isObserved ? [atFence, atApi] : [atFence]
 }
