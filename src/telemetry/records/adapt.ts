@@ -40,21 +40,33 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
 /** The new routes treat the writes of this group differently. */
 export function forgetGroup(
   record: RouteRecord,
-  { reason, example, since, until }: RefusalGroup,
+  { reason, example, count, since, until }: RefusalGroup,
 ): void {
   // Without a route, only writes with a token count. Those that were forwarded have the API's result.
   const isAlike = (result: string) =>
     record.route === NO_ROUTE ? example.hasToken : result === reason
-  forget(record, (one) => isAlike(one.result) && one.until >= since && one.since <= until)
+  forget(record, (one) => isAlike(one.result) && one.until >= since && one.since <= until, count)
 }
 
-function forget(record: RouteRecord, isOutdated: (write: RecentWrite) => boolean): void {
+/** Forgets at most `limit` writes, because those of other groups may look alike. */
+function forget(
+  record: RouteRecord,
+  isOutdated: (write: RecentWrite) => boolean,
+  limit = Infinity,
+): void {
+  let left = limit
+  function shorten<T extends RecentWrite>(writes: readonly T[]): T[] {
+    return writes.flatMap((write) => {
+      const forgotten = isOutdated(write) ? Math.min(write.count, left) : 0
+      left -= forgotten
+      return forgotten < write.count ? [{ ...write, count: write.count - forgotten }] : []
+    })
+  }
   const { counted, stale, tokenless } = recentOf(record)
-  const isKept = (write: RecentWrite) => !isOutdated(write)
   record.recent = {
-    counted: counted.filter(isKept),
-    stale: stale.filter(isKept),
-    tokenless: tokenless.filter(isKept),
+    counted: shorten(counted),
+    stale: shorten(stale),
+    tokenless: shorten(tokenless),
   }
   record.refusals = undefined
 }
