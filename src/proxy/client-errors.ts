@@ -37,11 +37,18 @@ export function refuseUnparsed(
   connection.stopAccepting()
   const requestId = randomUUID()
   const details = { requestId, detail: refusal.detail }
-  if (connection.newest?.req.complete === false) {
+  const { newest } = connection
+  if (newest?.req.complete === false) {
     // The error is in a body, whose request is counted when it ends.
-    if (error.code !== 'HPE_INVALID_EOF_STATE') {
-      logRefusal(telemetry, socket, refusal)
-      recordInvalid(telemetry, connection.newest.req, refusal.detail)
+    const isInvalid = error.code !== 'HPE_INVALID_EOF_STATE'
+    if (isInvalid) logRefusal(telemetry, socket, refusal)
+    if (connection.owesResponse) {
+      // If the head came in the same read, a microtask is about to send its refusal.
+      queueMicrotask(() => {
+        if (isInvalid && !newest.headersSent) recordInvalid(telemetry, newest.req, refusal.detail)
+        connection.endAfterResponses()
+      })
+      return
     }
   } else if (socket.bytesRead > 0) {
     // A connection without any input is a health check, or a spare one of a load balancer.

@@ -13,6 +13,7 @@ import {
   startUpstream,
   temporaryFolder,
   until,
+  write,
   type Overrides,
   type TestProxy,
 } from '../support/harness.ts'
@@ -90,6 +91,15 @@ test('a request with an invalid chunk is logged, and counted once', async (t) =>
   await until(() => proxy.events('access').length > 0)
   assert.match(String(proxy.events('request_refused')[0]?.['reason']), /chunk size/)
   assert.equal(await proxy.metric('fencing_requests_total'), 1)
+})
+
+test('a refused write gets its response although its first chunk cannot be parsed', async (t) => {
+  const proxy = await start(t)
+  await write(proxy.port, 2)
+  const stale = `${head(1, 'Transfer-Encoding: chunked')}x\r\n`
+  const missing = stale.replace(/Fencing-Token: 1\r\n/i, '')
+  assert.match(await responseTo(t, proxy, stale), /^HTTP\/1.1 409/)
+  assert.match(await responseTo(t, proxy, missing), /^HTTP\/1.1 428/)
 })
 
 test('TLS on a plain port is reported', async (t) => {

@@ -62,6 +62,12 @@ test('a body that cannot be parsed counts as an invalid request', async (t) => {
   assert.deepEqual([request?.method, request?.hasToken, request?.count], ['PUT', true, 1])
 })
 
+test('a request with an invalid head and an invalid body counts once', async (t) => {
+  const it = await stage(t)
+  await sendRaw(it, put('/jobs/17/state', 'Transfer-Encoding: gzip\r\n'))
+  assert.equal((await findInvalid(it))?.count, 1)
+})
+
 test('a scanner’s requests are only a note, and are counted across a reload and a restart', async (t) => {
   const it = await stage(t)
   await it.send('PUT /jobs/17/state', 1)
