@@ -127,3 +127,13 @@ describe('slow writes', { concurrency: true }, () => {
     assert.equal(await proxy.metric('fencing_settle_exceeded_total'), 0)
   })
 })
+
+test('a pause of the proxy that outlasts responseTimeout is not counted', async (t) => {
+  const limits = { ...settleFor(1_000), upstream: { responseTimeoutMs: 1_000 } }
+  const it = await start(t, limits, (res) =>
+    // The upstream shares the proxy's thread.
+    res.end(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_200)),
+  )
+  assert.equal((await write(it.port, 41)).status, 200)
+  assert.deepEqual([it.events('settle_too_short'), await it.findings()], [[], []])
+})

@@ -151,13 +151,14 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
 
   uploaded(): void {
     this.#response.resetPausedMs()
+    this.#timeouts.processPausedMs = 0
     if (this.#phase === 'sending-rest') this.#complete(true)
     else this.#watchReader(true)
   }
 
   receive(received: Received): void {
     if (this.#phase === 'sending-rest') throw new Error('the upstream did not read the request')
-    this.#timeouts.touch()
+    this.#timeouts.received()
     const { heads, isComplete, keepsAlive } = received
     const head = heads.at(-1)
     if (head !== undefined && head.status >= 200 && (keepsAlive || !isComplete))
@@ -336,7 +337,8 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     const needsClient = sent === 'part' && this.#timeouts.awaited !== 'upstream'
     if (lastSentAt === undefined || needsClient) return undefined
     const now = performance.now()
-    return Math.max(0, Math.ceil(now - lastSentAt - this.#response.pausedMs(now)))
+    const pausedMs = this.#response.pausedMs(now) + this.#timeouts.processPausedMs
+    return Math.max(0, Math.ceil(now - lastSentAt - pausedMs))
   }
 
   /** Ends the exchange after a complete response. */

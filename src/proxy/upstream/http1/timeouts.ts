@@ -15,6 +15,8 @@ export class Timeouts {
   awaited: Awaited = 'client-body'
   lastActivityAt = performance.now()
   isAbandoned = false
+  /** The sum of the pauses of this process that `received` has noticed. */
+  processPausedMs = 0
   readonly #settings: ForwardSettings
   #upstreamMs: number
   readonly #deadlines: Pick<Deadlines<Waiting>, 'checkBy'>
@@ -41,6 +43,14 @@ export class Timeouts {
 
   touch(): void {
     this.lastActivityAt = performance.now()
+  }
+
+  /** Input from the upstream is read. If a timeout should have come first, this process was paused. */
+  received(): void {
+    const before = this.lastActivityAt
+    this.touch()
+    const silentMs = this.lastActivityAt - before
+    if (this.awaited === 'upstream' && silentMs > this.#upstreamMs) this.processPausedMs += silentMs
   }
 
   /** Ends the exchange within `responseTimeout`, even if the upstream keeps sending. */
