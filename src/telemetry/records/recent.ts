@@ -5,7 +5,6 @@
  * another replica. So these have lists of their own, and `src/admin/findings/counted-writes.ts` decides. Scopes, tokens,
  * senders and paths are only compared, so they are kept as hashes.
  */
-import { groupBy, sumBy } from '../../base/lists.ts'
 import type { Token } from '../../base/token.ts'
 import { failureOf, type Unenforced, type WriteEvent } from '../write-event.ts'
 import { LastSeen } from './last-seen.ts'
@@ -72,7 +71,8 @@ export class RecentRecorder<Write extends Request> {
     if (result === undefined) return
     const recent = (record.recent ??= createRecentWrites())
     if (result === 'stale' || result === 'superseded') {
-      if (recent.stale.push(staleWrite(event, result, at)) >= MAX_LENGTH) this.compact(recent)
+      if (recent.stale.push(staleWrite(event, result, at)) >= MAX_LENGTH)
+        recent.stale = this.#compactStale(recent.stale)
     } else if (catchAll.has(event.route) && !hasToken && event.kind === 'refused') {
       this.#addTokenless(recent, write, result, at)
     } else {
@@ -81,10 +81,9 @@ export class RecentRecorder<Write extends Request> {
   }
 
   compact(recent: RecentWrites): void {
-    const isAfterOwner = ({ scope, until }: StaleWrite) => until > this.#owners.get(scope)
-    recent.counted = compact(withoutEarlySuccesses(recent.counted), ({ result }) => result)
-    recent.stale = compact(recent.stale, (one) => `${one.result} ${one.scope} ${isAfterOwner(one)}`)
-    recent.tokenless = compact(recent.tokenless, (one) => `${one.result} ${one.sender} ${one.path}`)
+    recent.counted = compactCounted(recent.counted)
+    recent.stale = this.#compactStale(recent.stale)
+    recent.tokenless = compactTokenless(recent.tokenless)
   }
 
   /** Also forgets the hashes from before `since`. */
@@ -97,9 +96,17 @@ export class RecentRecorder<Write extends Request> {
     for (const [key, at] of withToken) this.#withToken.add(key, at)
   }
 
+  /** The key is a 32-bit integer, because a string would cost more than all the rest of a write's record. */
+  #compactStale(writes: StaleWrite[]): StaleWrite[] {
+    return compact(writes, ({ result, scope, until }) => {
+      const isAfterOwner = until > this.#owners.get(scope)
+      return (scope << 2) | (result === 'stale' ? 2 : 0) | (isAfterOwner ? 1 : 0)
+    })
+  }
+
   #addCounted(recent: RecentWrites, result: string, at: number): void {
     if (recent.counted.push({ result, count: 1, since: at, until: at }) >= MAX_LENGTH)
-      this.compact(recent)
+      recent.counted = compactCounted(recent.counted)
   }
 
   #addTokenless(recent: RecentWrites, write: Write, result: string, at: number): void {
@@ -108,7 +115,8 @@ export class RecentRecorder<Write extends Request> {
     // A scanner cannot displace a write that is known to count.
     if (this.#withToken.get(sender) > 0 || this.#withToken.get(path) > 0)
       this.#addCounted(recent, result, at)
-    else if (recent.tokenless.push(one) >= MAX_LENGTH) this.compact(recent)
+    else if (recent.tokenless.push(one) >= MAX_LENGTH)
+      recent.tokenless = compactTokenless(recent.tokenless)
   }
 
   #noteOwner({ write }: WriteEvent | Unenforced, at: number): void {
@@ -180,6 +188,14 @@ function isFarBelow(token: Token, mark: Token): boolean {
   return 2n * token < mark && mark - token > 10n
 }
 
+function compactCounted(writes: RecentWrite[]): RecentWrite[] {
+  return compact(withoutEarlySuccesses(writes), ({ result }) => result)
+}
+
+function compactTokenless(writes: TokenlessWrite[]): TokenlessWrite[] {
+  return compact(writes, ({ result, sender, path }) => `${result} ${sender} ${path}`)
+}
+
 /** Before the last `RECENT_WRITES`, only the last success and the failures after it matter. */
 function withoutEarlySuccesses(writes: RecentWrite[]): RecentWrite[] {
   const last = writes.findLastIndex(
@@ -188,15 +204,18 @@ function withoutEarlySuccesses(writes: RecentWrite[]): RecentWrite[] {
   return writes.slice(Math.max(0, last))
 }
 
-/** Merges the items with the same key, except for the last `RECENT_WRITES`. */
-function compact<T extends RecentWrite>(writes: T[], keyOf: (write: T) => string): T[] {
-  const merged = groupBy(writes.slice(0, -RECENT_WRITES), keyOf).map((same) => ({
-    ...(same.at(-1) ?? same[0]),
-    count: sumBy(same, ({ count }) => count),
-    since: same[0].since,
-  }))
-  merged.sort((a, b) => a.until - b.until)
-  return [...merged.slice(-MAX_MERGED), ...writes.slice(-RECENT_WRITES)]
+/** Adds each item to the newest one with its key, except for the last `RECENT_WRITES`. */
+function compact<T extends RecentWrite>(writes: T[], keyOf: (write: T) => string | number): T[] {
+  const merged = new Map<string | number, T>()
+  for (const write of writes.slice(0, -RECENT_WRITES).reverse()) {
+    const key = keyOf(write)
+    const newest = merged.get(key)
+    if (newest !== undefined) {
+      newest.count += write.count
+      newest.since = write.since
+    } else if (merged.size < MAX_MERGED) merged.set(key, write)
+  }
+  return [...merged.values()].reverse().concat(writes.slice(-RECENT_WRITES))
 }
 
 /** Without its query and its digits, so that paths that differ in a number are equal. */

@@ -35,11 +35,17 @@ interface Reason {
  */
 export class RefusalTable {
   readonly #reasons = new Map<string, Reason>()
+  /** Building the keys is costly, and in a flood most writes are like the one before. */
+  #last: { group: RefusalGroup; reason: Reason; sender: Sender | undefined } | undefined
 
   /** Takes ownership of `group`. */
   add(group: RefusalGroup, keep: Keep = (same) => same): void {
-    const reason = this.#reasonOf(group)
-    const sender = group.rest === 'senders' ? undefined : findSender(reason, group)
+    if (this.#last === undefined || !hasSameSender(this.#last.group, group)) {
+      const reason = this.#reasonOf(group)
+      const sender = group.rest === 'senders' ? undefined : findSender(reason, group)
+      this.#last = { group, reason, sender }
+    }
+    const { reason, sender } = this.#last
     if (sender === undefined) {
       const key = routeKey(group)
       reason.others.set(key, addToOthers(reason.others.get(key), group, 'senders', keep))
@@ -52,6 +58,7 @@ export class RefusalTable {
   take(): RefusalGroup[] {
     const groups = this.all()
     this.#reasons.clear()
+    this.#last = undefined
     return groups
   }
 
@@ -89,6 +96,18 @@ export function hasUnlisted({ rest, count }: RefusalGroup): boolean {
 
 export function routeKey({ route, isPass }: RouteKey): string {
   return `${isPass} ${route}`
+}
+
+/** Whether both belong to the same `Reason`, and to the same `Sender` in it. */
+function hasSameSender(one: RefusalGroup, other: RefusalGroup): boolean {
+  return (
+    one.reason === other.reason &&
+    one.handling === other.handling &&
+    one.route === other.route &&
+    one.isPass === other.isPass &&
+    one.rest === other.rest &&
+    one.example.sender === other.example.sender
+  )
 }
 
 /** Undefined if the sender is new, and there is no room for it. */
