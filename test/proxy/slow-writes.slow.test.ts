@@ -100,11 +100,12 @@ describe('slow writes', { concurrency: true }, () => {
     const began = performance.now()
     const socket = connect(it.port, '127.0.0.1').pause()
     socket.write(`${HEAD}\r\n`)
+    await until(() => chunks > 0)
     // The client reads only when all buffers have been full for two seconds.
     for (let unchanged = 0; unchanged < 20;) {
       const before = chunks
       await sleep(100)
-      unchanged = chunks === before && chunks > 0 ? unchanged + 1 : 0
+      unchanged = chunks === before ? unchanged + 1 : 0
     }
     it.upstream.seen[0]?.res.end()
     await once(socket.resume(), 'close')
