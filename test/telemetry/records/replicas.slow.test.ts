@@ -19,7 +19,11 @@ const overviewOf = (proxy: TestProxy) => getJson<Overview>(proxy, '/overview')
 /** Waits for these findings, because a busy machine can make a replica late. */
 async function expect(proxy: TestProxy, ...expected: string[]): Promise<Overview> {
   let overview = await overviewOf(proxy)
-  const found = () => overview.findings.map(({ severity, kind }) => `${severity} ${kind}`)
+  // The short times of the harness cause a warning about the configuration.
+  const found = () =>
+    overview.findings
+      .filter((one) => one.kind !== 'condition' || one.event !== 'config_warning')
+      .map(({ severity, kind }) => `${severity} ${kind}`)
   await until(async () => {
     overview = await overviewOf(proxy)
     return overview.replicas.length === 1 && found().join() === expected.join()
