@@ -138,7 +138,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     const word = readingWord(write.method, write.target)
     if (word !== undefined && hasToken) this.#readsWithToken.add(word)
     if (disposition !== 'fenced' && isRefusal(result)) {
-      this.#addRefusal(record, result, disposition, write, settings)
+      this.#addRefusal(record, result, disposition, write, settings, now)
       if (disposition === 'refused' && !STALE.has(result))
         record.refusals = extendStreak(record.refusals, result, now)
     }
@@ -163,9 +163,10 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
 
   /** An observed write was still open when a newer owner's write began. */
   recordOverlap(write: Write, route: string, settings: RecordSettings): void {
-    const record = this.#recordOf(route, false, this.#now())
+    const now = this.#now()
+    const record = this.#recordOf(route, false, now)
     this.hasChanged = true
-    this.#addRefusal(record, OVERLAPPED, 'observed', write, settings)
+    this.#addRefusal(record, OVERLAPPED, 'observed', write, settings, now)
   }
 
   /** Call it after each exchange with the upstream, also for reads. */
@@ -373,14 +374,15 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     return record
   }
 
+  /** `now` must be that of the recent write, because `forgetGroup` finds it by its time. */
   #addRefusal(
     { route, isPass }: RouteKey,
     reason: string,
     disposition: RefusalGroup['handling'],
     write: Write,
     settings: RecordSettings,
+    now: number,
   ): void {
-    const now = this.#now()
     const group = {
       route,
       isPass,

@@ -120,6 +120,16 @@ test('writes without a route count only if they have a token, until a route cove
   assert.deepEqual(problems(it), ['warning nothing_fenced_yet'])
 })
 
+test('a new route ends the finding, also if the clock has moved while a write was recorded', () => {
+  const it = working()
+  let { now } = it
+  Object.defineProperty(it, 'now', { get: () => now++, set: () => undefined })
+  send(it, 20, 'unmatched', '/v2/jobs/1')
+  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  send(it, 1, 200, '/v2/jobs/1')
+  assert.deepEqual(problems(it), [])
+})
+
 test('stale writes count unless the owner of their scope also writes, at any replica', () => {
   for (const token of [1, 41]) {
     const afterReset = working()
