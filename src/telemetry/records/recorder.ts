@@ -133,7 +133,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     record.until = now
     countResult(record, result, 1)
     if (result === 'stale') this.belowFloor.record(event.write, now)
-    if (disposition === 'observed') record.observed++
+    if (event.kind === 'observed') record.observed++
     if (isCurrent) this.#recent.add(record, write, event, hasToken, settings.catchAll, now)
     const word = readingWord(write.method, write.target)
     if (word !== undefined && hasToken) this.#readsWithToken.add(word)

@@ -64,7 +64,7 @@ export interface RouteRecord extends RouteKey {
   until: number
   /** How many writes had each result. */
   results: Record<string, number>
-  /** How many were forwarded while the route observed. */
+  /** How many came while the route observed, even if the upstream could not be reached. */
   observed: number
   /** How many passed the fence and got a status below 400. 0.3.0 counts up to 499. */
   fenced: number

@@ -127,13 +127,13 @@ function* faultsNeedAction(look: Look, evidence: Evidence): Iterable<Verdict> {
     yield ['staleForwarded', needs('stale_forwarded', 'mark_too_high'), '']
 }
 
-/** The proxy records a request a moment before its client has the response. */
+/** The proxy records a request a moment before its client has the response, or after that if it only observes. */
 const LATENCY_MS = 50
 
 function* countsAreTrue({ overview, ledger }: Look, evidence: Evidence): Iterable<Verdict> {
   for (const finding of overview.findings) {
     if (!('count' in finding && 'until' in finding)) continue
-    const since = 'since' in finding ? Date.parse(finding.since) : 0
+    const since = 'since' in finding ? Date.parse(finding.since) - LATENCY_MS : 0
     const until = Date.parse(finding.until) + LATENCY_MS
     const most = ledger.visible.filter((one) => !works(one) && one.at >= since && one.at <= until)
     const facts = `${most.length} requests have failed in the time of ${JSON.stringify(finding)}`
@@ -154,9 +154,11 @@ function* countsAreTrue({ overview, ledger }: Look, evidence: Evidence): Iterabl
     yield ['reasons', areReasonsTrue, JSON.stringify(finding)]
 
     if (finding.replica !== undefined || finding.isLocal === true) continue
+    // A change of the routes may outdate any earlier write.
     const judged = evidence.judged
       .flat()
-      .filter((one) => isStated(one) && one.at > since + LATENCY_MS)
+      .filter((one) => isStated(one) && one.at > since + 2 * LATENCY_MS)
+      .filter((one) => ledger.hasKept(one, ({ hasV2 }) => hasV2))
     const worked = judged.filter(works).length
     const holds = judged.length - worked <= count && worked <= writes - count
     yield [
