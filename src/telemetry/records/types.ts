@@ -106,8 +106,8 @@ export interface RecentWrites {
 export interface RecentWrite {
   /** `WORKED`, `WAITED`, `CHECK_FAILED`, a refusal, the API's status, `reset` or `timeout`. */
   readonly result: string
-  readonly count: number
-  readonly since: number
+  count: number
+  since: number
   readonly until: number
 }
 

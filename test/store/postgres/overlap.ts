@@ -74,12 +74,14 @@ export async function overlappingPostgres(t: Lifetime, url: string, schema: stri
       started.push(running)
       await untilAllStop(started)
     }
-    for (let open = started; open.length > 0; await untilAllStop(open)) {
+    let open = started
+    while (open.length > 0) {
       // If all wait, PostgreSQL ends the deadlock with an error, which no serial order explains.
       await Promise.race(open.map(({ result }) => result))
       const next = open.find(({ hasReturned }) => hasReturned)
       await next?.client.query('COMMIT')
       open = open.filter((each) => each !== next)
+      await untilAllStop(open)
     }
     return Promise.all(started.map(({ result }) => result))
   }
