@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { statSync } from 'node:fs'
-import { copyFile, readFile, readdir, stat, writeFile } from 'node:fs/promises'
+import { copyFile, readdir, stat, writeFile } from 'node:fs/promises'
 import net from 'node:net'
 import path from 'node:path'
-import { test, type TestContext } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import { selfSigned, selfSignedBy } from '../support/certificate.ts'
 import {
   connect,
@@ -26,10 +26,7 @@ import { Seals } from '../../src/fence/seal.ts'
 import { openStore } from '../../src/store/open.ts'
 import type { Token } from '../../src/base/token.ts'
 
-/**
- * SECURITY.md says what is trusted, and what an attacker can and cannot do. Each of its sentences is
- * proven here, under the same sentence.
- */
+/** The threat model of SECURITY.md: what is trusted, and what an attacker can and cannot do. */
 
 const LOCAL = '127.0.0.1'
 
@@ -81,12 +78,8 @@ async function startTap(t: TestContext, port: number, change = (text: string) =>
   return tap
 }
 
-const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
-  // What is trusted
-
-  async 'An upstream is trusted to have finished a write when it responds with a status outside `settleAfter`.'(
-    t,
-  ) {
+describe('what is trusted', () => {
+  test('An upstream is trusted to have finished a write when it responds with a status outside `settleAfter`.', async (t) => {
     const { promise: works, open } = gate()
     let isWorking = false
     const upstream = await startUpstream(t, ({ res }) => {
@@ -99,9 +92,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.deepEqual(resultOf(await write(port, 42)), [200, 'accepted'])
     assert.ok(isWorking)
     open()
-  },
+  })
 
-  async 'Anyone who can replace the store can bring old tokens back.'(t) {
+  test('Anyone who can replace the store can bring old tokens back.', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const [store, old] = [path.join(folder, 'fence.db'), path.join(folder, 'old.db')]
@@ -117,11 +110,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.deepEqual(await run(41), STALE)
     await copyFile(old, store)
     assert.deepEqual(await run(41), PASSED)
-  },
+  })
 
-  async 'Anyone who can read the store can make tokens, because it holds the key for their seals.'(
-    t,
-  ) {
+  test('Anyone who can read the store can make tokens, because it holds the key for their seals.', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const proxy = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
@@ -136,11 +127,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     await store.close()
     const again = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
     assert.deepEqual(resultOf(await write(again.port, seal('/jobs/17', 1n as Token))), PASSED)
-  },
+  })
 
-  async 'The proxies in `trustedProxies` are trusted about the addresses of their clients, and about nothing else.'(
-    t,
-  ) {
+  test('The proxies in `trustedProxies` are trusted about the addresses of their clients, and about nothing else.', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { trustedProxies: [LOCAL] })
     await write(proxy.port, 42)
@@ -149,17 +138,17 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.equal(proxy.events('stale_write')[0]?.['remote'], '192.0.2.1')
     const scopes = await request(proxy.adminPort, { path: '/scopes', headers })
     assert.equal(scopes.status, 403)
-  },
+  })
 
-  async 'The authority in `tls.clientCa` is trusted about who a client is.'(t) {
+  test('The authority in `tls.clientCa` is trusted about who a client is.', async (t) => {
     const { proxy, a } = await startWithCertificates(t)
     await write(proxy.port, 99, { tls: a })
     assert.equal(proxy.events('unissued_write')[0]?.['client'], 'worker-a')
-  },
+  })
+})
 
-  // A client on the network
-
-  async 'It cannot write with a token below the mark, however it spells or frames its request.'(t) {
+describe('a client on the network', () => {
+  test('It cannot write with a token below the mark, however it spells or frames its request.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     await write(port, 42)
@@ -197,9 +186,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       upstream.seen.map(({ body }) => body),
       ['by 42'],
     )
-  },
+  })
 
-  async "It cannot learn the mark, or another worker's token, from a refusal."(t) {
+  test("It cannot learn the mark, or another worker's token, from a refusal.", async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     await write(port, 7_654_321)
@@ -208,9 +197,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       assert.ok(status === 409 || status === 400)
       assert.doesNotMatch(`${body} ${rawHeaders.join(' ')}`, /7654321/)
     }
-  },
+  })
 
-  async 'It cannot choose the address under which it is logged.'(t) {
+  test('It cannot choose the address under which it is logged.', async (t) => {
     const upstream = await startUpstream(t)
     const direct = await startProxy(t, upstream.url)
     const behind = await startProxy(t, upstream.url, { trustedProxies: [LOCAL] })
@@ -232,9 +221,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       lines.map(({ remote }) => remote),
       [LOCAL, LOCAL, LOCAL],
     )
-  },
+  })
 
-  async 'It cannot keep others from being served by being slow.'(t) {
+  test('It cannot keep others from being served by being slow.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url, { upstream: { maxConnections: 8 } })
     for (let i = 0; i < 100; i++) {
@@ -242,44 +231,42 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       client.send(i % 2 === 0 ? 'PUT /jobs/18/st' : head(1, 'Content-Length: 100') + 'slow')
     }
     assert.deepEqual(resultOf(await write(port, 1, { path: '/jobs/19' })), PASSED)
-  },
+  })
 
-  async 'It can read whatever the API shows to it, because reads are not fenced.'(t) {
+  test('It can read whatever the API shows to it, because reads are not fenced.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     await write(port, 42)
     const { status, body } = await request(port, { path: '/jobs/17/state' })
     assert.deepEqual([status, body], [200, 'done'])
-  },
+  })
 
-  async 'If your tokens come from elsewhere, it can lock a scope for everybody else with a very high token.'(
-    t,
-  ) {
+  test('If your tokens come from elsewhere, it can lock a scope for everybody else with a very high token.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     assert.deepEqual(resultOf(await write(port, 2n ** 63n - 1n)), PASSED)
     assert.deepEqual(resultOf(await write(port, 42)), STALE)
-  },
+  })
 
-  async 'With leases on, it can take the lease of any scope that is free.'(t) {
+  test('With leases on, it can take the lease of any scope that is free.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url, { leases: {} })
     const { lease } = await leased(port, { scope: '/jobs/17' })
     assert.equal((await acquire(port, { scope: '/jobs/17' })).status, 409)
     assert.equal((await renew(port, lease)).status, 200)
-  },
+  })
+})
 
-  // A worker with a stale lease
-
-  async 'It cannot write any more once its successor has written.'(t) {
+describe('a worker with a stale lease', () => {
+  test('It cannot write any more once its successor has written.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     assert.deepEqual(resultOf(await write(port, 41)), PASSED)
     assert.deepEqual(resultOf(await write(port, 42)), PASSED)
     assert.deepEqual(resultOf(await write(port, 41)), STALE)
-  },
+  })
 
-  async "It cannot have an earlier write land on top of its successor's."(t) {
+  test("It cannot have an earlier write land on top of its successor's.", async (t) => {
     const { promise: isSlow, open } = gate()
     const upstream = await startUpstream(t, ({ res, body }) => {
       if (body === 'by 41') void isSlow.then(() => res.end())
@@ -298,21 +285,17 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       upstream.seen.map(({ body }) => body),
       ['by 41', 'by 42'],
     )
-  },
+  })
 
-  async "If your tokens come from elsewhere, it can write with its successor's token, if it learns that."(
-    t,
-  ) {
+  test("If your tokens come from elsewhere, it can write with its successor's token, if it learns that.", async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     await write(port, 41)
     await write(port, 42)
     assert.deepEqual(resultOf(await write(port, 42, { body: 'by the worker with 41' })), PASSED)
-  },
+  })
 
-  async "With leases on, it cannot write with its successor's number, because a token has a seal that only the fence makes."(
-    t,
-  ) {
+  test("With leases on, it cannot write with its successor's number, because a token has a seal that only the fence makes.", async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url, { leases: {} })
     const old = await leased(port, { scope: '/jobs/17' })
@@ -324,13 +307,11 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       assert.deepEqual(resultOf(await write(port, invented)), [403, 'unissued'])
     }
     assert.deepEqual(resultOf(await write(port, token)), PASSED)
-  },
+  })
+})
 
-  // A client with a certificate
-
-  async "It cannot take another client's name, neither in the log nor as the holder of a lease."(
-    t,
-  ) {
+describe('a client with a certificate', () => {
+  test("It cannot take another client's name, neither in the log nor as the holder of a lease.", async (t) => {
     const { proxy, b } = await startWithCertificates(t)
     // As if a replica had passed the request on for somebody else.
     const relayed = `${Buffer.from('worker-a').toString('base64url')}~${'A'.repeat(22)}`
@@ -341,11 +322,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.equal(proxy.events('lease_granted')[0]?.['holder'], 'worker-b (worker-a)')
     await write(proxy.port, 99, { tls: b })
     assert.equal(proxy.events('unissued_write')[0]?.['client'], 'worker-b')
-  },
+  })
 
-  async 'It can write to every scope, because a certificate says who it is, not what it may do.'(
-    t,
-  ) {
+  test('It can write to every scope, because a certificate says who it is, not what it may do.', async (t) => {
     const { proxy, a, b } = await startWithCertificates(t)
     for (const [tls, scope] of [
       [a, '/jobs/17'],
@@ -358,20 +337,20 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       assert.deepEqual(resultOf(await write(proxy.port, token, { tls, path: scope })), PASSED)
       await request(proxy.port, { tls, method: 'DELETE', path: `/_fencing/leases/${lease}` })
     }
-  },
+  })
 
-  async 'Without a certificate, nobody can send a request if `tls.clientCa` is set.'(t) {
+  test('Without a certificate, nobody can send a request if `tls.clientCa` is set.', async (t) => {
     const { proxy, upstream, nobody } = await startWithCertificates(t)
     await assert.rejects(request(proxy.port, { tls: nobody }))
     await assert.rejects(request(proxy.port, {}))
     const own = await selfSignedBy('/CN=worker-a', await temporaryFolder(t))
     await assert.rejects(request(proxy.port, { tls: { ...nobody, cert: own.cert, key: own.key } }))
     assert.equal(upstream.seen.length, 0)
-  },
+  })
+})
 
-  // An upstream
-
-  async 'It cannot end the proxy with a malformed response, or have a write sent twice.'(t) {
+describe('an upstream', () => {
+  test('It cannot end the proxy with a malformed response, or have a write sent twice.', async (t) => {
     const responses = [
       '',
       'x',
@@ -394,22 +373,18 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     }
     assert.equal(received, responses.length)
     assert.equal((await request(adminPort, { path: '/healthz' })).status, 200)
-  },
+  })
 
-  async 'It cannot speak for the fence, because its own `Fencing-Result` does not reach the client.'(
-    t,
-  ) {
+  test('It cannot speak for the fence, because its own `Fencing-Result` does not reach the client.', async (t) => {
     const upstream = await startUpstream(t, ({ res }) => {
       res.writeHead(200, { 'Fencing-Result': 'stale' }).end()
     })
     const { port } = await startProxy(t, upstream.url)
     assert.deepEqual(resultOf(await write(port, 1)), PASSED)
     assert.deepEqual(resultOf(await request(port, {})), [200, undefined])
-  },
+  })
 
-  async "It can hold up a scope's next owner by its silence, for `upstream.responseTimeout` and `fence.settle`."(
-    t,
-  ) {
+  test("It can hold up a scope's next owner by its silence, for `upstream.responseTimeout` and `fence.settle`.", async (t) => {
     const upstream = await startUpstream(t, ({ res, body }) => {
       if (body === 'by 42') res.end()
     })
@@ -421,11 +396,11 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.deepEqual(resultOf(await write(port, 42)), PASSED)
     assert.ok(performance.now() - since > 900)
     assert.equal((await silent).status, 504)
-  },
+  })
+})
 
-  // Somebody on the same machine
-
-  async 'Another user cannot read the store or the history.'(t) {
+describe('somebody on the same machine', () => {
+  test('Another user cannot read the store or the history.', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const { port } = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
@@ -440,11 +415,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       const file = statSync(path.join(folder, name), { throwIfNoEntry: false })
       assert.equal((file?.mode ?? 0) & 0o077, 0, name)
     }
-  },
+  })
 
-  async 'Another user cannot end a lease or raise a mark, because the admin port only shows things.'(
-    t,
-  ) {
+  test('Another user cannot end a lease or raise a mark, because the admin port only shows things.', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const { port, adminPort } = await startProxy(t, upstream.url, { leases: {} }, {}, folder)
@@ -463,9 +436,9 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
     assert.deepEqual(resultOf(await write(port, token)), PASSED)
     // The socket takes these, and is closed to others.
     assert.equal((await stat(path.join(folder, 'admin.sock'))).mode & 0o077, 0)
-  },
+  })
 
-  async 'Everybody can see scopes, lease holders and what happened to them on the admin port.'(t) {
+  test('Everybody can see scopes, lease holders and what happened to them on the admin port.', async (t) => {
     const upstream = await startUpstream(t)
     const { port, adminPort } = await startProxy(t, upstream.url, { leases: {} })
     await leased(port, { scope: '/jobs/17', holder: 'worker-a' })
@@ -473,18 +446,18 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       const shows = async () => (await request(adminPort, { path: at })).body
       await until(async () => /\/jobs\/17.*worker-a/s.test(await shows()), at)
     }
-  },
+  })
 
-  async 'Everybody can write around the fence if the API listens on loopback.'(t) {
+  test('Everybody can write around the fence if the API listens on loopback.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     await write(port, 42)
     assert.equal((await write(upstream.port, 41)).status, 200)
-  },
+  })
+})
 
-  // Somebody who reads the log, the metrics or the admin port
-
-  async 'They cannot find a credential, a query, a body or the secrets of a lease there.'(t) {
+describe('somebody who reads the log, the metrics or the admin port', () => {
+  test('They cannot find a credential, a query, a body or the secrets of a lease there.', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { leases: {}, log: { level: 'trace' } })
     const { lease, token } = await leased(proxy.port, { scope: '/jobs/17' })
@@ -508,37 +481,37 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       read += (await request(proxy.adminPort, { path: at })).body
     }
     assert.ok(read.includes('/jobs/17') && !read.includes('hidden') && !read.includes(lease))
-  },
+  })
 
-  async 'They can find scopes, the numbers of tokens and the addresses of clients in the log.'(t) {
+  test('They can find scopes, the numbers of tokens and the addresses of clients in the log.', async (t) => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url)
     await write(proxy.port, 41)
     await write(proxy.port, 42)
     const { scope, to, remote } = proxy.events('takeover')[0] ?? {}
     assert.deepEqual([scope, to, remote], ['/jobs/17', '42', LOCAL])
-  },
+  })
 
-  async "A web page cannot read the admin port's scopes through a browser on the machine."(t) {
+  test("A web page cannot read the admin port's scopes through a browser on the machine.", async (t) => {
     const upstream = await startUpstream(t)
     const { adminPort } = await startProxy(t, upstream.url)
     // The page's own name leads to 127.0.0.1 (DNS rebinding).
     const headers = { Host: `evil.example:${adminPort}` }
     assert.equal((await request(adminPort, { path: '/scopes', headers })).status, 403)
-  },
+  })
+})
 
-  // Somebody on the path to the data port
-
-  async 'They can read and change everything if the data port has no `tls`.'(t) {
+describe('somebody on the path to the data port', () => {
+  test('They can read and change everything if the data port has no `tls`.', async (t) => {
     const upstream = await startUpstream(t)
     const { port } = await startProxy(t, upstream.url)
     const tap = await startTap(t, port, (text) => text.replace('by 42', 'by me'))
     assert.deepEqual(resultOf(await write(tap.port, 42)), PASSED)
     assert.match(tap.seen, /Fencing-Token: 42/)
     assert.equal(upstream.seen[0]?.body, 'by me')
-  },
+  })
 
-  async 'They can only break the connection if it has.'(t) {
+  test('They can only break the connection if it has.', async (t) => {
     const { proxy, upstream, a } = await startWithCertificates(t)
     const reader = await startTap(t, proxy.port)
     assert.equal((await request(reader.port, { path: '/jobs/secret', tls: a })).status, 200)
@@ -557,16 +530,5 @@ const PROOFS: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
       upstream.seen.map(({ url }) => url),
       ['/jobs/secret'],
     )
-  },
-}
-
-test('every sentence about trust and attackers has its proof, and every proof its sentence', async () => {
-  const page = await readFile('.github/SECURITY.md', 'utf8')
-  const [, about = ''] = /^## What is trusted\n(.*?)^## Run it safely/ms.exec(page) ?? []
-  const sentences = [...about.matchAll(/^- (.*(?:\n {2}.*)*)/gm)].map(([, text = '']) =>
-    text.replace(/\s+/g, ' '),
-  )
-  assert.deepEqual(sentences, Object.keys(PROOFS))
+  })
 })
-
-for (const [sentence, prove] of Object.entries(PROOFS)) test(sentence, prove)

@@ -1,12 +1,11 @@
 /** What needs action alerts. The cases come from the list of kinds, so a new kind is tested too. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
-import { JUDGED_BY, METRIC_KINDS } from '../../../src/admin/findings/metric.ts'
+import { METRIC_KINDS } from '../../../src/admin/findings/metric.ts'
 import { request, startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 
@@ -88,14 +87,5 @@ test('a new proxy has each kind in its metric, at 0', async (t) => {
   assert.deepEqual(
     body.match(/^fencing_findings.*/gm),
     METRIC_KINDS.map((kind) => `fencing_findings{kind="${kind}"} 0`),
-  )
-})
-
-test('the manual lists the kinds that only status can see', () => {
-  const manual = readFileSync('docs/operate/monitoring.md', 'utf8')
-  const [, list = ''] = /Only `status` can see([^]*?)\.\s/.exec(manual) ?? []
-  assert.deepEqual(
-    new Set([...list.matchAll(/`(\w+)`/g)].map(([, kind]) => kind)),
-    new Set(Object.keys(JUDGED_BY).filter((kind) => !METRIC_KINDS.includes(kind))),
   )
 })

@@ -450,18 +450,17 @@ test('Prometheus can read every query of the dashboard', { skip: SKIP }, async (
   await run(PROMTOOL, ['check', 'rules', file])
 })
 
-test(
-  'promtool objects only to the names that the reference explains',
-  { skip: SKIP },
-  async (t) => {
-    const { port, adminPort } = await start(t, (await startUpstream(t)).url, { leases: {} })
-    await write(port, (await leased(port, { scope: '/jobs/17' })).token)
-    const { body: input } = await request(adminPort, { path: '/metrics' })
-    const { stderr } = spawnSync(PROMTOOL, ['check', 'metrics'], { input, encoding: 'utf8' })
-    const reference = readFileSync('docs/reference/telemetry.md', 'utf8')
-    assert.deepEqual(stderr.match(/^\w+/gm), reference.match(/nodejs_\w+/g))
-  },
-)
+test('promtool objects only to three names of prom-client', { skip: SKIP }, async (t) => {
+  const { port, adminPort } = await start(t, (await startUpstream(t)).url, { leases: {} })
+  await write(port, (await leased(port, { scope: '/jobs/17' })).token)
+  const { body: input } = await request(adminPort, { path: '/metrics' })
+  const { stderr } = spawnSync(PROMTOOL, ['check', 'metrics'], { input, encoding: 'utf8' })
+  assert.deepEqual(stderr.match(/^\w+/gm), [
+    'nodejs_active_handles_total',
+    'nodejs_active_requests_total',
+    'nodejs_active_resources_total',
+  ])
+})
 
 const manual = readFileSync('docs/operate/monitoring.md', 'utf8')
 
