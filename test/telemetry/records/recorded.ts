@@ -1,10 +1,12 @@
 /** A recorder with real settings, and a clock that the test moves. Writes are direct calls. */
 import assert from 'node:assert/strict'
 import { conclude } from '../../../src/admin/findings/conclude.ts'
+import type { Evidence } from '../../../src/admin/findings/evidence.ts'
 import { countWrites } from '../../../src/admin/findings/route-table.ts'
 import type { Finding } from '../../../src/admin/findings/finding.ts'
 import { sumBy } from '../../../src/base/lists.ts'
 import type { Outcome } from '../../../src/base/outcome.ts'
+import type { WriteInfo } from '../../../src/base/sender.ts'
 import { parseToken } from '../../../src/base/token.ts'
 import { loadConfig } from '../../../src/config/config.ts'
 import { settleRuleOf } from '../../../src/config/settle.ts'
@@ -15,7 +17,7 @@ import { Routes } from '../../../src/routing/route.ts'
 import { createRecordSettings } from '../../../src/server/record-settings.ts'
 import { Recorder, type RecordedWrite } from '../../../src/telemetry/records/recorder.ts'
 import { NO_ROUTE, type Disposition, type Records } from '../../../src/telemetry/records/types.ts'
-import { forwarded, refused } from '../../../src/telemetry/write-event.ts'
+import { forwarded, refused, type Refused } from '../../../src/telemetry/write-event.ts'
 
 export const JOBS = '/jobs/{job}/**'
 export const OK: Outcome = { kind: 'responded', status: 200 }
@@ -23,14 +25,20 @@ export const OK: Outcome = { kind: 'responded', status: 200 }
 interface Write extends RecordedWrite {
   readonly path: string
   readonly sender: string
+  readonly proxy: string | undefined
 }
 
-interface Details {
+export interface Details {
   readonly sender?: string
+  /** See `Example`. */
+  readonly proxy?: string
   readonly outcome?: Outcome
-  /** Default: 41. The mark is 42. */
+  /** Default: 41 and 42. */
   readonly token?: number
-  readonly cause?: 'barrier_timeout'
+  readonly mark?: number
+  /** What else the fence says about it. */
+  readonly write?: Partial<WriteInfo>
+  readonly cause?: Refused['cause']
   readonly upstreamMs?: number
   /** Default: a token, unless the result is `missing`. */
   readonly headers?: RequestHeaders
@@ -39,7 +47,7 @@ interface Details {
 }
 
 export const NO_TOKEN = new RequestHeaders([])
-const TOKEN = new RequestHeaders(['Fencing-Token', '1'])
+export const TOKEN = new RequestHeaders(['Fencing-Token', '1'])
 
 const compiled = new Map<string, ReturnType<typeof load>>()
 
@@ -51,7 +59,9 @@ function compile(file: object) {
 }
 
 function load(text: string) {
-  const loaded = loadConfig({ env: {}, flags: {}, file: 'fencing.json', text })
+  const { observe, ...file } = JSON.parse(text) as { observe?: boolean }
+  const flags = observe === undefined ? {} : { observe }
+  const loaded = loadConfig({ env: {}, flags, file: 'fencing.json', text: JSON.stringify(file) })
   assert.ok(loaded.ok, JSON.stringify(loaded))
   const { config } = loaded
   const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' })
@@ -63,16 +73,17 @@ export class Recorded {
   settings: ReturnType<typeof compile>
   readonly recorder: Recorder<Write>
 
-  /** `file` are the settings of a file. Without `routes`, it has the route `JOBS`. */
+  /** `file` are the settings of a file, and the flag `observe`. Without `routes`, it has the route `JOBS`. */
   constructor(file: object = {}) {
     this.settings = compile(file)
     this.recorder = new Recorder<Write>(
       () => this.settings.recording,
-      ({ method, path, sender }) => ({
+      ({ method, path, sender, proxy }) => ({
         requestId: '',
         method,
         path,
         remote: sender,
+        ...(proxy && { proxy }),
         client: undefined,
         traceId: undefined,
       }),
@@ -86,10 +97,8 @@ export class Recorded {
   }
 
   /** `line` is a request such as `PUT /jobs/17`. */
-  record(line: string, result: string, handling: Disposition, details: Details = {}): void {
-    const { sender = '10.0.0.1', upstreamMs, settings = this.settings } = details
-    const { headers = result === 'missing' ? NO_TOKEN : TOKEN } = details
-    const { outcome = OK, token = 41, cause } = details
+  request(line: string, details: Details = {}): Write & { readonly route: string } {
+    const { sender = '10.0.0.1', proxy, headers = TOKEN, settings = this.settings } = details
     const [method = '', path = ''] = line.split(' ')
     const request = { method, path, isUpgrade: false }
     const route = settings.routes.routeOf(resolveExample(settings.routes, request))
@@ -98,20 +107,24 @@ export class Recorded {
       settle: settleRuleOf(settings.config, route.config),
     }
     const label = route?.label ?? NO_ROUTE
+    return { ...request, target: path, route: label, sender, proxy, headers, rules }
+  }
+
+  record(line: string, result: string, handling: Disposition, details: Details = {}): void {
+    const { headers = result === 'missing' ? NO_TOKEN : TOKEN, settings = this.settings } = details
+    const { outcome = OK, token = 41, mark = 42, cause, upstreamMs } = details
+    const request = this.request(line, { ...details, headers })
+    const { route, path } = request
     const scope = path.split('/').slice(0, 3).join('/')
-    const info = { route: label, scope, token: parseToken(`${token}`) ?? assert.fail() }
+    const info = { route, scope, token: parseToken(`${token}`) ?? assert.fail(), ...details.write }
     const decision =
       result === 'unknown' || result === 'unreachable' ? 'accepted' : (result as Refusal)
     const event =
       handling === 'refused'
-        ? refused(label, info, result as Refusal, { highest: parseToken('42') }, cause)
-        : forwarded(handling, label, info, decision, outcome, upstreamMs)
+        ? refused(route, info, result as Refusal, { highest: parseToken(`${mark}`) }, cause)
+        : forwarded(handling, route, info, decision, outcome, upstreamMs)
     this.now++
-    this.recorder.record(
-      { ...request, target: path, sender, headers, rules },
-      event,
-      settings.recording,
-    )
+    this.recorder.record(request, event, settings.recording)
     if (handling !== 'refused') this.recorder.recordExchange(outcome, settings.recording)
   }
 
@@ -121,6 +134,10 @@ export class Recorded {
   }
 
   conclude(...others: Records[]): Finding[] {
+    return conclude(this.evidence(...others))
+  }
+
+  evidence(...others: Records[]): Evidence {
     const { config, routes } = this.settings
     const reports = [this.recorder.read(), ...others].map((records, i) => ({
       records,
@@ -129,7 +146,7 @@ export class Recorded {
     }))
     const settings = { settleMs: 0, takeoverTimeoutMs: 0, responseTimeoutMs: 0 }
     const live = { replicas: [], busy: [], settings, settlingMs: 0 }
-    return conclude({ now: this.now, config, routes, reports, ...live })
+    return { now: this.now, config, routes, reports, ...live }
   }
 }
 

@@ -58,15 +58,3 @@ test('writes that were only counted stay counted after a reload, and leave it op
   it.now += 100 * DAY_MS
   assert.deepEqual(observed(it), [count, count, false])
 })
-
-test('a refusal ends when its sender has sent the request in a form that would pass', () => {
-  const it = new Recorded(OBSERVED)
-  it.record('PUT /jobs/1/state', 'missing', 'observed')
-  assert.deepEqual(it.findings(), ['warning not_enforcing', 'action refusals'])
-  it.record('PUT /jobs/2/state', 'accepted', 'observed', { sender: '10.0.0.2' })
-  assert.deepEqual(it.findings(), ['warning not_enforcing', 'warning refusals'])
-  it.record('PUT /jobs/2/state', 'accepted', 'observed')
-  assert.deepEqual(it.findings(), ['warning not_enforcing'])
-  it.record('PUT /jobs/1/state', 'missing', 'observed')
-  assert.deepEqual(it.findings(), ['warning not_enforcing', 'action refusals'])
-})

@@ -1,0 +1,190 @@
+/** The writes that were refused, or would be. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { RequestHeaders } from '../../../src/http/headers.ts'
+import { MAX_PATHS_PER_SENDER } from '../../../src/telemetry/records/refusal-table.ts'
+import { JOBS, NO_TOKEN, Recorded } from '../../telemetry/records/recorded.ts'
+import { factsOf, iso, play, replicas, restart } from './story.ts'
+
+const OBSERVED = { routes: [{ path: JOBS, mode: 'observe' }] }
+const FLAG = { observe: true }
+
+const ofRefusals = (it: Recorded, ...others: Recorded[]) =>
+  it
+    .findings(...others.map((other) => other.recorder.read()))
+    .filter((line) => / (refusals|no_route|stale_forwarded|writes_overlapped)$/.test(line))
+
+const from = (userAgent: string, ...more: string[]) => ({
+  headers: new RequestHeaders(['User-Agent', userAgent, ...more]),
+})
+
+test('a write needs action if it was forwarded, and enforcing would refuse it for good', () => {
+  for (const [file, path, result, handling, ...expected] of [
+    [OBSERVED, '/jobs/1', 'missing', 'observed', 'action refusals'],
+    [OBSERVED, '/jobs/1', 'stale', 'observed', 'action stale_forwarded'],
+    [OBSERVED, '/jobs/1', 'repeated', 'observed', 'action refusals'],
+    [OBSERVED, '/jobs/1', 'busy', 'observed', 'note refusals'],
+    [OBSERVED, '/jobs/1', 'unavailable', 'observed', 'note refusals'],
+    [OBSERVED, '/jobs/1', 'accepted', 'observed'],
+    [OBSERVED, '/jobs/1', 'missing', 'passed', 'note refusals'],
+    [FLAG, '/other', 'unmatched', 'observed', 'action no_route'],
+    [{}, '/jobs/1', 'missing', 'refused', 'note refusals'],
+    [{}, '/jobs/1', 'stale', 'refused'],
+    [{}, '/other', 'unmatched', 'refused', 'note no_route'],
+  ] as const) {
+    const it = new Recorded(file)
+    it.record(`PUT ${path}`, result, handling)
+    assert.deepEqual(ofRefusals(play(restart(it, file), '25h')), expected, `${handling} ${result}`)
+    assert.deepEqual(ofRefusals(play(it, '26h')), [])
+  }
+})
+
+test('a write that passes without a route is a warning if it has a token', () => {
+  const it = new Recorded({
+    unmatchedWrites: 'pass',
+    routes: [{ path: JOBS, missingScope: 'pass', declare: ['a'] }],
+  })
+  it.record('PUT /other', 'unmatched', 'passed', { headers: NO_TOKEN })
+  it.record('PUT /jobs/1', 'unscoped', 'passed')
+  assert.deepEqual(ofRefusals(it), ['note no_route', 'note refusals'])
+  it.record('PUT /other', 'unmatched', 'passed')
+  assert.deepEqual(ofRefusals(it), ['warning no_route', 'note no_route', 'note refusals'])
+})
+
+test('one refusal by a bug in the proxy is a warning', () => {
+  const it = play(new Recorded(), 'unavailable, 5 x 200', { cause: 'guarantee_check_failed' })
+  assert.deepEqual(it.findings(), ['warning refusals'])
+})
+
+test('a stale or overlapping write stays after later writes, and is a note once its route enforces', () => {
+  const it = new Recorded(OBSERVED)
+  it.record('PUT /jobs/1', 'stale', 'observed')
+  it.recorder.recordOverlap(it.request('PUT /jobs/1'), JOBS, it.settings.recording)
+  it.record('PUT /jobs/1', 'accepted', 'observed')
+  assert.deepEqual(ofRefusals(it), ['action stale_forwarded', 'action writes_overlapped'])
+  it.reload({ routes: [{ path: JOBS }, { path: '/files/{f}', mode: 'observe' }] })
+  assert.deepEqual(ofRefusals(it), ['note stale_forwarded', 'note writes_overlapped'])
+})
+
+test('an ambiguous write without a route needs action while no route enforces', () => {
+  const files = { path: '/files/{f}' }
+  for (const [file, expected] of [
+    [OBSERVED, 'action refusals'],
+    [{ routes: undefined, unmatchedWrites: 'pass', ...FLAG }, 'action refusals'],
+    [{ routes: [...OBSERVED.routes, files] }, 'note refusals'],
+    [{ routes: [{ ...files, mode: 'pass' }] }, 'note refusals'],
+  ] as const) {
+    const it = new Recorded(file)
+    it.record('PUT /a/../b', 'ambiguous', 'observed')
+    assert.deepEqual(ofRefusals(it), [expected], JSON.stringify(file))
+  }
+})
+
+test('a write without a route is judged again when the routes change', () => {
+  const other = { path: '/other/{id}' }
+  for (const [file, details, ...expected] of [
+    [{ routes: [other], ...FLAG }, {}],
+    [{ routes: [other], ...FLAG }, { headers: NO_TOKEN }, 'action refusals'],
+    [
+      { routes: [{ ...other, missingToken: 'pass' }], ...FLAG },
+      { headers: NO_TOKEN },
+      'note refusals',
+    ],
+    [{ routes: [{ ...other, mode: 'pass' }], ...FLAG }, { headers: NO_TOKEN }],
+    [{ routes: [{ path: '/files/{f}' }], ...FLAG }, {}, 'action no_route'],
+    [OBSERVED, {}, 'note no_route'],
+  ] as const) {
+    const it = new Recorded(FLAG)
+    it.record('PUT /other/1', 'unmatched', 'observed', details)
+    it.reload(file)
+    assert.deepEqual(ofRefusals(it), expected, JSON.stringify(file))
+  }
+})
+
+test('a refusal ends when its sender has sent the request in a form that would pass, at any replica', () => {
+  for (const [line, details, ...expected] of [
+    ['PUT /jobs/2/state', from('job')],
+    ['PUT /jobs/2/state', { ...from('job'), sender: '10.0.0.2' }, 'warning refusals'],
+    ['PUT /jobs/2/state', from('other'), 'action refusals'],
+    ['PUT /jobs/2/result', from('job'), 'action refusals'],
+    ['POST /jobs/2/state', from('job'), 'action refusals'],
+  ] as const) {
+    const [one, other] = replicas(OBSERVED)
+    one.record('PUT /jobs/1/state', 'missing', 'observed', from('job'))
+    other.record(line, 'accepted', 'observed', details)
+    assert.deepEqual(ofRefusals(one, restart(other, OBSERVED)), expected)
+    one.record('PUT /jobs/1/state', 'missing', 'observed', from('job'))
+    assert.deepEqual(ofRefusals(one, other), ['action refusals'])
+  }
+})
+
+test('no later write corrects those that were only counted, or a real refusal', () => {
+  const it = new Recorded(OBSERVED)
+  it.record('PUT /jobs/1/x0', 'malformed', 'refused')
+  for (const result of ['missing', 'accepted']) {
+    for (let i = 0; i < MAX_PATHS_PER_SENDER + 2; i++)
+      it.record(`PUT /jobs/1/x${i}`, result, 'observed')
+  }
+  assert.deepEqual(factsOf(it.conclude(), 'refusals', 'severity', 'count', 'uncorrected'), [
+    ['action', 2, []],
+    ['note', 1, undefined],
+  ])
+})
+
+test('each route and reason has one finding, with its count, its last write and five senders', () => {
+  const it = new Recorded({ routes: [{ path: JOBS }, { path: '/files/{f}' }], ...FLAG })
+  it.record('PROPFIND /jobs/1', 'missing', 'observed', { sender: 'reader' })
+  for (const sender of 'aabcdef') it.record('PUT /jobs/1', 'missing', 'observed', { sender })
+  const until = it.now
+  it.record('PUT /jobs/1', 'malformed', 'observed', { sender: 'g' })
+  it.record('PROPFIND /files/a', 'missing', 'observed', { sender: 'h' })
+  const facts = ['route', 'reason', 'count', 'until', 'senders', 'readingMethods']
+  assert.deepEqual(factsOf(it.conclude(), 'refusals', ...facts), [
+    [JOBS, 'missing', 8, iso(until), [...'abcde'], ['PROPFIND']],
+    [JOBS, 'malformed', 1, iso(until + 1), ['g'], []],
+    ['/files/{f}', 'missing', 1, iso(until + 2), ['h'], ['PROPFIND']],
+  ])
+})
+
+test('among the uncorrected writes, a program with many paths hides no other', () => {
+  const it = new Recorded(OBSERVED)
+  for (let i = 0; i < MAX_PATHS_PER_SENDER; i++)
+    it.record(`PUT /jobs/1/x${i}`, 'missing', 'observed', from('busy'))
+  it.record('PUT /jobs/1/nightly', 'missing', 'observed', from('rare'))
+  const { uncorrected = [] } = it.conclude().find((one) => 'uncorrected' in one) ?? {}
+  assert.deepEqual([uncorrected.length, uncorrected[1]?.path], [20, '/jobs/1/nightly'])
+})
+
+test('a request is offered a route that passes only if it may be a reader’s', () => {
+  for (const [line, result, details, ...expected] of [
+    ['POST /jobs/1/search', 'missing', {}, 'pass'],
+    ['POST /jobs/1/state', 'missing', {}],
+    ['POST /jobs/1/search', 'malformed', {}],
+    ['POST /jobs/1/search', 'unscoped', {}],
+    ['POST /jobs/1/search', 'unscoped', { headers: NO_TOKEN }, 'pass'],
+    ['POST /search', 'unmatched', { headers: NO_TOKEN }, 'pass'],
+  ] as const) {
+    const it = new Recorded(FLAG)
+    it.record(line, result, 'observed', details)
+    const reads = it.conclude().flatMap((one) => ('reads' in one && one.reads) || [])
+    assert.deepEqual(
+      reads.map(({ suggestion }) => suggestion.kind),
+      expected,
+      `${result} ${line}`,
+    )
+  }
+})
+
+test('writes without a route get a suggestion, and say whether they had tokens', () => {
+  for (const [file, details, isEnforcing, hasTokens] of [
+    [{ routes: [{ path: JOBS }, { path: '/files/{f}', mode: 'pass' }] }, {}, true, true],
+    [OBSERVED, { headers: NO_TOKEN }, false, false],
+  ] as const) {
+    const it = new Recorded(file)
+    it.record('PUT /users/1', 'unmatched', 'refused', { headers: NO_TOKEN })
+    it.record('PUT /users/2', 'unmatched', 'refused', details)
+    const found = it.conclude().find((one) => one.kind === 'no_route') ?? assert.fail()
+    assert.deepEqual([found.isEnforcing, found.hasTokens], [isEnforcing, hasTokens])
+    assert.match(found.suggestions[0]?.route ?? '', /\/users\//)
+  }
+})
