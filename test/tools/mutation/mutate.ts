@@ -1,4 +1,4 @@
-/** `npm run mutate`. Exit codes: 0 the run is complete, 1 it has failed, 2 a wrong argument. */
+/** `npm run mutate`. Exit codes: 0 the run is complete, 1 a file could not be mutated, 2 a wrong argument. */
 import { chmodSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import path from 'node:path'
@@ -89,11 +89,17 @@ async function mutate({ sources, concurrency }: ReturnType<typeof readArguments>
   Object.assign(process.env, { TMPDIR: scratch, CI: 'true' })
   // As in .ci/test.js.
   delete process.env['NODE_EXTRA_CA_CERTS']
+  const sandboxes = path.join(scratch, 'stryker')
   for (const source of sources) {
     print(`\nMutating ${source}`)
-    const mutants = await runStryker(createJob(source), path.join(scratch, 'stryker'), concurrency)
-    printSurvivors(source, mutants)
-    printCounts(source, mutants)
+    try {
+      const mutants = await runStryker(createJob(source), sandboxes, concurrency)
+      printSurvivors(source, mutants)
+      printCounts(source, mutants)
+    } catch (error) {
+      print(`${source}: not mutated. ${(error as Error).message}`)
+      process.exitCode = 1
+    }
   }
 }
 

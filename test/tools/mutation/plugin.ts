@@ -12,6 +12,7 @@ interface MutantRun {
 }
 
 interface TapRunner {
+  dryRun(options: { readonly coverageAnalysis: string }): Promise<object>
   mutantRun(options: MutantRun): Promise<object>
 }
 
@@ -28,6 +29,12 @@ function createRunner(options: { job: Job }, log: object): TapRunner {
   const { tests, results } = options.job
   const known = readResults(results)
   const runner = new tap.TapTestRunner(options, log, '__stryker__')
+  const dryRun = runner.dryRun.bind(runner)
+  // The runner reports coverage even if that is off. Stryker would then skip the mutants that only a thread reaches.
+  runner.dryRun = async (settings) => {
+    const result = await dryRun(settings)
+    return settings.coverageAnalysis === 'off' ? { ...result, mutantCoverage: undefined } : result
+  }
   const run = runner.mutantRun.bind(runner)
   runner.mutantRun = async (mutant) => {
     const before = known.get(mutant.activeMutant.id)

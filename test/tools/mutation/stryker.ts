@@ -42,9 +42,13 @@ const COPIED = [
   SQLITE_THREAD,
 ]
 
-const PRELOADED = ['fail-fast', 'children'].map(
-  (name) => `--import=./build/test/tools/mutation/${name}.js`,
-)
+/** Stryker fills in the last two. */
+const NODE_ARGS = [
+  '--test-reporter=tap',
+  'build/test/tools/mutation/run-test.js',
+  '{{hookFile}}',
+  '{{testFile}}',
+]
 
 const besideThis = (file: string) => fileURLToPath(new URL(file, import.meta.url))
 
@@ -61,7 +65,6 @@ export async function runStryker(
   concurrency: number,
 ): Promise<Mutant[]> {
   const { Stryker } = await importStryker<Core>('core')
-  const nodeArgs = ['--test-reporter=tap', ...PRELOADED]
   const stryker = new Stryker({
     job,
     mutate: [job.source],
@@ -69,7 +72,7 @@ export async function runStryker(
     plugins: [besideThis('plugin.js')],
     testRunner: 'resumable',
     reporters: ['resumable', 'progress-append-only'],
-    tap: { testFiles: job.tests.map(({ file }) => file), nodeArgs },
+    tap: { testFiles: job.tests.map(({ file }) => file), nodeArgs: NODE_ARGS },
     // Stryker sees what a test reaches only in the test's own thread.
     coverageAnalysis: runsApart(job) ? 'off' : 'perTest',
     // What is not copied, and the exceptions.
@@ -93,6 +96,7 @@ export async function runStryker(
 
 /** Whether the tests may run the source in another thread or process. */
 function runsApart({ source, tests }: Job): boolean {
-  if (!/^src\/(store\/sqlite|server|cli|admin)\//.test(source)) return false
+  if (/^src\/store\/(sqlite\/|maintenance)/.test(source)) return true
+  if (!/^src\/(server|cli|admin)\//.test(source)) return false
   return tests.some(({ file }) => /\.slow\.test\.js$|^build\/test\/system\//.test(file))
 }
