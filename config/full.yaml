@@ -105,7 +105,7 @@ token:
 # cors:
 #   origins: [https://app.example]
 
-# Unsafe behaviours that programs for the first release may need. See docs/upgrade/upgrading.md.
+# Unsafe behaviours that programs for 0.1.0 may need. See docs/upgrade/from-0.1.0.md.
 # legacy: [bare-tokens, marks-in-errors, any-lease-name, remote-scopes]
 
 store:
