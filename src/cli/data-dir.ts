@@ -13,6 +13,9 @@ export interface DataDirFlags {
   readonly data?: string | undefined
 }
 
+/** The help for `--data`, in a command that looks for a proxy's files. */
+export const DATA_HELP = `the data directory (default: ${DATA}, or else ${INSTALLED_DATA})`
+
 /** Whether a proxy has used this directory. Many other programs have one called `data`. */
 export function isDataDir(folder: string): boolean {
   const names = [STORE_FILE, join(SUB_PATH, STORE_FILE), 'history.db', SOCKET]

@@ -19,10 +19,13 @@ Example: with your own tokens, where the path makes each job a scope:
     --scope '/jobs/{job:int}/**'
   curl -X PUT -H 'Fencing-Token: 42' http://127.0.0.1:8080/jobs/17 -d done
 
+To see whether a running proxy is healthy, and what to do:
+  fencing-proxy status
+
 A setting is taken from its flag, else from its environment variable (for
 fence.settle: FENCING_PROXY_FENCE_SETTLE), else from the file, else the default.
-Exit codes: 0 clean stop, 1 failure while starting or running, 2 usage or
-configuration.`
+Exit codes: 0 success or a clean stop, 1 failure, 2 an error in the command line
+or the configuration.`
 
 const BASE_PATH = "where the API is served (default: the description's servers or basePath)"
 
@@ -126,12 +129,12 @@ function withSettings(command: Command): Command {
       append,
     )
     .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
-    .option('--admin <host:port>', 'health, metrics, scopes (default: 127.0.0.1:9901)')
-    .option('--data <directory>', 'where the store is kept (default: data)')
+    .option('--admin <host:port>', 'probes, metrics and web UI (default: 127.0.0.1:9901)')
+    .option('--data <directory>', 'where the store and the history are kept (default: data)')
     .option('--leases', 'grant leases with tokens, under /_fencing')
     .option(
       '--observe',
-      'refuse nothing, and need no route; `status` shows what enforcing would refuse',
+      'forward every write, even without a route; `status` shows what enforcing would refuse',
     )
     .option('--buffer <size>', 'receive uploads up to this size before forwarding, such as 64MB')
 }

@@ -26,7 +26,7 @@ import { command, duration, quoted } from '../../admin/words.ts'
 import { explainRaised, explainReloaded } from '../output/results.ts'
 import { saveBackup } from './backup.ts'
 import { addCompletionCommand } from './completion.ts'
-import { foldersOf, type DataDirFlags } from '../data-dir.ts'
+import { DATA_HELP, foldersOf, type DataDirFlags } from '../data-dir.ts'
 import { EVENTS, historyTable } from '../output/history.ts'
 import { paragraph, type Screen } from '../output/layout.ts'
 import { addManualCommand } from './manual.ts'
@@ -71,7 +71,7 @@ export function addConsoleCommands(program: Command, host: Host): void {
     program
       .command(usage)
       .description(description)
-      .option('--data <directory>', 'the data directory (default: as for serve)')
+      .option('--data <directory>', DATA_HELP)
       .option('--config <file>', 'the configuration of the proxy, which names the data directory')
       .addHelpText('after', `\n${help}`)
   const withJson = (command: Command) =>
@@ -468,7 +468,7 @@ async function reload(it: Run, { json }: Flags): Promise<void> {
 }
 
 const SCOPES_HELP = `Examples:
-  fencing-proxy scopes --waiting      the first command when something is stuck
+  fencing-proxy scopes --waiting      shows who waits, and for what
   fencing-proxy scopes /jobs/ --held`
 const SHOW_HELP = `Example:
   fencing-proxy show /jobs/17`

@@ -23,7 +23,9 @@ const afterHelp = (image: string) => `
 Examples:
   fencing-proxy inject -f deployment.yaml --image registry.example.com/${image} --strict | kubectl apply -f -
   ${CHECK_COMMAND}
-Exit codes: 0 done (check: no way around the fence found), 1 refused (check: a way around found), 2 usage.`
+
+Exit codes: 0 success, 1 a Pod was refused or check has found a problem, 2 an
+error in the command line or the input.`
 
 type FileFlags = InjectorFlags & InputFlags
 
@@ -60,7 +62,7 @@ export function addInjectCommand(program: Command, host: Host): void {
   withInjector(
     inject
       .command('check')
-      .description('print every way around the fence in manifests, or in the objects of a cluster')
+      .description('find ways around the fence in manifests, or in the objects of a cluster')
       .requiredOption('-f, --file <file>', FILE, collect)
       .option('-R, --recursive', RECURSIVE)
       .option('--image <image>', 'the image of the sidecar', image),
@@ -87,10 +89,10 @@ function withInjector(command: Command): Command {
       '--redirect-image <image>',
       'an image with iptables, for steering: redirect on nodes without nftables',
     )
-    .option('--cpu-request <quantity>', 'of each sidecar, unless an annotation says otherwise')
-    .option('--cpu-limit <quantity>')
-    .option('--memory-request <quantity>')
-    .option('--memory-limit <quantity>')
+    .option('--cpu-request <quantity>', "the default for each sidecar's CPU request")
+    .option('--cpu-limit <quantity>', 'the default for its CPU limit')
+    .option('--memory-request <quantity>', 'the default for its memory request')
+    .option('--memory-limit <quantity>', 'the default for its memory limit')
     .option(
       '--image-pull-secret <name...>',
       "a Secret for the sidecar's image, which every namespace with fenced Pods needs",
@@ -99,7 +101,7 @@ function withInjector(command: Command): Command {
     .option('--prefix <domain>', 'the prefix of annotations and labels', DEFAULT_PREFIX)
     .option(
       '--kubernetes-version <version>',
-      'the version of the server, or of the oldest kubelet if that is older;\nwithout it, or before 1.33, sidecars are not native',
+      'the version of the server, or of the oldest kubelet if that is older; without it, or before 1.33, sidecars are not native',
     )
 }
 

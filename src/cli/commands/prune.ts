@@ -10,7 +10,7 @@ import { parseToken } from '../../base/token.ts'
 import { FIRST_PRUNE, NEEDS_BELOW, prune, type PruneProgress } from '../../store/prune.ts'
 import { StoreError } from '../../store/store.ts'
 import { AdminClient, CommandError, NotRunningError, RefusedError } from '../admin-client.ts'
-import { foldersOf, isDataDir, type DataDirFlags } from '../data-dir.ts'
+import { DATA_HELP, foldersOf, isDataDir, type DataDirFlags } from '../data-dir.ts'
 import type { Host } from '../host.ts'
 import { withInstalledData, withStore } from '../local-store.ts'
 import { sanitize } from '../output/sanitize.ts'
@@ -36,7 +36,7 @@ For --below, take the token of the oldest lock that is still held. All scopes
 must share one counter. A token that is too high can lock owners out for good.
 
 Old tokens of a pruned scope stay stale, and it can have a new owner.
-After the first prune, older releases refuse the store.`
+The first prune changes the store's format. Releases from 0.2.0 on can open it.`
 
 const TOO_OLD =
   'the running proxy is of a release without --below. Upgrade and restart it. Nothing was deleted'
@@ -49,11 +49,17 @@ export function addPruneCommand(program: Command, host: Host): void {
     .command('prune')
     .description('delete the marks of finished scopes')
     .argument('<prefix>', "only scopes that begin with this, such as /jobs/ or backup-; '' for all")
-    .requiredOption('--unused-for <time>', 'how long ago the mark last rose, such as 30d')
-    .option('--below <token>', 'for external tokens: no present or future owner has a lower one')
-    .option('--dry-run', 'only count')
+    .requiredOption(
+      '--unused-for <time>',
+      'only marks that last rose at least this long ago, such as 30d',
+    )
+    .option(
+      '--below <token>',
+      'required for external tokens; no present or future owner may have a lower token',
+    )
+    .option('--dry-run', 'only count the marks, and delete nothing')
     .option('--json', 'print the result as JSON')
-    .option('--data <directory>', 'the data directory (default: as for serve)')
+    .option('--data <directory>', DATA_HELP)
     .option('--config <file>', 'the configuration of the proxy')
     .addHelpText('after', HELP)
     .action(async (prefix: string, flags: Flags) => {

@@ -10,7 +10,7 @@ import { giveTo } from '../../store/sqlite/file.ts'
 import { StoreError, type Store } from '../../store/store.ts'
 import { HistoryError, type History } from '../../telemetry/history/history.ts'
 import { openHistory } from '../../telemetry/history/open.ts'
-import type { DataDirFlags } from '../data-dir.ts'
+import { DATA_HELP, type DataDirFlags } from '../data-dir.ts'
 import type { Host } from '../host.ts'
 import { withInstalledData, withStore } from '../local-store.ts'
 import { sanitize } from '../output/sanitize.ts'
@@ -38,7 +38,7 @@ export function addResetCommand(program: Command, host: Host): void {
     .argument('<scope>', 'exactly as `scopes` lists it')
     .argument('<token>', 'the new mark: a fresh token from the lock service')
     .option('--yes', 'confirm that no stale owner has this token or a higher one')
-    .option('--data <directory>', 'the data directory (default: as for serve)')
+    .option('--data <directory>', DATA_HELP)
     .option('--config <file>', 'the configuration of the proxy')
     .addHelpText('after', HELP)
     .action((scope: string, token: string, flags: Flags) => runReset(host, scope, token, flags))

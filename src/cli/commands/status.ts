@@ -10,7 +10,8 @@ export const STATUS_HELP = `Example, to learn what to fence, and when to enforce
   fencing-proxy serve --upstream http://127.0.0.1:9000 --observe
   fencing-proxy status
 
-Exit codes: 0 no finding needs action, 1 one does or the proxy cannot be asked.`
+Exit codes: 0 if no finding needs action. 1 if a finding needs action, or if the
+proxy cannot be asked.`
 
 const TOO_OLD =
   'the running proxy is an older release, which keeps no records for status. Restart it with this one'

@@ -10,8 +10,13 @@ Example:
     curl -fT result {url}/jobs/17/result
 
 {url} and $FENCING_URL are a local URL that adds the token to each request.
-Exit codes: the command's own, or 75 the lease is held, 76 it was lost or a write
-was stale, 69 the proxy is unreachable, 124 --max-time, 2 usage.`
+
+run exits with the command's exit code, or with one of these:
+  2    an option is wrong, or the proxy refused the scope, TTL or key
+  69   the proxy was unavailable
+  75   another worker holds the lease, so the command did not start
+  76   the lease was lost, or a write was refused as stale
+  124  --max-time has passed`
 
 export function addRunCommand(program: Command, host: Host): void {
   const repeated = (value: string, earlier: readonly string[] = []) => [...earlier, value]
@@ -21,7 +26,11 @@ export function addRunCommand(program: Command, host: Host): void {
     .description('run a command under a lease, and add the token to its requests')
     .argument('<command...>', 'the program and its arguments')
     .requiredOption('--url <url>', "the proxy's data port, such as http://127.0.0.1:8080")
-    .requiredOption('--scope <scope>', 'the scope to own, such as /jobs/17; repeatable', repeated)
+    .requiredOption(
+      '--scope <scope>',
+      'the scope to own, such as /jobs/17 or maintenance; may be repeated',
+      repeated,
+    )
     .option('--ttl <duration>', "how long the lease lasts without a renewal (default: the proxy's)")
     .option('--wait <duration>', 'how long to wait for the lease (default: not at all)')
     .option('--holder <name>', 'the name that others see (default: host name and process id)')
@@ -30,14 +39,14 @@ export function addRunCommand(program: Command, host: Host): void {
     .option('--conflict-exit-code <number>', 'the exit code if the lease is held (default: 75)')
     .option(
       '--token <token>',
-      'send this token, and take no lease; once, or once for each scope',
+      'send this token, and take no lease; give it once, or once for each scope',
       repeated,
     )
     .option('--single-child', 'pass signals to the command alone, not to its children')
     .option('--listen <address>', 'a fixed local URL, such as 127.0.0.1:8081 (Linux only)')
     .option('--http-proxy', 'set http_proxy and HTTP_PROXY to the local URL')
     .option('--host [name]', 'rewrite the Host header, to this name or to that of --url')
-    .option('--key-file <file>', "this client's key (default: $FENCING_KEY)")
+    .option('--key-file <file>', "a file with this client's key (default: the key in $FENCING_KEY)")
     .option('--tls-ca <file>', 'the CAs that verify the proxy, in PEM')
     .option('--tls-cert <file>', 'the client certificate, in PEM')
     .option('--tls-key <file>', 'its private key, in PEM')
