@@ -60,7 +60,9 @@ export interface RecordedWrite {
 }
 
 /** See `Example` for `proxy`. */
-type Describe<Write> = (write: Write) => Sender & Pick<Example, 'proxy'>
+type Describe<Write> = (
+  write: Write,
+) => Omit<Sender, 'requestId' | 'traceId'> & Pick<Example, 'proxy'>
 
 /** Further routes with writes share one record. */
 export const MAX_ROUTE_RECORDS = 500
