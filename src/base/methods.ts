@@ -11,7 +11,7 @@ export function isReadOnly(method: string): boolean {
 
 /** `search`, `_count`, `getUser`, `query_range`, `things:list` */
 const READING_NAME =
-  /(?:^|:)_?([sS]earch|[qQ]uery|[fF]ind|[lL]ist|[gG]et|[lL]ookup|[cC]ount|[dD]escribe|msearch|mget)(?![a-z])/
+  /(?:^|[/:])_?([sS]earch|[qQ]uery|[fF]ind|[lL]ist|[gG]et|[lL]ookup|[cC]ount|[dD]escribe|msearch|mget)(?![a-z])/
 
 /** `get-or-create`, `findAndModify` */
 const ALSO_WRITES = /[-_](?:and|or)[-_]|(?:And|Or)[A-Z]|[cC]reate|[uU]pdate|[dD]elete/
@@ -22,6 +22,8 @@ const ALSO_WRITES = /[-_](?:and|or)[-_]|(?:And|Or)[A-Z]|[cC]reate|[uU]pdate|[dD]
  */
 export function readingWord(method: string, target: string): string | undefined {
   if (method !== 'POST') return isReadOnly(method) ? method : undefined
+  // This runs for every write, and most targets have no such word anywhere.
+  if (!READING_NAME.test(target)) return undefined
   const query = target.indexOf('?')
   let end = query === -1 ? target.length : query
   if (target[end - 1] === '/') end--
