@@ -362,7 +362,7 @@ export class Fence implements PeerHooks {
     return this.#marks.set(scope, {
       token: mark,
       isImplied,
-      state: isPresent ? stateIfPresent : carryOver(known, mark),
+      state: isPresent ? stateIfPresent : stateIfNotPresent(known, mark),
       spentBy: known?.token === mark ? known.spentBy : undefined,
     })
   }
@@ -435,7 +435,7 @@ function canDecide(
 }
 
 /** The state after a commit that reported `mark`, but recorded no presence. A higher mark is not clear. */
-function carryOver(known: KnownMark | undefined, mark: Token): MarkState {
+function stateIfNotPresent(known: KnownMark | undefined, mark: Token): MarkState {
   if (known === undefined) return 'absent'
   return known.state === 'clear' && known.token !== mark ? 'present' : known.state
 }
