@@ -29,7 +29,7 @@ test('each setting that decides whether and where a write is fenced is named if 
     ['routes', jobs({ path: '/jobs/{job:int}/**' })],
     ['routes.segments', jobs({ segments: { job: '[a-z]+' } })],
     ['routes.methods', jobs({ methods: ['PUT'] })],
-    ['routes.scope', jobs({ scope: '/work/{job}' })],
+    ['routes.scope', jobs({ scope: '/tasks/{job}' })],
     ['routes.missingToken', jobs({ missingToken: 'pass' })],
     ['routes.repeat', jobs({ repeat: 'once' })],
     ['routes.mode', jobs({ mode: 'observe' })],
