@@ -2,16 +2,16 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { JUDGED_BY } from '../../../src/admin/findings/metric.ts'
-import { shows } from '../../docs/excerpt.ts'
-import { captures, section, tableEntries } from '../../docs/pages.ts'
+import { section, tableEntries } from '../../docs/pages.ts'
+import { assertTranscript } from '../../docs/transcript.ts'
 import { stage, type Stage } from './stage.ts'
 
 async function assertShown(it: Stage, heading: string, exitCode: number): Promise<void> {
-  const page = section('docs/operate/status.md', heading)
-  const [shown] = captures(page, /^\$ fencing-proxy status\n(.*?)^```$/gms)
-  const { code, text } = await it.run('status')
-  assert.ok(shown !== undefined && shows(text, shown.split('\n')), `status printed:\n${text}`)
-  assert.equal(code, exitCode)
+  await assertTranscript(section('docs/operate/status.md', heading), async (command) => {
+    const { code, text } = await it.run(command.replace('fencing-proxy ', ''))
+    assert.equal(code, exitCode)
+    return text
+  })
 }
 
 test('a healthy proxy', async (t) => {
@@ -39,7 +39,7 @@ test('an observing proxy', async (t) => {
   const it = await stage(t, {}, { observe: true })
   await it.repeat(40, 'PUT /jobs/17/state', 42)
   await it.repeat(2, 'POST /jobs/17/report', undefined, '10.0.0.2')
-  await assertShown(it, 'From observing to enforcing', 1)
+  await assertShown(it, 'If the proxy only observes', 1)
 })
 
 test('the reference lists every kind of finding', () => {

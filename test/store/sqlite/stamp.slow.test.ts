@@ -187,7 +187,7 @@ test('a marker counts only for the main file that it was written for', async () 
 
 test("the manual's command copies a store, whether or not the new directory exists", async () => {
   const manual = readFileSync('docs/operate/operations.md', 'utf8')
-  const command = /`(cp -a data\S*) \/mnt\/new\/data`/.exec(manual)?.[1]
+  const command = /\$ (cp -a data\S*) \/mnt\/new\/data\n/.exec(manual)?.[1]
   assert.ok(command !== undefined)
   const cwd = dirname(storeOf())
   for (const name of ['data', 'empty']) mkdirSync(join(cwd, name))

@@ -1,0 +1,173 @@
+/** The commands of the pages for operators print what these pages show. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { mkdir, rm, symlink } from 'node:fs/promises'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { promisify } from 'node:util'
+import { HOUR, stage, type Stage } from '../admin/status/stage.ts'
+import { stop } from '../cli/operator.ts'
+import { leased, release } from '../lease/asks.ts'
+import { CLI } from '../support/built.ts'
+import { request, startUpstream, temporaryFolder, until } from '../support/harness.ts'
+import { startProgram } from '../support/program.ts'
+import { shows } from './excerpt.ts'
+import { captures, read, section } from './pages.ts'
+import { assertTranscript } from './transcript.ts'
+
+const OPERATIONS = 'docs/operate/operations.md'
+const PRUNING = 'docs/operate/pruning.md'
+
+const DAY = 24 * HOUR
+
+/** The text before a page's first section. */
+const opening = (page: string) => read(page).split(/^## /m)[0] ?? ''
+
+/** Runs admin commands in this process, which has the clock of the stage. */
+const onStage = (it: Stage) => async (command: string) =>
+  (await it.run(command.replace('fencing-proxy ', ''))).text.replaceAll(` --data ${it.data}`, '')
+
+/** Runs commands in a shell, with the built program. */
+const inShell = (cwd: string) => async (command: string) => {
+  const script = `exec 2>&1; fencing-proxy() { '${process.execPath}' '${CLI}' "$@"; }; ${command}`
+  return (await promisify(execFile)('bash', ['-c', script], { cwd })).stdout
+}
+
+/** The built program in a directory of its own, with the marks 42 in /jobs/17 and 7 in /jobs/18. */
+async function installed(t: TestContext) {
+  const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
+  const start = (data = 'data') =>
+    startProgram(t, url, {
+      folder,
+      command: ['env', '-C', folder, process.execPath, CLI],
+      settings: { store: {}, data, fence: { settle: '1s' } },
+    })
+  const proxy = await start()
+  await symlink(proxy.file, path.join(folder, 'fencing.yaml'))
+  const write = (job: number, token: number) =>
+    request(proxy.port, { method: 'PUT', path: `/jobs/${job}/state`, token })
+  await write(17, 42)
+  await write(18, 7)
+  return { folder, proxy, start, write, run: inShell(folder) }
+}
+
+/** Sends a write that has to wait, and resolves once it does. */
+async function sendWaiting(it: Stage, token: number): Promise<void> {
+  it.send('PUT /jobs/17/state', token, '10.0.0.2').catch(() => undefined)
+  await until(async () => (await it.run('scopes --waiting')).text.includes('10.0.0.2'))
+}
+
+test('operations begin with the status of a healthy proxy', async (t) => {
+  const it = await stage(t)
+  await it.repeat(40, 'PUT /jobs/17/state', 42)
+  await assertTranscript(opening(OPERATIONS), onStage(it))
+})
+
+test('the runbook begins with the status of a proxy whose API is down', async (t) => {
+  const it = await stage(t)
+  await it.repeat(40, 'PUT /jobs/17/state', 42)
+  it.api.server.close()
+  await it.repeat(12, 'PUT /jobs/17/state', 42)
+  await assertTranscript(
+    opening('docs/runbook.md').replace(':9000', `:${it.api.port}`),
+    onStage(it),
+  )
+})
+
+test('a refused job, and its history', async (t) => {
+  const it = await stage(t)
+  await it.repeat(10, 'PUT /jobs/17/state', 41, '10.0.0.2')
+  await it.repeat(30, 'PUT /jobs/17/state', 42)
+  await it.repeat(2, 'PUT /jobs/17/state', 41, '10.0.0.2')
+  await assertTranscript(section(OPERATIONS, 'Finding out why a job is refused'), onStage(it))
+  await assertTranscript(opening('docs/operate/history.md'), onStage(it))
+})
+
+test('a scope that waits for a response', async (t) => {
+  const it = await stage(t, { shutdownTimeout: '100ms' })
+  it.send('PUT /jobs/17/hang', 41).catch(() => undefined)
+  await until(() => it.api.seen.length === 1)
+  await sendWaiting(it, 42)
+  const blocked = section(OPERATIONS, 'Diagnosing a blocked scope').replace('/state', '/hang')
+  await assertTranscript(blocked, onStage(it))
+})
+
+test('a scope that waits for a write to settle', async (t) => {
+  const it = await stage(t, { fence: { settle: '20s' } })
+  await it.send('PUT /jobs/17/status202', 41)
+  await sendWaiting(it, 42)
+  await assertTranscript(opening('docs/operate/waits.md'), onStage(it))
+})
+
+test('a reload and a stop', async (t) => {
+  const { proxy, run } = await installed(t)
+  await assertTranscript(section(OPERATIONS, 'Reload'), run)
+  await stop(proxy)
+  const shown = captures(section(OPERATIONS, 'Shutdown'), /("event":.*)$/gm)
+  assert.equal(shown.length, 2)
+  assert.ok(shows(proxy.lines.join('\n'), shown), proxy.lines.join('\n'))
+})
+
+test('a backup, and its restore after the loss of the store', async (t) => {
+  const { folder, proxy, start, write, run } = await installed(t)
+  await assertTranscript(section(OPERATIONS, 'Backup'), run)
+  await write(17, 43)
+  await stop(proxy)
+  await rm(path.join(folder, 'data/fence.db'))
+  const restore = section(OPERATIONS, 'Restore').replace('waits 10s', 'waits 1s')
+  await assertTranscript(restore, async (command) => {
+    const output = await run(command)
+    if (command.includes(' restore ')) await start()
+    return output
+  })
+  assert.match(await run('fencing-proxy status'), /^All is well/)
+})
+
+test('a move of the store', async (t) => {
+  const { folder, proxy, start, run } = await installed(t)
+  await stop(proxy)
+  await mkdir(path.join(folder, 'new'))
+  const move = section(OPERATIONS, 'Copying or moving the store').replaceAll('/mnt/new', 'new')
+  await assertTranscript(move, async (command) => {
+    if (command.includes(' scopes ')) await start('new/data')
+    return run(command)
+  })
+})
+
+test('a reset', async (t) => {
+  const { proxy, write, run } = await installed(t)
+  for (const token of [1767225600, 45, 46]) await write(17, token)
+  await assertTranscript(opening('docs/operate/reset.md'), async (command) => {
+    if (command.includes(' reset ')) await stop(proxy)
+    return run(command)
+  })
+})
+
+/** Runs `job` for 200 jobs, then ten days later for 60 more. The restart ends the use of their scopes. */
+async function runJobs(it: Stage, job: (number: number) => Promise<unknown>) {
+  for (let number = 1; number <= 260; number++) {
+    if (number === 201) it.pass(10 * DAY)
+    await job(number)
+  }
+  await it.restart()
+}
+
+const pruning = (it: Stage) => (command: string) => inShell(it.data)(`${command} --data .`)
+
+test('a prune with leases', async (t) => {
+  const it = await stage(t, { leases: {} })
+  await runJobs(it, async (number) => {
+    const { lease } = await leased(it.port, { scope: `/jobs/${number}` })
+    await release(it.port, lease)
+  })
+  await assertTranscript(section(PRUNING, 'With leases'), pruning(it))
+})
+
+test('a prune with external tokens', async (t) => {
+  const it = await stage(t, { routes: ['/jobs/{job:int}/**', '/scheduler/**'] })
+  await runJobs(it, async (number) => {
+    if (number === 201) await it.send('PUT /scheduler/state', 3977)
+    await it.send(`PUT /jobs/${number}/state`, (number <= 200 ? 3000 : 4000) + number)
+  })
+  await assertTranscript(section(PRUNING, 'With external tokens'), pruning(it))
+})

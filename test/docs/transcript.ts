@@ -1,0 +1,25 @@
+/** Runs the commands in a page's `console` blocks, and compares their output with the page. */
+import assert from 'node:assert/strict'
+import { shows } from './excerpt.ts'
+import { captures } from './pages.ts'
+
+/** What differs in each run: times, measured durations, sizes and request ids. */
+const VARYING =
+  /\d{4}-\d\d-\d\d[T ][\d:.]+Z?|\d\d:\d\d UTC|\b\d+ (?:ms|s|bytes)\b|[0-9a-f]{8}-[0-9a-f-]{27}/g
+
+/** `run` returns all that a command has printed. */
+export async function assertTranscript(
+  text: string,
+  run: (command: string) => Promise<string>,
+): Promise<void> {
+  const steps = captures(text, /^ *```console\n(.*?)^ *```$/gms).flatMap((block) =>
+    block.split(/^ *\$ /m).slice(1),
+  )
+  assert.notEqual(steps.length, 0, 'the text has no command')
+  const normalize = (lines: string) => lines.replace(VARYING, 'N')
+  for (const step of steps) {
+    const [command = '', ...shown] = step.trimEnd().split('\n')
+    const output = await run(command)
+    assert.ok(shows(normalize(output), shown.map(normalize)), `${command} printed:\n${output}`)
+  }
+}
