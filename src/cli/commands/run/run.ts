@@ -129,10 +129,11 @@ async function supervise(
     interrupted,
   )
   interrupted.throwIfAborted()
-  if (ownership.signal.aborted) throw lossOf(ownership)
   const args = replaceUrl(command, local)
   const env = environmentOf(process.env, local, ownership, settings)
   const failure = firstFailure(settings, ownership, forwarder)
+  // This must follow `firstFailure`, whose listener misses a loss that has already happened.
+  if (ownership.signal.aborted) throw lossOf(ownership)
   const child = await startChild(args, {
     env,
     watchdog,
