@@ -1,0 +1,197 @@
+/** The local URL forwards only while the run owns its scope, and repeats only what the proxy has not forwarded. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import http from 'node:http'
+import { describe, test, type TestContext } from 'node:test'
+import { Forwarder } from '../../../src/cli/commands/run/forwarder.ts'
+import { Outcomes } from '../../../src/cli/commands/run/outcomes.ts'
+import { MAX_KEPT_BYTES, RESEND_WITHIN_MS } from '../../../src/cli/commands/run/resend.ts'
+import { readSettings } from '../../../src/cli/commands/run/settings.ts'
+import { freePort } from '../../support/free-port.ts'
+import {
+  listenOn,
+  request,
+  startProxy,
+  startUpstream,
+  until,
+  write,
+  type Seen,
+} from '../../support/harness.ts'
+
+const SCOPE = '/jobs/17'
+const PUT = { method: 'PUT', path: SCOPE, body: 'body' }
+const STOPPING = { Connection: 'close', 'Fencing-Result': 'unavailable' }
+const PROBLEM = { Connection: 'close', 'Content-Type': 'application/problem+json' }
+
+/** The forwarder of a run with the token 41. `lease` stands for its lease. */
+async function startForwarder(t: TestContext, url: string) {
+  const flags = { url, scope: [SCOPE], grace: '5s', tokenHeader: 'Fencing-Token' }
+  const settings = await readSettings(flags, {})
+  const lease = new AbortController()
+  const ownership = {
+    leases: [{ scope: SCOPE, token: '41' }],
+    headers: { 'Fencing-Token': '41' },
+    signal: lease.signal,
+    release: () => Promise.resolve(),
+  }
+  const outcomes = new Outcomes(settings, ownership, () => undefined, false)
+  const forwarder = new Forwarder(settings, ownership, outcomes)
+  const server = http.createServer((req, res) => void forwarder.forward(req, res))
+  t.after(() => server.close().closeAllConnections())
+  return { forwarder, lease, port: await listenOn(server) }
+}
+
+/** Stands for the proxy. The second request gets a 200. */
+function startResponding(t: TestContext, first: (seen: Seen) => void) {
+  return startUpstream(t, (seen, { seen: all }) =>
+    all.length === 1 ? first(seen) : seen.res.end(),
+  )
+}
+
+const refuseAsStopping = ({ res }: Seen) => res.writeHead(503, STOPPING).end()
+
+type Started = Awaited<ReturnType<typeof startForwarder>>
+
+const ENDS = {
+  'the lease is lost': ({ lease }: Started) => lease.abort(),
+  'the forwarder has stopped': ({ forwarder }: Started) => forwarder.stop(),
+}
+
+describe('nothing is forwarded', { concurrency: true }, () => {
+  for (const [name, end] of Object.entries(ENDS)) {
+    test(`when ${name}, on an open connection or a new one`, async (t) => {
+      const proxy = await startUpstream(t)
+      const started = await startForwarder(t, proxy.url)
+      const agent = new http.Agent({ keepAlive: true })
+      t.after(() => agent.destroy())
+      assert.equal((await request(started.port, { ...PUT, agent })).status, 200)
+      end(started)
+      await request(started.port, { ...PUT, agent }).catch(() => undefined)
+      assert.equal((await request(started.port, PUT)).status, 409)
+      assert.deepEqual([proxy.seen.length, proxy.connections], [1, 1])
+    })
+
+    test(`when ${name} while a write waits for a connection`, async (t) => {
+      const port = await freePort()
+      const started = await startForwarder(t, `http://127.0.0.1:${port}`)
+      const waiting = request(started.port, PUT).catch(() => undefined)
+      await until(() => started.forwarder.outage !== undefined)
+      end(started)
+      let requests = 0
+      const proxy = http.createServer((_, res) => res.end(String(++requests)))
+      t.after(() => proxy.close().closeAllConnections())
+      await once(proxy.listen(port, '127.0.0.1'), 'listening')
+      await waiting
+      assert.equal(requests, 0)
+    })
+
+    test(`when ${name} while a write waits to be sent again`, async (t) => {
+      const proxy = await startResponding(t, refuseAsStopping)
+      const started = await startForwarder(t, proxy.url)
+      const waiting = request(started.port, PUT).catch(() => undefined)
+      await until(() => started.forwarder.outage !== undefined)
+      end(started)
+      await waiting
+      assert.equal(proxy.seen.length, 1)
+    })
+  }
+})
+
+test('a stop of the forwarder aborts an upload that has begun', async (t) => {
+  const proxy = await startUpstream(t)
+  const { forwarder, port } = await startForwarder(t, proxy.url)
+  const upload = http.request({ host: '127.0.0.1', port, method: 'PUT', agent: false })
+  upload.on('error', () => undefined).write('begin')
+  await until(() => proxy.seen[0]?.body === 'begin')
+  forwarder.stop()
+  upload.end('end')
+  await until(() => proxy.seen.some(({ broken, complete }) => broken || complete))
+  assert.equal(proxy.seen[0]?.body, 'begin')
+})
+
+test('a stale write reports the loss, and its client can still read why', async (t) => {
+  const proxy = await startProxy(t, (await startUpstream(t)).url)
+  const { forwarder, port } = await startForwarder(t, `http://127.0.0.1:${proxy.port}`)
+  const exitCodes: unknown[] = []
+  forwarder.on('overtaken', ({ exitCode }) => {
+    exitCodes.push(exitCode)
+    forwarder.stop()
+  })
+  assert.equal((await request(port, { ...PUT, token: 99 })).status, 200)
+  assert.equal((await write(proxy.port, 42)).status, 200)
+  assert.deepEqual(exitCodes, [])
+  assert.match((await request(port, PUT)).body, /problem:stale/)
+  assert.deepEqual(exitCodes, [76])
+})
+
+describe('a request is sent again', { concurrency: true }, () => {
+  for (const [method, headers] of [
+    ['PUT', STOPPING],
+    ['GET', PROBLEM],
+  ] as const) {
+    test(`if a stop has refused it: ${method}`, async (t) => {
+      const proxy = await startResponding(t, ({ res }) => res.writeHead(503, headers).end())
+      const { forwarder, port } = await startForwarder(t, proxy.url)
+      const body = method === 'PUT' ? 'a'.repeat(MAX_KEPT_BYTES) : ''
+      assert.equal((await request(port, { method, body })).status, 200)
+      const sent = proxy.seen.map((seen) => [seen.headers['fencing-token'], seen.body === body])
+      assert.deepEqual(sent.flat(), ['41', true, '41', true])
+      assert.equal(forwarder.outage, undefined)
+    })
+  }
+})
+
+describe('a write is not sent again', { concurrency: true }, () => {
+  const RESPONSES: Record<string, [status: number, headers: http.OutgoingHttpHeaders]> = {
+    'another status': [502, STOPPING],
+    'a 503 that keeps the connection open': [503, { 'Fencing-Result': 'unavailable' }],
+    'a 503 with a scope': [503, { ...STOPPING, 'Fencing-Scope': SCOPE }],
+    'a 503 with another result': [503, { ...STOPPING, ...PROBLEM, 'Fencing-Result': 'unmatched' }],
+    'a 503 without a result': [503, PROBLEM],
+  }
+  for (const [name, [status, headers]] of Object.entries(RESPONSES)) {
+    test(`after ${name}`, async (t) => {
+      for (const method of ['PUT', 'POST', 'DELETE', 'PATCH']) {
+        const proxy = await startResponding(t, ({ res }) => res.writeHead(status, headers).end())
+        const { port } = await startForwarder(t, proxy.url)
+        assert.equal((await request(port, { method })).status, status, method)
+        assert.equal(proxy.seen.length, 1)
+      }
+    })
+  }
+
+  for (const earlier of [0, 1]) {
+    test(`if ${earlier === 0 ? 'a new' : 'a reused'} connection breaks before the response`, async (t) => {
+      const proxy = await startUpstream(t, ({ res }, { seen }) =>
+        seen.length === earlier + 1 ? res.destroy() : res.end(),
+      )
+      const { forwarder, port } = await startForwarder(t, proxy.url)
+      const agent = new http.Agent({ keepAlive: true })
+      t.after(() => agent.destroy())
+      if (earlier > 0) await request(port, { agent })
+      assert.equal((await request(port, { ...PUT, agent })).status, 502)
+      assert.deepEqual([proxy.seen.length, proxy.connections], [earlier + 1, 1])
+      assert.equal(forwarder.outage?.exitCode, 69)
+    })
+  }
+
+  test('if its body was too long to keep', async (t) => {
+    const proxy = await startResponding(t, refuseAsStopping)
+    const { port } = await startForwarder(t, proxy.url)
+    const body = Buffer.alloc(MAX_KEPT_BYTES + 1)
+    assert.equal((await request(port, { ...PUT, body })).status, 503)
+    assert.equal(proxy.seen.length, 1)
+  })
+})
+
+test('a write that stops have refused for too long gets the refusal', async (t) => {
+  const proxy = await startUpstream(t, (seen, { seen: { length } }) =>
+    length <= 2 ? refuseAsStopping(seen) : seen.res.end(),
+  )
+  const { forwarder, port } = await startForwarder(t, proxy.url)
+  const response = request(port, PUT)
+  await until(() => forwarder.outage !== undefined)
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => now() + RESEND_WITHIN_MS)
+  assert.equal((await response).status, 503)
+})
