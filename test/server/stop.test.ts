@@ -1,0 +1,193 @@
+/** What a stop leaves in the store, for the next start and for other replicas. */
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
+import type { Builders } from '../../src/server/builders.ts'
+import { StoreError } from '../../src/store/store.ts'
+import { acquire, leased, renew } from '../lease/asks.ts'
+import { gate, ROUTE, until, write, type TestProxy } from '../support/harness.ts'
+import { replicasOf } from '../support/replicas.ts'
+import { beforeCommits } from '../support/store.ts'
+import { HOUR_MS, inheritedWaits, QUEUED, resultOf, startApi, startRestarts } from './restarts.ts'
+
+const AT_ONCE = { shutdownTimeoutMs: 0 }
+
+const tokenFor = async ({ config, port }: TestProxy) =>
+  config.leases === undefined ? 41 : (await leased(port, { scope: '/jobs/17', ttl: '1h' })).token
+
+for (const [name, mode] of Object.entries({
+  'without leases': {},
+  'with leases': { leases: {} },
+})) {
+  describe(`a stop ${name}`, { concurrency: true }, () => {
+    for (const [status, waits] of [
+      [200, []],
+      [202, ['settle_resumed: 60 min']],
+    ] as const) {
+      test(`waits for a write, and records what its ${status} means for newer owners`, async (t) => {
+        const { hold, start, startNext } = await startRestarts(t)
+        const proxy = await start(mode)
+        const held = await hold(proxy, await tokenFor(proxy))
+        const stopped = proxy.close()
+        // Longer than the grace period, so that only the write delays the stop.
+        await sleep(1_500)
+        held.seen.res.writeHead(status).end()
+        assert.deepEqual([await held.status, await stopped], [status, { clean: true }])
+        assert.deepEqual(inheritedWaits(await startNext(mode)), waits)
+      })
+    }
+
+    test('is unclean if it aborts a write that was sent', async (t) => {
+      const { hold, start, startNext } = await startRestarts(t)
+      const proxy = await start({ ...mode, ...AT_ONCE })
+      const { seen } = await hold(proxy, await tokenFor(proxy))
+      assert.equal((await proxy.close()).clean, false)
+      assert.equal((await proxy.close()).clean, false)
+      await until(() => seen.broken, 'the write is aborted', 5_000)
+      assert.deepEqual(inheritedWaits(await startNext(mode)), ['unclean_start: 60 min'])
+    })
+  })
+}
+
+describe('a stop', { concurrency: true }, () => {
+  test('is clean while an earlier write settles, and newer owners wait for the rest', async (t) => {
+    const { start, startNext } = await startRestarts(t)
+    const proxy = await start()
+    await write(proxy.port, 41, QUEUED)
+    assert.deepEqual(await proxy.close(), { clean: true })
+    const next = await startNext()
+    assert.deepEqual(inheritedWaits(next), ['settle_resumed: 60 min'])
+    assert.equal(await resultOf(next, 40), 'stale')
+    assert.equal(await resultOf(next, 42), 'busy')
+  })
+
+  test('is unclean if a write outlasts the attempt to abort it', async (t) => {
+    const { hold, start, startNext } = await startRestarts(t)
+    const forwarder: Builders['forwarder'] = (settings) => {
+      const real = createForwarder(settings)
+      return { send: (outgoing) => real.send(outgoing), close: () => Promise.resolve() }
+    }
+    const proxy = await start(AT_ONCE, { forwarder })
+    const { seen } = await hold(proxy, 41)
+    assert.equal((await proxy.close().finally(() => seen.res.end())).clean, false)
+    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+  })
+
+  test('aborts a write from before a reload, and leaves its longer settle time', async (t) => {
+    const { hold, start, startNext } = await startRestarts(t)
+    const proxy = await start(AT_ONCE)
+    const { seen } = await hold(proxy, 41)
+    await proxy.running.reload({ ...proxy.config, fence: { ...proxy.config.fence, settleMs: 0 } })
+    assert.equal((await proxy.close()).clean, false)
+    await until(() => seen.broken, 'the write is aborted', 5_000)
+    const next = await startNext()
+    assert.deepEqual(inheritedWaits(next), ['unclean_start: 60 min'])
+    assert.equal(await resultOf(next, 42), 'busy')
+  })
+
+  test('is unclean if the store cannot record it', async (t) => {
+    const { start, startNext } = await startRestarts(t)
+    const failing = beforeCommits(({ metadata }) => {
+      if (metadata !== undefined) throw new StoreError('the disk is full')
+    })
+    const proxy = await start({}, failing)
+    await write(proxy.port, 41, QUEUED)
+    const why = 'the stop could not be recorded: the disk is full'
+    assert.deepEqual(await proxy.close(), { clean: false, why })
+    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+  })
+
+  test('forwards no write whose commit ends after it, and returns the token of that write', async (t) => {
+    const { api, start, startNext } = await startRestarts(t)
+    const [committing, committed] = [gate(), gate()]
+    const slow = beforeCommits(async ({ raises }) => {
+      if (raises.length === 0) return
+      committing.open()
+      await committed.promise
+    })
+    const routes = [{ ...ROUTE, repeat: 'once' } as const]
+    const proxy = await start({ ...AT_ONCE, routes }, slow)
+    const ended = write(proxy.port, 41).catch(() => undefined)
+    await committing.promise
+    const stopped = proxy.close()
+    await ended
+    committed.open()
+    assert.deepEqual([await stopped, api.seen.length], [{ clean: true }, 0])
+    assert.equal(await resultOf(await startNext({ routes }), 41), 'accepted')
+  })
+
+  test('ends no lease', async (t) => {
+    const { start, startNext } = await startRestarts(t)
+    const proxy = await start({ leases: {} })
+    const { lease, token } = await leased(proxy.port, { scope: '/jobs/17', ttl: '1h' })
+    await proxy.close()
+    const next = await startNext({ leases: {} })
+    assert.equal((await acquire(next.port, { scope: '/jobs/17' })).status, 409)
+    assert.equal((await renew(next.port, lease)).status, 200)
+    assert.equal(await resultOf(next, token), 'accepted')
+  })
+})
+
+describe('a halt', { concurrency: true }, () => {
+  test('aborts the write in flight, closes the port and refuses a reload', async (t) => {
+    const { hold, start } = await startRestarts(t)
+    const proxy = await start()
+    const { seen } = await hold(proxy, 41)
+    proxy.running.halt()
+    await assert.rejects(write(proxy.port, 41))
+    await until(() => seen.broken, 'the write is aborted', 5_000)
+    await assert.rejects(proxy.running.reload(proxy.config), /the proxy is stopping/)
+  })
+
+  test('makes a stop unclean, even if nothing is in flight', async (t) => {
+    const { start, startNext } = await startRestarts(t)
+    const proxy = await start()
+    await write(proxy.port, 41, QUEUED)
+    const stopped = proxy.close()
+    proxy.running.halt()
+    assert.equal((await stopped).clean, false)
+    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+  })
+})
+
+describe('a replica that stops', { concurrency: true }, () => {
+  const PATIENT = { upstream: { responseTimeoutMs: HOUR_MS }, fence: { settleMs: HOUR_MS } }
+  const IMPATIENT = { fence: { takeoverTimeoutMs: 300 } }
+
+  test('holds up newer owners at the others until its write has ended', async (t) => {
+    const { api, hold } = await startApi(t)
+    const { join } = replicasOf(t, api.url, PATIENT)
+    const [proxy, other] = [await join({ shutdownTimeoutMs: HOUR_MS }), await join(IMPATIENT)]
+    const held = await hold(proxy, 41)
+    const stopped = proxy.close()
+    assert.equal(await resultOf(other, 42).finally(() => held.seen.res.end()), 'busy')
+    assert.deepEqual([await held.status, await stopped], [200, { clean: true }])
+    await until(async () => (await resultOf(other, 42)) === 'accepted')
+  })
+
+  test('holds them up for longer if it has aborted that write', async (t) => {
+    const { api, hold } = await startApi(t)
+    const { join } = replicasOf(t, api.url, PATIENT)
+    const [proxy, other] = [await join(AT_ONCE), await join(IMPATIENT)]
+    await hold(proxy, 41)
+    assert.equal((await proxy.close()).clean, false)
+    assert.equal(await resultOf(other, 42), 'busy')
+  })
+
+  test('lets another one renew its leases, while it waits for a write', async (t) => {
+    const { api, hold } = await startApi(t)
+    const { join } = replicasOf(t, api.url, { ...PATIENT, leases: {} })
+    const leader = await join({ shutdownTimeoutMs: HOUR_MS })
+    await until(() => leader.events('leads').length === 1)
+    const follower = await join()
+    const { lease, token } = await leased(leader.port, { scope: '/jobs/17', ttl: '1h' })
+    const held = await hold(leader, token)
+    const stopped = leader.close()
+    const renewal = until(() => follower.events('leads').length === 1, 'it leads', 10_000).then(
+      () => renew(follower.port, lease),
+    )
+    assert.equal((await renewal.finally(() => held.seen.res.end())).status, 200)
+    assert.deepEqual([await held.status, await stopped], [200, { clean: true }])
+  })
+})
