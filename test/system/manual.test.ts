@@ -1,0 +1,94 @@
+/**
+ * Follows the pages about routes and workers from top to bottom, and compares the output with what they show. The name
+ * after `sample=` says what a code block is:
+ *
+ * - `serve` starts a proxy with an empty store, and `restart` starts one with the store of the last.
+ * - `first` is a command that must succeed.
+ * - `steps` has commands and their output. So has `held`, which runs while another worker holds the lease.
+ * - A name with a dot is a file to save.
+ */
+import assert from 'node:assert/strict'
+import { copyFile, rm, symlink, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { layOutClient } from '../../deploy/release/packages.ts'
+import { FencingClient } from '../../src/client/client.ts'
+import { read } from '../docs/pages.ts'
+import { assertTranscript } from '../docs/transcript.ts'
+import { CLI } from '../support/built.ts'
+import { freePort } from '../support/free-port.ts'
+import { startUpstream, temporaryFolder } from '../support/harness.ts'
+import { lacking } from '../support/needs.ts'
+import { lackingService, serviceOf, startService } from './recipes/lock-service.ts'
+import { ends, startScript, succeeds, waitFor, type Script } from './recipes/script.ts'
+
+const skip = lacking(['/usr/bin/curl'], 'curl')
+
+/** A folder with the program, the client, and the files that the pages take for granted. */
+async function prepareFolder(t: TestContext): Promise<string> {
+  const folder = await temporaryFolder(t)
+  await symlink(CLI, path.join(folder, 'fencing-proxy'))
+  layOutClient(path.join(folder, 'node_modules/fencing-proxy-client'))
+  await writeFile(path.join(folder, 'result'), 'done')
+  await copyFile('config/apis/s3.yaml', path.join(folder, 's3.yaml'))
+  return folder
+}
+
+async function follow(t: TestContext, page: string, env: NodeJS.ProcessEnv = {}): Promise<void> {
+  const folder = await prepareFolder(t)
+  const api = await startUpstream(t, ({ res }) => void res.end('ok\n'))
+  const address = `127.0.0.1:${await freePort()}`
+  const text = read(page)
+    .replaceAll('http://127.0.0.1:9000', api.url)
+    .replaceAll('127.0.0.1:8080', address)
+  const start = (command: string, variables = env) =>
+    startScript(t, ['bash', '-c', command], folder, variables)
+  let proxy: Script | undefined
+
+  async function serve(command: string, keepsStore: boolean): Promise<void> {
+    proxy?.signal('SIGTERM')
+    if (proxy) await succeeds(proxy)
+    if (!keepsStore) await rm(path.join(folder, 'data'), { recursive: true, force: true })
+    const ports = { FENCING_PROXY_LISTEN: address, FENCING_PROXY_ADMIN: '127.0.0.1:0' }
+    const next = start(`exec ${command}`, ports)
+    await waitFor('the proxy starts', () => next.output.includes('"started"'), { next })
+    proxy = next
+  }
+
+  async function outputOf(command: string): Promise<string> {
+    const script = start(`exec 2>&1; ${command}`)
+    await ends(script)
+    return script.output
+  }
+  const compare = (steps: string) => assertTranscript(`\`\`\`console\n${steps}\`\`\``, outputOf)
+
+  assert.match(text, /^```console sample=steps$/m)
+  for (const [, name = '', block = ''] of text.matchAll(/^```\w+ sample=(\S+)\n(.*?)^```$/gms)) {
+    if (name === 'serve' || name === 'restart') await serve(block, name === 'restart')
+    else if (name === 'first') await succeeds(start(block))
+    else if (name === 'steps') await compare(block)
+    else if (name === 'held') {
+      const terms = { scope: '/jobs/17', holder: 'web2' }
+      await new FencingClient(`http://${address}`).withLease(terms, () => compare(block))
+    } else if (name.includes('.')) await writeFile(path.join(folder, name), block)
+  }
+}
+
+for (const page of [
+  'docs/routes/apis.md',
+  'docs/routes/declared-scopes.md',
+  'docs/routes/openapi.md',
+  'docs/routes/routes.md',
+  'docs/workers/client.md',
+  'docs/workers/job-queues.md',
+  'docs/workers/leases.md',
+  'docs/workers/run.md',
+]) {
+  test(`the commands of ${page} print what it shows`, { skip }, (t) => follow(t, page))
+}
+
+test(
+  "the commands for etcd's tokens print what their page shows",
+  { skip: skip || lackingService(serviceOf('etcd')) },
+  async (t) => follow(t, 'docs/workers/token-sources.md', await startService(t, serviceOf('etcd'))),
+)
