@@ -196,7 +196,7 @@ test('the finding has the period, the reasons, and who sent the writes with the 
   const since = it.now + 1
   play(it, 'malformed, missing /files/a', { sender: 'other' })
   for (const sender of 'aabcdef') play(it, 'missing', { sender })
-  const senders = [...'abcde']
+  const senders = ['a', 'b', 'c', 'd', 'e']
   assert.deepEqual(it.conclude()[0], {
     kind: 'writes_refused',
     severity: 'warning',

@@ -140,7 +140,7 @@ test('each route and reason has one finding, with its count, its last write and 
   it.record('PROPFIND /files/a', 'missing', 'observed', { sender: 'h' })
   const facts = ['route', 'reason', 'count', 'until', 'senders', 'readingMethods']
   assert.deepEqual(factsOf(it.conclude(), 'refusals', ...facts), [
-    [JOBS, 'missing', 8, iso(until), [...'abcde'], ['PROPFIND']],
+    [JOBS, 'missing', 8, iso(until), ['a', 'b', 'c', 'd', 'e'], ['PROPFIND']],
     [JOBS, 'malformed', 1, iso(until + 1), ['g'], []],
     ['/files/{f}', 'missing', 1, iso(until + 2), ['h'], ['PROPFIND']],
   ])
@@ -151,7 +151,9 @@ test('among the uncorrected writes, a program with many paths hides no other', (
   for (let i = 0; i < MAX_PATHS_PER_SENDER; i++)
     it.record(`PUT /jobs/1/x${i}`, 'missing', 'observed', from('busy'))
   it.record('PUT /jobs/1/nightly', 'missing', 'observed', from('rare'))
-  const { uncorrected = [] } = it.conclude().find((one) => 'uncorrected' in one) ?? {}
+  const uncorrected = it
+    .conclude()
+    .flatMap((one) => ('uncorrected' in one && one.uncorrected) || [])
   assert.deepEqual([uncorrected.length, uncorrected[1]?.path], [20, '/jobs/1/nightly'])
 })
 

@@ -156,6 +156,6 @@ test('the finding names the reason, and the first five senders', () => {
   for (const sender of 'cdefgh') refuseLeases(other, 1, sender)
   assert.deepEqual(
     factsOf(one.conclude(other.recorder.read()), 'leases_refused', 'reason', 'senders'),
-    [['forbidden', [...'abcde']]],
+    [['forbidden', ['a', 'b', 'c', 'd', 'e']]],
   )
 })
