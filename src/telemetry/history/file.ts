@@ -253,6 +253,8 @@ function setUp(db: Database.Database): void {
     db.pragma('journal_mode = WAL')
     // A power failure may cost the latest entries. A crash of the process costs none that was written.
     db.pragma('synchronous = NORMAL')
+    // Paths can hold personal data, so a deleted entry must not stay in the file's free space.
+    db.pragma('secure_delete = ON')
     db.pragma('cache_size = -1024')
     db.pragma('wal_autocheckpoint = 256')
     db.pragma('journal_size_limit = 1048576')

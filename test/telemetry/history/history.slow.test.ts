@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
@@ -324,4 +324,9 @@ test('entries are deleted when they are older than the retention time', async (t
   history.note(write('/jobs/18'))
   await until(async () => !(await scopesOf(history)).includes('/jobs/17'))
   assert.deepEqual(await scopesOf(history), ['/jobs/18'])
+
+  await history.close()
+  const bytes = readFileSync(path.join(folder, 'history.db'), 'latin1')
+  assert.ok(bytes.includes('/jobs/18'))
+  assert.ok(!bytes.includes('/jobs/17'), 'the deleted entry is still in the free space')
 })
