@@ -42,9 +42,17 @@ export function* judgeRecentWrites(evidence: Recorded): Iterable<Finding> {
   for (const writes of routes) {
     const trouble = judgeRoute(writes, all, evidence)
     if (trouble === undefined) continue
-    if (isOfApi(trouble.reason) && trouble.recent.some((one) => reported.has(one))) continue
-    yield toFinding(trouble, evidence)
+    const isReported = isOfApi(trouble.reason) && trouble.recent.some((one) => reported.has(one))
+    const unreported = isReported ? findRefusals(trouble.recent, evidence) : trouble
+    if (unreported !== undefined) yield toFinding(unreported, evidence)
   }
+}
+
+/** Refusals that need action, among writes whose other failures are those of the API. */
+function findRefusals(recent: Writes, evidence: Recorded): Trouble | undefined {
+  const withoutApi = recent.filter(({ result }) => !isOfApi(result))
+  const trouble = findTrouble(withoutApi, evidence)
+  return trouble?.needsAction === true ? { ...trouble, recent } : undefined
 }
 
 function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | undefined {

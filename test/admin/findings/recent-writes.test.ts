@@ -155,6 +155,16 @@ test('failures of the API add up across routes', () => {
   ])
 })
 
+test('failures of the API on several routes do not hide the refusals on one of them', () => {
+  const both = '200, 3 x 500, 3 x 500 /files/a'
+  const ofApi = 'action writes_failing 6/6 500'
+  assert.deepEqual(ofWrites(`${both}, 10 x missing`), [
+    ofApi,
+    'action writes_refused 13/13 missing',
+  ])
+  assert.deepEqual(ofWrites(`${both}, missing`), [ofApi])
+})
+
 test('writes without a route need action until they have stopped, and a later write has worked', () => {
   const moved = '200, 10 x unmatched /v2/jobs/1'
   assertEach(severities, {
