@@ -76,7 +76,12 @@ export class Evidence {
       .indexOf(entry)
     if (earlier === -1) return false
     if (entry.who === 'reset' && earlier >= MANY) return true
-    return earlier >= RETRIES || entry.at - (ofScope[last]?.at ?? 0) > RETRYING_MS
+    if (entry.at - (ofScope[last]?.at ?? 0) > RETRYING_MS) return true
+    // If the owner has already written between its retries, their number shows only that it retries fast.
+    const hasMetOwner = ofScope
+      .slice(0, last + 1)
+      .some((other) => other.who === 'former' && isStale(other))
+    return earlier >= RETRIES && !(entry.who === 'former' && hasMetOwner)
   }
 
   // Clearly good
