@@ -27,6 +27,7 @@ export function createRecordSettings(config: Config, routes: Routes): RecordSett
       return digestSettings(config, own) + (route === NO_ROUTE ? unmatchedMode(config) : '')
     },
     clientsDigest: digestOf(config.clients ?? null),
+    leasesDigest: digestOf(config.leases ?? null),
     catchAll: new Set(config.routes.map(({ path }) => path).filter((path) => CATCH_ALL.test(path))),
     keepMs: config.history.keepMs,
     responseTimeoutMs: config.upstream.responseTimeoutMs,

@@ -10,14 +10,15 @@ import {
 } from './types.ts'
 
 type Evidence = Pick<Records, 'routes' | 'unreachable' | 'leases'>
-type Earlier = Pick<Records, 'upstream' | 'digest' | 'clientsDigest'>
+type Earlier = Pick<Records, 'upstream' | 'digest' | 'clientsDigest' | 'leasesDigest'>
 
 export function adapt(records: Evidence, earlier: Earlier, settings: RecordSettings): void {
   const hasNewUpstream = earlier.upstream !== settings.upstream
   const hasNewDigest = earlier.digest !== settings.digest
   const hasNewClients = (earlier.clientsDigest ?? settings.clientsDigest) !== settings.clientsDigest
+  const hasNewLeases = (earlier.leasesDigest ?? settings.leasesDigest) !== settings.leasesDigest
   if (hasNewUpstream) records.unreachable = undefined
-  if (hasNewDigest || hasNewClients) {
+  if (hasNewDigest || hasNewClients || hasNewLeases) {
     records.leases.refusals = undefined
     records.leases.senders = []
   }

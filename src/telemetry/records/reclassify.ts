@@ -13,8 +13,9 @@ export interface RecordSettings {
   readonly digest: string
   /** The same, without the other routes. */
   digestOf(route: RouteKey): string
-  /** Of the setting `clients`. */
+  /** Of the settings `clients` and `leases`. */
   readonly clientsDigest: string
+  readonly leasesDigest: string
   /** The labels of the routes that cover every path. */
   readonly catchAll: ReadonlySet<string>
   /** `history.keep`. No path, sender or name is kept for longer. */

@@ -224,7 +224,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   read(): Records {
     this.follow()
     const now = this.#now()
-    const { upstream, digest, clientsDigest, keepMs } = this.#applied
+    const { upstream, digest, clientsDigest, leasesDigest, keepMs } = this.#applied
     const routes = new Map(this.#records.map((one) => [routeKey(one), structuredClone(one)]))
     for (const group of this.#refusals.all()) routes.get(routeKey(group))?.rows.push({ ...group })
     return {
@@ -232,6 +232,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       upstream,
       digest,
       clientsDigest,
+      leasesDigest,
       routes: [...routes.values()],
       unreachable: this.#unreachable,
       respondedAt: this.#respondedAt,

@@ -105,6 +105,7 @@ function schema(): z.ZodType<Records> {
     upstream: z.string(),
     digest: z.string().optional(),
     clientsDigest: z.string().optional(),
+    leasesDigest: z.string().optional(),
     routes: z.array(route),
     unreachable: streak,
     respondedAt: time.optional(),

@@ -11,9 +11,10 @@ export interface Records {
   since: number
   /** The upstream that `unreachable` and the failures refer to. */
   upstream: string
-  /** See `RecordSettings`. Both are absent in the records of 0.3.0. */
+  /** See `RecordSettings`. These three are absent in the records of 0.3.0. */
   digest?: string | undefined
   clientsDigest?: string | undefined
+  leasesDigest?: string | undefined
   routes: RouteRecord[]
   /** Requests that found no connection to the upstream, since its last response. */
   unreachable: Streak | undefined

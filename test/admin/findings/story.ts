@@ -100,7 +100,8 @@ export function replicas(file?: object, otherFile = file): [Recorded, Recorded] 
 
 /** The records as 0.3.0 has them. */
 export function asReleased(it: Recorded): Records {
-  const added = /^(digest|clientsDigest|recent|owners|withToken|respondedAt|dropped|passed)$/
+  const added =
+    /^(digest|clientsDigest|leasesDigest|recent|owners|withToken|respondedAt|dropped|passed)$/
   const text = JSON.stringify(it.recorder.read(), (key, value: unknown) =>
     added.test(key) ? undefined : value,
   )

@@ -130,6 +130,15 @@ test('refused lease requests end when routes, clients or leases change', () => {
   }
 })
 
+test('refused lease requests end when a limit of the leases is raised', () => {
+  const [low, high] = [{ leases: { maxTtl: '1m' } }, { leases: { maxTtl: '1h' } }]
+  const it = refuseLeases(new Recorded(low), 10)
+  assert.equal(ofLeases(restart(it, low)).length, 1)
+  assert.deepEqual(ofLeases(restart(it, high)), [])
+  it.reload(high)
+  assert.deepEqual(ofLeases(it), [])
+})
+
 test('refused lease requests add up across replicas, and a valid one at any of them ends them', () => {
   const [one, other] = replicas()
   refuseLeases(other, 5)
