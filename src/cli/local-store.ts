@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { DATA, type Config } from '../config/config.ts'
 import { INSTALLED_DATA, STORE_FILE } from '../config/volume.ts'
 import { openShared } from '../store/open.ts'
-import { locateStore } from '../store/sqlite/location.ts'
+import { locateStore } from '../store/legacy/sqlite/location.ts'
 import { SqliteStore } from '../store/sqlite/sqlite.ts'
 import { StoreError, type Store, type StoreEvents } from '../store/store.ts'
 

@@ -9,7 +9,7 @@ import { within, type Clock } from '../base/clock.ts'
 import { LEGACY_HINTS } from '../base/legacy.ts'
 import { ignoreStoreError, KEY_BYTES, type Store } from '../store/store.ts'
 import { formatToken, parseToken, type Token } from '../base/token.ts'
-import { UnsealedLeases } from './unsealed.ts'
+import { UnsealedLeases } from './legacy/unsealed.ts'
 
 /**
  * Sealed tokens. The lease service issues tokens such as `43~mB0x…`: the number, `~`, and a seal. The

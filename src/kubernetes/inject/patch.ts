@@ -12,6 +12,7 @@ import { parseBoolean } from '../../base/boolean.ts'
 import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { allowEviction } from './eviction.ts'
+import { renameLegacySidecar } from '../legacy/rename.ts'
 import { Draft, type Operation } from '../model/jsonpatch.ts'
 import { findNativePlace, keepOutOfMesh, keepProbes, keepResources } from './mesh.ts'
 import type { Move } from './move.ts'
@@ -25,7 +26,7 @@ import {
 } from '../model/pod.ts'
 import { observes } from './pod-fence.ts'
 import { readAnnotations, type Injector } from './settings.ts'
-import { findLegacySidecar, REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
+import { REDIRECT, rewrite } from './sidecar.ts'
 
 export type Decision =
   /** The Pod asks for no fence; or, with a warning, it is of a kind that cannot have one. */
@@ -78,15 +79,8 @@ export function decide(
   if (MIRROR in annotations) return { kind: 'ignored', warning: STATIC_POD }
   if (asked.kind === 'invalid') return { kind: 'denied', reason: asked.errors.join('; ') }
   const draft = new Draft(pod)
-  const legacy = findLegacySidecar(pod)
-  if (legacy !== undefined) {
-    draft.swap(['spec', legacy.list, legacy.index, 'name'], legacy.container.name, SIDECAR)
-  }
-  // The plan refers to its Pod, which must not change with the draft.
-  const planned = legacy === undefined ? pod : structuredClone(draft.pod)
-  // The first release's image has the same tag as later ones, but would not find its store.
-  const settings = legacy === undefined ? injector : { ...injector, replacesMirrors: true }
-  const plan = planFence(planned, asked.wanted, settings, claimTemplates)
+  const renamed = renameLegacySidecar(draft, pod, injector)
+  const plan = planFence(renamed.pod, asked.wanted, renamed.injector, claimTemplates)
   if (isDenied(plan)) return plan
 
   renameAppPort(draft, plan.app)

@@ -1,7 +1,7 @@
 /** Plans a Pod's fence, or says why the Pod is refused. Pure. */
 import { findAppPort, type AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
-import { suitsFirstRelease } from './first-release.ts'
+import { suitsFirstBuild } from '../legacy/admitted.ts'
 import { findForeign, keepMirror } from './images.ts'
 import { warnOfDapr } from './mesh.ts'
 import { planMove, type Move } from './move.ts'
@@ -80,7 +80,7 @@ export function planFence(
   const redirect = planRedirect(pod, wanted, injector, app, image)
   if (isDenied(redirect)) return redirect
   const risks = [app.risk, findSecondReplica(pod, wanted), store.risk].flatMap((one) => one ?? [])
-  const isStrict = injector.strict === true || !suitsFirstRelease(pod, wanted, injector.prefix)
+  const isStrict = injector.strict === true || !suitsFirstBuild(pod, wanted, injector.prefix)
   if (isStrict && risks[0] !== undefined) return risks[0]
 
   const ours = sidecar({

@@ -21,7 +21,7 @@ import {
 import type { EtcdSettings } from './access.ts'
 import { EtcdConnection } from './connection.ts'
 import { LoggedOutError } from './errors.ts'
-import { ImportedKeys } from './imported-keys.ts'
+import { ImportedKeys } from '../legacy/etcd/imported-keys.ts'
 import type { Txn } from './link.ts'
 import { EtcdMaintenance } from './maintenance.ts'
 import { readUsage } from './quota.ts'

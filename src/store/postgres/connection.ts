@@ -3,7 +3,7 @@ import { toStoreError } from './errors.ts'
 import { loginAtAny } from './login.ts'
 import { installAdditions, prepareSession, query, transaction } from './session.ts'
 import { readEndpoints, type PostgresSettings } from './settings.ts'
-import type { UpgradeGate } from './upgrade.ts'
+import type { UpgradeGate } from '../legacy/postgres/gate.ts'
 import { StoreError } from '../store.ts'
 
 /** A query waits for a new connection until all servers have been silent for this long. */

@@ -21,13 +21,13 @@ import { readRefusal, readResponse, writeCommit, type CommitResponse } from './c
 import { Connection } from './connection.ts'
 import { flagImpliedMarks } from './implied.ts'
 import { PostgresMaintenance } from './maintenance.ts'
-import { MERGED } from './merge.ts'
+import { MERGED } from '../legacy/postgres/merge.ts'
 import { PostgresRecovery } from './recovery.ts'
 import { SCHEMA_REVISION } from './schema.ts'
-import { ImportedSeals } from './seals.ts'
+import { ImportedSeals } from '../legacy/postgres/imported-seals.ts'
 import type { PostgresSettings } from './settings.ts'
 import { decode, encode, ms } from './text.ts'
-import { UpgradeGate } from './upgrade.ts'
+import { UpgradeGate } from '../legacy/postgres/gate.ts'
 
 /** Well below the session TTL. */
 const COMMIT_MS = 1_000

@@ -1,11 +1,11 @@
-import { randomBytes, randomUUID } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { joinToken } from '../../base/token.ts'
+import { deleteImportedSeals } from '../legacy/postgres/imported-seals.ts'
 import { activeSince } from '../sessions.ts'
 import { KEY_BYTES, type Inspection, type Session } from '../store.ts'
 import type { Connection } from './connection.ts'
 import { PRUNED_VERSION } from './maintenance-schema.ts'
-import { recordOf } from './merge.ts'
 import { lockSchema } from './schema.ts'
 import { hasTable, query } from './session.ts'
 import { decode, encode } from './text.ts'
@@ -63,22 +63,10 @@ export class PostgresRecovery {
          UPDATE ${s}.fence SET halted = NULL, master = NULL, floor = greatest(floor, $2)`,
         [randomBytes(KEY_BYTES), String(joinToken(generation, 0n))],
       )
-      await this.#deleteImportedSeals(client)
+      await deleteImportedSeals(client, this.#schema)
       await this.#replaceLostIssueFloor(client)
       return true
     }, RESUME_MS)
-  }
-
-  /** Counts as a merge, because replicas of earlier releases read the table again only after one. */
-  async #deleteImportedSeals(client: pg.Client): Promise<void> {
-    if (!(await hasTable(client, this.#schema, 'imported_seals'))) return
-    const s = this.#quoted
-    await query(
-      client,
-      `WITH deleted AS (DELETE FROM ${s}.imported_seals)
-       INSERT INTO ${s}.sessions VALUES ($1, 0, '{}', 'infinity', true)`,
-      [recordOf(randomUUID())],
-    )
   }
 
   /** The new generation is above every token so far, so all pruned marks are below it. */

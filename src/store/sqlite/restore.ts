@@ -43,7 +43,12 @@ import {
   removeDraft,
   type FileProblem,
 } from './file.ts'
-import { locateStore, openFormer, openLocated, type StoreLocation } from './location.ts'
+import {
+  locateStore,
+  openFormer,
+  openLocated,
+  type StoreLocation,
+} from '../legacy/sqlite/location.ts'
 import { mergeMarks } from './merge-marks.ts'
 import { COMPLETE, inspectWal } from './wal.ts'
 import { StoreError } from '../store.ts'

@@ -25,7 +25,7 @@ import { backUp } from './backup.ts'
 import { checkpoint, closeComplete, trySetComplete } from './complete.ts'
 import { explain, reserveWal, type EarlierRuns, type OpenedFile } from './file.ts'
 import { FileWatch } from './file-watch.ts'
-import { locateStore, openLocated } from './location.ts'
+import { locateStore, openLocated } from '../legacy/sqlite/location.ts'
 import {
   lowerMark,
   pruneMarks,
@@ -34,7 +34,7 @@ import {
   scanMarks,
   unusedMarks,
 } from './maintenance.ts'
-import { readImportedKeys, type ImportedKeys } from './merge.ts'
+import { readImportedKeys, type ImportedKeys } from '../legacy/sqlite/merge.ts'
 import { STAMP } from './stamp.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */

@@ -1,7 +1,7 @@
 /** Merges two SQLite stores that have fenced the same API. */
 import type { Database } from 'better-sqlite3'
-import { joinToken, type Token } from '../../base/token.ts'
-import { mergeMarks } from './merge-marks.ts'
+import { joinToken, type Token } from '../../../base/token.ts'
+import { mergeMarks } from '../../sqlite/merge-marks.ts'
 
 /**
  * Adds `source` to `target` in one transaction. Repeating it changes nothing. Both come from `openFile`, so they

@@ -1,7 +1,7 @@
-import type { Clock } from '../base/clock.ts'
-import { pages } from '../store/pages.ts'
-import { StoreError, type Store, type LeaseRow } from '../store/store.ts'
-import type { Token } from '../base/token.ts'
+import type { Clock } from '../../base/clock.ts'
+import { pages } from '../../store/pages.ts'
+import { StoreError, type Store, type LeaseRow } from '../../store/store.ts'
+import type { Token } from '../../base/token.ts'
 
 /** A batch of up to this many scopes is read scope by scope. A larger one lists all leases. */
 const MAX_SINGLE_READS = 4

@@ -5,18 +5,18 @@ import { existsSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { parse, parseAllDocuments } from 'yaml'
-import type { Pod } from '../../../../src/kubernetes/model/pod.ts'
-import { CLI } from '../../../support/built.ts'
-import { startUpstream, temporaryFolder, write } from '../../../support/harness.ts'
-import { containerOf, parsePod, podOf } from '../../../kubernetes/inject/samples.ts'
-import { acquire, leased, renew, type Leased } from '../../../lease/asks.ts'
+import type { Pod } from '../../../../../src/kubernetes/model/pod.ts'
+import { CLI } from '../../../../support/built.ts'
+import { startUpstream, temporaryFolder, write } from '../../../../support/harness.ts'
+import { containerOf, parsePod, podOf } from '../../../../kubernetes/inject/samples.ts'
+import { acquire, leased, renew, type Leased } from '../../../../lease/asks.ts'
 import {
   runProgram,
   whenStarted,
   type Circumstances,
   type Started,
-} from '../../../support/program.ts'
-import { releasedCli } from '../../../support/releases.ts'
+} from '../../../../support/program.ts'
+import { releasedCli } from '../../../../support/releases.ts'
 
 const FIRST = await releasedCli('05c7c57')
 const SECOND = await releasedCli('70fe8ff')

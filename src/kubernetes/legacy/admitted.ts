@@ -1,7 +1,7 @@
-/** Recognises the Pods that release 05c7c57 admitted. Only these may have a risk without being refused. Pure. */
+/** Recognises the Pods that the first build of 0.1.0 admitted. Only these may have a risk without being refused. Pure. */
 import { isTcp, type Pod } from '../model/pod.ts'
-import { WRITTEN, type PodSettings } from './settings.ts'
-import { findSidecar } from './sidecar.ts'
+import { WRITTEN, type PodSettings } from '../inject/settings.ts'
+import { findSidecar } from '../inject/sidecar.ts'
 
 const KEYS = new Set([
   'inject',
@@ -30,7 +30,7 @@ const KEYS = new Set([
   'settle',
 ])
 
-export function suitsFirstRelease(pod: Pod, wanted: PodSettings, prefix: string): boolean {
+export function suitsFirstBuild(pod: Pod, wanted: PodSettings, prefix: string): boolean {
   const hasLaterKey = Object.keys(pod.metadata?.annotations ?? {}).some(
     (key) => key.startsWith(`${prefix}/`) && !KEYS.has(key.slice(prefix.length + 1)),
   )

@@ -5,11 +5,11 @@ import { dirname, join } from 'node:path'
 import { afterEach, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import Database from 'better-sqlite3'
-import { restore } from '../../../src/store/sqlite/restore.ts'
-import type { Token } from '../../../src/base/token.ts'
-import { storesHere, type OpenFile } from '../file.ts'
-import { temporaryFolder } from '../folder.ts'
-import { allLeases, QUIET, terms, token } from '../session.ts'
+import { restore } from '../../../../src/store/sqlite/restore.ts'
+import type { Token } from '../../../../src/base/token.ts'
+import { storesHere, type OpenFile } from '../../file.ts'
+import { temporaryFolder } from '../../folder.ts'
+import { allLeases, QUIET, terms, token } from '../../session.ts'
 
 const folder = temporaryFolder()
 const open = storesHere()
@@ -122,7 +122,7 @@ test('the writes that either store left in flight still settle', async () => {
 
 test('a kill at any step loses and doubles nothing', async () => {
   const original = await volume(leases('root', 'a', 'a'), undefined, { clean: false })
-  const script = fileURLToPath(new URL('../merge-killed.js', import.meta.url))
+  const script = fileURLToPath(new URL('merge-killed.js', import.meta.url))
   for (let step = 1; ; step++) {
     const { root, path } = await volume()
     cpSync(original.root, root, { recursive: true })

@@ -1,14 +1,19 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { formatDuration } from '../../base/duration.ts'
-import { ignoredParameters } from '../../config/postgres-parameters.ts'
-import { maxSilenceMsOf } from '../metadata.ts'
-import { explain, toStoreError } from './errors.ts'
-import { findLegacyDatabase, openLegacyDatabase, type LegacyDatabase } from './legacy.ts'
-import { loginAtAny } from './login.ts'
+import { formatDuration } from '../../../base/duration.ts'
+import { ignoredParameters } from '../../../config/postgres-parameters.ts'
+import { maxSilenceMsOf } from '../../metadata.ts'
+import { explain, toStoreError } from '../../postgres/errors.ts'
+import { findLegacyDatabase, openLegacyDatabase, type LegacyDatabase } from './database.ts'
+import { loginAtAny } from '../../postgres/login.ts'
 import { isMerged, Merge } from './merge.ts'
-import { prepareSession } from './session.ts'
-import { formatDatabase, readEndpoints, type Endpoint, type PostgresSettings } from './settings.ts'
-import { StoreError, type StoreEvents } from '../store.ts'
+import { prepareSession } from '../../postgres/session.ts'
+import {
+  formatDatabase,
+  readEndpoints,
+  type Endpoint,
+  type PostgresSettings,
+} from '../../postgres/settings.ts'
+import { StoreError, type StoreEvents } from '../../store.ts'
 
 /** How long a caller waits for a check in progress. */
 const WAIT_MS = 5_000
@@ -24,11 +29,13 @@ const OPT_OUT =
   'If this fence never used it, write host, port and database as postgres://user@host:port/database, with no parameter that overrides them'
 
 /**
- * Keeps the store closed until it has the marks of the legacy database (legacy.ts). With most
+ * Keeps the store closed until it has the marks of the legacy database (database.ts). With most
  * settings there is no such database, and the gate opens without a connection.
  *
  * A legacy database that is absent or inaccessible does not block a new installation. It is checked
  * again in the background, and the gate closes if a fence appears there.
+ *
+ * The gate reads the settings before any connection does, so it also warns of parameters that have no effect.
  */
 export class UpgradeGate {
   readonly #settings: PostgresSettings

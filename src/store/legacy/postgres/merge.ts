@@ -5,11 +5,17 @@
  */
 import { randomInt } from 'node:crypto'
 import pg from 'pg'
-import { pages } from '../pages.ts'
-import { SESSION_CHANNEL } from './channels.ts'
+import { pages } from '../../pages.ts'
+import { SESSION_CHANNEL } from '../../postgres/channels.ts'
 import { copyIssueFloor, hasLostIssueFloor, prepareCopy } from './merge-floor.ts'
-import { lockSchema, RETIRED_VERSION } from './schema.ts'
-import { hasTable, installAdditions, query, readFence, transaction } from './session.ts'
+import { lockSchema, RETIRED_VERSION } from '../../postgres/schema.ts'
+import {
+  hasTable,
+  installAdditions,
+  query,
+  readFence,
+  transaction,
+} from '../../postgres/session.ts'
 
 const PAGE = 2_000
 

@@ -17,5 +17,5 @@ for (const name of ['linkSync', 'renameSync', 'symlinkSync', 'fsyncSync'] as con
   }
 }
 syncBuiltinESMExports()
-const { locateStore, openLocated } = await import('../../src/store/sqlite/location.ts')
+const { locateStore, openLocated } = await import('../../../../src/store/legacy/sqlite/location.ts')
 openLocated(locateStore(path), true).db.close()

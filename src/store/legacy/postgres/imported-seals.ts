@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import pg from 'pg'
-import type { Token } from '../../base/token.ts'
-import type { ImportedKey } from '../store.ts'
-import type { Connection } from './connection.ts'
+import type { Token } from '../../../base/token.ts'
+import type { ImportedKey } from '../../store.ts'
+import type { Connection } from '../../postgres/connection.ts'
+import { hasTable, query } from '../../postgres/session.ts'
 import { recordOf } from './merge.ts'
 
 const READ_MS = 5_000
@@ -64,4 +65,16 @@ export class ImportedSeals {
     this.#byScope = new Map(rows.map((row) => [row.scope, row]))
     this.#merges = merges
   }
+}
+
+/** Counts as a merge, because replicas of earlier releases read the table again only after one. */
+export async function deleteImportedSeals(client: pg.Client, schema: string): Promise<void> {
+  if (!(await hasTable(client, schema, 'imported_seals'))) return
+  const s = pg.escapeIdentifier(schema)
+  await query(
+    client,
+    `WITH deleted AS (DELETE FROM ${s}.imported_seals)
+       INSERT INTO ${s}.sessions VALUES ($1, 0, '{}', 'infinity', true)`,
+    [recordOf(randomUUID())],
+  )
 }

@@ -1,23 +1,29 @@
 /**
- * Finds the legacy database: the one that release 70fe8ff opened with the same settings. That release
- * ignored `dbname`, `hostaddr` and `service`, and let the URL's host and port win over the parameters.
+ * Finds the legacy database: the one that the second build of 0.1.0 opened with the same settings. That
+ * build ignored `dbname`, `hostaddr` and `service`, and let the URL's host and port win over the parameters.
  * This file reproduces its parsing, bugs included.
  */
 import type pg from 'pg'
 import { parse } from 'pg-connection-string'
-import { codeOf } from '../../base/errors.ts'
-import type { ConnectionParameters } from '../../config/postgres-parameters.ts'
-import { ConnectError, explain, NoPasswordError, ReadOnlyError, TlsError } from './errors.ts'
-import { loginAtAny } from './login.ts'
-import { query, readFence } from './session.ts'
+import { codeOf } from '../../../base/errors.ts'
+import type { ConnectionParameters } from '../../../config/postgres-parameters.ts'
+import {
+  ConnectError,
+  explain,
+  NoPasswordError,
+  ReadOnlyError,
+  TlsError,
+} from '../../postgres/errors.ts'
+import { loginAtAny } from '../../postgres/login.ts'
+import { query, readFence } from '../../postgres/session.ts'
 import {
   formatDatabase,
   formatServers,
   readEndpoints,
   type Endpoint,
   type PostgresSettings,
-} from './settings.ts'
-import { readValue } from '../secret.ts'
+} from '../../postgres/settings.ts'
+import { readValue } from '../../secret.ts'
 
 export interface LegacyDatabase {
   readonly endpoints: readonly Endpoint[]

@@ -1,6 +1,6 @@
 /**
- * Finds the store on a sidecar's volume. The first release kept it in the root, and later ones keep it in the
- * folder `fencing-proxy`, so a volume may have both.
+ * Finds the store on a sidecar's volume. The first build of 0.1.0 kept it in the root, and later releases keep it in
+ * the folder `fencing-proxy`, so a volume may have both.
  *
  * The store in the root is merged into the one in the folder while both are locked. Then a symbolic link replaces
  * it, so that a process that still looks there cannot start without marks. After a crash before that step, the
@@ -16,9 +16,14 @@ import {
   symlinkSync,
 } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { codeOf } from '../../base/errors.ts'
-import { INSTALLED_DATA, STORE_FILE, SUB_PATH, VOLUME_ROOT_VARIABLE } from '../../config/volume.ts'
-import { checkpoint, closeComplete } from './complete.ts'
+import { codeOf } from '../../../base/errors.ts'
+import {
+  INSTALLED_DATA,
+  STORE_FILE,
+  SUB_PATH,
+  VOLUME_ROOT_VARIABLE,
+} from '../../../config/volume.ts'
+import { checkpoint, closeComplete } from '../../sqlite/complete.ts'
 import {
   AUXILIARY_SUFFIXES,
   draftOf,
@@ -30,9 +35,9 @@ import {
   openFile,
   readEarlierRuns,
   type OpenedFile,
-} from './file.ts'
+} from '../../sqlite/file.ts'
 import { mergeStores } from './merge.ts'
-import { DiskError, LockedError, StoreError } from '../store.ts'
+import { DiskError, LockedError, StoreError } from '../../store.ts'
 
 export interface StoreLocation {
   /** The store to use. */

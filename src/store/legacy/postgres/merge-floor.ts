@@ -1,11 +1,11 @@
 /** The part of a merge (merge.ts) that concerns pruning. Every step can be repeated. */
 import pg from 'pg'
-import { OLDER_VERSION, SCAN_PAGE } from '../maintenance.ts'
-import { UNKNOWN_HOLDER } from '../metadata.ts'
-import { pages } from '../pages.ts'
-import { StoreError } from '../store.ts'
-import { isGrantSql, PRUNED_VERSION, recordGrants } from './maintenance-schema.ts'
-import { hasTable, installAdditions, query, readFence } from './session.ts'
+import { OLDER_VERSION, SCAN_PAGE } from '../../maintenance.ts'
+import { UNKNOWN_HOLDER } from '../../metadata.ts'
+import { pages } from '../../pages.ts'
+import { StoreError } from '../../store.ts'
+import { isGrantSql, PRUNED_VERSION, recordGrants } from '../../postgres/maintenance-schema.ts'
+import { hasTable, installAdditions, query, readFence } from '../../postgres/session.ts'
 
 export async function hasLostIssueFloor(source: pg.Client, schema: string): Promise<boolean> {
   if ((await readFence(source, schema))?.version !== PRUNED_VERSION) return false

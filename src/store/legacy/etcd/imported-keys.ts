@@ -1,10 +1,13 @@
-import type { Token } from '../../base/token.ts'
-import type { ImportedKey } from '../store.ts'
-import type { Send } from './link.ts'
-import { digits, tokenIn, type Keys } from './records.ts'
-import { getAll, put, rowsBelow } from './txn.ts'
+import type { Token } from '../../../base/token.ts'
+import type { ImportedKey } from '../../store.ts'
+import type { Send } from '../../etcd/link.ts'
+import { digits, tokenIn, type Keys } from '../../etcd/records.ts'
+import { getAll, put, rowsBelow } from '../../etcd/txn.ts'
 
-/** The folder `imported/`, kept in memory so that a wrong seal costs no request. Only a migration changes it. */
+/**
+ * The folder `imported/`, kept in memory so that a wrong seal costs no request. Only a migration of a merged SQLite
+ * store adds to it.
+ */
 export class ImportedKeys {
   readonly #send: Send
   readonly #folder: string

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import Database from 'better-sqlite3'
-import { raisedByGrant } from '../../../src/store/metadata.ts'
-import { raiseIssueFloor, readIssueFloor } from '../../../src/store/sqlite/maintenance.ts'
-import { mergeMarks } from '../../../src/store/sqlite/merge-marks.ts'
-import { mergeStores, readImportedKeys } from '../../../src/store/sqlite/merge.ts'
-import { migrate, NEW_STORE } from '../../../src/store/sqlite/schema.ts'
-import { token } from '../session.ts'
-import { insert, rowsOf, valuesOf } from './tables.ts'
+import { raisedByGrant } from '../../../../src/store/metadata.ts'
+import { raiseIssueFloor, readIssueFloor } from '../../../../src/store/sqlite/maintenance.ts'
+import { mergeMarks } from '../../../../src/store/sqlite/merge-marks.ts'
+import { mergeStores, readImportedKeys } from '../../../../src/store/legacy/sqlite/merge.ts'
+import { migrate, NEW_STORE } from '../../../../src/store/sqlite/schema.ts'
+import { token } from '../../session.ts'
+import { insert, rowsOf, valuesOf } from '../../sqlite/tables.ts'
 
 const GRANTED = { raised_by: raisedByGrant('worker') }
 
