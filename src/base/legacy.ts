@@ -1,4 +1,4 @@
-/** The values of the setting `legacy`. Each restores one unsafe behaviour of commit 05c7c57. */
+/** The values of the setting `legacy`. Each restores one unsafe behaviour of the first build of 0.1.0. */
 export const LEGACY = ['bare-tokens', 'marks-in-errors', 'any-lease-name', 'remote-scopes'] as const
 export type Legacy = (typeof LEGACY)[number]
 

@@ -10,12 +10,7 @@
  *   nothing measurable on Node 20 or 24, so the systemd unit does not have it.
  *
  * When Node has been idle after heavy load, a garbage collection discards most of the write path's optimized code,
- * because no object of its shapes is left. For some seconds, writes then cost a tenth more CPU time. Three remedies
- * were measured on Node 24, and none is used:
- *
- * - Keeping the objects of one real write alive helps, but keeps its credentials and body in memory.
- * - Keeping empty objects of the same classes does not help, because Node adds properties to the real ones.
- * - `--no-memory-reducer` helps, but costs 20 MB in every idle process.
+ * because no object of its shapes is left. For some seconds, writes then cost a tenth more CPU time.
  */
 import { setFlagsFromString } from 'node:v8'
 

@@ -6,9 +6,9 @@ import { LeaseRequestError } from './errors.ts'
 
 /** How the releases without `retrySecret` refuse it. */
 const UNKNOWN_SECRET = [
-  // 05c7c57
+  // The first build of 0.1.0
   'body must NOT have additional properties, and has "retrySecret".',
-  // 70fe8ff
+  // The second build of 0.1.0
   'The body has "retrySecret", which is unknown.',
 ]
 

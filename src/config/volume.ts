@@ -10,7 +10,7 @@ export const STORE_FILE = 'fence.db'
 export const SUB_PATH = 'fencing-proxy'
 
 /**
- * Names the mount of the whole volume, in whose root the first release kept the store. It lacks the prefix
- * FENCING_PROXY_, because a Pod may pin an older image, and those refuse unknown variables with that prefix.
+ * Names the mount of the whole volume, in whose root the first build of 0.1.0 kept the store. It lacks the
+ * prefix FENCING_PROXY_, because a Pod may pin an older image, and those refuse unknown variables with that prefix.
  */
 export const VOLUME_ROOT_VARIABLE = 'FENCING_VOLUME_ROOT'

@@ -266,7 +266,7 @@ describe('/mutate', () => {
     assert.equal(containerOf(upgraded, 'fencing-proxy').image, 'example/fencing-proxy:3')
   })
 
-  test('only a strict injector refuses Pods that the first release admitted', async (t) => {
+  test('only a strict injector refuses Pods that the first build of 0.1.0 admitted', async (t) => {
     const strict = await startOne(t)
     const lenient = await startOne(t, { injector: { ...INJECTOR, strict: false } })
     const annotations = { steering: 'named-port' }
@@ -293,7 +293,7 @@ describe('/mutate', () => {
     }
   })
 
-  test('every injector refuses a risk in a Pod that the first release did not admit', async (t) => {
+  test('every injector refuses a risk in a Pod that the first build of 0.1.0 did not admit', async (t) => {
     const lenient = await startOne(t, { injector: { ...INJECTOR, strict: false } })
     const metadata = { name: 'web-1', ownerReferences: [{ kind: 'StatefulSet', name: 'web' }] }
     const refusalOf = async (annotations: Record<string, string>, ports: object[] = APP.ports) => {

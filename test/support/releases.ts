@@ -5,7 +5,7 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { CACHE } from '../deploy/tools.ts'
 
-/** How each release is built, without its type checks. */
+/** How each release is built, without its type checks: the three builds of 0.1.0, then 0.2.0 and 0.3.0. */
 const BUILDS = {
   '05c7c57': 'npx tsc --noCheck',
   '70fe8ff': 'npx tsc --noCheck -p src/client && node src/build.js',

@@ -55,7 +55,7 @@ describe('in front of nginx and gunicorn', { concurrency: true, skip: WITHOUT_SL
     assert.deepEqual(await site.takeOver(proxy), IN_ORDER)
   })
 
-  test('control: with release 70fe8ff, the older write lands last after a gateway timeout', async (t) => {
+  test('control: with the second build of 0.1.0, the older write lands last after a gateway timeout', async (t) => {
     const site = await deploy(t)
     const proxy = await site.start(await releasedCli('70fe8ff'))
     await site.timeOutAtGateway(proxy)
@@ -81,7 +81,7 @@ describe('in front of nginx and gunicorn', { concurrency: true, skip: WITHOUT_SL
   })
 
   for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
-    test(`writes stay in order through an upgrade from 70fe8ff, with ${signal} during a write`, async (t) => {
+    test(`writes stay in order through an upgrade from the second build of 0.1.0, with ${signal} during a write`, async (t) => {
       const site = await deploy(t)
       const released = await site.start(await releasedCli('70fe8ff'))
       await site.beginSlowWrite(released)

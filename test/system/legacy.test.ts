@@ -1,4 +1,4 @@
-/** The proxy and the client of commit 05c7c57, against this version. */
+/** The proxy and the client of the first build of 0.1.0, against this version. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { pathToFileURL } from 'node:url'

@@ -108,7 +108,7 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
   const kept = found.find(({ isFenced }) => isFenced)
   const isClear = asked === undefined || found.length === 1
   const sure = kept ?? (isClear ? findApi(found) : undefined)
-  // The first release considered only ports with a name.
+  // The first build of 0.1.0 considered only ports with a name.
   const named = found.filter(({ originalName }) => originalName !== '')
   const app = sure ?? (isClear && named.length === 1 ? named[0] : undefined)
 

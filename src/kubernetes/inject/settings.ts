@@ -34,7 +34,7 @@ export interface Injector {
   readonly replacesMirrors?: boolean | undefined
   /** An image with iptables and a shell, for `steering: redirect`. Default: nft in the sidecar's image. */
   readonly redirectImage?: string | undefined
-  /** Whether to refuse the risky Pods that the first release admitted. Otherwise they get a warning. */
+  /** Whether to refuse the risky Pods that the first build of 0.1.0 admitted. Otherwise they get a warning. */
   readonly strict?: boolean | undefined
   /** The prefix of annotations and labels, without the slash. */
   readonly prefix: string

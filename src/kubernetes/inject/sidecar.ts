@@ -219,7 +219,7 @@ export function redirectContainer(
   }
 }
 
-/** The sidecar that the first release injected, under another name. Its manifests may be injected again. */
+/** The sidecar that the first build of 0.1.0 injected, under another name. Its manifests may be injected again. */
 export function findLegacySidecar(pod: Pod): Placed | undefined {
   const placed = findContainer(pod, 'fence-proxy')
   const isOurs = placed?.container.ports?.some(({ name }) => name === ADMIN_PORT_NAME) === true

@@ -1,4 +1,4 @@
-/** Failures of upstream connections. Their names and codes are undici's, which the first release logged. */
+/** Failures of upstream connections. Their names and codes are undici's, which the first build of 0.1.0 logged. */
 const CODES = {
   SocketError: 'UND_ERR_SOCKET',
   ConnectTimeoutError: 'UND_ERR_CONNECT_TIMEOUT',

@@ -21,7 +21,7 @@ test('an image that another webhook has pointed to a mirror, or pinned, stays', 
   }
 })
 
-test('another version is replaced, and so is the first release under the same tag', () => {
+test('another version is replaced, and so is the first build of 0.1.0 under the same tag', () => {
   const first = withImage('mirror.example/fencing-proxy:2')
   containerOf(first, 'fencing-proxy').name = 'fence-proxy'
   for (const pod of [first, withImage('mirror.example/fencing-proxy:12')]) {

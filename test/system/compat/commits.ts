@@ -7,8 +7,8 @@ import { temporaryFolder, type Lifetime } from '../../support/harness.ts'
 import { RELEASES, releasedCli } from '../../support/releases.ts'
 
 /**
- * Returns the `dist/cli.js` of a release, or of a commit before 70fe8ff. Such a commit is only transpiled, and uses
- * the dependencies of 70fe8ff.
+ * Returns the `dist/cli.js` of a release, or of a commit before the second build of 0.1.0. Such a commit is only
+ * transpiled, and uses the dependencies of that build.
  */
 export async function cliAt(t: Lifetime, commit: string): Promise<string> {
   const release = RELEASES.find((each) => each === commit)

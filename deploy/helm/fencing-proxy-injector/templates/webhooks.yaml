@@ -193,7 +193,7 @@ spec:
         !(has(object.metadata.annotations) &&
         'kubernetes.io/config.mirror' in object.metadata.annotations)
   validations:
-    # In manifests that the first release injected, the sidecar is called fence-proxy.
+    # In manifests that the first build of 0.1.0 injected, the sidecar is called fence-proxy.
     - expression: >-
         object.spec.containers.exists(c, c.name in ['fencing-proxy', 'fence-proxy'] && !has(c.command) &&
         has(c.args) && '--upstream' in c.args) ||

@@ -53,7 +53,7 @@ describe('privileges in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     'a start under that login': (t, schema) => login(t, 'x_clone', schema).store.count(),
   } satisfies Record<string, (t: TestContext, schema: string) => Promise<unknown>>
   for (const [name, repair] of Object.entries(REPAIRS)) {
-    test(`objects that 9f8180e gave to the second login are repaired by ${name}`, async (t) => {
+    test(`objects that the third build of 0.1.0 gave to the second login are repaired by ${name}`, async (t) => {
       const schema = newName()
       await runAs('x', await releasedSchema(t, '70fe8ff', schema))
       await runAs('x_clone', await releasedSchema(t, '9f8180e', schema))
@@ -82,7 +82,7 @@ describe('privileges in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
       await assert.rejects(runAs('analyst', `SELECT FROM ${schema}.${table}`), /permission denied/)
   })
 
-  test('a role that may not update the schema of 9f8180e can use all of it, and is warned', async (t) => {
+  test('a role that may not update the schema of the third build of 0.1.0 can use all of it, and is warned', async (t) => {
     const schema = newName()
     await server.sql(await releasedSchema(t, '9f8180e', schema, '--role=guest'))
     const guest = login(t, 'guest', schema)
@@ -90,7 +90,7 @@ describe('privileges in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     assert.match(guest.warnings.join(), /store schema/)
   })
 
-  test('a role that may not update the schema of 70fe8ff can resume', async (t) => {
+  test('a role that may not update the schema of the second build of 0.1.0 can resume', async (t) => {
     const schema = newName()
     await server.sql(await releasedSchema(t, '70fe8ff', schema, '--role=guest'))
     await resumeNow(login(t, 'guest', schema).store, 1n)

@@ -43,7 +43,7 @@ if (WITHOUT_POSTGRES === false) {
     assert.deepEqual(c.notices, [{ kind: 'wanted', scope: '/c', session: c.session }])
   })
 
-  test('a role that may not update the schema of 70fe8ff works with it, and follows a later update', async (t) => {
+  test('a role that may not update the schema of the second build of 0.1.0 works with it, and follows a later update', async (t) => {
     const schema = newName()
     const script = await releasedSchema(t, '70fe8ff', schema, '--role=guest')
     await server.sql(`CREATE ROLE guest LOGIN; ${script}`)

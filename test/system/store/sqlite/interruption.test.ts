@@ -132,7 +132,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   },
   // This takes the steps of all later formats too.
   'the upgrade from format 1': storeOf('05c7c57', 'DROP TABLE leases; PRAGMA user_version = 1'),
-  'the upgrade from 70fe8ff': storeOf('70fe8ff'),
+  'the upgrade from the second build of 0.1.0': storeOf('70fe8ff'),
 }
 
 describe('in SQLite', { skip: noFaultyDisk }, () => {

@@ -70,7 +70,7 @@ async function put({ port }: Started, job: number, token: number | string): Prom
   return (await write(port, token, { path: `/jobs/${job}` })).status
 }
 
-test('a Pod that the first release has injected gets the current sidecar in place of its own', () => {
+test('a Pod that the first build of 0.1.0 has injected gets the current sidecar in place of its own', () => {
   assert.deepEqual(injected(CLI, firstPod).spec, currentPod.spec)
 })
 
@@ -79,7 +79,7 @@ for (const [name, pod] of Object.entries({
   StatefulSet: sample('statefulset'),
   Deployment: sample('deployment-classic'),
 })) {
-  test(`${name}: the marks of the first release survive its crash and the upgrade`, async (t) => {
+  test(`${name}: the marks of the first build of 0.1.0 survive its crash and the upgrade`, async (t) => {
     const { start } = await claim(t, { fence: { settle: '10m' } })
     const first = await start(FIRST, firstPod)
     assert.equal(await put(first, 1, 42), 200)
