@@ -163,7 +163,7 @@ fence:
 #   # How many clients may wait for one scope at the same time. The next one gets a 503.
 #   maxWaiting: 1024
 #   # Deletes the marks of finished scopes this long after their last lease was granted. Off by default.
-#   # After the first deletion, older releases refuse the store.
+#   # After the first deletion, the first two builds of 0.1.0 refuse the store.
 #   # pruneAfter: 30d
 
 # Each write uses the first route that matches its path and method.

@@ -59,7 +59,7 @@ export async function migrate(
   if (issueFloor !== undefined) {
     const { hasOlderVersion } = await retry(() => to.maintenance.status())
     if (hasOlderVersion) throw new StoreError(OLDER_VERSION)
-    report('the old store was pruned, so older releases will refuse the new one too')
+    report('the old store was pruned, so the first two builds of 0.1.0 will refuse the new one too')
   }
 
   const key = await from.sealingKey(randomBytes(KEY_BYTES))

@@ -5,7 +5,7 @@ import { MIGRATIONS } from '../legacy/sqlite/migrations.ts'
 /** "fenc" */
 export const APPLICATION_ID = 0x66656e63
 const SCHEMA_VERSION = 6
-/** The same tables, with an issue floor. Only the first prune sets it, so that older releases refuse the store. */
+/** The same tables, with an issue floor. Only the first prune sets it, so that builds without `prune` refuse the store. */
 export const PRUNED_VERSION = 7
 
 /**
