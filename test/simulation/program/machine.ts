@@ -201,6 +201,12 @@ Object.assign(timers, {
   setTimeout: (ms: number) => new Promise((resolve) => timeout(resolve, ms)),
   setImmediate: () => new Promise((resolve) => immediate(resolve)),
 })
+// Node's version has a real timer, which could fire at any point of this history or of a later one.
+AbortSignal.timeout = (ms) => {
+  const controller = new AbortController()
+  timeout(() => controller.abort(new DOMException('The time is up', 'TimeoutError')), ms)
+  return controller.signal
+}
 
 /** Modules read the clock while they load. */
 const hasMachine = () => (machine as Machine | undefined) !== undefined
