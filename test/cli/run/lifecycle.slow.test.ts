@@ -8,7 +8,7 @@ import { describe, test } from 'node:test'
 import { promisify } from 'node:util'
 import { startRelay, type Relay } from '../../client/relay.ts'
 import { release } from '../../lease/asks.ts'
-import { listenOn, temporaryFolder, until } from '../../support/harness.ts'
+import { listenOn, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
 import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
 
@@ -18,13 +18,26 @@ const renewals = ({ requests }: Relay) => requests.filter((line) => line.endsWit
 /** On a busy machine, a request for a short lease may time out. With a wait, it is sent again. */
 const SHORT_LEASE = ['--ttl', '3s', '--wait', '1m']
 
-/** The environment that loads `code` into `run`. After its call of `pause`, an hour has passed, and no timer has run. */
-function withPause(code: string): NodeJS.ProcessEnv {
-  const preload = `const now = performance.now.bind(performance)
-    const pause = () => void (performance.now = () => now() + 3_600_000)
-    ${code}`
-  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(preload)}` }
+/** The environment that loads `code` into `run`. */
+function preloading(code: string): NodeJS.ProcessEnv {
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(code)}` }
 }
+
+/** After `code` has called `pause`, an hour has passed, and no timer has run. */
+function withPause(code: string): NodeJS.ProcessEnv {
+  return preloading(`const now = performance.now.bind(performance)
+    const pause = () => void (performance.now = () => now() + 3_600_000)
+    ${code}`)
+}
+
+/** As on a busy machine, each process that `run` starts gets ahead of it. */
+const SLOW_AFTER_SPAWN = preloading(`import { ChildProcess } from 'node:child_process'
+  const { spawn } = ChildProcess.prototype
+  ChildProcess.prototype.spawn = function (options) {
+    const result = spawn.call(this, options)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200)
+    return result
+  }`)
 
 describe('the lease of a run', { timeout: 240_000, concurrency: 2 }, () => {
   test('is held while a process that the command has left ends, which cannot write any more', async (t) => {
@@ -34,8 +47,9 @@ describe('the lease of a run', { timeout: 240_000, concurrency: 2 }, () => {
     await until(() => run.stderr.includes('left running'))
     assert.equal((await fetch(local + SCOPE, { method: 'PUT' })).status, 409)
     assert.deepEqual([upstream.seen.length, await isHeld()], [0, true])
-    run.child.stdin.end()
+    run.child.stdin.end('within --grace')
     await run.exits(0)
+    assert.match(run.stdout, /within --grace$/)
     assert.equal(await isHeld(), false)
   })
 
@@ -146,6 +160,18 @@ describe('the lease of a run', { timeout: 240_000, concurrency: 2 }, () => {
     assert.deepEqual([run.stdout, await isHeld()], ['', false])
   })
 
+  test('is cancelled again if the first cancel after a signal gets a 503', async (t) => {
+    const proxy = await startUpstream(t, ({ method, res }, { seen }) => {
+      const isFirst = seen.filter((other) => other.method === method).length === 1
+      if (method === 'DELETE') res.writeHead(isFirst ? 503 : 204).end()
+    })
+    const run = startRun(t, proxy.url, ['--ttl', '10m'], 'echo ran')
+    await until(() => proxy.seen.length > 0)
+    run.child.kill('SIGTERM')
+    await run.exits(143)
+    assert.equal(proxy.seen.filter(({ method }) => method === 'DELETE').length, 2)
+  })
+
   test('is released if nobody reads the messages any more', async (t) => {
     const { url, isHeld } = await startFence(t)
     const { run } = await startIdleRun(t, url, ['--ttl', '1h'])
@@ -168,7 +194,7 @@ test('with --token, a signal while run reads its key starts no command', async (
   const { url } = await startFence(t, {})
   const fifo = path.join(await temporaryFolder(t), 'key')
   await promisify(execFile)('mkfifo', [fifo])
-  const run = startRun(t, url, ['--token', '1', '--key-file', fifo], 'echo ran')
+  const run = startRun(t, url, ['--token', '1', '--key-file', fifo], 'echo ran', SLOW_AFTER_SPAWN)
   // This returns when `run` has opened the other end.
   const key = await open(fifo, 'w')
   run.child.kill('SIGTERM')
@@ -177,4 +203,15 @@ test('with --token, a signal while run reads its key starts no command', async (
   await run.exits(143)
   assert.equal(run.stdout, '')
   assert.match(run.stderr, /the command was not started/)
+})
+
+test('a signal while run loads its modules starts no command', async (t) => {
+  const { url, isHeld } = await startFence(t)
+  // The entry point listens for this signal after the others.
+  const env = preloading(`process.on('newListener', (name) => {
+    if (name === 'SIGUSR2' && process.listenerCount(name) === 0) process.kill(process.pid, 'SIGTERM')
+  })`)
+  const run = startRun(t, url, [], 'echo ran', env)
+  await run.exits(143)
+  assert.deepEqual([run.stdout, await isHeld()], ['', false])
 })

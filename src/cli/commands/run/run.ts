@@ -1,6 +1,6 @@
 /** Runs a command under leases. This file holds the order: own, listen, start; then stop, end, release. */
 import { once } from 'node:events'
-import { setTimeout as delay } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
 import { formatDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
 import type { Host } from '../../host.ts'
@@ -128,6 +128,8 @@ async function supervise(
     (socket) => guard?.admits(socket) ?? true,
     interrupted,
   )
+  // Node reports a signal after the other events of its turn, so one may still be pending.
+  await nextTurn()
   interrupted.throwIfAborted()
   const args = replaceUrl(command, local)
   const env = environmentOf(process.env, local, ownership, settings)
