@@ -1,7 +1,7 @@
 /** A reload never shortens a wait, here or after a restart, and the fence follows its settings. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import type { Config } from '../../src/config/config.ts'
+import type { Config, Route } from '../../src/config/config.ts'
 import { namingOf } from '../../src/routing/naming.ts'
 import type { SessionInfo } from '../../src/store/metadata.ts'
 import { acquire, leased, release } from '../lease/asks.ts'
@@ -33,6 +33,18 @@ async function crash(proxy: TestProxy): Promise<void> {
   proxy.running.halt()
   await proxy.close()
 }
+
+test('a reload stores the longest settle time of any route', async (t) => {
+  const stored: number[] = []
+  const recording = beforeCommits(({ metadata }) => {
+    if (metadata !== undefined) stored.push((JSON.parse(metadata) as SessionInfo).silenceMs)
+  })
+  const { start } = await startRestarts(t)
+  const proxy = await start({ fence: { settleMs: MINUTE_MS } }, recording)
+  await reload(proxy, { routes: [{ ...ROUTE, settle: HOUR_MS }] })
+  await until(() => stored.length > 0, 'the time is stored', 10_000)
+  assert.ok((stored.at(-1) ?? 0) >= HOUR_MS, stored.join())
+})
 
 describe('a reload that renames scopes', { concurrency: true }, () => {
   test('holds their writes, and keeps the new names from the store, until the old writes have ended', async (t) => {
@@ -175,6 +187,20 @@ describe('a reload', { concurrency: true }, () => {
     const applied = await reload(proxy, { leases: undefined })
     assert.deepEqual(applied, { needRestart: ['leases (on, off or prefix)'], renamed: [] })
     assert.equal(await resultOf(proxy, 42), 'unissued')
+  })
+
+  test('reports a route as renamed only if a scope may have had another name', async (t) => {
+    const passing = (route: Route): Route => ({ ...route, mode: 'pass' })
+    const declaring = (...declare: string[]) => ({ ...ROUTE, scope: undefined, declare })
+    const cases: [before: Route[], after: Route[], renamed: string[]][] = [
+      [[passing(ROUTE)], [RENAMED], []],
+      [[declaring('/a')], [declaring('/a', '/b')], []],
+      [[passing(USERS), ROUTE], [passing(USERS), RENAMED], [ROUTE.path]],
+    ]
+    for (const [before, routes, renamed] of cases) {
+      const proxy = await (await startRestarts(t)).start({ routes: before, leases: {} })
+      assert.deepEqual((await reload(proxy, { routes })).renamed, renamed)
+    }
   })
 
   test('limits the time of new leases', async (t) => {

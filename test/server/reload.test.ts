@@ -6,6 +6,7 @@ import { test, type TestContext } from 'node:test'
 import type { PeerCertificate } from 'node:tls'
 import type { Config } from '../../src/config/config.ts'
 import { readPem } from '../../src/http/net/certificate.ts'
+import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { selfSigned } from '../support/certificate.ts'
 import {
@@ -39,7 +40,8 @@ async function start(t: TestContext, overrides: Overrides = {}) {
   }
   const tls = { cert: path.join(folder, 'tls.crt'), key: path.join(folder, 'tls.key') }
   const upstream = await startUpstream(t)
-  const proxy = await startProxy(t, upstream.url, { tls, ...overrides }, { watchPem })
+  const forwarder = t.mock.fn(createForwarder)
+  const proxy = await startProxy(t, upstream.url, { tls, ...overrides }, { watchPem, forwarder })
 
   /** Resolves to the status of a write, and the name in the certificate that the proxy has shown. */
   async function put(target: string, headers = {}): Promise<string> {
@@ -51,7 +53,7 @@ async function start(t: TestContext, overrides: Overrides = {}) {
   }
   const reload = (changes: Partial<Config>) => proxy.running.reload({ ...proxy.config, ...changes })
   const isWatched = () => watches.map(({ isStopped }) => !isStopped)
-  return { proxy, watches, isWatched, issue, put, reload }
+  return { proxy, forwarder, watches, isWatched, issue, put, reload }
 }
 
 async function clientWith(t: TestContext, key: string) {
@@ -114,4 +116,23 @@ test('a reload that still reads its files when a stop begins changes nothing', a
   await Promise.all([assert.rejects(reloading, /the proxy is stopping/), proxy.close()])
   assert.deepEqual(proxy.events('reloaded'), [])
   assert.deepEqual(isWatched(), [false])
+})
+
+test('a read of a certificate that ends after a stop opens nothing again', async (t) => {
+  const { proxy, forwarder, watches } = await start(t)
+  await proxy.close()
+  await watches[0]?.finishRead()
+  assert.equal(forwarder.mock.callCount(), 1)
+})
+
+test('a reload reaches the listener, the log and the metrics', async (t) => {
+  const { proxy, issue, put, reload } = await start(t)
+  const long = { 'X-Long': 'a'.repeat(10_000) }
+  assert.equal(await put('/jobs/1/a', long), '200 first')
+  await issue('second')
+  await reload({ maxHeaderBytes: 8_000, log: { level: 'warn', access: false } })
+  assert.equal(await put('/jobs/1/a', long), '431 second')
+  assert.deepEqual(proxy.events('reloaded'), [])
+  const expiry = await proxy.metric('fencing_certificate_expires_seconds')
+  assert.ok(expiry > Date.now() / 1000)
 })

@@ -2,11 +2,21 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { monotonicClock, type Clock } from '../../src/base/clock.ts'
 import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { StoreError } from '../../src/store/store.ts'
 import { acquire, leased, renew } from '../lease/asks.ts'
-import { gate, ROUTE, until, write, type TestProxy } from '../support/harness.ts'
+import {
+  connect,
+  gate,
+  head,
+  request,
+  ROUTE,
+  until,
+  write,
+  type TestProxy,
+} from '../support/harness.ts'
 import { replicasOf } from '../support/replicas.ts'
 import { beforeCommits } from '../support/store.ts'
 import { HOUR_MS, inheritedWaits, QUEUED, resultOf, startApi, startRestarts } from './restarts.ts'
@@ -42,8 +52,9 @@ for (const [name, mode] of Object.entries({
       const { hold, start, startNext } = await startRestarts(t)
       const proxy = await start({ ...mode, ...AT_ONCE })
       const { seen } = await hold(proxy, await tokenFor(proxy))
-      assert.equal((await proxy.close()).clean, false)
-      assert.equal((await proxy.close()).clean, false)
+      const stopped = proxy.close()
+      assert.equal(proxy.close(), stopped)
+      assert.equal((await stopped).clean, false)
       await until(() => seen.broken, 'the write is aborted', 5_000)
       assert.deepEqual(inheritedWaits(await startNext(mode)), ['unclean_start: 60 min'])
     })
@@ -55,11 +66,46 @@ describe('a stop', { concurrency: true }, () => {
     const { start, startNext } = await startRestarts(t)
     const proxy = await start()
     await write(proxy.port, 41, QUEUED)
+    await write(proxy.port, 41, { path: '/jobs/18' })
     assert.deepEqual(await proxy.close(), { clean: true })
     const next = await startNext()
     assert.deepEqual(inheritedWaits(next), ['settle_resumed: 60 min'])
     assert.equal(await resultOf(next, 40), 'stale')
     assert.equal(await resultOf(next, 42), 'busy')
+    await until(async () => (await resultOf(next, 42, { path: '/jobs/18' })) === 'accepted')
+  })
+
+  test('only fails /readyz during shutdownDelay, and closes both ports in the end', async (t) => {
+    const shutdownDelayMs = 123_456
+    const delay = gate()
+    const after: Clock['after'] = (ms, then) => {
+      if (ms !== shutdownDelayMs) return monotonicClock.after(ms, then)
+      void delay.promise.then(then)
+      return () => undefined
+    }
+    const { start } = await startRestarts(t)
+    const proxy = await start({ shutdownDelayMs }, { clock: { ...monotonicClock, after } })
+    const stopped = proxy.close()
+    const assertServes = async () => {
+      assert.equal((await request(proxy.adminPort, { path: '/readyz' })).status, 503)
+      await proxy.running.reload(proxy.config)
+      assert.equal(await resultOf(proxy, 41), 'accepted')
+    }
+    await assertServes().finally(delay.open)
+    assert.deepEqual(await stopped, { clean: true })
+    for (const port of [proxy.port, proxy.adminPort])
+      await assert.rejects(request(port, {}), { code: 'ECONNREFUSED' })
+  })
+
+  test('is clean if it aborts only a read', async (t) => {
+    const { api, start, startNext } = await startRestarts(t)
+    const proxy = await start(AT_ONCE)
+    await write(proxy.port, 41, QUEUED)
+    const read = request(proxy.port, { path: '/held' }).catch(() => undefined)
+    await until(() => api.seen.length === 2)
+    assert.deepEqual(await proxy.close(), { clean: true })
+    await read
+    assert.deepEqual(inheritedWaits(await startNext()), ['settle_resumed: 60 min'])
   })
 
   test('is unclean if a write outlasts the attempt to abort it', async (t) => {
@@ -190,4 +236,19 @@ describe('a replica that stops', { concurrency: true }, () => {
     assert.equal((await renewal.finally(() => held.seen.res.end())).status, 200)
     assert.deepEqual([await held.status, await stopped], [200, { clean: true }])
   })
+})
+
+test('a replica that was paused beyond its session forwards no more of an upload', async (t) => {
+  const { api } = await startApi(t)
+  const proxy = await replicasOf(t, api.url).join(AT_ONCE)
+  // Longer than a body that the proxy collects before it forwards the request.
+  const begin = 'a'.repeat(100_000)
+  const client = await connect(t, proxy.port)
+  client.send(head(41, `Content-Length: ${begin.length + 1}`) + begin)
+  await until(() => api.seen[0]?.body === begin)
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => now() + HOUR_MS)
+  client.send('b')
+  await until(() => api.seen.some(({ broken, complete }) => broken || complete))
+  assert.equal(api.seen[0]?.complete, false)
 })

@@ -2,13 +2,16 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
+import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { Forwarder } from '../../../src/cli/commands/run/forwarder.ts'
 import { Outcomes } from '../../../src/cli/commands/run/outcomes.ts'
-import { MAX_KEPT_BYTES, RESEND_WITHIN_MS } from '../../../src/cli/commands/run/resend.ts'
+import { MAX_KEPT_BYTES, Resend, RESEND_WITHIN_MS } from '../../../src/cli/commands/run/resend.ts'
 import { readSettings } from '../../../src/cli/commands/run/settings.ts'
 import { freePort } from '../../support/free-port.ts'
 import {
+  connect,
+  head,
   listenOn,
   request,
   startProxy,
@@ -37,6 +40,7 @@ async function startForwarder(t: TestContext, url: string) {
   const outcomes = new Outcomes(settings, ownership, () => undefined, false)
   const forwarder = new Forwarder(settings, ownership, outcomes)
   const server = http.createServer((req, res) => void forwarder.forward(req, res))
+  server.on('upgrade', (req, socket, rest) => void forwarder.forward(req, socket, rest))
   t.after(() => server.close().closeAllConnections())
   return { forwarder, lease, port: await listenOn(server) }
 }
@@ -124,10 +128,81 @@ test('a stale write reports the loss, and its client can still read why', async 
   assert.deepEqual(exitCodes, [76])
 })
 
+test('a stale WebSocket handshake reports the loss', async (t) => {
+  const proxy = await startProxy(t, (await startUpstream(t)).url)
+  const { forwarder, port } = await startForwarder(t, `http://127.0.0.1:${proxy.port}`)
+  const exitCodes: unknown[] = []
+  forwarder.on('overtaken', ({ exitCode }) => exitCodes.push(exitCode))
+  await write(proxy.port, 42)
+  const headers = { Connection: 'Upgrade', Upgrade: 'websocket' }
+  assert.equal((await request(port, { path: SCOPE, headers })).status, 409)
+  await until(() => exitCodes.length > 0, 'the loss is reported', 5_000)
+  assert.deepEqual([exitCodes, forwarder.hasRequests], [[76], true])
+})
+
+test('a response that breaks off resets the connection of its client', async (t) => {
+  const proxy = await startUpstream(t, ({ res }) => res.write('begin'))
+  const client = await connect(t, (await startForwarder(t, proxy.url)).port)
+  client.send('GET / HTTP/1.0\r\n\r\n')
+  await until(() => client.received.endsWith('begin'))
+  proxy.seen[0]?.res.destroy()
+  await until(() => client.reset, 'the client is reset', 5_000)
+})
+
+describe('a write whose client has left', { concurrency: true }, () => {
+  test('is not sent when the proxy listens again', async (t) => {
+    const port = await freePort()
+    const started = await startForwarder(t, `http://127.0.0.1:${port}`)
+    const client = await connect(t, started.port)
+    client.send(head(41, 'Content-Length: 0'))
+    await until(() => started.forwarder.outage !== undefined)
+    client.socket.resetAndDestroy()
+    let requests = 0
+    const proxy = http.createServer((_, res) => res.end(String(++requests)))
+    t.after(() => proxy.close().closeAllConnections())
+    // This request waits behind the first.
+    const next = request(started.port, PUT)
+    await once(proxy.listen(port, '127.0.0.1'), 'listening')
+    assert.equal((await next).body, '1')
+  })
+
+  test('is not sent again after a stop', async (t) => {
+    const proxy = await startUpstream(t, (seen, { seen: { length } }) =>
+      length <= 2 ? refuseAsStopping(seen) : seen.res.end(),
+    )
+    const { forwarder, port } = await startForwarder(t, proxy.url)
+    const client = await connect(t, port)
+    client.send(head(41, 'Content-Length: 0'))
+    await until(() => forwarder.outage !== undefined)
+    client.socket.resetAndDestroy()
+    // This request is sent again after the first would be.
+    assert.equal((await request(port, PUT)).status, 200)
+    assert.deepEqual([proxy.seen.length, proxy.connections], [3, 3])
+  })
+})
+
+test('a read is not sent again after a 503 of the API', async (t) => {
+  const proxy = await startResponding(t, ({ res }) =>
+    res.writeHead(503, { Connection: 'close' }).end(),
+  )
+  assert.equal((await request((await startForwarder(t, proxy.url)).port, {})).status, 503)
+})
+
+test('a body that has grown too long while it waited is not sent again in part', (t) => {
+  const req = new http.IncomingMessage(new net.Socket())
+  const resend = new Resend(req)
+  req.emit('data', Buffer.alloc(MAX_KEPT_BYTES + 1))
+  const outgoing = http.request({ method: 'PUT', createConnection: () => new net.Socket() })
+  t.after(() => outgoing.destroy())
+  resend.writeTo(outgoing.on('error', () => undefined))
+  assert.equal(outgoing.destroyed, true)
+})
+
 describe('a request is sent again', { concurrency: true }, () => {
   for (const [method, headers] of [
     ['PUT', STOPPING],
     ['GET', PROBLEM],
+    ['HEAD', PROBLEM],
   ] as const) {
     test(`if a stop has refused it: ${method}`, async (t) => {
       const proxy = await startResponding(t, ({ res }) => res.writeHead(503, headers).end())

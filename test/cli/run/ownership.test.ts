@@ -39,11 +39,38 @@ describe('the ownership of a run', { concurrency: true }, () => {
     assert.equal(await isHeld(), false)
   })
 
+  test('is refused with 69 if the proxy is away, and with 2 if it refuses the request', async (t) => {
+    const { relay, ownWith } = await start(t)
+    await assert.rejects(ownWith({ scope: ['/tasks/1'] }), { exitCode: 2 })
+    const { url } = await startFence(t, {})
+    await assert.rejects(ownWith({ url }), {
+      exitCode: 2,
+      message: /--token.*--declare \/jobs\/17/,
+    })
+    relay.drops = () => true
+    await assert.rejects(ownWith({}), { exitCode: 69 })
+  })
+
+  test('is refused with --conflict-exit-code', async (t) => {
+    const { proxy, ownWith } = await start(t)
+    await leased(proxy.port, { scope: SCOPE, ttl: '1h' })
+    await assert.rejects(ownWith({ conflictExitCode: '9' }), { exitCode: 9 })
+  })
+
+  test('takes no lease with --token, and names the scope of that token', async (t) => {
+    const { relay, ownWith } = await start(t)
+    const ownership = await ownWith({ token: ['41'] })
+    await ownership.release()
+    assert.deepEqual(ownership.headers, { 'Fencing-Token': '41', 'Fencing-Token-Scope': SCOPE })
+    assert.deepEqual([ownership.signal.aborted, relay.requests], [false, []])
+  })
+
   test('leaves the queue at a signal', async (t) => {
     const { proxy, isHeld, interrupted, said, ownWith } = await start(t)
     const { lease } = await leased(proxy.port, { scope: SCOPE, ttl: '1h' })
     const waiting = ownWith({ wait: '10s', ttl: '1h' })
     await until(() => said.length > 0)
+    assert.match(said.join(), /Held by/)
     interrupted.abort(new Error('interrupted'))
     await assert.rejects(waiting, /interrupted/)
     await release(proxy.port, lease)

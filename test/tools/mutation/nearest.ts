@@ -28,13 +28,6 @@ const ETCD_TESTS = [
   'system/store/etcd/faults.slow',
 ]
 
-const STOP_TESTS = [
-  'server/readiness',
-  'server/stop.slow',
-  'server/serve.slow',
-  'server/unclean.slow',
-]
-
 const FINDINGS_TESTS = [
   'admin/status/observe',
   'admin/status/marks.slow',
@@ -42,8 +35,6 @@ const FINDINGS_TESTS = [
   'admin/status/enforce.slow',
   'admin/status/follow.slow',
 ]
-
-const RUN_TESTS = ['cli/run/lifecycle.slow', 'cli/run/run.slow']
 
 /**
  * The files to mutate, most important first, each with its nearest tests. The tests run in this order until one
@@ -161,20 +152,26 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/store/etcd/upkeep.ts': ETCD_TESTS,
   'src/store/etcd/maintenance.ts': ['system/store/maintenance', 'system/store/etcd/concurrency'],
 
-  'src/server/reload.ts': ['server/reload', 'lease/renames', 'server/reload.slow'],
-  'src/server/fixed-settings.ts': ['server/reload', 'server/reload.slow'],
-  'src/server/certificates.ts': ['server/reload', 'proxy/transports.slow'],
-  'src/server/client-keys.ts': ['server/reload', 'http/permissions.slow'],
-  'src/server/lifecycle.ts': STOP_TESTS,
-  'src/server/drain.ts': ['server/drain.slow', 'server/stop.slow'],
+  'src/server/reload.ts': ['server/reload', 'server/reload-waits'],
+  'src/server/settings.ts': [
+    'server/reload-waits',
+    'server/reload',
+    'server/legacy',
+    'lease/names',
+  ],
+  'src/server/fixed-settings.ts': ['server/fixed-settings'],
+  'src/server/certificates.ts': ['server/certificates', 'server/reload'],
+  'src/server/client-keys.ts': ['server/client-keys'],
+  'src/server/serve.ts': ['server/stop', 'server/reload'],
+  'src/server/lifecycle.ts': ['server/start', 'server/stop', 'server/reload'],
+  'src/server/drain.ts': ['server/drain'],
 
-  // Never list the files that choose which processes get a signal: proc.ts, processes.ts and the watchdog's.
+  // Never list the files that choose which processes get a signal: child.ts, proc.ts, processes.ts and the watchdog's.
   // Their mutants could end any process of the user.
-  'src/cli/commands/run/run.ts': RUN_TESTS,
-  'src/cli/commands/run/ownership.ts': RUN_TESTS,
-  'src/cli/commands/run/child.ts': RUN_TESTS,
-  'src/cli/commands/run/resend.ts': ['cli/run/forwarder.slow', ...RUN_TESTS],
-  'src/cli/commands/run/forwarder.ts': ['cli/run/forwarder.slow', ...RUN_TESTS],
+  'src/cli/commands/run/run.ts': ['cli/run/lifecycle.slow', 'cli/run/run.slow'],
+  'src/cli/commands/run/ownership.ts': ['cli/run/ownership', 'cli/run/lifecycle.slow'],
+  'src/cli/commands/run/resend.ts': ['cli/run/forwarder'],
+  'src/cli/commands/run/forwarder.ts': ['cli/run/forwarder', 'cli/run/forwarder.slow'],
 
   'src/admin/findings/below-floor.ts': ['admin/prune.slow', ...FINDINGS_TESTS],
   'src/admin/findings/conclude.ts': FINDINGS_TESTS,

@@ -1,0 +1,59 @@
+/** A start admits nothing before the store is ready, and one that fails hides nothing from the next. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { StartError } from '../../src/server/errors.ts'
+import { StoreError } from '../../src/store/store.ts'
+import { freePort } from '../support/free-port.ts'
+import { gate, request, until, write } from '../support/harness.ts'
+import { beforeCommits, withCalls, withStore } from '../support/store.ts'
+import { inheritedWaits, QUEUED, resultOf, startRestarts } from './restarts.ts'
+
+const at = (port: number) => ({ host: '127.0.0.1', port })
+const REFUSED = { code: 'ECONNREFUSED' }
+
+test('the ports open only when the session is in the store', async (t) => {
+  const { start } = await startRestarts(t)
+  const [port, adminPort] = [await freePort(), await freePort()]
+  const [committing, committed] = [gate(), gate()]
+  const slow = beforeCommits(() => {
+    committing.open()
+    return committed.promise
+  })
+  const starting = start({ listen: at(port), admin: at(adminPort) }, slow)
+  await committing.promise
+  await Promise.all([
+    assert.rejects(request(port, {}), REFUSED),
+    assert.rejects(request(adminPort, {}), REFUSED),
+  ]).finally(committed.open)
+  const proxy = await starting
+  assert.equal(await resultOf(proxy, 41), 'accepted')
+  assert.equal(proxy.events('started').length, 1)
+})
+
+test('a start fails if the leases cannot be read', async (t) => {
+  const { start } = await startRestarts(t)
+  const leases = () => Promise.reject(new StoreError('the disk has failed'))
+  const failing = withStore((store) => withCalls(store, { leases }))
+  await assert.rejects(start({ leases: {} }, failing), new StartError('the disk has failed'))
+})
+
+test('a start that fails closes its ports, and leaves the wait for a crash to the next', async (t) => {
+  const { api, start, startNext } = await startRestarts(t)
+  const crashed = await start()
+  await write(crashed.port, 41, QUEUED)
+  crashed.running.halt()
+  await crashed.close()
+  const adminPort = await freePort()
+  await assert.rejects(start({ listen: at(api.port), admin: at(adminPort) }), StartError)
+  await assert.rejects(request(adminPort, {}), REFUSED)
+  const next = await startNext()
+  assert.deepEqual(inheritedWaits(next), ['unclean_start: 60 min'])
+  assert.equal(await resultOf(next, 42), 'busy')
+})
+
+test('a start with leases runs the automatic prune, which a reload can turn on', async (t) => {
+  const proxy = await (await startRestarts(t)).start({ leases: {} })
+  const leases = proxy.config.leases ?? assert.fail()
+  await proxy.running.reload({ ...proxy.config, leases: { ...leases, pruneAfterMs: 86_400_000 } })
+  await until(() => proxy.events('prune_warning').length > 0, 'the first prune runs', 10_000)
+})
