@@ -136,3 +136,27 @@ test('writes that were only counted, and need a correction, leave it open for 26
     assert.equal(observed(play(it, '1h')).unlistedUntil, undefined)
   }
 })
+
+test('the totals begin with the first observed write, and have no real refusal, however old', () => {
+  const it = new Recorded({ routes: [...OBSERVED.routes, FILES], history: { keep: '1d' } })
+  play(it, 'incomplete /files/a, 1h')
+  const since = iso(it.now + 1)
+  it.record('PUT /jobs/1', 'missing', 'observed')
+  play(it, 'incomplete, 25h')
+  const facts = ['since', 'until', 'writes', 'wouldRefuse']
+  assert.deepEqual(factsOf(it.conclude(), 'not_enforcing', ...facts), [[since, since, 1, 1]])
+})
+
+test('observed writes without a route stay in the totals when such writes are refused', () => {
+  const it = new Recorded({ observe: true })
+  it.record('PUT /elsewhere', 'unmatched', 'observed')
+  it.reload({ routes: [{ path: JOBS }, FILES] })
+  assert.deepEqual(factsOf(it.conclude(), 'not_enforcing', 'writes', 'wouldRefuse'), [[1, 1]])
+})
+
+test('a success on a removed route does not show that the observed writes work', () => {
+  const it = new Recorded(OBSERVED)
+  it.record('PUT /jobs/1', 'accepted', 'observed')
+  it.reload({ routes: [FILES] })
+  assert.deepEqual(observed(it).withoutSuccess, { count: 0, status: undefined })
+})

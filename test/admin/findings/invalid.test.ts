@@ -28,6 +28,12 @@ test('invalid requests with a token are a warning until a write succeeds, and te
   assert.deepEqual(play(invalid(it, 1), '200').findings(), ['warning invalid_requests'])
 })
 
+test('a request whose headers could not be read has no token', () => {
+  const it = after('200')
+  play(it, '1s').recorder.recordInvalid({ reason: 'bad', sender: 'scanner' }, undefined)
+  assert.deepEqual(it.findings(), ['note invalid_requests'])
+})
+
 test('they are listed for 26 hours, and stay counted', () => {
   const it = restart(play(invalid(after('200'), 10), '25h'))
   assert.deepEqual(it.findings(), ['warning invalid_requests'])
@@ -70,5 +76,25 @@ test('a flood of invalid requests does not hide those of a worker', () => {
   assert.deepEqual(
     [count, requests.length, requests[0]?.sender],
     [2 * (MAX_INVALID_GROUPS + 5) + 2, MAX_INVALID_GROUPS + MAX_OF_SENDER + 1, 'worker'],
+  )
+})
+
+test('each method has its own group', () => {
+  const it = after('200')
+  for (const method of ['PUT', 'POST', 'PUT'])
+    it.recorder.recordInvalid({ reason: 'bad', method, sender: 'worker' }, TOKEN)
+  assert.deepEqual(
+    found(it)?.requests.map(({ count, method }) => `${count} ${method}`),
+    ['2 PUT', '1 POST'],
+  )
+})
+
+test('a long reason is cut, and old groups make room for new ones', () => {
+  const it = after('200')
+  for (let i = 0; i < MAX_OF_SENDER; i++) invalid(it, 1, TOKEN, 'worker', `reason ${i}`)
+  invalid(play(it, '26h'), 1, TOKEN, 'worker', 'x'.repeat(1_000))
+  assert.deepEqual(
+    found(it)?.requests.map(({ reason }) => reason),
+    ['x'.repeat(200)],
   )
 })

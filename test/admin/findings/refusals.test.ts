@@ -163,6 +163,7 @@ test('a request is offered a route that passes only if it may be a reader’s', 
     ['POST /jobs/1/state', 'missing', {}],
     ['POST /jobs/1/search', 'malformed', {}],
     ['POST /jobs/1/search', 'unscoped', {}],
+    ['POST /jobs/1/search', 'ambiguous', { headers: NO_TOKEN }, 'pass'],
     ['POST /jobs/1/search', 'unscoped', { headers: NO_TOKEN }, 'pass'],
     ['POST /search', 'unmatched', { headers: NO_TOKEN }, 'pass'],
   ] as const) {
@@ -189,4 +190,63 @@ test('writes without a route get a suggestion, and say whether they had tokens',
     assert.deepEqual([found.isEnforcing, found.hasTokens], [isEnforcing, hasTokens])
     assert.match(found.suggestions[0]?.route ?? '', /\/users\//)
   }
+})
+
+test('a write that would pass corrects only the refusals before it, by its last time at any replica', () => {
+  const [one, other] = replicas(OBSERVED)
+  other.record('PUT /jobs/1', 'accepted', 'observed')
+  one.now--
+  one.record('PUT /jobs/1', 'missing', 'observed')
+  assert.deepEqual(ofRefusals(one, other), ['action refusals'])
+  one.record('PUT /jobs/1', 'accepted', 'observed')
+  assert.deepEqual(ofRefusals(one, other), [])
+})
+
+test('a request that has also come with a token stays fenced when it has one', () => {
+  const it = new Recorded(FLAG)
+  it.record('POST /jobs/2/search', 'accepted', 'observed', { sender: 'writer' })
+  const next = restart(it, FLAG)
+  for (const job of ['a', '1', '1/2'])
+    next.record(`POST /jobs/${job}/search`, 'missing', 'observed')
+  const reads = next.conclude().flatMap((one) => ('reads' in one && one.reads) || [])
+  assert.deepEqual(
+    reads.map(({ path, suggestion }) => `${suggestion.kind} ${path}`),
+    ['optional /jobs/a/search', 'optional /jobs/1/2/search'],
+  )
+})
+
+test('a reading method without a route is not offered a fence, and a write that no route can accept is named', () => {
+  const noRoute = (...lines: string[]) => {
+    const it = new Recorded(FLAG)
+    for (const line of lines) it.record(line, 'unmatched', 'observed', { headers: NO_TOKEN })
+    return it.conclude().find((one) => one.kind === 'no_route') ?? assert.fail()
+  }
+  const mixed = noRoute('PROPFIND /files/1', 'REPORT /files/1', 'PUT /users/1')
+  assert.deepEqual(
+    mixed.suggestions.map(({ route }) => /users|files/.exec(route)?.[0]),
+    ['users'],
+  )
+  assert.deepEqual([mixed.reads?.length, mixed.unroutable], [2, undefined])
+  assert.equal(noRoute('PUT /users/../1').unroutable?.path, '/users/../1')
+})
+
+test('a finding has an example and its writers, and lists each sender that is not corrected', () => {
+  const it = new Recorded(OBSERVED)
+  const writers = ['a', 'b'].map((sender) => ({ sender, userAgent: 'job' }))
+  for (const { sender } of writers)
+    it.record('PUT /jobs/1', 'missing', 'observed', { ...from('job'), sender })
+  const examples = writers.map((writer) => ({ method: 'PUT', path: '/jobs/1', ...writer }))
+  assert.deepEqual(factsOf(it.conclude(), 'refusals', 'example', 'writers', 'uncorrected'), [
+    [examples[0], writers, examples],
+  ])
+})
+
+test('writes that were let pass are not reported as refused', () => {
+  const it = new Recorded()
+  for (const handling of ['refused', 'passed'] as const)
+    it.record('PUT /jobs/1', 'missing', handling)
+  assert.deepEqual(factsOf(it.conclude(), 'refusals', 'handling', 'count'), [
+    ['refused', 1],
+    ['passed', 1],
+  ])
 })

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createRouteTable, MAX_IDLE_ROUTES } from '../../../src/admin/findings/route-table.ts'
+import { RequestHeaders } from '../../../src/http/headers.ts'
 import { MAX_PATHS_PER_SENDER } from '../../../src/telemetry/records/refusal-table.ts'
-import { JOBS, Recorded } from '../../telemetry/records/recorded.ts'
+import { JOBS, NO_TOKEN, Recorded } from '../../telemetry/records/recorded.ts'
 import { after, iso, play, replicas } from './story.ts'
 
 const FILES = '/files/{f}'
@@ -106,4 +107,68 @@ test('old refusals stay counted without their details, also if a replica still s
   const it = new Recorded({ history: { keep: '1d' } })
   const sent = play(it, '200', { upstreamMs: 1 }).recorder.read()
   assert.equal(createRouteTable(play(it, '25h').evidence(sent))[0]?.slowest, undefined)
+})
+
+test('a route whose writes have all moved is not listed, and no time is shown that it does not have', () => {
+  const it = new Recorded({ observe: true })
+  it.record('PUT /files/a', 'unmatched', 'observed', { headers: NO_TOKEN })
+  play(it, 'incomplete')
+  it.reload({ routes: [{ path: JOBS }, { path: FILES }], observe: true })
+  assert.deepEqual(
+    createRouteTable(it.evidence()).map((one) => [one.route, one.lastSuccessAt, one.lastFailureAt]),
+    [
+      [JOBS, undefined, undefined],
+      [FILES, undefined, undefined],
+    ],
+  )
+})
+
+test('a row has the last time of any replica, and the further paths of each sender have their own', () => {
+  const [one, other] = replicas()
+  for (const [it, sender] of [
+    [one, 'a'],
+    [one, 'b'],
+    [other, 'b'],
+  ] as const) {
+    for (let i = 0; i <= MAX_PATHS_PER_SENDER; i++) play(it, `missing /jobs/1/x${i}`, { sender })
+  }
+  const refusals = createRouteTable(one.evidence(other.recorder.read()))[0]?.refusals ?? []
+  assert.deepEqual(
+    refusals.filter(({ isRest }) => isRest).map(({ sender, count }) => `${count} ${sender}`),
+    ['1 a', '2 b'],
+  )
+  assert.equal(refusals.at(-1)?.until, iso(one.now))
+})
+
+test('refusals are told apart by disposition, method and program', () => {
+  const it = new Recorded()
+  it.record('PUT /jobs/1', 'missing', 'refused')
+  it.record('POST /jobs/1', 'missing', 'refused')
+  it.record('PUT /jobs/1', 'missing', 'refused', {
+    headers: new RequestHeaders(['User-Agent', 'job']),
+  })
+  it.record('PUT /jobs/1', 'missing', 'passed')
+  const refusals = createRouteTable(it.evidence())[0]?.refusals ?? []
+  assert.deepEqual(
+    refusals.map(({ handling, method, userAgent }) => [handling, method, userAgent]),
+    [
+      ['refused', 'PUT', undefined],
+      ['refused', 'POST', undefined],
+      ['refused', 'PUT', 'job'],
+      ['passed', 'PUT', undefined],
+    ],
+  )
+})
+
+test('the writes of a replica that only observes a route are not shown as enforced', () => {
+  const [one, other] = replicas({}, { observe: true })
+  play(one, '200')
+  other.record('PUT /jobs/1', 'accepted', 'observed')
+  assert.deepEqual(
+    createRouteTable(one.evidence(other.recorder.read())).map(({ mode, writes }) => [mode, writes]),
+    [
+      ['enforce', 1],
+      ['observe', 1],
+    ],
+  )
 })

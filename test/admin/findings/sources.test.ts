@@ -44,6 +44,7 @@ test('an error of the store needs action at once, a delay after ten seconds, and
     [`${REFUSES} the store does not respond; it may be overloaded`, 10],
     [`${REFUSES} the store has not responded for 9 s`, 10],
     [`${REFUSES} the store has not responded for 10 s`, 0],
+    [`${REFUSES} the store has not responded for 9 s, and the disk is full`, 0],
     [STARTS, 10],
     [TAKES_OVER, 30],
     ['the proxy is stopping, and refuses new requests', Infinity],
@@ -57,6 +58,8 @@ test('a start that has already taken too long needs action at the first look', (
     [STARTS, 10_000, 0],
     [TAKES_OVER, 29_999, 30],
     [TAKES_OVER, 30_000, 0],
+    [`${REFUSES} the store does not respond; it may be overloaded`, 60_000, 10],
+    [`${REFUSES} the store has not responded for 9 s`, 60_000, 10],
   ] as const)
     assertTolerated(reporting({ storeTrouble, fencing: aged(ageMs) }), 'store_failing', seconds)
 })

@@ -42,6 +42,8 @@ test('an unreachable API needs action once that is too long for a restart, until
     '200, 9 x missing, 10s, down': 'warning',
     '9 x down': 'warning',
     '10 x down': 'action',
+    '200, missing /x, 10 x down': 'warning',
+    '200, 9 x down, 10s, down, 300s': 'action',
   })
 })
 
@@ -157,6 +159,34 @@ test('a few refused lease requests from before a valid one do not add up with la
   grantLease(one)
   refuseLeases(one, 5)
   assert.deepEqual(ofLeases(one, refuseLeases(other, 1)), [])
+})
+
+test('the refused lease requests of several replicas span all their times, and name no replica', () => {
+  const [one, other] = replicas()
+  const since = iso(one.now + 1_000)
+  refuseLeases(other, 5)
+  refuseLeases(one, 4)
+  const client = { remote: 'a', client: undefined, traceId: undefined }
+  play(other, '1s').recorder.recordRefusedLeaseRequest('invalid', client)
+  const findings = one.conclude(other.recorder.read())
+  assert.deepEqual(factsOf(findings, 'leases_refused', 'since', 'until', 'reason', 'replica'), [
+    [since, iso(one.now), 'invalid', undefined],
+  ])
+})
+
+test('ten refused lease requests need action if they follow a valid one in the same millisecond', () => {
+  const [one, other] = replicas()
+  const client = { remote: 'a', client: undefined, traceId: undefined }
+  one.recorder.recordValidLeaseRequest()
+  for (let i = 0; i < 10; i++) (i < 5 ? one : other).recorder.recordRefusedLeaseRequest('x', client)
+  assert.deepEqual(ofLeases(one, other), [['action', 10, undefined]])
+})
+
+test('a replica with ten refused lease requests counts, also if they began before a valid one elsewhere', () => {
+  const [one, other] = replicas()
+  refuseLeases(other, 9)
+  grantLease(one)
+  assert.deepEqual(ofLeases(one, refuseLeases(other, 1)), [['action', 10, 'replica 1']])
 })
 
 test('the finding names the reason, and the first five senders', () => {

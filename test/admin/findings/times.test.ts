@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { RequestHeaders } from '../../../src/http/headers.ts'
 import { HOUR_MS, NIGHTLY_MS } from '../../../src/telemetry/records/types.ts'
 import { JOBS, NO_TOKEN, Recorded } from '../../telemetry/records/recorded.ts'
-import { after, factsOf, iso, play, restart } from './story.ts'
+import { after, factsOf, iso, play, replicas, restart } from './story.ts'
 
 const TOO_SHORT = 'action settle_too_short'
 const TIMED_OUT = 'action response_timeout'
@@ -101,6 +101,7 @@ test('a write that is still open counts', () => {
   const it = new Recorded({ fence: { settle: '1s' } })
   it.recorder.recordOpen(it.request('PUT /jobs/1'), JOBS, 2_000, it.settings.recording)
   assert.deepEqual(ofTimes(it), [TOO_SHORT])
+  assert.equal(it.recorder.read().routes[0]?.mode, 'enforce')
 })
 
 test('the records keep about one slow write for each hour', () => {
@@ -186,5 +187,30 @@ test('each status in settleAfter is a note on a route without settle, for 26 hou
   assert.deepEqual(ofTimes(play(it, '1h')), [])
   assert.deepEqual(take(new Recorded({ fence: { settleAfter: [200] } }), 1).findings(), [
     UNFINISHED,
+  ])
+})
+
+test('of several replicas, each route has its last timeout, its slowest write and its last status', () => {
+  const [one, other] = replicas({
+    routes: [{ path: JOBS }, { path: '/files/{f}' }, { path: '/users/{u}', settle: '1s' }],
+  })
+  for (const [it, upstreamMs] of [
+    [one, 2_000],
+    [other, 3_000],
+  ] as const) {
+    play(it, '200 /users/a, 202, 202 /files/a', { upstreamMs })
+    play(it, '200, 200 /files/a', TIMEOUT)
+  }
+  const findings = one.conclude(other.recorder.read())
+  assert.deepEqual(factsOf(findings, 'response_timeout', 'route', 'at'), [
+    [JOBS, iso(one.now - 1)],
+    ['/files/{f}', iso(one.now)],
+  ])
+  assert.deepEqual(factsOf(findings, 'settle_too_short', 'durationMs', 'example'), [
+    [3_000, { method: 'PUT', path: '/users/a', sender: '10.0.0.1', userAgent: undefined }],
+  ])
+  assert.deepEqual(factsOf(findings, 'settle_not_configured', 'route', 'at'), [
+    [JOBS, iso(one.now - 3)],
+    ['/files/{f}', iso(one.now - 2)],
   ])
 })

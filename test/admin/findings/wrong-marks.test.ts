@@ -58,6 +58,7 @@ function lateTokens(
 test('a forwarded stale write is late, unless a later reset has lowered its mark', () => {
   const entries = [stale(5, 42, 100), stale(6, 43, 100, { result: 'stale' })]
   assert.deepEqual(lateTokens(entries), [42])
+  assert.deepEqual([...classifyStale(entries, [reset(9, 99)], [], 100).misjudged], [entries[0]])
   assert.deepEqual(lateTokens(entries, [reset(9, 50, '/jobs/2'), reset(9, 99)]), [])
   for (const other of [reset(4, 50), reset(9, 100), reset(9, 50, '/jobs/2')])
     assert.deepEqual(lateTokens(entries, [other]), [42])
@@ -92,6 +93,7 @@ test('a write that follows a higher token of its scope is late under any mark', 
   assert.deepEqual(late(stale(1, 44, 100), stale(2, 42, 100), stale(3, 43, 100)), [42, 43])
   assert.deepEqual(late(stale(1, 42, 100, { until: iso(3) }), stale(2, 43, 100)), [42])
   assert.deepEqual(late(stale(1, 42, 100), stale(2, 42, 100)), [])
+  assert.deepEqual(late(stale(9, 42, 100), stale(9, 43, 100)), [])
   assert.deepEqual(late(stale(1, 44, 100), stale(2, 43, 100, { scope: '/jobs/2' })), [])
 })
 
@@ -109,6 +111,7 @@ test('a wrong mark lowers the count of stale writes of its senders to the late o
     )
   }
   const [ofA, ofB] = [stale(1, 42, 100), stale(1, 42, 100, { client: 'b' })]
+  assert.deepEqual(factsOf(it.conclude(), 'stale_forwarded', 'count'), [[8]])
   assert.deepEqual(counts([], [ofA]), [8, 4])
   assert.deepEqual(counts([ofA], [ofB]), [4, 4])
   assert.deepEqual(counts([ofA], [ofA, { ...ofA, count: 2 }]), [7, 4])

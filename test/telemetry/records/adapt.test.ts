@@ -1,7 +1,16 @@
 /** What the records forget when the settings change. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { forgetGroup } from '../../../src/telemetry/records/adapt.ts'
+import { createRouteRecord } from '../../../src/telemetry/records/route-record.ts'
+import { NO_ROUTE, type Records } from '../../../src/telemetry/records/types.ts'
+import { after, asReleased, play, restart } from '../../admin/findings/story.ts'
 import { JOBS, Recorded } from './recorded.ts'
+
+const OTHER_API = { upstream: 'http://127.0.0.1:2' }
+
+const countedOf = ({ routes }: Records) =>
+  routes[0]?.recent?.counted.map(({ result }) => result).join(' ')
 
 test('a new route ends the failures that it covers, and not those of the same time', () => {
   const it = new Recorded()
@@ -12,4 +21,99 @@ test('a new route ends the failures that it covers, and not those of the same ti
   it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
   const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
   assert.deepEqual([refused?.severity, refused?.count], ['action', 20])
+})
+
+test('a reload or a restart forgets only the recent writes that the change may have corrected', () => {
+  for (const [file, expected] of [
+    [{}, '500 forbidden missing'],
+    [{ routes: [{ path: JOBS, settle: '1m' }, { path: '/files/{f}' }] }, '500 forbidden missing'],
+    [{ clients: [] }, '500 missing'],
+    [{ routes: [{ path: JOBS, mode: 'observe' }] }, ''],
+    [{ routes: [{ path: JOBS, scope: '/j/{job}' }] }, ''],
+    [OTHER_API, ''],
+  ] as const) {
+    const it = after('500, forbidden, missing')
+    assert.equal(countedOf(restart(it, file).recorder.read()), expected, JSON.stringify(file))
+    it.reload(file)
+    assert.equal(countedOf(it.recorder.read()), expected, JSON.stringify(file))
+  }
+})
+
+test('the failures after a change outlast the next reload', () => {
+  const routes = [{ path: JOBS, scope: '/j/{job}' }]
+  const it = after('missing')
+  it.reload({ routes })
+  play(it, '500').reload({ routes, fence: { settle: '1m' } })
+  assert.equal(countedOf(it.recorder.read()), '500')
+})
+
+test('an outage outlasts a reload that keeps the upstream', () => {
+  const it = after('unreachable')
+  it.reload({ observe: true })
+  assert.equal(it.recorder.read().unreachable?.count, 1)
+})
+
+test('new clients end the refusals in a row, and forget who was refused a lease', () => {
+  const it = after('forbidden')
+  it.recorder.recordRefusedLeaseRequest('forbidden', {
+    remote: 'a',
+    client: undefined,
+    traceId: undefined,
+  })
+  it.reload({ clients: [] })
+  const { routes, leases } = it.recorder.read()
+  assert.deepEqual([routes[0]?.refusals, leases.senders], [undefined, []])
+})
+
+test('the failures in the records of 0.3.0 end with another upstream or mode', () => {
+  for (const [file, expected] of [
+    [{ clients: [] }, '500 forbidden'],
+    [{ observe: true }, ''],
+    [OTHER_API, ''],
+  ] as const) {
+    const next = new Recorded(file)
+    next.recorder.restore(asReleased(after('500, forbidden')))
+    const records = next.recorder.read()
+    assert.equal(countedOf(records), expected)
+    const { failures, refusals } = records.routes[0] ?? assert.fail()
+    assert.equal(failures === undefined && refusals === undefined, expected === '')
+  }
+})
+
+test('a group is forgotten with no more writes than it has, and only with those of its time and reason', () => {
+  const writes = (result: string, since: number, until: number) => ({
+    result,
+    count: 2,
+    since,
+    until,
+  })
+  for (const [route, hasToken, expected] of [
+    [JOBS, true, [2, 2, 2, 1]],
+    [NO_ROUTE, true, [2, 2, 1, 2]],
+    [NO_ROUTE, false, [2, 2, 2, 2, 2]],
+  ] as const) {
+    const record = createRouteRecord({ route, isPass: false }, 'enforce', '', 0)
+    record.recent?.counted.push(
+      writes('missing', 1, 9),
+      writes('missing', 21, 29),
+      writes('500', 10, 20),
+      writes('missing', 5, 10),
+      writes('missing', 20, 25),
+    )
+    forgetGroup(record, {
+      ...writes('', 10, 20),
+      route,
+      isPass: false,
+      reason: 'missing',
+      handling: 'refused',
+      rest: undefined,
+      example: { method: 'PUT', path: '/', isUpgrade: false, hasToken, sender: 'a' },
+      placement: '',
+      count: 3,
+    })
+    assert.deepEqual(
+      record.recent?.counted.map(({ count }) => count),
+      expected,
+    )
+  }
 })

@@ -3,6 +3,7 @@ import { test, type TestContext } from 'node:test'
 import { HistoryError } from '../../../src/telemetry/history/history.ts'
 import { RecordKeeper } from '../../../src/telemetry/records/keeper.ts'
 import { formatRecords, parseRecords } from '../../../src/telemetry/records/stored.ts'
+import { DAY_MS } from '../../../src/telemetry/records/types.ts'
 import { countAll, Recorded } from './recorded.ts'
 
 function keep(t: TestContext, text: string) {
@@ -108,5 +109,74 @@ test('a stop does not overwrite records that were never read', async (t) => {
   it.record('PUT /jobs/1', 'accepted', 'fenced')
   disk.isFailing = false
   keeper.close()
+  assert.equal(disk.text, earlierRun())
+})
+
+test('a change is stored within a second, and nothing is stored without one or after the stop', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const { it, disk, keeper, warnings, storedWrites } = keep(t, earlierRun())
+  await keeper.start()
+  for (const writes of [3, 4]) {
+    it.record('PUT /jobs/1', 'accepted', 'fenced')
+    await nextSecond(t)
+    assert.deepEqual([storedWrites(), it.recorder.hasChanged], [writes, false])
+  }
+  disk.text = ''
+  it.recorder.hasChanged = true
+  await nextSecond(t)
+  keeper.close()
+  it.record('PUT /jobs/1', 'accepted', 'fenced')
+  await nextSecond(t)
+  assert.deepEqual([disk.text, warnings], ['', []])
+})
+
+test('details expire on the disk within a minute, also while no write comes', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] })
+  const { it, disk, keeper } = keep(t, earlierRun())
+  await keeper.start()
+  it.record('PUT /jobs/1', 'accepted', 'fenced')
+  await nextSecond(t)
+  it.now += 100 * DAY_MS
+  for (let second = 1; second <= 60; second++) {
+    await nextSecond(t)
+    assert.equal(disk.text.includes('/jobs/1'), second < 60)
+  }
+})
+
+test('a first start has no records to read, and gives no warning', async () => {
+  const saved: string[] = []
+  const file = {
+    load: () => Promise.resolve(undefined),
+    save: (name: string) => Promise.resolve(void saved.push(name)),
+  }
+  const keeper = new RecordKeeper(new Recorded().recorder, file, 'sqlite', (text) =>
+    assert.fail(text),
+  )
+  await keeper.start()
+  keeper.close()
+  assert.deepEqual([keeper.trouble, saved], [undefined, ['sqlite']])
+})
+
+test('large records are stored less often', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const { it, keeper, storedWrites } = keep(t, earlierRun())
+  await keeper.start()
+  it.recorder.lostMarks = { at: it.now, scopes: 1, scope: 'x'.repeat(110_000), token: '1' }
+  await nextSecond(t)
+  it.record('PUT /jobs/1', 'accepted', 'fenced')
+  for (const writes of [2, 2, 3]) {
+    await nextSecond(t)
+    assert.equal(storedWrites(), writes)
+  }
+})
+
+test('nothing is stored after a stop during the first read', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const { it, disk, keeper } = keep(t, earlierRun())
+  const started = keeper.start()
+  keeper.close()
+  await started
+  it.record('PUT /jobs/1', 'accepted', 'fenced')
+  await nextSecond(t)
   assert.equal(disk.text, earlierRun())
 })

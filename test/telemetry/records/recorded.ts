@@ -62,7 +62,7 @@ function load(text: string) {
   const { observe, ...file } = JSON.parse(text) as { observe?: boolean }
   const flags = observe === undefined ? {} : { observe }
   const loaded = loadConfig({ env: {}, flags, file: 'fencing.json', text: JSON.stringify(file) })
-  assert.ok(loaded.ok, JSON.stringify(loaded))
+  if (!loaded.ok) assert.fail(JSON.stringify(loaded))
   const { config } = loaded
   const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' })
   return { config, routes, recording: createRecordSettings(config, routes) }

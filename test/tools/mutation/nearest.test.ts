@@ -17,6 +17,16 @@ test('npm run mutate covers every file of the fence', () => {
   assert.deepEqual(sources.filter((source) => !(source in NEAREST_TESTS)).sort(), NOT_MUTATED)
 })
 
+test('npm run mutate covers every file of the findings and the records, except their types', () => {
+  const sources = ['src/admin/findings', 'src/telemetry/records'].flatMap((folder) =>
+    readdirSync(folder).map((file) => `${folder}/${file}`),
+  )
+  assert.deepEqual(
+    sources.filter((source) => !(source in NEAREST_TESTS)),
+    ['src/admin/findings/finding.ts', 'src/telemetry/records/types.ts'],
+  )
+})
+
 test('npm run mutate names only files that exist', () => {
   const tests = Object.values(NEAREST_TESTS).flatMap((names) =>
     names.map((name) => `test/${name}.test.ts`),
