@@ -236,7 +236,7 @@ describe('a WebSocket', () => {
     await started.rename(RENAMED)
     await until(() => started.proxy.events('reloaded').length === 2)
     assert.equal(started.proxy.events('scopes_renamed').length, 1)
-    await delay(1_000)
+    await delay(1_000) // twice takeoverTimeout
     assert.deepEqual([next.readyState, user.readyState], [WebSocket.OPEN, WebSocket.OPEN])
   })
 
@@ -257,7 +257,7 @@ describe('a WebSocket', () => {
     const job = await openSocket(t, started, '/jobs/17/feed')
     const user = await openSocket(t, started, '/users/1/feed')
     await proxy.running.reload(proxy.config)
-    await delay(1_000)
+    await delay(1_000) // twice takeoverTimeout
     assert.deepEqual([job.readyState, user.readyState], [WebSocket.OPEN, WebSocket.OPEN])
     await proxy.running.reload({ ...proxy.config, routes: [passes, ROUTE] })
     await until(() => job.readyState === WebSocket.CLOSED)

@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
+import { LEAST_COMMIT_MS } from '../../src/server/settings.ts'
 import { openStore } from '../../src/store/open.ts'
 import type { LeaseRow } from '../../src/store/store.ts'
 import { beforeCommits, isGrant } from '../support/store.ts'
@@ -173,7 +174,8 @@ describe('sharper than a mark that rises with writes', () => {
   test('a lease waits for longer than takeoverTimeout if its client does', async (t) => {
     const fence = { takeoverTimeoutMs: 100 }
     const { held, old, client } = await contested(t, { fence }, { wait: '1m' })
-    await delay(1_300)
+    // Longer than takeoverTimeout, and than the least time that a commit gets.
+    await delay(LEAST_COMMIT_MS + 300)
     assert.equal(client.received, '')
     held[0]?.end('old')
     await old

@@ -661,7 +661,7 @@ describe('a disk that is slow or fails', () => {
     const { lease } = await leased(port, { scope: SCOPE })
     const response = release(port, lease)
     await forgetting.promise
-    await delay(150)
+    await delay(150) // three times clientTimeout
     assert.equal((await lookUp(port, SCOPE)).status, 200, 'held until its end is on disk')
     open()
     assert.equal((await response).status, 204)

@@ -5,7 +5,6 @@ import http from 'node:http'
 import https from 'node:https'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { watchPem } from '../../src/http/net/certificate.ts'
 import { TRANSPORTS } from './upstream/transports.ts'
 import { selfSigned } from '../support/certificate.ts'
@@ -104,16 +103,21 @@ for (const [name, open] of Object.entries({ TCP: tcp, TLS: tls, 'Unix sockets': 
       ['PUT', 'PUT', 'GET'].map((method) => client(agent, method)),
     )
 
+    const countResponses = () => [...responses.values()].reduce((sum, count) => sum + count, 0)
+    const countRenewals = () => proxy.events('certificate_read').length
     for (let turn = 0; turn < 15; turn++) {
+      const renewals = countRenewals()
       await renew()
+      // In the other turns, the watcher races with the reload, which also reads the files.
+      if (name === 'TLS' && turn % 3 === 0) await until(() => countRenewals() > renewals)
       await proxy.running.reload({ ...proxy.config, clientTimeoutMs: 5_000 + turn })
-      await sleep(50)
+      const enough = countResponses() + 2 * clients.length
+      await until(() => countResponses() >= enough)
     }
-    if (name === 'TLS') await until(() => proxy.events('certificate_read').length > 10)
     isOver = true
     await Promise.all(clients)
     t.diagnostic(
-      `${name}: ${JSON.stringify([...responses])}, ${proxy.events('reloaded').length} reloads, ${proxy.events('certificate_read').length} renewals`,
+      `${name}: ${JSON.stringify([...responses])}, ${proxy.events('reloaded').length} reloads, ${countRenewals()} renewals`,
     )
     assert.deepEqual([...responses.keys()], ['200'])
   })

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { ServerResponse } from 'node:http'
+import { Agent, type ServerResponse } from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
 import {
   readMetric,
@@ -246,21 +246,31 @@ test('every mark that a response named is there after kill -9 in the middle of t
   }
 })
 
+/** How many of the agent's connections have passed their request to the kernel. */
+function countSent({ sockets }: Agent): number {
+  return Object.values(sockets)
+    .flatMap((toOnePort = []) => toOnePort)
+    .filter(({ bytesWritten, writableLength }) => bytesWritten > 0 && writableLength === 0).length
+}
+
 test('a process that is paused in the middle of traffic admits nothing meanwhile, and goes on in order', async (t) => {
   const { begun, held: responses, start } = await outlivingUpstream(t)
   const program = await start()
   const old = write(program.port, 41, held(17))
   await until(() => begun.length === 1)
   await pause(program.child)
+  const agent = new Agent()
   const during = [
-    write(program.port, 42, at(17)),
-    write(program.port, 41, at(17)),
-    write(program.port, 7, at(18)),
-    write(program.port, 8, at(18)),
+    write(program.port, 42, { ...at(17), agent }),
+    write(program.port, 41, { ...at(17), agent }),
+    write(program.port, 7, { ...at(18), agent }),
+    write(program.port, 8, { ...at(18), agent }),
   ]
   responses[0]?.end('done at last')
-  // Many times as long as a takeover takes.
-  await new Promise((resolve) => setTimeout(resolve, 500))
+  await until(
+    () => countSent(agent) === during.length && responses[0]?.writableFinished === true,
+    'all of it waits in the kernel',
+  )
   assert.equal(begun.length, 1, 'nothing is sent while it is paused')
   program.child.kill('SIGCONT')
   const results = (await Promise.all(during)).map(({ headers }) => headers['fencing-result'])

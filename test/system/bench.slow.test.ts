@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import http from 'node:http'
 import { test } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { chart } from '../tools/bench/chart.ts'
 import { compare, type Result } from '../tools/bench/compare.ts'
 import { PER_SECOND, sendPaced } from '../tools/bench/load.ts'
@@ -73,15 +74,11 @@ test('the benchmark prunes a store while jobs write', { skip: lackingPrograms() 
 
 test('at a steady pace, writes that have to wait behind a slow one count as slow', async (t) => {
   const tokens = new Set<unknown>()
-  let isStalled = false
+  let stall = Promise.resolve()
   const server = http.createServer((req, res) => {
     tokens.add(req.headers['fencing-token'])
-    if (tokens.size === 100) {
-      isStalled = true
-      setTimeout(() => (isStalled = false), 200)
-    }
-    const respond = () => (isStalled ? setTimeout(respond, 1) : res.end())
-    respond()
+    if (tokens.size === 100) stall = delay(200)
+    void stall.then(() => res.end())
   })
   t.after(() => server.close())
   const load = { bodyBytes: 128, token: 'rising', scopes: 10 } as const

@@ -210,6 +210,7 @@ test('a 100 that nobody asked for does not cost the response, and a body may loo
   const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () => {
       socket.write('HTTP/1.1 100 Continue\r\n\r\n')
+      // The pauses make the proxy read each part by itself.
       setTimeout(() => socket.write(`HTTP/1.1 200 OK\r\nContent-Length: 21\r\n\r\n`), 20)
       setTimeout(() => socket.write(looksAlike), 40)
     }),

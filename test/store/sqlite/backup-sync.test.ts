@@ -18,6 +18,7 @@ test('a backup whose sync fails before SQLite has begun to copy leaves no file',
   const copy = db.backup.bind(db)
   let copied: Promise<unknown> = Promise.resolve()
   db.backup = (...args) => {
+    // The copy begins long after the sync has failed. A backup that did not wait for it would have ended by then.
     const late = delay(100).then(() => copy(...args))
     copied = late.catch(() => undefined)
     return late

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
-import { setTimeout } from 'node:timers/promises'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { TestContext } from 'node:test'
 import { PAGES } from '../../docs/pages.ts'
 import { pause } from '../../support/pause.ts'
@@ -40,6 +40,9 @@ export function isInstalled(command: string): boolean {
     return false
   }
 }
+
+/** The pause before a recipe runs again, if another owner had the lock. */
+const RETRY_MS = 200
 
 export interface Owner {
   readonly token: string
@@ -89,7 +92,7 @@ export async function takeLock(
         ended,
       }
     }
-    await setTimeout(200)
+    await delay(RETRY_MS)
   }
   throw t.signal.reason
 }

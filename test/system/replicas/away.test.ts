@@ -78,7 +78,7 @@ overEach(1, (server) => {
     assert.equal((await write(replica.port, 41)).status, 503)
     assert.equal(await isReady(replica), false)
     await until(() => replica.events('store_error').length > 0)
-    // It tries many times meanwhile, and must not log each failure.
+    // It tries many times meanwhile, and must not log each failure. Nothing shows the repeated attempts.
     await delay(TTL_MS)
     const { body } = await request(replica.adminPort, { path: '/readyz' })
     t.diagnostic(body)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { command } from '../../cli/operator.ts'
 import { acquire, isProblem, leased, release } from '../../lease/asks.ts'
 import { startUpstream, temporaryFolder, until, write, type Seen } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
@@ -8,17 +8,25 @@ import { overEach, startFleet } from './fleet.ts'
 
 const settings = { leases: {}, fence: { settle: '1h', takeoverTimeout: '2s' } }
 
-/** Releases the leases of two jobs, of which the second still settles. Then lets the replicas notice that. */
+/** Whether some scope has neither a lease nor a presence in the store. Only such a scope can be pruned. */
+async function hasUnusedScope(replica: Started): Promise<boolean> {
+  const { output } = await command(replica, 'prune /jobs/ --unused-for 0s --dry-run')
+  return /Would prune [1-9]/.test(output)
+}
+
+/** Releases the leases of two jobs, of which job 2 still settles. Then waits until the replicas have noticed that. */
 async function finishJobs(leader: Started, carrier: Started): Promise<void> {
+  // Job 2 comes first, so a replica has checked it by the time that it leaves job 1.
   for (const [scope, status] of [
-    ['/jobs/1', 200],
     ['/jobs/2', 504],
+    ['/jobs/1', 200],
   ] as const) {
     const { lease, token } = await leased(leader.port, { scope, ttl: '1m' })
     await write(carrier.port, token, { path: `${scope}/${status}` })
     assert.equal((await release(leader.port, lease)).status, 204)
   }
-  await sleep(5_000)
+  // The limit matters: after ten seconds, replicas may leave any idle scope.
+  await until(() => hasUnusedScope(leader), 'the replicas leave job 1', 8_000)
 }
 
 async function assertOnlySecondWaits({ port }: Started): Promise<void> {

@@ -43,7 +43,10 @@ export function startGuard(folder: string): Guard {
   }
 }
 
-/** The last that was started ends first: a worker that outlived the proxy would complain. */
+/**
+ * The last that was started ends first: a worker that outlived the proxy would complain. `kill` returns before the
+ * processes have ended, so one of them may still create a file during the first `rm`.
+ */
 const GUARD = `
 while read -r pid; do all="$pid $all"; done
 kill -KILL $all
