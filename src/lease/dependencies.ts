@@ -38,7 +38,10 @@ export interface LeaseEndpointDependencies {
   readonly log: Log
   readonly refusals: ThrottledLog
   readonly history: History
-  readonly recorder: Pick<Recorder, 'recordValidLeaseRequest' | 'recordRefusedLeaseRequest'>
+  readonly recorder: Pick<
+    Recorder,
+    'recordValidLeaseRequest' | 'recordRefusedLeaseRequest' | 'recordInvalid'
+  >
   /** Used while another replica is the leader. */
   readonly relay?: Relay | undefined
 }

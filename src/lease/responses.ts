@@ -76,6 +76,11 @@ export function reportRefusal(
   } else refusals.warn(line, 'a request to the lease service was refused', client)
 }
 
+const REFUSED = {
+  forbidden: 'The client may not have the lease that it asked for.',
+  invalid: 'The request for a lease named a scope that no route allows, or had another error.',
+}
+
 /** A 409 and a 5xx are no mistakes of the client or of the settings. */
 export function recordAcquire(
   { recorder, clients }: LeaseEndpointDependencies,
@@ -84,8 +89,16 @@ export function recordAcquire(
 ): void {
   // A relayed request is recorded by the replica that knows the client.
   if (headers[RELAYED] !== undefined || status >= 500) return
-  if (status < 400 || status === 409) recorder.recordValidLeaseRequest()
-  else recorder.recordRefusedLeaseRequest(status === 403 ? 'forbidden' : 'invalid', clients.of(raw))
+  if (status < 400 || status === 409) {
+    recorder.recordValidLeaseRequest()
+    return
+  }
+  const from = clients.of(raw)
+  const cause = status === 403 ? 'forbidden' : 'invalid'
+  recorder.recordRefusedLeaseRequest(cause, from)
+  // Any valid request ends that streak, so a job that runs seldom would not be listed.
+  const request = { reason: REFUSED[cause], method: raw.method, sender: from.client ?? from.remote }
+  recorder.recordInvalid(request, undefined)
 }
 
 /** Maps an error to a problem response. */

@@ -220,7 +220,7 @@ export class Report {
     return {
       count: (result) => this.count(req, UNROUTED, result),
       reject: (problem) => {
-        if (isLeaseRequest(req, problem))
+        if (problem === 'leases-off' && req.method === 'POST')
           recorder.recordRefusedLeaseRequest(problem, clients.of(req))
         this.reject(req, res, problem, { requestId: id })
       },
@@ -247,13 +247,8 @@ export class Report {
       'a request was refused before it reached the fence',
       () => clients.of(req),
     )
-    // A stop says nothing about the next run, and requests for leases have their own record.
-    if (problem !== 'stopping' && !isLeaseRequest(req, problem))
-      recordInvalid(this.#deps, req, details.detail ?? titleOf(problem))
+    // A stop says nothing about the next run.
+    if (problem !== 'stopping') recordInvalid(this.#deps, req, details.detail ?? titleOf(problem))
     fail(req, res, problem, details)
   }
-}
-
-function isLeaseRequest({ method }: IncomingMessage, problem: Problem): boolean {
-  return problem === 'leases-off' && method === 'POST'
 }

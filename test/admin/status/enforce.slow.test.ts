@@ -166,7 +166,12 @@ test('ten forbidden requests for a lease need action', async (t) => {
   const it = await stage(t, { leases: true, clients: [] })
   for (let i = 0; i < 10; i++)
     assert.equal((await acquire(it.port, { scope: '/jobs/17' })).status, 403)
-  await it.expect('action leases_refused', 'warning nothing_fenced_yet', 'note condition')
+  await it.expect(
+    'action leases_refused',
+    'warning nothing_fenced_yet',
+    'note condition',
+    'note invalid_requests',
+  )
   assert.equal(await metric(it, 'leases_refused'), 1)
   await it.run('status')
   await it.run('show /jobs/17')
@@ -176,7 +181,7 @@ test('ten forbidden requests for a lease need action', async (t) => {
   // Contention is no alarm.
   for (let i = 0; i < 10; i++)
     assert.equal((await acquire(it.port, { scope: '/jobs/17' })).status, 409)
-  await it.expect('warning nothing_fenced_yet')
+  await it.expect('warning nothing_fenced_yet', 'note invalid_requests')
   it.assertOutput('leases-refused')
 })
 
@@ -185,7 +190,7 @@ test('requests for leases need action while the lease service is off', async (t)
   for (let i = 0; i < 10; i++) await acquire(it.port, { scope: '/jobs/17' })
   assert.match((await it.run('status')).text, /Restart the proxy with --leases/)
   await it.restart({ leases: true })
-  await it.expect('warning nothing_fenced_yet')
+  await it.expect('warning nothing_fenced_yet', 'note invalid_requests')
 })
 
 test('an unreachable API is a finding until any response comes, even if only a read has met it', async (t) => {

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { test } from 'node:test'
 import { MAX_INVALID_GROUPS } from '../../../src/telemetry/records/invalid.ts'
+import { acquire, leased } from '../../lease/asks.ts'
 import { until } from '../../support/harness.ts'
 import { HOUR, stage, type Stage } from './stage.ts'
 
@@ -52,6 +53,14 @@ test('a few invalid requests with a token are a warning until a write succeeds',
   for (let i = 0; i < 9; i++) await sendRaw(it, UNENCODED)
   await it.send('PUT /jobs/17/state', 1)
   await it.expect('warning invalid_requests')
+})
+
+test('one refused request for a lease is listed, although other workers get theirs', async (t) => {
+  const it = await stage(t, { leases: true })
+  assert.equal((await acquire(it.port, { scope: '/job/17' })).status, 400)
+  await leased(it.port, { scope: '/jobs/17' })
+  await it.expect('warning nothing_fenced_yet', 'note invalid_requests')
+  assert.match((await it.run('status')).text, /1 POST from 127\.0\.0\.1: .* no route allows/)
 })
 
 test('a body that cannot be parsed counts as an invalid request', async (t) => {
