@@ -39,18 +39,18 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
     place,
     routes,
   } as const
+  // Leases would refuse the tokens that workers have today.
+  const addsLeases = !overview.leases && finding.hasTokens !== true && !launch.hasRoutes
+  const next = addsLeases ? { ...launch, serve: [...launch.serve, '--leases'] } : launch
   return [
     ...(isEnforcing ? prepareRenaming(lead, overview) : []),
-    ...offerDeclare(finding, launch, overview),
-    ...adviseChange(byPath, launch),
+    ...offerDeclare(finding, next, overview.leases || addsLeases),
+    ...adviseChange(byPath, next),
   ]
 }
 
-function offerDeclare(finding: NoRoute, launch: Launch, overview: Overview): Advice[] {
-  const { isEnforcing = false, hasTokens = false } = finding
-  // Leases would refuse the tokens that workers have today.
-  const addsLeases = !overview.leases && !hasTokens && !launch.hasRoutes
-  const hasLeases = overview.leases || addsLeases
+function offerDeclare(finding: NoRoute, launch: Launch, hasLeases: boolean): Advice[] {
+  const { isEnforcing = false } = finding
   const lead = `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock,`
   const names = `in place of ${LOCK}. Jobs that change the same data must use the same name, which the proxy cannot check.`
   // Writes that pass today must not be refused before their senders have tokens.
@@ -77,12 +77,11 @@ function offerDeclare(finding: NoRoute, launch: Launch, overview: Overview): Adv
     const why = `List your names ${names}`
     return [...adviseChange({ lead, why, place: 'all', routes }, launch), ...jobs]
   }
-  const serve = addsLeases ? [...launch.serve, '--leases'] : launch.serve
   const replaces = launch.hasRoutes ? ' It replaces all routes.' : ''
   const restart = {
     what: `${lead} restart the proxy like this.`,
     why: `Give --declare once for each name, ${names}${replaces} ${SAME_PLACE}`,
-    command: serveCommand({ ...launch, serve, observe }, { flag: '--declare', patterns: [LOCK] }),
+    command: serveCommand({ ...launch, observe }, { flag: '--declare', patterns: [LOCK] }),
   }
   return [restart, ...jobs]
 }

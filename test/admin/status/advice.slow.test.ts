@@ -27,6 +27,16 @@ test('a writer without a token may need no fence, and is never offered a route t
   assert.doesNotMatch(text, /: pass/)
 })
 
+test('the commands for names and for paths both add --leases, until a write has had a token', async (t) => {
+  const it = await stage(t, { routes: undefined }, { observe: true })
+  const restarts = async () => (await status(it)).match(/fencing-proxy serve .*/g) ?? []
+  const haveLeases = async () => (await restarts()).map((line) => line.includes(' --leases '))
+  await it.send('PUT /jobs/17/state')
+  assert.deepEqual(await haveLeases(), [true, true])
+  await it.send('PUT /jobs/17/state', 5)
+  assert.deepEqual(await haveLeases(), [false, false])
+})
+
 test("the manual's file for such a writer lets only its request pass", async (t) => {
   const manual = readFileSync('docs/routes/declared-scopes.md', 'utf8')
   const [, file = ''] = /## Writers that need no fence\n.*?```yaml\n(.*?)```/s.exec(manual) ?? []
