@@ -321,7 +321,7 @@ function onLateOwner(situation: Situation, late: Late): Advice[] {
     fenced,
     {
       what: `If ${first} is a new owner, raise the generation of the tokens.`,
-      why: 'The counter of your lock service has gone back, for example after a restore.',
+      why: 'A new owner has a lower token only if the counter of your lock service has gone back, for example after a restore.',
     },
   ]
 }

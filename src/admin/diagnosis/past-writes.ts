@@ -63,7 +63,11 @@ function describeLate(situation: Situation, late: readonly Late[]): RichText[] {
   if (more === 0) return [sentence]
   return [
     sentence,
-    [`So ${more === 1 ? 'was' : 'were'} ${counted(more, 'write')} with other old tokens.`],
+    [
+      more === 1
+        ? 'So was one write with another old token.'
+        : `So were ${counted(more, 'write')} with other old tokens.`,
+    ],
   ]
 }
 

@@ -142,7 +142,7 @@ function remedyAny(
     case 'malformed':
       return {
         what: `Make ${who} send its token unchanged, in one header.`,
-        why: 'It must not be above token.max. The response says what is wrong, once the route enforces.',
+        why: 'It must not be above token.max. On a route that enforces, the response says what is wrong.',
       }
     case 'unissued':
       return {

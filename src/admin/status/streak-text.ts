@@ -148,7 +148,7 @@ export function nothingFencedYet({ since, writes }: NothingFencedYet, now: numbe
     }
   return {
     title: 'No write is known to work with these settings.',
-    text: `${countOf(writes, 'write', 'has', 'have')} come since ${time}. This ends when one passes the fence with the present routes and upstream, and the API answers below 400.`,
+    text: `${countOf(writes, 'write', 'has', 'have')} come since ${time}, but those from before a change of the routes or the upstream do not count. This warning ends when a write passes the fence, and the API answers below 400.`,
     advice: [],
   }
 }
