@@ -114,6 +114,10 @@ export class Evidence {
         one.at < (first?.at ?? 0) &&
         this.ledger.hasKept(one, ({ upstream }) => upstream),
     )
+    // Failures that have expired still show that it has gone on, if the API has not responded since.
+    const before = this.#visible.filter((one) => one.at < (first?.at ?? 0))
+    const responded = before.findLastIndex((one) => one.hasArrived && !hasApiFailed(one))
+    if (before.slice(responded + 1).some(hasApiFailed)) return false
     return (hasWorked || entries.length <= HANDFUL) && entries.every(isOutage) && spanMs <= BRIEF_MS
   }
 
