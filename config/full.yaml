@@ -95,7 +95,7 @@ token:
   header: Fencing-Token
 
   # A higher token gets a 400, and is not recorded. Without a limit, one wrong token can lock a scope.
-  # max: '4294967295'
+  # max: '1000000000'
 
 # Who may own which scopes. By default, everybody may. A client sends a line of its keyFile in the header
 # Fencing-Key. With tls.clientCa, it can have `certificate: IDENTITY` instead. Scopes are prefixes.

@@ -1,7 +1,7 @@
 /** The commands of the pages for operators print what these pages show. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { mkdir, rm, symlink } from 'node:fs/promises'
+import { rm, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
@@ -124,9 +124,8 @@ test('a backup, and its restore after the loss of the store', async (t) => {
 })
 
 test('a move of the store', async (t) => {
-  const { folder, proxy, start, run } = await installed(t)
+  const { proxy, start, run } = await installed(t)
   await stop(proxy)
-  await mkdir(path.join(folder, 'new'))
   const move = section(OPERATIONS, 'Copying or moving the store').replaceAll('/mnt/new', 'new')
   await assertTranscript(move, async (command) => {
     if (command.includes(' scopes ')) await start('new/data')
