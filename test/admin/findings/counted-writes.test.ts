@@ -1,6 +1,7 @@
 /** Which writes count against a route. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { countedWrites, laterThan } from '../../../src/admin/findings/counted-writes.ts'
 import { JOBS, NO_TOKEN, Recorded } from '../../telemetry/records/recorded.ts'
 import {
   after,
@@ -164,9 +165,33 @@ test('a new owner counts as refused only while it waits for longer than the sett
   assertEach((story) => problems(after(story, file)), {
     '200, 9 x waited, 359s, waited': '',
     '200, 9 x waited, 360s, waited': 'action writes_refused 10/10 busy',
+    '200, waited, 361s, 9 x waited': 'action writes_refused 10/10 busy',
     '200, 9 x waited, 360s, waited, 200': '',
     '200, 9 x waited, 1h, 200, 10 x waited': '',
     '9 x waited, 200, waited, 1h, waited': '',
     '200, 404, 1h, 10 x waited': '',
   })
+})
+
+test('of merged writes that began before a time, only the last is certain to be later', () => {
+  const merged = (since: number) => ({ result: 'missing', count: 9, since, until: 20 })
+  assert.deepEqual(laterThan([merged(9), merged(10)], 10), [
+    { ...merged(20), count: 1 },
+    merged(10),
+  ])
+})
+
+test('stale writes before the last write of the owner stay excused when later ones count', () => {
+  const it = after('200, 5 x stale, 200, 1h, 2 x stale')
+  assert.deepEqual(
+    countedWrites(it.evidence()).map((writes) => writes.map(({ result }) => result)),
+    [['worked', 'worked', 'stale', 'stale']],
+  )
+})
+
+test('the record of a removed route does not count, even if it still has recent writes', () => {
+  const it = after('10 x 401')
+  const records = it.recorder.read()
+  const routes = records.routes.map((record) => ({ ...record, mode: undefined }))
+  assert.deepEqual(countedWrites(new Recorded().evidence({ ...records, routes })), [])
 })

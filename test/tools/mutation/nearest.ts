@@ -214,6 +214,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'admin/findings/conclude',
     'admin/findings/invalid',
     'admin/findings/proxies',
+    'admin/findings/names',
     'admin/findings/counted-writes',
     'telemetry/records/passed',
     'telemetry/records/recorder',
