@@ -610,7 +610,11 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
       metrics,
       log,
       refusals: new ThrottledLog(log),
-      recorder: { recordValidLeaseRequest: ignore, recordRefusedLeaseRequest: ignore },
+      recorder: {
+        recordValidLeaseRequest: ignore,
+        recordRefusedLeaseRequest: ignore,
+        recordInvalid: ignore,
+      },
       history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
     },
     () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined, legacy: [] }),
