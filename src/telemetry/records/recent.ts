@@ -98,9 +98,11 @@ export class RecentRecorder<Write extends Request> {
 
   /** The key is a 32-bit integer, because a string would cost more than all the rest of a write's record. */
   #compactStale(writes: StaleWrite[]): StaleWrite[] {
-    return compact(writes, ({ result, scope, until }) => {
+    return compact(writes, ({ result, scope, until, isFarBelow }) => {
       const isAfterOwner = until > this.#owners.get(scope)
-      return (scope << 2) | (result === 'stale' ? 2 : 0) | (isAfterOwner ? 1 : 0)
+      return (
+        (scope << 3) | (isFarBelow ? 4 : 0) | (result === 'stale' ? 2 : 0) | (isAfterOwner ? 1 : 0)
+      )
     })
   }
 

@@ -52,6 +52,11 @@ test('such a token counts at once if it is less than half of the mark, and more 
   }
 })
 
+test('later stale writes do not hide those with a token far below the mark', () => {
+  const it = play(after('200'), '6 x stale', { token: 1 })
+  assert.deepEqual(problems(play(it, '40 x stale')), ['warning writes_refused 46/46 stale'])
+})
+
 test('first retries add up across scopes, until a write to the route works', () => {
   const inEachJob = (story: string) =>
     Array.from({ length: 40 }, (_, job) => story.replaceAll('JOB', `/jobs/${job}`)).join(', ')
