@@ -9,7 +9,7 @@ import {
   type RouteRecord,
 } from './types.ts'
 
-type Evidence = Pick<Records, 'routes' | 'unreachable' | 'leases'>
+type Evidence = Pick<Records, 'routes' | 'unreachable' | 'respondedAt' | 'leases'>
 type Earlier = Pick<Records, 'upstream' | 'digest' | 'clientsDigest' | 'leasesDigest'>
 
 export function adapt(records: Evidence, earlier: Earlier, settings: RecordSettings): void {
@@ -17,7 +17,10 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
   const hasNewDigest = earlier.digest !== settings.digest
   const hasNewClients = (earlier.clientsDigest ?? settings.clientsDigest) !== settings.clientsDigest
   const hasNewLeases = (earlier.leasesDigest ?? settings.leasesDigest) !== settings.leasesDigest
-  if (hasNewUpstream) records.unreachable = undefined
+  if (hasNewUpstream) {
+    records.unreachable = undefined
+    records.respondedAt = 0
+  }
   if (hasNewDigest || hasNewClients || hasNewLeases) {
     records.leases.refusals = undefined
     records.leases.senders = []

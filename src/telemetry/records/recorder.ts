@@ -291,9 +291,15 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   follow(): void {
     const settings = this.#settings()
     if (settings !== this.#applied) {
-      const state = { routes: this.#records, unreachable: this.#unreachable, leases: this.#leases }
+      const state = {
+        routes: this.#records,
+        unreachable: this.#unreachable,
+        respondedAt: this.#respondedAt,
+        leases: this.#leases,
+      }
       adapt(state, this.#applied, settings)
       this.#unreachable = state.unreachable
+      this.#respondedAt = state.respondedAt
       this.#applied = settings
       this.hasChanged = true
     }

@@ -87,6 +87,15 @@ test('a response at another replica with that upstream ends the finding, unless 
   assert.deepEqual(ofApi(it, asReleased(play(old, '200'))), [])
 })
 
+test("a response of another replica's former upstream does not end the finding", () => {
+  const [it, other] = replicas(OTHER_API, {})
+  play(it, '2 x unreachable, 30s, unreachable')
+  play(other, '200, 1m')
+  assert.deepEqual(ofApi(it, restart(other, OTHER_API)), ['action'])
+  other.reload(OTHER_API)
+  assert.deepEqual(ofApi(it, other), ['action'])
+})
+
 test('an outage goes on across a restart, and says nothing about another upstream', () => {
   const it = after('2 x unreachable, 30s')
   assert.deepEqual(ofApi(play(restart(it), 'unreachable')), ['action'])
