@@ -149,6 +149,7 @@ test('failures of the API add up across routes', () => {
     '200, 200 /files/a, 3 x 404, 3 x 404 /files/a': '',
     '200, 200 /files/a, 5 x missing, 5 x missing /files/a': '',
     [`${both}, 200 /files/a`]: '',
+    '200, 6 x 500, missing': 'action writes_failing 7/7 500',
   })
   assert.deepEqual(factsOf(after(both, SETTINGS).conclude(), 'writes_failing', 'routes'), [
     [[JOBS, '/files/{f}']],
@@ -188,6 +189,15 @@ test('a replica whose writes fail beside those of another is named, until it is 
   ])
   play(one, '2 x 200')
   assert.deepEqual(problems(one, other), [])
+})
+
+test('a failing replica is found although a working one has written first', () => {
+  const [one, other] = replicas()
+  for (let i = 0; i < 10; i++) {
+    play(one, '2 x 200')
+    play(other, '500')
+  }
+  assert.deepEqual(problems(one, other), ['action writes_failing 10/10 500 at replica 1'])
 })
 
 test('the writes of all replicas add up, and a success at any of them breaks the row', () => {
