@@ -105,6 +105,39 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.deepEqual(await marksIn(store), ['/a 3.0 after 2.6', '/b 1.5 after 1.5'])
   })
 
+  test('the last grant of a scope is the higher of its lease and an earlier grant', async (t) => {
+    const { store, leader } = await begin(t)
+    await leader.raise('/a', token('2.5'), EXTERNAL)
+    await leader.commit({ leasePuts: [{ ...lease('/a'), token: token('2.5') }] })
+    assert.deepEqual(await marksIn(store), ['/a 2.5 after 2.5', '/b 1.5 after 1.5'])
+  })
+
+  test('each change finds a scope, an id and a spender that have control characters', async (t) => {
+    const store = await open(t)
+    const { maintenance } = store
+    const leader = await join(store)
+    // PostgreSQL escapes the first two.
+    const text = '\0\x01\x02'
+    const scope = `/${text}`
+    const held = { ...lease(scope), id: text, holder: text }
+    const spends = async (spentBy: string) => !(await leader.raise(scope, MARK, { spentBy })).spent
+    assert.equal(await spends(text), true)
+    await leader.commit({ returns: [{ scope, by: text }], leasePuts: [held] })
+    assert.equal(await spends('other'), true)
+    assert.deepEqual([await store.lease(scope), await allLeases(store)], [held, [held]])
+    assert.deepEqual(await store.leased?.([scope]), [scope])
+    assert.equal((await leader.raise(scope, terms(text))).mark, MARK)
+    await leader.commit({ leaseDeletes: [held], presenceDeletes: [scope] })
+    assert.deepEqual(await maintenance.unused([{ scope, mark: MARK }]), [{ scope, mark: MARK }])
+
+    const to = token('1.4')
+    const lowering = { session: leader.session, scope, to, by: '{}', lastGrant: undefined }
+    assert.equal(await maintenance.lower({ ...lowering, mark: MARK }), true)
+    assert.deepEqual(await marksIn(store), [`${scope} 1.4`])
+    assert.equal((await store.read(scope))?.mark, to)
+    assert.equal(await maintenance.prune([{ scope, mark: to }], to), 1)
+  })
+
   test('a pruned mark of 0 is stale', async (t) => {
     const store = await open(t)
     const leader = await join(store)

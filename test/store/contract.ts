@@ -12,10 +12,13 @@ import {
   type SharedStore,
 } from '../../src/store/store.ts'
 import { formatToken, joinToken, MAX_PART } from '../../src/base/token.ts'
+import { batches } from '../../src/store/pages.ts'
 import { until } from '../support/harness.ts'
 import { agreesWithMemory } from './comparison.ts'
 import { conditionsContract } from './conditions.ts'
+import { presencesContract } from './presences.ts'
 import { holdsInRaces } from './race.ts'
+import { recoveryContract } from './recovery.ts'
 import {
   allLeases,
   compareBytes,
@@ -84,6 +87,18 @@ export function storeContract(
     assert.equal((await a.commit({ leads: { over: undefined } })).leader, a.session)
     return { scope, join, a }
   }
+
+  /** Opens a record without a session. The result connects a store, which is closed after the test. */
+  async function connector(t: TestContext) {
+    const connect = await open()
+    return async () => {
+      const store = await connect()
+      t.after(() => store.close())
+      return store
+    }
+  }
+
+  const emptyStore = async (t: TestContext) => (await connector(t))()
 
   describe(`a store: ${store}`, () => {
     test('a scope without a mark takes any token, 0 too, and has it as its mark', async (t) => {
@@ -502,6 +517,18 @@ export function storeContract(
       assert.deepEqual(pages, [['a', 'b'], ['c', '\uffff'], ['\u{1f512}']])
     })
 
+    test('a page of leases is full, however many ended leases lie before its rows', async (t) => {
+      const { scope, a } = await lead(t)
+      // More than a store reads at a time.
+      const ended = Array.from({ length: 1_000 }, (_, i) => `${scope}/a${i}`)
+      const held = [`${scope}/a`, `${scope}/b`, `${scope}/c`]
+      for (const names of batches([...ended, ...held], a.store.maxRaises))
+        await a.commit({ raises: names.map((name) => raise(name, terms('id'))) })
+      for (const names of batches(ended, a.store.maxRaises))
+        await a.commit({ raises: names.map((name) => raise(name, token('2'))) })
+      assert.deepEqual((await a.store.leases(undefined, 2)).map(scopeOf), held.slice(0, 2))
+    })
+
     test('it knows how many scopes have a mark', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
@@ -548,14 +575,12 @@ export function storeContract(
       await agreesWithMemory(stores, embedded ? connected[0] : undefined)
     })
 
-    conditionsContract(async (t) => {
-      const connect = await open()
-      const store = await connect()
-      t.after(() => store.close())
-      return store
-    })
+    conditionsContract(emptyStore)
+    presencesContract(connector, embedded)
 
-    if (!embedded) sharedContract()
+    if (embedded) return
+    sharedContract()
+    recoveryContract(async (t) => shared(await emptyStore(t)))
   })
 
   /** What only several sessions can show. */
@@ -629,8 +654,10 @@ export function storeContract(
       await a.commit()
       await assert.rejects(a.store.commit(late), StoreError)
       assert.deepEqual(await abouts(), ['news'])
-      await a.commit({ metadata: '' })
-      assert.deepEqual(await abouts(), [''])
+      for (const metadata of ['', 'right after the last look', 'again']) {
+        await a.commit({ metadata })
+        assert.deepEqual(await abouts(), [metadata])
+      }
     })
 
     test('a raise learns of older tokens elsewhere, and of none that are as new', async (t) => {
@@ -798,6 +825,25 @@ export function storeContract(
       assert.deepEqual(await a.raise(scope, token('2')), raised('2', '1'), 'b is not present')
     })
 
+    test('a leader that was replaced changes no lease, even before it knows that', async (t) => {
+      const { scope, join, a } = await lead(t)
+      const b = await join()
+      await a.raise(scope, terms('one'))
+      const lease = await a.store.lease(scope)
+      assert.ok(lease !== undefined)
+      const attempts: Partial<Commit>[] = [
+        { leasePuts: [{ ...lease, id: 'two' }] },
+        { leaseDeletes: [lease] },
+        { raises: [raise(`${scope}/2`, token('1')), raise(scope, terms('two'))] },
+      ]
+      for (const attempt of attempts) {
+        assert.equal((await b.commit({ leads: { over: a } })).leader, b.session)
+        await a.commit(attempt)
+        assert.deepEqual(await a.store.lease(scope), lease)
+        assert.equal((await a.commit({ leads: { over: b } })).leader, a.session)
+      }
+    })
+
     test('a session becomes the leader where there is none, or over one that is silent or evicted', async (t) => {
       const { scope, join, a } = await lead(t)
       const [b, c] = [await join(), await join()]
@@ -807,6 +853,7 @@ export function storeContract(
       assert.equal(await leads(b), session)
       assert.equal(await leads(b, { session, number: number + 1n }), session)
       assert.equal(await leads(b, { session: c.session, number: c.number }), session)
+      assert.equal(await leads(b, { session: c.session, number }), session)
       await a.commit()
       assert.equal(await leads(b, { session, number }), session, 'it has spoken again')
       assert.equal(await leads(b, a), b.session)
