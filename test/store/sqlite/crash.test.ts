@@ -56,3 +56,12 @@ test('the time that a run has waited for an earlier one counts for that one only
   await third.close(true)
   assert.deepEqual((await open(path)).earlier, ['waited', 'second'])
 })
+
+test('a clean stop does not count for the run after it', async () => {
+  const path = join(folder, 'stopped.db')
+  await (await open(path)).close(true)
+  const crashed = await open(path)
+  await crashed.raise('/a', token('1'))
+  await crashed.close(false)
+  assert.deepEqual(await waiting(await open(path), '/a', '1', '2'), ['2'])
+})

@@ -148,6 +148,16 @@ for (const problem of ['incomplete', 'mismatched']) {
   })
 }
 
+test('a store is not replaced if its readable marks cannot be copied', async () => {
+  const path = crashedWith(ignore, [''])
+  copyFileSync(`${crashedWith(ignore)}-wal`, `${path}-wal`)
+  // The copy fails at this folder, as it would on a full disk.
+  mkdirSync(`${path}-complete`)
+  const before = readFileSync(path)
+  await assert.rejects(restore(storeWith(ignore), path, 0, ignore), /EISDIR/)
+  assert.ok(readFileSync(path).equals(before))
+})
+
 test('the -wal of a missing store is moved aside, because SQLite would apply it to the new file', async () => {
   const path = crashedWith((db) => insert(db, 'marks', ['/a 1']), ['-wal'])
   const wal = readFileSync(`${path}-wal`)

@@ -346,16 +346,43 @@ describe('an SQLite store over several runs', () => {
 })
 
 describe('an SQLite store and its thread', () => {
+  const IMPOSSIBLE = joinToken(2n ** 64n, 0n)
+
   test('a commit that cannot be stored changes nothing, and the next one goes on', async () => {
     const store = await open(newPath())
     await store.raise('a', token('1'))
-    const impossible = joinToken(2n ** 64n, 0n)
-    const raises = [raise('a', token('2')), raise('b', impossible), raise('c', token('1'))]
+    const raises = [raise('a', token('2')), raise('b', IMPOSSIBLE), raise('c', token('1'))]
     await assert.rejects(store.commit({ raises }), StoreError)
     assert.equal((await store.store.read('a'))?.mark, token('1'))
     assert.equal(await store.store.count(), 1)
     assert.equal((await store.raise('b', token('1'))).mark, token('1'))
     await store.close(true)
+  })
+
+  test('a failure rejects only its own call, among several that are pending', async () => {
+    const file = await open(newPath())
+    const calls = [file.raise('a', IMPOSSIBLE), file.store.read('a'), file.store.count()]
+    assert.deepEqual(
+      (await Promise.allSettled(calls)).map(({ status }) => status),
+      ['rejected', 'fulfilled', 'fulfilled'],
+    )
+  })
+
+  test("a failed commit evicts no earlier run, and the next one stores the run's metadata", async () => {
+    const path = newPath()
+    const first = await open(path, { about: 'first' })
+    await first.raise('a', token('1'))
+    await first.close(false)
+    const second = await open(path, { about: 'second' })
+    const { sessions } = await second.commit()
+    await second.close(false)
+
+    const third = await open(path, { about: 'third' })
+    await assert.rejects(third.commit({ evicts: sessions, raises: [raise('b', IMPOSSIBLE)] }))
+    const response = await third.commit({ raises: [raise('a', token('2'))] })
+    assert.deepEqual([response.sessions, response.raised[0]?.older], [sessions, true])
+    await third.close(false)
+    assert.deepEqual((await open(path)).earlier, ['first', 'third'])
   })
 
   test('if the thread dies, what was asked and what is asked later fails, with a clear message', async () => {

@@ -102,14 +102,24 @@ describe('a store is refused, and no file changes,', () => {
     test(`with a -wal ${name}`, () => assertRefused(storeOf(...files())))
   }
 
-  test('with a -wal from before a prune', async () => {
-    const path = storeOf(run.stopped47)
-    const store = await open(path)
-    const { wal } = filesOf(path)
-    await store.store.maintenance.prune([{ scope: '/jobs/1', mark: token('47') }], token('47'))
-    await store.close(false)
-    await assertRefused(storeOf(readFileSync(path), wal))
-  })
+  const job = { scope: '/jobs/1', mark: token('47') }
+  const CHANGES: Readonly<Record<string, (store: OpenFile) => Promise<unknown>>> = {
+    'a raise': (store) => store.raise(job.scope, token('48')),
+    'a prune': ({ store }) => store.maintenance.prune([job], job.mark),
+    'a reset': ({ store, session }) =>
+      store.maintenance.lower({ ...job, session, to: token('1'), by: '{}', lastGrant: undefined }),
+  }
+  for (const [name, change] of Object.entries(CHANGES)) {
+    test(`with a -wal from before ${name}`, async () => {
+      const path = storeOf(run.stopped47)
+      const store = await open(path)
+      await store.evictEarlier()
+      const { wal } = filesOf(path)
+      await change(store)
+      await store.close(false)
+      await assertRefused(storeOf(readFileSync(path), wal))
+    })
+  }
 
   test('if it is in the root of a volume, and has to be merged', async (t) => {
     const former = storeOf(run.stopped47, run.running43.wal)
