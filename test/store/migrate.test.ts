@@ -67,3 +67,15 @@ test('no mark is copied before the longest settle time of the crashed runs is ov
   })
   assert.equal((await migrate(from, watched, 0, ignore)).marks, 1)
 })
+
+test('a migration fails if the target loses a commit that it has acknowledged', async () => {
+  const [from, to] = [new MemoryStore(), new MemoryStore()]
+  await fill(from, { '/a': '6' })
+  const forgetful = withCalls(to, {
+    commit(commit) {
+      if (commit.raises.length === 0) return to.commit(commit)
+      return Promise.resolve({ raised: [], wanted: [], sessions: [], leader: undefined })
+    },
+  })
+  await assert.rejects(migrate(from, forgetful, 0, ignore), /has lost data/)
+})

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { formatCommandInfo } from '../../src/store/metadata.ts'
+import { MARKER_SILENCE_MS } from '../../src/store/migration-marker.ts'
 import { resume } from '../../src/store/resume.ts'
 import { join } from './maintenance.ts'
 import { MemoryStore } from './memory.ts'
@@ -74,6 +76,16 @@ test('a replica that opens its session just before the halt is waited for', asyn
   store.halt = () => replicaOf(store, { silenceMs: 20 }).then(halt)
   const said: string[] = []
   await resume(store, REQUEST, (message) => said.push(message))
+  assert.match(said.join(), /waits 20ms/)
+})
+
+test('the marker of an unfinished migration does not change the wait', async () => {
+  const store = new MemoryStore()
+  const marker = { marks: '0'.repeat(16), migrates: '0'.repeat(16) }
+  await join(store, formatCommandInfo('store migrate', MARKER_SILENCE_MS, marker))
+  await store.halt()
+  const said: string[] = []
+  await resume(store, { ...REQUEST, silenceMs: 20 }, (message) => said.push(message))
   assert.match(said.join(), /waits 20ms/)
 })
 
