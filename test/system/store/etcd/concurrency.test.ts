@@ -5,19 +5,21 @@ import { FLOOR_TAG } from '../../../../src/store/metadata.ts'
 import { concurrencyContract, type Subject } from '../../../store/concurrency.ts'
 import { overlapInEtcd } from '../../../store/etcd/overlap.ts'
 import { NO_ETCD, startEtcd } from '../../../store/etcd/server.ts'
-import { QUIET, Replica, token } from '../../../store/session.ts'
+import { join } from '../../../store/maintenance.ts'
+import { QUIET, raise, Replica, resumeNow, terms, token } from '../../../store/session.ts'
 
 if (NO_ETCD === false) {
-  const { endpoints } = await startEtcd({ after })
+  const etcd = await startEtcd({ after })
+  const { endpoints } = etcd
   let stores = 0
-  const open = (t: TestContext): Subject => {
+  const open = (t: TestContext): Subject & { readonly prefix: string } => {
     const settings = { endpoints, prefix: `/fences/${stores++}/` }
     const connect = () => {
       const store = openEtcd(settings, QUIET)
       t.after(() => store.close())
       return store
     }
-    return { connect, overlap: overlapInEtcd }
+    return { ...settings, connect, overlap: overlapInEtcd }
   }
 
   concurrencyContract(open)
@@ -30,6 +32,43 @@ if (NO_ETCD === false) {
       () => new Replica(store).commit({ opens: '{}' }),
     ]
     await assert.rejects(overlapInEtcd(calls), /older version/)
+  })
+
+  /** It names a scope twice, so etcd gets it in two parts. */
+  const TWO_PARTS = { returns: [{ scope: '/a', by: 'x' }], raises: [raise('/a', token('5'))] }
+
+  test('a commit that is refused after its first part rejects, because it is partly applied', async (t) => {
+    const store = open(t).connect()
+    const replica = await join(store)
+    const calls = [() => replica.ask(TWO_PARTS), () => store.halt('for a test')]
+    await assert.rejects(overlapInEtcd(calls), /a part of the commit was refused: halted/)
+  })
+
+  test('a commit is not acknowledged if etcd loses its first part', async (t) => {
+    const subject = open(t)
+    const replica = await join(subject.connect())
+    const key = `${subject.prefix}sessions/${replica.session}`
+    const before = (await etcd.ctl('get', '--print-value-only', key)).trim()
+    const calls = [() => replica.ask(TWO_PARTS), () => etcd.ctl('put', key, before)]
+    await assert.rejects(overlapInEtcd(calls), /a part of the commit was refused: lost/)
+  })
+
+  test('a scope whose lease is replaced during the listing is listed', async (t) => {
+    const store = open(t).connect()
+    const leader = await join(store)
+    await leader.raise('/a', terms('one'))
+    const ids = async () => (await store.leases(undefined, 9)).map(({ id }) => id)
+    const [listed] = await overlapInEtcd([ids, () => leader.raise('/a', terms('two'))])
+    assert.deepEqual(listed, ['one'])
+  })
+
+  test('a running replica notices that the state was lost, and the generation of a resume with it', async (t) => {
+    const subject = open(t)
+    const store = subject.connect()
+    await resumeNow(store, 2n)
+    const replica = await join(store)
+    await etcd.ctl('del', `${subject.prefix}state`)
+    assert.deepEqual(await replica.ask({}), { refused: 'lost' })
   })
 
   test("a session's first commit that arrives again does not reset its number", async (t) => {

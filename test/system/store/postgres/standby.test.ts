@@ -60,6 +60,19 @@ if (WITHOUT_POSTGRES === false) {
     }
   }
 
+  for (const [name, change] of Object.entries(CHANGES)) {
+    test(`${name} fails if its wait for the standby is cancelled`, async (t) => {
+      const session = await join(t, 'on')
+      await pauseStandby(t)
+      const call = change(session)
+      await assertWaits(call)
+      await primary.sql(
+        "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'",
+      )
+      assert.match(await refusal(call), /canceling wait for synchronous replication|no response/)
+    })
+  }
+
   test('no session joins a mark that the standby lacks', async (t) => {
     const a = await join(t, 'local')
     const b = await join(t, 'local', a.schema)
