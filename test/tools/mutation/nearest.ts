@@ -11,20 +11,25 @@ const SQLITE_TESTS = [
   'store/sqlite/crash',
   'store/sqlite/statements.slow',
   'store/sqlite/sqlite.slow',
+  'store/sqlite/stamp.slow',
+  'store/sqlite/refusals.slow',
   'store/maintenance.slow',
 ]
 
 const POSTGRES_TESTS = [
   'system/store/postgres/postgres.slow',
+  'system/store/postgres/transaction',
   'system/store/postgres/concurrency',
   'system/store/postgres/standby',
   'system/store/postgres/damage',
   'system/store/postgres/faults.slow',
+  'system/store/postgres/connection',
 ]
 
 const ETCD_TESTS = [
   'system/store/etcd/etcd.newest',
   'system/store/etcd/concurrency',
+  'system/store/maintenance',
   'system/store/etcd/faults.slow',
 ]
 
@@ -100,6 +105,8 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
 
   'src/store/sqlite/restore.ts': [
     'store/sqlite/restore',
+    'store/sqlite/atomic',
+    'store/sqlite/sync',
     'store/sqlite/wal.slow',
     'store/legacy/sqlite/location.slow',
     'store/sqlite/restore.slow',
@@ -118,26 +125,52 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'store/migrate.slow',
     'store/maintenance.slow',
   ],
-  'src/store/command-session.ts': ['store/reset', 'store/migrate.slow'],
+  'src/store/command-session.ts': ['store/reset', 'store/migrate', 'store/migrate.slow'],
   'src/store/migration-marker.ts': ['store/unfinished'],
   'src/store/sessions.ts': ['store/resume'],
-  'src/store/maintenance.ts': ['store/legacy/sqlite/merge', 'store/maintenance.slow'],
-  'src/store/prune.ts': ['store/maintenance.slow', 'cli/prune.slow'],
-  'src/store/sqlite/maintenance.ts': ['store/legacy/sqlite/merge', 'store/maintenance.slow'],
+  'src/store/maintenance.ts': [
+    'store/memory',
+    'store/legacy/sqlite/merge',
+    'store/maintenance.slow',
+  ],
+  'src/store/prune.ts': ['store/prune', 'store/maintenance.slow', 'cli/prune.slow'],
+  'src/store/prune-floor.ts': ['store/prune-floor', 'store/maintenance.slow'],
+  'src/store/pages.ts': ['store/migrate', 'store/maintenance.slow'],
+  'src/store/sqlite/maintenance.ts': [
+    'store/sqlite/atomic',
+    'store/legacy/sqlite/merge',
+    ...SQLITE_TESTS,
+  ],
+  'src/store/sqlite/schema.ts': SQLITE_TESTS,
+  'src/store/sqlite/deferred.ts': ['store/sqlite/deferred'],
   'src/store/sqlite/sqlite.ts': SQLITE_TESTS,
-  'src/store/sqlite/file.ts': ['store/sqlite/refusals.slow', 'store/sqlite/sqlite.slow'],
-  'src/store/sqlite/complete.ts': ['store/sqlite/refusals.slow', 'store/sqlite/sqlite.slow'],
+  'src/store/sqlite/file.ts': [
+    'store/sqlite/file',
+    'store/sqlite/sync',
+    'store/sqlite/wal.slow',
+    ...SQLITE_TESTS,
+  ],
+  'src/store/sqlite/complete.ts': ['store/sqlite/file', 'store/sqlite/restore', ...SQLITE_TESTS],
   'src/store/sqlite/wal.ts': ['store/sqlite/wal.slow', 'store/sqlite/stamp.slow'],
   'src/store/sqlite/stamp.ts': ['store/sqlite/stamp.slow'],
   'src/store/legacy/sqlite/location.ts': ['store/legacy/sqlite/location.slow'],
-  'src/store/sqlite/backup.ts': ['store/sqlite/backup-sync', 'store/sqlite/backup'],
+  'src/store/sqlite/backup.ts': [
+    'store/sqlite/sync',
+    'store/sqlite/backup-sync',
+    'store/sqlite/backup',
+  ],
 
   'src/store/postgres/postgres.ts': POSTGRES_TESTS,
   'src/store/postgres/commit-json.ts': POSTGRES_TESTS,
   'src/store/postgres/session.ts': POSTGRES_TESTS,
+  'src/store/postgres/connection.ts': POSTGRES_TESTS,
+  'src/store/postgres/text.ts': ['system/store/postgres/postgres.slow'],
   'src/store/postgres/recovery.ts': [...POSTGRES_TESTS, 'system/store/migrate'],
   'src/store/legacy/postgres/imported-seals.ts': [...POSTGRES_TESTS, 'system/store/migrate'],
-  'src/store/postgres/maintenance.ts': ['system/store/maintenance'],
+  'src/store/postgres/maintenance.ts': [
+    'system/store/postgres/postgres.slow',
+    'system/store/maintenance',
+  ],
   'src/store/legacy/postgres/gate.ts': ['system/store/legacy/postgres/upgrade'],
   'src/store/legacy/postgres/merge.ts': [
     'system/store/legacy/postgres/merge',
@@ -157,7 +190,9 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/store/etcd/records.ts': ETCD_TESTS,
   'src/store/etcd/recovery.ts': ETCD_TESTS,
   'src/store/etcd/upkeep.ts': ETCD_TESTS,
-  'src/store/etcd/maintenance.ts': ['system/store/maintenance', 'system/store/etcd/concurrency'],
+  'src/store/etcd/maintenance.ts': ETCD_TESTS,
+  'src/store/etcd/state.ts': ETCD_TESTS,
+  'src/store/etcd/scan.ts': ['system/store/maintenance'],
 
   'src/server/reload.ts': ['server/reload', 'server/reload-waits'],
   'src/server/settings.ts': [
