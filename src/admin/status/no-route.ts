@@ -44,13 +44,19 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   const next = addsLeases ? { ...launch, serve: [...launch.serve, '--leases'] } : launch
   return [
     ...(isEnforcing ? prepareRenaming(lead, overview) : []),
-    ...offerDeclare(finding, next, overview.leases || addsLeases),
+    ...offerDeclare(finding, next, overview, addsLeases),
     ...adviseChange(byPath, next),
   ]
 }
 
-function offerDeclare(finding: NoRoute, launch: Launch, hasLeases: boolean): Advice[] {
+function offerDeclare(
+  finding: NoRoute,
+  launch: Launch,
+  overview: Overview,
+  addsLeases: boolean,
+): Advice[] {
   const { isEnforcing = false } = finding
+  const hasLeases = overview.leases || addsLeases
   const lead = `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock,`
   const names = `in place of ${LOCK}. Jobs that change the same data must use the same name, which the proxy cannot check.`
   // Writes that pass today must not be refused before their senders have tokens.
@@ -78,9 +84,10 @@ function offerDeclare(finding: NoRoute, launch: Launch, hasLeases: boolean): Adv
     return [...adviseChange({ lead, why, place: 'all', routes }, launch), ...jobs]
   }
   const replaces = launch.hasRoutes ? ' It replaces all routes.' : ''
+  const shared = addsLeases ? ' With a shared store, --leases may need the setting advertise.' : ''
   const restart = {
     what: `${lead} restart the proxy like this.`,
-    why: `Give --declare once for each name, ${names}${replaces} ${SAME_PLACE}`,
+    why: `Give --declare once for each name, ${names}${replaces} ${SAME_PLACE}${shared}`,
     command: serveCommand({ ...launch, observe }, { flag: '--declare', patterns: [LOCK] }),
   }
   return [restart, ...jobs]
