@@ -1,5 +1,5 @@
 /** The one rule that says whether the recent writes of a route mostly work. Pure. */
-import { groupBy, sumBy, unique } from '../../base/lists.ts'
+import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
 import { longestWaitMs } from '../../config/settle.ts'
 import { NO_ROUTE, RECENT_WRITES, STALE, WORKED } from '../../telemetry/records/types.ts'
 import { countedWrites, inOrder, laterThan, type CountedWrite } from './counted-writes.ts'
@@ -23,7 +23,7 @@ type Writes = readonly CountedWrite[]
 /** Recent writes that do not mostly work. */
 interface Trouble {
   readonly recent: Writes
-  /** The result that needs action, or else the most frequent one. */
+  /** The latest result that needs action, or else the most frequent one. */
   readonly reason: string
   readonly needsAction: boolean
 }
@@ -91,8 +91,11 @@ function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
   const failed = recent.filter((one) => !hasWorked(one))
   const isHandful = countOf(failed) <= HANDFUL && isRecent(workedAt, streakOf(failed).until)
   if (isHandful || 2 * countOf(failed) < countOf(recent)) return undefined
-  const urgent = groupBy(isUnbroken ? inARow : [], ({ result }) => classOf(result)).find((alike) =>
-    needsAction(alike, lastWorked >= 0, evidence),
+  const classes = groupBy(isUnbroken ? inARow : [], ({ result }) => classOf(result))
+  // The remedy for an earlier class may have been applied already.
+  const urgent = maxBy(
+    classes.filter((alike) => needsAction(alike, lastWorked >= 0, evidence)),
+    (alike) => streakOf(alike).until,
   )
   const [mostFrequent] = countReasons(urgent ?? failed)
   return mostFrequent && { recent, reason: mostFrequent.reason, needsAction: urgent !== undefined }

@@ -163,7 +163,18 @@ test('failures of the API on several routes do not hide the refusals on one of t
     ofApi,
     'action writes_refused 13/13 missing',
   ])
+  assert.deepEqual(ofWrites('200, 10 x missing, 3 x 500, 3 x 500 /files/a'), [
+    ofApi,
+    'action writes_refused 13/13 missing',
+  ])
   assert.deepEqual(ofWrites(`${both}, missing`), [ofApi])
+})
+
+test('of several causes that need action, the finding names the latest', () => {
+  assertEach(ofWrites, {
+    '30 x 409, 10 x missing': 'action writes_refused 40/40 missing',
+    '30 x missing, 3 x 500': 'action writes_failing 33/33 500',
+  })
 })
 
 test('writes without a route need action until they have stopped, and a later write has worked', () => {
